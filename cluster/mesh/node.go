@@ -285,13 +285,13 @@ func (n *Node) joinWidthGroup() {
 }
 
 // spawn runs work that the caller has already added to n.running. In the simulator only work that blocks gets a goroutine.
-func (n *Node) spawn(blocks bool, work func()) {
+func (n *Node) spawn(mayBlock bool, work func()) {
 	done := func() {
 		defer n.running.Done()
 		work()
 	}
 
-	if n.world.Simulated() && !blocks {
+	if n.world.Simulated() && !mayBlock {
 		done()
 	} else {
 		go done()
