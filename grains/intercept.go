@@ -29,9 +29,9 @@ type CallInfo = wire.CallInfo
 // interceptors alone.
 //
 //	func slow(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
-//		began := time.Now()
+//		start := time.Now()
 //		err := next(ctx)
-//		if d := time.Since(began); d > time.Second {
+//		if d := time.Since(start); d > time.Second {
 //			log.Print(c.Grain, c.Method, d)
 //		}
 //		return err

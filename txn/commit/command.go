@@ -108,7 +108,7 @@ const (
 	tagEnd      = 5
 	tagLogged   = 6
 	tagLeft     = 7
-	tagHandIn   = 8
+	tagPush     = 8
 
 	maxSiloName = 256 // bytes
 )
@@ -294,7 +294,7 @@ func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 		return decodeLogged(b)
 	case tagLeft:
 		return decodeLeft(b)
-	case tagHandIn:
+	case tagPush:
 		if format >= formatV4 {
 			return decoding{format: format}.decodePush(b)
 		}

@@ -145,7 +145,7 @@ type HandIn struct {
 	Changes []Change `pb:"6,put=AppendChanges,add=c.addChange"`
 }
 
-func (HandIn) tag() protowire.Number { return tagHandIn }
+func (HandIn) tag() protowire.Number { return tagPush }
 
 func (h HandIn) body(b []byte) []byte { return h.Append(b) }
 

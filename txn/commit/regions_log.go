@@ -36,7 +36,8 @@ const (
 //
 //pb:options append=*body decode=decodeLoggedEntry
 type loggedEntry struct {
-	order   uint64         `pb:"1"` // its position among the entries of all origins
+	order uint64 `pb:"1"` // its position among the entries of all origins
+	// era is the epoch of the origin's ledger when it created the entry (Serial.Era).
 	era     uint64         `pb:"2"`
 	size    int            `pb:"3"` // the size that it counted when it was logged
 	erases  bool           `pb:"4"`

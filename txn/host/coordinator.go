@@ -336,7 +336,7 @@ type execution struct {
 
 // firstAttempt saves allocations, because most transactions have one attempt.
 type firstAttempt struct {
-	block  commit.Block
+	txn    commit.Block
 	memory attemptMemory
 	used   bool
 }
@@ -399,7 +399,7 @@ func (c *Coordinator) begin(ctx context.Context, closure wire.Closure, opener gr
 	}
 
 	ts := commit.Timestamp{Time: c.clock.at(c.Now().Add(-grainhost.HeadStart(ctx))), Client: x.id.Client, Seq: x.id.Seq}
-	x.txn = x.first.block.Init(x.id, ts, previousAttempts)
+	x.txn = x.first.txn.Init(x.id, ts, previousAttempts)
 	return x, nil
 }
 
