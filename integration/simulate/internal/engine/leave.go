@@ -24,10 +24,10 @@ type order struct {
 }
 
 const (
-	partingTime        = 5 * time.Second         // for a handover after the silo has left
-	removedPartingTime = 1500 * time.Millisecond // for one after the others have removed it
-	noteTime           = 3 * time.Second         // for the record of a handover
-	lingerTime         = 800 * time.Millisecond  // for which a silo that has left still answers
+	handoverTimeout        = 5 * time.Second         // for a handover after the silo has left
+	removedHandoverTimeout = 1500 * time.Millisecond // for one after the others have removed it
+	recordHandoverTimeout  = 3 * time.Second         // for the record of a handover
+	lingerTime             = 800 * time.Millisecond  // for which a silo that has left still answers
 
 	copyingShare = 2.0 / 3 // of the time of Stop
 	frozenShare  = 4.0 / 5
@@ -63,7 +63,7 @@ func (p *process) handOverAll(ctx context.Context) {
 	p.finishHandover(ctx)
 
 	if p.hasLeft() {
-		linger, cancel := withinHalf(ctx, model.UpTo(model.Pick(0, lingerTime)))
+		linger, cancel := withHalfTimeLeft(ctx, model.UpTo(model.Pick(0, lingerTime)))
 		defer cancel()
 		<-linger.Done()
 	}
@@ -87,9 +87,9 @@ func (p *process) leaveMembership(ctx context.Context) {
 
 // handOverAsMember copies the variables, freezes them, and records the outcome.
 func (p *process) handOverAsMember(ctx context.Context) {
-	copying, cancelCopying := withinShare(ctx, copyingShare)
+	copying, cancelCopying := withTimeShare(ctx, copyingShare)
 	defer cancelCopying()
-	frozen, cancelFrozen := withinShare(ctx, frozenShare)
+	frozen, cancelFrozen := withTimeShare(ctx, frozenShare)
 	defer cancelFrozen()
 
 	err := p.host.CopyOut(copying)
@@ -102,7 +102,7 @@ func (p *process) handOverAsMember(ctx context.Context) {
 
 	err = p.handOver(frozen)
 	if ctx.Err() == nil {
-		p.noteHandover(ctx, err == nil, noteTime)
+		p.recordHandover(ctx, err == nil, recordHandoverTimeout)
 	}
 }
 
@@ -112,25 +112,25 @@ func (p *process) finishHandover(ctx context.Context) {
 		return
 	}
 
-	handOverLimit := removedPartingTime
-	noteLimit := removedPartingTime
+	handOverLimit := removedHandoverTimeout
+	noteLimit := removedHandoverTimeout
 	if p.hasLeft() {
-		handOverLimit = partingTime
-		noteLimit = noteTime
+		handOverLimit = handoverTimeout
+		noteLimit = recordHandoverTimeout
 	}
 
-	limited, cancel := withinHalf(ctx, handOverLimit)
+	limited, cancel := withHalfTimeLeft(ctx, handOverLimit)
 	defer cancel()
 
 	err := p.handOver(limited)
 	if p.hasEnded() {
-		p.noteHandover(ctx, err == nil, noteLimit)
+		p.recordHandover(ctx, err == nil, noteLimit)
 	}
 }
 
 // handOverAfterRemoval is what a silo does that the others have removed, before it joins again. It records nothing.
 func (p *process) handOverAfterRemoval() {
-	ctx, cancel := context.WithTimeout(p.life, removedPartingTime)
+	ctx, cancel := context.WithTimeout(p.life, removedHandoverTimeout)
 	defer cancel()
 
 	if p.runs() {
@@ -145,9 +145,9 @@ func (p *process) handOver(ctx context.Context) error {
 	return err
 }
 
-// noteHandover records the outcome of a handover. An entry of the ledger without effect stands for the record of a success.
-func (p *process) noteHandover(ctx context.Context, succeeded bool, limit time.Duration) {
-	ctx, cancel := withinHalf(ctx, limit)
+// recordHandover records the outcome of a handover. An entry of the ledger without effect stands for the record of a success.
+func (p *process) recordHandover(ctx context.Context, succeeded bool, limit time.Duration) {
+	ctx, cancel := withHalfTimeLeft(ctx, limit)
 	defer cancel()
 
 	if p.hasRecordedHandover() {
@@ -185,8 +185,8 @@ func (p *process) somebodyElse() bool {
 	return slices.ContainsFunc(p.views.Current().Members, func(m view.Member) bool { return m.State == view.Active && m.ID != p.ID })
 }
 
-// withinShare bounds a step by a share of the time that ctx has left, if it has a deadline.
-func withinShare(ctx context.Context, share float64) (context.Context, context.CancelFunc) {
+// withTimeShare bounds a step by a share of the time that ctx has left, if it has a deadline.
+func withTimeShare(ctx context.Context, share float64) (context.Context, context.CancelFunc) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return context.WithCancel(ctx)
@@ -195,8 +195,8 @@ func withinShare(ctx context.Context, share float64) (context.Context, context.C
 	return context.WithTimeout(ctx, time.Duration(share*float64(time.Until(deadline))))
 }
 
-// withinHalf bounds a step by a limit, and by half of the time that ctx has left.
-func withinHalf(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+// withHalfTimeLeft bounds a step by a limit, and by half of the time that ctx has left.
+func withHalfTimeLeft(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/2)
 	}
