@@ -97,7 +97,7 @@ func TestClientsNeitherReadNorWriteThePeerKey(t *testing.T) {
 		require.NoError(t, err)
 		reply, err := link.DecodeLeaderReply(b)
 		require.NoError(t, err)
-		require.Equal(t, link.LeaderDenied, reply.Status, "decisionDenied must ask ownRecordsDenied")
+		require.Equal(t, link.LeaderDenied, reply.Status, "DecisionDenied must ask checkSiloRecords")
 		require.Contains(t, reply.Detail, "only silos write")
 	})
 }
