@@ -19,7 +19,7 @@ func private(p reflect.Value, name string) reflect.Value {
 
 // setFault turns on a switch of package host, in a silo that has read no view and run no process yet.
 func setFault(s *silo.Silo, name string) {
-	server := private(reflect.ValueOf(s), "held").Elem().Elem()
+	server := private(reflect.ValueOf(s), "impl").Elem().Elem()
 	copies := private(server, "copies").Elem()
 	feeder := private(copies, "feeder").MethodByName("Load").Call(nil)[0]
 	private(private(feeder, "hooks"), name).Elem().SetBool(true)
