@@ -20,7 +20,7 @@ const $Card: $.Codec<Card> = /* @__PURE__ */ $.struct<Card>(() => ({
   done: $.boolean,
 }));
 
-/** Comment is what somebody has said about a card. */
+/** Comment is a user's comment on a card. */
 export interface Comment {
   card: string;
   author: string;
@@ -35,13 +35,13 @@ const $Comment: $.Codec<Comment> = /* @__PURE__ */ $.struct<Comment>(() => ({
   sent: $.bigint,
 }));
 
-/** BoardExport is what one board has about a user. */
+/** BoardExport is the data that one board holds about a user. */
 export interface BoardExport {
   id: string;
   name: string;
   /** empty if the user has left */
   role: Role | string;
-  /** those that are assigned to the user */
+  /** the cards that are assigned to the user */
   cards: Record<string, Card>;
   comments: Comment[];
   /** the keys of the user's uploads */
@@ -75,7 +75,7 @@ export interface Export {
   user: string;
   boards: BoardExport[];
   notices: Notice[];
-  /** the names of the boards that offer a membership, by their ids */
+  /** the names of the boards that offer a membership, by board id */
   offers: Record<string, string>;
 }
 const $Export: $.Codec<Export> = /* @__PURE__ */ $.struct<Export>(() => ({
@@ -85,7 +85,7 @@ const $Export: $.Codec<Export> = /* @__PURE__ */ $.struct<Export>(() => ({
   offers: $.record($.string),
 }));
 
-/** Plan says whether a board is paid for. */
+/** Plan is the payment status of a board. */
 export type Plan = "free" | "paid" | "paying";
 
 /** Attachment describes a file on a card. It is zero after Detach. */
@@ -93,7 +93,7 @@ export interface Attachment {
   card: string;
   name: string;
   type: string;
-  /** of the upload; empty until that has ended */
+  /** the tag of the upload; empty until the upload has finished */
   tag: string;
 }
 const $Attachment: $.Codec<Attachment> = /* @__PURE__ */ $.struct<Attachment>(() => ({
@@ -103,7 +103,7 @@ const $Attachment: $.Codec<Attachment> = /* @__PURE__ */ $.struct<Attachment>(()
   tag: $.string,
 }));
 
-/** Item is a card, or the end of a column. */
+/** Item is an element of Layout: a card, or the marker that ends a column. */
 export interface Item {
   id: string;
   column: boolean;
@@ -116,7 +116,7 @@ const $Item: $.Codec<Item> = /* @__PURE__ */ $.struct<Item>(() => ({
 /** Membership is a board in a user's list. */
 export interface Membership {
   name: string;
-  /** the user is no member any more, but may still have comments there */
+  /** the user is no longer a member, but may still have comments on the board */
   left: boolean;
 }
 const $Membership: $.Codec<Membership> = /* @__PURE__ */ $.struct<Membership>(() => ({
@@ -156,11 +156,11 @@ const $Caret: $.Codec<Caret> = /* @__PURE__ */ $.struct<Caret>(() => ({
   head: $.string,
 }));
 
-/** Leaver is a user who is being erased. */
+/** Leaver is the data of an Erasure run: the user who is being erased, and the affected boards. */
 export interface Leaver {
   user: string;
   boards: string[];
-  /** those that have no member left */
+  /** the boards that have no member left */
   closed: string[];
 }
 const $Leaver: $.Codec<Leaver> = /* @__PURE__ */ $.struct<Leaver>(() => ({
@@ -186,9 +186,12 @@ export interface Account {
   check(): Promise<void>;
   /** Export returns the user's data, also from boards that the user has left. */
   export(): Promise<Export>;
-  /** Erase closes the account for good, and starts its erasure. */
+  /** Erase closes the account permanently, and starts its erasure. */
   erase(): Promise<void>;
-  /** EndSessions is for boards that take a right away. The user's devices then drop what they may no longer read. */
+  /**
+   * EndSessions is called when a board revokes a permission. The user's devices then drop the data that they may no longer
+   * read.
+   */
   endSessions(): Promise<void>;
 }
 export const Account: $.Grain<string, Account> = /* @__PURE__ */ $.grain("board.Account", $.string, () => ({
@@ -210,7 +213,7 @@ export const Till: $.Grain<string, Till> = /* @__PURE__ */ $.grain("board.Till",
 
 /** Alarm watches the due dates of the board that is its key. */
 export interface Alarm {
-  /** Rearm sends the notices that are due, each once, and sets the reminder for the next. */
+  /** Rearm sends each notice that is due, once, and sets the reminder for the next due date. */
   rearm(): Promise<void>;
 }
 export const Alarm: $.Grain<string, Alarm> = /* @__PURE__ */ $.grain("board.Alarm", $.string, () => ({
@@ -219,21 +222,24 @@ export const Alarm: $.Grain<string, Alarm> = /* @__PURE__ */ $.grain("board.Alar
 
 /** Board keeps the members and the plan of a board. Its key is a random id. */
 export interface Board {
-  /** Found makes the caller the owner of a new board with three columns. */
+  /** Found creates a board with three columns, and makes the caller its owner. */
   found(name: string): Promise<void>;
-  /** Offer asks a user to become a member. An open offer counts towards the plan's limit, and gives no rights. */
+  /** Offer asks a user to become a member. An open offer counts towards the plan's limit, and grants no permissions. */
   offer(user: string, role: Role | (string & {})): Promise<void>;
   /** Accept makes the caller a member, with the role that was offered. */
   accept(): Promise<void>;
-  /** Withdraw ends the offer to a user, if there is one. That user calls it to decline. */
+  /** Withdraw ends the offer to a user, if there is one. The user can call it to decline the offer. */
   withdraw(user: string): Promise<void>;
   /** SetRole gives a member another role. */
   setRole(user: string, role: Role | (string & {})): Promise<void>;
-  /** Remove takes the board away from a member. */
+  /** Remove removes a member from the board. */
   remove(user: string): Promise<void>;
-  /** Forget is Remove and Withdraw for a user who is erased. The first member by name succeeds the last owner. */
+  /**
+   * Forget combines Remove and Withdraw for a user who is being erased. If that user was the last owner, the first member in
+   * alphabetical order becomes the owner.
+   */
   forget(user: string): Promise<boolean>;
-  /** ChangePlan is for the steps of a purchase. It fails with ErrBought unless the board has the plan from. */
+  /** ChangePlan is called by the steps of a purchase. It fails with ErrBought unless the current plan equals from. */
   changePlan(from: Plan | (string & {}), to: Plan | (string & {})): Promise<void>;
   /** Detach deletes the file of an entry of Attachments. */
   detach(key: string): Promise<void>;
@@ -251,24 +257,30 @@ export const Board: $.Grain<string, Board> = /* @__PURE__ */ $.grain("board.Boar
 }));
 
 /**
- * Attachments lists those of a board under "author/id". An upload requires its entry, and only an erasure removes entries.
- * So an erasure finds all files.
+ * Attachments lists the attachments of a board under "author/id". An upload requires an entry here, and only an erasure
+ * removes entries, so an erasure finds all files.
  */
 export const Attachments = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("attachments", $.string, $Attachment)))();
 
-/** Layout has the cards of each column, and then that column. It is one list, so a card that two people move stays one card. */
+/**
+ * Layout lists the cards of each column, followed by the column's marker. It is a single list, so a card that two people move
+ * concurrently is not duplicated.
+ */
 export const Layout = /* @__PURE__ */ (() => $.by($.string, $.movableList("layout", $Item)))();
 
-/** Columns has the order in which pages show the columns. So a column moves with all its cards, also with one that is added meanwhile. */
+/**
+ * Columns holds the display order of the columns. This lets a column move with all its cards, including any that are added
+ * concurrently.
+ */
 export const Columns = /* @__PURE__ */ (() => $.by($.string, $.movableList("columns", $.string)))();
 
 /** Titles has the title of each card and column. */
 export const Titles = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("titles", $.string, $.string)))();
 
-/** Assignees says who works on a card. */
+/** Assignees holds the user who works on each card. */
 export const Assignees = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("assignees", $.string, $.string)))();
 
-/** Due says when a card is due, in seconds since 1970. */
+/** Due holds the due date of each card, in seconds since 1970. */
 export const Due = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("due", $.string, $.bigint)))();
 
 /** Done has the cards that are finished. */
@@ -277,13 +289,16 @@ export const Done = /* @__PURE__ */ (() => $.by($.string, $.set("done", $.string
 /** Comments has the comments on all cards of a board. */
 export const Comments = /* @__PURE__ */ (() => $.by($.string, $.list("comments", $Comment)))();
 
-/** Descriptions has a text for each card. Its key is "board/card", so a device holds those of a board as one range. */
+/**
+ * Descriptions holds a text for each card. Its key is "board/card", so a device can hold all descriptions of a board as one key
+ * range.
+ */
 export const Descriptions = /* @__PURE__ */ (() => $.by($.string, $.text("descriptions")))();
 
-/** Candidates has the open offers of each board: the role, by the user. */
+/** Candidates holds the open offers of each board, as a map from user to offered role. */
 export const Candidates = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("candidates", $.string, $.string)))();
 
-/** Offers has the open offers to each user: the name of the board, by its id. */
+/** Offers holds the open offers to each user, as a map from board id to board name. */
 export const Offers = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("offers", $.string, $.string)))();
 
 /** Plans shows the plan of each board to its members. A board without one is free. */
@@ -314,7 +329,7 @@ export const Assigned = /* @__PURE__ */ (() => $.view("assigned", $Task))();
 
 export const Unfinished = /* @__PURE__ */ (() => $.view("unfinished", $.struct(() => ({ a: $Task, b: $.struct(() => ({ key: $.string, value: $.string })) }))))();
 
-/** The rules of its sources do not guard a view. This join takes the cards away from a member who leaves. */
+/** A view is not protected by the rules of its sources. This join removes the cards of a member who leaves the board. */
 export const Seated = /* @__PURE__ */ (() => $.view("seated", $.struct(() => ({ a: $.struct(() => ({ a: $Task, b: $.struct(() => ({ key: $.string, value: $.string })) })), b: $.struct(() => ({ key: $.string, value: $.struct(() => ({ key: $.string, value: $.string })) })) }))))();
 
 /** OpenCards has a group for each user: the unfinished cards that are assigned to that user, on all boards. */
@@ -323,19 +338,19 @@ export const OpenCards = /* @__PURE__ */ (() => ({
   group: $.by($.string, $.view("open-cards", $Task)),
 }))();
 
-/** Visits shows who looks at a board. */
+/** Visits shows who is viewing a board. */
 export const Visits = /* @__PURE__ */ (() => $.by($.string, $.presence("visits", $Visit)))();
 
-/** Carets shows who types where. Its key is that of the description. */
+/** Carets shows who is typing where. Its key is the key of the description. */
 export const Carets = /* @__PURE__ */ (() => $.by($.string, $.presence("carets", $Caret)))();
 
-/** Uploads has their files, under "board/author/id". */
+/** Uploads holds the files of the attachments, under "board/author/id". */
 export const Uploads = /* @__PURE__ */ (() => $.by($.string, $.file("uploads")))();
 
-/** Erasure removes a user from all boards, whichever silos die meanwhile. The id of a run is the user's name. */
+/** Erasure removes a user from all boards, even if silos crash in the meantime. The id of a run is the user's name. */
 export const Erasure = /* @__PURE__ */ (() => $.saga("erasure", $Leaver, {}))();
 
-/** Purchase buys the team plan. The id of a run is "board/random". Of two owners who buy at once, only one gets to pay. */
+/** Purchase buys the team plan. The id of a run is "board/random". If two owners buy at the same time, only one is charged. */
 export const Purchase = /* @__PURE__ */ (() => $.saga("purchase", $Order, {}))();
 
 /** ErrErased is the error for a user whose account is erased. */

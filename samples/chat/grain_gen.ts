@@ -3,9 +3,9 @@
 
 import * as $ from "@martinelli/client/schema";
 
-/** Past is where the messages of a room are in the stream. */
+/** Past holds the stream positions of a room's recent messages. */
 export interface Past {
-  /** before the last few messages */
+  /** the position before the last few messages */
   recent: bigint;
   last: bigint;
 }
@@ -14,11 +14,11 @@ const $Past: $.Codec<Past> = /* @__PURE__ */ $.struct<Past>(() => ({
   last: $.bigint,
 }));
 
-/** Message is what somebody says in a room. */
+/** Message is a chat message in a room. */
 export interface Message {
   who: string;
   text: string;
-  /** Say sets it */
+  /** set by Say */
   sent: Date;
 }
 const $Message: $.Codec<Message> = /* @__PURE__ */ $.struct<Message>(() => ({
@@ -27,7 +27,7 @@ const $Message: $.Codec<Message> = /* @__PURE__ */ $.struct<Message>(() => ({
   sent: $.time,
 }));
 
-/** Like says that somebody likes a message. */
+/** Like records that a user likes a message. */
 export interface Like {
   who: string;
   at: bigint;
@@ -39,11 +39,11 @@ const $Like: $.Codec<Like> = /* @__PURE__ */ $.struct<Like>(() => ({
 
 /** Room is where people talk. Its key is its name. */
 export interface Room {
-  /** Enter has a guest told of all later messages for Stay, and returns where those before them are. */
+  /** Enter subscribes a guest to new messages for the duration Stay, and returns the stream positions of the earlier messages. */
   enter(g: $.ObserverRef<Guest> | null): Promise<Past>;
   leave(g: $.ObserverRef<Guest> | null): Promise<void>;
   say(m: Message): Promise<void>;
-  /** History returns where the messages are, for those who read the stream themselves. */
+  /** History returns the stream positions of the messages, for clients that read the stream themselves. */
   history(): Promise<Past>;
 }
 export const Room: $.Grain<string, Room> = /* @__PURE__ */ $.grain("chat.Room", $.string, () => ({
@@ -56,8 +56,8 @@ export const Room: $.Grain<string, Room> = /* @__PURE__ */ $.grain("chat.Room", 
 /** Guest is somebody who is online. */
 export interface Guest {
   /**
-   * Said tells what was said in the room. After is the position of the message before it: a guest who has not had that one
-   * reads the stream from where it was.
+   * Said delivers a new message of the room. The argument after is the position of the previous message. A guest who has missed
+   * that message reads the stream from its own last position.
    */
   said(m: Message, at: bigint, after: bigint): void;
 }
@@ -65,13 +65,13 @@ export const Guest: $.Observer<Guest> = /* @__PURE__ */ $.observer("chat.Guest",
   said: { name: "Said", params: { m: $Message, at: $.bigint, after: $.bigint } },
 }));
 
-/** Rooms lists the rooms that people have made. */
+/** Rooms lists the rooms that people have created. */
 export const Rooms = /* @__PURE__ */ (() => $.growingSet("rooms", $.string))();
 
 /** Likes has the likes of each room. */
 export const Likes = /* @__PURE__ */ (() => $.by($.string, $.set("likes", $Like)))();
 
-/** Messages keeps what is said in each room. */
+/** Messages stores the messages of each room. */
 export const Messages = /* @__PURE__ */ (() => $.by($.string, $.stream("chat", $Message)))();
 
 export const ErrRoom = /* @__PURE__ */ $.error("chat.ErrRoom");

@@ -17,7 +17,7 @@ const $Item: $.Codec<Item> = /* @__PURE__ */ $.struct<Item>(() => ({
 /** Status is the state of a booking. */
 export type Status = "cancelled" | "confirmed" | "held";
 
-/** Booking occupies an item from one time up to another, which is not included. */
+/** Booking occupies an item from the time From (inclusive) until To (exclusive). */
 export interface Booking {
   /** a principal */
   by: string;
@@ -32,7 +32,7 @@ const $Booking: $.Codec<Booking> = /* @__PURE__ */ $.struct<Booking>(() => ({
   status: $.string,
 }));
 
-/** Order is the data of a run of Deposit. It has no name and no address, because the run may outlast the account. */
+/** Order is the data of a run of Deposit. It has no user name or e-mail address, because the run may outlast the account. */
 export interface Order {
   org: string;
   item: string;
@@ -54,7 +54,7 @@ const $Order: $.Codec<Order> = /* @__PURE__ */ $.struct<Order>(() => ({
 /** Role is what a member may do in one organisation. */
 export type Role = "admin" | "staff";
 
-/** Profile is what the login says about a user. */
+/** Profile holds a user's name and e-mail address, as reported by the login. */
 export interface Profile {
   name: string;
   email: string;
@@ -79,7 +79,7 @@ const $Invitation: $.Codec<Invitation> = /* @__PURE__ */ $.struct<Invitation>(()
   expires: $.time,
 }));
 
-/** Desk is the counter of one organisation. Its key is the organisation's id. */
+/** Desk is the rental desk of one organisation. Its key is the organisation's id. */
 export interface Desk {
   /** Save adds or replaces an item. Names are unique within the organisation. */
   save(id: string, item: Item): Promise<void>;
@@ -103,7 +103,7 @@ export const Bookings = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("boo
 /** Defects has the cost of each defect in an organisation, in cents, by "ITEM/DEFECT". */
 export const Defects = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("defects", $.string, $.smallInt)))();
 
-/** Album lists the photos of each organisation: the id of the item, by the key of the photo. */
+/** Album lists the photos of each organisation, as a map from photo key to item id. */
 export const Album = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("album", $.string, $.string)))();
 
 /** Damage is the sum of each organisation's defects. The page computes it from its own copy, so it includes offline changes. */
@@ -175,7 +175,7 @@ export interface Org {
   admit(principal: string, address: string, secret: string): Promise<void>;
   /** SetRole changes the role of a member. */
   setRole(principal: string, role: Role | (string & {})): Promise<void>;
-  /** Remove removes a member. The organisation closes with its last one. */
+  /** Remove removes a member. The organisation closes when its last member is removed. */
   remove(principal: string): Promise<void>;
   /** EndSessions makes a user's devices drop what they may no longer read. */
   endSessions(principal: string): Promise<void>;

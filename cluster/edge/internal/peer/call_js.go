@@ -43,7 +43,7 @@ func (c *call) run(offer string) {
 	p.workers.Go(func() { _ = c.exchangeSignals(c.ctx, nil) }) // later candidates may give a better path
 	p.serve(c.link, c.channel)
 	p.release(c.link)
-	trySend(p.lost, struct{}{})
+	trySend(p.callEnded, struct{}{})
 }
 
 // connect sends this side's offer or answer, and returns when the data channel is open.

@@ -95,7 +95,7 @@ func (p *Peers) meetingOf(invitationID uint64) *meeting {
 	defer p.mu.Unlock()
 
 	for _, m := range p.meetings {
-		if m.number == invitationID {
+		if m.invitationID == invitationID {
 			return m
 		}
 	}

@@ -55,7 +55,7 @@ func (p *Peers) start() error {
 		servers = append(servers, map[string]any{"urls": urls, "username": s.Username, "credential": s.Credential})
 	}
 
-	p.options, p.lost = map[string]any{"iceServers": servers}, make(chan struct{}, 1)
+	p.options, p.callEnded = map[string]any{"iceServers": servers}, make(chan struct{}, 1)
 	if len(servers) == 0 {
 		return nil
 	}
@@ -129,7 +129,7 @@ func (s *signaller) run(signals <-chan peering.Signal) {
 		case <-s.ctx.Done():
 		case signal := <-signals:
 			s.handleSignal(signal)
-		case <-s.lost:
+		case <-s.callEnded:
 			interval = minHelloInterval
 			hello.Reset(interval)
 		case <-hello.C:
