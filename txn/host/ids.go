@@ -223,8 +223,8 @@ func (x *execution) renewID(ctx context.Context, cause error) bool {
 }
 
 // confirmCommands returns the command, if any, that lets the ledger forget the answered outcomes of a client number.
-func (x *execution) confirmCommands(client uint64) []commit.Command {
-	if c := x.confirmation(client); c.UpTo > 0 {
+func confirmCommands(c commit.Confirm) []commit.Command {
+	if c.UpTo > 0 {
 		return []commit.Command{c}
 	}
 	return nil

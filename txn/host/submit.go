@@ -226,7 +226,7 @@ func (s *submission) decide(ctx context.Context) (v commit.Verdict) {
 		}
 
 		if !hasResult {
-			r, applied, err = s.proposeWith(ctx, cmd, s.confirmCommands(client)...)
+			r, applied, err = s.proposeWith(ctx, cmd, confirmCommands(s.confirmation(client))...)
 		}
 
 		s.branch.With(func(b *commit.Block) {
