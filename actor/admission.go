@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// Two limits on the resources that other nodes can make this node hold. work counts the admitted requests from Node.admit until
-// their handlers return, and Stop waits for it to reach zero. arrivals counts the Bulk transfers that are still being received
-// (incoming.go). Neither blocks: anything over a limit is refused.
+// This file has two limits on the resources that other nodes can make this node hold. The type work counts the admitted requests
+// from Node.admit until their handlers return, and Stop waits for it to reach zero. The type arrivals counts the Bulk transfers
+// that are still being received (incoming.go). Neither blocks: anything over a limit is refused.
 
 // work counts the requests being served, so that they can be bounded and
 // waited for.

@@ -15,9 +15,9 @@ import (
 // the payload. Data frames with the remaining bytes follow, or an abort frame. A frame's number is the id of its transfer.
 //
 // A few transfers are interleaved round-robin, one chunk at a time, so that a small transfer does not wait for a large one. The
-// others wait in a queue that is bounded in bytes. Only those chunks are in flight: data that the receiver has not read blocks
-// the writer and nothing else. The receiver either reserves memory for a whole transfer before it accepts the first byte, or
-// refuses the transfer. It never stops reading.
+// others wait in a queue that is bounded in bytes. Only the chunks of the interleaved transfers are in flight: data that the
+// receiver has not read blocks the writer and nothing else. The receiver either reserves memory for a whole transfer before it
+// accepts the first byte, or refuses the transfer. It never stops reading.
 const (
 	// chunkBytes is how much one transfer sends at a time. Writing a chunk takes little time compared with an operating system's
 	// time slice, and a long time compared with the overhead of a system call.

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Open connections outlive their certificates. So an expired certificate goes unnoticed until a restart or an election needs
+// Open connections outlive their certificates. So an expired certificate goes unnoticed until a restart or a Raft election needs
 // a new connection. This file finds the certificates whose expiry would have that effect.
 
 // Expiry says when a certificate expires.
@@ -34,10 +34,10 @@ func (e Expiry) String() string {
 
 // Certificates describes the certificates that a node's next connection will use.
 type Certificates struct {
-	// Own is the node's certificate, or an intermediate one if that is due earlier.
+	// Own is the node's certificate, or an intermediate one if the renewal of that is due earlier.
 	Own Expiry
-	// CA is the CA that is due first, of those in use: the node's own, and those of the peers that have connected since the
-	// files last changed. It is zero if none is in use.
+	// CA is the CA whose renewal is due first, of those in use: the node's own, and those of the peers that have connected since
+	// the files last changed. It is zero if none is in use.
 	CA Expiry
 	// ReloadError is the reason why the files cannot be used after a change. The node then keeps the earlier certificates.
 	ReloadError error
@@ -45,7 +45,7 @@ type Certificates struct {
 
 const (
 	certificateNotice = 30 * 24 * time.Hour
-	authorityNotice   = 90 * 24 * time.Hour // replacing a CA takes three steps on all nodes
+	authorityNotice   = 90 * 24 * time.Hour // longer, because replacing a CA takes three steps on all nodes
 )
 
 // Certificates reads the files of Config.TLS again if they have changed, and describes them. It returns nil without TLS.

@@ -16,7 +16,7 @@ type Channel uint8
 const (
 	Calls         Channel = iota // requests whose callers wait for a reply
 	Control                      // membership, leadership and outcomes of transactions: small and urgent
-	Dissemination                // changes, between replicas and between operators
+	Dissemination                // changes, between replicas and between dataflow operators
 	Bulk                         // states, snapshots, digests: up to Config.BulkLimit each, at Config.BulkRate
 	channels
 )

@@ -46,8 +46,8 @@ type Config struct {
 	// reports nothing and accepts every silo.
 	Identity Identity
 	// FirstRelease is called with the address of a silo of release 0.1, which does not identify itself. If it returns an error,
-	// the connection is refused. An administrator's command of that release is served without this check. By default, such silos
-	// are served too.
+	// the connection is refused. A connection from an administrator's tool of that release is served without this check. By
+	// default, such silos are served too.
 	FirstRelease func(addr string) error
 	// SilosOnly refuses, as a [*Foreign], to send requests and notifications to nodes that have not proved to be silos.
 	SilosOnly bool

@@ -28,13 +28,13 @@
 //
 // Control carries bootstrapping, joining, membership, probes, requests to a leader, queries about transactions, and
 // administrators' commands. Calls carries grain calls, log entries, and operations on and reads of variables. Dissemination
-// carries changes between replicas and between operators. Bulk carries the states of replicas and operators.
+// carries changes between replicas and between dataflow operators. Bulk carries the states of replicas and operators.
 //
 // A client uses Calls with the silos that it calls. It uses Control with the silo that it asks for the membership, and with the
-// silos that take part in its transactions. It uses the other two channels with the silos whose views it follows. A connection
-// between a client and a silo is closed after 30 seconds without use. Connections between silos stay open, because their loss
-// shows at once that a silo has died. Requests use the connection that the caller has opened, and replies use the connection that
-// the other side has opened.
+// silos that take part in its transactions. It uses the other two channels with the silos whose dataflow views it follows. A
+// connection between a client and a silo is closed after 30 seconds without use. Connections between silos stay open, because
+// their loss shows at once that a silo has died. Requests use the connection that the caller has opened, and replies use the
+// connection that the other side has opened.
 //
 // On Bulk, up to four transfers are interleaved in chunks of 64 KiB, so that a small transfer does not wait for a large one. The
 // receiver either reserves memory for a whole transfer or refuses it. All transfers of a node share one rate limit, because they
@@ -101,11 +101,15 @@
 //     A hello is the first envelope on each connection, and contains nothing else.
 //   - peer: here, any other node, known by its address. It need not be a device.
 //   - call: a request of this node that waits for its reply. A served request is one that this node handles.
+//   - arrival: the memory for one incoming envelope (the type arrival in serve.go).
+//   - worker: a goroutine that runs the handlers of requests (worker_pool.go).
 //   - fate ([CallError.Fate]): the outcome of a request that got no reply, either [ErrNotExecuted] or [ErrUnknown].
 //   - link: the send queue and the outgoing connection to one address on one channel.
 //   - transfer: one envelope on the Bulk channel, sent in chunks.
 //   - store: the id of a silo's data directory. It identifies the silo regardless of its address.
+//   - secret: Config.Secret, which all silos of a cluster share. To prove the secret is to prove that one knows it.
 //   - guard: the [Guard], which performs the handshakes of a node.
+//   - second port: the port after a silo's own, on which it accepts the connections of its Raft logs.
 //   - dialler, acceptor: the node that opens a connection, and the node that accepts it.
 //   - statement, proof, verdict: the parts of a handshake. The statement holds a node's identity and its intended destination,
 //     the proof is an HMAC under the cluster's secret, and the verdict is the acceptor's result code.

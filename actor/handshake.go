@@ -23,7 +23,7 @@ import (
 // Guard.dial and Guard.accept for a node's connections. The connections of the Raft
 // logs use Guard.Dial and Guard.Accept.
 //
-// A connection begins, inside TLS where there is any, with
+// A connection begins with these messages, inside TLS if that is enabled:
 //
 //	dialler:  greeting, channel (1 byte), role (1), nonce (16)
 //	acceptor: verdict (1), role (1), nonce (16)
@@ -45,13 +45,13 @@ const (
 	handshakeTimeout     = 5 * time.Second
 )
 
-// Roles.
+// The roles that a node claims in the handshake.
 const (
 	roleClient byte = iota
 	roleSilo
 )
 
-// Verdicts. Those after verdictGreeting are sent only to nodes that support statements.
+// Verdicts are the acceptor's result codes. Those after verdictGreeting are sent only to nodes that support statements.
 const (
 	verdictWelcome byte = iota + 1
 	verdictFull

@@ -20,8 +20,8 @@ import (
 //  3. The dialler checks that proof, the cluster and the store, and asks its own Identity.Meet.
 //
 // Proofs are checked, and Meet is called, only if both ends are silos. A refusal has a text and no proof. The exception is
-// verdictOldCopy, which answers every error of Meet: Identity.Refused may stop the dialler's silo, so an unauthenticated peer
-// must not be able to cause it. Guard.self is Config.Identity, and Guard.keys is nil without TLS.
+// verdictOldCopy, which is sent for every error of Meet, and has a proof: Identity.Refused may stop the dialler's silo, so an
+// unauthenticated peer must not be able to cause it. Guard.self is Config.Identity, and Guard.keys is nil without TLS.
 
 // Introduction is how a silo identifies itself when a connection begins.
 type Introduction struct {

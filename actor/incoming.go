@@ -35,7 +35,7 @@ type incoming struct {
 	reader        *bufio.Reader
 	from          origin
 	sender        string   // the sender's address, from the first envelope
-	spare         *arrival // the next envelope is decoded into it
+	spare         *arrival // the memory into which the next envelope is decoded
 	maxFrameBytes int      // the maximum size of a frame
 
 	filled bool   // a read has filled the reader's buffer
@@ -51,7 +51,7 @@ type incoming struct {
 	closedIdle bool // the sender has closed the connection with frameIdleClose, so nothing was lost
 
 	order         uint64 // the connection's sequence number among all accepted connections
-	lastRequestID uint64 // the highest id of this node's requests whose replies may arrive here; set when the sender uses a later connection
+	lastRequestID uint64 // set once the sender has a newer connection: the highest id of this node's requests whose replies may arrive here
 }
 
 // incomingTransfer is a transfer that has not been received completely.
@@ -245,7 +245,7 @@ func (in *incoming) readWhole(size int) error {
 		env.Payload = append(make([]byte, 0, len(env.Payload)), env.Payload...)
 	}
 
-	// receive reports whether it keeps the arrival. Otherwise the next envelope is decoded into the same one.
+	// receive reports whether it retains in.spare. If it does not, the next envelope is decoded into the same memory.
 	if in.node.receive(in.spare, in.from) {
 		in.spare = new(arrival)
 	}
@@ -361,7 +361,7 @@ func (in *incoming) readData(id, size uint32) error {
 	return in.addChunk(id, x, nil, b)
 }
 
-// addChunk accounts for a chunk of x, and passes x to the node when it is complete. The chunk is either in first, which take
+// addChunk accounts for a chunk of x, and passes x to the node when it is complete. The chunk is either in first, which addChunk
 // copies into x.data, or in read, which the caller has already placed there.
 func (in *incoming) addChunk(id uint32, x *incomingTransfer, first, read []byte) error {
 	if x.arrival != nil {

@@ -12,8 +12,8 @@ import (
 )
 
 // This is the sending side of the TCP transport. Any goroutine queues envelopes with link.send. The link's own goroutine dials,
-// and writes through a streamWriter (stream_writer.go) or a bulkWriter (bulk_writer.go). If the connection is lost, the requests that were
-// begun on it fail, and those still queued go to the next connection.
+// and writes through a streamWriter (stream_writer.go) or a bulkWriter (bulk_writer.go). If the connection is lost, the requests
+// that have begun on it (see call.begun) fail, and those still queued go to the next connection.
 //
 // A connection carries frames: kind (1 byte), number (4), length (4), and data. On channels other than Bulk, each envelope is one
 // frame; bulk_writer.go describes how envelopes on Bulk are split. A ping is answered by a pong, the only frame that travels in the
@@ -66,8 +66,8 @@ type link struct {
 	waiting []outgoing    // the send queue, in order
 	bytes   int           // the size of waiting, plus the envelopes that are being written
 	conn    *watchedConn  // nil while there is none
-	pings   uint32        // pings asked for by flush
-	ponged  uint32        // pings answered
+	pings   uint32        // the number of the last ping that flush has asked for
+	ponged  uint32        // the number of the last ping that was answered
 	changed chan struct{} // closed and replaced at each pong
 }
 

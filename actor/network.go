@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// The in-memory transport. Start joins a node to the Network in its Config, and the node then sends through memory.send. There
-// are no connections: memory.meet stands in for the handshake. A message goes straight to Node.receive, unless a test has cut,
-// dropped, delayed or paused its direction.
+// The in-memory transport. Start joins a node to the Network in its Config, and the node then sends through memoryTransport.send.
+// There are no connections: memoryTransport.handshake stands in for the handshake. A message goes straight to Node.receive,
+// unless a test has cut, dropped, delayed or paused its direction.
 
 // Network connects nodes within one process, in memory, for tests. Messages are copied by encoding and decoding them, so that
 // nodes share no memory. Unless it is delayed, a message is received on the sender's goroutine. The zero value is ready to use.
@@ -23,7 +23,7 @@ type Network struct {
 	rules       map[direction]rule
 	tamper      func(from, to string, s Service) (drop bool, delay time.Duration)
 	delayQueues map[route]*delayQueue
-	principals  map[string]string        // principals by address: see Certify
+	principals  map[string]string        // the names that certificates would have, by address: see Certify
 	paused      map[string]chan struct{} // by address; closed by Resume
 }
 
@@ -36,6 +36,7 @@ type route struct {
 	channel Channel
 }
 
+// rule holds the faults that a test has set for one direction.
 type rule struct {
 	drop  bool
 	delay time.Duration

@@ -46,7 +46,7 @@ type Node struct {
 
 	guard                *Guard
 	dialer               dial.Dialer
-	store                string // the store id from Config.Identity
+	store                string // the id of the silo's data directory, from Config.Identity
 	work                 work
 	workerPool           workerPool
 	bulkReservations     arrivals
@@ -115,7 +115,7 @@ type peer struct {
 		bound        peerLimit
 		link         atomic.Pointer[link] // the link that was last used; it may have ended
 	}
-	received traffic // counted only for silos
+	received traffic // what has arrived from the address; counted only for silos
 }
 
 // checkDestination returns an error if o must not be sent to who, the node that was reached at addr.
@@ -270,8 +270,8 @@ func (n *Node) Fail(addr string) {
 	}
 }
 
-// statusAbandoned answers a request that was cancelled while it was served. It lies outside the enum, because nodes of all
-// releases report such a status as ErrUnknown.
+// statusAbandoned answers a request that was cancelled while it was served. It is not a value of the protobuf enum Status,
+// because nodes of all releases report such a status as ErrUnknown.
 const statusAbandoned Status = 100
 
 // abandon cancels the requests of a peer that are being served, and replies with statusAbandoned. A new process may already have

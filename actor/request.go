@@ -47,7 +47,7 @@ func (n *Node) newCall(to Peer, s Service, size int) *call {
 	return c
 }
 
-// finishCall returns the result of c. It keeps c for reuse if the peer has replied and the transport is done with c, because
+// finishCall returns a, the result of c. It keeps c for reuse if the peer has replied and the transport is done with c, because
 // nothing else refers to c then.
 func (n *Node) finishCall(c *call, a answer) ([]byte, error) {
 	if a.replied && c.sent.Load() {

@@ -83,7 +83,7 @@ type keys struct {
 	logger   *slog.Logger
 
 	mu           sync.Mutex
-	loadedStamps [3]fileStamp // the files' stamps at the last attempt to load them
+	loadedStamps [3]fileStamp // the files' sizes and modification times at the last attempt to load them
 	cert         *tls.Certificate
 	pool         *x509.CertPool
 
@@ -210,7 +210,7 @@ func (k *keys) config() *tls.Config {
 
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*cert}, SessionTicketsDisabled: true,
-		// small records would not help: a batch is not read before it is complete
+		// Small TLS records would not help, because a batch of envelopes is not read before it is complete.
 		DynamicRecordSizingDisabled: true,
 		ClientAuth:                  tls.RequireAnyClientCert, InsecureSkipVerify: true, // VerifyConnection verifies
 		VerifyConnection: func(s tls.ConnectionState) error { return k.verify(s.PeerCertificates, pool) },

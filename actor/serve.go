@@ -61,7 +61,8 @@ func (n *Node) receive(a *arrival, from origin) (kept bool) {
 	return false
 }
 
-// recordArrival validates env and records its arrival. It reports whether env should be handled.
+// recordArrival validates env, counts it in the sender's traffic, and checks whether the sender has restarted. It reports whether
+// env should be handled.
 func (n *Node) recordArrival(env *Envelope, from origin) bool {
 	if n.stopped.Load() || !n.accepts(env, from) {
 		return false
@@ -132,7 +133,8 @@ func (n *Node) countDropped(description string, env *Envelope) {
 		slog.Int("kind", int(env.GetKind())), slog.Uint64("service", uint64(env.GetService())))
 }
 
-// admit queues a request for its handler, or refuses it. It reports whether it keeps a.
+// admit queues a request for its handler, or refuses it. It reports whether it retains a, which the transport must then not
+// reuse.
 func (n *Node) admit(a *arrival, from origin) (kept bool) {
 	env := &a.env
 	if !from.silo && from.channel == Calls {

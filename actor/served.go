@@ -27,7 +27,7 @@ type served struct {
 	waiting atomic.Pointer[stdContext] // nil until the first call of Done; then it points to std
 	std     stdContext
 
-	watcher  func() // see Watcher; nil if there is none
+	watcher  func() // the function to call when the request ends (see Watcher), or nil
 	watchers uint32 // the number of watchers so far; distinguishes a watcher from its successors
 	hasTimer bool   // a deadline timer has been started for a watcher
 }
@@ -126,7 +126,7 @@ type callKey struct {
 // servedTable holds the requests that are being served and whose callers still wait for a reply.
 type servedTable struct {
 	table[callKey, served]
-	watchedConn atomic.Bool // a call of startDeadlineTimers is scheduled
+	timerScheduled atomic.Bool // a call of startDeadlineTimers is scheduled
 }
 
 // add reports false when the request is being served already.

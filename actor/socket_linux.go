@@ -167,8 +167,8 @@ var monitor struct {
 
 var processStart = time.Now()
 
-// busy reports whether a system call may be raw. It sets the timer after busyCalls calls within busyFor, or when a call comes
-// just after the last timer.
+// busy reports whether a system call may be raw. It starts a timer that keeps the monitor awake for busyFor. It does so after
+// busyCalls calls within busyFor, or when a call comes just after the last timer.
 func busy() bool {
 	now := int64(time.Since(processStart))
 	until := monitor.until.Load()

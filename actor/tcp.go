@@ -188,8 +188,8 @@ func (t *tcp) link(addr string, ch Channel) *link {
 }
 
 // enter registers in as the current connection from its sender on its channel, unless a later connection is already registered. A
-// later connection means that the sender has lost the earlier one, so the earlier one records in lastRequestID which requests may
-// lose their replies with it. enter reports false if a client names the address of a silo.
+// connection that was accepted later means that the sender has lost the earlier one, so the earlier one records in lastRequestID
+// which requests may lose their replies with it. enter reports false if a client names the address of a silo.
 func (t *tcp) enter(in *incoming) bool {
 	t.inputsMu.Lock()
 	defer t.inputsMu.Unlock()
@@ -212,8 +212,8 @@ func (t *tcp) enter(in *incoming) bool {
 }
 
 // leave is called when an incoming connection has ended. It cancels the requests that came over it, and fails this node's
-// requests whose replies would have come over it. After an idle close it does neither. The end of an impostor's connection fails
-// no request of this node.
+// requests whose replies would have come over it. After an idle close it does neither. The end of the connection of an impostor,
+// a client that names an address which is not its own, fails no request of this node.
 func (t *tcp) leave(in *incoming) {
 	n := t.node
 	ch := in.from.channel

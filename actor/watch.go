@@ -49,8 +49,8 @@ func (w *Watcher) AfterFunc(f func()) (stop func() bool) {
 	number := s.watchers
 	s.mu.Unlock()
 
-	// One timer serves all requests of the node. watched reports whether it is set.
-	if t := s.table; !t.watchedConn.Load() && !t.watchedConn.Swap(true) {
+	// One timer serves all requests of the node. t.timerScheduled reports whether it is scheduled.
+	if t := s.table; !t.timerScheduled.Load() && !t.timerScheduled.Swap(true) {
 		time.AfterFunc(watchTimerDelay, t.startDeadlineTimers)
 	}
 
@@ -73,7 +73,7 @@ func (s *served) endsSoon() bool { return time.Until(s.deadline) <= 2*watchTimer
 // startDeadlineTimers starts a deadline timer for each watched request that has none, so that its watcher is notified at the
 // deadline.
 func (t *servedTable) startDeadlineTimers() {
-	t.watchedConn.Store(false) // clear this first, so that a request that is missed below sets it again
+	t.timerScheduled.Store(false) // clear this first, so that a request that is missed below sets it again
 	var all []*served
 
 	// This deletes nothing. It only lists the requests.

@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An Envelope uses the standard protobuf encoding. formatc generates a codec for it, because every message passes through it:
-// encoding allocates nothing, and decoded fields point into the input.
+// An Envelope uses the standard protobuf encoding. The project's generator formatc generates a codec for it, because every
+// message passes through it: encoding allocates nothing, and decoded fields point into the input.
 //
 //pb:message Envelope Envelope described cast given=knownText unknown=skipField 1=Codec 2=Kind 3=Id 4=Service 5=Sender,get=c.read
 //pb:fields 6=SenderIncarnation,fixed 7=TargetIncarnation,fixed 8=Remaining 9=Status 10=Payload 11=Text,get=c.read 12=Size 13=Limit

@@ -231,9 +231,10 @@ func (o *Operator) Remove(ctx context.Context, name string, force bool, progress
 	})
 }
 
-// ReturnRights lets the other silos use a removed store's rights to bounded counters. The cluster does that automatically only if
-// the store's silo was drained or shut down gracefully. Any other silo may still be running: make sure that it is not. Amounts
-// that it has consumed without telling another silo can then be consumed again.
+// ReturnRights lets the other silos use a removed store's rights to bounded counters, which are the amounts that only this store
+// was allowed to subtract. The cluster does that automatically only if the store's silo was drained or shut down gracefully. Any
+// other silo may still be running: make sure that it is not. Amounts that it has consumed without telling another silo can then
+// be consumed again.
 //
 // Errors: *NoSilo; *Refused with ErrUnknownSilo, ErrAlive if the store was not removed, ErrNotNow, ErrNotOperator.
 func (o *Operator) ReturnRights(ctx context.Context, store string) error {
@@ -248,7 +249,7 @@ func (o *Operator) ReturnRights(ctx context.Context, store string) error {
 type siloCommand struct {
 	*Operator
 	command, name string
-	exact         bool // an address that several stores have is ambiguous, even if only one of them is alive
+	exact         bool // if set, an address that several stores have is ambiguous, even if only one of them is alive
 	progress      func(Progress)
 
 	silo  SiloReport // the target silo, as it was when it was found
@@ -430,8 +431,8 @@ func (w *siloCommand) waitUntil(ctx context.Context, pending func(SiloReport) st
 }
 
 // Init bootstraps a cluster from silos that are waiting to join one, because their Config.Join is not a list of the bootstrap
-// silos and they have no Expect. addrs are the advertised addresses of all bootstrap silos. Init first asks each silo, and does
-// nothing unless all of them can bootstrap the cluster. It returns the cluster's id when all of them have done so.
+// silos and they have no Config.Expect. addrs are the advertised addresses of all bootstrap silos. Init first asks each silo, and
+// does nothing unless all of them can bootstrap the cluster. It returns the cluster's id when all of them have done so.
 //
 // Errors: *Refused with ErrUnreachable, ErrFounded if a silo already belongs to a cluster, ErrWrongList if the list lacks a
 // silo's own address or the silo cannot bootstrap a cluster with it, ErrNotNow, ErrNotOperator; *Unfinished, after which the

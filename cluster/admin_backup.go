@@ -24,12 +24,13 @@ import (
 // capture: all silos pause applying the ledger, advance to the position of the furthest silo, take a snapshot there, and resume.
 // The capture is retried if a silo did not stay at that position, or if the set of silos has changed. The second phase pulls the
 // captured parts in chunks, and writes them with package backup: the ledger from one silo, the variables merged from all silos,
-// the events, and the stored files.
+// the events of streams, and the stored files.
 
 // ErrIncomplete is the Cause of a [*Refused] if a backup would lack data that only a silo that is down has.
 var ErrIncomplete = errors.New("a silo that keeps variables is down")
 
-// ErrBackupBase means that the base of an incremental backup is missing, damaged, replaced, or from another cluster.
+// ErrBackupBase means that the base of an incremental backup, the earlier backup that it builds on, is missing, damaged,
+// replaced, or from another cluster.
 var ErrBackupBase = backup.ErrBase
 
 // ErrLostFile is the Cause of a [*Refused] if the bytes of some stored files are missing, damaged or unreadable. The backup is
@@ -168,7 +169,7 @@ func (b *backupRun) keepCapturesAlive(ctx context.Context) (stop func()) {
 	var group sync.WaitGroup
 	group.Go(func() {
 		for backoff.Sleep(ctx, keepAliveInterval) {
-			// a pull with sequence number 0 is refused, but counts as a use
+			// A pull with sequence number 0 is refused, but the silo counts it as a use of its capture.
 			_, _ = b.askAll(ctx, link.BackupRequest{Op: link.BackupPull, Part: link.BackupOwed})
 		}
 	})
@@ -192,8 +193,8 @@ type backupRun struct {
 	missing    []string
 	taken      time.Time
 	position   uint64
-	prepared   bool   // the silos were asked for their events
-	archiver   string // the silo that has prepared the events, if any
+	prepared   bool   // prepare has finished asking the silos for the events of streams
+	archiver   string // the silo that has the events of streams ready to be pulled, if any
 	prepareErr error  // the reason why no silo could prepare the events
 	filesSilo  string // the silo that sends the bytes of stored files, if there are any
 
@@ -307,8 +308,8 @@ func (b *backupRun) capture(ctx context.Context) error {
 // a minute to report that.
 const prepareRounds = 2
 
-// prepare makes one silo prepare the events of streams. It does so once per backup, however many capture attempts there are. A
-// partial backup continues without the events if no silo can get them.
+// prepare makes one silo get the events of streams ready to be pulled. It does so once per backup, however many capture attempts
+// there are. A partial backup continues without the events if no silo can get them.
 func (b *backupRun) prepare(ctx context.Context) error {
 	start := time.Now()
 	for round := 1; !b.prepared; round++ {
@@ -397,7 +398,8 @@ func (b *backupRun) pauseAndCapture(ctx context.Context) error {
 	return err
 }
 
-// leaders lists the silos that lead ledgers 1 and up, if there are several. The leader of ledger 0 must take part too.
+// leaders lists the silos that lead ledgers 1 and up, if there are several. held has the silos' replies to BackupHold. The leader
+// of ledger 0 must take part too.
 func (b *backupRun) leaders(held []*link.BackupReply) (addrs []string, err error) {
 	if len(held) == 0 || held[0].Ledgers == 0 {
 		return nil, nil

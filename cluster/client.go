@@ -29,8 +29,9 @@ import (
 )
 
 // A client that dials silos. Connect starts a node, finds the membership (membership.go), and assembles the client: a router for
-// calls, a client for variables, a transaction coordinator, a follower of views, and observers. The application reaches all of
-// them through one entry point, an engine.Door. Close stops them. websocket.go creates WebSocket clients.
+// calls, a client for variables, a transaction coordinator, a follower of dataflow views, and the observers, which are objects
+// that grains can call back. The application reaches all of them through one entry point, an engine.Door. Close stops them.
+// websocket.go creates WebSocket clients.
 
 // Config says which cluster a client connects to, and how.
 type Config struct {
@@ -49,7 +50,7 @@ type Config struct {
 	// ObserversLost is called when the observers of a WebSocket client have ended, because it has reconnected to another silo, or
 	// after more than 10 seconds. Register the observers again in this function. It runs on a goroutine of its own.
 	ObserversLost func()
-	// Grains are the variables and operators that the client uses: what the Shared functions of your packages return.
+	// Grains are the variables and dataflow operators that the client uses: what the Shared functions of your packages return.
 	// Calling grains does not require it.
 	Grains []grains.Kind
 	// Listen is the host:port at which silos send their answers. Default: any free port of 127.0.0.1. A client on
@@ -141,7 +142,7 @@ func (c Config) kinds() (map[string]wire.Kind, error) {
 		kinds[k.Name()] = k
 	}
 
-	kinds[record.Name] = record.Kind() // dataflow.Unmoved reads it
+	kinds[record.Name] = record.Kind() // the kind in which processes record their writes; dataflow.Unmoved reads it
 	return kinds, nil
 }
 
@@ -371,8 +372,9 @@ func (c *clientState) register(ctx context.Context) error {
 
 // route makes a call at the silo that owns the grain.
 func (c *clientState) route(ctx context.Context, grain wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) (err error) {
-	// A barred client does not queue a one-way call. The router refuses it below, so that the caller gets the error.
-	// An ordered call goes to the outbox only inside a transaction, to be refused.
+	// A barred client (see setBarred) does not queue a one-way call in the outbox. The router refuses it below, so that the
+	// caller gets the error. A call of an ordered method (wire.IsOrdered) goes to the outbox only inside a transaction, where the
+	// outbox refuses it.
 	if inv.Traits().OneWay && c.entryPoint.Barred() == nil && (!wire.IsOrdered(inv.Method()) || wire.BlockOf(ctx) != nil) {
 		err := c.outbox.Send(ctx, grain, inv, func(ctx context.Context) error { return c.router.Call(ctx, "", grain, inv, link.Calling{}) })
 		if err == nil && !inv.Traits().Stream {
@@ -480,7 +482,7 @@ func (c *Client) Close() error {
 // deregister tells the silos to forget the outcomes of this client's transactions. If the message is lost, they forget them
 // later.
 func (c *clientState) deregister(ctx context.Context) {
-	if c.entryPoint.Barred() != nil { // its number may be another client's now
+	if c.entryPoint.Barred() != nil { // its number from register may belong to another client now
 		return
 	}
 

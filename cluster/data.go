@@ -80,7 +80,7 @@ type KeyPage struct {
 	Next string // the first key of the next page; empty on the last one
 }
 
-// Keys lists the grains, variables or runs of a kind that have stored something. A provider may add grains that have stored
+// Keys lists the grains, variables or saga runs of a kind that have stored something. A provider may add grains that have stored
 // nothing. A page of variables, or of states at a provider, reads all keys of its kind: to read everything, take a backup and use
 // [OpenBackup].
 func (d *Data) Keys(ctx context.Context, q KeyQuery) (KeyPage, error) {
@@ -106,9 +106,9 @@ func (d *Data) Get(ctx context.Context, kind, key string) iter.Seq2[Record, erro
 	return d.reader().Get(ctx, kind, key)
 }
 
-// EncodeRepair converts JSON to the encoding of a run's data, or of a signal's value if signal is not "". It stores nothing:
-// siloctl sagas repair passes the result to the run. The JSON must be complete, and have the version in which [Data.Get] shows the
-// value that it replaces. A program that has the saga's types calls Repair of txn.Run instead.
+// EncodeRepair converts JSON to the encoding of the data of a saga's run, or of a signal's value if signal is not "". It stores
+// nothing: siloctl sagas repair passes the result to the run. The JSON must be complete, and have the version in which [Data.Get]
+// shows the value that it replaces. A program that has the saga's types calls Repair of txn.Run instead.
 func (d *Data) EncodeRepair(ctx context.Context, saga, id, signal string, value json.RawMessage) ([]byte, error) {
 	return d.reader().EncodeRepair(ctx, saga, id, signal, value)
 }
@@ -120,7 +120,7 @@ func (d *Data) Query(ctx context.Context, kind, key, query string) (json.RawMess
 	return d.reader().Query(ctx, kind, key, query)
 }
 
-// ErrNoProvider is an error of [Data.All].
+// ErrNoProvider is the error of [Data.All] if no silo can read the states that a provider keeps for the kind.
 var ErrNoProvider = errors.New("no silo hosts the kind with its saved states and their schema")
 
 // All is Get for each key of a kind in Elsewhere. It ends with ErrNoProvider where Get would show only what the ledger has.
@@ -173,8 +173,8 @@ func (d *Data) reader() records.Reader {
 // meanwhile.
 const recordsTimeout, feedTimeout = time.Minute, 15 * time.Second
 
-// A request's timeout grows by recordsTimeout for each bytesPerTimeout of its size, because a put of a large variable takes many
-// writes.
+// A request's timeout grows by recordsTimeout for each bytesPerTimeout of its size, because a put (Data.Put) of a large variable
+// takes many writes.
 const bytesPerTimeout = 4 << 20
 
 // ask sends r to the silo at the address first, unless that is empty, and then to each silo in turn until one answers. If a silo

@@ -11,7 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 )
 
-// DeletedAccounts lists the accounts that grains.DeleteAccount has deleted, and that are not erased yet.
+// DeletedAccounts lists the accounts that grains.DeleteAccount has deleted, and that are not erased yet. The cluster erases
+// deleted accounts periodically, in batches.
 //
 //	Count       int              // of all such accounts
 //	Accounts    []DeletedAccount // the oldest 100

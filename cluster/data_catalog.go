@@ -47,7 +47,7 @@ type (
 // Catalog describes what a cluster or a backup can store.
 type Catalog struct{ kinds *records.Catalog }
 
-// StoredKind is a grain, a variable or a saga.
+// StoredKind describes a kind of stored data: a grain, a variable or a saga.
 type StoredKind struct {
 	Name string `json:"name"`
 	Is   string `json:"is"` // "grain", "variable" or "saga"
@@ -56,7 +56,7 @@ type StoredKind struct {
 	States []StoredState `json:"states,omitempty"`
 }
 
-// StoredState is a field of a grain.
+// StoredState describes a field of a grain that is stored.
 type StoredState struct {
 	Name    string   `json:"name"`
 	Is      string   `json:"is"`      // "txn.State", "grains.State" or "grains.Journal"
@@ -162,7 +162,7 @@ func (c Catalog) IsView(name string) bool {
 	return ok
 }
 
-// Checked is a record that can be put. It has the full names of its kind and its state.
+// Checked is a record that can be stored with [Data.Put]. It has the full names of its kind and its state.
 type Checked struct {
 	Record Record
 	// Lacks names the parts that its JSON leaves out, such as "value.age, value.address.town". Such a record can only create a
@@ -224,7 +224,8 @@ func (b *BackupData) Records(kinds ...string) iter.Seq2[Record, error] {
 	return b.files.Records(kindFilter(kinds))
 }
 
-// Converted is [BackupData.Records] for a fresh backup of this cluster. The silos convert the migrated values of variables.
+// Converted is [BackupData.Records] for a recent backup of this cluster. The silos convert the values of variables that have an
+// earlier version.
 func (d *Data) Converted(ctx context.Context, b *BackupData, kinds ...string) iter.Seq2[Record, error] {
 	return b.files.Converted(ctx, d.ask, kindFilter(kinds))
 }

@@ -25,10 +25,11 @@ import (
 //  5. StepPurge, at each silo: the silo replaces the files that still have the deleted bytes.
 //  6. StepRegions, after a global variable: a silo says which other regions have not confirmed yet.
 //
-// A silo that starts or fetches a ledger during the purge may get old files from a silo that has not purged yet. Its stamp, a
-// token that the silo reports, changes in both cases. So a survey (StepSurvey) reads all stamps before and after the purge, and
-// the purge is repeated if one has changed. Anything that a step cannot erase is listed in Erasure.Remains, and the erasure
-// continues. A records.Grain is any kind with a key.
+// A silo that starts or fetches a ledger during the purge may get old files from a silo that has not purged yet. Each silo
+// reports a stamp, which is a token that changes when the silo starts or fetches a ledger. So a survey (StepSurvey) reads all
+// stamps before and after the purge, and the purge is repeated if one has changed. Anything that a step cannot erase is listed in
+// Erasure.Remains, and the erasure continues. Despite its name, a records.Grain identifies a key of any kind, not only of a
+// grain.
 
 // ErrNotErased means that the keys are deleted, and that some files may still have their bytes. [Erasure.Remains] says which.
 var ErrNotErased = errors.New("the keys are deleted, but not erased everywhere")
@@ -51,7 +52,7 @@ type EraseOptions struct {
 
 // Erasure describes how far [Data.Erase] has come. It contains no key.
 type Erasure struct {
-	// Erased reports that no log, snapshot or table of any silo has what the keys had stored.
+	// Erased reports that no log, snapshot or database file of any silo has what the keys had stored.
 	Erased bool `json:"erased"`
 	// Deleted counts the records of each key, in their order. It is 0 for a key that had stored nothing.
 	Deleted []int `json:"deleted"`
@@ -97,8 +98,8 @@ type RegionErasure struct {
 //   - The record of a finished run.
 //   - A file, with the bytes of the files that it has replaced and of broken uploads.
 //   - The events of a key of a stream, and their dead letters.
-//   - All kept replies of transactions, and all reasons why changes of devices were denied. The ledger does not know whose data
-//     they contain.
+//   - All replies of transactions that the ledger keeps for retried calls, and all reasons why changes of devices were denied.
+//     The ledger does not know whose data they contain.
 //
 // So a call that committed before the erasure and is repeated after it gets txn.ErrReplyLost. So does a repeated HTTP
 // request to an erased grain, unless it had failed: then it gets a plain error that says so. None runs again. A device
@@ -109,9 +110,9 @@ type RegionErasure struct {
 //
 // A global variable is erased in all linked regions, which also drop their kept replies: see [RegionErasure].
 //
-// Each silo in turn rewrites the tables around the keys, and takes two snapshots of each ledger. For a variable it also rewrites
-// the records of all processes. With several ledgers, a silo first fetches each ledger of which it was once a replica. Silos log
-// each step with the kinds and the caller's address and name, and without the keys.
+// Each silo in turn rewrites the database files whose key ranges include the keys, and takes two snapshots of each ledger. For a
+// variable it also rewrites the records of all processes. With several ledgers, a silo first fetches each ledger of which it was
+// once a replica. Silos log each step with the kinds and the caller's address and name, and without the keys.
 func (d *Data) Erase(ctx context.Context, keys []EraseKey, o EraseOptions) (Erasure, error) {
 	e := eraseRun{Data: d, EraseOptions: o, Erasure: Erasure{Deleted: []int{}, Silos: []string{}}}
 	err := e.check(ctx, keys)

@@ -14,7 +14,8 @@ import (
 
 // Writing stored values for an administrator. Put and Import check the records against the catalog, and send them in batches with
 // Data.ask (data.go). A record's Tag identifies the value that it may replace. If the answer for a record is lost, Import sends
-// it again with the tag Doubted, which only compares. So no record is stored twice.
+// it again with the tag Doubted, which makes the silo only compare the record with the stored value. So no record is stored
+// twice.
 
 // Absent is the [Record.Tag] of a state that is not stored.
 const Absent = records.Absent
@@ -28,7 +29,7 @@ var ErrChanged = errors.New("the state has changed since it was read")
 // PutOutcome is the outcome of putting a record.
 type PutOutcome = records.Outcome
 
-// The outcomes.
+// The values of a PutOutcome.
 const (
 	// Created: the state was not stored before.
 	Created = records.Created

@@ -97,6 +97,13 @@ package cluster
 //   - membership log: the Raft log that decides which silos exist. The other Raft logs are the ledgers.
 //   - view, in unexported names: a version of the membership, a view.Table.
 //   - store: a silo's data directory, whose id identifies the silo.
+//   - node: an actor.Node, the network endpoint of a client or an Operator. In a Flow, a node is a vertex of the dataflow graph.
+//   - session: a WebSocket client's connection to a silo (package session).
+//   - voter: a store that votes in a Raft log.
+//   - handover: a leaving silo's transfer of its variables to the silos that stay.
+//   - kind: one declared type of grain, or one declared variable, family or saga. Its schema describes what it stores.
+//   - stored file: a file that the application keeps with package grains/files.
+//   - observer: an object in a client that grains can call back.
 //   - seed: the address of a silo, from Config.Silos.
 //   - order, in exported names: an administrator's command, such as drain or erase.
 //   - inspection: one round of asking all silos for their reports. A silo that does not answer is silent.

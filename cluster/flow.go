@@ -4,8 +4,8 @@ import "fmt"
 
 // The public types of the dataflow graph in a Report. inspect_flow.go builds them from the silos' reports.
 
-// Flow is the dataflow graph that runs in a cluster. It lacks the readers in clients, and what runs on silos that are
-// Silent or have an OlderBuild.
+// Flow is the dataflow graph that runs in a cluster. It lacks the readers in clients, and what runs on silos that did not answer
+// (SiloReport.Silent) or cannot report it (SiloReport.OlderBuild).
 type Flow struct {
 	// Declared is the largest number of operators in any silo's build. An operator starts only when it gets its first reader.
 	Declared int        `json:"declared"`
@@ -16,10 +16,12 @@ type Flow struct {
 // FlowID names a node of a Flow.
 type FlowID struct {
 	Name string `json:"name"` // as it was declared
-	// Part is which of the Parts of a split node this is, from 1. Both are 0 for a whole output.
+	// Part is which of the Parts of a split node this is, from 1. A split node is one whose work is divided into several parts.
+	// Both fields are 0 for a node that is not split.
 	Part  int `json:"part,omitempty"`
 	Parts int `json:"parts,omitempty"`
-	// Local reports whether the silo computes the output from its own replicas, for readers that are cut off.
+	// Local reports whether the silo computes the output from its own replicas, for readers that cannot reach the silo that
+	// usually computes it.
 	Local bool `json:"local,omitempty"`
 	// Copy reports whether this is the copy of the output that the readers on the silo share.
 	Copy bool   `json:"copy,omitempty"`
@@ -69,8 +71,8 @@ type FlowEdge struct {
 	From  FlowID    `json:"from"`
 	To    FlowID    `json:"to"`
 	State FlowState `json:"state"`
-	// Rate is how many elements per second were added or removed between the two samples. Snapshots do not count. It is nil
-	// unless both samples have the edge.
+	// Rate is how many elements per second were added or removed between the two samples that the inspection takes
+	// (Inspection.Flow). Transfers of a whole output do not count. It is nil unless both samples have the edge.
 	Rate *float64 `json:"elements_per_s,omitempty"`
 	// Lag is how many seconds the last change took from its arrival at the receiver's silo until it was applied, and 0 on
 	// an idle edge. On an edge that is behind, it is at least the time since the receiver was known to be up to date.
@@ -85,7 +87,7 @@ const (
 	FlowRunning  FlowState = "running"
 	FlowStarting FlowState = "starting" // the node has no output yet
 	FlowBehind   FlowState = "behind"   // it has not been known to be up to date for over a second
-	FlowCutOff   FlowState = "cut off"  // an upstream node is unreachable; detected only if all sources are Everywhere
+	FlowCutOff   FlowState = "cut off"  // an upstream node is unreachable; detected only if all sources are replicated on all silos
 	FlowFailed   FlowState = "failed"   // the node has failed, and is being retried
 	FlowClosed   FlowState = "closed"   // the edge leads to a node that has failed
 	FlowAbsent   FlowState = "absent"   // the node is requested, but does not run on its silo

@@ -43,7 +43,8 @@ type Report struct {
 	UnreachedLedgerLeader string `json:"unreached_ledger_leader,omitempty"`
 	// Ledgers lists the ledgers that hold transactional state, if the cluster has several. LedgerLeader then leads ledger 0.
 	Ledgers []LedgerReport `json:"ledgers,omitempty"`
-	// Relocations are the kinds of grains whose placement has followed their transactions, sorted by name.
+	// Relocations are the kinds of grains whose grains the cluster has moved automatically because of their transactions, sorted
+	// by name.
 	Relocations []Relocation `json:"relocations,omitempty"`
 	// Region has the links from other regions, and is nil without any. Each link that does not work is one of the Warnings.
 	Region *RegionReport `json:"region,omitempty"`
@@ -59,8 +60,8 @@ type Report struct {
 	Troubles []Trouble `json:"troubles,omitempty"`
 	// Flow is the dataflow graph, if the Inspection asked for it. Its nodes that have failed or are cut off are Problems.
 	Flow *Flow `json:"flow,omitempty"`
-	// Kinds and Undeclared are sorted by name, and are present if the Inspection asked for the Schema. Undeclared data is not a
-	// problem.
+	// Kinds and Undeclared are sorted by name, and are present if the Inspection asked for the Schema. Undeclared data, whose
+	// kind no live silo declares, is not a problem.
 	Kinds      []KindReport `json:"kinds,omitempty"`
 	Undeclared []Undeclared `json:"undeclared,omitempty"`
 }

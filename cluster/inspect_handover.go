@@ -2,8 +2,8 @@ package cluster
 
 import "github.com/martinelli-go/martinelli/cluster/view"
 
-// A dead silo may have the only copy of some writes, unless it has handed its variables over. Consistency levels and full
-// backups then need it, so the status is unhealthy and a drain fails.
+// A dead silo may have the only copy of some writes, unless it has handed its variables over. Consistency levels and full backups
+// then need that silo, so the status is unhealthy and a drain fails.
 
 // lacksHandover reports whether a dead silo is still a member, and has not handed its variables over.
 func (s *SiloReport) lacksHandover() bool {

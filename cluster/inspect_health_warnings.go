@@ -30,21 +30,23 @@ import (
 //   - view: An operator has failed or hangs, a source or an index leaves out keys that it cannot read or reach, or a silo cannot
 //     follow a view. Operators start only when somebody reads their view, but a failed operator is retried about once a minute. A
 //     source that has refused a change of a variable lacks that change, and is reported until it restarts.
-//   - migration: A backfill or a move of states fails, as a whole or for some values.
+//   - migration: A backfill (the background conversion of stored values) or a move of states fails, as a whole or for some
+//     values.
 //   - transaction: For 15 seconds, older transactions have aborted at least ten retries per second on one silo, and at least half
 //     as many retries as first attempts. The name is a kind that the aborted attempts have called. The warning ends about ten
 //     seconds after the contention. Transactions that a client coordinates itself are not counted.
 //   - timer: The last tick has failed.
 //   - service: A silo.Service fails repeatedly, within ten minutes each time.
 //   - silo: Its clock is more than a second off, its disk does not respond, another silo has ended because its disk stalled, the
-//     rights of a removed silo to bounded counters are held back, a backup was restored twice, slots cannot be rebalanced by
-//     load, logins cannot be checked, requests of friends fail, its housekeeping fails, or only some silos have a DataDir. Or the
-//     ledger elects no leader, which is also a problem. Or the silo is flapping: it was removed again within a minute of its
-//     readmission. That warning ends when the silo has been a member for a minute, or is restarted. Each silo compares its clock
-//     with up to six others every 15 seconds; if there are two silos, both report the difference. [Inspect] compares all clocks
-//     itself, and reports a wrong clock as a problem. The name certificate means that the silo's certificate or a CA in use has
-//     expired or soon will, or that its TLS files have changed and cannot be used. Soon means within 30 days, or 90 for a CA, and
-//     within the last tenth of the lifetime.
+//     rights of a removed silo to bounded counters cannot be used until [Operator.ReturnRights] is called, a backup was restored
+//     twice, slots cannot be rebalanced by load, logins cannot be checked, the requests that devices make for their friends
+//     (devices of other principals) fail, its housekeeping fails, or only some silos have a DataDir. Or the ledger elects no
+//     leader, which is also a problem. Or the silo is flapping: it was removed again within a minute of its readmission. That
+//     warning ends when the silo has been a member for a minute, or is restarted. Each silo compares its clock with up to six
+//     others every 15 seconds; if there are two silos, both report the difference. [Inspect] compares all clocks itself, and
+//     reports a wrong clock as a problem. The name "certificate" means that the silo's certificate or a CA in use has expired or
+//     soon will, or that its TLS files have changed and cannot be used. Soon means within 30 days, or 90 for a CA, and within the
+//     last tenth of the lifetime.
 //   - network: One silo has had no answer from another for ten seconds, to requests or to Raft heartbeats. The name has both
 //     addresses. This is also a problem. Each silo pings two others per second, each at most every four seconds, and waits three
 //     seconds for the answer. So a broken link is reported within 30 seconds in a cluster of up to 30 silos.

@@ -2,7 +2,8 @@ package cluster
 
 import "github.com/martinelli-go/martinelli/cluster/link"
 
-// Relocation is the last move of a kind of grains whose placement follows its transactions. See silo.Config.FixedPlacement.
+// Relocation is the last move of a kind of grains that the cluster places automatically, depending on their transactions: either
+// at the leader of their ledger, or spread over all silos. See silo.Config.FixedPlacement.
 type Relocation struct {
 	Kind string `json:"kind"`
 	// WithLedger reports whether each grain is on the silo that leads its ledger. Otherwise the grains are spread again.

@@ -11,7 +11,7 @@ import (
 )
 
 // The part of an inspection (inspect.go) that Inspection.Schema asks for. The kinds come from the silo with the newest
-// membership. Each silo counts the undeclared data of its own replicas, and those counts are merged.
+// membership. Each silo counts the undeclared data (see Undeclared) of its own replicas, and those counts are merged.
 
 // KindReport is a kind that has run in the cluster.
 type KindReport struct {

@@ -17,7 +17,8 @@ import (
 
 // checkVoters adds a problem for each log that has fewer voters than the serving silos allow.
 func (in *inspection) checkVoters(out *Report, layout view.Ledgers) {
-	// With uneven zones, the logs that are on all silos are limited to three voters: see view.Electorate.
+	// With zones, the membership log and ledger 0 may be limited to three voters, so that no zone has the majority: see
+	// view.Electorate.
 	maxVoters := 5
 	if slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.Zone != "" }) {
 		maxVoters = 3

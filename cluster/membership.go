@@ -14,10 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// How a client that dials silos finds its cluster, and follows its membership (a view). Connect calls find. After that the
-// goroutine of watchViews polls one silo, and the router calls awaitView when a call needs a newer membership (membership_search.go). If
-// only silos of another cluster answer, or silos that have been rolled back to an earlier state (rollback_detection.go), the client refuses
-// everything with ErrOtherCluster.
+// How a client that dials silos finds its cluster, and follows its membership (a view). Connect calls findCluster. After that the
+// goroutine of watchViews polls one silo, and the router calls awaitView when a call needs a newer membership
+// (membership_search.go). If only silos of another cluster answer, or silos that have been rolled back to an earlier state
+// (rollback_detection.go), the client refuses everything with ErrOtherCluster.
 
 // findCluster asks the seeds for a view in which some silo is up.
 func (c *clientState) findCluster(ctx context.Context) error {
@@ -69,7 +69,8 @@ func (c *clientState) fetchServing(ctx context.Context, addr string) error {
 
 var errBootstrapping = errors.New("the cluster is still being bootstrapped, or its silos are starting")
 
-// fetchNewer fetches a newer view from the silo at addr, if that silo has one. The flags are link.ViewIfLeased and link.ViewWait.
+// fetchNewer fetches a newer view from the silo at addr, if that silo has one. With the flag link.ViewIfLeased, only a silo that
+// has a lease answers. With link.ViewWait, the silo waits briefly for a newer view.
 func (c *clientState) fetchNewer(ctx context.Context, addr string, flags ...byte) error {
 	return c.fetch(ctx, addr, flags, func(v *view.Table) error {
 		if current := c.views.Current(); current != nil && !related(current, v) {

@@ -24,7 +24,8 @@ const (
 	// liveHeadStart is how long a search asks only the live members. If none has answered by then, it also asks the seeds and the
 	// dead members.
 	liveHeadStart = 200 * time.Millisecond
-	// maxViewWait is how long a call waits for a newer membership before it is tried again. Its silo may have recovered.
+	// maxViewWait is how long a call waits for a newer membership before it is tried again. The silo that it was sent to may have
+	// recovered by then.
 	maxViewWait = 200 * time.Millisecond
 	// A silo of release 0.5, or one with too many waiting clients, answers at once. It is polled with exponential backoff.
 	minPollDelay = 5 * time.Millisecond

@@ -15,7 +15,8 @@ import (
 // Operator.Migrations asks all live silos concurrently, over link.ServiceMigrations. Several silos report the same migration. The
 // entry with the worst phase is kept, with the failures from all silos.
 
-// Migration describes how far the stored values of one kind are converted to a new version, or moved to another provider.
+// Migration describes how far the stored values of one kind are converted to a new version, or moved to another provider. The
+// backfill is the background work that converts or moves them.
 //
 //	Kind      string
 //	Part      string             // the name of a state or a signal, "data" for a saga, or "event" for a stream; "" for a move
@@ -33,7 +34,7 @@ const (
 	MigrationWaiting = link.MigrationWaiting // usually for silos with another build or Config
 	MigrationRunning = link.MigrationRunning
 	MigrationFailing = link.MigrationFailing // some values have failed, and are being retried
-	MigrationOnUse   = link.MigrationOnUse   // no backfill reaches the values, so it never finishes
+	MigrationOnUse   = link.MigrationOnUse   // values are converted only on use: no backfill reaches them, so it never finishes
 	MigrationDone    = link.MigrationDone
 )
 

@@ -15,7 +15,7 @@ import (
 // RegionReport describes a cluster that is linked with others: see silo.Region.
 type RegionReport struct {
 	Name string `json:"name"`
-	// LogBytes is the size of the global writes that are kept for other regions, and LogLimit their bound.
+	// LogBytes is the size of the writes to global variables that are kept for other regions, and LogLimit their bound.
 	LogBytes uint64       `json:"log_bytes"`
 	LogLimit uint64       `json:"log_limit"`
 	Links    []LinkReport `json:"links"` // sorted by region
@@ -36,7 +36,7 @@ type LinkReport struct {
 	Behind uint64 `json:"behind"`
 	Ahead  uint64 `json:"ahead"`
 	// ErasureDue reports whether the other region has yet to confirm an erasure: see [Data.Erase]. It never covers the region in
-	// which the erasure was requested: there the result of that call counts.
+	// which the erasure was requested. Whether that region has erased is in the result of Data.Erase.
 	ErasureDue bool `json:"erasure_due,omitempty"`
 	// ErasureUnknown reports that no leader of the ledger could tell whether an erasure is due, as during a restart. ErasureDue
 	// is then true too, so that nobody mistakes an erasure for complete.

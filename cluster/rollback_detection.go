@@ -17,7 +17,7 @@ import (
 //
 //  1. The client sends the marks that it has seen (encodeQuery).
 //  2. The silo answers with a verdict and marks of the current state. device.Same means that the cluster has all states that were
-//     named. Each greater verdict means that it was rolled back, was restored, or is another cluster.
+//     named. A verdict with a greater value than Same means that it was rolled back, was restored, or is another cluster.
 //  3. After Same, the client drops the marks that the new ones supersede (Confirm), and keeps the new ones (Note). Otherwise it
 //     keeps its marks, and refuses all calls until a silo answers Same.
 //

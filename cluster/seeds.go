@@ -19,8 +19,8 @@ import (
 // NoSilo is the error of [Connect] and [Inspect] when no silo answered. It wraps the context's error, or an
 // *actor.Foreign for each silo that belongs to another cluster or does not accept the client as part of its own.
 type NoSilo struct {
-	// Reasons says for each address why there was no answer. If a source yielded no addresses, or no new ones, the
-	// reason is under the name of the source.
+	// Reasons says for each address why there was no answer. If the discovery source (package discovery) yielded no addresses, or
+	// no new ones, the reason is under the name of the source.
 	Reasons map[string]string
 	Cause   error
 }

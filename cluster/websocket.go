@@ -20,8 +20,8 @@ import (
 )
 
 // The client whose Config.Silos are URLs. It has no node and no membership. Package remote keeps one WebSocket session open, and
-// the silo at the other end routes the client's calls. Package mirror keeps the client's copies of what it follows. Each new
-// session must reach the same cluster, which must not have been rolled back (rollback_detection.go).
+// the silo at the other end routes the client's calls. Package mirror keeps the client's copies of the dataflow views that it
+// follows. Each new session must reach the same cluster, which must not have been rolled back (rollback_detection.go).
 
 // ErrOffline means that a WebSocket client has sent nothing, because it has no session with a silo. It is a grains.ErrNotExecuted
 // too.
@@ -56,12 +56,12 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 
 	cl := withClient(&clientState{kinds: kinds, views: &view.Holder{}, copies: mirror.New(mirror.Config{Kinds: kinds})})
 	idleClock := idle.From(ctx)
-	var clusterID string // the cluster id of the first session; only the link's goroutine uses it
+	var clusterID string // the cluster id of the first session; only the goroutine of cl.remote uses it
 	cl.remote, err = remote.Keep(remote.Config{
 		URLs: c.Silos, Token: c.Token, Dial: dial, TrustNetwork: c.TrustNetwork, Kinds: kinds, Logger: remote.OrDiscard(c.Logger),
 		Outgoing: c.Outgoing, Patience: link.DefaultTimeout, ObserversLost: c.ObserversLost, Follow: cl.copies.Follow,
-		// Past returns the rollback query (rollback_detection.go) that each new session begins with. Attach gets the silo's welcome, which has
-		// the answer. An error of Attach ends that session.
+		// Past returns the rollback query (rollback_detection.go) that each new session begins with. Attach gets the silo's first
+		// message (session.Welcome), which has the answer. An error of Attach ends that session.
 		Past: func() string { return string(cl.history.encodeQuery(clusterID)) },
 		Attach: func(s *session.Session, w session.Welcome) (func(), error) {
 			if clusterID == "" {
@@ -96,7 +96,7 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 		return cl.Client, nil
 	}
 
-	// The silos have refused this client permanently, or ctx has ended. reason explains why the link is offline.
+	// The silos have refused this client permanently, or ctx has ended. reason explains why the client is offline.
 	_, reason := cl.remote.State()
 	cl.closeRemote()
 	if refused, ok := errors.AsType[*SessionRefused](err); ok && refused.Lasting() {

@@ -93,13 +93,13 @@ func ORMapCodec[K comparable, S DotStore[S]](keys Codec[K], values Codec[S]) Cod
 		func(b []byte) (*ORMap[K, S], error) { return DecodeORMap(b, keys, values) })
 }
 
-// GMapCodec is the Codec of grow-only maps. A new key begins with the empty state of the codec values.
+// GMapCodec is the Codec of grow-only maps. The value of a new key begins as the [EmptyState] of the argument values.
 func GMapCodec[K comparable, L Lattice[L]](keys Codec[K], values Codec[L]) Codec[*GMap[K, L]] {
 	least := func() L { return emptyPart(values) }
 	return codecWith(func(b []byte, m *GMap[K, L]) []byte { return m.Append(b, keys, values) },
 		func(b []byte) (*GMap[K, L], error) { return DecodeGMap(b, keys, values, least) })
 }
 
-// EmptyState returns the empty state with which a replica begins. The codec creates it from nil, so that it contains the codecs
-// of elements and values.
+// EmptyState returns the empty state with which a replica begins. It encodes and decodes a nil state with codec, so that the
+// result contains the codecs of elements and values.
 func EmptyState[L Lattice[L]](codec Codec[L]) L { return emptyPart(codec) }

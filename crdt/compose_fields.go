@@ -7,8 +7,8 @@ import (
 )
 
 // Builds may differ in the fields of a struct with a Layout. This file lists the fields that a type has, and those that a draft
-// changes. Silos publish the first list in the membership, so that the ledger accepts a change to a field only when all silos
-// have it. compose_opaque.go stores the deltas of fields that this build lacks.
+// changes. Each silo publishes the first list in the cluster's membership table, so that the ledger accepts a change to a field
+// only when all silos have it. compose_opaque.go stores the deltas of fields that this build lacks.
 
 // UnknownField means that a draft changes a field of a struct that this build does not have. Only a build that has the field can
 // apply the draft.
@@ -50,6 +50,7 @@ type fieldWalk struct {
 // maxFieldDepth ends the walk through a type that contains itself.
 const maxFieldDepth = 8
 
+// into returns the walk for the nested field with the given number, which is appended to the path.
 func (w fieldWalk) into(number int) fieldWalk {
 	w.path = fmt.Sprintf("%s/%d", w.path, number)
 	return w
@@ -69,7 +70,7 @@ func walkFields[L Lattice[L]](part L, w fieldWalk) {
 	}
 }
 
-// The numbers below are those of the parts in the encodings of Pair, LexPair and GMap.
+// The numbers that these methods pass to into are the protobuf field numbers of the parts of Pair, LexPair and GMap.
 func (p *Pair[A, B]) walkFields(w fieldWalk) {
 	walkFields(p.First(), w.into(2))
 	walkFields(p.Second(), w.into(3))

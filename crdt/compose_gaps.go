@@ -14,8 +14,9 @@ import (
 // Only the actor that minted the dots may create that delta. From another replica's point of view, the gap may be a live dot that
 // is still in transit, and the delta would remove it. Gaps are closed in two ways:
 //
-//   - Effect closes gaps with each change. own has a context for each part, with the dots that the actor has assigned to that
-//     part. trackDots collects the dots of all parts, and closeGap adds the dots of the other parts to a part's delta.
+//   - Effect closes gaps with each change. Its argument own, the state that the actor stores for itself, has a context for each
+//     part, with the dots that the actor has assigned to that part. trackDots collects the dots of all parts, and closeGap adds
+//     the dots of the other parts to a part's delta.
 //   - CloseGaps closes them later, from a whole state (gapWalk).
 //
 // An actor sometimes drops a part of own: the second part of a LexPair, or an old key of a GMap (prune). dotRecord then keeps
@@ -268,8 +269,9 @@ func dotRecord[L Lattice[L]](dropped L, m *Minter) (none L) {
 // maxTrackedKeys is how many keys a GMap in own may have before prune drops some.
 const maxTrackedKeys = 256
 
-// prune looks at the keys for which own stores only dots, and drops the half of them whose last dots are the oldest. The oldest
-// remaining key takes over the record of their dots. When a dropped key gets a dot again, the gap before that dot stays.
+// prune shrinks m, which is a part of own. It looks at the keys for which own stores only dots, and drops the half of them whose
+// last dots are the oldest. The oldest remaining key stores the result of dotRecord, so that those dots stay known. When a
+// dropped key gets a dot again, the gap before that dot stays.
 func (m *GMap[K, L]) prune(minter *Minter) {
 	type key struct {
 		k    preserved[K]

@@ -18,8 +18,8 @@ import (
 //
 // A build that has the field joins such parts into the field when it decodes them (absorb). If it receives a digest without the
 // field, it answers with a summary: one opaque part that replaces all parts that the other build has for the field. In an
-// encoding, a field's only part has the field's own number. Summaries, and multiple parts of one field, have the number
-// opaqueField.
+// encoding, an opaque part that is the only one of its field is written under that field's number. Summaries, and multiple parts
+// of one field, have the number opaqueField.
 
 // Layout turns a struct whose fields are lattices into a lattice. The struct is their product: each field is joined
 // independently. The layout lists the fields once and implements every method of Lattice, so each method of the struct is one
@@ -321,7 +321,7 @@ func (l *Layout[S]) Since(s *S, digest []byte) (*S, error) {
 	return l.Delta(out), nil
 }
 
-// Parts implements Lattice.Parts. It returns the parts of each field, with the other fields empty.
+// Parts implements Lattice.Parts. For each result of a field's Parts, it returns a struct in which the other fields are empty.
 func (l *Layout[S]) Parts(s *S) []*S {
 	var parts []*S
 	for _, f := range l.fields {

@@ -140,8 +140,8 @@ func (p *LexPair[A, B]) Hash() uint64 {
 	return mixHash(3, p.First().Hash()) + mixHash(4, p.Second().Hash())
 }
 
-// Parts implements Lattice. It returns the parts of the second part, each with the first part as it is. If the second
-// part is empty, it returns the parts of the first.
+// Parts implements Lattice. It returns one pair for each result of Second().Parts(), each with the whole first part. If the
+// second part is empty, it returns one pair for each result of First().Parts().
 func (p *LexPair[A, B]) Parts() []*LexPair[A, B] {
 	var parts []*LexPair[A, B]
 	if p.Second().IsEmpty() {
@@ -204,8 +204,8 @@ func (p *LexPair[A, B]) digest(fine bool) []byte {
 	return appendFixed64(b, 4, p.First().Hash())
 }
 
-// Since implements Lattice. The answer is as exact as those of the parts. If the first part is larger here, the
-// answer is the whole state.
+// Since implements Lattice. The answer is exact if the answers of both parts are. If the first part is larger here, the answer is
+// the whole state.
 func (p *LexPair[A, B]) Since(digest []byte) (*LexPair[A, B], error) {
 	const message = "LexPairDigest"
 	r := reader{message: message, b: digest}

@@ -91,7 +91,8 @@ func (p *Pair[A, B]) Hash() uint64 {
 	return mixHash(1, p.First().Hash()) + mixHash(2, p.Second().Hash())
 }
 
-// Parts implements Lattice. It returns the parts of each side, with the other side empty.
+// Parts implements Lattice. For each result of First().Parts() and of Second().Parts(), it returns a pair whose other side is
+// empty.
 func (p *Pair[A, B]) Parts() []*Pair[A, B] {
 	var parts []*Pair[A, B]
 	for _, a := range p.First().Parts() {
@@ -181,7 +182,7 @@ func (p *Pair[A, B]) digest(fine bool) []byte {
 	return appendBytes(b, 3, partDigest(p.Second(), fine))
 }
 
-// Since implements Lattice. The answer is as exact as those of the parts.
+// Since implements Lattice. The answer is exact if the answers of both parts are.
 func (p *Pair[A, B]) Since(digest []byte) (*Pair[A, B], error) {
 	ds, err := decodePartDigests("PairDigest", digest, 2)
 	if err != nil {

@@ -279,8 +279,8 @@ func (c *Context) runList() []Run {
 	return c.runs
 }
 
-// Max returns the highest counter of replica a, in the version vector or the dot cloud, or 0 if there is none. Never mint from
-// it: it shows which dots were seen, not which were minted.
+// Max returns the highest counter of replica a, in the version vector or the dot cloud, or 0 if there is none. Never set a
+// Minter's counter from the result: it shows which dots were seen, not which were minted.
 func (c *Context) Max(a Actor) uint64 {
 	runs := c.runList()
 	i := sort.Search(len(runs), func(i int) bool { return runs[i].Actor > a })

@@ -63,10 +63,10 @@ func (c *Counter) raise(a Actor, p, n uint64) (grown CounterRow) {
 }
 
 // Add adds n, which may be negative, to the replica's row. It returns the delta, or nil if no number grew, because n is 0 or the
-// number is at its largest. It panics for replica id 0.
+// row's P or N is already 2^64-1. It panics for replica id 0.
 //
-// Only one live owner may write a replica's row. If two owners add at the same time, a join takes the larger number,
-// and one addition is lost.
+// Only one running process may write a replica's row. If two add at the same time, a join takes the larger number, and one
+// addition is lost.
 func (c *Counter) Add(actor Actor, n int64) *Counter {
 	row := c.Row(actor)
 	return c.Join(CounterOp{N: n}.Effect(actor, &row))
@@ -264,8 +264,9 @@ func (c *Counter) Since(digest []byte) (*Counter, error) {
 	return sinceEncoded(c, digest, DecodeCounter, "CounterDigest")
 }
 
-// CounterOp is an operation on a Counter that has not been assigned a row yet. Rows are absolute, so if two deltas were made from
-// the same row, the larger one would absorb the other. A transaction therefore records a CounterOp, and not a delta.
+// CounterOp is an operation on a Counter that has not been assigned a row yet. A row holds totals and not differences, so if two
+// deltas were made from the same row, the larger one would absorb the other. A transaction therefore records a CounterOp, and not
+// a delta.
 type CounterOp struct {
 	// N is added; it may be negative.
 	N int64

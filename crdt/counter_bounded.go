@@ -10,17 +10,17 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
-// BoundedCounter is a counter that never falls below zero, although replicas decrement it without coordination. An increment
-// gives rights to its replica, a decrement uses them up, and a transfer gives them to another replica. See Balegas, Serra,
-// Duarte, Ferreira, Shapiro, Rodrigues, Preguiça, "Extending Eventually Consistent Cloud Databases for Enforcing Numeric
-// Invariants" (SRDS 2015), section IV. For a lower bound other than zero, count the excess over the bound. For an upper bound,
-// count the remainder.
+// BoundedCounter is a counter that never falls below zero, although replicas decrement it without coordination. A replica's
+// rights are the amount by which it may decrement. An increment gives rights to its replica, a decrement uses them up, and a
+// transfer gives them to another replica. See Balegas, Serra, Duarte, Ferreira, Shapiro, Rodrigues, Preguiça, "Extending
+// Eventually Consistent Cloud Databases for Enforcing Numeric Invariants" (SRDS 2015), section IV. For a lower bound other than
+// zero, count the excess over the bound. For an upper bound, count the remainder.
 //
 // Each replica has a row: what it has incremented, what it has decremented, and what it has given to each other
 // replica. These numbers only grow, and a join takes the larger ones. The counter stays at or above zero if
 //
-//   - each row has one live owner, which has the complete row. An owner that has lost part of its row continues under a new
-//     replica id, and the rights of the old id are lost;
+//   - each row has one running process as its owner, which has the complete row. An owner that has lost part of its row continues
+//     under a new replica id, and the rights of the old id are lost;
 //   - a decrement or a transfer is stored durably before it is announced.
 //
 // A replica that has received a decrement, but not the increments before it, reads as zero.

@@ -17,7 +17,7 @@ import (
 // The zero GCounter is empty and ready for use, and nil reads as empty. It is not safe for concurrent use while it is being
 // changed. Memory is 24 bytes for each replica.
 type GCounter struct {
-	rows tally // sub is 0
+	rows tally // one number per actor, so tallyKey.sub is always 0
 	sum  uint128
 }
 
@@ -31,11 +31,11 @@ func (c *GCounter) rowList() tally {
 	return c.rows
 }
 
-// Add adds n to the replica's number. It returns the delta, or nil if n is 0 or the number is at its largest. It panics for
+// Add adds n to the replica's number. It returns the delta, or nil if n is 0 or the number is already 2^64-1. It panics for
 // replica id 0.
 //
-// Only one live owner may write the number. If two owners add at the same time, a join takes the larger number, and
-// one addition is lost.
+// Only one running process may write the number. If two add at the same time, a join takes the larger number, and one addition is
+// lost.
 func (c *GCounter) Add(actor Actor, n uint64) *GCounter {
 	row := CounterRow{P: c.Row(actor)}
 	return c.Join(GCounterOp{N: n}.Effect(actor, &row))

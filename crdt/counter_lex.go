@@ -31,8 +31,8 @@ type lexRow struct {
 
 // LexCounter is a counter that goes up and down. It has a lexicographic pair for each replica; see Almeida, Shoker, Baquero,
 // "Delta State Replicated Data Types" (2018), the lexicographic counter among the types with replica ids. A Counter keeps the
-// sums of increments and of decrements, and a LexCounter keeps the net sum. So its rows stay short if large amounts are added and
-// subtracted again, and they never fill up.
+// sums of increments and of decrements, and a LexCounter keeps the net sum. So the encoding of its rows stays short if large
+// amounts are added and subtracted again, and such changes never saturate a row.
 //
 // The zero LexCounter is empty and ready for use, and nil reads as empty. It is not safe for concurrent use while it is being
 // changed. Memory is 24 bytes for each replica.
@@ -78,7 +78,7 @@ func (c *LexCounter) raise(a Actor, r LexRow) bool {
 // Add adds n, which may be negative, to the replica's row. It returns the delta, or nil if that changes nothing. It panics for
 // replica id 0.
 //
-// Only one live owner may write a replica's row. If two owners add at the same time, one addition is lost.
+// Only one running process may write a replica's row. If two add at the same time, one addition is lost.
 func (c *LexCounter) Add(actor Actor, n int64) *LexCounter {
 	row := c.Row(actor)
 	return c.Join(LexCounterOp{N: n}.Effect(actor, &row))
@@ -229,7 +229,7 @@ func DecodeLexCounter(b []byte) (*LexCounter, error) {
 	return finished(&r, c)
 }
 
-// lexRow reads fields 2 and 3 as a row. A row is at or above the zero row.
+// lexRow reads fields 2 and 3 as a row. It rejects a row that LexRow.compare orders below the zero LexRow.
 func (r *reader) lexRow() (row LexRow) {
 	for r.next() {
 		switch r.num {

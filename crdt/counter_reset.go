@@ -13,7 +13,7 @@ import (
 // not observed are kept. It records how much it has observed of each replica, so a reset and an addition at the same time
 // commute; see Baquero, Almeida, Lerche, "The problem with embedded CRDT counters and a solution" (PaPoC 2016), which has values
 // by dot where this type has sums by replica. If a join only took the larger rows, a counter that was reset would look like one
-// that is behind, and additions would be lost.
+// that has not received the additions yet, and additions would be lost.
 //
 // Each replica has a row as in Counter, and a second one with what resets have observed of it. A join takes the larger
 // numbers of both.
@@ -21,7 +21,7 @@ import (
 // The zero ResetCounter is empty and ready for use, and nil reads as empty. It is not safe for concurrent use while it is being
 // changed. Memory is 24 bytes for each number, up to four for each replica. A reset does not free it.
 type ResetCounter struct {
-	rows tally // sub is one of the four below
+	rows tally // tallyKey.sub is one of the four constants below
 }
 
 const (
@@ -50,8 +50,8 @@ func (c *ResetCounter) rowList() tally {
 // Add adds n, which may be negative, to the replica's row. It returns the delta, or nil if that changes nothing. It panics for
 // replica id 0.
 //
-// Only one live owner may write a replica's row. If two owners add at the same time, a join takes the larger number,
-// and one addition is lost.
+// Only one running process may write a replica's row. If two add at the same time, a join takes the larger number, and one
+// addition is lost.
 func (c *ResetCounter) Add(actor Actor, n int64) *ResetCounter {
 	row := c.Row(actor)
 	return c.Join(ResetCounterOp{N: n}.Effect(actor, &row))

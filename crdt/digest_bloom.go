@@ -7,8 +7,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// A fine digest (see FineDigest) carries this table, so that the answering replica can find the few entries that differ. The
-// requester adds the hashes of its entries, the responder subtracts its own, and peel reads the remainder; see buckets.diff.
+// A fine digest (see FineDigest) carries an invertible Bloom lookup table (type bloom), so that the answering replica can find
+// the few entries that differ. The requester adds the hashes of its entries, the responder subtracts its own, and peel reads the
+// remainder; see buckets.diff.
 
 // bloom is an invertible Bloom lookup table of the hashes of entries. It has four sections of equal size, and each hash is added
 // to one cell of each section. Subtracting one state's table from another's cancels all entries that both have. The remaining

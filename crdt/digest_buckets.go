@@ -14,8 +14,8 @@ import (
 // This file has the digest code that the types without dots share: RegisterMap, GMap, and the types of set_phases.go. With up to
 // maxListedEntries entries, a digest lists its entries, and the answer is exact. Beyond that, entries are grouped into buckets by
 // the hash of their key, about 16 per bucket, and the digest has the sum of each bucket's hashes. Since then answers with all
-// entries of each bucket whose sum differs. A fine digest has fewer buckets, and a table (digest_bloom.go) that identifies exactly which
-// entries differ, if there are few of them.
+// entries of each bucket whose sum differs. A fine digest has fewer buckets, and an invertible Bloom lookup table
+// (digest_bloom.go) that identifies exactly which entries differ, if there are few of them.
 
 const (
 	maxListedEntries  = 256
@@ -108,6 +108,7 @@ func (r *reader) words() []uint64 {
 	return out
 }
 
+// readLog2 reads the base-2 logarithm of the number of buckets.
 func (d *buckets) readLog2(r *reader) {
 	d.log2 = r.uint()
 	if r.err == nil && d.log2 > maxBucketsLog2 {
@@ -147,8 +148,8 @@ func (d *buckets) diff(mine entryHashes) func(entryHash) bool {
 	return func(h entryHash) bool { return d.sums[d.indexOf(h.key)] != 0 }
 }
 
-// keysByBucket returns the keys of a map in bucket order. Pieces are sent in this order, so that a replica that has joined the
-// first pieces has complete buckets, which are not sent to it again.
+// keysByBucket returns the keys of a map in bucket order. Pieces, which divides a large answer into smaller deltas, uses this
+// order, so that a replica that has joined the first pieces has complete buckets, which are not sent to it again.
 func keysByBucket[K comparable, V any](m keyMap[K, V], codec Codec[K]) []preserved[K] {
 	keys := make([]preserved[K], 0, m.size())
 	hashes := make([]entryHash, 0, m.size())

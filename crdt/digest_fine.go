@@ -3,7 +3,7 @@ package crdt
 import "bytes"
 
 // FineDigest returns a digest of l for a replica that needs to minimize the bytes that it receives. Since and [Pieces] accept it
-// in place of l.Digest(). Releases without FineDigest may refuse it with a *DecodeError.
+// in place of l.Digest(). Releases of Martinelli that predate FineDigest may refuse it with a *DecodeError.
 //
 // It differs from Digest for a [RegisterMap], [GMap], [GSet], [TwoPhaseSet], [TwoPhaseGraph] or [PartialOrder] of more than 256
 // entries, including one within a Pair, a LexPair, a GMap, or a struct with a [Layout] and an Effect. The answer to Digest then

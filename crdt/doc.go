@@ -162,10 +162,21 @@ package crdt
 // # Terms
 //
 //	actor        a replica id (Actor); some exported names call it a name
+//	counter      of a dot or a Minter: the sequence number. Otherwise a type such as Counter
+//	owner        the process that writes under an actor, and stores that actor's Minter and rows
+//	least state  the empty state, which is below all others (bottom)
+//	mutator      a method that changes a state and returns the delta, such as Set.Add
+//	seen         A state has seen the dots in its context
+//	fresh        a dot that was just minted; in a join, a dot that the receiver has not seen
 //	run          a range of consecutive dots of one actor (Run)
 //	mint         to allocate a new dot (Minter)
 //	live, dead   A dot in a context is live while the state holds a value for it, which the dot "supports". Otherwise it is dead
 //	observed     the dots that a writer's state held, and that its change removes
+//	operation    a value of a type such as SetOp. The interface Operation is different: it marks lattices that accept drafts
+//	provisional  the dots that a draft or a transaction uses until Effect replaces them (draft_transaction.go)
+//	untrusted    a writer that may forge changes, such as a device or a user's session (draft_admit.go)
+//	store        an in-memory container of live dots (DotStore, liveStore), never a data directory
+//	block        256 consecutive counters of one actor in a Set; a range of ids in a hashTree. In exported names, a transaction
 //	row          the numbers that one actor owns in a counter; in an encoding, the dots of one actor
 //	composition  a lattice that consists of other lattices, its parts: Pair, LexPair, GMap, or a struct with a Layout
 //	part         a member of a composition; also what Lattice.Parts returns. An opaque part is a delta of a field that
@@ -179,16 +190,27 @@ package crdt
 //	principal    the user or service on whose behalf a client or a device acts
 //	build        one compiled version of an application. Builds may differ in the fields of their types
 //	mark         the element of the Set inside a flag or an RWSet. It records whether its dot adds or removes
+//	digest       a summary of a state, which a replica sends to learn what it lacks (Lattice.Digest)
+//	answer       the delta that Since returns for a digest. It is exact if it has only what the digest's sender lacks
+//	repair       sending a digest and joining the answer, to make up for lost deltas (anti-entropy)
+//	here, there  at the replica whose method is running, and at the replica that sent the digest or the delta
+//	piece        one of the smaller deltas into which a large delta is divided (Pieces)
 //	bucket       the entries whose key hashes share a prefix. A large digest has one sum per bucket (digest_buckets.go)
 //	fine digest  a digest that is larger, but gets a smaller answer (digest_fine.go)
 //	preserved    a decoded value, with its raw bytes if this build would encode it differently (preserved.go)
-//	plain        a value that needs no raw bytes
-//	hidden       a value that this build cannot decode. It is stored and forwarded, but readers do not see it
+//	plain        a value that needs no raw bytes. A "plain map" is different: a RegisterMap that is not a merging map
+//	hidden       a value that this build cannot decode. It is stored and forwarded, but readers do not see it. An edge of
+//	             a graph or an id of a sequence is also called hidden while readers do not see it
 //	variants     keys with different bytes that this build decodes to the same value (preserved_keymap.go)
+//	merging map  a RegisterMap from NewMergingMap. Its values, called records, merge field by field. In comments on either
+//	             kind of RegisterMap, "a Set" is a write of a key's whole value (RegisterMap.Set), not the type Set
 //
 // Terms for sequences (Text, List and MovableList):
 //
 //	id         the dot of one character or list element. Its actor is the writer
+//	live, dead An id is live while the state has its element, and dead once it is deleted. It may be neither yet
+//	passage    consecutive characters or elements that one writer has inserted
+//	chunk      a slice with the elements of a run of live ids
 //	place      the location of an id in the tree that orders the ids. Its anchor is the parent and the side, left or right
 //	chained    An id is chained if it is the right child of the id with the preceding counter, as when typing forwards
 //	visible    An id is visible if readers see its element. A position counts visible ids

@@ -34,7 +34,7 @@ func NewDraftOf[L Lattice[L]]() *Minter {
 	return &Minter{noEffect: fmt.Sprintf("%T", none)}
 }
 
-// Operation is implemented by lattices whose drafts can take effect. All types of this package implement it. Your
+// Operation is implemented by lattices whose drafts can take effect. All types of this package implement it. The Effect of your
 // own lattice can return the receiver if its deltas need no identity.
 type Operation[L any] interface {
 	// Effect returns the delta that the receiver, a draft, produces under the id of m's replica, or nil if it changes nothing.
@@ -89,7 +89,8 @@ type draftRules struct {
 	// inLexFirst is set for the first part of a LexPair, which each delta repeats in full. Changes of other actors in that part
 	// may be changes that the draft has only observed.
 	inLexFirst bool
-	// dependent, if not nil, is set to true by each part of the draft that is dependent; see Dependent.
+	// dependent, if not nil, is set to true by each part of the draft that might differ if it were made from a later state; see
+	// Dependent.
 	dependent *bool
 	// transaction finds the dots that were assigned to earlier changes of the draft's transaction. It is nil outside a
 	// transaction.
@@ -118,8 +119,9 @@ func (m *Minter) checkActor(a Actor, known bool) error {
 	return &ForeignChange{a}
 }
 
-// checkRow is like checkActor, for a counter's row. A draft may repeat the row of m's actor up to the amounts that own has. A
-// larger row is refused with *NotWritten, because it would absorb the actor's next addition.
+// checkRow is like checkActor, for a counter's row. known reports whether own has at least the row's amounts. A draft may repeat
+// the row of m's actor up to the amounts that own has. A larger row is refused with *NotWritten, because it would absorb the
+// actor's next addition.
 func (m *Minter) checkRow(a Actor, known bool) error {
 	switch {
 	case a == overflowActor && !m.rules.checkOnly && !m.rules.replay && m.rules.walk == nil:

@@ -17,9 +17,9 @@ import (
 //   - A huge amount exhausts a counter's row (checkAmount).
 //   - A timestamp far in the future wins over all later writes (checkStamp).
 //
-// A dot that the state lacks may be forged, still in transit, or lost with its silo. If its actor may still write, the write is
-// refused as Unseen, and the caller tries another replica. If the actor has left the cluster, these cases cannot be
-// distinguished, so a few such dots are accepted (maxLost).
+// A dot that the state lacks may be forged, still in transit, or lost with its silo. If its actor is still a member of the
+// cluster and so may write, the write is refused as Unseen, and the caller tries another replica. If the actor has left the
+// cluster, these cases cannot be distinguished, so a few such dots are accepted (maxLost).
 //
 // The caller (grains/variable/host, or a device) fills in an Admission, calls Admit, and reads the result fields. This file has
 // the checks that several types share. draft_admit_types.go applies them to each type, and sequence_pen.go to sequences.
@@ -28,14 +28,14 @@ const (
 	// MaxAmount is the largest amount that one untrusted write may add to a counter, or subtract from it.
 	MaxAmount = 1 << 56
 	// SmallAmount is the largest amount that only has to fit into the counter. A larger amount from an untrusted writer must also
-	// leave 2^57 (reservePerBit) free for each bit of its length. This keeps a few large writes from using up the capacity that
-	// much smaller writes need.
+	// leave headroom in the counter: 2^57 (reservePerBit) times the amount's bit length. This keeps a few large writes from using
+	// up the capacity that much smaller writes need.
 	SmallAmount   = 1 << 24
 	reservePerBit = 1 << 57
 
-	// maxLost limits how many runs, and how many rows, of departed replicas one write may refer to although the state lacks them.
-	// An honest writer may have seen the last writes of a silo whose data was lost. But forged runs and rows would stay in the
-	// state permanently. So further runs are dropped, and further rows are refused.
+	// maxLost limits how many runs, and how many rows, of replicas that have left the cluster one write may refer to although the
+	// state lacks them. An honest writer may have seen the last writes of a silo whose data was lost. But forged runs and rows
+	// would stay in the state permanently. So further runs are dropped, and further rows are refused.
 	maxLost = 16
 	// unreachableCounter is greater than any counter that a replica has minted.
 	unreachableCounter = 1 << 61
@@ -54,7 +54,8 @@ type Admission struct {
 	Stranger, Handed bool
 	// Member reports whether a replica may still write. It is required only if Stranger is set.
 	Member func(Actor) bool
-	// Promised is the sum of the large amounts that were admitted to counters earlier, and that the state may not include yet.
+	// Promised is the sum of the amounts above SmallAmount that were admitted to counters earlier, and that the state may not
+	// include yet.
 	Promised uint64
 	// Minted is the last counter that Maker is known to have minted. Dots up to this counter that the state lacks count as lost,
 	// and the write may refer to them.
@@ -63,8 +64,8 @@ type Admission struct {
 	Earlier *Context
 	// InBlock is set if the write belongs to a transaction, whose earlier writes the state lacks.
 	InBlock bool
-	// Stamps, if not nil, means that the write has already been admitted, and is only visited for its timestamps. Handed must be
-	// set.
+	// Stamps, if not nil, means that the write has already been admitted, and is only visited to read or change its timestamps.
+	// Handed must be set.
 	Stamps *Stamps
 
 	// The remaining fields are results. Refused is nil if the write is admitted.
@@ -86,7 +87,8 @@ type Admission struct {
 	Block Context
 	// Made has the ids that the write inserts into sequences.
 	Made Context
-	// Work is the cost of the comparison beyond a walk over the write. One unit is about the cost of a small element.
+	// Work is the cost of the comparison beyond a walk over the write. One unit is about the cost of processing one small
+	// element.
 	Work int
 
 	inLexFirst         bool // inside the first part of a LexPair, where Effect accepts changes of other actors
@@ -231,9 +233,9 @@ func (a *Admission) checkAmount(n, headroom uint64) {
 	}
 }
 
-// checkCarried checks the number n in another replica's row. current is that number in the state, and headroom is how much it may
-// grow. Only the first part of a LexPair may carry such numbers, because its deltas repeat that part in full. Elsewhere Effect
-// refuses them. A number above current is accepted only if its replica has left.
+// checkCarried checks the number n in another replica's row, which the draft repeats (carries). current is that number in the
+// state, and headroom is how much it may grow. Only the first part of a LexPair may carry such numbers, because its deltas repeat
+// that part in full. Elsewhere Effect refuses them. A number above current is accepted only if its replica has left.
 func (a *Admission) checkCarried(actor Actor, n, current, headroom uint64) {
 	if !a.inLexFirst || !a.Stranger || n <= current || !a.checkMissing(actor) {
 		return

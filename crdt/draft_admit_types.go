@@ -121,6 +121,7 @@ func (a *Admission) checkSignedAmount(add, headroom CounterRow, value int64) {
 // headroomOf returns the distances from v to the maximum (P) and to the minimum (N) of int64.
 func headroomOf(v int64) CounterRow { return CounterRow{math.MaxInt64 - uint64(v), uint64(v) + 1<<63} }
 
+// rowOf returns a signed amount as a row: as P if it is positive, and as N if it is negative.
 func rowOf(n int64) CounterRow {
 	if n < 0 {
 		return CounterRow{N: -uint64(n)}
@@ -128,6 +129,7 @@ func rowOf(n int64) CounterRow {
 	return CounterRow{P: uint64(n)}
 }
 
+// checkCarriedRow calls checkCarried for both numbers of another actor's row. current is that row in the state.
 func (a *Admission) checkCarriedRow(actor Actor, row, current CounterRow) {
 	a.checkCarried(actor, row.P, current.P, math.MaxUint64-current.P)
 	a.checkCarried(actor, row.N, current.N, math.MaxUint64-current.N)

@@ -55,7 +55,7 @@ type Naming struct {
 	layoutDelta any // the delta that a Layout has just returned; see checkNaming
 }
 
-// Findings is what Effect has found out about a device's change.
+// Findings is what Effect has recorded about a device's change.
 type Findings struct {
 	// First and Last are the minter's counter before and after the change.
 	First, Last uint64
@@ -74,7 +74,7 @@ type Findings struct {
 	Err error
 }
 
-// Name makes the next Effect with m follow n. Call done after that Effect.
+// Name makes the next Effect with m use the settings in n, and record its findings in n.Found. Call done after that Effect.
 func (m *Minter) Name(n *Naming) (done func()) {
 	m.rules.naming = n
 	m.Next = max(m.Next, n.After)
@@ -86,7 +86,7 @@ func (m *Minter) Name(n *Naming) (done func()) {
 	}
 }
 
-// naming returns the Naming that m follows, or nil if there is none. m may be nil.
+// naming returns the Naming that Name has set for m, or nil if there is none. m may be nil.
 func (m *Minter) naming() *Naming {
 	if m == nil {
 		return nil

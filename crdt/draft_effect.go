@@ -16,9 +16,10 @@ import (
 //  3. Create the delta. Types with dots replace the draft's dots with fresh ones. Counters add the draft's row to the actor's
 //     row. Registers put the actor into the stamp.
 //
-// Along the way, Effect reports facts to its caller. m.noteDependent records whether the draft wins only over the changes that it
-// has observed. For a device's change, m.noteRowAddition records an addition, and m.requiresSilo records that the change cannot
-// be made offline. requiresSilo returns true only for a device's change, and Effect then returns early.
+// Along the way, Effect reports facts to its caller. m.noteDependent records whether the draft overrides only the changes that it
+// has observed, and so depends on the state from which it was made. For a device's change, m.noteRowAddition records an addition,
+// and m.requiresSilo records that the change cannot be made offline. requiresSilo returns true only for a device's change, and
+// Effect then returns early.
 
 // setEffect implements Effect for a Set, and for the types that wrap one. It returns the draft s with fresh dots of m in place of
 // the dots of draftActor.
@@ -195,7 +196,8 @@ func (m *ORMap[K, S]) Effect(minter *Minter, own *ORMap[K, S]) (*ORMap[K, S], er
 	return orNil(out), nil
 }
 
-// The draft of a counter has its amounts in a row of draftActor. Effect adds them to the row of m's actor.
+// The draft of a counter has the amounts that it adds and subtracts in a row of draftActor. Effect adds them to the row of m's
+// actor.
 
 // Effect implements Operation. It adds the draft's additions to the replica's row in own.
 func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {

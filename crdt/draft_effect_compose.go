@@ -63,8 +63,9 @@ func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], e
 	// Compare the delta's first part with the first part of own:
 	//
 	//   - If they are equal, the second part continues from own.
-	//   - If the delta's has something new, the second part starts empty.
-	//   - If the delta's is less (isStale), every join will ignore the delta's second part, so own keeps its second part.
+	//   - If the delta's first part has something new, the second part starts empty.
+	//   - If the delta's first part is less (isStale), every join will ignore the delta's second part, so own keeps its second
+	//     part.
 	//
 	// dotRecord records the dots that a dropped second part has used, so that other parts can close their gaps.
 	isStale := false

@@ -25,8 +25,8 @@ func explainOverflow(err error) error {
 	return err
 }
 
-// Replay makes an [Effect] with m accept and refuse drafts as in format 5, which had no [ErrOverflow]. Silos use it, because a
-// ledger's log must have the same result in every release.
+// Replay makes an [Effect] with m accept and refuse drafts as silos did in format 5 (see docs/formats.md), which had no
+// [ErrOverflow]. Silos use it, because a ledger's log must have the same result in every release.
 func (m *Minter) Replay() { m.rules.replay = true }
 
 // overflows reports whether the row belongs to a draft, and adding the amounts would overflow it.

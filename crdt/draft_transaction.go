@@ -9,10 +9,10 @@ import "math"
 // replica. That is not possible for a draft. Dependent reports whether a draft might have been different if it had been made from
 // the later state. If so, and the variable has changed, package variable refuses the draft.
 //
-// Second, a transaction sees its own changes before the ledger has minted their dots. So the change with the number c gets the
-// provisional dots c+1, c+2 and so on, of BlockActor. A later change in the transaction may observe these dots. In the ledger,
-// the first change gets the dots n+1, n+2 and so on, where n is the minter's counter before that change. So Effect shifts the
-// observed dots by n-c (Within, translateTransactionRun).
+// Second, a transaction sees its own changes before the ledger has minted their dots. So each change gets a number c, a multiple
+// of BlockDots, and the provisional dots c+1, c+2 and so on, of BlockActor. A later change in the transaction may observe these
+// dots. In the ledger, the first change gets the dots n+1, n+2 and so on, where n is the minter's counter before that change. So
+// Effect shifts the observed dots by n-c (Within, translateTransactionRun).
 
 // BlockActor is the replica id under which a transaction sees its own changes before they are committed. No replica has this id.
 // If a later change in the transaction observes such a change, it removes the committed form of that change.
@@ -24,7 +24,7 @@ const BlockActor Actor = draftActor - 1
 // no such change.
 func (m *Minter) Within(change uint64, before func(change uint64) (Minter, bool)) {
 	if m.Actor == BlockActor {
-		// The transaction applies the change to its own view, so m mints the provisional dots.
+		// The transaction applies the change to its own copy of the state, so m mints the provisional dots.
 		m.Next = change
 		return
 	}
@@ -83,7 +83,8 @@ func (r *Register[V]) ObserveLate(op RegisterOp[V]) RegisterOp[V] {
 }
 
 // ObserveLate returns op, which was prepared at another state, with timestamps above those of the writes that m holds for its
-// keys. An update then applies to m's record, if that record is later than the one that the update refers to.
+// keys. In a merging map, an update of fields then applies to m's record, if that record was written later than the one that the
+// update refers to.
 func (m *RegisterMap[K, V]) ObserveLate(op RegisterMapOp[K, V]) RegisterMapOp[K, V] {
 	last := map[K]int64{}
 	nextTimestamp := func(k K, timestamp int64) int64 {

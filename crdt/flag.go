@@ -172,8 +172,8 @@ func decodeFlag(b []byte, message string, hasDisables bool) (*Set[bool], error) 
 	return finished(&r, s)
 }
 
-// flagHash also covers which dots are enables, while the hash of a Set covers only dots. An untrusted writer could send one
-// dot as an enable and as a disable, and a flag has so few dots that covering this costs nothing.
+// flagHash returns the Hash of a flag. It also covers which dots are enables, while the hash of a Set covers only dots. An
+// untrusted writer could send one dot as an enable and as a disable, and a flag has so few dots that covering this costs nothing.
 func flagHash(s *Set[bool]) uint64 {
 	h := s.Hash()
 	for d, mark := range s.AllDots() {
@@ -189,7 +189,7 @@ func flagHash(s *Set[bool]) uint64 {
 type FlagOp struct {
 	// On reports whether the operation turns the flag on or off.
 	On bool
-	// Observed are the live dots where the operation was prepared. The operation replaces them. Prepare fills it.
+	// Observed are the live dots of the state at which the operation was prepared. The operation replaces them. Prepare fills it.
 	Observed []Dot
 }
 

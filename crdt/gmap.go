@@ -11,9 +11,9 @@ import (
 // is the least state is not in the map. Values that mint dots need a Minter for each key, or one for all keys (then
 // see [CloseGaps]). Unlike the values of an [ORMap], they share no context.
 //
-// Create a GMap with NewGMap. A zero GMap takes the codec of keys and the least value from what is joined into it. Without a
-// codec it panics when it iterates, hashes or computes digests. nil reads as empty. A GMap is not safe for concurrent use while
-// it is being changed.
+// Create a GMap with NewGMap. A zero GMap takes the codec of keys and the function least (see NewGMap) from what is joined into
+// it. Without a codec it panics when it iterates, hashes or computes digests. nil reads as empty. A GMap is not safe for
+// concurrent use while it is being changed.
 //
 // GMap is the product by keys of "Conflict-free Replicated Data Types" (Shapiro, Preguiça, Baquero, Zawirski, 2011)
 // and of "Delta State Replicated Data Types" (Almeida, Shoker, Baquero, 2018). Its deltas contain the keys that
@@ -21,7 +21,7 @@ import (
 type GMap[K comparable, L Lattice[L]] struct {
 	keys    Codec[K]
 	least   func() L
-	entries keyMap[K, L] // none empty
+	entries keyMap[K, L] // no value is empty
 }
 
 // NewGMap returns an empty map. Hash, Digest, Since and the order of iteration use the codec keys. least returns the initial
@@ -37,7 +37,7 @@ func (m *GMap[K, L]) entryMap() (none keyMap[K, L]) {
 	return m.entries
 }
 
-// emptyLike returns an empty map with m's codec and least value.
+// emptyLike returns an empty map with m's codec and least function.
 func (m *GMap[K, L]) emptyLike() *GMap[K, L] {
 	if m == nil {
 		return &GMap[K, L]{}
@@ -88,7 +88,7 @@ func (m *GMap[K, L]) All() iter.Seq2[K, L] {
 // returns nil. A key that does not equal itself, such as NaN, causes a panic.
 func (m *GMap[K, L]) Update(k K, mutate func(L) L) *GMap[K, L] {
 	mustEqualItself(k)
-	key := plain(k) // never a variant that another build wrote, because it is arbitrary which variants have arrived
+	key := plain(k) // never a variant (see keyMap) that another build wrote, because it is arbitrary which variants have arrived
 	v, ok := m.entries.get(key)
 	if !ok {
 		if m.least == nil {
@@ -217,8 +217,8 @@ func (m *GMap[K, L]) Hash() uint64 { return m.keyStates().hashes().sum() }
 // per key.
 func (m *GMap[K, L]) Digest() []byte { return m.keyStates().digest(m.entryMap().size()) }
 
-// Since implements Lattice. If the digest lists keys, the answer is as exact as those of the values. If it has
-// buckets, the answer is all entries of the buckets that differ.
+// Since implements Lattice. If the digest lists keys, the answer is exact if the answers of the values are. If it has buckets,
+// the answer is all entries of the buckets that differ.
 func (m *GMap[K, L]) Since(digest []byte) (*GMap[K, L], error) {
 	d, err := decodeKeyDigest(digest)
 	if err != nil {
@@ -231,7 +231,7 @@ func (m *GMap[K, L]) Since(digest []byte) (*GMap[K, L], error) {
 	d.eachMissing(m.keyStates(), func(s keyState, theirs []byte) {
 		for _, k := range byKey[s.key] {
 			v, _ := m.entries.get(k)
-			if theirs == nil || len(byKey[s.key]) > 1 { // unknown, or two keys with one hash
+			if theirs == nil || len(byKey[s.key]) > 1 { // the digest has no digest of this value, or two keys have the same hash
 				delta.put(k, v.Clone())
 				continue
 			}

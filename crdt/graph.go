@@ -46,7 +46,7 @@ func (e *MissingVertex[V]) Error() string {
 // Preguiça, Baquero, Zawirski, 2011), sections 3.3.5 and 3.4.
 type Graph[V comparable] struct {
 	set           Set[graphItem[V]]
-	edgesByVertex map[V]map[graphItem[V]]struct{} // live edges by endpoint, including hidden ones; nil until needed
+	edgesByVertex map[V]map[graphItem[V]]struct{} // live edges by endpoint, including those hidden by a missing endpoint; nil until needed
 }
 
 // NewGraph returns an empty graph.
@@ -99,7 +99,7 @@ func (g *Graph[V]) unindexEdge(e graphItem[V]) {
 	}
 }
 
-// appendEdges appends the live edges of v to dest, including hidden ones, in unspecified order.
+// appendEdges appends the live edges of v to dest, including those hidden by a missing endpoint, in unspecified order.
 func (g *Graph[V]) appendEdges(dest []graphItem[V], v V) []graphItem[V] {
 	g.buildIndex()
 	for e := range g.edgesByVertex[v] {

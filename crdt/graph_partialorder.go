@@ -10,8 +10,8 @@ import (
 )
 
 // The state of a PartialOrder is a grow-only set of facts: that an element was placed, or that it was removed. A removal is a
-// fact of its own, so no entry of the phases is ever marked as removed. Join, Hash and Digest work on the facts alone, and
-// indexFact derives a graph from them for readers.
+// fact of its own, so no entry of the underlying set (type phases) is ever marked as removed. Join, Hash and Digest work on the
+// facts alone, and indexFact derives a graph from them for readers.
 
 // Position is a place in a [PartialOrder]: an element, the start or the end.
 type Position[E comparable] struct {

@@ -14,8 +14,8 @@ const DefaultMaxDrift = time.Second
 // that its writer has seen.
 //
 // A clock that is far ahead would win over all other writers until they reach its time, and drag every other HLC along. So an HLC
-// refuses a timestamp that is more than MaxDrift ahead of wall, regardless of its origin, with *ClockDrift. It reads no clock:
-// the caller passes wall, in nanoseconds since 1970.
+// refuses a timestamp that is more than MaxDrift ahead of the wall clock, regardless of its origin, with *ClockDrift. It reads no
+// clock: the caller passes the wall clock's time as the argument wall, in nanoseconds since 1970.
 //
 // After a restart, timestamps must be above all earlier ones. Store the HLC with Append, or restart with Last set to the largest
 // timestamp in the state. The zero HLC is ready for use. It is not safe for concurrent use. Every operation costs O(1).

@@ -1,7 +1,8 @@
 package crdt
 
 // This file has the JoinTrace methods of the types that are built on a keyMap. One key may have several entries in a keyMap, its
-// variants. Each key must be reported to callers only once, so only its first variant is reported.
+// variants, if another build has written it with fields that this build lacks. Each key must be reported to callers only once, so
+// only its first variant is reported.
 
 // JoinTrace is like Join, but also reports each element that entered the set, once and in unspecified order, after the set has
 // joined the delta. added may be nil. It may read the set, but not change it.

@@ -6,13 +6,15 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// This file connects the entries of a RegisterMap to the records of mergingmap_record.go. An entry holds the whole record as its value,
-// so readers and JoinTrace need no special case. Only joins and encodings take it apart.
+// This file connects the entries of a RegisterMap to the records of mergingmap_record.go, whose fields merge separately. "A Set"
+// is a write of a key's whole value (RegisterMap.Set), and a "plain map" is a RegisterMap that does not merge by field. An entry
+// holds the whole record as its value, so readers and JoinTrace need no special case. Only joins and encodings take it apart.
 
 // mergingVersion is the first field in the encoding of a merging map, so that a decoder of plain maps refuses it.
 const mergingVersion = 2
 
-// NewMergingMap returns an empty map whose values merge by field. The codec must encode them as protobuf messages.
+// NewMergingMap returns an empty map whose values, called records, merge by field. The codec must encode them as protobuf
+// messages.
 //
 // Sets and removals of a key are last-writer-wins, as in any RegisterMap. A [RegisterMapUpdate] changes some fields of the record
 // that one Set has created. The key shows the winning Set, in which each field has the last update that refers to this Set. So an
@@ -61,8 +63,8 @@ func SummarizeRecords(m *RegisterMap[string, string], trim func(value string) st
 	return summary
 }
 
-// merger has the operations of a merging map on entries that have a history. Only NewMergingMap and DecodeMergingMapOp refer to
-// its implementation, so a program with plain maps links none of that code.
+// merger has the operations of a merging map on entries that have a recordHistory. Only NewMergingMap and DecodeMergingMapOp
+// refer to its implementation, so a program with plain maps links none of that code.
 type merger[V any] interface {
 	// join does the work of joinEntries.
 	join(values Codec[V], current, e mapEntry[V]) (joined, novelty mapEntry[V], changed bool)
@@ -152,7 +154,8 @@ func joinEntries[V any](merging merger[V], values Codec[V], current, e *mapEntry
 	return merging.join(values, *current, *e)
 }
 
-// splittable is implemented by lattices whose parts can be divided further if they do not fit into a piece.
+// splittable is implemented by lattices whose parts can be divided further if they do not fit into one of the deltas that Pieces
+// returns.
 type splittable[L any] interface {
 	// split yields states whose join is the receiver, in the order in which they should be joined.
 	split() iter.Seq[L]
@@ -187,8 +190,8 @@ func decodeMergingMap[K comparable, V any](b []byte, keys Codec[K], values Codec
 		r.fail("these are not the bytes of a map that merges by field: declare the map alike in all programs")
 	}
 
-	// The record is assembled in new memory, which a trial decode of package meter does not count. So during a trial, each part
-	// is decoded separately.
+	// The record is assembled in new memory, which package meter does not count when it measures the memory of decoding untrusted
+	// bytes (a trial decode). So during a trial, each part is decoded separately.
 	meterPart := func(part []byte) {
 		if meter.Counts(part) {
 			_, _ = decodePreserved(values, part)

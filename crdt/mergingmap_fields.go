@@ -9,7 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// This file takes the protobuf message of a record apart into its top-level fields, and puts it together again.
+// This file takes the protobuf message of a record, a value of a merging map (NewMergingMap), apart into its top-level fields,
+// and puts it together again.
 
 // FieldValue is one top-level field of a record in a merging map.
 type FieldValue struct {

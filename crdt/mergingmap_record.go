@@ -12,7 +12,8 @@ import (
 )
 
 // This file is the lattice of one key of a merging map; see NewMergingMap. It works on encoded fields, so all builds merge in the
-// same way, regardless of which fields they know.
+// same way, regardless of which fields they know. "A Set" is a write of the key's whole value (RegisterMap.Set), and an update is
+// a write of some of its fields.
 //
 // A record has one last-writer-wins register for the Set or the removal, and one more for each updated field of each Set. An
 // update becomes obsolete, and is dropped, once the first register is later than the Set that the update refers to, or later than
@@ -64,7 +65,7 @@ type recordHistory struct {
 // hasUpdates reports whether there are updates. h may be nil.
 func (h *recordHistory) hasUpdates() bool { return h != nil && len(h.updates) > 0 }
 
-// latest returns the greatest of at and the timestamps of the updates. h may be nil.
+// latest returns the greatest of timestamp and the timestamps of the updates. h may be nil.
 func (h *recordHistory) latest(timestamp int64) int64 {
 	if h != nil {
 		for _, u := range h.updates {
@@ -88,7 +89,7 @@ func onlyUpdates(updates ...fieldUpdate) record {
 	return record{stamp: stamp{timestamp: noStamp}, recordHistory: recordHistory{updates: updates}}
 }
 
-// history returns the recordHistory that an entry stores for r, or nil for a plain tombstone.
+// history returns the recordHistory that an entry stores for r, or nil for a removal without updates.
 func (r record) history() *recordHistory {
 	if !r.live && len(r.updates) == 0 {
 		return nil
@@ -96,6 +97,7 @@ func (r record) history() *recordHistory {
 	return &recordHistory{r.hash, r.updates}
 }
 
+// obsoletes reports whether r's Set or removal is later than u, or than the Set that u refers to.
 func (r record) obsoletes(u fieldUpdate) bool {
 	return min(u.recordID.Timestamp, u.stamp.timestamp) < r.stamp.timestamp
 }

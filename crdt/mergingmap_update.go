@@ -14,10 +14,11 @@ type RegisterMapUpdate[K comparable] struct {
 }
 
 // stampUpdates returns a copy of updates, with timestamps above those of their records and of the writes that m holds for their
-// keys. minTimestamp returns the lower bound for an update, given its previous timestamp.
+// keys. minTimestamp returns the lower bound for an update's timestamp, given its previous timestamp.
 //
-// An update that already has a timestamp is being prepared again, as at the commit of its transaction. If m has a later Set, the
-// update then applies to that Set. If m has a later removal, the update loses its record, and has no effect.
+// An update that already has a timestamp is being prepared again, as at the commit of its transaction. If m has a write of the
+// whole value (a Set) that is later than the update's Record, the update then applies to that Set. If m has a later removal, the
+// update no longer refers to a record, and has no effect.
 func stampUpdates[K comparable, V any](m *RegisterMap[K, V], updates []RegisterMapUpdate[K], minTimestamp func(given int64) int64) []RegisterMapUpdate[K] {
 	updates = slices.Clone(updates)
 	for i := range updates {
@@ -88,7 +89,8 @@ func readUpdate[K comparable, V any](r *reader, op *RegisterMapOp[K, V], updated
 
 	r.inner(&in)
 
-	// Hooks and rules evaluate an operation as one kind or the other, so an operation must not mix updates with other writes.
+	// Code that inspects an operation, such as an authorization rule or a hook, treats it either as updates or as Sets and
+	// removals. So an operation must not mix the two.
 	if len(op.Set)+len(op.Remove) > 0 || updated[u.Key] {
 		r.fail("an operation with updates has no other writes, and each key once")
 	}

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// An ORMap is a MapStore, whose field keys is a Set that maps each live dot to its key. That set also holds the map's context. So
-// whatever depends only on dots (Hash, Digest, Since, Parts) is done by the set, and ORMap.withValues adds the values.
+// An ORMap wraps a MapStore, whose field keys is a Set that maps each live dot to its key. That set also holds the map's context.
+// So whatever depends only on dots (Hash, Digest, Since, Parts) is done by the set, and ORMap.withValues adds the values.
 
 // ORMap is an add-wins map whose values can be changed concurrently. Removing a key resets only what the remover has
 // seen of its value, at any depth. If another replica changes the value at the same time, the key stays, with that

@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// DotStore is a causal value without its context: live dots, and what each of them supports. The values of an [ORMap]
-// are dot stores, so values at any depth share the one context of the map.
+// DotStore is the state of a dot-based type without its causal context: the live dots, and the value that each of them holds
+// (supports). The values of an [ORMap] are dot stores, so values at any depth share the one context of the map.
 //
 // To use your own type as a value of maps, give it these six methods and a Codec, which does not encode a context. S
 // is the pointer type itself. nil is the store without dots, and can be read. A store has no Join: the map decides
@@ -28,7 +28,8 @@ type DotStore[S any] interface {
 	// Dots yields each live dot once, in order. The store does not change meanwhile.
 	Dots() iter.Seq[Dot]
 	// Take copies the value that the dot d supports in src into this store, under the live dot newDot. d must be live in src, and
-	// newDot must not be live here. Except in operations, newDot is equal to d. Take does not change src.
+	// newDot must not be live here. Except when a draft or an operation takes effect, newDot is equal to d. Take does not change
+	// src.
 	Take(src S, d, newDot Dot)
 	// Drop removes a live dot, and what it supports.
 	Drop(d Dot)

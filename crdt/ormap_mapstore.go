@@ -19,12 +19,13 @@ import (
 
 // MapStore is a map of dot stores, and is itself a dot store. An [ORMap] consists of a MapStore and a context, and a MapStore as
 // a value lets maps nest to any depth. A key is in the map while a dot of its value is live, so a key with an empty value is not
-// in the map. Finding the key of a dot costs O(log replicas + log blocks). nil reads as empty.
+// in the map. Finding the key of a dot costs O(log replicas + log blocks), where a block is 256 consecutive dots of a replica.
+// nil reads as empty.
 type MapStore[K comparable, S DotStore[S]] struct {
 	// keys maps each live dot to its key. It never builds the index by element, because a key's value knows the key's dots;
 	// see putDot. Its context is used only if this is the top store of an ORMap.
 	keys   Set[K]
-	values keyMap[K, S] // none empty
+	values keyMap[K, S] // no value is empty
 }
 
 // putDot adds a dot that is not yet live to a store that has no index by element.
@@ -265,7 +266,8 @@ func (s *MapStore[K, S]) readEntry(r *reader, last []byte, keys Codec[K], values
 	return raw, dots
 }
 
-// setDots stores the dots of all entries, which may come in any order. The store stays flat until it is changed.
+// setDots stores the dots of all entries, which may come in any order. The store keeps them as a sorted slice (the flat form; see
+// set_store.go) until it is changed.
 func (s *MapStore[K, S]) setDots(r *reader, dots []dotElement[K]) {
 	if r.err != nil {
 		return

@@ -15,8 +15,8 @@ import (
 
 // Two builds of a program may have different fields in the type of an element, key or value. A state preserves the writer's raw
 // bytes whenever this build would encode the value differently. Encodings, hashes and digests use those bytes. Readers get the
-// value as this build decodes it. As long as every value re-encodes to the same bytes, no raw bytes are stored. Operations take
-// effect on the raw bytes too, so the ledgers of all builds produce the same delta.
+// value as this build decodes it. As long as every value re-encodes to the same bytes, no raw bytes are stored. Operations such
+// as SetOp take effect on the raw bytes too, so each silo that applies the ledger produces the same delta, whatever its build.
 
 // rawBytes holds the original bytes of a value that this build would encode differently. It is immutable.
 type rawBytes struct {
@@ -53,8 +53,8 @@ func (k preserved[V]) appendField(b []byte, num protowire.Number, codec Codec[V]
 	return appendNested(b, num, func(b []byte) []byte { return k.append(b, codec) })
 }
 
-// rawEntryBytes is what package meter counts for recording the bytes of one dot's value, and errorBytes what it counts for the
-// error of decoding a hidden value.
+// rawEntryBytes is the memory that is reported to package meter for recording the bytes of one dot's value, and errorBytes the
+// memory for the error of decoding a hidden value.
 const rawEntryBytes, errorBytes = 160, 256
 
 var scratch = sync.Pool{New: func() any { return new([]byte) }}
@@ -167,8 +167,8 @@ func validateEncoded[V any](codec Codec[V], raw []byte) error {
 	return nil
 }
 
-// compareCompleteness orders two encodings of the value of one dot. They differ if an earlier release has dropped fields from one
-// of them. The longer encoding is the more complete one, and wins.
+// compareCompleteness orders two encodings of the value of one dot. They differ if a replica that runs an older release of
+// Martinelli has dropped fields from one of them. The longer encoding is the more complete one, and wins.
 func compareCompleteness(a, b []byte) int {
 	return cmp.Or(cmp.Compare(len(a), len(b)), bytes.Compare(a, b))
 }

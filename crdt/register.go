@@ -247,8 +247,8 @@ func (r *Register[V]) Digest() []byte {
 	return appendFixed64(b, 4, r.Hash())
 }
 
-// Since implements Lattice. If the stamps are equal and the values differ, the answer is this register, even if the
-// other value is larger.
+// Since implements Lattice. If the stamps are equal and the values differ, the answer is this register, even if the value of the
+// digest's sender would win by its bytes.
 func (r *Register[V]) Since(digest []byte) (*Register[V], error) {
 	var theirs stamp
 	var hash uint64

@@ -197,8 +197,8 @@ type MVRegisterOp[V any] struct {
 	Value V
 	// Clear reports whether the operation only removes the values, and does not write Value.
 	Clear bool
-	// Observed are the live dots where the operation was prepared. The operation replaces them. MVRegister.Prepare
-	// fills it.
+	// Observed are the live dots of the state at which the operation was prepared. The operation replaces them.
+	// MVRegister.Prepare fills it.
 	Observed []Dot
 
 	codec Codec[V]

@@ -7,11 +7,12 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// mapEntry is the state of one key of a RegisterMap: its last write, which is a value or a removal.
 type mapEntry[V any] struct {
 	stamp stamp
 	live  bool // false: a tombstone
 	value preserved[V]
-	// history is nil in a plain map; see mergingmap.go.
+	// history has the field updates of a map from NewMergingMap. It is nil in any other map.
 	history *recordHistory
 }
 
@@ -37,8 +38,8 @@ type RegisterMap[K comparable, V any] struct {
 	keys       Codec[K]
 	values     Codec[V]
 	entries    keyMap[K, mapEntry[V]]
-	numVisible int       // the number of visible entries with plain keys
-	merging    merger[V] // nil in a plain map; see NewMergingMap
+	numVisible int       // the number of visible entries in entries.plain
+	merging    merger[V] // nil unless the map is from NewMergingMap
 }
 
 // NewRegisterMap returns an empty map.

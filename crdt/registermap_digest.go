@@ -17,7 +17,8 @@ import (
 type entryID struct {
 	entryHash
 	stamp stamp
-	// hasUpdates reports whether the entry has updates, which may belong to a later Set than its own. Digests omit this field.
+	// hasUpdates reports whether the entry has field updates (see NewMergingMap), which may refer to a later write of the whole
+	// value than the entry's. Digests omit this field.
 	hasUpdates bool
 }
 

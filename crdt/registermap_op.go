@@ -17,7 +17,7 @@ type RegisterMapRemove[K comparable] struct {
 	Timestamp int64
 }
 
-// RegisterMapOp is a group of writes that has not been assigned a replica id yet. A transaction records it. Removes come first,
+// RegisterMapOp is a list of writes that has not been assigned a replica id yet. A transaction records it. Removes come first,
 // then Sets in order: of several writes of one key, the last wins.
 //
 // Update is for the maps of [NewMergingMap]. An operation with updates has no other writes, and updates each key once.
@@ -29,7 +29,8 @@ type RegisterMapOp[K comparable, V any] struct {
 	keys    Codec[K]
 	values  Codec[V]
 	merging merger[V]
-	// prepared is the field Set as it was before ObserveLate, or nil. It is kept because the ids of records must not change.
+	// prepared is the field Set as it was before ObserveLate, or nil. It is kept because the id of a record (RecordID) includes a
+	// hash of the original timestamp, and must not change.
 	prepared []RegisterMapSet[K, V]
 }
 
@@ -116,7 +117,8 @@ func DecodeRegisterMapOp[K comparable, V any](b []byte, keys Codec[K], values Co
 	return decodeMapOp(b, RegisterMapOp[K, V]{keys: keys, values: values}, nil)
 }
 
-// decodeMapOp reads the writes of op, whose codecs must be set. update reads one update, and is nil for a plain map.
+// decodeMapOp reads the writes of op, whose codecs must be set. update reads one update, and is nil unless the map is from
+// NewMergingMap.
 func decodeMapOp[K comparable, V any](b []byte, op RegisterMapOp[K, V], update updateReader[K, V]) (RegisterMapOp[K, V], error) {
 	r := reader{message: "RegisterMapOp", b: b}
 	r.version()

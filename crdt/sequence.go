@@ -11,7 +11,7 @@ import (
 // element but keeps its place in the tree, because other ids may be attached to it.
 //
 // A join has two steps. compareDelta finds the new parts of the delta. apply adds them, and updates the position index and the
-// hash tree, if readers have built them. sequence_edit.go creates the deltas.
+// hash tree, if earlier reads have built them. sequence_edit.go creates the deltas.
 
 // sequence is the state of a Text, a List or a MovableList: a Fugue tree (Weidner and Kleppmann, "The Art of the Fugue", 2023).
 // It stores two facts about each id, which are joined independently and may arrive in any order:
@@ -23,8 +23,8 @@ import (
 // anchors is attached to the root. So a join can only shorten a path to the root, and hides nothing that any replica has shown.
 type sequence[E element[E]] struct {
 	places  spans[anchor]   // maximal runs; the anchor is that of the first id, and the others are chained
-	live    spans[[]E]      // chunks, cut anywhere
-	dead    spans[struct{}] // maximal runs
+	live    spans[[]E]      // the elements, in slices (chunks) whose boundaries are arbitrary
+	dead    spans[struct{}] // the deleted ids, as maximal runs
 	numLive int             // how many ids are live
 
 	signature Signature
@@ -289,8 +289,8 @@ func (s *sequence[E]) overwrite(novelty *sequence[E]) {
 	s.apply(novelty)
 }
 
-// apply adds a novelty, which may be nil, and must not contradict s. It hides deleted ids before it erases their elements,
-// so that the index's trace can still read them.
+// apply adds a novelty, which may be nil, and must not contradict s. It hides deleted ids before it erases their elements, so
+// that the callback positionIndex.trace can still read them.
 func (s *sequence[E]) apply(novelty *sequence[E]) {
 	if novelty == nil {
 		return

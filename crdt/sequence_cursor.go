@@ -15,7 +15,8 @@ type Cursor struct {
 	Before bool
 }
 
-// String returns ">7.12" for the cursor after the character 7.12, and "<7.12" for the one before it.
+// String returns ">7.12" for the cursor after the character with the id 7.12 (actor 7, counter 12), and "<7.12" for the one
+// before it.
 func (c Cursor) String() string {
 	if c.Before {
 		return "<" + c.ID.String()
@@ -30,7 +31,7 @@ func (c Cursor) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 func (c *Cursor) UnmarshalText(b []byte) error {
 	text := string(b)
 	writer, counter, _ := strings.Cut(strings.TrimLeft(text, "<>"), ".")
-	a, _ := strconv.ParseUint(writer, 10, 64) // the comparison below finds all errors
+	a, _ := strconv.ParseUint(writer, 10, 64) // errors are ignored, because comparing parsed.String() with text detects them
 	n, _ := strconv.ParseUint(counter, 10, 64)
 	parsed := Cursor{Dot{Actor(a), n}, strings.HasPrefix(text, "<")}
 	if parsed.String() != text {

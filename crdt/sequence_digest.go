@@ -113,7 +113,8 @@ func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 }
 
 // A few bytes can describe 2^53 ids, and Pieces calls Parts for the fields of a struct. So parts returns at most maxParts
-// irreducible parts. A map can have many sequences, so there are also at most partsPerRun for each run or element.
+// join-irreducible parts (see Lattice.Parts). A map can have many sequences, so there are also at most partsPerRun for each run
+// or element.
 const maxParts, partsPerRun = 4096, 64
 
 // parts returns the irreducible parts: one for each place, element and deletion. If there would be too many, it returns pieces

@@ -181,7 +181,7 @@ func (s *sequence[E]) effect(m *Minter) (*sequence[E], error) {
 }
 
 // admit checks the draft s against a state; see Admission. It also refuses an untrusted insertion that would never become
-// visible: one without a place, in a cycle, or below an id that is not reachable in the state.
+// visible: one without a place, in a cycle, or as a descendant of an id that is not reachable in the state.
 func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
 	if a.Stamps != nil { // a sequence has no timestamps, and no provisional dots
 		return

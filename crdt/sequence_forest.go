@@ -52,7 +52,8 @@ func forestOf(places *spans[anchor]) *forest {
 	return &forest{runs, sorted, scratchIndexes}
 }
 
-// radixSort stably sorts indexes by their keys. It avoids function calls for comparisons, for the reason given at spans.
+// radixSort stably sorts indexes by their keys. It avoids function calls for comparisons, because programs for browsers are
+// compiled without inlining.
 func radixSort(indexes, buffer []int32, keys []uint64) {
 	for shift := uint(0); shift < 64 && !isSortedByKey(indexes, keys); shift += 8 {
 		var starts [257]int32
@@ -120,8 +121,8 @@ func (f *forest) prevSibling(d Dot, a anchor) Dot {
 	return f.runs[children[i-1]].head()
 }
 
-// branch is a part of a run that walk has yet to visit, or yields. left and right are the depths of its first id; see
-// positionIndex.
+// branch is a part of a run that walk has yet to visit, or yields. left and right are the depths of its first id, that is, the
+// numbers of left and right edges on the path to it; see positionIndex.
 type branch struct {
 	Run
 	left     int32
@@ -130,7 +131,8 @@ type branch struct {
 	children int // the index in byParent of its first child that walk has not visited
 }
 
-// walk yields top and all ids below it, in reading order. top must have no place in the forest, so the walk encounters no cycle.
+// walk yields top and all its descendants, in reading order. top must have no place in the forest, so the walk encounters no
+// cycle.
 //
 // It keeps a stack of branches. A branch without further children is yielded whole. Otherwise it is cut at the first anchor
 // that has children. The part before the cut is yielded, and the children and the rest go on the stack. The rest comes after

@@ -18,7 +18,7 @@ import (
 //
 // Only the hash shows that a writer has used an id twice, with different contents at different replicas. If the hash were a sum
 // over ids, that writer could choose two versions with the same sum, and they would collide regardless of what others add. Here
-// only the root is truncated to 64 bits, so a collision ends with the next edit.
+// only the root is truncated to 64 bits, so two colliding states get different hashes again with the next edit.
 type hashTree struct {
 	blockSize uint64            // the number of ids per block
 	mu        sync.Mutex        // guards the following fields against concurrent readers; a change to the sequence excludes readers anyway

@@ -43,8 +43,8 @@ func NewList[T any](codec Codec[T]) *List[T] { return &List[T]{codec: codec} }
 type AnyList interface{ core() items }
 
 // ListAs returns a list that reads the elements of another list with its own codec, which must accept the same bytes. Nil gives
-// an empty list. The two may share their state, so change neither while the other is in use. ListAs is for variables, whose
-// engine does not know the element types. Applications do not need it.
+// an empty list. The two may share their state, so change neither while the other is in use. ListAs is for the code that
+// implements variables, which does not know the element types. Applications do not need it.
 func ListAs[T any](l AnyList, codec Codec[T]) *List[T] { return &List[T]{l.core(), codec} }
 
 // core returns the items for reading. l may be nil.
@@ -254,7 +254,8 @@ func (l *List[T]) Hash() uint64 { return l.core().hash() }
 // Digest implements Lattice. It has a few bytes for each writer, and for each run of deleted ids.
 func (l *List[T]) Digest() []byte { return l.core().digest() }
 
-// Since implements Lattice. The answer is exact. An id that was used twice takes a second exchange, of the whole state.
+// Since implements Lattice. The answer is exact. If a writer has used an id twice, repair takes a second digest, whose answer is
+// the whole state.
 func (l *List[T]) Since(digest []byte) (*List[T], error) {
 	lacking, err := l.core().since(digest)
 	return l.withItems(lacking), err

@@ -9,9 +9,10 @@ import (
 // (sequence.go). The editing methods collect a delta in an editBuilder (sequence_edit.go), whose finish gives the insertions their
 // ids.
 //
-// An id holds either a value or a move (sequence_list_item.go). An element keeps the id under which it was inserted, and is visible at its
-// greatest live move if it has one. In a stored item, element is zero unless the item is a move. In the items that visibleItems
-// yields, element is always the element's id. To delete or move an element, an edit also deletes its earlier moves (deleteMoves).
+// An id holds either a value or a move (sequence_list_item.go). An element keeps the id under which it was inserted, and is
+// visible at the live move with the greatest id, if it has one. In a stored item, element is zero unless the item is a move. In
+// the items that visibleItems yields, element is always the element's id. To delete or move an element, an edit also deletes its
+// earlier moves (deleteMoves).
 
 // items is a list of encoded elements. It is the part of a [List] that is not generic, and so is compiled once.
 type items struct {

@@ -102,7 +102,8 @@ func (listItem) updateVisibility(o *positionIndex, live *spans[[]listItem], r Ru
 	}
 }
 
-// resolveMoves makes each element whose moves have changed visible at its greatest move, or at its own id if no move is left.
+// resolveMoves makes each element whose moves have changed visible at the move with the greatest id, or at its own id if no move
+// is left.
 func (listItem) resolveMoves(o *positionIndex, live *spans[[]listItem]) {
 	for _, id := range o.pendingMoves {
 		state := o.moved[id]

@@ -10,9 +10,10 @@ import (
 // This file assigns ids to the elements that a draft inserts into a text or a list, and checks that a writer uses only its own
 // ids.
 //
-// Effect replaces the dots of other drafts, but not these ids: that would break runs, reorder siblings and invalidate cursors. So
-// the draft of a sequence is already its delta, and applying it twice changes nothing. But a writer must not use another writer's
-// ids, or one id would get two contents. So the actor of the ids (the writer's name) is a hash of a Signature:
+// Effect replaces the dots in the drafts of other types, but not these ids: that would break runs, reorder siblings and
+// invalidate cursors. So the draft of a sequence is already its delta, and applying it twice changes nothing. But a writer must
+// not use another writer's ids, or one id would get two contents. So the actor of the ids (the writer's name) is a hash of a
+// Signature:
 //
 //   - The writer's Pen provides the ids, and the draft carries the signature.
 //   - Admission and Effect check that all inserted ids have the signature's actor (checkWriter).
@@ -46,10 +47,10 @@ func shortHash(b []byte) uint64 {
 	return max(1, binary.BigEndian.Uint64(sum[:]))
 }
 
-// Pen is the source of ids for the characters and elements that one writer inserts into the texts and lists of one variable.
-// It consists of a [Signature], which gives the actor of the ids, and a counter. It is never stored: after a crash or a
-// restore, a new seed gives a new actor. It is safe for concurrent use. Handles of variables have their own; applications do
-// not need it.
+// Pen is the source of ids for the characters and elements that one writer inserts into the texts and lists of one variable. It
+// consists of a [Signature], which gives the actor of the ids, and a counter. It is never stored: after a crash or a restore, a
+// new seed gives a new actor. It is safe for concurrent use. The handles through which applications access variables have their
+// own pens, so applications do not need this type.
 type Pen struct {
 	principal string
 	last      atomic.Uint64

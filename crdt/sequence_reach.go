@@ -1,7 +1,7 @@
 package crdt
 
 // Reach summarises what a draft does to a text or a list, and whether Inserted, Removed and Moved report all of its effects.
-// Silos use it for rules, whose decisions are based on those methods; applications do not need it.
+// Silos use it for authorization rules, whose decisions are based on those methods; applications do not need it.
 type Reach struct {
 	// Inserts reports whether the draft adds ids, and Cuts whether it deletes or moves any. They may be the same ids.
 	Inserts, Cuts bool

@@ -271,7 +271,8 @@ func (t *Text) appendLive(b []byte) []byte {
 	return b
 }
 
-// Removed returns the characters of t that a delta would delete, in their order. Hidden ones come last.
+// Removed returns the characters of t that a delta would delete, in their order. Characters that readers do not see yet come
+// last.
 func (t *Text) Removed(delta *Text) string { return t.charsAt(charsIn(t).deletedBy(charsIn(delta))) }
 
 func (t *Text) charsAt(ids []Run) string {
@@ -392,7 +393,8 @@ func (t *Text) Hash() uint64 { return charsIn(t).hash() }
 // Digest implements Lattice. It has a few bytes for each writer, and for each run of deleted ids.
 func (t *Text) Digest() []byte { return charsIn(t).digest() }
 
-// Since implements Lattice. The answer is exact. An id that was used twice takes a second exchange, of the whole state.
+// Since implements Lattice. The answer is exact. If a writer has used an id twice, repair takes a second digest, whose answer is
+// the whole state.
 func (t *Text) Since(digest []byte) (*Text, error) {
 	lacking, err := charsIn(t).since(digest)
 	return textOf(lacking), err

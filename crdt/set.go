@@ -13,7 +13,7 @@ import (
 // Each add gives its element a new dot, and a remove marks as dead the dots that it has seen. An element is in the set while one
 // of its dots is live. A state consists of a causal context (all dots that it has seen) and the elements of the live dots. A dot
 // is unseen, then live, then dead, and a join takes the later of the two stages for each dot. No dot may be minted twice, because
-// a dot must support the same element everywhere.
+// a dot must stand for the same element everywhere.
 //
 // The zero Set is empty and ready for use, and nil reads as empty. A Set is not safe for concurrent use while it is being
 // changed. Memory is 16 to 32 bytes for each element, besides the element itself, and shrinks when elements are removed. Finding

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// This file has helpers for the types that are built on a Set. The flags and the multi-value register store what each live
-// dot stands for (its mark) as an element of a Set. They have few live dots, so their digest lists them all.
+// This file has helpers for the types that are built on a Set. The flags and the multi-value register store what each live dot
+// stands for (its mark) as an element of a Set. They have few live dots, so the digests of these types list all of them.
 
 // perform prepares op, creates its delta with m, and joins it. If m mints a dot that the set has already seen, it panics with
 // *DotReused before changing anything.

@@ -16,7 +16,8 @@ import (
 
 const maxExactRuns = 3 // the maximum number of runs in a block that take no more space than its hash
 
-// liveBlock is one block's part of a digest. prefix is a counter without its last 8 bits, which are the position in the block.
+// liveBlock describes one block, 256 consecutive counters of one actor, in a digest. prefix is a counter without its last 8 bits,
+// which are the position in the block.
 type liveBlock struct {
 	actor  Actor
 	prefix uint64

@@ -3,9 +3,10 @@ package crdt
 import "slices"
 
 // This file has the hash table by which a large Set finds an element. The elements themselves are in the blocks of an
-// indexedStore (set_indexed.go), which also does the lookups. The table is made of slots of 64 bits: a location, and a tag of 24
-// bits from the element's hash. The tag's last 10 bits choose the slot in a table. Its first 14 bits determine how to split the
-// table. So a table can grow, and split many times, without hashing its elements again.
+// indexedStore (set_indexed.go), which also does the lookups. The hash table (elementIndex) is divided into small tables (type
+// table), and "table" below means one of those. A table is an array of slots, each an entry of 64 bits: a location, and a tag of
+// 24 bits from the element's hash. The tag's last 10 bits choose the slot in a table. Its first 14 bits determine how to split
+// the table. So a table can grow, and split many times, without hashing its elements again.
 
 // location identifies where a set stores a live dot and its element: the id of the block, which is not 0, and the position in the
 // block. Its highest bit, severalDots, is set if the element has further dots.

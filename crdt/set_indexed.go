@@ -7,9 +7,10 @@ import (
 )
 
 // This file has the form in which a large Set stores its live dots; set_store.go chooses the form. It supports two kinds of
-// lookup. By dot: each actor's row leads to blocks of 256 counters, which hold the elements. By element: an elementIndex
-// (set_hashtable.go) has the location of the element's first dot, and multi has the dots of the elements that have several. insertDot
-// and removeDot change only the blocks. MapStore uses only these two methods, since it never looks up by element.
+// lookup. By dot: each actor's row (liveRow) leads to blocks of 256 counters, which hold the elements. By element: an
+// elementIndex (set_hashtable.go) has the location of the element's first dot, and multi has the dots of the elements that have
+// several. insertDot and removeDot change only the blocks. MapStore uses only these two methods, since it never looks up by
+// element.
 //
 // A block has a bitmap of its live positions (live), and their elements in order. A position is the last 8 bits of a counter, and
 // the block's prefix is the other bits. The block's id is unrelated: it is the block's index in indexedStore.blocks. A location
@@ -58,8 +59,8 @@ func (r *liveRow[E]) find(prefix uint64, steps *int64) int {
 	return low
 }
 
-// indexedStore is the indexed form of a liveStore. Methods that readers may call take a pointer to a step counter (see
-// Set.Steps), because a reader must not write to the store.
+// indexedStore is the indexed form of a liveStore. Methods that readers may call take a pointer to a counter of index accesses
+// (steps; see Set.Steps), because a reader must not write to the store.
 type indexedStore[E comparable] struct {
 	elements elementIndex  // one entry per element, unless the store has no index by element
 	multi    map[E][]Dot   // the sorted dots of elements that have several; such an element's location is that of its first dot

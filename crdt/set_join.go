@@ -11,13 +11,14 @@ import (
 // added with their elements. Dots that are live in the set, and that the delta has seen but does not hold, are removed. The
 // novelty consists of the unseen and the removed dots. For elements with preserved bytes, see set_preserved.go.
 
-// Join implements Lattice. It costs O(k · log n) for a delta of k dots and runs, whatever the set's size n. A delta ahead of a
-// gap also shifts the runs after it.
+// Join implements Lattice. It costs O(k · log n) for a delta of k dots and runs, whatever the set's size n. A delta that leaves a
+// gap in the context inserts a run, which also shifts the runs after it.
 func (s *Set[E]) Join(delta *Set[E]) *Set[E] { return s.JoinTrace(delta, nil, nil) }
 
 // JoinTrace is like Join, but also reports each change of a dot, after the set has joined the delta. It calls onAdd for each
 // element and dot that became live, then onRemove for each that stopped being live, each exactly once and in dot order. It does
-// not report a dot that arrives dead. A dot whose element is replaced by a more complete encoding is reported to both functions.
+// not report a dot that arrives dead. A dot whose element is replaced by a more complete encoding (see compareCompleteness) is
+// reported to both functions.
 //
 // Additions are reported first. So if you count an element's dots, an element that was only added again does not seem to leave.
 // The functions may be nil. They may read the set, but not change it.

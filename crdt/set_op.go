@@ -15,7 +15,7 @@ import (
 type SetOp[E comparable] struct {
 	// Add and Remove are the elements. A repeated element counts once.
 	Add, Remove []E
-	// Observed are the live dots of these elements where the operation was prepared. The operation removes them.
+	// Observed are the live dots of these elements in the state at which the operation was prepared. The operation removes them.
 	// Set.Prepare fills it.
 	Observed []Dot
 }

@@ -264,7 +264,8 @@ func decodePhases[E comparable](b []byte, message string, codec Codec[E], hasRem
 	return finished(&r, p)
 }
 
-// With few elements, the digest lists the hashes of all of them. With more, it has buckets.
+// With up to maxListedEntries elements, the digest lists the hashes of all of them. With more, it has buckets
+// (digest_buckets.go).
 
 // eachHash calls f with each element and its hash and phase. It encodes all elements.
 func (p *phases[E]) eachHash(f func(e preserved[E], h entryHash)) {

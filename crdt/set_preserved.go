@@ -2,9 +2,9 @@ package crdt
 
 import "slices"
 
-// This file handles the elements of a Set that another build has written; see preserved.go. The store holds each element as this build
-// decodes it, and Set.rawByDot has the original bytes by dot. An element that this build cannot decode is hidden: the store holds
-// the zero E for it, so lookups of the zero E must skip such dots.
+// This file handles the elements of a Set that another build has written; see preserved.go. Set.live (the store) holds each
+// element as this build decodes it, and Set.rawByDot has the original bytes by dot. An element that this build cannot decode is
+// hidden: the store holds the zero E for it, so lookups of the zero E must skip such dots.
 
 // element returns a live dot's element together with its preserved bytes, if any.
 func (s *Set[E]) element(d Dot, e E) preserved[E] {

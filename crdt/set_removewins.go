@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// rwMark is the add or the remove that a dot of a remove-wins set stands for.
+// rwMark, a mark, is the add or the remove that a dot of a remove-wins set stands for.
 type rwMark[E comparable] struct {
 	e       E
 	removed bool

@@ -9,10 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// This file has the protobuf primitives with which all types of this package encode and decode by hand. A decoder makes a
-// reader for each message, calls next for each field, and ends with finished. The reader keeps its first error, and reads
-// nothing after it, so decoders need not check each step. Lists grow through ensureCapacity and push, which report their memory
-// to package meter.
+// This file has the protobuf primitives with which all types of this package encode and decode by hand. A decoder makes a reader
+// for each message, calls next for each field, and ends with finished. The reader keeps its first error, and reads nothing after
+// it, so decoders need not check each step. Lists grow through ensureCapacity and push, which report their memory to package
+// meter. That package measures how much memory it takes to decode untrusted bytes.
 
 // encodingVersion is the first field of every encoded state and digest.
 const encodingVersion = 1
@@ -43,8 +43,8 @@ func (e *DecodeError) Unwrap() error { return e.Err }
 // reader reads one message strictly: ascending field numbers, minimal varints, no unknown fields. So each state has exactly one
 // encoding, and the reader accepts only that encoding.
 //
-// The ledger stores the text of an error in a receipt. So for the same bytes, the text and its offset must be the same in all
-// releases. Do not reword the error messages of decoders.
+// The ledger stores the text of an error in its record of the outcome (a receipt). So for the same bytes, the text and its offset
+// must be the same in all releases. Do not reword the error messages of decoders.
 type reader struct {
 	message    string
 	b          []byte
@@ -242,7 +242,8 @@ func push[T any](r *reader, list []T, item T, minBytes int) []T {
 	}), item)
 }
 
-// valueBytes is what package meter counts for a value of a map, or a part of a pair or a struct, besides its lists.
+// valueBytes is the memory that is reported to package meter for a value of a map, or a part of a pair or a struct, besides its
+// lists.
 const valueBytes = 192
 
 // countVarints counts the varints in b. The last byte of each is less than 0x80.
@@ -253,7 +254,8 @@ func countVarints(b []byte) (n int) {
 	return n
 }
 
-// rowHeaderVarints is how many varints a row has before its packed numbers: two tags, the actor and a length.
+// rowHeaderVarints is how many varints an encoded row, the dots of one actor, has before its packed numbers: two tags, the actor
+// and a length.
 const rowHeaderVarints = 4
 
 func (r *reader) unknown() { r.fail("unknown field %d", r.num) }

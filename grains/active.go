@@ -19,8 +19,8 @@ var ErrNotActive = wire.ErrNotActive
 //
 // A one-way call to an inactive grain is dropped. An iterator whose grain is deactivated ends with [ErrStreamLost].
 //
-// The call fails with [ErrNoSuchMethod] if the method is durable or ordered, the grain is a worker, or its silo runs release 0.5
-// or an earlier one. The functions for reminders fail with the same error.
+// The call fails with [ErrNoSuchMethod] if the method is durable or ordered, the grain is a stateless worker, or its silo runs
+// release 0.5 or an earlier one. The functions for reminders fail with the same error.
 func IfActive(c Caller) Caller { return wire.IfActive(c) }
 
 // SetAlwaysActive keeps a grain active until [ClearAlwaysActive]. Silos do not deactivate it when it is idle or memory is short. They

@@ -29,11 +29,11 @@
 // A call runs at most once. Mutable arguments and results are copied, even in local calls.
 //
 // With location transparency, a local call behaves like a remote one. The setting is the line "location transparent" in the lock
-// file of the interface's package, which grainc gives to new packages. Times then arrive in UTC, values of context.WithValue are
-// hidden from the grain, and the encoded arguments and result may each be as large as the caller's MaxMessage. Without the
-// setting, a local call keeps time zones and context values, has no size limit, and returns the method's original error. In
-// either case a [State] keeps the zone of a time only until it is loaded again, and context.Cause is not propagated between
-// processes.
+// file (grain_gen.lock) of the interface's package. grainc writes that line for new packages. With the setting, times arrive in
+// UTC, values of context.WithValue are hidden from the grain, and the encoded arguments and result may each be as large as the
+// caller's MaxMessage. Without the setting, a local call keeps time zones and context values, has no size limit, and returns the
+// method's original error. In either case a [State] keeps the zone of a time only until it is loaded again, and context.Cause is
+// not propagated between processes.
 //
 // With the setting, a trace reaches a local grain only through both interceptors of package grains/telemetry. A protobuf
 // message with invalid UTF-8 is still refused only when it is encoded.
@@ -344,7 +344,7 @@
 // about a second behind other methods. In two cases it waits longer, but after a second it overtakes the backlog:
 //
 //   - If an open transaction has changed the grain's reminders, the request waits for that transaction.
-//   - The request waits for the turn if it is part of a transaction that has a plan, that also calls the grain's
+//   - The request waits for the turn if it is part of a transaction that has a plan (txn.Planned), that also calls the grain's
 //     methods, or that used the grain before the method began.
 //
 // Package cluster/reminder documents the limits on memory and on calls in flight.
@@ -371,11 +371,11 @@
 //
 // When you deploy a change:
 //
-//   - Only writes of a build with the directive set the expiry time. So finish the deployment that adds the directive
-//     within one TTL. Otherwise a value could expire while a silo with the old build still writes it.
+//   - Only writes of a build with the directive set the expiry time. So finish the deployment that adds the directive within one
+//     TTL. Otherwise a value could expire while a silo with the old build still writes it.
 //   - A new TTL applies from each value's next write.
 //   - A build without the directive deletes nothing, and drops the reminders when they are due.
-//   - A value that siloctl put or import creates gets the full TTL. A put over an existing value, or a migration,
+//   - A value that "siloctl put" or "siloctl import" creates gets the full TTL. A put over an existing value, or a migration,
 //     leaves the expiry time unchanged.
 //
 // After a restore, a provider and the ledger can reflect different points in time. So a State is also saved with its
@@ -466,10 +466,15 @@ package grains
 //
 // Terms:
 //
-//   - A node is a silo, a client or a device.
+//   - A node is a silo, a client or a device. An engine is the code behind a [Caller] on one of them.
 //   - A kind is a named type of grain, variable, operator or process that a silo hosts.
 //   - A hook is a function of the application that the silo calls: one that authorizes, such as Config.Authorize, or a method of
 //     the lifecycle, such as OnActivate.
-//   - A session is the connection of a device or a client through Silo.Edges or Silo.API.
+//   - A session is the connection of a device or a client through Silo.Edges or Silo.API. Other clients connect at the silos'
+//     port, which the silos also use among themselves.
 //   - A tick is one call of a timer or a reminder. An attempt is one delivery of a tick, a durable call or an event.
 //   - A turn is fenced when its silo has lost the right to run it. It then has no more effects.
+//   - An action is the function that an invariant or a trigger of package dataflow runs.
+//   - An erasure permanently removes the stored data of a grain or a principal.
+//   - Request values are the strings that travel with a call: see [Value].
+//   - A worker is a grain with //grain:worker: see Stateless workers.

@@ -106,8 +106,8 @@ func Deactivate(g Implementation) { wire.Deactivate(g) }
 func KeepAlive(g Implementation, d time.Duration) { wire.KeepAlive(g, d) }
 
 // HandsOver is implemented by grains that transfer their in-memory state when they move to another silo: a cache, or a count that
-// may be lost. It makes a move cheaper, not safer. Keep what must not be lost in a [txn.State], a variable, or a store of the
-// grain's own.
+// may be lost. It makes a move cheaper, not safer. Keep what must not be lost in a [txn.State], a variable, or storage that the
+// grain manages itself.
 //
 // HandOver is called on the old silo after the last turn, before OnDeactivate, if the grain moves because silos join or leave. It
 // is not called if the activation ends for another reason, or if the silo has died or was cut off. It returns nil if there is

@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Origin describes who started a request. Only silos set it, and clients at the silos' port that may commit transactions. Its
-// fields are:
+// Origin describes who started a request. It can be set only by silos, and by those clients at the silos' port that may commit
+// transactions. Its fields are:
 //   - [wire.Origin.Principal] is the principal of the client or device, or "" if it has none.
 //   - [wire.Origin.Client] is true if a client or a device started the request, and false if a silo did.
 //   - [wire.Origin.Session] is true if that client is connected through Silo.Edges or Silo.API, and not at the silos' own port.
@@ -20,9 +20,9 @@ type Origin = wire.Origin
 // step or a subscriber.
 //
 // Calls that a grain makes with that context keep the origin, with Direct cleared. A durable call has the origin that it was
-// stored with, a saga's step has the origin of Start, and an event has the origin of Publish. Reminders, timers, OnActivate and a
-// silo's own code have the zero Origin. So does any request that has passed through a grain on a silo whose release lacks
-// OriginOf.
+// stored with, a saga's step has the origin of the saga's Start call, and an event has the origin of its Publish call. Reminders,
+// timers, OnActivate and a silo's own code have the zero Origin. So does any request that has passed through a grain on a silo
+// whose release lacks OriginOf.
 //
 // A dead letter keeps the origin of its durable call. A process has the zero Origin, and so has a reminder that a client has
 // set.

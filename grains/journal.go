@@ -31,7 +31,8 @@ type Folded[S, E any] interface{ Fold(event E) S }
 // The silo loads the state before the grain's first turn, from a snapshot and the events after it. The journal is stored where
 // [State] is, by the same rules. E and S must be types that grainc can encode. Embed [Unknown] in the structs of both types,
 // because they are stored for a long time. If Fold or S changes, each grain folds its events again when it is next activated. It
-// then saves a new snapshot. A long journal saves one every 64 segments, so a call that times out loses little of that work.
+// then saves a new snapshot. A long journal saves one every 64 segments (the records in which its events are stored), so a call
+// that times out loses little of that work.
 //
 // Fold receives each event in the form in which it is stored. After every 64 events or 64 KiB, it also receives the state in the
 // form in which a snapshot stores it. In those forms, times are in UTC, and empty slices and maps are nil. So the state is the
@@ -67,8 +68,9 @@ func (j *Journal[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, er
 	return j.journal.Events(ctx, from)
 }
 
-// Delete removes all events, and makes the state the zero S. The next event is number 0 again. It costs up to three saves, and one
-// for each 64 events or 64 KiB. Its errors are those of [State.Save], and txn.ErrUnsupported while a silo runs an older release.
+// Delete removes all events, and makes the state the zero S. The next event is number 0 again. It costs up to three saves, and
+// one for each 64 events or 64 KiB. Its errors are those of [State.Save], and txn.ErrUnsupported while a silo runs a release that
+// cannot delete journals.
 //
 // After an error the grain has all events or none, but some may still be stored, where administrators see them: call Delete again.
 func (j *Journal[S, E]) Delete(ctx context.Context) error { return wire.DeleteJournal(ctx, j) }

@@ -62,8 +62,8 @@ type (
 //
 // Clock changes, such as daylight saving time, are handled as in Vixie cron. If the clock skips a fixed time of the day ("30 2 *
 // * *", "@daily"), the schedule ticks at the change, once for all skipped times. If the clock repeats such a time, it ticks the
-// first time. A schedule with * or an open step in the minute or the hour ("30 * * * *", "0 */2 * * *") has no tick for a skipped
-// time, and two for a repeated one.
+// first time. A schedule with * or a step without a range in the minute or the hour ("30 * * * *", "0 */2 * * *") has no tick for
+// a skipped time, and two for a repeated one.
 //
 // A silo looks for a zone in the folder that ZONEINFO names, then in the machine's database, then in its own copy. Keep
 // the databases of all silos equally recent. A silo that lacks the zone of a stored schedule logs that, and keeps the

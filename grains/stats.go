@@ -26,8 +26,8 @@ type Stats struct {
 	// ActiveVariables is how many variables of each kind are in memory. The others are idle, and on disk.
 	ActiveVariables map[string]int
 	// ActiveOperators is how many dataflow operators of each kind run on the silo. As with a variable, the kind is the declared
-	// name. Each part of a split operator counts. So do a local operator, and the operator that merges the parts for readers.
-	// Sources do not count.
+	// name. An operator over a family with variable.Split runs in several parts: each part counts, and so does the operator that
+	// merges them for readers. An operator that a silo runs for itself during a partition counts too. Sources do not count.
 	ActiveOperators map[string]int
 	// Dropped counts messages from other nodes that were lost for lack of capacity or of a receiver. Replicas and operators
 	// repair what they miss as a result, and other messages are requested again.

@@ -67,8 +67,8 @@
 //   - If the client is paused, or its machine does not answer, within 5 seconds.
 //   - If a transaction is rolled back while one of its calls is unanswered, when the silos have been notified. With more than 32
 //     silos, the grains that this call has called stay locked for up to 2 seconds.
-//   - If the function of a session's transaction does not return, after silo.EdgeConfig.BlockTime. Any other function keeps its
-//     locks until it returns.
+//   - If the function of a transaction that a device or a WebSocket client has begun does not return, after
+//     silo.EdgeConfig.BlockTime. Any other function keeps its locks until it returns.
 //
 // # Commit
 //
@@ -248,12 +248,16 @@ package txn
 //
 // Terms
 //
+//   - run: one execution of a saga. Its data is the application's value, which the steps read and change.
+//   - signal: a named value that is sent to a run, and that an [Await] step waits for.
 //   - record: the stored state of one run, a sagaRecord.
-//   - position: the step that a run executes or compensates next, and whether the run has begun that step.
+//   - position: the step that a run executes or compensates next, and whether the run has begun that step. A position of ledger 0
+//     is something else: an index in that ledger's log.
 //   - label: the type and the name of a step, such as "call pay". Records refer to steps by their labels.
 //   - plan, in the saga files: the steps of one version, a sagaPlan. It is unrelated to [Plan].
 //   - current version: the version that this build declares with Version.
-//   - move: to migrate a run from an earlier version to the current one, as declared with Moves.
+//   - move: to migrate a run from an earlier version to the current one, as declared with Moves. A grain moves in another sense:
+//     it leaves its silo for another one.
 //   - attempt: one execution of a step or compensation, called Try in the API and in the record. The transaction of one such
 //     attempt may itself be retried, so it has attempts of its own.
 //   - pivot: a step after which a run is never compensated.
@@ -262,6 +266,16 @@ package txn
 //   - build: the program that a silo runs. Silos of different builds may serve one run, one after the other.
 //   - stuck: five consecutive attempts have failed, or this build cannot continue the run (sagaProgram.planOf).
 //   - summary: a record without its data, in the form that callers and lists receive.
+//   - round: one iteration of a loop (see [StepOf.BackTo]), counted from 1 for each step.
+//   - child: a run that a [Children] step of another run, its parent, has started. A finished child reports to its parent. The
+//     parent then collects it: it takes the child's result, and passes it to the callback ended.
+//   - nonce: a value that distinguishes a run from other runs with the same id, and prefixes its idempotency keys.
+//   - limiter: the grain that enforces the RateLimit and ConcurrencyLimit of one step and LimitBy key.
+//   - permit: a limiter's permission for one attempt, with a start time. While a permit counts towards a concurrency limit, the
+//     limiter keeps a lease for it, which is unrelated to a silo's lease. A reservation is capacity that the limiter sets aside
+//     for a queued run while it wakes that run.
+//   - repair: replacing the data or a signal of a paused run, with [Run.Repair] or [SignalOf.Repair].
+//   - wasmc: the tool that builds an application's program for browsers.
 //
 // The record
 //

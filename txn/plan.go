@@ -23,8 +23,8 @@ type Plan []interface{ GrainID() grains.ID }
 // meanwhile, so the method must expect its grain's fields to have changed when f begins and when Planned returns. Planned returns
 // only after it has reacquired the turn, so a slow call to its grain can delay it beyond the end of ctx.
 //
-// If the calling grain has only State fields, it is passed on too, at the first call after f has changed it. If f uses one of
-// these states after that, f runs again. List the grain itself in the plan to keep it until f returns.
+// If the calling grain has only State fields, it is passed on to the next transaction too, at the first call after f has changed
+// it. If f uses one of these states after that, f runs again. List the grain itself in the plan to keep it until f returns.
 //
 // A wrong plan does not change any result, but can be much slower than no plan. A plan is ignored outside of a grain's method,
 // and inside another transaction. Errors: those of Atomic, and grains.ErrTooLarge for more than MaxPlan calls.

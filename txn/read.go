@@ -8,7 +8,7 @@ import (
 )
 
 // ErrUnsupported means that a silo, or the client that began the transaction, runs a release that cannot validate reads of
-// variables, or cannot delete.
+// variables, or cannot delete a [State].
 var ErrUnsupported = wire.ErrUnsupported
 
 // ReadAtomic runs f as a read-only transaction, and returns its value. The variables and states that f reads, directly or in the
@@ -18,8 +18,8 @@ var ErrUnsupported = wire.ErrUnsupported
 //
 // f may run several times. If other transactions change its states meanwhile, it runs on a snapshot of those states, without
 // locks. The time of the snapshot lies within the transaction, so the result is strictly serializable. The transaction takes
-// locks, and has an entry in the ledger, only if it has a plan, calls a method that changes something, or keeps failing. The same
-// holds for a transaction that begins in a method with //grain:readonly.
+// locks, and has an entry in the ledger, only if it has a [Plan], calls a method that changes something, or keeps failing. The
+// same holds for a transaction that begins in a method with //grain:readonly.
 //
 // A method still holds its grain's turn while it runs. So a slow readonly method delays the writers of its own grain, whereas a
 // slow ReadAtomic outside the grains delays nobody.

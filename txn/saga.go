@@ -70,11 +70,13 @@ func eraseDataType[T, R any](f func(*T) R) func(any) R {
 //	err := run.Start(ctx, Order{Wine: "rioja"})
 //	order, err := run.Wait(ctx)
 //
-// Declare it at package level: grainc then lists it in Shared and Grains. The name has up to 64 letters, digits, hyphens and
-// underscores, and is unique in the cluster. T must be a type that grainc can encode, and its encoding has at most 256 KiB.
+// Declare it at package level: grainc then lists it in the generated functions Shared and Grains. The name has up to 64 letters,
+// digits, hyphens and underscores, and is unique in the cluster. T must be a type that grainc can encode, and its encoding has at
+// most 256 KiB.
 //
 // Each run is a grain of the kind "saga:NAME", whose transactional state is the run's position and data. Runs are not isolated:
-// others see what a step has done before it is compensated. wasmc leaves the functions of the steps out of programs for browsers.
+// others see what a step has done before it is compensated. wasmc, which builds programs for browsers, leaves the functions of
+// the steps out of those programs.
 //
 // Costs:
 //

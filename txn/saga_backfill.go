@@ -20,7 +20,7 @@ func (g *sagaGrain) GrainStores() []wire.Store {
 		all = append(all, sagaStore(wire.Store{Is: wire.IsSignal, Signal: name},
 			func(r *sagaRecord) ([]byte, bool) {
 				value, sent := r.Signals[name]
-				return value, sent && r.isUnfinished() // a finished run keeps only the name
+				return value, sent && r.isUnfinished() // a finished run keeps only the signal's name, not its value
 			},
 			func(r *sagaRecord) (err error) {
 				r.Signals[name], err = signal.recode(r.Signals[name])
@@ -52,9 +52,9 @@ func sagaStore(s wire.Store, value func(*sagaRecord) ([]byte, bool), convert fun
 	return s
 }
 
-// chooseEncoding chooses which encoding of a caller's value is stored: the bytes as sent, or as this build has recoded them. It
-// returns the sent bytes unless their version is older, because a backfill may already have finished and would then never convert
-// them.
+// chooseEncoding chooses which encoding of a caller's value is stored: the bytes as sent, or recoded, which is the result of
+// decoding and encoding them in this build. It returns the sent bytes unless they have an older version of the type than recoded,
+// because a backfill may already have finished and would then never convert them.
 func chooseEncoding(sent, recoded []byte) []byte {
 	if wire.VersionOf(sent) < wire.VersionOf(recoded) {
 		return recoded
@@ -62,8 +62,9 @@ func chooseEncoding(sent, recoded []byte) []byte {
 	return sent
 }
 
-// recodeRepairValue returns the value that was sent for a repair as this build encodes it, unless it has a newer version or is
-// invalid. siloctl knows only the schema, so its values lack the copies for earlier versions of their type, which a rollback
+// recodeRepairValue takes the value that was sent to repair a paused run, and returns it as this build encodes it. It returns the
+// sent bytes if they are invalid, or have a newer version of the type than this build. siloctl knows only the schema, so the
+// values that it sends lack the downgraded encodings for earlier versions of their type, which a rollback to an earlier build
 // needs.
 func recodeRepairValue(sent []byte, recode func([]byte) ([]byte, error)) []byte {
 	if recoded, err := recode(sent); err == nil && wire.VersionOf(sent) <= wire.VersionOf(recoded) {

@@ -2,5 +2,6 @@
 
 package txn
 
-// inBrowser reports that this program is built for a browser. wasmc has replaced the functions of its sagas with nil.
+// inBrowser reports that this program is built for a browser. wasmc, the tool that builds such programs, has then replaced the
+// functions of the program's sagas with nil.
 const inBrowser = true

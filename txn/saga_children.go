@@ -60,8 +60,8 @@ func childHash(stepKey string, number uint64) [sha256.Size]byte {
 }
 
 // nonceOf returns the nonce of a run that is started with ctx. A child's nonce is derived from its parent's, so a child that is
-// started again after a restore has the same idempotency keys. The id does not reveal the nonce. A parent of any release passes
-// the key of its step in ctx.
+// started again after a restore has the same idempotency keys. The child's id, which comes from the other half of the same hash,
+// does not reveal the nonce. A parent of any release passes the key of its step in ctx.
 func nonceOf(ctx context.Context, parent sagaParent) string {
 	stepKey := grains.CallKey(ctx)
 	if parent.Saga == "" || stepKey == "" {
@@ -161,7 +161,7 @@ func (r *sagaRecord) finishBatch(plan *sagaPlan, s *sagaStep, now time.Time) err
 // endChildren ends a Children step, or its compensation.
 func (r *sagaRecord) endChildren(plan *sagaPlan, s *sagaStep, now time.Time) error {
 	r.Children = sagaChildren{}
-	if r.Phase == Running { // Children that have completed are not compensated.
+	if r.Phase == Running { // The step's compensation only cancels running children, so it is no longer needed.
 		r.Undo = slices.DeleteFunc(r.Undo, func(label string) bool { return label == s.label })
 	}
 

@@ -13,14 +13,16 @@ import (
 
 // This file handles the failures of a Children step, and implements its compensation: cancel the children, and wait for them. The
 // cause of the step's failure must not also stop its compensation, or the earlier steps would never be compensated. So the
-// compensation never calls the next callback, drops a result that the ended callback cannot accept, and gives up on a child saga
-// that no longer exists.
+// compensation never calls the callback named next (see Children), drops a result that the callback named ended cannot accept,
+// and gives up on a child saga that no longer exists.
 
 const (
-	// errOtherChildSaga means that a new build has changed the saga of a step that has children.
+	// errOtherChildSaga means that this build's step names another child saga than the one whose runs the step has already
+	// started.
 	errOtherChildSaga = sagaError("restore it")
 
-	// maxBatchHalvings makes maxChildBatchBytes as small as childOverhead, so that a transaction takes one child.
+	// maxBatchHalvings is how often the byte limit of a transaction's children may be halved. That makes maxChildBatchBytes as
+	// small as childOverhead, so that a transaction takes one child.
 	maxBatchHalvings = 7
 
 	// droppedResultsPrefix precedes the numbers of the children whose results were dropped, in sagaRecord.Why.

@@ -26,11 +26,13 @@ const collectTimeout = peerTimeout / 2
 // errNotCollected means that the reports must be left to the driver.
 const errNotCollected = sagaError("the children cannot be collected during their report")
 
-// reportToParent notifies the parent that the run has finished. If the parent no longer waits, the run is kept like any other.
+// reportToParent notifies the parent that the run has finished. If the parent no longer waits for it, the run is detached, and is
+// deleted after its Keep like a run without a parent.
 func (d *sagaDriver) reportToParent(ctx context.Context) error {
 	parent := d.seen.Parent
 	targets := []runRef{{d.sagaGrain, parent.Saga, parent.Run}}
-	// The parent's functions may be too slow for a call. So a report that is repeated does not ask to be collected.
+	// Collecting calls the parent's callbacks next and ended, which may be too slow for the timeout of a call. So a report that
+	// is repeated does not ask to be collected.
 	report := sagaRequest{Name: d.GrainID().Key(), Parent: parent, Collect: !d.isRetry}
 
 	d.isReporting = true
@@ -40,7 +42,7 @@ func (d *sagaDriver) reportToParent(ctx context.Context) error {
 		return errLeaving
 	}
 
-	// That is too long for a deployment in progress.
+	// If no silo hosts the parent's saga after parentCheckInterval, it counts as removed: no deployment takes that long.
 	isParentSagaRemoved := errors.Is(errs[0], wire.ErrNoSuchKind) && time.Since(d.seen.Ended) > parentCheckInterval
 	if errs[0] != nil && !isParentSagaRemoved {
 		return fmt.Errorf("notifying the parent that the run has finished: %w", errs[0])

@@ -65,16 +65,17 @@ func (r *sagaRecord) setSignal(name string, value []byte) {
 //pb:message LimitRequest limiter.Request 1=Lead,zigzag 2=Lease,zigzag
 //pb:message Permit limiter.Permit 1=Start 2=Expires
 type sagaRequest struct {
-	Name  string    `pb:"1"`      // the signal's name; for List, the Next of the previous page
+	Name  string    `pb:"1"`      // the signal's name; for List, the cursor (RunPage.Next) of the previous page
 	Data  []byte    `pb:"2,copy"` // the run's data, or the signal's value
 	Which Selection `pb:"3"`
 	Size  int       `pb:"4,max=math.MaxUint32"` // the page size, for List
-	Round uint64    `pb:"5"`                    // the round that the signal is for
+	Round uint64    `pb:"5"`                    // the round of a loop that the signal is for
 
 	// Collect is set by a child that can be collected while it waits for the reply to its report.
 	Collect bool `pb:"15"`
 
-	// Only silos send these fields. Name is then the key of the calling grain.
+	// Only silos send these fields, in the calls between parents, children and limiters. Name is then the key of the calling
+	// grain.
 	Parent sagaParent      `pb:"6,omitempty"`
 	Limit  limiter.Request `pb:"7,omitempty"`
 	Permit limiter.Permit  `pb:"8,omitempty"`
@@ -96,7 +97,7 @@ type sagaReply struct {
 	Collected bool `pb:"15"`
 
 	// Only silos receive these fields.
-	Waits  bool           `pb:"5"` // the run was waiting for the caller, or uses its permit
+	Waits  bool           `pb:"5"` // the called run was waiting for the caller; for UsesPermit, it still uses its permit
 	Permit limiter.Permit `pb:"6,omitempty"`
 	Runs   []string       `pb:"7"`
 }

@@ -8,19 +8,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file passes the arguments of the generated function Grains to the steps that call Dependency.
+// This file injects dependencies, such as an HTTP client, into sagas. The application passes the values as arguments to the
+// generated function Grains, and steps get them by type with Dependency.
 
 // Provided is the value of a [Dependency], for generated code.
 type Provided struct{ key, value any }
 
-// Provide is for generated code.
+// Provide wraps a value as the dependency of the type D. It is for generated code.
 func Provide[D any](value D) Provided {
 	var key *D
 	return Provided{key, value}
 }
 
-// WithDependencies gives values to the sagas among kinds, and returns kinds. It is for generated code, which calls it before
-// any node has the kinds.
+// WithDependencies makes the values available to the steps of all sagas in kinds, and returns kinds. It is for generated code,
+// which calls it before the kinds are registered with any silo or client.
 func WithDependencies(kinds []grains.Kind, values ...Provided) []grains.Kind {
 	byType := map[any]any{}
 	for _, v := range values {

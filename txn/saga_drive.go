@@ -127,8 +127,9 @@ type sagaDriver struct {
 	*sagaGrain
 	seen sagaRecord // the record as the last transaction committed it, or as loadRecord found it
 	idle bool       // that transaction found nothing due, and set the reminder if the run needs one
-	// causePosition is a position of ledger 0 that covers the commit of seen, or 0 if none is known. It is the wire.Cause of the
-	// next attempt, which therefore sees the writes of the run's Start, its signals, its children and its earlier steps.
+	// causePosition is a position in the log of ledger 0 at or after the commit of seen, or 0 if none is known. It is the
+	// wire.Cause of the next attempt, which therefore sees the writes of the run's Start, its signals, its children and its
+	// earlier steps.
 	causePosition uint64
 	// isRetry reports that an earlier call of advance for this tick has failed.
 	isRetry bool
@@ -137,9 +138,9 @@ type sagaDriver struct {
 	dropResultAtChange uint64
 	// isLeaving reports that the grain began to leave its silo during the last Call.
 	isLeaving bool
-	// hasAttemptedMove reports that this turn has tried to move the run.
+	// hasAttemptedMove reports that this turn has tried to move the run to the current version.
 	hasAttemptedMove bool
-	lead             time.Duration // for the next limiter.Request
+	lead             time.Duration // the minimum time until the start of the next permit: see limiter.Request.Lead
 	refusals         int           // how often an overloaded limiter has refused this turn
 	// These errors are returned for the silo's log: the first panic, and the last failed attempt of a stuck run.
 	panicErr, stuckErr error
@@ -172,7 +173,8 @@ func (d *sagaDriver) runNextAction(ctx context.Context) error {
 		return fmt.Errorf("the run is left untouched: %w", err)
 	}
 
-	// The run moves, and adopts this build's options, before it may time out: the new options may give it more time.
+	// The run moves to the current version, and adopts this build's options, before it may time out: the new options may give it
+	// more time.
 	s := plan.stepByLabel(r.Step)
 
 	// After a move has failed, the next attempt waits for r.Again. A run that is about to time out gets one immediate attempt.
@@ -252,7 +254,8 @@ func (d *sagaDriver) updateRecord(ctx context.Context, work func(context.Context
 	return nil
 }
 
-// commitPosition returns a position of ledger 0 that covers the last commit of a grain and all commits before it, or 0.
+// commitPosition returns a position in the log of ledger 0 at or after the last commit of a grain and all commits before it, or 0
+// if none is known.
 func commitPosition(g *sagaGrain) uint64 {
 	silo, ok := wire.Of(g).(interface{ CommitPosition() uint64 })
 	if !ok {
@@ -286,7 +289,8 @@ func (d *sagaDriver) applyUpdate(ctx context.Context, r sagaRecord, work func(co
 	return r, d.store(ctx, r)
 }
 
-// applyOptions stores the times that the options of this build call for.
+// applyOptions recomputes and stores the run's sleep, timeout and deletion times from the options of this build: see
+// sagaRecord.applyOptions.
 func (d *sagaDriver) applyOptions(ctx context.Context, s *sagaStep) error {
 	return d.updateRecord(ctx, nil, func(r *sagaRecord, _ time.Time) error {
 		r.applyOptions(d.program, s)
@@ -510,7 +514,8 @@ func (c callResult) applyTo(r *sagaRecord, plan *sagaPlan, s *sagaStep, now time
 
 // awaitCall runs f on a goroutine, and releases the turn until f returns (ok) or ctx ends. leaving reports that the grain is
 // leaving its silo. In that case f is not started. But unlike grains.Receive, awaitCall keeps waiting for an f that has already
-// begun, because the next silo would repeat it. The host ends ctx when the grain's move cannot wait any longer.
+// begun, because the next silo would repeat it. The host ends ctx when the grain's transfer to another silo cannot wait any
+// longer.
 func awaitCall(ctx context.Context, f func() callResult) (result callResult, ok, leaving bool) {
 	ctx.Value(wire.WaiterKey{}).(wire.Waiter).Await(ctx, func(leaveSignal <-chan struct{}) {
 		checkLeaving := func() {

@@ -140,7 +140,7 @@ func (p *sagaProgram) grainKind() grains.Kind {
 
 	methods = append(methods, opAdmit.reminderMethod(), siloOnlyMethod{opUsesPermit.method()})
 
-	// Sealed keeps clients from calling Advance, and from setting or clearing the run's reminder.
+	// The option Sealed keeps clients from calling Advance, and from setting or clearing the run's reminder.
 	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute, Sealed: true}, func(base *wire.Grain) *sagaGrain {
 		g := &sagaGrain{program: p, driverToken: make(chan struct{}, 1)}
 		g.driverToken <- struct{}{}
@@ -254,7 +254,8 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, request sagaRequest) (
 			return sagaReply{}, err
 		}
 
-		// no Call has to be cancelled and nobody waits, so wake only when a step is due
+		// After a Start, no Call has to be cancelled and nobody waits. So the reminder is set only for when the first step is
+		// due.
 		if at, ok := r.nextActionTime(); ok && op == opStart && g.activeCall == nil {
 			if r.Begun && stepTypeOf(r.Step) == atomicStep {
 				g.startedRecord = &r
@@ -378,7 +379,7 @@ func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, request sagaReques
 		Data: data, Values: wire.ValuesOf(ctx).ForStorage(), Started: now, Keep: p.keep, Parent: request.Parent,
 	}
 
-	// The values of a context have a size limit, and each step adds its key to them. Find out now whether that fits.
+	// The values of a context have a size limit, and each step adds its idempotency key to them. Find out now whether that fits.
 	if longest := withCallKey(context.Background(), r.Values, string(make([]byte, maxCallKey))); longest.Err() != nil {
 		return fmt.Errorf("%w: the context values leave no space for the key of a step: %w", ErrRunLimit, context.Cause(longest))
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // This file reports the health of a saga for siloctl status and the metrics. Silos find these methods by a type assertion on the
-// Start method of a saga's kind. Only the silo that holds the saga's grain with the empty key calls ExamineRuns, so the cluster
-// counts each run once.
+// Start method of a saga's kind. Only the silo that hosts the saga's grain with the empty key, which has no run and serves List,
+// calls ExamineRuns, so the cluster counts each run once.
 
 // SagaName returns the name of the saga. Silos call it.
 func (m startMethod) SagaName() string { return m.program.name }
@@ -42,7 +42,8 @@ func (m startMethod) ExamineRuns(ctx context.Context, e wire.Engine, f *wire.Fin
 	return nil
 }
 
-// ExamineLimits adds a health warning to f if a limiter on this silo may be stalled. Every silo calls it.
+// ExamineLimits adds a health warning to f if a limiter on this silo may be stalled, because its queue waits for a permit whose
+// run does not confirm that it still uses it. Every silo calls it.
 func (m startMethod) ExamineLimits(f *wire.Findings) {
 	m.program.unconfirmed.Report(f, wire.Trouble{
 		Area: wire.AreaSaga, Name: m.program.name, What: "runs wait for a concurrency limit whose permit may be lost",

@@ -16,9 +16,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/internal/limiter"
 )
 
-// This file implements the limiter of one step and key. A limiter is a grain of the saga's own kind that has no run, and stores a
-// limiter.State. Each page of its queue is such a grain too. Package limiter contains the admission rules, and saga_limits.go
-// contains the code with which runs use a limiter.
+// This file implements the limiter of one step and LimitBy key, which grants the permits for the step's attempts. A limiter is a
+// grain of the saga's own kind that has no run, and stores a limiter.State. That state holds both ends of the queue of waiting
+// runs. The middle of the queue is stored in pages, each of which is such a grain too. Package limiter contains the admission
+// rules, and saga_limits.go contains the code with which runs use a limiter.
+//
+// To admit a queued run is to reserve capacity for it, and to wake it so that it asks for a permit again. A lease counts a permit
+// towards the concurrency limit. A permit is unconfirmed if its run could not be asked whether it still uses it.
 //
 // Requests that wait for the limiter's turn are committed together. Each transaction also admits the runs for which there is
 // capacity. So the queue makes progress during a burst of starts, however long the limiter's reminder has to wait.
@@ -130,7 +134,7 @@ func (g *sagaGrain) changeLimiter(ctx context.Context, change func(*limiter.Stat
 	return nil
 }
 
-// spill stores the full pages at the end of the queue, concurrently.
+// spill moves the full pages at the end of the queue from s to the grains of those pages, concurrently.
 func (g *sagaGrain) spill(ctx context.Context, s *limiter.State) error {
 	errs := make([]error, len(s.Tail)/limiter.PageSize)
 

@@ -30,10 +30,11 @@ const (
 	// minTolerance is the minimum time after its start time during which a permit can be used. docs/workflows.md states the
 	// resulting guarantee.
 	minTolerance = 200 * time.Millisecond
-	// leaseTolerance replaces minTolerance for a step without a rate limit, where the tolerance only has to be covered by the
-	// lease.
+	// leaseTolerance replaces minTolerance for a step without a rate limit. A late start does no harm there, provided that the
+	// permit's lease, the time for which it counts towards the concurrency limit, includes the tolerance.
 	leaseTolerance = 5 * time.Second
-	// maxLead bounds limiter.Request.Lead.
+	// maxLead bounds limiter.Request.Lead, the minimum time until the start of a permit, which a run raises after it has missed
+	// one.
 	maxLead = 30 * time.Second
 	// queuedReminderDelay is how far ahead a queued run sets its reminder. The reminder lets the run continue if the silos were
 	// rolled back to release 0.4, which has no limiters. Without a new reminder, the silo would also activate the run again, only

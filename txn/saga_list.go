@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file lists the runs of a saga. List calls the saga's grain with the empty key. That grain queries a view, which its silo
-// answers from the ledger's lists (AnswerRuns in saga_list_ledger.go). A page contains summaries: records without data, from which the
-// caller builds each Status. The cursor Next is the last row of a page, encoded.
+// This file lists the runs of a saga. List calls the saga's grain with the empty key. That grain has no run. It queries a view,
+// which its silo answers from the ledger's lists (AnswerRuns in saga_list_ledger.go). A page contains summaries: records without
+// data, from which the caller builds each Status. The cursor Next is the last row (a sagaRow) of a page, encoded.
 
 // Selection specifies which runs [SagaOf.List] returns.
 type Selection uint8
@@ -87,8 +87,9 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 	return r.trimmed()
 }
 
-// trimmed returns the record without the fields that no summary needs. It keeps only the names of signals. Done stays only if an
-// earlier release has dropped the names of the run's pivots, because planOf then uses Done to decide whether the run can move.
+// trimmed returns the record without the fields that no summary needs. It keeps only the names of signals. Done stays only if a
+// silo of release 0.3 has stored the run without the names of its pivots, because planOf then uses Done to decide whether the run
+// can move.
 func (r sagaRecord) trimmed() sagaRecord {
 	names := r.Signals
 	r.Nonce = ""

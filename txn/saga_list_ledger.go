@@ -7,10 +7,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the silos' side of the lists of runs; saga_list.go is the callers' side. A ledger calls ListOfRun with the
-// record of a run, to learn in which ordered list the run belongs. Whether a run is stuck depends on the build, so the
-// ledger cannot keep one list of stuck runs. It keeps a list for each class of runs instead, named by the encoded class.
-// AnswerRuns decides for each class whether this build selects it, and reads only those lists.
+// This file is the silos' side of the lists of runs; saga_list.go is the callers' side. A ledger calls ListOfRun with the record
+// of a run, to learn in which ordered list the run belongs. Whether a run is stuck depends on the build, so the ledger cannot
+// keep one list of stuck runs. It keeps a list for each class of runs instead, named by the encoded class. A class is the set of
+// runs that agree in all fields that decide whether a run is stuck: see sagaRecord.class. AnswerRuns decides for each class
+// whether this build selects it, and reads only those lists.
 
 // ListOfRun is for silos. For the encoded record of a run, it returns the ledger's list that contains the run, the run's sort key
 // in that list, and the shortened record that the list keeps. The list is "" if the run belongs in none.
@@ -84,7 +85,7 @@ func (m startMethod) AnswerRuns(q *wire.Query, maxBytes int, read readLists) err
 	order := int64(math.MinInt64)
 	id := ""
 	if q.After {
-		// That is the first possible position after the row.
+		// Appending a zero byte to the id gives the first possible position after that row.
 		order = from.Value.Order
 		id = from.Value.ID + "\x00"
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // This file contains the rules of loops. When a run loops back, it discards its progress in the steps of the loop, including
-// their signals and compensations, and increments the round of each step. The round is part of a step's idempotency key, and of
-// the address of its signal.
+// their signals and compensations, and increments the round of each step. The round, which counts the iterations, is part of a
+// step's idempotency key, and a signal for the step must name it (see SignalOf.InRound).
 //
 // A new version may put a loop's BackTo on a step that a run has already passed in its current round. The run must then still
 // evaluate that BackTo, or it would fall out of the loop. A run that has left the loop must not evaluate it again.
@@ -46,8 +46,9 @@ func (l sagaLoop) endsWith(s *sagaStep) bool {
 	return len(l.Steps) > 0 && l.Steps[len(l.Steps)-1] == s.name
 }
 
-// findEndIn returns the step that ends the loop in another version, or nil if the loop is gone. It chooses the first loop that has
-// the most steps of l. An inner loop of l counts only if it reaches back to the start of l.
+// findEndIn returns the step that ends the loop in another version, or nil if the loop is gone. Among the loops of target, it
+// chooses the first one that shares the most steps with l. A loop that was nested inside l counts only if it now contains the
+// first step of l that target still has.
 func (l sagaLoop) findEndIn(target *sagaPlan) (best *sagaStep) {
 	remaining := slices.DeleteFunc(slices.Clone(l.Steps), func(name string) bool { return target.stepByName(name) == nil })
 
@@ -99,7 +100,8 @@ func (r *sagaRecord) idempotencyKeyOf(name string) string {
 	return key
 }
 
-// passStep leaves a step that was executed, skipped or given up, and loops back if the step's BackTo returns true.
+// passStep leaves a step that was executed, skipped, or has failed and continues through its Else, and loops back if the step's
+// BackTo returns true.
 func (r *sagaRecord) passStep(s *sagaStep) error {
 	r.Done = append(r.Done, s.label)
 	r.Waits = slices.DeleteFunc(r.Waits, func(w sagaWait) bool { return w.Step == s.name })

@@ -2,5 +2,6 @@
 
 package txn
 
-// inBrowser is false in all programs but those that wasmc builds for a browser: see saga_browser.go.
+// inBrowser reports whether this program is built for a browser, where sagas are only called and never run. It is true only in
+// the programs that the tool wasmc builds: see saga_browser.go.
 const inBrowser = false

@@ -67,7 +67,7 @@ func laterOf(err error) (at time.Time, ok bool) {
 }
 
 // RateLimit spaces the attempts of a [Call] evenly, so that the whole cluster starts n of them in each period. Retries and
-// compensations count too. Runs wait for their turn on disk, in order. The limit belongs to this step of this saga.
+// compensations count too. Runs wait in a queue on disk, in order. The limit belongs to this step of this saga.
 //
 // An attempt starts up to 200 milliseconds after its scheduled time, or a tenth of the spacing if that is more. So a period can
 // contain that many more starts: six at five per second. Differences between the clocks of silos add to that.
@@ -79,10 +79,10 @@ func (s StepOf[T]) RateLimit(n int, period time.Duration) StepOf[T] {
 // ConcurrencyLimit lets at most n runs in the whole cluster attempt a [Call] or its compensation at once. n is at most 1,000.
 // An attempt counts until its function returns, or its context has ended for a second.
 //
-// A permit can be lost with a message or a silo, even if its run then ends. While other runs wait for the permit, the run that
-// holds it is queried every 20 seconds, and the permit is released a second after the run has denied using it. A run that cannot
-// be reached keeps the permit until the step's Timeout has passed, which raises a health warning after five minutes. That
-// includes permits from silos of release 0.5.
+// The permit, which allows a run one attempt, can be lost with a message or a silo, even if its run then ends. While other runs
+// wait for the permit, the run that holds it is queried every 20 seconds, and the permit is released a second after the run has
+// denied using it. A run that cannot be reached keeps the permit until the step's Timeout has passed, which raises a health
+// warning after five minutes. That includes permits from silos of release 0.5.
 func (s StepOf[T]) ConcurrencyLimit(n int) StepOf[T] {
 	s.concurrency, s.hasConcurrency, s.hasLimit = n, true, true
 	return s

@@ -55,12 +55,12 @@ func (r *sagaRecord) fallBack(p *sagaPlan, s *sagaStep, cause error, now time.Ti
 	return r.goToNextStep(p, now)
 }
 
-// timeOut handles a run that is overdue. s is its step, or nil if p lacks it.
+// timeOut handles a run whose saga Timeout or wait for a signal has expired. s is the run's step, or nil if p lacks it.
 func (r *sagaRecord) timeOut(p *sagaPlan, s *sagaStep, now time.Time) {
 	switch {
 	case !r.isPastDeadline(now) && s != nil && s.catchesFailure():
 		r.catchFailure(p, s, ErrTimeout, now)
-	case r.Past: // The wait has a deadline only because the step had an Else in another build.
+	case r.Past: // After a pivot the run cannot fail. The wait has a deadline only because another build gave the step an Else.
 		r.Until = time.Time{}
 	default:
 		r.fail(timedOut, ErrTimeout.Error(), now)

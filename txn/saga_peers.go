@@ -11,9 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file contains the calls that runs and limiters make to each other outside of transactions. Thousands of runs may call one
-// parent or one limiter at once, so a refusal due to overload is normal. A refused call is retried here after a random delay. The
-// backoff of reminders has no jitter, so with it all refused runs would retry at the same time, at ever longer intervals.
+// This file contains the calls that runs and limiters ("peers" here, unrelated to devices) make to each other outside of
+// transactions. Thousands of runs may call one parent or one limiter at once, so it is normal that a call is refused with
+// ErrOverloaded (a "refusal" here). A refused call is retried here after a random delay. The backoff of reminders has no jitter,
+// so with it all refused runs would retry at the same time, at ever longer intervals.
 
 const (
 	// peerTimeout bounds such a call, including its retries.

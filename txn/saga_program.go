@@ -125,7 +125,7 @@ type SignalCodec struct {
 	recode func([]byte) ([]byte, error) // returns a value as this build encodes it
 }
 
-// Codec is for generated code.
+// Codec pairs the signal with the codec of its value. It is for generated code.
 func (s SignalOf[V]) Codec(codec wire.Codec[V]) SignalCodec {
 	return SignalCodec{s.name, codec, func(b []byte) ([]byte, error) {
 		v, err := codec.Decode(b)
@@ -345,8 +345,8 @@ func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []S
 	return nil, fmt.Errorf("no signal %s is known: declare it at package level beside the saga, do not rename its step, and run go generate", s.name)
 }
 
-// checkOptions checks the options of saga_options.go. closeLoop checks the rest of a loop. As a method, it would be
-// compiled again for each type of data.
+// checkOptions checks the options of saga_options.go. closeLoop checks the rest of a loop. It is a function, because a method
+// would be promoted to StepOf and compiled again for each type of data.
 func checkOptions(d stepDeclaration) error {
 	switch {
 	case d.hasElse && d.fallback == nil:

@@ -55,8 +55,9 @@ type sagaRecord struct {
 	Why    string        `pb:"27"` // the text of the cause, shortened
 	Cause  []byte        `pb:"28"` // the step's error, encoded
 
-	// Waits holds the steps that the run has reached but not executed: the current step, and the steps that a move has deferred.
-	// A step that neither sleeps nor awaits has an entry only after such a move. Runs stored by release 0.3 have no entries.
+	// Waits holds the steps that the run has reached but not executed: the current step, and the steps that a move to a new
+	// version has put off by inserting other steps before them. A step that neither sleeps nor awaits has an entry only after
+	// such a move. Runs stored by release 0.3 have no entries.
 	Waits []sagaWait `pb:"31"`
 	// Pivots names the pivots that were executed. A silo of release 0.3 drops Waits and Pivots when it stores the run.
 	Pivots []string `pb:"32,omitempty"`
@@ -107,8 +108,8 @@ func (r *sagaRecord) isUncollected() bool { return r.Parent.Saga != "" && !r.isU
 // Past without Firm.
 func (r *sagaRecord) reachedPivot() bool { return r.Firm || r.Past }
 
-// hasLostPivotNames reports whether the run has executed a pivot, and an earlier release has stored the run without the pivot's
-// name.
+// hasLostPivotNames reports whether the run has executed a pivot, and a silo of release 0.3 has stored the run without the
+// pivot's name.
 func (r *sagaRecord) hasLostPivotNames() bool { return r.Past && len(r.Pivots) == 0 }
 
 // isAt reports whether r is the same run as seen, and still at the same position and attempt. A signal or a Resume does not
@@ -186,7 +187,7 @@ func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
 		switch w := r.findWait(s.name); {
 		case w == nil && (s.after > 0 || at.After(now) || s.typ == awaitStep):
 			r.Waits = append(r.Waits, sagaWait{Step: s.name, Reached: now, At: at})
-		case w != nil && w.Reached.IsZero(): // an entry of recordWait, whose At also stands for the end of the After
+		case w != nil && w.Reached.IsZero(): // recordWait has added this entry, so its At already includes the step's After
 			w.At = laterTime(w.At, at)
 		case w != nil:
 			w.At = at

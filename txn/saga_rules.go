@@ -9,7 +9,8 @@ import (
 // This file lets permission checks inspect the calls of a run's grain: package rules and the hook Config.Authorize can ask which
 // data or which signal a call carries.
 
-// Declaration returns the kind of the saga's runs, and the types of their ids and data, for package rules.
+// Declaration is for package rules. It returns the name of the kind of the saga's runs. id and data are zero values, which only
+// convey the types of a run's id and data.
 func (s SagaOf[T]) Declaration() (kind, id string, data T) { return SagaPrefix + s.name, id, data }
 
 // Carried implements wire.Carrier. It returns the signal's value if the request names a signal, and else the run's data.

@@ -351,7 +351,8 @@ func (r runRef) failure(p *sagaProgram, run *sagaRecord) error {
 	return f
 }
 
-// runLimitCause is the number of ErrRunLimit in a stored cause. grainc counts a package's errors from 1. Release 0.5 skips it.
+// runLimitCause is the number of ErrRunLimit in the stored cause of a failure. It cannot collide with the numbers that grainc
+// gives to a package's errors, which count from 1. Release 0.5 skips it.
 const runLimitCause = 1 << 30
 
 // causes returns the errors that keep their identity in a stored cause: those of the saga's package, and ErrRunLimit.
@@ -435,7 +436,7 @@ func (r Run[T]) Abandon(ctx context.Context) error { return r.run.send(ctx, opAb
 
 // Delete deletes a finished run before its [SagaOf.Keep] is over. It returns nil if there is no run. The id can then start a new
 // run, whose steps have other idempotency keys. So delete a run only when nobody may repeat its Start. Errors: [ErrUnfinished],
-// and those of [State.Delete]. A silo of an older release answers grains.ErrNoSuchMethod.
+// and those of [State.Delete]. A silo of a release that lacks this method answers grains.ErrNoSuchMethod.
 func (r Run[T]) Delete(ctx context.Context) error { return r.run.send(ctx, opDelete, "", nil) }
 
 // Send stores the signal in a run. Only the first value counts: sending again returns nil. Inside a transaction the signal is

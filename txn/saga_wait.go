@@ -48,8 +48,8 @@ func (r *sagaRecord) signalDeadline(s *sagaStep) time.Time {
 }
 
 // recordWait adds an entry for the run's step to Waits, unless there is one. A run stored by release 0.3 has no entry, nor has a
-// step without a sleep or a signal. The entry is derived from Due and Until. Its Reached stays zero, which means that At is the
-// end of the whole sleep. s is the run's step, or nil if this build lacks it.
+// step without a sleep or a signal. The entry is derived from Due and Until. Its Reached stays zero, which means that its At is
+// the end of the whole sleep, including the step's After. s is the run's step, or nil if this build lacks it.
 func (r *sagaRecord) recordWait(s *sagaStep, now time.Time) {
 	if r.findWait(stepNameOf(r.Step)) != nil {
 		return

@@ -96,7 +96,7 @@ func (s *State[T]) Update(ctx context.Context, f func(*T) error) error {
 
 // Delete resets the state to what it was before its first update: it reads as its initial value, the ledger has no record of it,
 // and an index has no row. Like an update, that takes effect if the transaction commits. Errors: those of Read, ErrReadOnly, and
-// ErrUnsupported while a silo, or the client that began the transaction, runs an older release.
+// ErrUnsupported while a silo, or the client that began the transaction, runs a release that cannot delete states.
 //
 // Do not delete a contended state each time it becomes zero. The next transaction on that state must wait for a deletion to
 // commit, but need not wait for an update to commit.
@@ -175,11 +175,11 @@ func encodeNothing(codec any) ([]byte, bool) {
 
 func restoreNothing(any, []byte) error { return nil }
 
-// Outcome returns the outcome of a transaction, or of a call from outside. If there is no record of it, Outcome first records
-// that it is aborted: after the answer Aborted it cannot commit any more. Transactions that other grains began in the course of a
-// call are parts of it: the call is committed if one of them is. Outcome costs an entry of the ledger. An error, for example
-// because ctx ended before a leader answered, says nothing about the transaction: ask again. If the id is another principal's,
-// the error is a grains.ErrDenied.
+// Outcome returns the outcome of a transaction, or of a call from outside the grains. If there is no record of it, Outcome first
+// records that it is aborted: after the answer Aborted it cannot commit any more. Transactions that other grains began in the
+// course of a call are parts of it: the call is committed if one of them is. Outcome costs an entry of the ledger. An error, for
+// example because ctx ended before a leader answered, says nothing about the transaction: ask again. If the id is another
+// principal's, the error is a grains.ErrDenied.
 //
 // Any process of the same principal can ask, even after a restart of the silos. A client can ask about a silo's transaction only
 // after that transaction has returned, or its silo has stopped answering. So a client's question never aborts such a transaction.
@@ -191,8 +191,8 @@ func Outcome(ctx context.Context, c grains.Caller, id ID) (Result, error) {
 	return wire.Of(c).Outcome(ctx, id)
 }
 
-// IDOf returns the id in err by which Outcome finds the transaction: that of an *InDoubt, or of a call from outside whose outcome
-// is unknown. It returns false if err has neither.
+// IDOf returns the id in err by which Outcome finds the transaction: that of an *InDoubt, or of a call from outside the grains
+// whose outcome is unknown. It returns false if err has neither.
 //
 // If a method returns the InDoubt of one of several transactions, Outcome reports on that transaction alone. [Retry] considers the
 // whole call, on the node that has made it.

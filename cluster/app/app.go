@@ -40,7 +40,8 @@ type Config struct {
 	Routes func(s *silo.Silo, mux *http.ServeMux, who func(*http.Request) (principal string, err error))
 	// Packages names each Go package of the application once. They add to Silo.Grains, Silo.Rules and Serve.
 	Packages []Package
-	// Public names the served stores of files that callers without a login may read, if a rule allows rules.Anybody. Default: none.
+	// Public names the served file stores (package grains/files) that callers without a login may read, if a rule allows
+	// rules.Anybody. Default: none.
 	Public []string
 	// AddressTime is how long the signed URL of a file stays valid. Default 10 minutes.
 	AddressTime time.Duration
@@ -51,7 +52,8 @@ type Config struct {
 func Main(c Config) {
 	if c.Silo.Join == "" && os.Getenv("JOIN") == "" {
 		// A single silo cannot leave its cluster. Without proof that this process has ended, the next process would wait for its
-		// lease to expire.
+		// lease to expire. KeepHolds keeps the silo's file lock until the process exits, and the kernel's release of that lock is
+		// the proof.
 		osfile.KeepHolds()
 	}
 
@@ -130,7 +132,8 @@ Environment variables:`, filepath.Base(os.Args[0]))
 	return text
 }
 
-// startWait is how long a request waits for the silo to start. With the proxy's own wait, it bridges a restart.
+// startWait is how long a request waits for the silo to start. Together with the wait of a reverse proxy in front of the server,
+// it bridges a restart.
 const startWait = 20 * time.Second
 
 // serve is the default command. It runs the silo and its site until a signal arrives or ctx ends.

@@ -172,7 +172,8 @@ func (e *environment) flag(name string) bool {
 	return on
 }
 
-// secret reads a secret. It refuses the example from help, and an unexpanded shell command, because anybody could guess them.
+// secret reads a secret. It refuses the example that the help command prints, and an unexpanded shell command, because anybody
+// could guess them.
 func (e *environment) secret(name string) string {
 	text := e.get(name)
 	e.check(!strings.Contains(text, "openssl") && !strings.HasPrefix(text, "$("),

@@ -23,7 +23,7 @@ const (
 	minTokenLength = 16
 	// ownPaths is the prefix of the server's own paths. No application or page is likely to use it.
 	ownPaths = "/.martinelli"
-	// regionPath is where linked regions fetch global writes.
+	// regionPath is where linked regions fetch the writes to global variables.
 	regionPath = ownPaths + "/region"
 )
 

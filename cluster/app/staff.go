@@ -16,7 +16,7 @@ import (
 // staffSite says where staff reach the dashboard. The zero value means that they have no access.
 type staffSite struct {
 	host string
-	// audience and clientSecret belong to the dashboard's own client at the provider, if it has one.
+	// audience and clientSecret belong to the dashboard's own OAuth client at the OpenID Connect provider, if it has one.
 	audience, clientSecret string
 }
 
@@ -70,7 +70,7 @@ func (e *environment) staffSite(staff *silo.Staff) staffSite {
 }
 
 // mountStaff routes all paths of the staff's host to the dashboard. It uses the application's login, unless staff have their own
-// client.
+// OAuth client.
 func (s *site) mountStaff(running *silo.Silo, mux *http.ServeMux, l *login.Login) (err error) {
 	if s.staff.host == "" {
 		return nil

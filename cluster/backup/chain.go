@@ -150,6 +150,8 @@ func (c *Chain) openStored(name string) (*os.File, File, error) {
 	return f, want, err
 }
 
+// checkStored checks the size and the hash of each file in the backup's own directory, except the stored files of package
+// grains/files.
 func (c *Chain) checkStored() error {
 	for _, name := range c.names() {
 		f, want, err := c.openStored(name)

@@ -22,9 +22,10 @@ import (
 )
 
 // The stored files of package grains/files in a backup. There is no list of them: eachRecord finds their records (seam.Record)
-// among the states in the backup's own ledger file. Each upload gets a new name, so bytes of the same name in a base are the same
-// bytes. WriteFiles fetches the bytes that no base has, Open checks all files, and Prepare copies all files into a data
-// directory. Names become paths, and a record may be forged or damaged, so seam.CheckName checks each name first.
+// among the states in the backup's own ledger file. Each upload gets a new name, so a file that has the same name in a base has
+// the same bytes. In this file, "file" usually means a stored file. WriteFiles fetches the bytes that no base has, Open checks
+// all files, and Prepare copies all files into a data directory. Names become paths, and a record may be forged or damaged, so
+// seam.CheckName checks each name first.
 
 // The ledger of a backup has the record of each stored file, with the name, the size and the hash of its bytes. The bytes are in
 // filesDir under that name, in the first backup of the chain that has the record.

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// How an incremental backup avoids sending what its base has. A silo knows nothing of earlier backups. So its Sender sends
-// an outline of the next bytes of a file, and then those bytes that the administrator's Receiver has not found in the base.
-// Each pull of cluster.Operator.Backup is one such round.
+// How an incremental backup avoids sending what its base has. A silo knows nothing of earlier backups. So its Sender sends an
+// outline of the next bytes of a file, and then those bytes that the administrator's Receiver has not found in the base. Each
+// request by which cluster.Operator.Backup fetches a chunk is one such round.
 //
 // An outline lists sections: runs of consecutive pieces (pieces.go). For each it has the key of the first piece, the size and the
 // SHA-256. The size is a varint, and the other two have length prefixes. The Receiver answers with a byte for each section, which

@@ -38,8 +38,8 @@ type Answer struct {
 	Settings string `json:"settings,omitempty"` // see Store.Settle
 }
 
-// Answer describes this store for other stores. Serve it for as long as the silo runs, because an initial member that starts late
-// needs it too.
+// Answer describes this store for stores that are bootstrapping. Serve it for as long as the silo runs, because an initial member
+// that starts late needs it too.
 func (s *Store) Answer() Answer {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -143,8 +143,8 @@
 // continue, and this replica can be reopened when the disk works again. [Config.Halt] has the same effect, for a disk that does
 // not respond at all.
 //
-// hashicorp/raft would sync a batch before it sends it. Here the log returns early, and holds back every effect of an entry until
-// it is durable (log_async.go). So a commit takes the time of one sync, not two.
+// hashicorp/raft would sync a batch before it sends it. Here the log returns early, and delays every effect of an entry until it
+// is durable (log_async.go). So a commit takes the time of one sync, not two.
 //
 // # Snapshots with files
 //

@@ -10,7 +10,8 @@ import (
 //
 // This replica may have missed the candidate's promotion, and can only learn of it from a leader. If the candidate needs this
 // vote, there would never be a leader. So the logs alone must decide (Ongaro, "Consensus: Bridging Theory and Practice", section
-// 4.1). A store that has missed its own demotion has an older log, and fails in the pre-vote.
+// 4.1). A store that has missed its own demotion has an older log, and fails in the pre-vote, the trial poll that precedes an
+// election.
 //
 // Raft uses the request's ID only for that check, so the ID of any voter can be substituted. Raft stores its vote under the
 // request's Addr.

@@ -14,8 +14,8 @@ import (
 // at once (election_leader_crash.go).
 //
 // A refused connection does not prove that the leader is dead, because a firewall may have refused it. So a majority is required,
-// and no lease is shortened. Voters of release 0.5 do not check for refused connections. They count as leaderless only after
-// their timeout, but they vote in such an election.
+// and no silo's lease is shortened. Voters of release 0.5 do not check for refused connections. They count as leaderless only
+// after their timeout, but they vote in such an election.
 
 // probeInterval is the delay between two attempts to dial a leader, or to probe a voter.
 const probeInterval = 10 * time.Millisecond

@@ -90,8 +90,8 @@ type machine struct {
 	sharedFiles  *[]sharedFile // the files of the last checkpoint, taken or restored; nil if there was none since the last restore
 	restores     atomic.Uint64
 
-	// Committed configurations are reported to roster, and those of snapshots are read from snapshots. Both are nil in unit tests
-	// of this type.
+	// Committed configurations are reported to roster, and the configuration of a restored snapshot is read from the field
+	// snapshots. Both are nil in unit tests of this type.
 	roster    *roster
 	snapshots *rosterSnapshots
 
@@ -346,7 +346,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Unlock()
 
 	if failure != nil {
-		return nil, failure // the log must stay for a version that can read it
+		return nil, failure // take no snapshot: the log must stay for a build that can read it
 	}
 
 	// The newest snapshot already covers all that is applied.

@@ -70,13 +70,13 @@ type Config struct {
 	Guard Guard
 	// Dialer opens the TCP connections. Groups that share one share the addresses that it knows. Default: a new one.
 	Dialer *dial.Dialer
-	// Locate, if set, returns the address where a store was last reached, or "". The store may have moved since its address was
-	// written to the log.
+	// Locate, if set, returns the address where the store with the given id was last reached, or "". The store may have moved
+	// since its address was written to the log.
 	Locate func(store string) string
 
 	FSM FSM
-	// CheckTables makes Open verify all files of a [Checkpointer]. If a file is damaged, Open starts from the previous snapshot,
-	// if it can.
+	// CheckTables makes Open verify the checksums of all files of a [Checkpointer], including its database tables (*.sst). If a
+	// file is damaged, Open starts from the previous snapshot, if it can.
 	CheckTables bool
 	// Form returns the format version of an entry, starting at 1: see [Store.Require]. If it is nil, all entries have format 1.
 	Form func(entry []byte) int
@@ -98,7 +98,8 @@ type Config struct {
 	Distant bool
 	// CommitLag is how late a follower may learn of a commit when no further entry follows it. Default 20 ms.
 	CommitLag time.Duration
-	// Prompt makes a leader announce such a commit at once. It is for groups whose followers act on the entries that they apply.
+	// Prompt makes a leader announce a commit at once if no further entry follows it. It is for groups whose followers act on the
+	// entries that they apply.
 	Prompt bool
 	// Beat is the time between a leader's heartbeats, at most a third of
 	// Heartbeat. All groups with the same Beat send theirs at the same moment, so
@@ -124,8 +125,8 @@ type Config struct {
 	// data is damaged (*Damaged), the log holds an entry that this build cannot read (*Corrupt), or a Halter has halted. The
 	// group rejects every call from then on, and should be closed. The other replicas continue without it.
 	Fatal func(error)
-	// Halt, if set, is cancelled when the owner finds that the replica cannot continue, for example because its disk has stalled.
-	// The replica then lets the others take over without waiting for the disk, and Fatal is called with the cause.
+	// Halt, if set, is cancelled when the caller of Open finds that the replica cannot continue, for example because its disk has
+	// stalled. The replica then lets the others take over without waiting for the disk, and Fatal is called with the cause.
 	Halt context.Context
 
 	Logger *slog.Logger // default slog.Default()
@@ -468,7 +469,7 @@ func (g *Group) fail(err error) {
 	if g.isClosed() {
 		return
 	}
-	defer close(g.failed) // after Fatal, so that the owner learns the cause first
+	defer close(g.failed) // after Fatal, so that the caller of Open learns the cause first
 
 	g.transport.disconnect() // otherwise raft would keep acting as the leader towards the others
 	g.queue.abandon(err)
@@ -602,9 +603,9 @@ func (g *Group) Snapshot() error {
 // Stats holds a replica's statistics, for status output and metrics.
 type Stats struct {
 	Leadership Leadership
-	Applied    uint64 // position
+	Applied    uint64 // the position of the last applied entry
 	LogIndex   uint64 // end of the raft log; not a position
-	Batches    uint64 // submitted here
+	Batches    uint64 // the number of batches that this replica has submitted to raft
 	Entries    uint64 // in those batches
 	Waiting    int    // entries not submitted yet
 }

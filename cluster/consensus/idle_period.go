@@ -56,8 +56,8 @@ func (g *Group) postponeElection() {
 	_ = g.raft.ReloadConfig(usual)
 }
 
-// endIdlePeriod ends an idle period, because raft's main loop is needed. With Config.Routine, the next period may begin a moment
-// later. Otherwise the next period waits for the periodic work that follows a write.
+// endIdlePeriod ends an idle period, because raft's main loop is needed. With Config.Routine, the next period may begin after
+// idle.Moment. Otherwise it does not begin until the periodic work that follows a write has had time to run (idle.Clock.Wrote).
 func (g *Group) endIdlePeriod() {
 	if g.cfg.Routine {
 		g.cfg.Lull.Stir(idle.Moment)

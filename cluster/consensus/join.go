@@ -14,9 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// This file has both sides of joining. The new store calls Join, which sends an Application to the leader through a seed (the
-// address of any silo). The leader answers in Group.Admit. The pure functions nextJoinStep and decideAdmission hold the rules of
-// the two sides. The new store takes two steps, and makes each durable before others can see it:
+// This file has both sides of joining. The new store calls Join, which sends an Application (a join request) to the leader
+// through a seed (the address of any silo). The leader answers in Group.Admit. The pure functions nextJoinStep and
+// decideAdmission hold the rules of the two sides. The new store takes two steps, and makes each durable before others can see
+// it:
 //
 //  1. The leader of a cluster has answered, and does not know the store: the
 //     store promises to be a member of that cluster and of no other.
@@ -39,7 +40,7 @@ type Application struct {
 	// Format is the newest entry format that the store's build knows. It is 0 for builds that do not report it, which know format
 	// 1.
 	Format int `json:"format,omitempty"`
-	// Settings are the store's settings: see [Store.Settle].
+	// Settings are the settings that all stores of a cluster must share: see [Store.Settle].
 	Settings string `json:"settings,omitempty"`
 }
 

@@ -153,7 +153,7 @@ func (g *Group) confirmLeadership() {
 			break
 		}
 
-		// The disk has failed, or raft is busy: it steps down or goes on, and either takes a moment.
+		// The disk has failed, or raft is busy. Raft either steps down or recovers, so retry after a short delay.
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-g.closed:

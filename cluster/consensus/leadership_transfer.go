@@ -14,9 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// This file implements leadership transfer (Ongaro's dissertation, section 3.10). The leader holds new entries back, waits until
-// a voter has its whole log, and tells that voter to start an election. Raft's own transfer is not used: once two of those have
-// failed, a leader can reject all entries until it restarts (hashicorp/raft issue 696).
+// This file implements leadership transfer (Ongaro's dissertation, section 3.10). The leader keeps new entries waiting in its
+// queue, waits until a voter has its whole log, and tells that voter to start an election. Raft's own transfer is not used: once
+// two of those have failed, a leader can reject all entries until it restarts (hashicorp/raft issue 696).
 
 var errNoSuccessor = errors.New("no other voter can take the lead")
 

@@ -2,9 +2,10 @@ package consensus
 
 import "sync"
 
-// Raft-wal keeps a file open only for the readers of the last file list that included it. A read that began two lists earlier can
-// therefore find the file closed. An operating system file then fails with fs.ErrClosed, and raftLog.GetLog retries. An in-memory
-// file would panic, so reads are counted.
+// Raft-wal replaces its list of the log's files whenever a file is added or removed. It keeps a removed file open only for the
+// reads that use the last list that included the file. A read that began with an even older list can therefore find the file
+// closed. An operating system file then fails with fs.ErrClosed, and raftLog.GetLog retries. An in-memory file would panic, so
+// reads are counted.
 
 // openReads counts the reads of one file, and delays its closing until they have ended.
 type openReads struct {

@@ -11,8 +11,8 @@ import (
 
 // checkedWriter appends to one file of the log, and verifies what is read from it. It implements types.SegmentWriter.
 //
-// Raft-wal reads a full file through its writer until the file is deleted. A writer keeps the position of each entry and
-// a buffer for its largest append. So a reader takes its place when the file is full.
+// Raft-wal reads a full file through its writer until the file is deleted. A writer keeps the file offset of each entry and a
+// buffer for its largest append. So a reader takes its place when the file is full.
 type checkedWriter struct {
 	checksums   entrySums // the checksum of each entry, in memory (log_segments.go)
 	info        types.SegmentInfo

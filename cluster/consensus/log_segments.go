@@ -19,8 +19,8 @@ import (
 
 // This file is the layer between raft-wal and the disk. logFiles gives raft-wal the silo's file system, and after each sync
 // records a mark of how much of a file is durable (disk.Marks). segments opens the log's files, and distinguishes corruption
-// before that mark from a torn append after it. Corruption is an error, and a torn append is erased. log_segment_writer.go implements the
-// file that is appended to.
+// before that mark from a torn append (one that a crash left incomplete) after it. Corruption is an error, and a torn append is
+// erased. log_segment_writer.go implements the file that is appended to.
 
 // The log's files have raft-wal's format. Raft-wal writes a checksum after each append, but when it opens a file it verifies only
 // the last one. Here all checksums are verified when a file is opened, and each entry is verified again whenever it is read,
@@ -64,8 +64,8 @@ func (s *segments) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 }
 
 // RecoverTail implements types.SegmentFiler. It opens the log's last file, which a crash may have torn. It checks the file
-// against its mark, lets raft-wal recover it, and erases everything after the last complete append. If that erased anything,
-// raft-wal recovers the file again.
+// against its sync mark (see syncedFile), lets raft-wal recover it, and erases everything after the last complete append. If that
+// erased anything, raft-wal recovers the file again.
 func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
 	content, err := s.files.check(info)
 	if err != nil {

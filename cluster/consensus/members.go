@@ -195,7 +195,8 @@ type roster struct {
 	self     string
 	store    *Store // nil if the membership is not persisted
 	disabled switches
-	// canRejoin is Config.Returns. If it is set, joinedAt is the configuration of the last Store.Recall, if that is later.
+	// canRejoin is Config.Returns: a removed store may be added again. Then joinedAt is the version passed to the last
+	// Store.Recall, if that is later than the configuration that first listed this store.
 	canRejoin bool
 
 	mu        sync.Mutex
@@ -478,8 +479,9 @@ func (l *rosterLog) DeleteRange(first, last uint64) error {
 	return nil
 }
 
-// GetLog implements raft.LogStore. A leader that finds no entry sends the snapshot instead. For the base, which the log may lack,
-// raft gets a placeholder entry with the right term (snapshots_base.go).
+// GetLog implements raft.LogStore. A leader that finds no entry sends the snapshot instead. For the snapshot base (the last entry
+// that the newest snapshot covers), which the log may lack, raft gets a placeholder entry with the right term
+// (snapshots_base.go).
 func (l *rosterLog) GetLog(index uint64, entry *raft.Log) error {
 	// Hide the first entry, so that a new replica begins with the snapshot. Its build may be unable to apply very old entries.
 	if index == 1 && l.base.get().index > 1 {
@@ -535,7 +537,7 @@ func (s *rosterSnapshots) newest() (index uint64, conf raft.Configuration, err e
 	return list[0].ConfigurationIndex, list[0].Configuration, nil
 }
 
-// rosterSink is a snapshot that is being written, taken here or sent by the leader. Close makes it the base.
+// rosterSink is a snapshot that is being written, taken here or sent by the leader. Close makes its last entry the snapshot base.
 type rosterSink struct {
 	raft.SnapshotSink
 	roster *roster

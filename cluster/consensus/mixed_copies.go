@@ -14,7 +14,8 @@ import (
 
 // MixedCopies reports that silos were started from copies of their directories that were taken at different times.
 type MixedCopies struct {
-	Dir    string // the directory of the silo that refuses to serve
+	Dir string // the directory of the silo that refuses to serve
+	// Proof describes the evidence of the mismatch, and Advice tells the administrator what to do.
 	Proof  string
 	Advice string
 }

@@ -116,7 +116,7 @@ type queue struct {
 	waiting  []*Pending
 	inFlight []*batch
 	closed   bool
-	paused   bool           // a leadership transfer is holding entries back (leadership_transfer.go)
+	paused   bool           // a leadership transfer keeps entries waiting (leadership_transfer.go)
 	runner   sync.WaitGroup // waits for run
 
 	batches, packedEntries uint64 // for Stats

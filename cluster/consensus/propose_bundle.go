@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 )
 
-// Bundle lets one goroutine propose several entries and wait for all of them. The caller may hold some entries back, and
-// queue them later. Each has its own outcome. The leader of a ledger uses a bundle for the entries of one request.
+// Bundle lets one goroutine propose several entries and wait for all of them. The caller may queue some entries now, and others
+// later. Each has its own outcome. The leader of a ledger uses a bundle for the entries of one request that it serves.
 //
 // An entry is a Pending (propose.go) without a channel of its own: Pending.resolve stores its outcome and calls onResolved.
 type Bundle struct {
@@ -33,7 +33,7 @@ func (g *Group) Bundle(n int) *Bundle {
 	return b
 }
 
-// Add sets entry i, which belongs to the group from then on.
+// Add sets entry i, whose bytes the Group owns from then on.
 func (b *Bundle) Add(i int, entry []byte) *Pending {
 	b.entries[i].entry = entry
 	return &b.entries[i]
@@ -46,8 +46,8 @@ func (b *Bundle) Refuse(i int, err error) { b.entries[i].resolve(nil, 0, err) }
 func (b *Bundle) onResolved(p *Pending) {
 	b.unresolved.Add(-1)
 
-	// Queued entries get their outcomes soon, so Wait reports them together. The caller may hold other entries back for a long
-	// time.
+	// Queued entries get their outcomes soon, so Wait reports them together. The caller may wait for a long time before it queues
+	// the other entries.
 	if !p.queued || b.queued.Add(-1) == 0 {
 		select {
 		case b.wake <- struct{}{}:

@@ -40,7 +40,8 @@ func (w *checkedWriter) sealIfWanted() error {
 	return err
 }
 
-// A purge needs two rounds, unless a transfer pins a snapshot.
+// purgeRounds limits the rounds of a purge, each of which takes a snapshot. Two are enough, unless an old snapshot is still being
+// sent to another replica. Each further round first waits for purgeRetryDelay.
 const purgeRounds, purgeRetryDelay = 30, time.Second
 
 // Purge removes all log files and all snapshots that this replica has now. It takes two snapshots first, so the replica can still

@@ -47,9 +47,11 @@ type diskSnapshots struct {
 	fsys disk.FS
 	dir  string
 	log  *slog.Logger
-	// marks are the log's sync marks, plus one for the newest snapshot. If it is nil, nothing is recorded.
+	// marks are the log's sync marks, which record how much of each log file is durable, plus one for the newest snapshot (see
+	// newestMark). If it is nil, nothing is recorded.
 	marks *disk.Marks
-	// onDamage is called when a transfer finds damage in a snapshot with files, which the FSM shares. It is set before raft runs.
+	// onDamage is called when sending a snapshot to another replica (a transfer) reveals damage in the files of a Checkpoint,
+	// which the FSM shares. It is set before raft runs.
 	onDamage func(error)
 	// checkTables is Config.CheckTables while the store is being opened, and false afterwards.
 	checkTables bool

@@ -16,9 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
-// This file handles snapshots whose state is mostly in immutable files, such as the tables of a database. The snapshot keeps
-// those files in a subdirectory, and lists each as a sharedFile. The functions here build that list, check the files against it,
-// and copy them to and from a transfer. fsm.go takes such snapshots, and snapshots_send.go sends them.
+// This file handles snapshots whose state is mostly in immutable files, such as the sorted tables (*.sst) of a database. The
+// snapshot keeps those files in a subdirectory, and lists each as a sharedFile. The functions here build that list, check the
+// files against it, and copy them to and from a transfer, which is the stream that sends a snapshot to another replica. fsm.go
+// takes such snapshots, and snapshots_send.go sends them.
 
 // Checkpointer is an FSM that may keep most of its state in files. A snapshot on disk then shares those files with the FSM, so
 // its cost depends only on what has changed since the previous snapshot.

@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// This file lets an interrupted transfer of a snapshot with files resume where it stopped. The receiver links each complete file
-// into fetchedDir, named by its size and checksum. Before each transfer the leader asks for those names, and leaves those files
-// out. That also works for a later snapshot with the same files.
+// This file lets an interrupted transfer of a snapshot with files (see Checkpointer) resume where it stopped. The receiver links
+// each complete file into fetchedDir, named by its size and checksum. Before each transfer the leader asks for those names, and
+// leaves those files out. That also works for a later snapshot with the same files.
 
 const (
 	// fetchedDir is removed at startup, and once the replica has stored a snapshot at least as new as the one that was being

@@ -11,9 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// This file streams a snapshot to another replica, and receives it there (rosterSink.ReadFrom). A snapshot with files may take
-// long to send, and newer ones may be taken meanwhile. So diskSnapshots keeps the snapshot while a reader is open (pin,
-// beginRemoval), and keeps the log after it for some time longer (limitForTransfers). snapshots_checkpoint.go has the format of the stream.
+// This file streams a snapshot to another replica, and receives it there (rosterSink.ReadFrom). A snapshot with files (see
+// Checkpointer) may take long to send, and newer ones may be taken meanwhile. So diskSnapshots keeps the snapshot while a reader
+// is open (pin, beginRemoval), and keeps the log after it for some time longer (limitForTransfers). snapshots_checkpoint.go has
+// the format of the stream.
 
 // snapshotReader reads a snapshot in the format in which it is sent to another replica. A local restore uses its state and its
 // files directly instead.

@@ -77,7 +77,8 @@ func lockStopped(dir string) (unlock func() error, err error) {
 // Close unlocks the directory.
 func (s *StoppedStore) Close() error { return s.unlock() }
 
-// IsReplica reports whether the store was a member of a part's group when it stopped.
+// IsReplica reports whether the store was a member of an additional Raft group when it stopped. part names the subdirectory of
+// that group: see [Store.Part].
 func (s *StoppedStore) IsReplica(part string) (bool, error) {
 	state, err := readState(disk.OS, filepath.Join(s.dir, part))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -198,7 +199,9 @@ func (l *StoppedLog) inspect() error {
 		l.Term = newest.snapshot.Term
 		l.setMembers(newest.snapshot.Configuration)
 
-		// A snapshot that came from the leader may have replaced the log. Neither what precedes it nor what follows counts then.
+		// A snapshot that came from the leader may have replaced the log. If the log lacks the snapshot's last entry, a replay
+		// cannot start from an older state. If the log has an entry of another term there, the entries after it do not count
+		// either.
 		var entry raft.Log
 		err := l.log.GetLog(newest.index, &entry)
 		switch {

@@ -61,7 +61,8 @@ type storeState struct {
 	// Settings is set by Settle, and Parts by KeptPart.
 	Settings string   `json:"settings,omitempty"`
 	Parts    []string `json:"parts,omitempty"`
-	// Zoned is set by SetZoned. The file then has at least zonesFormat as its Format, and the real format in Form.
+	// Zoned is set by SetZoned. The file then has at least zonesFormat as its Format, so that builds without support for zones
+	// refuse it, and has the real format in Form.
 	Zoned bool `json:"zoned,omitempty"`
 	Form  int  `json:"form,omitempty"`
 }

@@ -44,9 +44,9 @@ const zonesFormat = 6
 // Zoned returns the value that was last passed to SetZoned.
 func (s *Store) Zoned() bool { return s.currentState().Zoned }
 
-// SetZoned sets whether builds without support for zones must refuse the store. A silo sets it while zones place variables on
-// different silos than such a build expects. store.json then shows at least zonesFormat. SetZoned returns when the change is
-// durable. Unlike Require, it can be undone.
+// SetZoned sets whether builds without support for zones must refuse the store. A silo sets it while placement by zone puts the
+// replicas of variables on other silos than such a build expects. store.json then shows at least zonesFormat. SetZoned returns
+// when the change is durable. Unlike Require, it can be undone.
 func (s *Store) SetZoned(zoned bool) error {
 	if s.Zoned() == zoned {
 		return nil

@@ -11,8 +11,8 @@ import (
 // such a group keeps its log, its term and its vote, and resumes from them when it is added again. If it started from scratch, a
 // replica that missed the removal could win its vote, and become a second leader.
 
-// KeptPart is like Part, for such a group. The store records that it has the part, and KeptPart returns *Damaged if the part is
-// later lost.
+// KeptPart is like Part, for a group whose replicas move among the silos. The store records that it has the part, and KeptPart
+// returns *Damaged if the part is later lost.
 func (s *Store) KeptPart(name string) (*Store, error) {
 	if s.Keeps(name) && s.dir != "" {
 		dir := s.files().PathJoin(s.dir, name)

@@ -30,8 +30,8 @@ import (
 
 // transport wraps raft's network transport, over connections that are restricted to one cluster.
 type transport struct {
-	*raft.NetworkTransport                        // dials; see transport_idle_conns.go
-	serving                *raft.NetworkTransport // accepts
+	*raft.NetworkTransport                        // only dials: see transport_idle_conns.go
+	serving                *raft.NetworkTransport // only accepts connections
 	idleTimer              *time.Timer            // closes the dialled connections that are idle
 
 	raft     atomic.Pointer[raft.Raft] // nil until raft runs
@@ -169,14 +169,15 @@ func addressOf(id raft.ServerID, peer raft.ServerAddress) string {
 }
 
 // AppendEntries implements raft.Transport. Raft doubles its backoff after each failed call that carries entries, up to ten
-// seconds, and does not cut it short when the peer is back. A replica that was offline for half a minute would then lag for
-// several more seconds. So such a call does not fail at once: it waits until the peer next answers a heartbeat, and is then
-// retried.
+// seconds, and does not cut it short when the peer is reachable again. A replica that was offline for half a minute would then
+// lag for several more seconds. So such a call does not fail at once: it waits until the peer next answers a heartbeat, and is
+// then retried.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	t.idleClock.AwaitBeat(t.quit)
 	isHeartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 	if isHeartbeat {
-		// Heartbeats wait for the next beat (transport_idle.go), and overlap while followers are distant (transport_distant.go).
+		// Heartbeats wait for the next multiple of Config.Beat (transport_idle.go), and overlap while followers are distant
+		// (transport_distant.go).
 		t.awaitBeat(id)
 		if t.distant.Load() {
 			return t.overlapHeartbeats(id, target, *args, resp)

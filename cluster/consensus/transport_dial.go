@@ -57,7 +57,7 @@ func (s *stream) dialPeer(peer string, timeout time.Duration) (net.Conn, error) 
 	var errs error
 
 	// The addresses share the timeout, so that an unresponsive first address leaves time for the second. A handshake whose
-	// deadline has been extended may exceed its share, and the second address still gets its full share.
+	// deadline has been extended may use more than its part of the timeout, and the second address still gets its full part.
 	deadline := time.Now().Add(timeout)
 	share := timeout / time.Duration(len(addrs))
 	for i, candidate := range addrs {

@@ -34,8 +34,8 @@ func (t *transport) awaitBeat(id raft.ServerID) {
 		return
 	}
 
-	// Otherwise raft would sleep after this heartbeat, and wake the process only to wait here. interruptWait affects the
-	// goroutines of all followers, so one call per heartbeat interval is enough.
+	// Make raft skip its own delay after this heartbeat. Otherwise raft would sleep, and wake the process only to wait here
+	// again. interruptWait affects the goroutines of all followers, so one call per heartbeat interval is enough.
 	isFirst := t.lastInterruptBeat.Swap(due.UnixNano()) != due.UnixNano()
 	if r := t.raft.Load(); isFirst && r != nil && r.State() == raft.Leader {
 		_ = t.interruptWait(r)

@@ -26,7 +26,8 @@ type cuts struct {
 }
 
 // Cut tells the receiver that the data sent so far contains all groups up to Position, and none after it. A silo or a peer sends
-// it. It does not cover variables that the silo has reported as stale, has only listed, or has not finished sending.
+// it. It does not cover variables that the silo has reported as stale, has only named as keys of a prefix, or has not finished
+// sending.
 type Cut struct {
 	Position uint64 `pb:"1"`
 	// Grouped is the set of kinds that groups change. A silo omits it if it is unchanged since its last Cut.
@@ -118,7 +119,7 @@ func (c *cuts) lags(v *variable) bool {
 		// silo's build lacks the kind.
 	case !c.silo.follows(v):
 		return !v.awaitsPermission && !c.vars.lacking(v.id)
-		// v is shared, and waits for a statement.
+		// v is shared with friends, and waits for a statement (a snapshot that a silo has signed).
 	case c.friends.holdsBase(v):
 		return c.friends.bases.lags(v)
 	}

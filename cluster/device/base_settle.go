@@ -24,7 +24,8 @@ type bases struct {
 	leftovers *leftoverList
 	peers     *peerSet
 
-	// readInbox processes what peers sent for a variable while it could not settle. It is nil unless PeersLinked is true.
+	// readInbox is peerInput.readInbox. It processes what peers sent for a variable while it could not settle. It is nil unless
+	// PeersLinked is true.
 	readInbox func(*variable)
 }
 

@@ -36,7 +36,7 @@ func (m *Machine) Make(id wire.ID, op []byte) (Record, error) {
 	return e.record(), nil
 }
 
-// Writer returns the identity under which this device inserts characters into texts.
+// Writer returns the identity under which this device inserts characters into variables that hold collaboratively edited text.
 func (m *Machine) Writer() wire.Writer {
 	return wire.Writer{Principal: m.meta.principal, Opening: uint64(m.openings.current.Name)}
 }
@@ -92,7 +92,7 @@ func (m *Machine) addDraft(e *entry) {
 }
 
 // tryOperation prepares op on state at the time now, and computes its delta on behalf of actor. It does not change state. own and
-// newOwn are the actor's private state before and after the operation: see variable.rows.
+// newOwn are the actor's private state, such as its own total in a counter, before and after the operation: see variable.rows.
 func (v *variable) tryOperation(state wire.Object, now int64, op []byte, actor crdt.Actor,
 	own []byte, n *crdt.Naming) (prepared, delta, newOwn []byte, err error) {
 	prepared, err = state.Prepare(now, op)

@@ -78,9 +78,9 @@ func (m *Machine) Count() int { return m.logs.pending - m.logs.applied + m.vars.
 // Showing reports whether there is a pending change that this build can show.
 func (m *Machine) Showing() bool { return m.logs.pending+m.vars.friendChanges > m.logs.unshown }
 
-// Waits reports whether a change from before a call to Hurry is still pending. turn is the result of that call. Waits checks one
-// variable, or all variables if id is zero. It ignores changes that the device only relays for its peers: see
-// variable.onlyRelayed.
+// Waits reports whether a change that was made before a call to [Machine.Hurry] is still pending. turn is the result of that
+// call. Waits checks one variable, or all variables if id is zero. It ignores changes that the device only relays for its peers:
+// see variable.onlyRelayed.
 func (m *Machine) Waits(id wire.ID, turn uint64) bool {
 	if id.IsZero() && m.friends.carries(turn) {
 		return true
@@ -278,7 +278,8 @@ func (ls *changeLogs) since(after uint64) (entries []*entry) {
 	return entries
 }
 
-// addResubmission appends an entry to the resubmissions of a variable. An entry that is done was acknowledged.
+// addResubmission appends an entry to the resubmissions of a variable. If e.done is set, the ledger had acknowledged the change
+// before it went back in time.
 func (ls *changeLogs) addResubmission(v *variable, e *entry) {
 	if len(v.resubmissions) == 0 {
 		ls.queue.park(v)
@@ -314,7 +315,7 @@ func (ls *changeLogs) restoreOrder(reportLost func(*entry)) {
 	turns := make([]uint64, len(entries))
 	sizes := map[uint64]uint32{}
 	for i, e := range entries {
-		turns[i], ls.vars.byID[e.Variable].log = e.turn, nil // reuse the same turns, because Flush waits for a turn
+		turns[i], ls.vars.byID[e.Variable].log = e.turn, nil // reuse the same turns, because callers of Waits refer to them
 		sizes[e.Group.ID]++
 	}
 

@@ -17,7 +17,7 @@ type openings struct {
 
 	current   commit.Opening
 	sequences map[commit.Sequence]*sequenceEnd // the sequences that were begun since the start
-	forked    map[commit.Sequence]bool         // those of which the ledger accepts no more changes, for example after the device was cloned
+	forked    map[commit.Sequence]bool         // the sequences of which the ledger accepts no more changes, as after a clone
 }
 
 // sequenceEnd describes the last change of a sequence.
@@ -43,8 +43,9 @@ func (o *openings) noteLoaded(entries []*entry) {
 	}
 }
 
-// reopen begins a new opening. If newDeviceID is set, or beyond maxOpenings, the store also gets a new device id. A store that
-// has turned out to be a copy needs a new id, so that the openings of the two stores do not evict each other from the ledger.
+// reopen begins a new opening. If newDeviceID is set, or if the device id has had more than maxOpenings openings, the store also
+// gets a new device id. A store that has turned out to be a copy of another store needs a new id, so that the openings of the two
+// stores do not evict each other from the ledger.
 func (o *openings) reopen(newDeviceID bool) {
 	o.meta.openings++
 	if newDeviceID || o.meta.openings > maxOpenings {
@@ -145,8 +146,8 @@ func (o *openings) endSequence(e *entry) {
 }
 
 // outcome reports whether the ledger has counted c, a change of this principal, and whether it has refused it. It looks at the
-// receipts of v's base and of its statement. A change counts as refused if a receipt counts it but may lack its refusal
-// (Receipt.Untold).
+// receipts of v's base and, if v is shared with friends, those of its statement. A change counts as refused if a receipt counts
+// it but may lack its refusal (Receipt.Untold).
 func (o *openings) outcome(v *variable, c *commit.Change) (counted, refused bool) {
 	if o.friends != nil {
 		counted, refused = o.friends.shared.outcome(c)

@@ -182,7 +182,8 @@ func (rs *refusals) dismiss(position uint64) {
 	clear(rs.remade)
 }
 
-// recordLattice is the lattice of a map whose records merge by field. Its updates mean nothing without their records.
+// recordLattice is the lattice of a map whose values are records (structs) that merge field by field. An update of some fields
+// means nothing without the rest of its record. These records are unrelated to the Records of the store.
 type recordLattice interface {
 	AsSets(state wire.Object, refused []byte) []byte
 	Redone(state wire.Object, refused []byte) []byte
@@ -251,8 +252,8 @@ func (m *Machine) Remake(refused Refused) ([]Record, error) {
 	return slices.Concat([]Record{e.record()}, r.deletions(), e.replace(r)), nil
 }
 
-// deletions returns the records that delete a refusal. They delete the record of its change too, which may be left if the
-// disk was full.
+// deletions returns the records that delete a refusal. They delete the record of its change too, which may be left in the store
+// if the disk was full.
 func (r *refusal) deletions() []Record {
 	return []Record{{Key: numberedKey(refusedPrefix, r.Place)}, {Key: numberedKey(changePrefix, r.Place)}}
 }
@@ -308,8 +309,8 @@ func (m *Machine) operationOf(v *variable, r *refusal, groupMoves dotMap) ([]byt
 	return nil, ErrOtherCluster
 }
 
-// redone is operationOf for a map whose records merge by field. It requires a copy of the variable, unless the silos refuse to
-// send one.
+// redone is operationOf for a map whose records merge by field. It requires the variable's base, unless the silos refuse to send
+// one.
 func (m *Machine) redone(l recordLattice, v *variable, op []byte) ([]byte, error) {
 	state, err := m.Read(v.id)
 	switch {
@@ -317,7 +318,7 @@ func (m *Machine) redone(l recordLattice, v *variable, op []byte) ([]byte, error
 		return nil, err
 	case err != nil:
 		state = v.empty()
-	case v.friendChanges > 0: // No rule has allowed the friends' updates yet, so they must not become part of this user's Set.
+	case v.friendChanges > 0: // No rule has allowed the friends' updates yet, so they must not become part of the records that this user writes.
 		state = m.display.view(&variable{id: v.id, lattice: v.lattice, base: v.base, log: v.log})
 	}
 

@@ -44,8 +44,8 @@ func (v *variable) isAhead(e *entry, applyTime int64) (bool, error) {
 }
 
 // noteAhead decides whether a change of this store may have a timestamp in the future, and if so, stores that fact. It runs when
-// the change is sent to a silo or a peer, because the answer may arrive much later, or never. vouched is peer.vouchedTime, or 0
-// if no peer's clock has confirmed the time.
+// the change is sent to a silo or a peer, because the answer may arrive much later, or never. vouched is the part of
+// clock.uncertainty that the receiving peer's clock confirms (peer.vouchedTime), or 0 if no peer's clock has confirmed the time.
 func (c *clock) noteAhead(v *variable, e *entry, vouched int64) {
 	if !e.own || e.timestampOK || e.ahead || v.lattice == nil {
 		return
@@ -128,9 +128,9 @@ func datesByIndex(dates []Date) map[int]int64 {
 	return notBefore
 }
 
-// markFutureWrites runs when the device learns that its clock was ahead at some time after contact. A peer may have pushed writes
-// that got their timestamps from this clock. So markFutureWrites sets and stores entry.ahead on the changes of this store whose
-// timestamps were in the future at the time contact.
+// markFutureWrites runs when the device learns that its clock was ahead at some time after contact, the time of its last contact
+// with a silo. A peer may have pushed writes that got their timestamps from this clock. So markFutureWrites sets and stores
+// entry.ahead on the changes of this store whose timestamps were in the future at the time contact.
 func (m *Machine) markFutureWrites(contact int64) {
 	if !m.config.Peers {
 		return

@@ -25,6 +25,13 @@
 //     entry's position orders it in the store. Its turn is an in-memory sequence number that orders it among the entries of all
 //     logs, and has nothing to do with the turn of a grain. A ledger position is an index into the ledger's log.
 //   - A range is the set of variables whose keys have a prefix that the device holds.
+//   - A copy of a variable is its base on one device. A copy of a store is a duplicate of the whole database, such as a restored
+//     backup of the device.
+//   - The header of a variable is its record in the store, apart from the deltas of its base. It holds the variable's flags and
+//     receipts.
+//   - A blind operation, such as an addition to a set, does not depend on the variable's state.
+//   - A refusal is a change that the silos will not apply. The refusal of a variable or a fetch is a denial of read access.
+//   - A hook is a function of the application that a silo calls to allow or deny an access, in addition to the rules.
 //
 // Identifying changes:
 //   - An opening ([commit.Opening]) is a random name under which a device makes changes. A new one begins each time the store is
@@ -37,8 +44,17 @@
 //   - A receipt is the ledger's record of a sequence: how many changes it has counted, which of them it has refused, and which
 //     ledger dots it has assigned to their dots.
 //   - A void change is a placeholder without an effect. It keeps the numbers of its sequence consecutive.
+//   - A tombstone ([commit.Tombstone]) is what the ledger keeps of a device whose openings it has forgotten after a long absence.
+//     A probe is a push that asks for it. To renew a change is to move it to a younger opening, which the ledger still accepts
+//     (push_renewal.go).
+//   - An acknowledged change is one that the ledger has counted, and that the store keeps in case the cluster loses it
+//     (restore_acknowledged.go).
 //
 // Synchronising with a silo:
+//   - The hello is the device's first message in a session, and the [Welcome] is the silo's answer.
+//   - A fetch ([Fetch]) asks for the data that some bases lack, and subscribes to their later deltas. A digest summarizes a base,
+//     so that the receiver can tell what the base lacks.
+//   - A silo confirms a base when it allows the device to read the variable. The base is shown for [Config.Keep] after that.
 //   - A change is exposed if the ledger may have applied it without this device's knowledge, because it was sent, was loaded from
 //     the store, or came from a peer.
 //   - A delta from the silo is staged until the device knows which changes of the log it contains. Then the variable settles: the
@@ -181,6 +197,13 @@
 // makes their changes wait for the push in flight. Otherwise there could always be an exposed change, and the base would never
 // advance.
 //
+//   - A share ([Share]) is a message to a peer about one variable, with deltas of its base, receipts or changes. It is unrelated
+//     to [Friends.Share].
+//   - To serve a base, or to offer a log, is to send a peer the part of it that the peer lacks.
+//   - An arrival is a share or a group that a peer has sent and the device has not applied yet. A batch is a series of such
+//     messages that takes effect only with the [Cut] that ends it (peers_cut.go).
+//   - The inbox of a variable holds the shares that wait for the silo's answer to a push.
+//
 // Changes are broadcast along trees, one per opening (peers_trees.go). Bases are sent over every link, because a change must not arrive
 // before the base that its author saw.
 //
@@ -191,12 +214,16 @@
 //
 // Friends are devices of other principals, and are not trusted: see [Friends]. Package friend has their messages and checks.
 //
-//   - A grant is a silo's signed permission to read or write a scope, which is a variable or a prefix.
+//   - A grant is a silo's signed permission to read or write a scope, which is a variable or a prefix. A variable is shared if it
+//     lies in a scope that was passed to [Friends.Share]. A friend.Share records one such scope.
+//   - A link is a connection to a friend, or to a peer that may have friends too. Each side begins with a hello, which carries
+//     its certificate and its grants. An offer is a message with statements and units that the other side lacks.
 //   - A statement is a snapshot of a variable with its receipts, signed by a silo. A base is accounted as long as its statement
 //     counts all changes that the base contains.
 //   - A unit is one change or one group, which its author signs as a whole. Its needs ([friend.Need]) are its dependencies: the
 //     pending changes that it builds on.
-//   - Among friends, an alias stands for an opening, and a tag stands for a variable.
+//   - Among friends, an alias stands for an opening, and a tag stands for a variable. Both are hashes, and that of an alias
+//     includes the opening's principal.
 //   - The layer of a variable consists of the changes from friends that its statement does not count yet.
 //   - A sweep drops the units that are no longer pending, and rebuilds the layers.
 //   - The bulletin is the silos' signed revocation list. An inventory tells a friend what the device already has.

@@ -36,7 +36,8 @@ var ErrLost = errors.New("the silos have gone back to a time before it, and it c
 // NeedsSilo is the error for a change that cannot be kept pending on the device, because it requires a silo.
 type NeedsSilo struct {
 	Reason string
-	// Stale means that the change has observed changes of a device. It must be made again after those have reached the silos.
+	// Stale means that the change depends on pending changes of a device. It must be made again after they have reached the
+	// silos.
 	Stale bool
 }
 

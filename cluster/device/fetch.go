@@ -2,8 +2,8 @@ package device
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// fetcher asks the silo for the variables that are stale. It sends a digest of each base. The silo answers with what the base lacks,
-// and sends the changes of the variable from then on.
+// fetcher asks the silo for the variables that are stale, which means that their bases may lack some of the silo's data. It sends
+// a digest of each base. The silo answers with what the base lacks, and sends the changes of the variable from then on.
 type fetcher struct {
 	*env
 
@@ -12,7 +12,7 @@ type fetcher struct {
 	// These are reset with each session.
 	wanted               []*variable            // waiting to be fetched
 	running              map[uint64][]*variable // by the number of their fetch
-	awaitingPermission   []*variable            // waiting for a permission that a push may grant; see hold_create.go
+	awaitingPermission   []*variable            // denied for now, but a push may grant permission to read them; see hold_create.go
 	lastBeforePermission uint64                 // the value of last when such a permission may last have been granted
 }
 
@@ -28,7 +28,7 @@ func (fs *fetcher) nextNumber() uint64 {
 	return fs.last
 }
 
-// Refresh schedules a comparison of a held variable with a replica.
+// Refresh schedules a fetch of a held variable, which compares its base with a silo's replica.
 func (m *Machine) Refresh(id wire.ID) { m.fetcher.refresh(id) }
 
 // refresh implements [Machine.Refresh].

@@ -2,9 +2,10 @@ package device
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// Earlier releases drop those fields of an element that their build does not know, and neither hashes nor digests reveal that
-// loss. So after each start, a device also asks the silo for a checksum of its state. If the base then has the same hash but a
-// different checksum, the device fetches the whole variable, and the join keeps the more complete encoding.
+// Earlier releases drop those fields of an element that their build does not know, and neither the hash nor the digest of a state
+// reveals that loss. So after each start, a device also asks the silo for a checksum of the silo's state, which does reveal it.
+// If the base then has the same hash but a different checksum, the device fetches the whole variable, and the join keeps the more
+// complete encoding.
 
 // maxAudits limits how often a device asks for a checksum while concurrent writes keep the hashes from being equal.
 const maxAudits = 3

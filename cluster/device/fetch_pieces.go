@@ -15,8 +15,8 @@ func pieceKey(id wire.ID, number uint64) string {
 	return string(piecePrefix) + deltaKey(id, number)[1:]
 }
 
-// storePiece stores a staged delta. When the later pieces outgrow the first, all pieces are compacted into one record, as with a
-// base.
+// storePiece stores a staged delta. When the later pieces together are larger than the first by more than compactionSlack, all
+// pieces are compacted into one record, as with a base.
 func (t *variableTable) storePiece(v *variable, piece []byte) {
 	s := &v.pieces
 	first := s.none()

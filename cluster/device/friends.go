@@ -159,7 +159,7 @@ func (f *Friends) load(key string, value []byte) error {
 // Start completes the loading, and builds the in-memory state from the loaded records.
 func (f *Friends) Start() {
 	f.identity.identify()
-	if len(f.identity.stored.Seed) == 0 || f.identity.stored.Owner != f.m.meta.owner() { // an earlier release may have started over
+	if len(f.identity.stored.Seed) == 0 || f.identity.stored.Owner != f.m.meta.owner() { // the store may have started over under an earlier release
 		f.startedOver()
 	}
 
@@ -289,7 +289,7 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 
 	l.cost += f.exchange.costOf(&message)
 
-	// Flow control: after a message with More, its sender waits for Next.
+	// Flow control: a sender sets More if it has more to send, and then waits for a message with Next.
 	l.awaitsNext = l.awaitsNext && !message.Next
 	if message.More {
 		f.exchange.send(l, friend.Message{Next: true})

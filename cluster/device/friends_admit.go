@@ -11,8 +11,9 @@ import (
 )
 
 // A signature proves who made a change, but not that the change is valid. A device shows a friend's change before any silo has
-// seen it, so it performs a replica's checks itself: the memory needed for decoding, the timestamp, and the type's own Admit.
-// exchange.handleUnit calls admits after it has verified the signatures, and before carrier.accept.
+// seen it, so it performs the checks of a silo's replica itself: the memory needed for decoding, the timestamp, and the Admit
+// method of the variable's type (see admitter). exchange.handleUnit calls admits after it has verified the signatures, and before
+// carrier.accept.
 
 // admitter is implemented by the types of package variable. Admit compares an operation with a state, and sets Admission.Refused
 // if the operation would not take effect, or would keep later operations from taking effect.
@@ -92,8 +93,9 @@ func leadOf(v *variable, mem member, now int64) (lead time.Duration) {
 }
 
 // fits reports whether a friend's change is safe to show in its variable. The type must admit it as a write from an untrusted
-// device, it must insert characters only under writer names of its own principal, and counters must not overflow. Above all, it
-// must not remove what anybody adds later. fits adds the change's amount to the amount of its unit.
+// device, it must insert characters only under writer names (see textWriter) of its own principal, and counters must not
+// overflow. Above all, it must not remove what anybody adds later. fits adds the change's amount, which is what the change adds
+// to a counter or subtracts from it, to the amount of its unit.
 func (ca *carrier) fits(v *variable, mem member, now int64) bool {
 	if base, ok := v.baseState().(admitter); ok {
 		a := crdt.Admission{Maker: mem.sequence.alias, Now: now, Stranger: true, Handed: true, Member: func(crdt.Actor) bool { return true }}
@@ -108,8 +110,8 @@ func (ca *carrier) fits(v *variable, mem member, now int64) bool {
 		}
 	}
 
-	// unitIndex.needsMet compares only numbers. A need with a correct Number and too many Dots would cover dots that nobody has
-	// created yet.
+	// unitIndex.needsMet compares only the numbers of changes. A need with a correct Number and too many Dots would cover dots
+	// that nobody has created yet.
 	coversUnknownDots := func(n friend.Need) bool {
 		if n.Variable != mem.sequence.variable {
 			return false

@@ -45,8 +45,8 @@ type carrier struct {
 }
 
 // changeCost is the overhead that is charged for a friend's change in addition to its bytes. The first change of a sequence is
-// also charged unstatedCost if its variable has no statement, because such a variable is one of the MaxHeld that a device may
-// hold.
+// also charged unstatedCost if its variable has no statement, because such a variable is one of the MaxHeld variables that a
+// device may hold.
 const changeCost, unstatedCost = 256, 4 << 10
 
 // start puts the loaded units and the entries of the logs into one order.
@@ -145,8 +145,8 @@ func (ca *carrier) cost(u *unit) int {
 	return cost
 }
 
-// wants reports whether the device can show a friend's unit now, and has capacity for it. It verifies no signatures. Each change
-// must meet these conditions:
+// wants reports whether the device can show a friend's unit now, and has capacity for it within FriendsConfig.MaxBytes. It
+// verifies no signatures. Each change must meet these conditions:
 //   - shown: the variable is a new key of a range, or it can be read and its base is accounted.
 //   - based: the device's statement belongs to the same history as the author's (u.Bases), and is no older.
 //   - The device has a grant for the variable, and the silo has not declined this change before.
@@ -183,8 +183,8 @@ func (ca *carrier) accept(u *unit) {
 	ca.units.store(u)
 
 	ca.addToLayers(u, func(v *variable, mem member) {
-		// A stored removal may remove this addition, and only sharedSet.layer applies such removals. If there are none, the cache
-		// and the watchers get the change as a delta.
+		// A removal that the device keeps (friends_removal.go) may remove this addition, and only sharedSet.layer applies such
+		// removals. If there are none, the cache and the watchers get the change as a delta.
 		if len(ca.shared.byID[v.id].removals) > 0 {
 			v.invalidate()
 		} else if v.shown != nil || v.trail != nil {
@@ -323,7 +323,8 @@ func (ca *carrier) reindex(u *unit) (pending bool) {
 	return pending
 }
 
-// updateLayer brings a variable in line with its layer, from which a sweep may have removed changes.
+// updateLayer updates a variable's change count, cached state and flags to match its layer, from which a sweep may have removed
+// changes.
 func (ca *carrier) updateLayer(c *sharedVariable) {
 	v := ca.vars.byID[c.id]
 	if v == nil {

@@ -8,16 +8,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A statement covers one variable, so it may contain only part of a group. While the silo is at a later cut than the bases, a
-// statement from the silo therefore waits in sharedVariable.next. bases.moveTo calls moved, which applies all such statements in
-// the same step in which the bases advance (base_cut.go). For the statements that friends send, see friends_series.go.
+// A statement covers one variable, so it may contain only part of a group. While the silo is at a later cut (see cuts) than the
+// bases, a statement from the silo therefore waits in sharedVariable.next. bases.moveTo calls moved, which applies all such
+// statements in the same step in which the bases advance (base_cut.go). For the statements that friends send, see
+// friends_series.go.
 
 // pendingStatement is a statement that has been verified, but not applied yet.
 type pendingStatement struct {
 	friend.Stated
 	statement *friend.Statement
 	joined    wire.Copyable // see latestState
-	heldBack  bool          // it waits on its link for the rest of a group
+	heldBack  bool          // it stays in friendLink.series until the rest of a group arrives
 }
 
 // addsTo reports whether the statement contains something that state lacks.
@@ -26,7 +27,7 @@ func (c *pendingStatement) addsTo(state wire.Copyable) bool {
 }
 
 // latest returns a stand-in for c whose statement is c.next. It returns c itself if there is no c.next, or if the current
-// statement is later. c may be nil.
+// statement is newer than c.next. c may be nil.
 func (c *sharedVariable) latest() *sharedVariable {
 	if c == nil || c.next == nil || c.statement != nil && c.statement.Version().After(c.next.statement.Version()) {
 		return c
@@ -98,7 +99,7 @@ func (st *statements) moved() {
 	st.waitsSince = 0
 	for _, c := range st.shared.sorted() {
 		if v, next := st.vars.byID[c.id], c.next; next != nil {
-			c.next, v.arrived = nil, v.arrived && !c.outdated && !c.asking // a busy variable may never settle
+			c.next, v.arrived = nil, v.arrived && !c.outdated && !c.asking // a variable that keeps changing may never settle
 			st.apply(v, Silo, next.Stated, next.statement)
 			st.bases.settle(v)
 		}

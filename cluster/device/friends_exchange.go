@@ -13,9 +13,9 @@ import (
 )
 
 // Friends.Receive passes each message here, and Friends.step calls offer for each link. One offer is one message. If more is to
-// come, the sender sets More and waits for Next. A device does not queue data that it cannot use yet. Instead it sends another
-// inventory later, and the friend offers the data again. Incoming statements go to friends_series.go, and incoming units go to
-// carrier.
+// come, the sender sets the message's field More, and waits for a message with Next set. A device does not queue data that it
+// cannot use yet. Instead it sends another inventory later, and the friend offers the data again. Incoming statements go to
+// friends_series.go, and incoming units go to carrier.
 
 // exchange runs the protocol between friends on each link. Both sides send a hello with their grants, and answer a hello with an
 // inventory of what they have. Each side then offers the statements and the units that the other lacks and may read.
@@ -95,10 +95,10 @@ func (x *exchange) endLinks() {
 	}
 }
 
-// tick closes the links that have expired, and retries what the other links have sent too early. A series that needed a check of
-// ties is retried only every retryTicks. tick sends a new inventory if the device has dropped data from that friend
-// (l.needsInventory) and has made progress since (l.inventoryVersion), or if a change with a future timestamp is now due
-// (l.inventoryTick).
+// tick closes the links that have expired, and retries the statements that the other links have sent and that could not be
+// applied yet. A series that needed a check of ties is retried only every retryTicks. tick sends a new inventory if the device
+// has dropped data from that friend (l.needsInventory) and has made progress since (l.inventoryVersion), or if a change with a
+// future timestamp is now due (l.inventoryTick).
 func (x *exchange) tick() {
 	x.endLinks()
 	for _, l := range x.links.all {
@@ -131,7 +131,7 @@ func (x *exchange) greet(l *friendLink) {
 
 // handleHello handles the other side's hello, and answers with an inventory. A newer bulletin in the hello affects all links. The
 // device sends its hello again if it would now show different grants: a grant hides the name of its scope until the other side
-// has shown a wider grant (identity.grantsFor).
+// has shown a grant for a scope that contains it (identity.grantsFor).
 func (x *exchange) handleHello(l *friendLink, h *friend.Hello) {
 	l.hello = h
 	learnt := x.identity.learnBulletin(h.Bulletin)
@@ -150,8 +150,8 @@ func (x *exchange) handleHello(l *friendLink, h *friend.Hello) {
 }
 
 // readHello determines what the other side may read. Certificates and grants can be copied from any hello or unit. So the grants
-// are valid only if the certificate has the key that the connection has proved, or, for a peer, if it names this device's
-// principal.
+// are valid only if the certificate has the key whose possession the other side proved when it connected, or, for a peer, if it
+// names this device's principal.
 func (x *exchange) readHello(l *friendLink) {
 	l.grants = nil
 	if l.hello == nil || x.identity.validCredentials() == nil {
@@ -215,7 +215,8 @@ func (x *exchange) sendInventory(l *friendLink) {
 }
 
 // handleInventory replaces what the device knows about the other side, so that all statements and units are considered for the
-// next offer. A Have without an alias stands for a statement.
+// next offer. An element of haves without an alias gives the version of a statement, and any other gives the last change of a
+// sequence.
 func (x *exchange) handleInventory(l *friendLink, haves []friend.Have) {
 	l.statements = map[wire.ID]friend.Version{}
 	l.numbers = map[sequenceID]uint64{}

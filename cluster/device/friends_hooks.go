@@ -5,8 +5,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// friendHooks is the only access that the parts of a Machine have to Friends. Only NewFriends sets it, so a web page that never
-// calls NewFriends links none of the code of Friends.
+// friendHooks holds the callbacks that are the only access that the parts of a Machine have to Friends. Only NewFriends sets it,
+// so a web page that never calls NewFriends links none of the code of Friends.
 type friendHooks struct {
 	lifecycle friendLifecycle
 	peers     friendPeers
@@ -26,7 +26,7 @@ type friendLifecycle interface {
 	startedOver()
 }
 
-// friendPeers holds back the bases that peers send for a shared variable until their statements have arrived.
+// friendPeers delays the bases that peers send for a shared variable until their statements have arrived.
 type friendPeers interface {
 	// fromPeer calls peerInput.receive, now or later.
 	fromPeer(*peer, Message) error
@@ -37,7 +37,7 @@ type friendPeers interface {
 	moveWith(*peer) bool
 }
 
-// friendBases keeps the statements in step with the bases.
+// friendBases keeps the statement of each shared variable consistent with its base.
 type friendBases interface {
 	// heard is called before the machine handles a message from the silo.
 	heard(Message)
@@ -46,8 +46,8 @@ type friendBases interface {
 	baseDropped(*variable)
 	// holdsBase reports whether the silo's deltas of a variable are waiting for a statement.
 	holdsBase(*variable) bool
-	// lags reports whether such a variable keeps the bases from advancing to the silo's cut. moved is called when the bases have
-	// advanced.
+	// lags reports whether a variable whose deltas wait for a statement keeps the bases from advancing to the silo's cut. moved
+	// is called when the bases have advanced.
 	lags(*variable) bool
 	moved()
 }
@@ -65,7 +65,8 @@ type friendShared interface {
 	// logNeedsFriend reports whether a log must be withheld from peers, which would push it without the friend's change that it
 	// has observed.
 	logNeedsFriend(*variable) bool
-	// owesRemoval reports whether a change of this store may miss, or has missed, a friend's addition that it removes.
+	// owesRemoval reports whether a change of this store removes a friend's addition, and may reach the ledger before that
+	// addition or has done so. The removal then has to be repeated (friends_removal.go).
 	owesRemoval(*variable) bool
 }
 
@@ -85,7 +86,7 @@ type friendPusher interface {
 	whyWaiting() string
 }
 
-// friendRemovals keeps the removals that may have missed an addition of a friend.
+// friendRemovals keeps the removals that may have reached the ledger before the friend's addition that they remove.
 type friendRemovals interface {
 	// unlogged is called when an entry has been removed from its log.
 	unlogged(*variable, *entry)

@@ -14,9 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The part requests gets the signed items from the silo, and exchange learns newer bulletins from friends. Both modify
-// identity.stored, and then call exchange.identityChanged, which stores it and calls decode to derive the other fields. The other
-// parts of Friends ask identity what the device may share, and under which names.
+// The type requests (friends_silo.go) gets the certificate, the grants and the bulletin from the silo, and the type exchange
+// learns newer bulletins from friends. Both modify identity.stored, and then call exchange.identityChanged, which stores it and
+// calls decode to derive the other fields. The other parts of Friends ask identity what the device may share, and under which
+// names.
 
 // identity is who the device is among friends, and what it may exchange with them. It contains the device's key, and what a silo
 // has signed for the device: a certificate, a grant for each shared scope, and the bulletin, which lists revocations.
@@ -171,7 +172,7 @@ func (me *identity) removeShare(index int) {
 	me.dueWork.sweepLater()
 }
 
-// refuseShare removes a share that the silo will never grant.
+// refuseShare stops sharing a scope that the silo will never grant.
 func (me *identity) refuseShare(index int, reason string) {
 	me.refusals[me.stored.Shares[index].Scope] = fmt.Errorf("%s: %w", reason, wire.ErrDenied)
 	me.removeShare(index)
@@ -247,7 +248,8 @@ func (me *identity) grantsFor(theirs []grant.Grant) (grants [][]byte) {
 	return grants
 }
 
-// locator returns the locator of the narrowest shared scope that covers id, or nil if there is none. See friend.Veil.
+// locator returns the locator of the narrowest shared scope that covers id, or nil if there is none. A locator is a hash of a
+// scope that only devices with an overlapping grant recognise: see friend.Veil.
 func (me *identity) locator(id wire.ID) (longest []byte) {
 	for _, s := range me.stored.Shares {
 		if s.Scope.Covers(id) && len(s.Veil.Locator) > len(longest) {

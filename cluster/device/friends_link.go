@@ -14,20 +14,21 @@ import (
 type friendLink struct {
 	id          PeerID
 	peer        bool              // the other side has proved that it belongs to this principal
-	certificate grant.Certificate // what a friend has proved; a hello may renew it
+	certificate grant.Certificate // the certificate that a friend has proved it owns; a hello may renew it
 	hello       *friend.Hello
 	grants      []grant.Grant // the grants in that hello
 	sentGrants  [][]byte      // the grants in the device's last hello
 	cost        time.Duration // not yet charged to the rate limit; see [Friends.Pause]
 
-	// What the other side has, or has been sent. These are nil until its inventory arrives.
+	// What the other side has, or has been sent: the version of each statement, and the number of the last change of each
+	// sequence. These are nil until its inventory arrives.
 	statements map[wire.ID]friend.Version
 	numbers    map[sequenceID]uint64
 
 	statementsToOffer []wire.ID // variables whose statements it may lack
 	offeredUpTo       uint64    // the unit.order up to which units were offered
-	awaitsNext        bool      // the device waits for the other side's Next
-	sentMore          bool      // the device's last message has promised another
+	awaitsNext        bool      // the device sends no more until the other side's message with Next set
+	sentMore          bool      // the device's last message had More set, which promises another
 
 	// See friends_series.go.
 	series   map[wire.ID]*pendingStatement // the other side's statements that have not been applied yet

@@ -10,10 +10,11 @@ import (
 )
 
 // If Friends is in use, Machine.Receive passes each message from a peer to fromPeer instead of directly to peerInput.
-// Friends.step retries the backlogs after each tick and after progress. If a statement does not arrive within statementTicks, the
-// device ignores what that peer sends for that variable.
+// Friends.step retries the backlogs after each tick and after any event that may have made a waiting message usable
+// (dueWork.progress). If a statement does not arrive within statementTicks, the device ignores what that peer sends for that
+// variable.
 
-// backlogs holds back the messages of a peer while they wait for a statement.
+// backlogs queues the messages of a peer while they wait for a statement.
 //
 // A peer's base does not tell which changes from friends it contains. So it must not be joined into the base of a shared variable
 // without a statement. A peer that shares the variable sends the statement too. Its other messages wait for that statement, as
@@ -66,7 +67,7 @@ func (bs *backlogs) fromPeer(p *peer, message Message) error {
 	return b.err
 }
 
-// step reads the backlogs after a tick, or after progress.
+// step reads the backlogs after a tick, or after dueWork.progress has changed.
 func (bs *backlogs) step() {
 	if len(bs.byPeer) > 0 && (bs.dueWork.ticks != bs.clock.ticks || bs.readAt != bs.dueWork.progress) {
 		bs.readAt = bs.dueWork.progress
@@ -104,7 +105,8 @@ func (bs *backlogs) read(p *peer, b *backlog) {
 }
 
 // statementOf returns the statement in the peer's series whose state contains all deltas of s, or nil if there is none. That
-// statement may itself be waiting for a variable that is not shared, and that arrives in the same batch.
+// statement may itself be waiting for a variable that is not shared, and that arrives in the same batch of the peer
+// (peers_cut.go).
 func (bs *backlogs) statementOf(p *peer, s *Share) *pendingStatement {
 	l := bs.links.find(p.id)
 	if l == nil || l.series[s.Variable] == nil {

@@ -47,7 +47,7 @@ func (rq *requests) nextPush() *Ask {
 }
 
 // handlePushAnswer handles the answer to a request from nextPush. A counted unit stays in its layers until statements count it,
-// so those statements are requested. A unit with the outcome Again goes into the next request.
+// so those statements are requested. A unit with the outcome friend.Again, which asks for a retry, goes into the next request.
 func (rq *requests) handlePushAnswer(a *Ask, results []friend.Result) {
 	var postponed []commit.Owner
 	for i, u := range a.units {
@@ -80,7 +80,8 @@ func (rq *requests) handlePushAnswer(a *Ask, results []friend.Result) {
 func (rq *requests) whyWaiting() string { return rq.lastFailure }
 
 // postpone delays the units of an author by retryTicks, and adds ticks to the time that each of them has waited. When the oldest
-// has waited for abandonTicks, it abandons them all. So many units block other changes no longer than a single unit does.
+// has waited for abandonTicks, it abandons them all. As a result, several units block other changes for no longer than a single
+// unit does.
 func (rq *requests) postpone(owner commit.Owner, ticks int) {
 	rq.authorRetryTick[owner] = rq.dueWork.ticks + retryTicks
 	var oldest *unit

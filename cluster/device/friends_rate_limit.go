@@ -18,7 +18,7 @@ const (
 	reviewCost, reviewCostEach = 10 * time.Millisecond, 5 * time.Microsecond
 
 	burst = 10 * time.Second
-	// maxPause also bounds the harm of a clock that is set back.
+	// maxPause limits how long the reading of a connection is delayed. It also bounds the harm of a clock that is set back.
 	maxPause = 10 * time.Second
 )
 

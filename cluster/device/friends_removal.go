@@ -10,15 +10,16 @@ import (
 )
 
 // bases.absorb calls unlogged for each entry that is removed from a log. A change of this store that has observed dots under an
-// alias is kept as a removal. After a sweep, Friends.step calls review, which checks each removal against the base, and logs a
-// new change if the base has an addition that the removal has missed.
+// alias is kept as a removal. After a sweep, Friends.step calls review, which checks each removal against the variable's base,
+// and logs a new change if the base has an addition that the removal has missed, because the addition reached the ledger after
+// the removal.
 
 // removals completes the removals of this store that have missed an addition of a friend.
 //
 // The ledger removes only dots that it already has, because otherwise a friend could remove additions in advance. So a removal
 // misses an addition if the device has abandoned that addition, and its author pushes it later. The device keeps such a removal,
-// and continues to follow its variable. When a statement contains the addition, the device pushes a follow-up change that removes
-// it: see friends_removal_followup.go.
+// and continues to request statements for its variable. When a statement contains the addition, the device pushes a follow-up
+// change that removes it: see friends_removal_followup.go.
 type removals struct {
 	*env
 	openings *openings

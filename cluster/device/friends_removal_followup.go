@@ -40,18 +40,19 @@ func (v *variable) removalDelta(c *commit.Change, rename crdt.Renaming) (delta [
 	return delta
 }
 
-// setFollowUp returns an operation on a Set or an RWSet that removes from base the dots of the delta removed. It returns nil if
-// no operation is due. Only these two types have operations that name their elements. more means that some dots are left for
-// later.
+// setFollowUp returns an operation on a Set (in which additions win) or an RWSet (in which removals win) that removes from base
+// the dots of the delta removed. It returns nil if no operation is due. Only these two types have operations that name their
+// elements. more means that some dots are left for later.
 //
 // In a Set the operation is a removal. In an RWSet only a missed removal has a visible effect, and an addition cancels it. Either
 // operation may be the opposite of what the original change did. So a missed dot is left for later while its element has an older
-// dot of the same sort, such as the change's own, because until then the missed dot makes no difference. onlyRemoves means that
-// the change has no dots of its own, so that its follow-up does not have to wait.
+// dot of the same sort (addition or removal), such as the change's own, because until then the missed dot makes no difference.
+// onlyRemoves means that the change has no dots of its own, so that its follow-up does not have to wait.
 func setFollowUp(base wire.Object, removed []byte, onlyRemoves bool) (op []byte, more bool) {
 	verbatim := crdt.StringCodec[string]()
 
-	// An RWSet is encoded as a Set of marks. The type has just produced both encodings, so decoding cannot fail.
+	// An RWSet is encoded as a Set of RWSet.Mark messages, each of which records the addition or the removal of an element. The
+	// type has just produced both encodings, so decoding cannot fail.
 	held, _ := crdt.DecodeSet(base.State(), verbatim)
 	dead, _ := crdt.DecodeSet(removed, verbatim)
 	removalWins := KeepsRemovals(base)

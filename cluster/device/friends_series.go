@@ -19,9 +19,9 @@ import (
 // as it can without leaving its copy of a tied variable behind. The others wait on their link, and exchange.tick checks them
 // again. They block nothing that a silo or another friend sends.
 //
-// There are two filters. usable checks each statement separately. tieCheck then holds back each statement that has an unsatisfied
-// tie, together with all statements that depend on it. Whenever a statement is dropped, l.needsInventory makes the device send
-// another inventory later, and the friend offers the statement again.
+// There are two filters. usable checks each statement separately. tieCheck then delays each statement that has an unsatisfied tie
+// (see tieCheck.isSatisfied), together with all statements that depend on it. Whenever a statement is dropped, l.needsInventory
+// makes the device send another inventory later, and the friend offers the statement again.
 
 // collect keeps a friend's statement until its series has ended.
 func (x *exchange) collect(l *friendLink, next *pendingStatement) {
@@ -88,7 +88,7 @@ func (x *exchange) usable(l *friendLink) (candidates []*pendingStatement) {
 	sort.Slice(candidates, func(i, j int) bool {
 		return compareIDs(candidates[i].statement.Variable, candidates[j].statement.Variable) < 0
 	})
-	for _, next := range candidates { // do this before any statement is checked, because one variable may displace another
+	for _, next := range candidates { // do this before any statement is checked, because holding one variable may evict another
 		if id := next.statement.Variable; x.shared.isNew(id) && len(next.State) > 0 { // anybody can get statements of keys that were never written
 			x.holds.presume(id)
 		}
@@ -105,7 +105,8 @@ func (x *exchange) usable(l *friendLink) (candidates []*pendingStatement) {
 	})
 }
 
-// supersedes reports whether a statement is later than the device's, and belongs to the same history.
+// supersedes reports whether a statement is newer than the device's statement of that variable, and belongs to the same history
+// of the ledger (lineage).
 func (ss *sharedSet) supersedes(s *friend.Statement) bool {
 	c := ss.byID[s.Variable]
 	newer := c.lineage() == nil || s.Version().After(c.statement.Version())

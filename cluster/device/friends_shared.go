@@ -30,8 +30,8 @@ type sharedSet struct {
 	byTag map[commit.Tag]*sharedVariable
 }
 
-// sharedVariable is what Friends knows about one variable. The parts of Friends share these records. Each group of fields names
-// the part that explains it.
+// sharedVariable is what Friends knows about one variable. The parts of Friends share these records. Each group of fields begins
+// with the type whose comment explains it.
 type sharedVariable struct {
 	id  wire.ID
 	tag commit.Tag // stands for the id where friends must not learn the id
@@ -40,7 +40,7 @@ type sharedVariable struct {
 	stated           friend.Stated     // the statement in its signed encoding, with its state
 	statement        *friend.Statement // nil if the variable has none
 	unaccounted      bool              // the base may contain changes that the statement does not count
-	next             *pendingStatement // a later statement, which waits for the silo's cut
+	next             *pendingStatement // a newer statement, which waits until the bases reach the silo's cut
 	outdated         bool              // the silo has sent something since a statement was last requested
 	asking           bool              // that request has no answer yet
 	since            int               // the tick since which the variable has waited for a statement

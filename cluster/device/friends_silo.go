@@ -152,7 +152,8 @@ func (rq *requests) handleAnswer(a *Ask, answer friend.Answer, err error) {
 	rq.asks[a.kind], rq.lastFailure = nil, ""
 	rq.out.wake()
 
-	// A failed request gets zero results. Their outcome is Again, so each part is requested again after the delay.
+	// A failed request gets zero results. Their outcome is friend.Again, so each item of the request is sent again after the
+	// delay.
 	if err != nil {
 		rq.lastFailure, rq.nextTick[a.kind], answer = wire.WithoutFate(err.Error()),
 			rq.dueWork.ticks+retryTicks, friend.Answer{Results: make([]friend.Result, parts)}
@@ -212,9 +213,9 @@ func (rq *requests) askGrants() *Ask {
 	return &Ask{Request: r}
 }
 
-// handleGrants handles the answer to a request from askGrants. An answer without an authority stands for a failed request, and
-// causes everything to be requested again. The next renewal is due after a quarter of the certificate's lifetime, or after
-// renewInterval if that is sooner.
+// handleGrants handles the answer to a request from askGrants. An answer without an authority (the cluster's public key) stands
+// for a failed request, and causes everything to be requested again. The next renewal is due after a quarter of the certificate's
+// lifetime, or after renewInterval if that is sooner.
 func (rq *requests) handleGrants(r *friend.Request, a *friend.Answer) {
 	now := rq.clock.now()
 	bulletin, err := grant.DecodeBulletin(grant.Body(a.Bulletin))

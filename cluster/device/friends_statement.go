@@ -333,7 +333,7 @@ func (st *statements) handleAnswer(a *Ask, results []friend.Result) {
 		// request. It clears arrived, because Machine.Current is false while arrived is set.
 		c.asking = false
 		if c.outdated && c.next == nil && len(result.Signed) > 0 && a.fetches == st.fetcher.last && st.silo.follows(v) {
-			v.arrived = false // the statement contains everything from the fetch, and a busy variable may never settle
+			v.arrived = false // the statement contains everything from the fetch, and a variable that keeps changing may never settle
 		}
 
 		st.bases.settle(v)
@@ -361,7 +361,7 @@ func (st *statements) noteStatement(c *sharedVariable, a *Ask) {
 func (st *statements) apply(v *variable, from PeerID, stated friend.Stated, s *friend.Statement) {
 	c := st.shared.get(v.id)
 	past, err := DecodePast(s.Past)
-	if err != nil { // without its marks, nobody would notice if the cluster lost that state
+	if err != nil { // without its marks (see Mark), nobody would notice if the cluster lost the statement's state
 		return
 	}
 

@@ -9,9 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file finds the needs of edits to texts and lists, for friends_needs.go and friends_admit.go. The id of a character names
-// its writer, but not the change that inserted it. So unitIndex records which pending change has inserted which characters. An
-// edit that builds on those characters needs that change, as if it had observed its dots.
+// This file finds the needs (dependencies) of edits to variables that hold texts and lists, for friends_needs.go and
+// friends_admit.go. The id of a character names its writer, but not the change that inserted it. So unitIndex records which
+// pending change has inserted which characters. An edit that builds on those characters needs that change, as if it had observed
+// its dots.
 
 // textWriter is the name under which a device inserts characters into one variable.
 type textWriter struct {

@@ -273,7 +273,8 @@ func (us *unitIndex) decline(u *unit, final bool) {
 		clear(us.declined)
 	}
 
-	// The ledger may have counted other versions of the first changes of a group.
+	// The ledger may have counted other changes under the numbers of a group's first changes, so record the first change that no
+	// statement counts.
 	first := u.members[max(0, slices.IndexFunc(u.members, func(mem member) bool { return !us.shared.inBase(mem) }))]
 	// Only the lowest declined number of a sequence is kept, because continuesSequences rejects the later changes. A number that
 	// the statement counts by now is replaced.

@@ -169,7 +169,8 @@ func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
 }
 
 // groupRecord returns the record that is stored while a group has changes in the logs. Builds from before groups would push those
-// changes one by one. They read this record as a Meta of a later format, and so refuse to open the store.
+// changes one by one. They read this record as a device-wide record (see meta) of a format that they do not know, and so refuse
+// to open the store.
 func groupRecord(id uint64) Record {
 	return Record{numberedKey(metaPrefix, id), wire.AppendUint(nil, 1, uint64(2))}
 }

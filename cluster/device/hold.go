@@ -47,7 +47,7 @@ func (h *holds) request(id wire.ID, holdReason reason) error {
 		v.heldAt = h.fetcher.last
 	}
 	if v.asked {
-		v.denied = "" // The caller waits for the fetch that follows an outdated refusal.
+		v.denied = "" // Clear the outdated denial: the caller waits for the fetch that repeats the request (hold_retry.go).
 	}
 
 	switch {
@@ -74,7 +74,7 @@ func (h *holds) request(id wire.ID, holdReason reason) error {
 	h.vars.storeHeader(v)
 	h.fetcher.refresh(id)
 
-	if holdReason == byRead { // a reader is waiting, so fetch it before the copies that are only compared
+	if holdReason == byRead { // a reader is waiting, so fetch it before the variables whose bases only need a refresh
 		h.fetcher.preferLast()
 	}
 
@@ -120,7 +120,7 @@ func (h *holds) release(id wire.ID) {
 // drop stops holding a variable. denied is the reason why a silo has refused it, or "" if the device has released it.
 func (h *holds) drop(v *variable, denied string) {
 	if v.complete && denied != "" {
-		h.acked.forget(v.id) // the acknowledged changes are part of the revoked copy
+		h.acked.forget(v.id) // the acknowledged changes contain data of the variable that the device may no longer read
 	}
 	if denied != "" && denied != ErrDropped.Error() {
 		h.leftovers.discard(func(l *Leftover) bool { return l.Variable == v.id })

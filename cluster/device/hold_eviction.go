@@ -7,7 +7,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// When a device needs capacity, it evicts the variables that were only read, least recently used first.
+// When a device needs capacity, it evicts the variables that it holds only because the application has read them, least recently
+// used first.
 
 // reason is why a device holds a variable. The numbers are stored.
 type reason uint8
@@ -21,8 +22,8 @@ const (
 const (
 	// maxEvictions is the maximum number of variables that are evicted at a time.
 	maxEvictions = MaxHeld / 64
-	// useStoreInterval limits writes of headers: the use of a variable is stored only if holds.uses has grown by this much since
-	// its last stored use.
+	// useStoreInterval limits how often a variable's header record is written to the store: the use of a variable is stored only
+	// if holds.uses has grown by this much since its last stored use.
 	useStoreInterval = MaxHeld / 4
 )
 
@@ -53,7 +54,7 @@ func (h *holds) use(id wire.ID) bool {
 }
 
 // Shed evicts some variables that were only read, least recently used first. If there are none, it deletes the older half of the
-// acknowledged changes. It reports whether it removed anything.
+// acknowledged changes, which are kept only in case the cluster loses them. It reports whether it removed anything.
 func (m *Machine) Shed() bool {
 	return m.holds.evict(m.holds.unused(byRead)) || m.acked.trim(m.acked.bytes/2)
 }

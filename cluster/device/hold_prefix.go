@@ -32,7 +32,7 @@ const (
 	MaxListed = 64
 )
 
-// prefix is the state of one prefix that the device holds.
+// prefix is the state of one prefix that the device holds. To list a prefix is to send the keys under it.
 type prefix struct {
 	id wire.ID `pb:"1=Kind 2=Key"`
 	// confirmed is when the device last had the complete list of keys and had requested each of them, or 0 if it lacks some keys.
@@ -90,8 +90,8 @@ func (m *Machine) ReleasePrefix(id wire.ID) {
 // Keys returns the sorted keys under a prefix whose variables are not empty. coming means that the silo is about to send more.
 // The error is an ErrNotHeld, a wire.ErrDenied, a wire.ErrTooLarge or a wire.ErrUnsupported.
 //
-// If all is set, a listed key that has no copy yet is an error too. Otherwise such a key is an error only if it may contain part
-// of a group that is shown.
+// If all is set, a listed key whose base has not arrived yet is an error too. Otherwise such a key is an error only if it may
+// contain part of a group that is shown.
 func (m *Machine) Keys(id wire.ID, all bool) (keys []string, coming bool, err error) {
 	p := m.ranges.find(id)
 	switch {
@@ -115,7 +115,7 @@ func (m *Machine) Keys(id wire.ID, all bool) (keys []string, coming bool, err er
 	return keys, coming, err
 }
 
-// mayHidePart reports whether a key without a copy may contain part of a group that is shown, whether that group is applied or
+// mayHidePart reports whether a key without a base may contain part of a group that is shown, whether that group is applied or
 // pending.
 func (m *Machine) mayHidePart(v *variable) bool {
 	return m.meta.grouped != "" && !v.newKey || slices.ContainsFunc(v.log, func(e *entry) bool { return e.Grouped() && !e.hidden })

@@ -7,6 +7,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// In this file, a refusal is a silo's denial of permission to read a variable or a prefix, and not a refused change.
+//
 // A refusal is outdated for a request of the application if the device asked the silo before that request. Permission may have
 // been granted in between, as when a user joins a team and the user's page then calls Hold. Such a refusal must neither answer
 // the request nor end its hold, so the device asks again. Fetches and prefix listings have increasing numbers, which give their
@@ -39,9 +41,9 @@ func (v *variable) isRefusedUpTo(last uint64) bool {
 	return v.denied != "" && v.denied != ErrDropped.Error() && v.denied != wire.ErrDeleted.Error() && v.refusedBy <= last
 }
 
-// refuse deletes the copy of a variable that the silo has refused in its answer to a fetch. The number of the fetch is 0 for a
-// revocation, whose age is unknown. If the refusal may be older than the last Hold, the hold continues until the next answer.
-// Reads report the refusal meanwhile.
+// refuse deletes the copy of a variable that the silo has refused in its answer to a fetch. The number of the fetch is 0 if the
+// silo has revoked the permission without being asked, so that the refusal's age is unknown. If the refusal may be older than the
+// last Hold, the hold continues until the next answer. Reads report the refusal meanwhile.
 func (h *holds) refuse(v *variable, reason string, fetch uint64) {
 	reason = cmp.Or(reason, "the silo has refused it")
 	h.drop(v, reason)

@@ -34,8 +34,8 @@ type Config struct {
 	MaxAcknowledged int
 	// Peers means that the device may have peers.
 	Peers bool
-	// Trees enables broadcast trees for changes among peers. The host must then call Tick even while there is no session. Without
-	// Trees the device forwards every change to all peers, as older builds do.
+	// Trees enables broadcast trees for changes among peers (peers_trees.go). The host must then call Tick even while there is no
+	// session. Without Trees the device forwards every change to all peers, as older builds do.
 	Trees bool
 
 	faults faults
@@ -47,12 +47,12 @@ type faults struct {
 	sameOpening  mutations.Switch // an opening is kept across a restart
 	noPeerBases  mutations.Switch // peers exchange logs without bases
 	untranslated mutations.Switch // pending changes do not observe the ledger's names for the dots of earlier changes
-	overtaking   mutations.Switch // an urgent change overtakes those that are held back
+	overtaking   mutations.Switch // a change that must go to a peer now overtakes earlier, delayed ones (peers_trees.go)
 
 	lateDeltas      mutations.Switch // a base absorbs deltas that arrived during a push, although later changes have no answer
 	forgetsAnswers  mutations.Switch // answers are not stored while their changes stay in the log
-	uncounted       mutations.Switch // the counts of a tombstone are ignored
-	noMarks         mutations.Switch // marks are not kept
+	uncounted       mutations.Switch // the change counts in a commit.Tombstone are ignored (push_renewal.go)
+	noMarks         mutations.Switch // the cluster states that the device has seen (Mark) are not kept
 	sameDots        mutations.Switch // dots are assumed to mean the same after the cluster has gone back in time
 	earlyTimestamps mutations.Switch // a write that only a peer's clock has confirmed is pushed before its timestamp
 	fixedOffset     mutations.Switch // jumps of the clock are ignored

@@ -17,8 +17,8 @@ import (
 //
 //pb:options append=*Append order=1-18,21,20 given=*decoder before=.makeRoom unknown=skip
 type Message struct {
-	// Past contains marks. From a silo or a peer, they identify the states of the cluster that the message's data comes from. A
-	// device sends its own marks to have the silo check them.
+	// Past contains marks (see Mark). From a silo or a peer, they identify the states of the cluster that the message's data
+	// comes from. A device sends its own marks to have the silo check them.
 	Past *Past `pb:"21,once"`
 
 	// To a silo. HandIn is a push. At most one push and MaxFetches fetches are in flight at a time.
@@ -26,7 +26,8 @@ type Message struct {
 	Fetch   *Fetch         `pb:"2,once,pass=new(item)"`                          // also sent to peers
 	Release []wire.ID      `pb:"3,write=.appendList,read=c.inMessage,type=Item"` // also sent to peers
 	AskTime bool           `pb:"17"`
-	// AskTombstone asks for the tombstone of HandIn.Device; see push_renewal.go.
+	// AskTombstone asks for the tombstone of HandIn.Device, which is what the ledger keeps of a device whose openings it has
+	// forgotten; see push_renewal.go.
 	AskTombstone bool `pb:"19"`
 
 	// From a silo. Handed is the answer to a push. A delta without bytes is one that the device may not see.
@@ -46,8 +47,8 @@ type Message struct {
 	Greeted bool    `pb:"12"`
 	Share   *Share  `pb:"13,once"`
 
-	// Between peers whose builds support trees. Such a peer sends its Opening with Greeted, and continues to send Counts
-	// afterwards.
+	// Between peers whose builds support broadcast trees (peers_trees.go). Such a peer sends its Opening with Greeted, and
+	// continues to send Counts afterwards.
 	Opening crdt.Actor   `pb:"14"`
 	Prunes  []crdt.Actor `pb:"15,write=.appendList,read=c.inMessage,type=Item"` // openings whose changes the sender gets from another peer
 	Graft   bool         `pb:"16"`                                              // cancels all Prunes
@@ -133,7 +134,7 @@ type Want struct {
 	Variable wire.ID
 	Hash     uint64
 	Digest   []byte
-	// Summarise asks a silo for a Summary too.
+	// Summarise asks a silo to send a Summary, with the checksum of its state, too.
 	Summarise bool
 }
 
@@ -159,7 +160,7 @@ type Count struct {
 	Number uint64
 }
 
-// Share is an update of one variable for a peer.
+// Share is a message to a peer about one variable. It carries deltas of the base, receipts, or pending changes.
 //
 //pb:options decode=decodeShare before=.makeRoom
 type Share struct {

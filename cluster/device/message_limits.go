@@ -12,7 +12,7 @@ import (
 )
 
 // Neither silos nor peers trust a device. The elements of its repeated fields are counted before they are decoded, so that the
-// memory for a message is proportional to its size. Each limit is the maximum that the machine sends.
+// memory for a message is proportional to its size. Each limit is the maximum that a Machine sends.
 
 // listLimit is the limit of a repeated field.
 type listLimit struct {

@@ -52,8 +52,8 @@ func (o *outbox) changed(v *variable) {
 // wake tells the host that something has happened that a caller may be waiting for.
 func (o *outbox) wake() { o.effects.Moved = true }
 
-// batch marks the messages to a peer as one batch, starting with the first that contains part of a base. It reports whether there
-// is such a message.
+// batch marks the messages to a peer as one batch, which the peer applies atomically (peers_cut.go), starting with the first that
+// contains part of a base. It reports whether there is such a message.
 func (o *outbox) batch(dest PeerID) (begun bool) {
 	for i := range o.effects.Sends {
 		if s := &o.effects.Sends[i]; s.To == dest {

@@ -10,9 +10,9 @@ import (
 )
 
 // A connection begins with meet: the device asks for the bases that it holds, announces which changes it has (Counts), and ends
-// with a greeting. Once the peer has greeted too, serve sends each base that the peer has asked for, and offer sends the changes
-// that it lacks. Later, bases calls shareBase when a base advances, and other parts call shareLog when a log grows. Changes are
-// sent to peers only while no answer from the silo is expected for them.
+// with a greeting (Message.Greeted). Once the peer has greeted too, serve sends each base that the peer has asked for, and offer
+// sends the changes that it lacks. Later, bases calls shareBase when a base advances, and other parts call shareLog when a log
+// grows. Changes are sent to peers only while no answer from the silo is expected for them.
 
 // peerSet contains the connections to peers, and sends each peer what it lacks: first the bases that it asks for, then the
 // changes of the logs. For what peers send, see peerInput.
@@ -69,7 +69,7 @@ type peerWant struct {
 type peerRequest struct {
 	number   uint64
 	served   bool
-	rejected bool // the peer's copy belonged to another cut; the request is repeated once the device has a copy
+	rejected bool // the peer's base was at another cut; the request is repeated once the device has a base
 }
 
 // Meet begins a connection to a peer. id must be new and must not be Silo.
@@ -146,7 +146,8 @@ func (ps *peerSet) find(id PeerID) *peer {
 	return nil
 }
 
-// send sends a message. If the message contains data, send attaches the marks, unless the peer already has them.
+// send sends a message. If the message contains data, send attaches the marks, which identify the cluster states that the device
+// has seen, unless the peer already has them.
 func (ps *peerSet) send(p *peer, message Message) {
 	if hasData := message.Share != nil || message.Group != nil || message.Cut != nil; hasData && p.marksVersion != ps.history.marksVersion {
 		p.marksVersion, message.Past = ps.history.marksVersion, &Past{Marks: slices.Clone(ps.meta.marks)}
@@ -391,7 +392,7 @@ func (ps *peerSet) resumeOffers() {
 	}
 }
 
-// sendFollow tells all peers that the device holds a prefix, or no longer does.
+// sendFollow sends a Follow, which tells all peers that the device holds a prefix, or no longer does.
 func (ps *peerSet) sendFollow(f Follow) {
 	for _, p := range ps.all {
 		ps.send(p, Message{Follows: []Follow{f}})
@@ -418,6 +419,7 @@ func (ps *peerSet) handleFollow(p *peer, f Follow) {
 	}
 }
 
+// announceKeys calls announceKey for every peer and every variable.
 func (ps *peerSet) announceKeys() {
 	if !PeersLinked {
 		return

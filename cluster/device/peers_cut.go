@@ -11,9 +11,9 @@ import (
 // This file keeps the bases from a peer from showing part of a group. base_cut.go does the same for the silo.
 //
 // The sender puts everything that its bases have received in one step into one batch, which ends with its Cut (endBatches). The
-// receiver queues the incoming data in peer.arrivals. If the peer is at a later cut, the receiver advances to that cut only if
-// the batches cover all variables of grouped kinds that it holds. Otherwise the batches, and everything after them, wait until
-// the receiver has those groups from elsewhere.
+// receiver queues each incoming Share or group, called an arrival, in peer.arrivals. If the peer is at a later cut, the receiver
+// advances to that cut only if the batches cover all variables of grouped kinds that it holds. Otherwise the batches, and
+// everything after them, wait until the receiver has those groups from elsewhere.
 //
 // A first copy has the opposite risk: it may lack a group that the other bases show. Such a copy is rejected
 // (peerRequest.rejected), and the peer is asked again once the device has a base. In a Cut, Position is the sender's cut. Reach
@@ -38,7 +38,8 @@ type arrivals struct {
 	cut     Cut // the Cut of the last batch
 }
 
-// arrival is a share or a group.
+// arrival is a Share (data of one variable) or a group of changes that a peer has sent, and that the device has not applied yet.
+// cut and reach come from the Cut that ended its batch.
 type arrival struct {
 	share *Share
 	asked *peerRequest // the request that the share answers or follows; nil if the share has no base
@@ -123,7 +124,8 @@ func (pi *peerInput) handleCut(p *peer, cut *Cut) {
 	pi.applyArrivals(p)
 }
 
-// retryArrivals tries again to apply the queued arrivals of all peers.
+// retryArrivals applies the data that is queued for any peer, as far as it no longer has to wait. It is called on each tick, and
+// after other events that may end such a wait.
 func (pi *peerInput) retryArrivals() {
 	if !PeersLinked {
 		return

@@ -13,7 +13,7 @@ import (
 // peerInput handles what peers send. A base, a change or a group passes through three stages:
 //
 //  1. It is reassembled and validated.
-//  2. It waits among the peer's arrivals while it could show part of a group (peers_cut.go).
+//  2. It waits in the peer's queue of unapplied data (peer.arrivals) while it could show part of a group (peers_cut.go).
 //  3. A base or a single change waits in the inbox of its variable while the silo is about to answer for that variable.
 //
 // peerInput maintains peer.arrivals and variable.inbox.
@@ -176,8 +176,8 @@ func (pi *peerInput) handleShare(p *peer, s *Share, inBatch bool) error {
 	return pi.arrive(p, arrival{share: s, asked: a, bytes: bytes}, inBatch)
 }
 
-// weighShare returns an error if decoding s would take too much memory. The allowance is large, because one piece has many
-// changes.
+// weighShare returns an error if decoding s would take too much memory. The memory limit is generous, because one delta of a base
+// may combine many changes.
 func weighShare(l wire.Lattice, s *Share) error {
 	scale := meter.Scale{Spare: 256 * batchBytes}
 	for _, delta := range s.Deltas {
@@ -298,7 +298,7 @@ func (pi *peerInput) readInbox(v *variable) {
 	}
 }
 
-// absorbShared applies the base and the receipts of a share.
+// absorbShared applies the base and the receipts of a Share from a peer.
 func (pi *peerInput) absorbShared(v *variable, s peerShare) {
 	if s.hasBase && s.Confirmed > v.confirmed {
 		pi.vars.confirm(v, s.Confirmed)

@@ -11,12 +11,15 @@ import (
 // see package tree. A link of the tree is eager: it forwards a change at once. A device that gets a change twice prunes one link
 // from the tree.
 //
-// A log must stay in causal order, so the sender on a pruned link cannot just leave a change out. It holds the change back,
-// until the receiver announces by a Count that it has the change from elsewhere. If no Count comes within holdBackTicks, the
-// sender grafts the link back into the tree, and sends the change.
+// A log must stay in causal order, so the sender on a pruned link cannot just leave a change out. It holds the change back, which
+// means that it delays the change until the receiver announces by a Count that it has the change from elsewhere. If no Count
+// comes within holdBackTicks, the sender grafts the link (makes it part of the tree again), and sends the change.
+//
+// A change is urgent for a peer if it must not be delayed: it was made on this device or loaded from its store, or the link is
+// eager in the change's tree.
 
 const (
-	// holdBackTicks is how long a change is held back on a pruned link. A Count takes up to one tick.
+	// holdBackTicks is how long a change is held back on a pruned link. The receiver sends its Count within one tick.
 	holdBackTicks = 3
 	// maxRoots is the minimum number of openings whose trees are kept.
 	maxRoots = 256
@@ -149,7 +152,7 @@ func (ps *peerSet) offerWaiting(p *peer) {
 }
 
 // graftAll asks all peers to stop holding changes back, because a peer that may have been a parent in some tree has left. They
-// would graft their links by themselves after some ticks, but hidden tabs tick rarely.
+// would graft their links by themselves after some ticks, but hidden browser tabs tick rarely.
 func (ps *peerSet) graftAll() {
 	for _, p := range ps.all {
 		if len(p.pruned) > 0 {

@@ -38,7 +38,7 @@ type pusher struct {
 	sentAt   int      // the tick at which the push was sent, or failed
 	failed   bool     // the next push waits for the next tick
 	device   uint64   // the device id under which the push was sent
-	probing  bool     // the push asks for a tombstone; see push_renewal.go
+	probing  bool     // the push is a probe, which asks what the ledger keeps of a forgotten device; see push_renewal.go
 
 	limiter    pushLimiter
 	window     window
@@ -111,7 +111,8 @@ func (pu *pusher) send() {
 		pu.openings.noteNothingPending()
 	}
 
-	// After a failure, wait for the next tick. Before a renewal, wait until no draft is left.
+	// After a failure, wait for the next tick. Before old changes are moved to a younger opening (ageing.renew), wait until no
+	// draft is left.
 	if !pu.silo.online() || pu.inFlight != nil || pu.failed && pu.sentAt == pu.clock.ticks || pu.ageing.renewing && len(pu.logs.drafts) > 0 {
 		return
 	}
@@ -310,8 +311,8 @@ func (pu *pusher) stall(reason string) {
 }
 
 // handleAnswer handles the answer to the push in flight. It records the outcome of each change, stages the deltas, and settles
-// the variables. Finally it stores the answers for the changes that are still in their logs. t is the tombstone if the push was a
-// probe.
+// the variables. Finally it stores the answers for the changes that are still in their logs. If the push was a probe, t is what
+// the ledger keeps of the forgotten device (push_renewal.go).
 func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 	answers := map[commit.Sequence]*commit.Answered{}
 	for i, a := range h.Sequences {
@@ -370,7 +371,7 @@ func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 		}
 	}
 
-	// The ledger knows a newer opening of this device id, so this store is a copy, and switches to a new id.
+	// The ledger knows a newer opening of this device id, so this store is a copy of another one, and switches to a new id.
 	if pu.device == pu.openings.current.Device && h.Newest > pu.openings.current.Born {
 		pu.openings.reopen(true)
 	}
@@ -404,8 +405,8 @@ func (pu *pusher) recordAnswer(v *variable, e *entry, a *commit.Answered) {
 
 	pu.explainGap(e, a)
 
-	// A stop refuses the changes that were not counted. It also refuses those that were counted before this push, because nobody
-	// knows at which change a clone's sequence began to differ.
+	// A nonzero a.Stop refuses the changes that were not counted. It also refuses those that were counted before this push,
+	// because nobody knows at which change a clone's sequence began to differ.
 	if a.Stop != 0 && (e.Number > a.Receipt.Count || e.Number <= a.Before) {
 		e.done, e.Refusal, e.Reason = true, a.Stop, a.Reason
 		if a.Stop != commit.CauseForgotten || e.Opening.Name == pu.openings.current.Name { // the rest of an old opening's sequence may still be renewed

@@ -22,8 +22,8 @@ const (
 // Hurry makes the device push all changes made so far without delay. It returns the turn of the last change, for use with Waits.
 func (m *Machine) Hurry() (turn uint64) { return m.pusher.hurry() }
 
-// GiveWay suspends pushes, or resumes them. Changes that were made before the session began, or before a call to Hurry, are not
-// held back.
+// GiveWay suspends pushes, or resumes them. Changes that were made before the session began, or before a call to Hurry, are
+// pushed even while pushes are suspended.
 func (m *Machine) GiveWay(on bool) { m.pusher.giveWay(on) }
 
 func (pu *pusher) hurry() (turn uint64) {

@@ -54,8 +54,9 @@ func (q *queue) unpark() {
 	})
 }
 
-// requeue puts the parked changes back among the others, in their order. A new session needs that: a hook may allow a change because
-// of an earlier one, and the silo remembers only the changes that it has postponed in the same session.
+// requeue puts the parked changes back among the others, in their order. A new session needs that: an authorization hook on the
+// silo may allow a change because of an earlier one, and the silo remembers only the changes that it has postponed in the same
+// session.
 func (q *queue) requeue() {
 	if len(q.parked) == 0 {
 		return

@@ -9,12 +9,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Machine.Connect calls noteAbsence and beginSession. The pusher then sends the probes, passes their answers to
+// Machine.Connect calls noteAbsence and beginSession. The pusher then sends the probes (see ageing), passes their answers to
 // handleProbeAnswer, and calls renew before its next push. Renewing a change moves it to a younger opening, which the ledger
 // still accepts.
 //
-// A tombstone contains two times. The ledger has forgotten the openings that were created (Opening.Born) up to Horizon. For those
-// created up to Unsure, it has lost the counts too. So only a change whose opening lies between the two times can be proved to be
+// A tombstone (commit.Tombstone) is what the ledger keeps of a device whose openings it has forgotten. It contains two times. The
+// ledger has forgotten the openings that were created (Opening.Born) up to Horizon. For those created up to Unsure, it has also
+// lost how many of their changes it had counted. So only a change whose opening lies between the two times can be proved to be
 // uncounted, and can be renewed. session.aliveAt, the time at which the session was last known to be alive, serves as the current
 // time.
 

@@ -7,8 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file keeps an edit to a text or a list out of a push that contains an insertion by another opening on which the edit
-// builds. pusher.chooseChanges checks each change here.
+// This file concerns variables that hold texts and lists. An edit builds on an insertion if it refers to the characters or
+// elements that were inserted. Such an edit must not be in the same push as an insertion that another opening has made.
+// pusher.chooseChanges checks each change here.
 //
 // The ledger refuses an edit that builds on a change in the same ledger entry, unless it knows that this change has taken effect.
 // It cannot know that for an opening that it has forgotten, whose changes may have been applied, or may get new names. So the
@@ -28,7 +29,7 @@ type footprinter interface {
 	Sequences(op []byte) crdt.Findings
 }
 
-// footprints returns what a change does to texts and lists.
+// footprints returns what a change does to texts and lists: the ids that it inserts, and the ids that it builds on.
 func (t *variableTable) footprints(c *commit.Change) []crdt.Footprint {
 	if l, ok := t.lattice(c.Variable).(footprinter); ok {
 		return l.Sequences(c.Op).Sequences

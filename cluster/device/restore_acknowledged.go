@@ -11,9 +11,9 @@ import (
 )
 
 // A cluster goes back in time when it is restored from a backup, or is started from an old copy of its directories. It then lacks
-// changes that it has acknowledged. This file keeps the most recently acknowledged changes, so that the device can resubmit them
-// (restore_resubmit.go). bases.absorb passes each change here when it is removed from its log, and Machine.startOver reads the kept
-// changes.
+// changes that it has acknowledged, that is, reported to the device as counted. This file keeps the most recently acknowledged
+// changes, so that the device can resubmit them (restore_resubmit.go). bases.absorb passes each change here when it is removed
+// from its log, and Machine.startOver reads the kept changes.
 
 // acknowledged keeps the latest changes of this store after the ledger has counted them, up to Config.MaxAcknowledged bytes. If
 // the cluster goes back in time, HandBack resubmits them. They stay encoded until then.
@@ -70,7 +70,8 @@ func (a *acknowledged) keep(v *variable, removed []*entry, receipts []Receipt) {
 	var dots, ahead, ranks []byte
 	for _, e := range removed {
 		c := e.Change
-		// Skip the changes from peers, and the refusals that the ledger does not count, whose causes come after CauseTooOld.
+		// Skip the changes from peers, and the refusals that the ledger does not count. Their causes have greater values than
+		// CauseTooOld.
 		if !e.own && !e.isVoid() || c.Refusal > commit.CauseTooOld {
 			continue
 		}

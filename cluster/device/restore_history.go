@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The host puts Machine.Past into its hello to a silo. The silo answers with a Verdict in its Welcome, and Machine.Connect calls
-// admit, which fails with a Mismatch if the store must not join. During a session, recordMarks collects the marks of each
-// message. Marks from a peer may make the device ask for another verdict.
+// The host puts Machine.Past into its hello, the first message to a silo. The silo answers with a Verdict in its Welcome, and
+// Machine.Connect calls admit, which fails with a Mismatch if the store must not join. During a session, recordMarks collects the
+// marks (see Mark) of each message. Marks from a peer may make the device ask for another verdict.
 //
 // The outcome is kept in meta. meta.ahead is set from the verdict WentBack until the store starts over or a silo answers Same.
 // During that time the device connects to no peer or friend. meta.wentBack stays set permanently. meta.cluster is "" in a new
@@ -37,8 +37,8 @@ type history struct {
 // Mark permanently identifies one state of a cluster's ledger. Era is the restore epoch: a new epoch begins whenever the cluster
 // may have gone back in time.
 //
-// Writes outside of transactions bypass the ledger. So a mark with a Store identifies a state of that silo's variables, and its
-// Era is an incarnation of the silo.
+// Writes outside of transactions bypass the ledger. So a mark with a Store, which here is the data directory of a silo and not
+// the device's database, identifies a state of that silo's variables, and its Era is an incarnation of the silo.
 type Mark struct {
 	Era      uint64 `pb:"1"`
 	Position uint64 `pb:"2"`

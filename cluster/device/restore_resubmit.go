@@ -164,7 +164,7 @@ func (rs *resubmitter) review(v *variable) {
 		e.rank, e.position, e.done, e.exposed = e.order(), rs.logs.nextPosition(), false, true
 
 		switch forgotten := a.Stop == commit.CauseForgotten; {
-		case forgotten && acknowledged: // the ledger forgets a young opening only when its device has all answers
+		case forgotten && acknowledged: // the ledger forgets a recent opening only when its device has received all answers
 		case e.Number <= a.Before: // the ledger has counted it
 			rs.openings.applyReceipt(e, &a.Receipt)
 			rs.refused.refuse(e, earlierCluster)

@@ -103,7 +103,7 @@ func (rs *resubmitter) drainChanges(v *variable, acknowledged []*entry, resubmit
 	// has counted is resubmitted as a void change, to keep the numbers consecutive.
 	classify := func(e *entry, inBase bool) {
 		switch {
-		// The ledger counts the causes up to CauseTooOld, and no others.
+		// The ledger counts the refusals whose cause has a value up to CauseTooOld, and no others.
 		case e.done && e.Refusal != 0 && e.Refusal <= commit.CauseTooOld && resubmit && (e.own || e.isVoid()):
 			placeholder := *e
 			placeholder.Change, placeholder.own, placeholder.hidden = voided(e.Change), false, false

@@ -22,7 +22,7 @@ type Welcome struct {
 	Cluster, Principal string
 	Now                int64
 	MaxMessage         int
-	Past               string // an encoded Past, if the hello had one
+	Past               string // an encoded Past, if the device's first message (its hello) had one
 }
 
 // Connect begins a session with a silo. The error is a *Mismatch, unless the welcome is malformed.
@@ -233,7 +233,7 @@ func (m *Machine) handleFetched(f *Fetched) {
 	}
 }
 
-// confirm records that the silo lets the device read all variables that it follows.
+// confirm records that the silo lets the device read all variables whose deltas it sends (session.follows).
 func (m *Machine) confirm() {
 	for _, v := range m.vars.sorted() {
 		if m.silo.follows(v) {
@@ -242,7 +242,8 @@ func (m *Machine) confirm() {
 	}
 }
 
-// Current reports whether the base of a variable has been compared with a replica in this session, and follows it.
+// Current reports whether the base of a variable has been compared with a silo's replica in this session, and receives that
+// replica's deltas.
 func (m *Machine) Current(id wire.ID) bool {
 	v := m.vars.byID[id]
 	return v != nil && (m.silo.follows(v) && !v.arrived || v.awaitsPermission)

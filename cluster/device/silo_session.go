@@ -12,7 +12,7 @@ type session struct {
 	number uint64 // identifies the session; 0 while there is none
 	count  uint64 // how many sessions have begun
 
-	epoch   uint64 // the epoch in the Welcome
+	epoch   uint64 // the cluster's restore epoch, from the silo's Welcome; see Mark
 	can     Abilities
 	aliveAt int64  // when the session was last known to be alive
 	stalled string // why pushes are not being answered; "" while they are
@@ -66,5 +66,5 @@ func (s *session) follows(v *variable) bool {
 	return s.online() && v.asked && !v.stale && v.fetch == 0
 }
 
-// serves reports whether a silo is connected, and nothing is known to keep the bases from following it.
+// serves reports whether a silo is connected, and nothing is known to keep the bases from staying up to date with it.
 func (s *session) serves() bool { return s.online() && s.stalled == "" && len(s.vars.waiting) == 0 }

@@ -15,8 +15,8 @@ import (
 var vitalPrefixes = []byte{resubmissionPrefix, changePrefix, remadePrefix, leftoverPrefix, metaPrefix, refusedPrefix}
 
 // MakeRoom splits records that do not fit into the store, in order to free disk space. records contains at most one record per
-// key. The host writes batch now, which contains the deletions and the vital records, but no base. batch is nil if no change and
-// no variable is deleted. The host must still write rest later, in one write.
+// key. The host writes batch now, which contains the deletions and the vital records (see vitalPrefixes), but no base. batch is
+// nil if no change and no variable is deleted. The host must still write rest later, in one write.
 //
 // A stored base must contain every change that has been deleted from the store. So if a delta of a base is left out, batch marks
 // that base as incomplete, and after a restart the device does not show it until it has fetched it. After writing batch, the host
@@ -24,8 +24,8 @@ var vitalPrefixes = []byte{resubmissionPrefix, changePrefix, remadePrefix, lefto
 func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	freesSpace := false
 
-	// released contains the variables whose header is deleted. deferred contains those with a record of their base, which will
-	// not be written now.
+	// released contains the variables whose header (the record with their flags and receipts) is deleted. deferred contains those
+	// with a record of their base, which will not be written now.
 	released, deferred := map[wire.ID]bool{}, map[wire.ID]bool{}
 	for _, r := range records {
 		if id, delta, ok := VariableOf(r.Key); ok && delta && r.Key[0] != piecePrefix {
@@ -39,7 +39,8 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	for _, r := range records {
 		id, delta, ofVariable := VariableOf(r.Key)
 		switch expendable := r.Key[0] == piecePrefix || r.Key[0] == acknowledgedPrefix; {
-		// The device can do without pieces and acknowledged changes. Delete the key's current value, and write the record later.
+		// The device can do without the stored pieces of a fetch (fetch_pieces.go) and the acknowledged changes
+		// (restore_acknowledged.go). Delete the key's current value, and write the record later.
 		case expendable && r.Value != nil:
 			batch = append(batch, Record{Key: r.Key})
 			rest = append(rest, r)
@@ -71,7 +72,8 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	return batch, rest, incomplete
 }
 
-// StoreHeaders writes the real headers of variables again, so that they are stored with the remaining records of MakeRoom.
+// StoreHeaders writes the real headers of the variables that MakeRoom has marked as incomplete, so that they are stored with the
+// remaining records of MakeRoom.
 func (m *Machine) StoreHeaders(ids []wire.ID) {
 	for _, id := range ids {
 		if m.vars.asked(id) {

@@ -205,8 +205,9 @@ func (t *variableTable) storeBase(v *variable, novelty []byte) {
 	}
 }
 
-// bbolt rewrites a whole leaf page when one of its records changes, and never splits a leaf with only leafRecords records. So a
-// large record is padded with that many empty deltas (spacers) on each side. Otherwise each write of a header would copy it.
+// bbolt, a B+tree database that may hold the store, rewrites a whole leaf page when one of its records changes, and never splits
+// a leaf with only leafRecords records. So a large record is padded with that many empty deltas (spacers) on each side. Otherwise
+// each write of a header would copy it.
 const largeRecord, leafRecords = 64 << 10, 4
 
 func (t *variableTable) deleteBase(v *variable) {

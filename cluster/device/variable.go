@@ -11,7 +11,7 @@ import (
 )
 
 // variable is a device's state for one variable: its base, its log, and what it shows. The parts of a Machine share these
-// records. Each group of fields names the part that explains it.
+// records. Each group of fields points to the type or the file that explains it.
 type variable struct {
 	id      wire.ID
 	lattice wire.NamingLattice // nil if this build lacks the kind; its changes are then only pushed
@@ -55,13 +55,13 @@ type variable struct {
 
 	// What the application sees. See display.
 	//
-	// shown is the base joined with the log and the overlay, and is nil until it is needed. It keeps the removed dots that
-	// changes have left behind under the names of their openings. rows contains each opening's private state in shown, such as
-	// its row of a counter.
+	// shown is the base joined with the log and the overlay (a local layer: see Machine.Overlay), and is nil until it is needed.
+	// It keeps the removed dots that changes have left behind under the names of their openings. rows contains each opening's
+	// private state in shown, such as its own total in a counter.
 	shown   wire.Copyable
 	rows    map[crdt.Actor][]byte
 	overlay *overlay
-	trail   *trail // nil until there is a watcher
+	trail   *trail // the latest deltas of shown, for watchers; nil until there is a watcher
 
 	// See fetcher.
 	stale            bool   // a fetch is needed
@@ -90,7 +90,7 @@ type entry struct {
 	rank          uint64        // its original position, if HandBack has assigned another
 	own           bool          // this store made it
 	findings      crdt.Findings // what the last computation of its effect found out about the operation
-	holdBackUntil int           // for a peer's change: the tick until which it may be held back from other peers; see peers_trees.go
+	holdBackUntil int           // for a peer's change: the tick until which sending it to other peers may be delayed; see peers_trees.go
 
 	became     uint64   // for a resubmission: the ledger dot of its first dot; 0 if unknown
 	answeredAt int64    // for a resubmission: when it was acknowledged; 0 if it was not
@@ -189,8 +189,8 @@ const maxReceipts = 64
 // mergeReceipt merges r into the receipt of the same opening, and moves that to the end of receipts. It reports whether r counts more
 // changes than were known.
 //
-// A receipt may lack the refusals up to its Untold. If the known receipt counts that far, it fills the gap. Otherwise the
-// merged receipt keeps r's Untold.
+// A receipt may lack the refusals of the changes with numbers up to Receipt.Untold. If the known receipt counts that far, it
+// fills the gap. Otherwise the merged receipt keeps r's Untold.
 func mergeReceipt(receipts *[]Receipt, r Receipt) bool {
 	sum := Receipt{Opening: r.Opening}
 	if old := findReceipt(*receipts, r.Opening); old != nil {

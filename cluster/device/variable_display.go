@@ -11,14 +11,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The host reads variables through this file: Read returns a state, and Pull serves a watcher. holds.logChange calls showNext for
-// each new change, and bases.absorb calls advance when a base advances. Both update the cached state with a delta, and append the
-// novelty to the variable's trail, a buffer from which watchers catch up. If no delta can express the update, invalidate drops
-// the cache, and watchers get the whole state.
+// The host reads variables through this file: Read returns a state, and Pull serves a watcher, which is a reader that wants each
+// change of the variable. holds.logChange calls showNext for each new change, and bases.absorb calls advance when a base
+// advances. Both update the cached state with a delta, and append the novelty to the variable's trail, a buffer from which
+// watchers catch up. If no delta can express the update, invalidate drops the cache, and watchers get the whole state.
 
 // display decides whether the application may read a variable, and computes what it sees: the base, joined with the effects of
-// the log, of the changes from friends, and of the overlay. It caches the result in variable.shown, and keeps the cache up to
-// date with deltas.
+// the log, of the changes from friends, and of the overlay (a local layer: see Machine.Overlay). It caches the result in
+// variable.shown, and keeps the cache up to date with deltas.
 type display struct {
 	*env
 	cuts *cuts
@@ -79,9 +79,9 @@ func (m *Machine) Pull(id wire.ID, cursor *wire.Tail) (wire.Object, error) {
 	return state, nil
 }
 
-// Ages returns a counter that increases when a pulled variable may have become older than Config.Keep, and when the clock has
-// gone back. Effects.Changed reports neither event. So a watcher of many variables must pull them all again when the counter
-// changes.
+// Ages returns a counter that increases when a pulled variable may have gone without a silo's confirmation for longer than
+// Config.Keep, and when the clock has gone back. Effects.Changed reports neither event. So a watcher of many variables must pull
+// them all again when the counter changes.
 func (m *Machine) Ages() uint64 {
 	d := &m.display
 	if now := m.clock.now(); now < d.agedAt || m.clock.tooOld(d.oldest) {

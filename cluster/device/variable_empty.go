@@ -5,8 +5,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// KeepsRemovals returns [crdt.KeepsRemovals] for a variable's type. A range of such a type includes the keys that have become
-// empty. Other ranges omit those keys, and so grow only with their contents.
+// KeepsRemovals returns [crdt.KeepsRemovals] for the type of state: whether the type remembers removals, so that a state that
+// reads as empty may differ from a new one. A range of such a type includes the keys that have become empty. Other ranges omit
+// those keys, and so grow only with their contents.
 func KeepsRemovals(state wire.Object) bool {
 	typed, ok := state.(interface{ Typed() any })
 	return !ok || crdt.KeepsRemovals(typed.Typed())

@@ -9,7 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// variableTable contains all variables for which the device keeps any state. It also writes their headers and bases to the store.
+// variableTable contains all variables for which the device keeps any state. It also writes their headers (the records with their
+// flags and receipts) and their bases to the store.
 type variableTable struct {
 	config *Config
 	out    *outbox
@@ -111,7 +112,7 @@ func (t *variableTable) setWaitReason(v *variable, reason string) {
 
 // Lacking reports whether the silo has postponed a variable because the silo's own build does not declare it. It matches the text
 // of the reason, which is the same in all releases. The reason has that text too if only another silo lacks the variable. That
-// case does not count, because the copy still arrives.
+// case does not count, because the connected silo still sends the variable's base.
 func (m *Machine) Lacking(id wire.ID) bool { return m.vars.lacking(id) }
 
 // lacking implements [Machine.Lacking].

@@ -6,12 +6,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A store may have variables of kinds that this build lacks. Their changes are pushed, and their bases stay in the store unread.
+// A store may have variables of kinds that this build lacks. Their changes are pushed, and their bases stay in the store without
+// being decoded, which the names in this file call unread.
 
 // Undeclared describes what the store contains for a variable that this build does not declare.
 type Undeclared struct {
 	Variable wire.ID
-	// Bytes is the size of the stored copy, and Changes is the number of pending changes.
+	// Bytes is the size of the stored base, and Changes is the number of pending changes.
 	Bytes, Changes int
 }
 
@@ -56,8 +57,8 @@ func (v *variable) keepUnread(number, value []byte) {
 	s.stateBytes = s.stateBytes + len(value)
 }
 
-// outdateUnread marks a base that this build cannot read as incomplete, because a change that it lacks has been deleted from the
-// store.
+// outdateUnread marks a base that this build cannot read as incomplete, by storing an empty header for it. It is called when a
+// change that the base lacks has been deleted from the store.
 func (t *variableTable) outdateUnread(v *variable) {
 	if v.hasUnreadBase {
 		t.out.store(headerKey(v.id), []byte{})

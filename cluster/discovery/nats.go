@@ -22,8 +22,9 @@ import (
 // listener once, and Watch keeps one open. Only the caller's goroutine touches a listener: messages reach it through a channel.
 
 // NATS yields the silos that announce themselves on a subject of a NATS server, under the name of their cluster. The server
-// stores nothing, so it needs neither JetStream nor a bucket. A client publishes a query, and every running silo answers. Each
-// silo also repeats its announcement three times per TTL. Listeners forget a silo that has been silent for its TTL.
+// stores nothing, so it needs neither JetStream (the persistence layer of NATS) nor a key-value bucket. A client publishes a
+// query, and every running silo answers. Each silo also repeats its announcement three times per TTL. Listeners forget a silo
+// that has been silent for its TTL.
 //
 // The subjects are martinelli.silos.NAME.who, for queries, and martinelli.silos.NAME.here, for announcements. Whoever can publish
 // on them can send clients and silos to any address: so restrict that with the server's permissions.
@@ -261,7 +262,8 @@ func (l *listener) ask() error {
 	return nil
 }
 
-// collectAnswers collects the answers to a query, until none has arrived for a moment.
+// collectAnswers collects the answers to a query, until none has arrived for nextAnswerTimeout. It waits up to firstAnswerTimeout
+// for the first answer.
 func (l *listener) collectAnswers(ctx context.Context) {
 	quiet := time.NewTimer(firstAnswerTimeout)
 	defer quiet.Stop()

@@ -9,6 +9,6 @@
 // Watched and Stalling both build on observed, which reports the beginning and the end of each operation. [Marks] let the owner
 // of a log distinguish damage from a write that a crash cut short. Package pebblefs adapts an FS for pebble.
 //
-// FS is the interface of pebble's package vfs. "The first release" is the oldest release of Martinelli, whose data
-// directories must still open.
+// Pebble is the key-value database that a silo uses, and FS is the interface of its package vfs. "The first release" is the
+// oldest release of Martinelli, whose data directories must still open.
 package disk

@@ -19,10 +19,10 @@ type Mark struct {
 //
 // A reader of a log stops at the first broken record, because the last write before a crash may be incomplete, and was never
 // acknowledged. But an acknowledged record may be damaged later, and the reader would silently drop everything after it. So the
-// owner calls Set after each sync, and compares the files with their marks when it opens them.
+// code that writes the files calls Set after each sync, and compares the files with their marks when it opens them.
 //
-// Only the first mark of a file is synced before [Marks.Close], so that a lost file is noticed. After a power cut, marks may
-// be older or gone. They then prove less, but are never wrong, because the files only grow.
+// The first mark of a file is synced at once, so that a lost file is noticed. Later marks are synced only by [Marks.Close]. After
+// a power cut, marks may be older or gone. They then prove less, but are never wrong, because the files only grow.
 type Marks struct {
 	fs   FS
 	path string
@@ -99,8 +99,8 @@ func (m *Marks) Set(name string, mark Mark) {
 	}
 }
 
-// Renew durably forgets a file before it is rewritten from scratch. Otherwise a power cut could leave the old mark with the new
-// contents.
+// Renew durably removes the mark of a file that is about to be rewritten from scratch. Otherwise a power cut could leave the old
+// mark with the new contents.
 func (m *Marks) Renew(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -117,7 +117,7 @@ func (m *Marks) Renew(name string) error {
 	return m.file.SyncData()
 }
 
-// Drop forgets a file before it is removed.
+// Drop removes the mark of a file that is about to be removed.
 func (m *Marks) Drop(name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -22,8 +22,8 @@ type Ops int
 
 // For [Stalling.Stall], each class includes Syncs, and Everything includes all classes. Removals are never stalled.
 const (
-	Syncs  Ops = iota // written data goes into a cache, but does not reach the disk
-	Writes            // the cache is full too
+	Syncs  Ops = iota // stalling only syncs: written data goes into a cache, but does not reach the disk
+	Writes            // stalling writes too, as when that cache is full
 	Everything
 	Names // creating, linking, renaming and removing files and directories
 )
@@ -41,8 +41,8 @@ func NewStalling(fsys FS) *Stalling {
 	return s
 }
 
-// Stall makes operations on a file, or on a directory and everything below it, wait until resume is called. They take effect at
-// that point.
+// Stall makes operations on a file, or on a directory and everything below it, wait until resume is called. The waiting
+// operations then take effect.
 func (s *Stalling) Stall(path string, ops Ops) (resume func()) {
 	added := &stall{asDir(path), ops, make(chan struct{})}
 	s.mu.Lock()

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// Watched is a file system that tracks which of its operations have not returned yet. It has no clock: its owner reports how much
-// time has passed, excluding any time during which the process was suspended. Its methods may be called from any goroutine.
+// Watched is a file system that tracks which of its operations have not returned yet. It has no clock: the silo reports through
+// [Watched.Pass] how much time has passed, excluding any time during which the process was suspended. Its methods may be called
+// from any goroutine.
 type Watched struct {
 	observed
 

@@ -19,7 +19,8 @@ import (
 // deliver a message, or end, after its connection was dropped or replaced. So both events are ignored unless Node.connections
 // still has that same connection.
 
-// maxQueued limits the bytes that are queued for a silo or a peer. A larger copy cannot be sent to a peer.
+// maxQueued limits the bytes that are queued for a silo or a peer. The copy of a variable that is larger than this cannot be sent
+// to a peer.
 const maxQueued = 256 << 20
 
 var errLagging = errors.New("the other side takes messages more slowly than they are made")
@@ -126,8 +127,8 @@ func (n *Node) drop(id device.PeerID) {
 	}
 }
 
-// history returns the states of the cluster that the node has seen, for its hello message to a silo. The silo's welcome message
-// then reports whether the cluster has reverted to an earlier state.
+// history returns the states of the cluster that the node has seen, for its hello, the first message of a session with a silo.
+// The silo's reply, the welcome, then reports whether the cluster has reverted to an earlier state.
 func (n *Node) history() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -173,8 +174,8 @@ func (n *Node) attach(s *session.Session, welcome session.Welcome) (detach func(
 	}, nil
 }
 
-// linkChanged is called when the state of the link to the silos has changed. A node whose login is refused drops its ticket
-// for peers and its grants, and has no peers or friends until a silo admits it again.
+// linkChanged is called when the state of the link to the silos has changed. A node whose login is refused drops its credentials
+// for peers (the ticket) and for friends (the grants), and has no peers or friends until a silo admits it again.
 func (n *Node) linkChanged() {
 	_, stateErr := n.link.State()
 	if refused, ok := errors.AsType[*session.Refused](stateErr); ok && refused.Reason == session.Denied {

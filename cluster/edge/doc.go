@@ -19,9 +19,9 @@
 // and caches it until it needs the space. If it is offline, the read fails with [ErrNotHeld]; it never returns an empty
 // value instead.
 //
-// Some changes require the silos, and fail with [ErrOffline] without them: decrementing a bounded counter or
-// transferring its rights, resetting a crdt.ResetCounter, any change of a crdt.LexPair or of a type of your own whose
-// deltas contain replica ids, and reads and writes with a consistency level or a session token.
+// Some changes require the silos, and fail with [ErrOffline] without them: decrementing a bounded counter or transferring its
+// rights (a replica's allowance to decrement it), resetting a crdt.ResetCounter, any change of a crdt.LexPair or of a type of
+// your own whose deltas contain replica ids, and reads and writes with a consistency level or a session token.
 //
 // # In a browser
 //
@@ -57,11 +57,11 @@
 // first. It keeps what is held or watched, what has pending changes, and what its views and processes depend on. While
 // the disk is full, copies are updated in memory only, and must be fetched again after a restart.
 //
-// The silos check rules and hooks for each variable and view on each connection, every five minutes while the device is
-// connected, and after Recheck or Revoke. If access is denied, the node deletes its copy, the hold ends, and reads fail
-// with grains.ErrDenied. The node then does not request that variable from peers until a silo allows it again, or until
-// Release. A full disk does not prevent the deletion. But if there is no space to record the denial, a peer may bring
-// the copy back after a restart, until the node next connects to a silo.
+// The silos check rules and hooks (the application's functions Authorize and AuthorizeRead) for each variable and view on each
+// connection, every five minutes while the device is connected, and after Recheck or Revoke. If access is denied, the node
+// deletes its copy, the hold ends, and reads fail with grains.ErrDenied. The node then does not request that variable from peers
+// until a silo allows it again, or until Release. A full disk does not prevent the deletion. But if there is no space to record
+// the denial, a peer may bring the copy back after a restart, until the node next connects to a silo.
 //
 // A hook's context ends after five seconds, and the hook must return then. An error after that timeout does not count
 // as a denial, and neither does one that wraps grains.ErrNotExecuted: the silo retries later.
@@ -75,9 +75,10 @@
 // through a long queue, it resumes where it stopped, and repeats at most one batch. A change that the silos have never
 // received is accepted regardless of its age, and after any number of offline restarts.
 //
-// Every change goes through the ledger, which is replicated on every silo. The ledger keeps a receipt on disk for each
-// variable that the device has changed in its last eight incarnations, and in those of the last 30 days if it has
-// peers. An incarnation lasts from Open to Close. A node whose database is in memory is a new device at each start.
+// Every change goes through the ledger, which is replicated on every silo. The ledger keeps a receipt, which counts the changes
+// that it has processed, on disk for each variable that the device has changed in its last eight incarnations, and in those of
+// the last 30 days if it has peers. An incarnation lasts from Open to Close. A node whose database is in memory is a new device
+// at each start.
 //
 // The ledger forgets a device 400 days after its last push. It then keeps only a tombstone with the number of changes
 // that it had processed: about 200 bytes permanently, plus 9 per receipt. A change whose acknowledgement was lost is
@@ -93,11 +94,11 @@
 //
 // # Groups on other devices
 //
-// The ledger applies a group once, in a single entry, even in a cluster with several ledgers. A peer receives a pending
-// group in one message, after all changes that were queued before it. For the variables that it holds, a device shows
-// either all of an applied group or none of it, regardless of who sends it. That includes the group's new keys in
-// ranges that the device holds. Unless the group came from a friend, the device then also shows everything that devices
-// and transactions committed before it. Both guarantees also hold after a lost connection or a crash.
+// The ledger applies a group once, in a single entry, even in a cluster with several ledgers. A peer receives a pending group in
+// one message, after all changes that were queued before it. For the variables that it holds, a device shows either all of an
+// applied group or none of it, regardless of who sends it. That includes the group's new keys in the key ranges ([Range]) that
+// the device holds. Unless the group came from a friend (a device of another principal), the device then also shows everything
+// that devices and transactions committed before it. Both guarantees also hold after a lost connection or a crash.
 //
 // These guarantees have a cost, but only for variables and families that a group has ever changed. Updates and first
 // copies of these variables are delayed in the cases below, and Status.Waits reports the cause. The device's own
@@ -109,12 +110,12 @@
 //     may contain that change.
 //   - New keys appear in a range faster than the device fetches them. The delay lasts until there is a pause.
 //   - The silos have no quorum, so a silo cannot tell whether a replica has only part of a group.
-//   - The device is offline, and a peer has later groups. Those groups are accepted only if the peer holds all of these variables
-//     that the device holds. Otherwise the peer's changes wait too.
+//   - The device is offline, and a peer has groups that the device lacks. Those groups are accepted only if the peer holds all of
+//     these variables that the device holds. Otherwise the peer's changes wait too.
 //   - The device is offline, and a peer lacks groups that the device has. The device takes no first copy of a variable from that
 //     peer.
-//   - The device is offline, and a friend has later groups. A variable is accepted only together with the other variables of
-//     those groups: see package friends.
+//   - The device is offline, and a friend has groups that the device lacks. A variable is accepted only together with the other
+//     variables of those groups: see package friends.
 //
 // A silo that starts, or catches up from a snapshot, does not know which groups the snapshot contains. So its devices
 // compare all their copies again, and the snapshot counts as a group in this list.
@@ -227,7 +228,11 @@ package edge
 //   - circle.Driver is the interface through which the node reaches package friends.
 //   - An embedded.Receipt is a record of package worker that is stored in the same write as a change. It has nothing to do with
 //     the ledger's receipts above.
-//   - The node is settled while it is online and has no pending change that its build can show.
+//   - The node is settled while it is online and no pending change is visible on it. A change is not visible if the node's build
+//     lacks its variable.
+//   - A hook is Authorize or AuthorizeRead of silo.Config. The application supplies them to allow or deny access.
+//   - A range is all variables of a family whose keys share a prefix: see [Range].
+//   - A withheld variable is one that a silo has refused to send, because access is denied or the variable no longer exists.
 //   - A wire.Tail is a watcher's position in the recent deltas of a variable. Machine.Pull moves it to the present. Pull either
 //     leaves the missed deltas in Tail.Novelties, or returns the whole state if it does not know the position.
 //   - The fate of an error is whether the operation has taken effect: wire.ErrNotExecuted means that it has not, and

@@ -24,8 +24,8 @@ func withReceipt(ctx context.Context, records ...device.Record) []device.Record 
 	return records
 }
 
-// notifyBeforeSilo tells the context's receipt, if there is one, that the change is about to be sent to a silo without being
-// stored.
+// notifyBeforeSilo tells the context's receipt, if there is one, that the change is about to be sent to a silo, instead of being
+// stored on the device as a pending change.
 func notifyBeforeSilo(ctx context.Context) error {
 	if receipt, ok := ctx.Value(embedded.ReceiptKey{}).(embedded.Receipt); ok {
 		return receipt.BeforeSilo()
@@ -74,8 +74,8 @@ func (e *engine) Pull(id wire.ID, position *wire.Tail) (state []byte, err error)
 	return state, wrapErr(id, err)
 }
 
-// Overtake implements embedded.Node. It waits until the node's copy includes everything that the replicas have now. A tab that
-// has shown a silo's value calls it before switching to the node's copy, so that it never shows an older value.
+// Overtake implements embedded.Node. It waits until the node's copy includes everything that the replicas have now. A browser tab
+// that has shown a value read from a silo calls it before switching to the node's copy, so that it never shows an older value.
 //
 // It reads the replicas' state once. After each change of the copy, it keeps only the part of that state that the copy still
 // lacks, until nothing is left. The first call of tail does not wait, because position is zero.

@@ -84,8 +84,8 @@ func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 	}))
 }
 
-// readForCopy is Read for Node.queryCopies. Those copies wait for changes even while they have no reader, so they must not fetch
-// a variable that the application has just released.
+// readForCopy is Read for Node.queryCopies. They are the decoded states that queries share (package copies). They wait for
+// changes even while they have no reader, so they must not fetch a variable that the application has just released.
 func (n *Node) readForCopy(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	if position := wire.ConsistencyOf(ctx).Tail; position != nil && !position.Now {
 		return wrapErr(id, n.tail(ctx, id, position, n.ifHeld, use))
@@ -94,7 +94,7 @@ func (n *Node) readForCopy(ctx context.Context, id wire.ID, use func(wire.Object
 }
 
 // Copies is called by copies.Of. It returns nil inside a group, because a read there must show the changes of that group, which
-// no copy has.
+// the states in Node.queryCopies lack.
 func (e *engine) Copies(ctx context.Context) *copies.Set {
 	if (*Node)(e).groupOf(ctx) != nil {
 		return nil
@@ -227,7 +227,7 @@ func writesAtSilo(ctx context.Context) bool {
 	return needsReplicas(consistency) || wire.BlockOf(ctx) != nil || consistency.Once != nil && consistency.Once.Silo != ""
 }
 
-// Writer is called by wire.WriterOf.
+// Writer is called by wire.WriterOf. It returns the machine's wire.Writer, or the zero value if the write goes to a silo.
 func (e *engine) Writer(ctx context.Context) wire.Writer {
 	if writesAtSilo(ctx) {
 		return wire.Writer{}
@@ -239,7 +239,7 @@ func (e *engine) Writer(ctx context.Context) wire.Writer {
 	return e.machine.Writer()
 }
 
-// MaxChange is called by wire.MaxChangeOf.
+// MaxChange is called by wire.MaxChangeOf. It returns the size limit of one change.
 func (e *engine) MaxChange() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -276,7 +276,7 @@ func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needsS
 		return wrapErr(id, fmt.Errorf("%v: %w", needsSilo, err))
 	case err != nil:
 		return wrapErr(id, err)
-	case needsSilo != nil && needsSilo.Stale: // op refers to changes of this device that the silos know under other names
+	case needsSilo != nil && needsSilo.Stale: // op refers to additions of this device by dots that the ledger has renamed
 		return wrapErr(id, wire.ErrStale)
 	}
 
@@ -291,7 +291,8 @@ func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needsS
 	}
 
 	if errors.As(err, new(*crdt.NoRights)) && wire.ConsistencyOf(ctx).Once == nil {
-		// The ledger owns the rights that devices have added to a bounded counter. So retry in a transaction, which can use them.
+		// A bounded counter is decremented by spending rights, and the rights that come from devices' increments belong to the
+		// ledger. So retry in a transaction, which can use them.
 		txnErr := txn.Atomic(ctx, wire.NewCaller(silo), func(ctx context.Context) error { return silo.Mutate(ctx, id, op) })
 		if txnErr == nil || errors.Is(txnErr, wire.ErrUnknown) {
 			err = txnErr
@@ -322,7 +323,8 @@ func (e *engine) Follow(ctx context.Context, node string) (wire.Followed, error)
 	return e.derived.Load().Follow(ctx, node)
 }
 
-// prepareViewRead is called before each read of a view. It fails if the node is closed.
+// prepareViewRead is called before each read of a view. It fails if the node is closed. Here and in Follow, the parameter node is
+// the view's name.
 func (e *engine) prepareViewRead(node string) error {
 	if e.lifetime.Err() != nil {
 		return fmt.Errorf("view %s: %w", node, ErrClosed)
@@ -341,7 +343,7 @@ func (e *engine) Hosted(name string) (wire.Kind, bool) {
 	return k, ok
 }
 
-// The following methods are reached only through a Session, so e.link is not nil.
+// The following methods are reached only through a [Session], which Node.Online returns, so e.link is not nil.
 
 // Call implements wire.Engine.
 func (e *engine) Call(ctx context.Context, target wire.ID, c wire.Invocation) error {

@@ -25,14 +25,14 @@ var (
 	// ErrDropped means that the silos no longer declare a variable. Reads of the variable return it, and the [Refusal] of a
 	// change to the variable matches it.
 	//
-	// A variable also counts as dropped if all silos are rolled back to a build that predates it. The device deletes its copy,
-	// but the silos keep their data. If they declare the variable again, they send it again and accept its changes, and Redo can
-	// retry the refused changes.
+	// Such a variable is called dropped. A variable also counts as dropped if all silos are rolled back to a build that predates
+	// it. The device deletes its copy, but the silos keep their data. If they declare the variable again, they send it again and
+	// accept its changes, and Redo can retry the refused changes.
 	//
 	// While only some silos declare a variable, its changes wait for the end of the upgrade. If the node's silo lacks the
 	// variable, the copy is not updated, and CatchUp returns grains.ErrNoSuchKind after the other copies have caught up. While no
 	// silo declares it yet, Hold and reads fail with ErrNotHeld unless there is a copy. A pending change is then refused if the
-	// device that made it drops the variable first.
+	// device that made it first moves to a build without the variable.
 	//
 	// For variables that the device's own build lacks, see [Node.Undeclared].
 	ErrDropped = device.ErrDropped
@@ -70,7 +70,8 @@ type (
 	//	Dir   string // Config.Dir
 	//	Cause error  // what is wrong with it
 	Damaged = store.DamagedError
-	// NewerStore means that a later build has written the store. Its field Format is the number of the store's format.
+	// NewerStore means that the store was written by a newer build than the running one. Its field Format is the number of the
+	// store's format.
 	NewerStore = device.NewerStore
 )
 

@@ -22,8 +22,8 @@ import (
 // not part of a group. A write that requires the silos fails with txn.ErrUnsupported. More than 256 writes or 256 KiB fail with
 // grains.ErrTooLarge.
 //
-// Each write counts an additional 120 bytes, plus the name of its variable. If the silos' MaxMessage is smaller than 256 KiB, it
-// is the limit.
+// Towards that size, each write counts an additional 120 bytes, plus the name of its variable. If the silos' MaxMessage is
+// smaller than 256 KiB, it is the limit.
 //
 // A write with another context is not part of the group. The node shows the group in one step, also in the views that it
 // computes. The silos accept a group only when they have answered all changes that the node showed before it, in any variable,
@@ -62,8 +62,8 @@ func errTxnInGroup() error {
 // groupKey is the context key of a groupContext.
 type groupKey struct{ node *Node }
 
-// groupContext is the *group in the context of Node.Group's function. It is an interface so that a page that uses no groups does
-// not link these methods.
+// groupContext is the *group in the context of Node.Group's function. It is an interface so that a web page that uses no groups
+// does not link these methods.
 type groupContext interface {
 	read(ctx context.Context, id wire.ID, use func(wire.Object)) error
 	mutate(ctx context.Context, id wire.ID, op []byte) error

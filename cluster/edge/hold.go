@@ -82,7 +82,7 @@ func (n *Node) hold(ctx context.Context, handles []Holdable) error {
 			err = wrapErr(id, n.whenHeldAfter(ctx, id, lastFetch, func() error {
 				_, err := n.machine.Read(id)
 				if err == nil {
-					err = n.machine.Hold(id) // whenHeldAfter only borrows a variable that was dropped or deleted
+					err = n.machine.Hold(id) // whenHeldAfter only borrows a dropped or deleted variable, so it could be evicted
 					n.applyEffects()
 				}
 
@@ -136,9 +136,9 @@ func isDroppedOrDeleted(err error) bool {
 	return errors.Is(err, ErrDropped) || errors.Is(err, wire.ErrDeleted)
 }
 
-// CatchUp waits until each variable that the node holds shows what its silo's replica had when the node connected, or newer.
-// Changes arrive automatically, so only a program that reads once after Open requires it. It does not wait for views that a silo
-// computes. While the silo cannot reach any replica of a variable, CatchUp waits until ctx ends.
+// CatchUp waits until each variable that the node holds shows what the replica that serves it had when the node connected, or
+// newer. Changes arrive automatically, so only a program that reads once after Open requires it. It does not wait for views that
+// a silo computes. While the silo cannot reach any replica of a variable, CatchUp waits until ctx ends.
 //
 // The error is an ErrOffline if the node is offline and cannot connect now, or loses its session meanwhile. The copies stay
 // readable. The error is a grains.ErrNoSuchKind if the silo's build lacks a variable, as in a rolling upgrade. All other
@@ -194,8 +194,8 @@ func (n *Node) isView(id wire.ID) bool {
 
 // Release deletes the node's copies of variables and views, and ends their watches. Pending changes are still pushed. A variable
 // in a [Range] that is held stays until the range is released. A variable also stays, as if it were only read, if the node has
-// removed a friend's addition that the silos lack. The node must see that addition arrive, so that it can remove it at the silos
-// too.
+// removed an element that a friend has added, and the silos lack that addition. The node must see the addition arrive at the
+// silos, so that it can remove it there too.
 func (n *Node) Release(handles ...Holdable) {
 	for _, h := range handles {
 		r, isRange := h.(keyRange)
@@ -264,7 +264,9 @@ func (n *Node) whenHeld(ctx context.Context, id wire.ID, use func() error) error
 	return n.whenHeldAfter(ctx, id, math.MaxUint64, use)
 }
 
-// whenHeldAfter is whenHeld for a request that may have begun earlier, when the machine's LastFetch was lastFetch.
+// whenHeldAfter is whenHeld for a caller that may have requested the variable already. The machine numbers its fetches, and
+// lastFetch is the number of the last one before that request. A silo's refusal of a fetch up to that number is ignored as
+// outdated.
 func (n *Node) whenHeldAfter(ctx context.Context, id wire.ID, lastFetch uint64, use func() error) error {
 	err := n.ifHeld(ctx, id, use)
 	if !needsFetch(err) {
@@ -315,8 +317,9 @@ func (n *Node) inUse(id wire.ID) bool {
 }
 
 // fetch requests a variable, and waits as long as a silo or a peer may still send it: without a limit while the silo is serving
-// it, for postponedTimeout if the silo has postponed it, and for peerTimeout if there are peers. connectErr is the reason why the
-// caller could not reach a silo, or nil. A refusal counts only if it answers a fetch that was sent after lastFetch.
+// it, for postponedTimeout if the silo cannot serve it at the moment, and for peerTimeout if there are peers. connectErr is the
+// reason why the caller could not reach a silo, or nil. A refusal counts only if it answers a fetch that was sent after
+// lastFetch.
 func (n *Node) fetch(ctx context.Context, id wire.ID, lastFetch uint64, connectErr error) (err error) {
 	n.step(func(m *device.Machine) { err = m.Borrow(id) })
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 //
 // A variable that the node does not hold counts as empty, and is not fetched. So hold all variables that the rows are computed
 // from. Once nothing is pending, these rows equal those of the silos. The variables that were only read count too, while the node
-// keeps them. A variable that is released, refused or older than Config.Keep leaves the view.
+// keeps them. A variable that is released, denied by the silos or older than Config.Keep leaves the view.
 //
 // No rule is checked for the view, because the node may read all of its inputs. A view over an index of grains fails with
 // txn.ErrUnsupported. Variables are read and written at this place as at the node.
@@ -48,7 +48,8 @@ func (e localEngine) Follow(ctx context.Context, node string) (wire.Followed, er
 	return e.derived.Load().FollowLocal(ctx, node)
 }
 
-// Partial implements embedded.Node.
+// Partial implements embedded.Node. A view is partial while the node has requested one of its inputs, but has no copy of that
+// input.
 func (e *engine) Partial(view string) bool {
 	kinds := e.derived.Load().LocalInputs(view)
 	e.mu.Lock()

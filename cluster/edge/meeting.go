@@ -15,7 +15,8 @@ var (
 	ErrUnreachable = peer.ErrUnreachable
 )
 
-// Meeting is one side of an attempt to connect two browsers by an invitation.
+// Meeting is one side of an attempt to connect two browsers by an invitation: a text that the users pass from one browser to the
+// other, so that no silo is needed.
 type Meeting struct{ side peer.Meeting }
 
 // Text returns the text that the other device must pass to [Node.Accept]: the invitation, or the reply to it. It is empty if the
@@ -75,8 +76,8 @@ func (n *Node) wrapMeeting(side peer.Meeting, err error) (*Meeting, error) {
 // AddPeer treats an address like one of Config.Peers, until remove is called or the node is closed. It does not wait: Status
 // shows the connection, and failures to connect are logged to Config.Logger. In a browser it fails: see [Node.Invite].
 //
-// The node dials until it is connected, and redials whenever the connection is lost. One address serves the user's own devices
-// and friends. AddPeer requires one of Config.Listen, Peers and Friends, and does not survive a restart.
+// The node dials until it is connected, and redials whenever the connection is lost. The same address works for the user's own
+// devices and for friends. AddPeer requires one of Config.Listen, Peers and Friends, and does not survive a restart.
 func (n *Node) AddPeer(addr string) (remove func(), err error) {
 	switch {
 	case n.lifetime.Err() != nil:

@@ -60,13 +60,13 @@ type Node struct {
 	lastPeer       device.PeerID             // the id of the peer that connected most recently
 	settled        bool                      // the node is online, and has no pending change that this build can show
 	ticker         *time.Ticker              // the most recently started ticker
-	idle           bool                      // ticker has the slow period of an idle machine
+	idle           bool                      // the machine is idle, so ticker runs at device.IdleTickTime
 	event          chan struct{}             // closed at the next event that waiters may care about; nil while nobody waits
 	variableEvents map[wire.ID]chan struct{} // like event, but closed when one variable changes
 	waiterCounts   map[wire.ID]int           // how many callers wait for each variable
 }
 
-// The key prefix of the copies of views, and the key of the ticket. The machine does not use these keys of the store.
+// The key prefix of the copies of views, and the key of the ticket for peers. The machine does not use these keys of the store.
 const viewsPrefix, ticketKey = "w", "t"
 
 // Open loads the store and returns a node, without waiting for a silo. The node connects in the background, and reconnects
@@ -282,8 +282,8 @@ func (n *Node) applyEffects() {
 
 	d := n.derived.Load()
 
-	// Report a change of settled before the changed variables, so that processes can tell when they run because of a change that
-	// this device has made. Showing reports whether a pending change is visible on this device.
+	// Report a change of n.settled before the changed variables, so that processes can tell when they run because of a change
+	// that this device has made. Showing reports whether a pending change is visible on this device.
 	if settled := n.connections[device.Silo] != nil && !n.machine.Showing(); settled != n.settled {
 		n.settled = settled
 		if d != nil {

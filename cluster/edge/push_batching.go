@@ -14,9 +14,9 @@ import (
 // maxPushDelay. It needs no timer for that, which matters because browsers throttle the timers of hidden tabs. The last write of
 // a loop, or a single write, is pushed immediately.
 //
-// A stream of writes has short pauses between them, as when the user drags something. Pushes are delayed during a stream too.
-// They are sent right after a write, so that the answer is processed and stored in the following pause. Only a timer can detect
-// the end of a stream.
+// A stream of writes (unrelated to streams of events) has short pauses between them, as when the user drags something. Pushes are
+// delayed during a stream too. They are sent right after a write, so that the answer is processed and stored in the following
+// pause. Only a timer can detect the end of a stream.
 
 const (
 	// maxPushDelay is how long a loop or a stream may delay pushes. The answer to a larger push would delay a write for longer.
@@ -37,8 +37,8 @@ type writeLoop struct {
 }
 
 // onStored is called in the step that reports stored changes to the machine, before the callers of the writes are notified. Any
-// write may begin a loop, so the first case delays pushes until endLoop can tell. The second case pushes the accumulated changes
-// once every maxPushDelay.
+// write may begin a loop, so the first case delays pushes until endLoop finds out whether another write follows. The second case
+// pushes the accumulated changes once every maxPushDelay.
 func (l *writeLoop) onStored(m *device.Machine) {
 	if !l.enabled {
 		return

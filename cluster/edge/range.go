@@ -24,8 +24,8 @@ import (
 //     has yet to arrive, Keys waits for that key, or fails offline with ErrNotHeld. [Node.CatchUp] waits for the keys that have
 //     appeared while the node was away.
 //   - A device is not told about a key that it may not read, and a read of that key fails with grains.ErrDenied after the next
-//     contact. The silos check access again when the key changes, every five minutes, and after Recheck of a key in the range. A
-//     refused range stays requested until Release. To revoke access to a whole range at once, call Revoke.
+//     contact with a silo. The silos check access again when the key changes, every five minutes, and after Recheck of a key in
+//     the range. A refused range stays requested until Release. To revoke access to a whole range at once, call Revoke.
 //   - Release of the range deletes its copies, except those that are held individually or through another range. Until then the
 //     node drops only the variables that are in their initial state.
 //   - An emptied Set, ORMap, MVRegister, EWFlag, Counter or BoundedCounter is back in its initial state, and leaves the range.
@@ -34,9 +34,10 @@ import (
 //   - A range may have 16,384 keys that are not in their initial state, readable or not. Beyond that the error is
 //     grains.ErrTooLarge, and the node never gets a partial list of keys. It requests the range again within 30 seconds after the
 //     range is back within the limit.
-//   - A range counts towards the quota Readers, and each of its variables towards Held. Over a quota the error is an ErrNotHeld
-//     that names the quota, and the node keeps retrying.
-//   - A range is not listed while all replicas of some possible key are down. The node keeps the keys that it has.
+//   - A range counts towards the silos' Quota.Readers, and each of its variables towards Quota.Held. Over a quota the error is an
+//     ErrNotHeld that names the quota, and the node keeps retrying.
+//   - The silos send no list of a range's keys while all replicas of some possible key are down. The node keeps the keys that it
+//     has.
 type Range[K comparable] struct {
 	prefix
 	parse func(string) (K, error)
@@ -170,8 +171,8 @@ func (p prefix) release(n *Node) {
 
 // keyTexts returns the sorted keys whose variables are not empty. It waits while the silo is about to send the list of keys, or a
 // missing copy. If requireAll is set, as for Hold, any listed key without a copy is an error. Otherwise such a key is omitted,
-// unless that could hide part of a visible group. A refusal counts only if it answers a list request that was sent after
-// lastFetch.
+// unless that could hide part of a visible group. A refusal counts only if it answers a list request that was sent after the
+// fetch with the number lastFetch (see Node.whenHeldAfter).
 func (p prefix) keyTexts(ctx context.Context, n *Node, requireAll bool, lastFetch uint64) (keys []string, err error) {
 	if p.err != nil {
 		return nil, p.err

@@ -15,10 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The machine keeps each refused change as a device.Refused. The field Place is the change's position in the store, so older
-// changes have lower numbers. Refusal is the cause, and Reason describes the cause as text. This file wraps those values for the
-// application, and forwards Redo and Dismiss to the machine. A change that belongs to a group has the group's id in Group.ID, and
-// the machine treats the group as a whole.
+// The machine keeps each refused change as a device.Refused. Its field Place is the change's position in the store, so older
+// changes have lower numbers. Its field Refusal is the cause, and Reason describes the cause as text. This file wraps those
+// values for the application, and forwards Redo and Dismiss to the machine. A change that belongs to a group has the group's id
+// in Group.ID, and the machine treats the group as a whole.
 
 // Refusal is a change that was made with this store, and that the node has rolled back.
 //
@@ -32,7 +32,7 @@ import (
 type Refusal struct {
 	place
 	Variable grains.ID
-	// Removes reports whether the change removes something, which the refusal does not show.
+	// Removes reports whether the change removes something. Reading the variable at the refusal does not show removals.
 	Removes bool
 	// Group is the same number for all changes of a [Node.Group], and 0 for others. Redo and Dismiss apply to the whole group.
 	Group uint64
@@ -123,8 +123,8 @@ func (n *Node) Redo(ctx context.Context, refusals ...*Refusal) error {
 	return nil
 }
 
-// redo retries one refused change, or its whole group. It waits until the change is stored, because the next change may have to
-// observe it.
+// redo retries one refused change, or its whole group. It waits until the change is stored, because the next change may remove or
+// replace what this one adds.
 func (n *Node) redo(ctx context.Context, r *Refusal) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("%w: %w", err, wire.ErrNotExecuted)

@@ -13,9 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// This file contains the node's methods for friends. Node.friends (package friends) does the work, and is called under Node.mu.
-// It identifies a variable or a range by a grant.Scope. It stores which scopes are shared, requests their grants from a silo, and
-// exchanges their changes.
+// This file contains the node's methods for friends, which are devices of other principals. Node.friends (package friends) does
+// the work, and is called under Node.mu. It identifies a variable or a range by a grant.Scope. It stores which scopes are shared,
+// requests their grants (signed permissions to exchange them) from a silo, and exchanges their changes.
 
 // Friends is the result of friends.Enable. It has no exported fields: friends.Config has the settings.
 type Friends = circle.Option
@@ -71,8 +71,8 @@ func (n *Node) Share(ctx context.Context, handles ...Holdable) (err error) {
 	return n.writer.sync(ctx)
 }
 
-// awaitGrant waits until the node could exchange a scope without a silo: it has a valid grant, and the silos' signed states
-// of the variables. If the node is offline before that, it tries to connect, and fails if it cannot.
+// awaitGrant waits until the node could exchange a scope without a silo: it has a valid grant, and a state of each variable that
+// a silo has signed. If the node is offline before that, it tries to connect, and fails if it cannot.
 func (n *Node) awaitGrant(ctx context.Context, s grant.Scope) error {
 	for {
 		var ready bool

@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// StartOver resets the store to that of a new device, for use with another user or another cluster. It moves the pending changes
-// to Refused, where Redo can retry them. It moves the copies, and everything else that the silos may lack, to Leftovers, unless a
-// silo has reported another principal. The variables that were held are fetched again.
+// StartOver resets the store to that of a new device, for use with another user or another cluster. This is called starting over.
+// It moves the pending changes to Refused, where Redo can retry them. It moves the copies, and everything else that the silos may
+// lack, to Leftovers, unless a silo has reported another principal. The variables that were held are fetched again.
 func (n *Node) StartOver(ctx context.Context) error {
 	return n.startOver(ctx, func(m *device.Machine) error {
 		m.StartOver()
@@ -103,8 +103,8 @@ type Leftover struct {
 // deny its variable, at the first connection after Config.Keep, and on Discard. Reading a hidden or deleted leftover fails with
 // ErrNotHeld.
 //
-// A leftover also includes the changes of peers, and the node's own acknowledged changes. If Config.Keep has passed for a copy
-// already, only the changes are set aside.
+// A leftover also includes the changes of peers, and the node's own changes that the silos had acknowledged. If Config.Keep has
+// passed for a copy already, only the changes are set aside.
 func (n *Node) Leftovers() (leftovers []*Leftover) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -7,8 +7,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/device"
 )
 
-// startTicks calls the machine's Tick periodically until ctx ends. It runs for the duration of a session, or all the time if the
-// node may have peers. An idle node ticks slowly, so that it rarely wakes the device. The caller holds mu.
+// startTicks calls Tick of the node's device.Machine periodically until ctx ends. It runs for the duration of a session, or all
+// the time if the node may have peers. An idle node ticks slowly, so that it rarely wakes the device. The caller holds mu.
 func (n *Node) startTicks(ctx context.Context) {
 	t := time.NewTicker(device.TickTime)
 	n.ticker = t
@@ -28,8 +28,8 @@ func (n *Node) startTicks(ctx context.Context) {
 	})
 }
 
-// adjustTicker slows the ticker while the machine is idle, and speeds it up again. It runs after each step. The caller holds
-// mu.
+// adjustTicker slows the ticker while the machine reports that it is idle, and speeds it up when it no longer is. It runs after
+// each step. The caller holds mu.
 func (n *Node) adjustTicker() {
 	if n.ticker == nil || n.idle == n.machine.Idle() {
 		return

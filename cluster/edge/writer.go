@@ -20,10 +20,12 @@ import (
 // and they are written with the next batch, or after batchDelay. Node.mu is taken before writer.mu, and the writer's goroutine
 // holds neither while it writes.
 //
-// A change exists only in this store, but copies can be fetched again. So a full store must not reject a change because of the
-// space that copies take. If a batch fails with store.ErrFull, none of it is written, and write continues as follows:
+// A change exists only in this store, but the copies of variables and views can be fetched again. So a full store must not reject
+// a change because of the space that copies take. If a batch fails with store.ErrFull, none of it is written, and write continues
+// as follows:
 //
-//  1. It deletes released copies, and requeues the other records. They are retried after retryDelay, or for a sync.
+//  1. It deletes the copies that the machine has released, which are those whose deletion is queued, and requeues the other
+//     records. They are retried after retryDelay, or when sync is called.
 //  2. It writes the changes alone.
 //  3. If that fails, freeSpace writes the queued deletions, and the changes are retried.
 //  4. While that fails, Machine.Shed evicts more data, and step 3 is repeated.
@@ -318,8 +320,9 @@ func (w *writer) freeSpace() bool {
 	freed := len(records) < queuedCount
 
 	// batch contains the deletions, and the small records that must be written with them. rest contains the copies, which stay
-	// queued. A stored copy must contain each change that is deleted, so batch marks the copies that now lag behind as
-	// incomplete. StoreHeaders queues the records that undo those marks, to be written with rest.
+	// queued. An answered change may be deleted only if the stored copy of its variable includes it. So batch marks the stored
+	// copies that lack such a change as incomplete. StoreHeaders queues the records that undo those marks, to be written with
+	// rest.
 	batch, rest, incomplete := device.MakeRoom(convertRecords[device.Record](records))
 	written := batch != nil && w.store.Write(context.Background(), convertRecords[store.Record](batch), false) == nil
 	if written {
@@ -331,8 +334,8 @@ func (w *writer) freeSpace() bool {
 	return written || freed
 }
 
-// deleteReleased deletes the copies that records release, which may have been revoked, and returns the other records. The batch
-// has only deletions, so it requires no free space.
+// deleteReleased writes those of the records that delete a whole copy, and returns the others. Access to such a copy may have
+// been revoked. The batch has only deletions, so it requires no free space.
 func (w *writer) deleteReleased(records []store.Record) []store.Record {
 	released := map[copyName]bool{}
 	for _, r := range records {

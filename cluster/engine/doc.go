@@ -12,6 +12,9 @@
 //
 //   - A branch (link.Branch) is the attempt of a transaction that a context belongs to.
 //   - A check is a read of a variable that is validated when the transaction commits.
-//   - A copy is the state of a variable that a read-only transaction keeps at its coordinator; see link.Copies.
+//   - A copy is the state of a variable that a read-only transaction keeps at its coordinator; see link.Copies. The shared copies
+//     of the Door are unrelated: they are the decoded states that queries share (package copies).
+//   - A position is the index of an entry in the ledger.
+//   - A question (wire.Question) is a partial read of a variable, which a replica answers instead of sending the whole state.
 //   - A root is the id of a call from outside any grain, by which the call's outcome can be queried.
 package engine

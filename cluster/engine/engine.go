@@ -25,8 +25,9 @@ import (
 // Variables is the component of a silo or a client that serves variables. On a silo, it is the host of the replicas.
 type Variables interface {
 	Mutate(ctx context.Context, variable wire.ID, op []byte) error
-	// Prepare completes an operation with the state that it observes at a replica which has applied the ledger up to the position
-	// after. It also returns the position that the replica had actually applied.
+	// Prepare adds to an operation what it observes of the variable, such as the additions that a removal removes. It reads a
+	// replica that has applied the ledger up to the position after. It also returns the position that the replica had actually
+	// applied.
 	Prepare(ctx context.Context, variable wire.ID, op []byte, after uint64) (prepared []byte, at uint64, err error)
 	// Committed records that a transaction has changed a variable, at position pos of the ledger.
 	Committed(variable wire.ID, pos uint64)
@@ -59,7 +60,7 @@ type Engine struct {
 	Log wire.EventLog
 	// Deleter deletes variables. It is nil on clients.
 	Deleter wire.VariableDeleter
-	// Revoker ends sessions. It is nil on clients.
+	// Revoker ends the sessions of a principal's clients and devices. It is nil on clients.
 	Revoker wire.Revoker
 	// Accounts deletes accounts. It is nil on clients.
 	Accounts wire.AccountDeleter
@@ -67,13 +68,14 @@ type Engine struct {
 	Files seam.Host
 	// MaxMessage is the MaxMessage of the silo's or client's Config.
 	MaxMessage int
-	// Untrusted reports whether the engine serves a session, which may list variables that it is not allowed to read. See Keys.
+	// Untrusted reports whether the engine serves a client or a device behind package gateway. Such a caller may list the keys of
+	// variables that it is not allowed to read. See Keys.
 	Untrusted bool
 
 	retries calling.Retries
 }
 
-// MaxChange is called by wire.MaxChangeOf.
+// MaxChange returns the size limit of one change, for wire.MaxChangeOf.
 func (e *Engine) MaxChange() int { return e.MaxMessage }
 
 // Events returns the log of streams' events; see wire.EventsOf.
@@ -267,10 +269,11 @@ type Door struct {
 	Logins logins.Registry
 	engine atomic.Pointer[Engine]
 	closed atomic.Bool
-	// copies outlast the engines, so that a live query continues when a silo starts another incarnation.
+	// copies holds the decoded states that queries share. They outlast the engines, so that a live query continues when a silo
+	// starts another incarnation.
 	copies     *copies.Set
 	copiesOnce sync.Once
-	// Barrier makes the Door refuse everything but calls while it is barred. On a client, the router refuses the calls.
+	// Barrier makes the Door refuse everything but calls while the barrier is closed. On a client, the router refuses the calls.
 	wire.Barrier
 }
 
@@ -284,8 +287,8 @@ func (d *Door) Close() {
 	d.sharedCopies().Close(closedErr)
 }
 
-// Copies is called by copies.Of. It returns nil while the Door refuses reads, and for background work, because a shared copy may
-// not yet include the change that caused the work.
+// Copies is called by copies.Of. It returns nil while the Door refuses reads, and for background work such as a trigger, because
+// a shared copy may not yet include the change that caused the work.
 func (d *Door) Copies(ctx context.Context) *copies.Set {
 	if _, err := d.enter(); err != nil || wire.CauseOf(ctx) != nil {
 		return nil
@@ -331,7 +334,7 @@ func (d *Door) Call(ctx context.Context, target wire.ID, c wire.Invocation) erro
 	return e.Call(ctx, target, c)
 }
 
-// MaxChange is called by wire.MaxChangeOf.
+// MaxChange returns the size limit of one change, for wire.MaxChangeOf.
 func (d *Door) MaxChange() int {
 	if e := d.engine.Load(); e != nil {
 		return e.MaxMessage

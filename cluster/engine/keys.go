@@ -17,8 +17,8 @@ const parallelKeyReads = 16
 // Keys implements wire.Engine. In a transaction, it lists a changed variable if the variable is not empty after the transaction's
 // changes.
 //
-// For an untrusted caller, Keys lists all changed variables without reading them. Otherwise the caller could test a guessed value
-// with a write that empties the variable, and could cause many reads with one request.
+// For an untrusted caller (Engine.Untrusted), Keys lists all changed variables without reading them. Otherwise the caller could
+// test a guessed value with a write that empties the variable, and could cause many reads with one request.
 func (e *Engine) Keys(ctx context.Context, family string) ([]string, error) {
 	keys, err := e.Variables.Keys(ctx, family)
 	branch := link.BranchOf(wire.BlockOf(ctx))

@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Some writes begin with a read that decides what they write, as the update of a record does. In a transaction, such a read must
-// include all earlier commits, or the write would lose to one of those commits. The read's question (see wire.QuestionOf)
-// identifies such a read, so WebSocket clients and devices need not mark it.
+// Some writes begin with a read that decides what they write, as the update of a struct in a collection does. In a transaction,
+// such a read must include all earlier commits, or the write could be overridden by one of those commits. The read's question
+// (see wire.QuestionOf) identifies such a read, so WebSocket clients and devices need not mark it.
 
 // latestLattice is a wire.Lattice that has such writes.
 type latestLattice interface {

@@ -11,8 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file adds the requests of sessions and the changes of devices to the silo's activity log. Package api does the same for
-// visitors.
+// This file adds the requests of sessions and the changes of devices to the silo's activity log (package activity), which the
+// dashboard shows. Package api does the same for visitors.
 
 // recordRequest records a call, a write or a read. It skips reads that wait for a change.
 func (g *Guest) recordRequest(service session.Service, r *protocol.Request, reply protocol.Reply, start time.Time) {
@@ -76,6 +76,8 @@ func (d *holder) recordChanges(changes []commit.Change, result commit.Handed, fa
 	}
 }
 
+// resultOfChange returns the log's result and reason for one change of a push. answer is the ledger's answer for the change's
+// sequence, or nil. "Postponed" means that the device has to resend the change.
 func resultOfChange(c *commit.Change, answer *commit.Answered) (result, reason string) {
 	if answer == nil {
 		return "Postponed", ""

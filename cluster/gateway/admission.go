@@ -91,8 +91,8 @@ func (l *pendingConns) remove(conn *pendingConn) {
 	conn.inHost = nil
 }
 
-// sessionShare is the number of sessions that a principal keeps when the handler is full. An eighth of the limit applies if that
-// is less.
+// sessionShare is the number of sessions up to which a principal loses none when the handler is full. An eighth of
+// Config.MaxSessions applies if that is less.
 const sessionShare = 64
 
 // sessionLimiter counts the sessions of a handler.

@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file asks the rules before the silo spends work on a request. Weighing a request may decode it, so a request of more
-// than maxLightBody bytes is weighed only after a rule has admitted its sender. And a request causes an entry of the ledger
-// only if it is allowed.
+// This file asks the rules before the silo spends work on a request. Weighing a request may decode it, so a request of more than
+// maxLightBody bytes is weighed only after a rule has admitted its sender. Likewise, the silo writes to the ledger on behalf of a
+// request only after the rules have allowed it.
 //
 // An early check (wire.Asked.Early) considers only the sender, without the body. Its refusal counts only if no rule tried to read
 // the body. A request that passes is authorized again as a whole.
@@ -44,8 +44,8 @@ func (g *Guest) mayAccess(ctx context.Context, access wire.Access, asked *wire.A
 	return refusal
 }
 
-// mayCall asks the rules about a call, early or with its arguments. The grain's silo asks again. If this build lacks the method,
-// only the grain's silo asks.
+// mayCall asks the rules about a call, either as an early check or with its arguments. The grain's silo asks again. If this build
+// lacks the method, only the grain's silo asks.
 func (c *client) mayCall(ctx context.Context, r *protocol.Request, early bool) error {
 	kind := c.silo.Kinds[r.To.Kind()]
 	if kind.Grain() == nil || kind.Grain().Method(r.Method.Number) == nil {
@@ -61,8 +61,8 @@ func (c *client) mayCall(ctx context.Context, r *protocol.Request, early bool) e
 	return c.guest.mayAccess(ctx, wire.Access{Grain: r.To, Method: name}, &wire.Asked{Early: early, Kind: kind, Method: called, Args: r.Body})
 }
 
-// MayBegin returns an error if the rules refuse the visitor a grain's method or a variable, whatever the body is. A retry with an
-// idempotency key passes, because it gets the stored answer.
+// MayBegin returns an error if the rules refuse the visitor a grain's method or a variable, whatever the body is. key is the
+// request's idempotency key, or "". A retry with such a key passes, because it gets the stored answer.
 //
 // A request that passes counts against the quotas later. A refused request counts here. After a refusal, the next request goes
 // through the quotas before the rules are asked.

@@ -14,7 +14,7 @@ import (
 
 // guardedCall is the handler of ServiceCalls, and serves the calls of visitors too. Before it forwards a call, it does this:
 //
-//  1. It refuses methods that only silos may call, because the grain's silo may run a release that does not.
+//  1. It refuses methods that only silos may call, because the grain's silo may run a release that does not refuse them.
 //  2. It weighs the arguments. For large arguments it first asks the rules, because weighing costs work. It also decodes the
 //     arguments of a visitor's one-way call, because the caller would never learn that the grain rejects them.
 //  3. It counts a published event against Quota.Written.

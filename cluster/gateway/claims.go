@@ -14,8 +14,8 @@ import (
 )
 
 // The login function returns only a principal. It passes the login's claims separately, in a logins.Note in the request's
-// context. This file collects the claims, renews them when the login is checked again, and looks up the claims of an author who
-// is not connected.
+// context. This file collects the claims, renews them when the login is checked again, and looks up the claims of an author, the
+// principal who made a change that a friend pushes.
 
 // errPrefix means that web pages and administrators would know a principal by a different name than the rules do.
 var errPrefix = errors.New(`the principals of package login begin with "user:" already. Set Prefix to that, or leave it empty`)

@@ -21,8 +21,8 @@ import (
 )
 
 // Attach registers one handler for each service of a client. The session runs each request on a goroutine of its own. handle
-// decodes the request, checks its size, enters the attempt that it names, and hides parts of the reply's error (conceal.go).
-// The handlers are in calls_guard.go, variables.go, transactions.go and observers.go.
+// decodes the request, checks its size, enters the transaction attempt that it names, if any, and hides parts of the reply's
+// error (conceal.go). The handlers are in calls_guard.go, variables.go, transactions.go and observers.go.
 
 // Silo is what [Clients] need of their silo.
 type Silo struct {
@@ -43,8 +43,8 @@ type Silo struct {
 	ServeCall, ServeVariables func(ctx context.Context, request []byte) ([]byte, error)
 	// ServeRequest is ServeCall for a call that is not encoded. It may be nil.
 	ServeRequest func(ctx context.Context, request link.CallRequest) ([]byte, error)
-	// MayUse returns an error if a principal may not use the ids that begin with a number. MayAsk returns an error if it may not
-	// query their outcomes.
+	// MayUse returns an error if a principal may not use the ids that begin with the given client number, which the ledger has
+	// assigned. MayAsk returns an error if it may not query their outcomes.
 	MayUse, MayAsk func(ctx context.Context, principal string, number uint64) error
 	// MayDecide returns an error if a principal's transaction may not be submitted.
 	MayDecide func(ctx context.Context, principal string, d commit.Decision) error
@@ -107,7 +107,7 @@ func (c *Clients) Attach(g *Guest) (detach func()) {
 	return func() { c.observerProxies.leave(g) }
 }
 
-// Close ends the observers that wait for their clients to reconnect, and the copies of variables.
+// Close ends the observers that wait for their clients to reconnect, and the copies of variables that visitors share.
 func (c *Clients) Close() {
 	c.observerProxies.close()
 	c.copies.Close(fmt.Errorf("the silo is stopping. Try another: %w", wire.ErrNotExecuted))

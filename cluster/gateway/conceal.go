@@ -42,7 +42,8 @@ func (c *client) encodeConcealed(ctx context.Context, service session.Service, r
 
 	filter := f.Error
 
-	// A crdt.NoRights reveals how much a bounded counter has. Only a guest that may read the counter learns that.
+	// A crdt.NoRights reveals how far a bounded counter can still be decremented. Only a guest that may read the counter learns
+	// that.
 	if c.maySeeCounter(ctx, r, reply.Error) {
 		filter = f.OfReadable
 	} else if noRights, ok := errors.AsType[*crdt.NoRights](reply.Error); ok && c.guest.AuthorizeRead != nil {
@@ -75,14 +76,15 @@ func (c *client) traitsOf(r *protocol.Request) wire.Traits {
 	return r.Method.Traits
 }
 
-// maySeeCounter reports whether a write has failed because a bounded counter has too little, and the guest may read that counter.
+// maySeeCounter reports whether a write has failed because a bounded counter cannot be decremented that far, and the guest may
+// read that counter.
 func (c *client) maySeeCounter(ctx context.Context, r *protocol.Request, err error) bool {
 	return r.Op == protocol.Mutate && errors.As(err, new(*crdt.NoRights)) && c.guest.MayRead(ctx, wire.Reading{Variable: r.To}) == nil
 }
 
 // encodeConcealed encodes a message about a view, and conceals the details in its errors.
 func (g *viewGuest) encodeConcealed(m *exchange.Message) []byte {
-	own := *m // copied, because the sender compares the failure with the next one
+	own := *m // copied, because viewSubscription.send compares m.Failure with that of its next message
 	own.Failure, own.Denied = g.errors.Operator(m.Failure), g.errors.Text(m.Denied)
 	return own.Encode()
 }

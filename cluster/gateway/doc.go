@@ -52,6 +52,16 @@
 //   - An opening (commit.Opening) is the time from one opening of a device's database to the next. The device creates its dots
 //     under the opening's name. The ledger gives them names of its own when it applies the change.
 //   - A stale variable is one of which a device may have missed a delta. The device fetches it again.
+//   - A session opens with the node's hello, its first message. The silo answers with a welcome, or refuses the session.
+//   - A range is all keys of a family that begin with one prefix. A device may hold a range as a whole.
+//   - A digest is a summary of a device's copy of a variable, from which a replica computes what the copy lacks.
+//   - A position is the index of an entry in the ledger, unless a comment says otherwise.
+//   - A principal's share is the amount of a resource that it may use without borrowing from the pool that all principals have in
+//     common: see [Quota]. Its account (quota.Account) counts what it uses.
+//   - A client with a listening port connects to the silos' own port and needs no session. Comments also call it a client at the
+//     silos' port.
+//   - A plain request is an HTTP request to Silo.API that is not a WebSocket.
+//   - A record of a process (package record) is the hidden variable that stores what a dataflow process has written for one key.
 //   - To pace a principal is to throttle it: its work is delayed while other principals need the silo. Pacing never refuses a
 //     request.
 //
@@ -201,13 +211,14 @@
 // ms. If Authorize keeps running out of time for one variable, it delays the changes of the others once per session. Recheck
 // stops sending first, and asks the hook at the device's next fetch, because a slow hook must not prolong a permission.
 //
-// A hook that refuses only the empty Method is asked after a principal's first attempt, and not before it. The reason is that
-// programs call getters in transactions without declaring them readonly. Before such a getter runs, the silo cannot distinguish
-// it from a method that checks a guess and writes only when the guess is wrong. Rules, and hooks that look at InBlock, refuse
-// before the call.
+// A hook that refuses only an access whose Method is empty, which is a write of a grain's state in a transaction, is asked after
+// a principal's first attempt, and not before it. The reason is that programs call getters in transactions without declaring them
+// readonly. Before such a getter runs, the silo cannot distinguish it from a method that checks a guess and writes only when the
+// guess is wrong. Rules, and hooks that look at InBlock, refuse before the call.
 //
-// The silo of a session renames the session's events; the silo of the stream does not. The reason is that the session's silo
-// retries calls when a grain moves, and the name must stay the same whichever build hosts the grain.
+// The silo of a session adds the principal to the names that the session gives to PublishOnce (scopedName); the silo of the
+// stream does not. The reason is that the session's silo retries calls when a grain moves, and the name must stay the same
+// whichever build hosts the grain.
 //
 // # Memory for answers
 //

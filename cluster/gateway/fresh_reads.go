@@ -10,10 +10,10 @@ import (
 
 // A hook reads variables at the nearest replica, which may lack the latest write. That matters if the guest has just changed a
 // variable that gives it a permission, or if a recheck has just revoked a permission. So the silo remembers such variables for a
-// while, and hookContext tells package guard to read them at all replicas.
+// while, and hookContext tells package guard to read them at all replicas. That is called a fresh read.
 
 // freshReadTime is the minimum time for which hooks read a variable at all replicas after the session has changed it. By then a
-// write has propagated. If it has not, a hook that refuses is still asked again.
+// write has propagated. If it has not, package guard still repeats a refused check with fresh reads.
 const freshReadTime = 10 * time.Second
 
 // recentVariables is a set that forgets each variable after freshReadTime or somewhat later. It is a bit set of hashes, so it
@@ -21,10 +21,11 @@ const freshReadTime = 10 * time.Second
 type recentVariables struct {
 	mu                sync.Mutex
 	current, previous wire.Written
-	since             time.Time // when the current generation began
+	since             time.Time // when current was last emptied
 }
 
-// rotate rotates the generations, and so forgets old variables. The caller holds mu.
+// rotate moves current to previous once it is older than freshReadTime, and so forgets the variables of previous. The caller
+// holds mu.
 func (w *recentVariables) rotate() {
 	switch age := time.Since(w.since); {
 	case age > 2*freshReadTime:

@@ -21,9 +21,9 @@ import (
 )
 
 // Friends are devices of different principals that exchange variables without a silo. They ask a silo for grants (signed rights),
-// for statements (signed states), and to push each other's changes. friend.Notary implements that protocol. For each request,
-// serveFriends gives the Notary a friendRequest, through which it reaches the hooks, the replicas and the ledger. The methods for
-// pushes are in friends_push.go.
+// for statements (signed states), and to push each other's changes. friend.Notary implements the silo's side of that protocol.
+// For each request, serveFriends gives the Notary a friendRequest, through which it reaches the hooks, the replicas and the
+// ledger. The methods for pushes are in friends_push.go.
 //
 // A request has Scopes, Wants and Units. A scope is a variable or a prefix for which the device wants a grant. A want is a
 // variable of which it wants a statement. A unit is a friend's signed change or group. A friend.Refusal is final. After any other
@@ -162,13 +162,14 @@ func (o *friendRequest) CatchUp() error { return o.config.CatchUp(o.ctx) }
 
 func (o *friendRequest) Lineage(position uint64) grant.Lineage { return o.config.Lineage(position) }
 
-// Grouped returns the grouped kinds.
+// Grouped returns the kinds of variables that some group has changed, as an encoded device.Kinds.
 func (o *friendRequest) Grouped() string {
 	kinds, _ := o.holds.advanceCut()
 	return string(kinds)
 }
 
-// Receipts returns the ledger's receipts for a tag, and charges the work.
+// Receipts returns the ledger's receipts for the variable that tag, a hash of its name, stands for. It charges the work to the
+// principal's quota.
 func (o *friendRequest) Receipts(tag commit.Tag) []commit.Owned {
 	all := o.config.Ledger.Receipts(tag)
 	o.guest.sessionQuota.chargeValidation(len(all))
@@ -251,7 +252,7 @@ func (o *friendRequest) rights(ctx context.Context, s grant.Scope) (write bool, 
 }
 
 // State returns a variable that the device may read, as of a position of the ledger or later. The result past holds the encoded
-// marks of that state: first the ledger's mark, then the marks of the silos that the state came from.
+// marks of that state: first the ledger's mark, then the marks of the silos whose replicas supplied the state.
 func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, err error) {
 	ctx, cancel := context.WithTimeout(o.ctx, hookTimeout)
 	defer cancel()
@@ -340,7 +341,8 @@ func (o *friendRequest) readState(ctx context.Context, c variablehost.Comparison
 	return o.joinPieces(c.Variable, pieces)
 }
 
-// joinPieces joins pieces into one state. It returns nil if that state is empty.
+// joinPieces joins the pieces in which a replica has sent a state, and any further deltas, into one state. It returns nil if that
+// state is empty.
 func (o *friendRequest) joinPieces(id wire.ID, pieces [][]byte) ([]byte, error) {
 	state := o.holds.config.Kinds[id.Kind()].Variable().Lattice.New()
 	for _, piece := range pieces {

@@ -54,8 +54,8 @@ func (o *friendRequest) Vet(p *friend.Opened) error {
 	return nil
 }
 
-// Renamed renames the dots that an operation has observed. It returns the operation unchanged if the variable's lattice has no
-// method Renamed.
+// Renamed replaces the dots that an operation refers to by those that renaming gives for them. It returns the operation unchanged
+// if the variable's lattice has no method Renamed.
 func (o *friendRequest) Renamed(id wire.ID, op []byte, renaming crdt.Renaming) ([]byte, error) {
 	type renamer interface {
 		Renamed(op []byte, renaming crdt.Renaming) ([]byte, error)
@@ -68,7 +68,7 @@ func (o *friendRequest) Renamed(id wire.ID, op []byte, renaming crdt.Renaming) (
 	return op, nil
 }
 
-// stoppedSequences records why sequences were stopped in a push that a friend carries.
+// stoppedSequences records the sequences of which a carried push accepts no more changes, each with the reason.
 type stoppedSequences map[commit.Sequence]error
 
 // stop stops the sequences of the given changes. A sequence that is already stopped keeps its reason.
@@ -128,8 +128,8 @@ func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped m
 		}
 	}()
 
-	// Shared tells the ledger that other devices may have built on these changes. Open stays zero: only the author knows which
-	// receipts it no longer needs.
+	// The field Shared tells the ledger that other devices may have built on these changes. The field Open stays zero: only the
+	// author knows which receipts it no longer needs.
 	push := commit.HandIn{Device: changes[0].Opening.Device, Shared: true, Changes: slices.Clone(changes)}
 
 	// This holder stands for the author, and holds nothing. With stoppedSequences set, holder.append leaves refused changes out

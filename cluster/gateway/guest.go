@@ -40,7 +40,7 @@ type Guest struct {
 	sessionQuota *sessionQuota    // nil: it has no quota
 	written      recentVariables  // the variables that the guest changed recently
 	rechecked    *recentVariables // Host.rechecked; it may be nil
-	keepsMarks   bool             // the guest is a device that keeps marks
+	keepsMarks   bool             // the guest is a device that has sent marks in its hello, and gets new ones (marks.go)
 	restoreEpoch uint64           // the ledger's restore epoch that was sent in the welcome
 }
 
@@ -76,8 +76,8 @@ func (g *Guest) MayRead(ctx context.Context, r wire.Reading) error {
 	return wire.Denied(r, g.AuthorizeRead(g.hookContext(ctx, about), r))
 }
 
-// receiptReason is reasonOf for the receipt of a change. The ledger keeps receipts for a long time, so the text omits the
-// principal.
+// receiptReason is reasonOf for the reason that the ledger stores in a refused change's receipt. The ledger keeps receipts for a
+// long time, so the text omits the principal.
 func receiptReason(err error) string {
 	if d, ok := errors.AsType[*wire.Denial](err); ok {
 		err = d.Why

@@ -39,11 +39,12 @@ type Config struct {
 	// RefuseAnonymous refuses a session whose principal is empty. Hooks cannot distinguish such a session from a client without a
 	// certificate.
 	RefuseAnonymous bool
-	// Prefix, such as "user:", is put before each principal, so that no session has the name of a certificate. A prefix also
-	// refuses the empty principal. A device that has connected before the prefix was set then belongs to a different principal.
+	// Prefix, such as "user:", is put before each principal, so that no session's principal equals that of a silo or a client
+	// with a certificate. A prefix also refuses the empty principal. A device that has connected before the prefix was set then
+	// belongs to a different principal.
 	Prefix string
-	// Reserved lists principals that no session may have. Use it for the names of certificates if it is too late to introduce a
-	// Prefix.
+	// Reserved lists principals that no session may have. Use it for the principals of such certificates if it is too late to
+	// introduce a Prefix.
 	Reserved []string
 
 	// NoBlocks refuses the transactions that sessions begin. Grains that sessions call can still begin their own.
@@ -65,7 +66,7 @@ type Handler struct {
 	logger    *slog.Logger
 	configErr error // what is wrong with the arguments of NewHandler
 
-	errors atomic.Pointer[conceal.Filter] // the filter of the last host, because requests may end while the silo shuts down
+	errors atomic.Pointer[conceal.Filter] // the last host's filter; kept, because requests may end while the silo shuts down
 
 	pendingConns   pendingConns
 	sessionLimiter sessionLimiter
@@ -303,7 +304,7 @@ func (l *login) reconfirmPeriodically(g *Guest) {
 
 		if err := l.confirm(g); err != nil {
 			refused, _ := err.(*session.Refused)
-			// Peers revokes the principal's tickets if a login that has a ticket was refused.
+			// The part Peers reads this flag. It revokes the principal's tickets if a login that has a ticket was refused.
 			g.loginRefused.Store(refused != nil && refused.Reason == session.Denied)
 			g.Session.Close(err)
 		} else if sessionCtx.Err() == nil {

@@ -26,8 +26,8 @@ import (
 // again.
 //
 // No change is lost between the fetch and the novelties, because a hold starts to receive novelties before the replica compares
-// (applyVerdict, then Interests.Lacks). The device may get a change twice, which does no harm. Answers to fetches have the class
-// session.Bulk, so a flush, which has the class Changes, may overtake them.
+// (applyVerdict, then Interests.Lacks). The device may get a change twice, which does no harm. A message's class is its priority.
+// Answers to fetches have the class session.Bulk, so a flush, which has the more urgent class Changes, may overtake them.
 //
 // "The lock" is Holds.mu, here and in the other holds*.go files.
 
@@ -60,7 +60,8 @@ type HoldsConfig struct {
 	Became func(commit.Owner, wire.ID, crdt.Run, func(crdt.Run)) error
 	// Propose appends an entry to the ledger, and returns its result.
 	Propose func(ctx context.Context, entry []byte) ([]byte, error)
-	// Tombstone returns the tombstone of a device, as of a position of the ledger or later.
+	// Tombstone returns what the ledger still knows about the openings of a device that it has forgotten, as of a position of the
+	// ledger or later.
 	Tombstone func(ctx context.Context, owner commit.Owner, device, pos uint64) (commit.Tombstone, error)
 	// Mark returns the mark of the position of a push, or of the silo's replica of the ledger if pos is 0. Judge compares the
 	// cluster's state with the marks that a device has seen. Without both functions, devices know a cluster only by its id.
@@ -107,7 +108,7 @@ type holder struct {
 	backlogBytes int                          // of the deltas in backlog
 	flushing     bool                         // a goroutine runs flush
 	flushedMarks []device.Mark                // the marks of silos' variables that were sent last; only flush uses it
-	records      map[wire.ID][]wire.ID        // the variables that the records of processes name
+	records      map[wire.ID][]wire.ID        // for each record of a process that the device holds, the variables that it names
 
 	// See holds_cut.go.
 	grouped      device.Kinds             // the grouped kinds that were last sent to the device
@@ -119,7 +120,7 @@ type holder struct {
 
 	pushStart  time.Time         // when the current push began; only that push uses it
 	leftOut    map[wire.ID]error // why the current push accepts no more changes of a variable; only that push uses it
-	admitCount uint              // counts the calls of admit; only the current push uses it
+	admitCount uint              // counts the calls of admit, which rotates its order by it; only the current push uses it
 
 	awaitsBulletin   atomic.Bool      // the device has friends, and must be notified of the next revocation
 	stoppedSequences stoppedSequences // nil, unless the holder only represents the author of changes that a friend pushes
@@ -427,7 +428,8 @@ func (d *holder) serveVariable(f *device.Fetch, w device.Want, verdict error, su
 		h.dropUnheld(id)
 	}()
 
-	// The ledger's deltas up to fedPos may have been sent before this hold began, so the replica must have applied them.
+	// The silo also forwards the ledger's deltas to devices itself (holds_cut.go), so far up to the position fedPos. This hold
+	// may have missed them, so the replica must have applied them.
 	_, fedPos := h.advanceCut()
 	c := variablehost.Comparison{Variable: id, Hash: w.Hash, Digest: w.Digest, After: max(f.After, fedPos)}
 	if w.Summarise {
@@ -435,8 +437,8 @@ func (d *holder) serveVariable(f *device.Fetch, w device.Want, verdict error, su
 	}
 
 	pieces, err := h.interests.Lacks(ctx, c)
-	// A large variable waits for the device's lock, a token of the principal and a token of the silo. Then the replica is asked
-	// again.
+	// A large variable waits for d.largeMu, and for a token from the principal's semaphore and one from the silo's. Then the
+	// replica is asked again.
 	if errors.Is(err, variablehost.ErrLarge) {
 		d.largeMu.Lock()
 		defer d.largeMu.Unlock()

@@ -15,9 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file asks AuthorizeRead whether a device may hold a variable: at each fetch, for each key that is announced under a
-// prefix, and again at intervals of Guest.Every (reauthorize). Hooks are called without Holds.mu. A refusal makes the device
-// delete its copy. A hook that is undecided only makes the device fetch again.
+// This file asks AuthorizeRead whether a device may hold a variable: at each fetch, for each key of a held range that the silo
+// reports to the device, and again at intervals of Guest.Every (reauthorize). Hooks are called without Holds.mu. A refusal makes
+// the device delete its copy. A hook that is undecided only makes the device fetch again.
 //
 // A record is the built-in variable in which a dataflow process records what it has written. It names other variables, so reading
 // it requires permission to read them.
@@ -180,8 +180,8 @@ func (d *holder) reauthorize() {
 	defer h.mu.Unlock()
 
 	if !d.detached {
-		// The permission for a prefix is checked when it is listed. Confirmed tells the device that it may keep everything that
-		// was not revoked.
+		// The permission for a prefix is checked when its keys are listed, which relistAll schedules. Confirmed tells the device
+		// that it may keep everything that was not revoked.
 		d.relistAll()
 		d.backlog.Confirmed = true
 		d.flushSoon()

@@ -17,11 +17,12 @@ import (
 
 // This file makes sure that a device never shows a part of a group. Replicas apply a group variable by variable, each at its own
 // time, so their novelties alone would show parts. But every silo has a replica of the ledger. So from the cluster's first group
-// on, the silo feeds devices the ledger's deltas itself, entry by entry. Each flush ends with a cut (device.Cut): the position up
-// to which the device was sent all groups completely.
+// on, the silo sends devices the ledger's deltas itself, entry by entry. This is called feeding them. Each flush ends with a cut
+// (device.Cut): the position up to which the device was sent all groups completely.
 //
 // A variable's replica may be ahead of this silo's ledger. If groups change that kind of variable, its novelty therefore waits
-// until the ledger has caught up (releaseDeferred). The rest of any group in the novelty is queued by then.
+// until this silo's ledger has caught up with the leader (releaseDeferred). Such a novelty is called deferred. If the novelty is
+// a part of a group, the ledger's deltas for the rest of that group are in the devices' backlogs by then.
 
 const (
 	// catchUpTimeout is how long catching up may take. Devices ask again after that.
@@ -34,7 +35,8 @@ const (
 
 // CutsConfig is what sending whole groups requires of a silo.
 type CutsConfig struct {
-	// Feed is the method Feed of the silo's commit.Ledger, bound to the record that lists the grouped kinds.
+	// Feed is the method Feed of the silo's commit.Ledger, which calls tell for each entry that the ledger applies. It is bound
+	// to the ledger's record that lists the grouped kinds.
 	Feed func(tell func(commit.Fed)) (cancel func())
 	// Announce adds a kind to that record. It returns when all live silos have applied the addition.
 	Announce func(ctx context.Context, kind string) error
@@ -57,7 +59,7 @@ type cuts struct {
 	// Holds.mu guards the rest.
 	current device.Cut      // the cut that the next flush sends to its device
 	pos     uint64          // position of the last queued entry; a new hold needs a replica that has reached it
-	fed     map[uint64]bool // fingerprints of the last deltas, which replicas will send again
+	fed     map[uint64]bool // hashes of the recently fed deltas, which replicas will send again as novelties
 
 	deferred      []commit.Delta // novelties that wait for the ledger
 	deferredBytes int
@@ -353,8 +355,8 @@ func (f *heldPrefix) announceAtFlush(key string) {
 	}
 }
 
-// announceNewKeys announces keys to the device before their cut is sent. If that fails, the device has to list the prefix again
-// before it advances to that cut.
+// announceNewKeys sends the device the names of new keys before their cut is sent. If that fails, the device has to list the
+// prefix again before it advances to that cut.
 func (f *heldPrefix) announceNewKeys(n *newKeys) {
 	d := f.holder
 	if n.missed || f.announceKeys(d.guest.Session.Context(), slices.Sorted(maps.Keys(n.keys))) != nil {

@@ -5,7 +5,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// hold is a variable that a device has asked for. A silo has one for each key of each device, so the struct is kept small.
+// hold is the silo's record of one variable that one device has fetched. A silo has one for each key of each device, so the
+// struct is kept small.
 type hold struct {
 	id           wire.ID
 	holder       *holder

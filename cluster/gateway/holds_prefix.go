@@ -16,9 +16,10 @@ import (
 )
 
 // A device may hold a range: all keys of a family that begin with a prefix. The silo sends only the names of keys, and the device
-// fetches each like any variable (holds.go). The silo first lists all keys of the prefix. After that it announces each key that
-// changes, if the device may read it and does not hold it yet. Whenever names may have been missed, it lists the prefix again.
-// One goroutine per device does this work (listRounds). "The lock" is Holds.mu.
+// fetches each like any variable (holds.go). The silo first lists all keys of the prefix. After that it announces (sends the name
+// of) each key that changes, if the device may read it and does not hold it yet. Whenever names may have been missed, it lists
+// the prefix again. One goroutine per device does this work in rounds, each of which serves all prefixes that have something to
+// send (listRounds). "The lock" is Holds.mu.
 
 const (
 	// maxChangedKeys is how many changed keys may wait for one prefix of one device. Beyond that, the prefix is listed again.
@@ -37,7 +38,7 @@ type heldPrefix struct {
 	device.Follow
 	holder *holder
 
-	allowed     bool                // it is in Holds.heldPrefixes, and counts as a reader
+	allowed     bool                // it is in Holds.heldPrefixes, and counts against Quota.Readers
 	stale       bool                // it must be listed again
 	changedKeys map[string]struct{} // changed keys that have not been announced to the device yet
 	retry       *time.Timer
@@ -283,8 +284,9 @@ func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 
-	// The ledger's deltas up to fedPos may have been sent before resume. So only silos that have applied them may answer. For a
-	// type that keeps its removals, the list has the emptied keys too.
+	// The silo has forwarded the ledger's deltas up to the position fedPos (holds_cut.go), perhaps before resume. So only silos
+	// that have applied them may answer. For a type whose state remembers removals, such as RWSet, the list has the emptied keys
+	// too.
 	_, fedPos := d.holds.advanceCut()
 	keys, err := d.holds.interests.KeysUnder(ctx, f.Prefix, maxHeld, fedPos, device.KeepsRemovals(k.Lattice.New()))
 	if err == nil {
@@ -338,7 +340,8 @@ func (f *heldPrefix) announceKeys(ctx context.Context, keys []string) (undecided
 // errUndecidedKey replaces the hook's error, which would reveal the key.
 var errUndecidedKey = errors.New("authorization has not decided about one of its keys")
 
-// chargeAndWait charges work that no request has paid for, and waits for the principal's next turn.
+// chargeAndWait charges the principal for work that is not charged as part of a request, and waits for as long as pacing
+// requires. Work is measured in bytes: see quota_session.go.
 func (s *sessionQuota) chargeAndWait(ctx context.Context, work int) {
 	if s != nil && work > 0 {
 		s.await(ctx, s.account.Work(int64(work), time.Now()))

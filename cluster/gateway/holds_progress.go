@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// The silo sends only maxLarge large variables at a time. So a device that is sent one must read minProgressBytes bytes per
-// progressInterval, which is about 17 kbit/s.
+// The silo sends only maxLarge large variables at a time: those for which a replica has returned variablehost.ErrLarge. So a
+// device that is sent one must read minProgressBytes bytes per progressInterval, which is about 17 kbit/s.
 const (
 	progressInterval = time.Minute
 	minProgressBytes = 128 << 10

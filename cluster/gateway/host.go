@@ -37,7 +37,7 @@ type Host struct {
 	Keys *idempotency.Store
 	// Errors hides the parts of errors that no session may see. Default: nothing is hidden.
 	Errors *conceal.Filter
-	// Logins is told that a login has claims. It may be nil.
+	// Logins is notified (NoteClaims) when a login function returns claims. It may be nil.
 	Logins *logins.Registry
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
@@ -46,7 +46,7 @@ type Host struct {
 	// KeepWorkers serves the calls of visitors on goroutines that are reused until Close.
 	KeepWorkers bool
 
-	lightCallCount atomic.Int64 // the number of calls whose weight no quota counts: see maxLightCalls
+	lightCallCount atomic.Int64 // the visitors' small calls in progress whose memory no quota counts: see maxLightCalls
 
 	mu        sync.Mutex
 	closed    bool
@@ -75,7 +75,7 @@ type checkedLogin struct {
 	principal      string
 	claims         *wire.Claims
 	config         Config
-	seen           string // session.Hello.Seen
+	seen           string // the encoded marks from the node's hello (session.Hello.Seen)
 	revocations    uint64 // Host.revocationCount before the check
 	sessionLimiter *sessionLimiter
 }

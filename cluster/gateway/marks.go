@@ -15,13 +15,13 @@ import (
 
 // A cluster can go back in time, for instance when it is restored from a backup. A device that has seen the lost changes must not
 // continue as if nothing had happened. So messages to a device carry marks (device.Mark), which identify states of the ledger and
-// of the silos' variables. The device sends the marks that it has seen (device.Past) in each hello. The silo's verdict tells the
-// device whether the cluster still has all those states. A verdict above device.Same means that it does not: the cluster went
-// back, was restored, or is a different cluster.
+// of the silos' variables. The device sends the marks that it has seen (device.Past) in each hello. The silo's verdict (a
+// device.Verdict, unrelated to the verdict of a hook) tells the device whether the cluster still has all those states. A verdict
+// above device.Same means that it does not: the cluster went back, was restored, or is a different cluster.
 //
 // Writes outside of transactions do not go through the ledger, so each silo has marks of its own. "Store" here means the
-// variables in one silo's data directory. In the mark of a store, the epoch (Era) is an incarnation of the silo, and the position
-// counts its syncs to disk. config.Mark(0) is the ledger's current mark.
+// variables in one silo's data directory. In the mark of a store, the field Era is not a restore epoch but an incarnation of the
+// silo, and the position counts its syncs to disk. config.Mark(0) is the ledger's current mark.
 
 // checkMarksTimeout is how long a verdict may take. It requires a majority if the silo's replica of the ledger is behind the device.
 const checkMarksTimeout = 5 * time.Second

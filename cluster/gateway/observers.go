@@ -12,16 +12,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Grains cannot reach a client that has no listening port. So for each observer of such a client, the silo registers a proxy: an
-// observer of its own that forwards each call over the session. The client passes the proxy's reference to grains. Proxies
-// outlive their session by resumeTimeout, and the client's next session takes them over by presenting their key. Package remote
-// has the client's side.
+// An observer is an object of a client that grains can call. Grains cannot reach a client that has no listening port. So for each
+// observer of such a client, the silo registers a proxy: an observer of its own that forwards each call over the session. The
+// client passes the proxy's reference to grains. Proxies outlive their session by resumeTimeout, and the client's next session
+// takes them over by presenting the key that it chose for them (resumeKey). Package remote has the client's side.
 
 const (
 	// maxObservers bounds the observers of one guest.
 	maxObservers = 1024
 	// resumeTimeout is how long observers outlive their session. Clients with a listening port may be unresponsive for the same
-	// time.
+	// time before they lose their observers.
 	resumeTimeout = 10 * time.Second
 	// maxResumeKey bounds the key of a guest's observers, in bytes.
 	maxResumeKey = 64

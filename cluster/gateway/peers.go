@@ -17,9 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Tickets are derived from the cluster's key, the principal, its epoch and the day, so every silo issues the same tickets and
-// stores none. A new epoch revokes all tickets of a principal. The silo remembers which sessions have asked for a ticket, to tell
-// them when it is revoked (renew). peers_signal.go forwards the signals.
+// Tickets are derived from the cluster's key, the principal, its epoch (Peers.Epoch, unrelated to restore epochs) and the day, so
+// every silo issues the same tickets and stores none. A new epoch revokes all tickets of a principal. The silo remembers which
+// sessions have asked for a ticket, to tell them when it is revoked (renew). peers_signal.go forwards the signals.
 
 // Peers is the [Part] by which the devices of one principal find and trust each other. It issues tickets and forwards signals. A
 // guest without a principal gets neither: all such guests would be peers.

@@ -62,8 +62,8 @@ func (d *holder) servePush(push *commit.HandIn, withTombstone bool) {
 	d.send(session.Changes, &answer)
 }
 
-// tombstone returns what the ledger still knows of the device's forgotten openings, as of pos or later: how many changes of each
-// sequence it had counted.
+// tombstone returns what the ledger still knows of the device's openings whose receipts it has dropped, as of the position pos or
+// later: how many changes of each sequence it had counted.
 func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 	if d.holds.config.Tombstone == nil {
 		return nil, nil
@@ -85,8 +85,8 @@ func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 //
 //  1. Remove the changes that a quota delays.
 //  2. Weigh the light changes. A large change is weighed only when a rule looks at it or allows it.
-//  3. Ask the hook about the first change of each variable (authorize). An error in verdicts applies to all changes of that
-//     variable.
+//  3. Ask the hook about the first change of each variable (authorize). An error in pushAuth.verdicts applies to all changes of
+//     that variable.
 //  4. Go through the changes in order, and collect them for an entry. If the hook of a change has read a variable that the
 //     collected changes write, those changes go to the ledger first (appendEntry). So one push may need several entries.
 func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit.Handed, err error) {
@@ -170,7 +170,7 @@ func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit
 		c.Refusal = 0
 		c.Reason = ""
 		switch {
-		case abandoned[c.Sequence()] || errors.Is(verdict, errDropped): // earlier releases cannot read a new cause
+		case abandoned[c.Sequence()] || errors.Is(verdict, errDropped): // CauseInvalid, because earlier releases could not read a new commit.Cause
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrDropped.Error()
 		case weighErrs[i] != nil && (verdict == nil || isRefusal(verdict)):
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, wire.WithoutFate(weighErrs[i].Error())
@@ -270,7 +270,7 @@ func (d *holder) append(ctx context.Context, push commit.HandIn) (result commit.
 }
 
 // mergeResults merges next, the ledger's answer to a later entry of the same push, into total. Each sequence keeps a single
-// answer. If an earlier entry has stopped the sequence, that answer stands.
+// answer. If an earlier entry has stopped accepting the sequence's changes (Stop), that answer stands.
 func mergeResults(total *commit.Handed, next commit.Handed) {
 	total.Pos, total.Newest, total.Deltas = max(total.Pos, next.Pos), max(total.Newest, next.Newest), append(total.Deltas, next.Deltas...)
 	earlier := len(total.Sequences)

@@ -13,12 +13,12 @@ import (
 )
 
 // Whether an operation is valid may depend on the state of its variable, which the replicas have. So before each entry of a push,
-// the silo checks the changes against that state (variablehost.Host.AdmitChanges). This is the last step before the ledger, and runs
-// on the push's goroutine.
+// the silo checks the changes against that state (variablehost.Host.AdmitChanges). This check is called admitting the changes. It
+// is the last step before the ledger, and runs on the push's goroutine.
 //
 // AdmitChanges corrects a change in place, or sets its Refusal. CauseLater in that field means that AdmitChanges stopped before
-// the change. An error makes all changes of the variable wait. AdmitChanges also returns the work that it did, and one entry may
-// use up to variablehost.MaxWork.
+// the change. An error makes all changes of the variable wait. AdmitChanges also returns the cost of its checks
+// (crdt.Admission.Work), and one entry may use up to variablehost.MaxWork.
 
 // admitTimeout is how long one entry waits for replicas on other silos. Changes that need no such replica proceed after that
 // time.
@@ -97,7 +97,7 @@ func (d *holder) admit(ctx context.Context, push *commit.HandIn) (postponedAnswe
 	}
 
 	for _, id := range order {
-		if waitReasons[id] != nil { // a hook that reads this variable must not refuse the changes that follow
+		if waitReasons[id] != nil { // so that a change whose hook reads this variable waits too (push_postponed.go)
 			d.postponed.record(id, true)
 		}
 	}

@@ -23,8 +23,8 @@ import (
 // variable moves to the background, so that the device's other changes can proceed.
 
 const (
-	// authorizeBudget is how long one push keeps starting calls of Authorize for further variables. The same time applies again
-	// to further changes of those variables. The remaining changes have to wait.
+	// authorizeBudget is how long one push keeps starting calls of Authorize for further variables. After these first calls, the
+	// push has the same time again for calls about further changes of those variables. The remaining changes have to wait.
 	authorizeBudget = time.Second
 	// maxSlowChecks limits the number of variables per device for which Authorize is called in the background.
 	maxSlowChecks = 64
@@ -140,7 +140,7 @@ func (a *pushAuth) readsUncommitted(result authResult) bool {
 	return slices.ContainsFunc(result.reads, func(id wire.ID) bool { return a.changed[id] })
 }
 
-// dependsOnUncommitted reports whether the earlier changes have to be committed before c is authorized.
+// dependsOnUncommitted reports whether the push's earlier changes have to go to the ledger before c is authorized.
 func (a *pushAuth) dependsOnUncommitted(ctx context.Context, c *commit.Change) bool {
 	return a.readsUncommitted(a.resultFor(ctx, c))
 }

@@ -24,7 +24,8 @@ import (
 // A group takes effect completely or not at all. A refused group goes to the ledger without its operations, so that its sequences
 // can continue. A refused single change does not reach the ledger on this path: it ends the push, and the device resends it.
 
-// maxGroupWork bounds the crdt.Admission.Work of one group, because a group cannot be continued in the next push.
+// maxGroupWork bounds the cost of the replicas' checks of one group (crdt.Admission.Work), because a group cannot be continued in
+// the next push.
 const maxGroupWork = 16 * variablehost.MaxWork
 
 // refusal is the verdict on a group that must have no effect. Any other error makes it wait.
@@ -43,7 +44,7 @@ type orderedPush struct {
 	*holder
 	entry     commit.HandIn                     // the accepted changes that have not gone to the ledger yet
 	changed   map[wire.ID]bool                  // the variables that entry changes
-	inserted  map[wire.ID]variablehost.Inserted // what entry inserts into each variable
+	inserted  map[wire.ID]variablehost.Inserted // by variable, the text or list elements that entry inserts
 	result    commit.Handed                     // the ledger's answers so far
 	overQuota map[wire.ID]error                 // the variables whose changes a quota delays
 	work      int                               // the cost of the replicas' checks so far
@@ -108,8 +109,8 @@ func sizeOf(unit []commit.Change) (bytes int) {
 	return bytes
 }
 
-// strip removes everything but the names from the changes. Each change is marked as refused, so that it has no effect regardless
-// of the other changes in the entry.
+// strip removes the operations from the changes, and keeps what identifies them. Each change is marked as refused, so that it has
+// no effect regardless of the other changes in the entry.
 func strip(unit []commit.Change) {
 	for i := range unit {
 		unit[i].Op = nil
@@ -159,7 +160,7 @@ func (o *orderedPush) checkUnit(ctx context.Context, unit []commit.Change) error
 		}
 	}
 
-	if !commit.Whole(unit) { // the ledger only answers with its receipts
+	if !commit.Whole(unit) { // such a group has no effect: the ledger only answers with its receipts
 		return &refusal{commit.CauseInvalid, "a part of its group is missing"}
 	}
 

@@ -11,8 +11,9 @@ import (
 
 // A change may be allowed only because of an earlier change of another variable: a user joins a board, and then writes to it. If
 // the earlier change has to wait, the hook does not see it, and would refuse the later change permanently. So the silo remembers
-// for each device which variables have changes that wait. pushAuth.verdictFor turns a refusal into a wait if the hook has read
-// such a variable.
+// for each device which variables have changes that wait: changes that a push has left out, and that the device will resend. Such
+// a variable is called waiting, or postponed. pushAuth.verdictFor turns a refusal into a wait if the hook has read such a
+// variable.
 
 const (
 	// maxPostponed bounds the waiting variables that the silo remembers for one device.
@@ -31,7 +32,7 @@ const (
 // made them. Only the push in progress uses this type, so it has no lock.
 type postponed struct {
 	all  map[wire.ID]postponement
-	last uint64 // the order of the newest entry
+	last uint64 // the value of postponement.order in the newest entry
 	// lastCarried is when the device last pushed new carried changes, which are changes that another device made.
 	lastCarried time.Time
 }

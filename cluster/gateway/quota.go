@@ -16,9 +16,10 @@ import (
 
 // Quota limits the resources that the sessions of one principal use on one silo. The zero value works.
 //
-// A positive field is a strict limit, and a negative one turns the limit off. With zero, the principal has the share that the
-// field's comment states. Beyond its share it borrows from a spare pool that all principals have in common. A request that
-// exceeds a quota gets a *grains.OverQuota. Changes of a device wait on the device.
+// A positive field is a strict limit, and a negative one turns the limit off. With zero, the principal has a share, an amount
+// that it can always use, which the field's comment states. Beyond its share it borrows from a spare pool that all principals
+// have in common, whose size is stated as "Spare". In the fields' comments, "it" is the principal. A request that exceeds a quota
+// gets a *grains.OverQuota. Changes of a device wait on the device.
 type Quota struct {
 	// Sessions bounds its sessions. Share: 64. The principal borrows until the handler is full, and then loses sessions to other
 	// principals.
@@ -50,8 +51,8 @@ type Quota struct {
 	Readers int
 	// Held bounds the variables that its devices hold. Share: 65,536. Spare: 2,097,152.
 	Held int
-	// Entries bounds how often per minute it gets a number for its ids, or asks for an outcome. Each is an entry of the ledger.
-	// Share: 12,000. Spare: none.
+	// Entries bounds how often per minute it gets a client number, with which the ids of its calls and transactions begin, or
+	// asks for the outcome of such an id. Each is an entry of the ledger. Share: 12,000. Spare: none.
 	//
 	// One session gets 10 numbers per second.
 	Entries int

@@ -17,7 +17,8 @@ import (
 // This file charges everything that a session does to the account of its principal (package quota). The session calls a
 // sessionQuota as its session.Meter and session.Budget; a Visitor calls it directly. There are two mechanisms. A limit refuses a
 // request with a *wire.OverQuota. Pacing only delays, and only while other principals compete: work, counted in bytes, waits for
-// its turn (quota.Turn), and a request waits for one of a few permits (quota.Place).
+// its turn, the time at which it may proceed (quota.Turn, unrelated to the turn of a grain), and a request waits for one of a few
+// permits (quota.Place).
 //
 // Account.Begin gives a request a permit only if it must be paced. The request waits for the permit and then for its turn, and
 // runs. It releases the permit when it ends, or after Place.Time if that is sooner. The size of the answer is known only
@@ -33,7 +34,8 @@ const (
 	ticketWork    = 3 * quota.Unit // a ticket requires a request to the leader
 	// A list of keys is collected from all silos. Each of its bytes counts keyWeight times.
 	keyWeight = 32
-	// A fetch or a push names a variable in few bytes. So each of its first syncBytes bytes counts syncWeight times.
+	// A fetch or a push needs few bytes for each variable that it causes work for. So each of its first syncBytes bytes counts
+	// syncWeight times.
 	syncBytes, syncWeight = 32 << 10, 96
 )
 
@@ -47,7 +49,8 @@ const readPermitTime = 250 * time.Millisecond
 // longer.
 const pacePollInterval = 100 * time.Millisecond
 
-// A session needs one number for its ids. It gets another number every numberInterval, in bursts of up to numberBurst.
+// A session needs one client number from the ledger, with which its ids begin. It gets another number every numberInterval, in
+// bursts of up to numberBurst.
 const numberInterval, numberBurst = 100 * time.Millisecond, 64
 
 // sessionQuota connects one session with the account of its principal. A nil sessionQuota imposes no limits.
@@ -302,7 +305,7 @@ func (s *sessionQuota) spend(op protocol.Op, bytes int, now time.Time) *wire.Ove
 }
 
 // classify returns which resource a request counts against, without decoding all of it. For variables and the ledger it also
-// returns the Op, the same as protocol.DecodeRequest would. A read that waits for a change counts as a reader.
+// returns the Op, the same as protocol.DecodeRequest would. A read that waits for a change counts against Quota.Readers.
 func classify(service session.Service, b []byte) (kind quota.Resource, op protocol.Op) {
 	// The numbers of the fields Op and Tail of protocol.Request.
 	const opField, tailField = 1, 19

@@ -89,8 +89,8 @@ func (rc *Reception) Visit(r *http.Request) (_ *Visitor, done func(), _ error) {
 		v.used = true
 	}
 
-	// A Revoke has happened while the login was checked. The shared visitor may be newer than the revocation, and so would still
-	// serve.
+	// A Revoke has happened while the login was checked. The shared visitor may have been created after the Revoke, which then
+	// has not closed it.
 	if host.revokedSince(checked) {
 		done()
 		return nil, nil, errUnavailable

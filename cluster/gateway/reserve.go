@@ -11,8 +11,8 @@ import (
 )
 
 // A small request may have a large answer. So the handlers of calls and reads reserve memory in the session before they fetch the
-// answer, and wait while the client has not read earlier answers: see session.Reserve. A read reserves for each request to a
-// replica. A call reserves by the size of its method's recent results.
+// answer, and wait while the client has not read earlier answers: see session.Reserve. A read reserves memory for each request
+// that it sends to a replica. A call reserves as much as the size of its method's recent results.
 
 // refuseKey is the context key of a read's context.CancelCauseFunc. withReservation calls the function when there is no memory
 // for a replica's reply.

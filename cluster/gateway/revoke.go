@@ -37,7 +37,7 @@ func (h *Host) revocationCount() uint64 {
 	return h.revoked.count
 }
 
-// revokedSince reports whether a principal was revoked after a count.
+// revokedSince reports whether a principal was revoked since r.count had the given value.
 func (r *revocations) revokedSince(principal string, count uint64) bool {
 	return max(r.last[HashOf(principal)], r.last[allPrincipals]) > count
 }
@@ -100,7 +100,8 @@ func (h *Host) endSessions(hashes map[uint64]bool, isRevoked func(principal stri
 	}
 }
 
-// RenewTickets makes the devices of a principal get a new ticket, and makes all devices with friends fetch the new revocations.
+// RenewTickets makes the devices of a principal get a new ticket for peers, and makes all devices with friends fetch the new
+// bulletin of revoked grants.
 func (h *Host) RenewTickets(principal string) {
 	for _, p := range h.Parts {
 		switch part := p.(type) {
@@ -116,7 +117,7 @@ func (h *Host) RenewTickets(principal string) {
 // a view. The part sends no later change to a guest before the hook was asked again.
 func (h *Host) Recheck(id wire.ID) {
 	// For a while, hooks for these variables and views read all replicas (fresh_reads.go), and so see the change that revoked the
-	// permission. The name of a group stands for its whole view too.
+	// permission. If id names a group, the rows of one key of a view, this applies to the whole view too.
 	view, _ := wire.SplitGroup(id.Kind())
 	h.rechecked.addAll(wire.WrittenOf(id) | wire.WrittenOf(wire.NewID(view, "")))
 
@@ -141,7 +142,8 @@ func (h *Host) Recheck(id wire.ID) {
 // HashedID holds the HashOf of the kind and of the key of a variable or a view.
 type HashedID struct{ Kind, Key uint64 }
 
-// RecheckHashed is Recheck for the variables and views among kinds that ids lists. The map holds the wire.WrittenOf of each.
+// RecheckHashed is Recheck for the variables and views among kinds that ids lists. The values of ids are their bits for
+// Host.rechecked (wire.WrittenOf).
 func (h *Host) RecheckHashed(kinds map[string]wire.Kind, ids map[HashedID]wire.Written) {
 	named := map[uint64]string{}
 	for name := range kinds {

@@ -20,7 +20,8 @@ import (
 // the silo commits. transactions_timeout.go enforces the time limit, and transactions_authorize.go asks the hooks.
 //
 // In a request, ID identifies the transaction, and ID.Client is the number that the ledger assigned to the client. Block is the
-// number of the attempt, or 0 outside of transactions. The client no longer needs the outcomes of its ids up to Answered.
+// number of the attempt, or 0 outside of transactions. The client no longer needs the outcomes of its ids up to the field
+// Answered.
 
 // attempt is one execution of a transaction's function on the guest. Its number, the key in client.attempts, means nothing in
 // other sessions.
@@ -77,9 +78,9 @@ func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply
 	return protocol.Reply{Error: err}
 }
 
-// runAttempt asks the guest to run the function once. All attempts share the transaction's time limit, because a transaction
-// keeps its age and therefore wins its locks back. The limit does not apply to the commit, so a timeout leaves no transaction in
-// doubt.
+// runAttempt asks the guest to run the function once. All attempts share the transaction's time limit, because older transactions
+// win conflicts, and a transaction keeps its age across attempts, so a later attempt gets the same locks again. The limit does
+// not apply to the commit, so a timeout leaves no transaction in doubt.
 func (c *client) runAttempt(ctx context.Context, id wire.BlockID, timer *txnTimer) error {
 	a := &attempt{allowed: map[wire.ID]allowance{}}
 	a.ctx, a.abort = context.WithCancelCause(ctx) // It ends with the attempt.

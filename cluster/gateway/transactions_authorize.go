@@ -15,8 +15,8 @@ import (
 )
 
 // This file authorizes the calls that a guest makes inside a transaction. A guest sees the results and can then abort, so
-// authorizing only at the commit would be too late. Instead, the hook is asked about everything that a call has changed before
-// the guest gets the result. A refusal ends the attempt.
+// authorizing only at the commit would be too late. Instead, the hook Authorize is asked about everything that a call has changed
+// before the guest gets the result. A refusal ends the attempt.
 //
 // A call that changes nothing needs no write permission, and it is not known in advance whether a call will write. But a refusal
 // leaks information too. Consider a safe that counts wrong codes: only a wrong guess writes, so the guest learns from each
@@ -126,7 +126,7 @@ func (c *client) callInTransaction(ctx context.Context, r *protocol.Request) pro
 	}
 
 	if err := c.mayChange(ctx, a, ops, records...); err != nil {
-		// Blame the method only if the called grain has itself changed something.
+		// Add the method to deniedWrites only if the called grain has itself changed something.
 		if slices.ContainsFunc(records, func(o commit.Record) bool { return o.Participant.Grain == r.To && len(o.Writes)+len(o.Ops) > 0 }) {
 			c.deniedWrites.add(method)
 		}

@@ -19,7 +19,8 @@ import (
 // the debt, and other transactions take their locks. A transaction whose principal has little debt is late only because it had to
 // wait, so it gets more time than the transactions that it waited for.
 
-// defaultTxnTimeout is the default of Config.BlockTime. A call that waits for the transaction's locks has three times as long.
+// defaultTxnTimeout is the default of Config.BlockTime. A call that waits for the transaction's locks has a timeout three times
+// as long.
 const defaultTxnTimeout = link.DefaultTimeout / 3
 
 // repaymentFactor is the number of seconds in which one second of debt is repaid.
@@ -59,7 +60,7 @@ func (d *debts) add(principal string, amount, limit time.Duration) time.Duration
 }
 
 // txnTimer adds to the principal's debt while one transaction runs, and aborts the transaction when its time is up. The first
-// tenth of the timeout is free. After that the timer ticks once per hundredth of the timeout.
+// tenth of the timeout adds no debt. After that the timer ticks once per hundredth of the timeout.
 type txnTimer struct {
 	client  *client
 	start   time.Time

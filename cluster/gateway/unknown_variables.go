@@ -12,8 +12,8 @@ import (
 )
 
 // A device may fetch or change a variable that this silo's build does not declare. If an upgrade may still bring the variable,
-// the device has to wait. If the application has dropped it, the changes are refused permanently. This file distinguishes these
-// cases.
+// the device has to wait. If the application has dropped it, that is, removed its declaration, the changes are refused
+// permanently. This file distinguishes these cases.
 
 // Presence describes which silos have a variable that this silo's build lacks.
 type Presence uint8

@@ -17,8 +17,9 @@ import (
 // listening port, which talks to the replicas. That engine's transport is replicaTransport.
 //
 // The request has the client's wire.Consistency, field by field. With Session set, Stamps are what the client's session token has
-// seen of the variable, and the reply has the new stamps. With Tail set, the read waits for the novelties after the position
-// Trail and Number. The Body of a read is a question, which a replica may answer instead of sending the whole state.
+// seen of the variable, and the reply has the new stamps. With Tail set, the read waits for the novelties after the watcher's
+// position in the variable's changes, which Trail and Number give (see wire.Tail). The Body of a read is a question
+// (wire.Question): a partial read, which a replica may answer instead of sending the whole state.
 
 // serveVariable serves an operation, a read or a list of keys. Replicas trust requests that come from a silo, so everything is
 // authorized here.
@@ -58,9 +59,9 @@ func withConsistency(ctx context.Context, consistency wire.Consistency) context.
 	return wire.WithConsistency(ctx, func(c *wire.Consistency) { *c = consistency })
 }
 
-// mutate serves a write. A write with an id (r.Once) may be retried only at the replica that got its first attempt, because no
-// other replica can recognize a retry. The client must know that replica even if the reply is lost. So there are three sorts of
-// request:
+// mutate serves a write. A write with an id (r.Once, its idempotency key) may be retried only at the replica that got its first
+// attempt, because no other replica can recognize a retry. The client must know that replica even if the reply is lost. So there
+// are three sorts of request:
 //
 //   - Without r.Only and r.Silo, nothing is written. The reply (protocol.Choose) lists the replicas.
 //   - With r.Only, the first attempt is made at that replica alone.

@@ -20,13 +20,13 @@ import (
 
 // A client or a device keeps a copy of a view through the requests of package exchange: it opens the view, compares its copy or
 // fetches a snapshot, and then listens for changes. This file authorizes and dispatches those requests, each on its own
-// goroutine, and counts the users of the silo's shared copies (views_shared.go). views_subscription.go sends the changes. A group
-// here is the rows of one key of a view.
+// goroutine, and counts the users of the shared copies. A shared copy is the encoded state of a view that the silo keeps once for
+// all its guests (views_shared.go). views_subscription.go sends the changes. A group here is the rows of one key of a view.
 //
-// Open creates a subscription. The guest chooses its number, and increases the number with each Open. Compare, Piece and Since
-// bring the guest's copy to a version of the shared copy, and Listen asks for all changes after that version. The answer Behind
-// means that the guest cannot continue from its position: it fetches a snapshot, or opens the view again. Page is a query, and
-// needs no subscription.
+// The requests are named by their Type. Open creates a subscription. The guest chooses its number, and increases the number with
+// each Open. Compare, Piece and Since bring the guest's copy to a version of the shared copy, and Listen asks for all changes
+// after that version. The answer Behind means that the guest cannot continue from its position: it fetches a snapshot, or opens
+// the view again. Page is a query, and needs no subscription.
 
 // viewLinger is how long a silo keeps the encoded copy of a view after its last guest has left. So a guest that comes and goes
 // cannot make the silo encode the view all the time.
@@ -54,11 +54,11 @@ type Views struct {
 	rechecks atomic.Uint64 // calls of Recheck
 }
 
-// viewKey identifies a view of one build, or a group of such a view.
+// viewKey identifies a view as one build defines it, or a group of such a view.
 type viewKey struct {
 	name    string
-	foreign bool       // the silo's build lacks it: other silos compute it
-	build   wire.Build // if it is foreign
+	foreign bool       // this silo's build lacks the view or defines it differently, so other silos compute it
+	build   wire.Build // the guest's build of the view; set only if foreign is
 }
 
 // followContext returns the context in which the silo's engine follows the view.
@@ -342,7 +342,7 @@ func (g *viewGuest) open(ctx context.Context, m *exchange.Message) (*exchange.Me
 		answer = &exchange.Message{Behind: true}
 	}
 
-	// No silo has the guest's build of the view. A guest without Builds runs a release that ignores this error.
+	// No silo has the guest's build of the view. A guest that does not set m.Builds runs a release that ignores this error.
 	if buildErr, ok := errors.AsType[*wire.BuildError](err); ok && !m.Builds && m.Fingerprint != 0 {
 		return &exchange.Message{Failure: buildErr.Operator()}, nil // after an error, an older release would go on showing its copy
 	}

@@ -15,13 +15,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// For each view that guests follow, the silo keeps one copy with encoded elements. One goroutine (run) applies the changes of the
-// silo's own copy to it. Each change gets a version, and goes into a bounded log. Guests read it under its lock in three ways:
-// the changes since a version (since), the difference from their own copy (compare), or a snapshot in pieces (piece). An
-// element's name is its hash, and a cell is a part of the table by which two sets are compared: see package exchange.
+// For each view that guests follow, the silo keeps one shared copy with encoded elements, called "the copy" in this file. One
+// goroutine (run) applies the changes of its source to it, which is the decoded copy that the silo's engine follows. Each change
+// gets a version, and goes into a bounded log. Guests read it under its lock in three ways: the changes since a version (since),
+// the difference from their own copy (compare), or a snapshot in pieces (piece). An element's name is its hash, and the table is
+// an invertible Bloom lookup table of those names, by which two sets find their difference. It consists of cells: see package
+// exchange.
 //
 // A batch is a list of encoded elements with weights: +1 adds one, and -1 removes one. An exchange.State has the version, the
-// frontier (which updates of its source the view contains), and Whole, a hash of all elements. Guests check each step against
+// frontier (which updates of its input the view contains), and Whole, a hash of all elements. Guests check each step against
 // Whole. So put must keep elements, Whole and table consistent. The answer Behind tells a guest that it cannot continue in this
 // way.
 
@@ -129,7 +131,7 @@ func (v *sharedView) run(ctx context.Context, engine wire.Engine) error {
 	}
 }
 
-// source returns the silo's own copy. It waits as long as the operator fails with a panic.
+// source returns the decoded copy that the silo's engine follows. It waits as long as the operator fails with a panic.
 func (v *sharedView) source(ctx context.Context, engine wire.Engine) (follow.Tapped, error) {
 	for {
 		followed, err := engine.Follow(v.followContext(ctx), v.name)
@@ -166,7 +168,7 @@ func (v *sharedView) end(cause error) {
 	v.notifyChanged()
 }
 
-// applyChanges combines changes of the silo's own copy into one, and applies it.
+// applyChanges combines changes of the source into one, and applies it.
 func (v *sharedView) applyChanges(changes []follow.Change, frontier wire.Frontier, err error) error {
 	failure, panicked := errors.AsType[*wire.OperatorError](err)
 	if err != nil && !panicked {

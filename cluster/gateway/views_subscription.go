@@ -14,12 +14,12 @@ import (
 )
 
 // viewGuest.subscribe (views.go) creates a subscription when a guest opens a view. It has up to three goroutines. send forwards
-// the changes of the shared copy, once the guest listens. reauthorize asks the hook again at intervals. endAtRecheck ends the
-// subscription at a recheck.
+// the changes of the shared copy (views_shared.go), once the guest listens. reauthorize asks the hook again at intervals.
+// endAtRecheck ends the subscription at a recheck.
 //
 // A message with Behind makes the guest open the view again, and one with Denied makes it delete its copy. A message without a
-// change confirms the copy: a device may show a copy only for a limited time after that. So send sends such a message each time
-// the hook has agreed again.
+// change confirms the guest's copy: a device may show a copy only for a limited time after the last confirmation. So send sends
+// such a message each time the hook has agreed again.
 
 const (
 	// viewAuthRetryDelay is the longest time until the hook is asked again after it could not decide.
@@ -43,8 +43,9 @@ type viewSubscription struct {
 	listening bool
 }
 
-// compare takes more cells of the guest's table (see package exchange), and tries to find the difference. Each request must at
-// least double the table, so all attempts together cost twice as much as the last.
+// compare takes more cells of the guest's invertible Bloom lookup table (see package exchange), and tries to find the difference
+// between the guest's copy and the shared copy. Each request must at least double the table, so all attempts together cost twice
+// as much as the last.
 func (s *viewSubscription) compare(more []exchange.Cell) (*exchange.Message, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,7 +130,7 @@ func (s *viewSubscription) listen(version uint64) {
 }
 
 // send builds each message only after the previous one is queued. So a slow guest gets fewer and larger changes, and a guest that
-// is too slow for the log is told to compare again.
+// is so slow that sharedView.log has dropped its next change is told to compare again.
 func (s *viewSubscription) send(version uint64) {
 	var lastSent *exchange.Message
 	for confirm := false; s.ctx.Err() == nil; {

@@ -24,11 +24,12 @@ import (
 // sessions. The visitor also does what a client does for itself: it gives calls their ids. visitor_idempotency.go serves requests with
 // idempotency keys, visitor_views.go views, and visitor_copies.go the shared copies of variables.
 //
-// Visitor.ids generates the ids. It gets its number from the ledger (Register) when the first call needs one. Settle releases an
-// id when nobody will ask for its outcome, and r.Answered tells the ledger which outcomes it may forget.
+// Visitor.ids generates the ids. It gets the client number, with which they begin, from the ledger (Register) when the first call
+// needs one. Settle releases an id when nobody will ask for its outcome, and r.Answered tells the ledger which outcomes it may
+// forget.
 
 // Visitor is a guest on whose behalf a handler in this process acts. It is a wire.Engine that goes through the checks and quotas
-// of a session, without its frames. The error of a method that has run is a front.Ran.
+// of a session, without a connection. The error of a method that has run is a front.Ran.
 type Visitor struct {
 	client
 	host  *Host
@@ -156,7 +157,7 @@ func (v *Visitor) serveWithQuota(ctx context.Context, service session.Service, r
 	case err == nil:
 		kind := quota.Calls
 
-		// A read that waits for a change counts as a reader.
+		// A read that waits for a change counts against Quota.Readers.
 		if r.Tail {
 			kind = quota.Readers
 		}
@@ -195,7 +196,7 @@ func (v *Visitor) Call(ctx context.Context, dest wire.ID, inv wire.Invocation) e
 	r := &protocol.Request{To: dest, Method: inv.Method().Info(), Body: inv.AppendArgs(nil)}
 	r.Method.Traits = inv.Traits()
 	reply := v.serveWithQuota(ctx, session.ServiceCalls, r, v.callWithID)
-	for r.Method.Stream && waitIfRateLimited(ctx, reply.Error) { // A refused pull would end the iterator.
+	for r.Method.Stream && waitIfRateLimited(ctx, reply.Error) { // Refusing a request for more elements would end the iterator.
 		reply = v.serveWithQuota(ctx, session.ServiceCalls, r, v.callWithID)
 	}
 
@@ -287,8 +288,8 @@ func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	r := &protocol.Request{Op: protocol.Mutate, To: id, Body: op}
 	err := v.serveWithQuota(ctx, session.ServiceVariables, r, handle).Error
 
-	// A bounded counter has too little, and the visitor may read it. So the error may reveal how much the counter has: Shown
-	// keeps package api from hiding that.
+	// A bounded counter cannot be decremented that far, and the visitor may read it. So the error may reveal how much is left:
+	// Shown keeps package api from hiding that.
 	if v.maySeeCounter(ctx, r, err) {
 		p := front.Explain(err)
 		p.Shown = true

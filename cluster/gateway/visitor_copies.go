@@ -12,8 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// All visitors of a silo read variables through one set of copies, which follows the replicas with the silo's own permissions.
-// This file implements front.Guard, by which package front checks the permissions and quotas of each visitor.
+// All visitors of a silo read variables through one copies.Set, a cache of decoded states. The silo keeps that cache up to date
+// without asking rules or hooks. This file implements front.Guard, by which package front checks the permissions and quotas of
+// each visitor.
 
 // SharedCopies implements front.Guard.
 func (v *Visitor) SharedCopies() (_ *copies.Set, payer string) { return v.copies, v.guest.Principal }

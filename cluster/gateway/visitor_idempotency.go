@@ -18,17 +18,18 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// A request of Silo.API may have an idempotency key. Its first attempt claims the key in the ledger (package idempotency), runs,
-// and stores its answer. A retry gets that answer. If an earlier attempt left no answer, the claim has Again set, and contains
-// the id of that attempt. A call is then retried under the same id, so that its transaction commits once. An increment runs as a
-// transaction for the same reason. serveOnce performs these steps, and an attemptFunc makes one attempt.
+// A request of Silo.API may have an idempotency key. An attempt here is one execution of such a request. The first attempt claims
+// the key, which records it in the ledger (an idempotency.Claim, unrelated to the claims of a login), runs, and stores its
+// answer. A retry gets that answer. If an earlier attempt left no answer, the claim has Again set, and contains the id of that
+// attempt. A call is then retried under the same id, so that its transaction commits once. An increment runs as a transaction for
+// the same reason. serveOnce performs these steps, and an attemptFunc makes one attempt.
 //
 // A claim ends in one of three ways. Settle stores the answer. Release frees the key, which is safe only if no attempt has had an
 // effect or can still have one. Leave keeps the key without an answer, and lets the next attempt take over.
 //
 // front.Once.Effect describes what a write does if it is executed twice. A write with the effect Settles is simply repeated. A
-// write with the effect Counts runs as a transaction. A write with the effect Spends uses up the rights of a replica and cannot
-// run as a transaction, so it is never repeated, and its outcome stays unknown.
+// write with the effect Counts runs as a transaction. A write with the effect Spends uses up one replica's rights to decrement a
+// bounded counter, and cannot run as a transaction, so it is never repeated, and its outcome stays unknown.
 
 // maxIdempotencyKey bounds an idempotency key, in bytes.
 const maxIdempotencyKey = 255
@@ -152,7 +153,7 @@ func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID 
 	}
 
 	claim, refusal, err := v.host.Keys.Claim(ctx, request)
-	if err != nil { // The entry may have the id.
+	if err != nil { // The ledger may have recorded the id all the same.
 		return nil, inDoubtError(err)
 	}
 

@@ -79,8 +79,8 @@ type localCall struct {
 	returned      bool // false after a panic, or if the method has ended its goroutine
 }
 
-// newLocalCall returns an unused call. A worker saves each call the growth of a new stack, which costs a tenth of a small HTTP
-// request.
+// newLocalCall returns an unused call. With withWorker it gets a worker, a goroutine that also runs the later calls. That saves
+// growing a new stack for each call, which costs a tenth of a small HTTP request.
 func newLocalCall(withWorker bool) *localCall {
 	c := &localCall{done: make(chan struct{}, 1), timer: time.NewTimer(time.Hour)}
 	c.timer.Stop()
@@ -132,7 +132,8 @@ func (c *localCall) serve() {
 
 // wait returns false if ctx ends before the call is done.
 func (c *localCall) wait(ctx context.Context) bool {
-	// The limit's Done would allocate a context and a timer, so it is called only after the time has run out.
+	// Calling Done of a link.TimeLimit, a context with a deadline, would allocate a context and a timer, so it is called only
+	// after the time has run out.
 	if limit, ok := wire.BeforeValues(ctx).(*link.TimeLimit); ok {
 		c.timer.Reset(time.Until(limit.At))
 		defer c.timer.Stop()

@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The cursor of a page is a row of the view, which may have fields that JSON leaves out. Package front asks the visitor to
-// encrypt such rows, with a secret of the cluster.
+// The cursor with which a client asks for the next page of a view is a row of that view, which may have fields that JSON leaves
+// out. Package front asks the visitor to seal (encrypt and authenticate) such rows, with a secret of the cluster.
 
 // Seal implements front.Sealer. The nonce is a keyed hash of the row, so a page that has not changed keeps the same cursor.
 func (v *Visitor) Seal(view string, row []byte) ([]byte, error) {

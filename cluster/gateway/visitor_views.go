@@ -17,9 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A visitor reads views in two ways. A page is a query to the silo's engine (Follow). A watch reads the log of the shared copy
-// (views_shared.go) on the request's goroutine (FollowView). It asks the hook again at intervals of Guest.Every, and after a
-// recheck. A group here is the rows of one key of a view.
+// A visitor reads views in two ways. A page of rows is read by a query to the silo's engine (Follow). A watch reads the change
+// log of the encoded copy that all guests share (views_shared.go) on the request's goroutine (FollowView). It asks the hook again
+// at intervals of Guest.Every, and after a recheck. A group here is the rows of one key of a view.
 
 // serveViewRequest runs the function do as a request, if the visitor may read a view or a group.
 func (v *Visitor) serveViewRequest(ctx context.Context, name string, do func(context.Context) error) error {
@@ -125,8 +125,8 @@ type viewReader struct {
 	version uint64
 }
 
-// next returns the next change: the whole view at first, and whenever the log no longer reaches back. Without a change it
-// returns a channel that is closed when there may be one.
+// next returns the next change: the whole view at first, and whenever the log no longer has the changes after r.version. Without
+// a change it returns a channel that is closed when there may be one.
 func (r *viewReader) next() (c front.Change, wake <-chan struct{}, err error) {
 	if !r.started {
 		c, err = r.readAll()

@@ -13,10 +13,10 @@ import (
 // the arguments of a call, or an operation, before anything uses them: package meter computes their decoded size. This file
 // counts that size as the principal's Memory while the request runs.
 
-// weight is the memory that one request decodes to. It counts against the Budget of the session until release.
+// weight is the memory that one request decodes to. It counts against the session's memory quota (session.Budget) until release.
 type weight struct {
 	guest    *Guest
-	body     int // the bytes of the request, which count already
+	body     int // the encoded size of the request, which the quota counts already
 	bytes    int
 	releases []func()
 	light    bool // it is counted in Host.lightCallCount
@@ -60,7 +60,7 @@ func (w *weight) reserve(total int) error {
 
 // Weighing even a small struct by decoding it takes a tenth of the time of a visitor's call. So up to maxLightCalls concurrent
 // calls of visitors count against no quota, if they have at most maxLightBody bytes and decode to at most about maxLightWeight.
-// Their types usually prove that without decoding.
+// The types of their arguments usually prove that limit without decoding.
 const maxLightCalls, maxLightBody, maxLightWeight = 64, 1 << 10, 256 << 10
 
 func (w *weight) weighCall(k wire.Kind, r *protocol.Request, maxMessage int) error {

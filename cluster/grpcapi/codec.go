@@ -19,7 +19,8 @@ import (
 
 // Connect would decompress and decode a request outside of the principal's quota. So codec and passThrough leave the bytes as
 // they arrived. When the API reads its body, convert turns them into the JSON that Silo.API accepts: it decompresses gzip, turns
-// protobuf's JSON into protobuf, and protobuf into the API's JSON. Each step counts its memory first.
+// protobuf's JSON into protobuf, and protobuf into the API's JSON. Each step first counts the memory that it needs against the
+// principal's Memory quota.
 
 // request is a message as it arrived: protobuf, or protobuf's JSON.
 type request struct {

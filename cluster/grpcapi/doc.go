@@ -24,11 +24,11 @@
 // JSON, and skipped in protobuf. A method that was renamed with //grain:was answers to both names. A call ends at the client's
 // deadline, or after APIConfig.Timeout.
 //
-// With linked regions, send a session token in the metadata martinelli-session. The next token comes in the response's
-// header metadata. If the region has not received the token's writes in time, the error Behind has the code UNAVAILABLE.
-// If the writes are lost, the error SessionLost has the code ABORTED.
+// If the cluster is linked with clusters in other regions, send a session token in the metadata martinelli-session. The next
+// token comes in the response's header metadata. If the region has not received the token's writes in time, the error Behind has
+// the code UNAVAILABLE. If the writes are lost, the error SessionLost has the code ABORTED.
 //
-// An error of the API has a google.rpc.ErrorInfo. Its reason is the error's name, such as shop.TooPoor. Its metadata contains
+// An error of Silo.API has a google.rpc.ErrorInfo. Its reason is the error's name, such as shop.TooPoor. Its metadata contains
 // fate, which tells whether the call ran. Where they apply, it also contains id, field, data (in JSON) and reason (the message of
 // the rule that denied the call). A google.rpc.RetryInfo means that the call is safe to retry.
 //

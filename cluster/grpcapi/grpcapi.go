@@ -21,7 +21,8 @@ import (
 )
 
 // New compiles the texts of the .proto files at run time, so no generated protobuf code is needed. The comments that grainc
-// writes into a file state which kind a service is, and which number a method has. Each method gets a handler (method.go).
+// writes into a file state which kind of grain a service stands for, and which number a method has. Each method gets a handler
+// (method.go).
 
 // Config determines what a handler serves. Grains is required, and so is Protos unless the handler has a [Service].
 type Config struct {

@@ -36,7 +36,8 @@ func (s *server) newMethod(kind string, m *transcode.Method, rpc protoreflect.Me
 	return &method{server: s, kind: kind, Method: m, rpc: rpc, lossy: hidesFields(m.Args, seen) || hidesFields(m.Result, seen)}
 }
 
-// hidesFields is Type.HidesFields for types that may contain themselves.
+// hidesFields reports whether a type contains a field that JSON leaves out, as Type.HidesFields does, but also works for
+// recursive types.
 func hidesFields(t *transcode.Type, seen map[*transcode.Type]bool) bool {
 	if t == nil || seen[t] {
 		return false

@@ -66,7 +66,7 @@ func sortRanked(all []ranked, shift int, compare func(i, j int) int) {
 		return
 	}
 
-	var next, end [256]int // of each bucket
+	var next, end [256]int // for each bucket: the next index to fill, and its end
 	for _, r := range all {
 		end[byte(r.rank>>shift)]++
 	}

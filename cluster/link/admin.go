@@ -8,8 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// The messages of ServiceAdmin. cluster.Operator sends them to drain or remove a silo, to bootstrap a cluster, and to return the
-// rights of a removed store. The replies of backups and dead letters use AdminStatus too.
+// The messages of ServiceAdmin. cluster.Operator sends them to drain or remove a silo, to bootstrap a cluster, and to return a
+// removed store's rights to bounded counters (the amounts that it was allowed to take). The replies of backups and dead letters
+// use AdminStatus too.
 
 // AdminRequest is an administrator's request to a silo, through ServiceAdmin.
 //
@@ -33,7 +34,7 @@ type AdminOp uint8
 const (
 	AdminAsk          AdminOp = iota + 1 // whether the silo belongs to a cluster yet, and whether it would accept AdminInit
 	AdminDrain                           // hand over everything and shut down; sent to that silo
-	AdminRemove                          // remove a store permanently; sent to the leader of the log
+	AdminRemove                          // remove a store permanently; sent to the leader of the membership log
 	AdminInit                            // bootstrap a cluster; sent to each bootstrap silo
 	AdminReturnRights                    // stop withholding a removed store's rights to bounded counters
 )

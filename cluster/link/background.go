@@ -39,7 +39,7 @@ var (
 	errBackgroundLimit = errors.New("background work has its share of the connection, and goes on when earlier calls return")
 )
 
-// backgroundLimiter counts the background work in flight to each silo. An attempt may use its share of the connection's capacity
+// backgroundLimiter counts the background work in flight to each silo. An attempt may occupy a part of the connection's capacity
 // for hours, and ordinary calls need the rest.
 type backgroundLimiter struct {
 	mu   sync.Mutex

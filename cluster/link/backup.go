@@ -22,10 +22,11 @@ type BackupRequest struct {
 	// Part, for BackupPull, is the part to pull. Seq numbers the pulls of that part from 1. The last pull can be repeated.
 	Part BackupPart `pb:"4,clamp=255"`
 	Seq  uint64     `pb:"5"`
-	// Leaders, for BackupCapture, are the addresses of the silos that hold ledgers 1 and up.
+	// Leaders, for BackupCapture, are the addresses of the silos that lead ledgers 1 and up, and have paused them for BackupHold.
 	Leaders []string `pb:"6,roomy"`
-	// Outlined, for all pulls of a part, asks for outlines and only the Wanted sections of the last outline: see backup.Sender.
-	// It is the name of the part's file. Builds that do not support outlines send everything.
+	// Outlined is set in all pulls of a part of an incremental backup, and is the name of the part's file. It asks for an outline
+	// of the next bytes, which lists the sizes and hashes of their sections. Only the sections of the previous outline that
+	// Wanted selects are sent: see backup.Sender. Builds that do not support outlines send everything.
 	Outlined string `pb:"7"`
 	Wanted   []byte `pb:"8"`
 	// KnowsFiles, for BackupCapture, reports whether the caller will ask for the contents of stored files.
@@ -73,8 +74,8 @@ type BackupReply struct {
 	Data     []byte      `pb:"4,always"` // for BackupPull
 	End      bool        `pb:"5"`        // Data is the last of its part
 	Stayed   bool        `pb:"6"`        // for BackupGoOn: nothing beyond the position was applied since the capture; builds that cannot tell report false
-	// For BackupHold: the Count of the cluster's view.Ledgers and, if there are several, the ledgers that the silo leads and
-	// holds.
+	// For BackupHold: the Count of the cluster's view.Ledgers and, if there are several, the ledgers that the silo leads and has
+	// paused.
 	Ledgers int   `pb:"7,get=countOf"`
 	Leads   []int `pb:"8,put=appendLeads,get=leadOf"` // each travels as its number plus 1
 	// Archives, for BackupPrepare, reports whether the silo has a log of events which is part of backups.

@@ -37,7 +37,8 @@ type Branch struct {
 	Mode   Mode
 	Copies *Copies
 	// PassOwn is called before each call that the atomic block makes, and may release the lock of the transaction's own grain
-	// early. It is nil except in the first attempt of a transaction with a plan.
+	// early. It is nil except in the first attempt of a transaction with a plan. The own grain is the grain that began the
+	// transaction.
 	PassOwn func(in *Branch, to wire.ID)
 	// Lane is the attempt's turn in the serial execution of conflicting transactions. Waits calls Leave when the attempt begins
 	// to wait for anything other than a CPU. It is nil except at the coordinator.
@@ -52,7 +53,7 @@ type Branch struct {
 	records commit.Records // only on other nodes
 	ownMu   sync.Mutex     // what mu points to on other nodes
 	doomErr error          // the first error given to Doom
-	lost    bool           // see Lost
+	lost    bool           // whether the reply to a call is missing; see Lost
 }
 
 // NewBranch returns a branch of a transaction that began on another node.

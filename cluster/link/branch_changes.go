@@ -14,7 +14,8 @@ import (
 )
 
 // This file has the part of a Branch that lets a transaction read its own changes to variables, which no replica has before the
-// commit. Package engine calls Changed for each write. For a read, it applies Changes to a replica's state, and then calls Read.
+// commit. Package cluster/engine calls Changed for each write. For a read, it applies Changes to a replica's state, and then
+// calls Read.
 //
 // Each operation gets a number, its Order. The Router sends the known operations along with each call (changesToSend), and the
 // receiver adds them to its branch (Learn). If they are too large for that, the receiver fetches the operations on the variables

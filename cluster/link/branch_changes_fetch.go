@@ -20,8 +20,9 @@ import (
 //  3. Before a read, Fetch asks the caller's ServeChanges, page by page. A caller that lacks operations itself fetches them from
 //     its own caller first.
 //
-// No format gates this. A callee of release 0.5 does not fetch. A caller of that release does not say which variables it has left
-// out, and refusing all reads after its call would fail transactions that never read their writes back.
+// This protocol is used whatever the cluster's format is. A callee of release 0.5 does not fetch. A caller of that release does
+// not say which variables it has left out, and refusing all reads after its call would fail transactions that never read their
+// writes back.
 
 // changesRequest asks for a page of operations on ServiceChanges.
 type changesRequest struct {
@@ -220,7 +221,7 @@ func (c *callerChanges) request(ctx context.Context, request *changesRequest) (p
 	payload := putChangesRequest(nil, request)
 
 	var reply []byte
-	if c.addr == node.Addr() { // This silo has made the call for a session.
+	if c.addr == node.Addr() { // This silo has made the call itself, on behalf of a session.
 		reply, err = c.router.ServeChanges(ctx, payload)
 	} else {
 		reply, err = node.Request(ctx, c.addr, ServiceChanges, payload)

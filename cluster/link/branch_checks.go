@@ -13,8 +13,8 @@ import (
 
 // This file has the modes of an attempt, and the part of a Branch that validates reads of variables. Variables have no locks. So
 // a checked read records the variable with the ledger position that its replica had applied (commit.Check). The check holds as
-// long as no later entry has changed the variable. Package engine adds checks as the transaction reads, and replies carry the
-// checks from other silos. The coordinator (txn/host) asks the ledger to verify them.
+// long as no later entry has changed the variable. Package cluster/engine adds checks as the transaction reads, and replies carry
+// the checks from other silos. The coordinator (txn/host) asks the ledger to verify them.
 //
 // After a failed check, a read-only transaction continues with Copies:
 //
@@ -29,7 +29,8 @@ import (
 type Mode uint8
 
 const (
-	// ModeChecks: the coordinator and all silos support checks of variables and patches of states.
+	// ModeChecks: the coordinator and all silos support checks of variables and patches (writes that are sent as differences) of
+	// states.
 	ModeChecks Mode = 1 << iota
 	// ModeReadOnly: the attempt may change nothing, and all its reads of variables are checked.
 	ModeReadOnly
@@ -48,8 +49,9 @@ const (
 	ModeDeletes
 )
 
-// Calls records a call that the attempt makes under ctx. After a call under txn.Validate, all the attempt's reads are checked.
-// The flag is on the branch because grains in this process share the branch, and their turns do not see the caller's context.
+// Calls notes whether a call that the attempt makes has txn.Validate in its ctx. After a call under txn.Validate, all the
+// attempt's reads are checked. The flag is on the branch because grains in this process share the branch, and their turns do not
+// see the caller's context.
 func (b *Branch) Calls(ctx context.Context) {
 	if wire.ConsistencyOf(ctx).Validated {
 		b.changes.validated.Store(true)
@@ -141,7 +143,7 @@ func (b *Branch) check(settled bool, checks ...commit.Check) {
 	}
 }
 
-// Settled reports whether all checks are of copies that the ledger has brought to one position.
+// Settled reports whether all checks are of copies that the ledger has brought to one position (see [Copies]).
 func (b *Branch) Settled() bool {
 	c := &b.changes
 	c.mu.Lock()

@@ -26,8 +26,9 @@ type CallRequest struct {
 	// Answered means that the caller has the answers to all its calls up to this Seq, among the calls with the Client of Root.
 	// The ledger may forget those calls.
 	Answered uint64 `pb:"23"`
-	// Within identifies the call from outside during which this call is made, outside any transaction. N is the last attempt that
-	// was made before the outer call was retried. The transactions that this call begins are parts of the outer call.
+	// Within identifies the enclosing call from outside any grain, if this call is made during such a call and outside any
+	// transaction. Within.N is the last attempt that was made before that outer call was retried. The transactions that this call
+	// begins are parts of the outer call.
 	Within commit.Attempt `pb:"24,omitzero"`
 	// Chain has the turns that wait for this call, outermost first.
 	Chain []Link `pb:"7,limit=maxChain"`
@@ -57,9 +58,10 @@ type CallRequest struct {
 	Principal string `pb:"22"`
 	// Values are the values of the request's context, or nil.
 	Values *wire.Values `pb:"15,once,put=.Append,get=wire.DecodeValues,type=wire.Values"`
-	// Claims are the claims of the origin in Values, or nil. Trusted only from silos.
+	// Claims are the login claims of the caller that Values names as the origin, or nil. Trusted only from silos.
 	Claims *wire.Claims `pb:"29,once"`
-	// Caused reports whether Values have a wire.Cause, and CausePosition is its position. Trusted only from silos.
+	// Caused reports whether Values have a wire.Cause: a position of ledger 0 after the transaction that caused this background
+	// work. CausePosition is that position. Trusted only from silos.
 	Caused        bool   `pb:"32"`
 	CausePosition uint64 `pb:"33"`
 	// OneWay means that the caller waits only until the call has been accepted.
@@ -73,7 +75,8 @@ type CallRequest struct {
 	// from silos.
 	Background *wire.Background `pb:"26,once"`
 	Try        uint64           `pb:"27,if=v.Background!=nil"`
-	// Series is the Args of that attempt's wire.Series.
+	// Series is the Args of that attempt's wire.Series: the arguments of further calls of the same method, which the silo may run
+	// next.
 	Series [][]byte `pb:"28,limit=256"`
 }
 
@@ -112,7 +115,7 @@ type CallReply struct {
 	Doomed []byte          `pb:"7"`  // why the transaction cannot commit, encoded by wire.AppendError
 	// Anywhere reports whether any silo may serve grains of the kind, as for stateless workers.
 	Anywhere bool `pb:"9,cast"`
-	// Refused is [Branch.Refused].
+	// Refused is [Branch.Refused]: an attempt that reads a snapshot has tried to change a state.
 	Refused bool `pb:"11"`
 	// Passed is the field Passed of the request's wire.Series: how many of its calls succeeded before the last one.
 	Passed uint32 `pb:"12"`

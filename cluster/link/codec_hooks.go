@@ -35,7 +35,8 @@ type observerCalls struct {
 	calls  []wire.Told `pb:"2,enc=.Append,dec=wire.DecodeTold,type=wire.Told"`
 }
 
-// Revocation is a request of ServiceRevoke.
+// Revocation is a request of ServiceRevoke. Order is a command that ends or rechecks sessions, and About is the principal or the
+// variable that it concerns. Package cluster/silo/internal/edges defines the commands.
 //
 //pb:options append=Append decode=DecodeRevocation
 type Revocation struct {

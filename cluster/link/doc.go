@@ -2,8 +2,8 @@
 // the transaction state that is sent along with calls. It knows the membership (package view) and messages (package actor), and
 // hosts nothing. It is an engine, and not for applications: see docs/stability.md.
 //
-// It is separate from package cluster because a client coordinates transactions. Package cluster therefore imports the hosts,
-// which need routing themselves.
+// It is separate from package cluster because a client coordinates transactions. Package cluster therefore imports the hosts
+// (grains/host and txn/host, which run grains and transactions), which need routing themselves.
 //
 // Each silo, and each client that dials silos, has a [Router] (router.go) and a [Leader] (leader_client.go, leader_submit.go). The grain host and
 // the transaction host share a [Branch] for each attempt of a transaction (branch.go, branch_changes.go, branch_changes_fetch.go, branch_checks.go).
@@ -17,9 +17,9 @@
 // call. If the silos that could serve it have lost their leases, the router gives up after three seconds, with wire.ErrNoLease.
 // It waits for silos that have just started. No router retries a call that was refused for overload.
 //
-// A node that does not host a kind of stateless workers learns from the first reply that any silo serves it, and spreads its
-// calls from then on. Clients do not know the slots that //grain:place local or least-loaded has chosen: they route by the hash,
-// and their calls are forwarded.
+// A node that does not host a kind of stateless workers (grains that any silo may serve) learns from the first reply that any
+// silo serves it, and spreads its calls from then on. Clients do not know the slots that //grain:place local or least-loaded has
+// chosen: they route by the hash, and their calls are forwarded.
 //
 // # One-way calls
 //
@@ -37,10 +37,10 @@
 //
 // # Observers
 //
-// [Observers] are registered in a table on the node that hosts them. A node that calls an observer keeps a queue for it, and
-// sends the queued calls in batches, one message at a time. It considers an observer gone when the observer's node reports that,
-// or has not answered for 10 seconds. A silo dials only the address of a member, or an address that some silo has a connection
-// with.
+// [Observers] are objects on a silo or a client that grains call without waiting. They are registered in a table on the node that
+// hosts them. A node that calls an observer keeps a queue for it, and sends the queued calls in batches, one message at a time.
+// It considers an observer gone when the observer's node reports that, or has not answered for 10 seconds. A silo dials only the
+// address of a member, or an address that some silo has a connection with.
 //
 // # Background work
 //
@@ -66,7 +66,8 @@
 //   - version of a state: the attempt that has written it.
 //   - tuning: settings of the whole process, which tests vary. A faults.Switch breaks a rule on purpose, for tests.
 //   - view: in this package nearly always a version of the membership, a view.Table.
-//   - store: a silo's data directory. Its id is the view.SiloID. A view.Run is one incarnation of a silo.
+//   - store: a silo's data directory. Its id is the view.SiloID. A view.Run is one incarnation of a silo. A node is a silo or a
+//     client. A session is the connection of a device or a client through Silo.Edges or Silo.API.
 //   - holder, owner: the silo that serves a grain's slot. A commit.Holder is something else: the attempt that a call runs for.
 //   - grant: a silo's right to serve one slot of one kind, with its fencing token.
 //   - attempt of a transaction: one execution of its atomic block. The coordinator is the node on which the transaction began.
@@ -75,7 +76,8 @@
 //   - doom: to mark an attempt so that it aborts, whatever its function returns. To wound an attempt is to ask for its abort on
 //     behalf of an older transaction, as in wound-wait locking.
 //   - check: a read of a variable that must still be valid when the attempt commits.
-//   - decision: the commit record of a transaction. A proposal is any entry on its way to the leader of a ledger.
+//   - decision: the commit record of a transaction. A proposal is any entry on its way to the leader of a ledger. A prepare is
+//     one ledger's part of a transaction that spans several ledgers. It reserves states until the decision.
 //   - plan: the grains that a transaction declares in advance that it will call. The transaction reserves a place in the queue of
 //     each, which is ordered by timestamp: see commit.Lines.
 //

@@ -250,8 +250,8 @@ type placement struct {
 }
 
 // Placed returns the silos that should have the replicas of each ledger in a view, from ledger 1 on. It caches
-// view.Ledgers.PlaceIn, which it calls again only if the silos that stay or their zones have changed. The result must not be
-// changed.
+// view.Ledgers.PlaceIn, which it calls again only if the silos that are alive and not leaving, or their zones, have changed. The
+// result must not be changed.
 func (l *Leader) Placed(v *view.Table) [][]view.SiloID {
 	p := l.placement.Load()
 	if p != nil && p.view == v {

@@ -12,9 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The messages between any node and the leader of a ledger. Leader (leader_client.go, leader_submit.go) sends them. Op selects what a request
-// means, and a comment such as "for OpLoad" names the operations that use a field. A decision is the commit record of a
-// transaction, and a cut is a snapshot read. The unexported methods at the end are hooks for the generated codec.
+// The messages between any node and the leader of a ledger. Leader (leader_client.go, leader_submit.go) sends them. Op selects
+// what a request means, and a comment such as "for OpLoad" names the operations that use a field. A decision is the commit record
+// of a transaction, and a cut is a snapshot read. The leader holds back an entry until the decisions whose writes it has read
+// have arrived (leader_submit.go). The unexported methods at the end are hooks for the generated codec.
 
 // LeaderRequest is a request to the leader of a ledger, through ServicePropose.
 //
@@ -23,7 +24,8 @@ import (
 //pb:fields 9=proposed,type=[]bytes,write=-,read=.addProposal 10=proposedLocked,type=[]bytes,write=-,read=.addProposal
 type LeaderRequest struct {
 	Op LeaderOp `pb:"1,cast"`
-	// Locked reports whether Entry begins with the decision of a transaction whose locks were released to other transactions.
+	// Locked asks the leader to hold Entry back until the decisions that it depends on have arrived. It is set, for example, for
+	// the decision of a transaction that may have read the writes of an undecided transaction, which had released its locks.
 	Locked bool `pb:"18,if=v.Op==OpPropose"`
 	// Pass asks a silo that is not the leader to forward the request once, because the caller cannot reach the leader.
 	Pass bool `pb:"5"`
@@ -82,11 +84,12 @@ func (o Outcome) Size() int {
 
 var errProposals = fmt.Errorf("a request has %d entries at most", MaxProposals)
 
-// Cursor records how far a reader has followed the changes of some states in a ledger.
+// Cursor records how far a reader has followed a feed: the numbered changes of one txn.State of all grains of a kind, which the
+// leader of a ledger keeps in memory for indexes.
 //
 //pb:options 1=Feed 2=Seq 3=Position 4=Began
 type Cursor struct {
-	Feed, Seq uint64 // as the leader last reported them; a leader with another feed starts from the beginning
+	Feed, Seq uint64 // the feed's id and the last change received; a leader with another feed starts from the beginning
 	Position  uint64 // of the ledger: a leader that is behind it does not answer
 	Began     uint64 // the feed's last Seq when it began to send all states; if this or Feed changes, it has started again
 }
@@ -104,7 +107,7 @@ const (
 	OpForgo                          // an attempt will submit no decision: release the entries that wait for it. Only for silos
 
 	OpList  LeaderOp = 19 // answer the commit.ListQuery in Entry with a commit.ListPage in Result. Only for silos, from format 6 on
-	OpRead  LeaderOp = 32 // answer the ReadRequest in Entry with a ReadReply in Result. Only for silos, if ledgers have whole grains
+	OpRead  LeaderOp = 32 // answer the ReadRequest in Entry with a ReadReply in Result. Only for silos, if commit.Router.Whole is set
 	OpTally LeaderOp = 33 // answer with commit.Tallies in Result. Only for silos, from format 7 on
 )
 
@@ -145,10 +148,12 @@ type LeaderReply struct {
 	// Era, for OpPropose with the changes of a device, is the restore epoch of the ledger at Applied. It is 0 from builds that do
 	// not report it.
 	Era uint64 `pb:"26"`
-	// After, for OpPropose with one commit.Register, is the sequence after which the ids of the new number begin. A cluster that
-	// has gone back in time issues the number again, with a greater After.
+	// After, for OpPropose with one commit.Register, which assigns a number to a coordinator, is the Seq after which that
+	// coordinator's transaction ids begin. A cluster that has gone back in time, as after a restore, issues the number again,
+	// with a greater After.
 	After uint64 `pb:"27"`
-	// Absence, for OpValidate, is set if the cluster has several ledgers.
+	// Absence, for OpValidate, is a range of ledger positions in which none of the states was deleted. It is set if the cluster
+	// has several ledgers.
 	Absence commit.Absence `pb:"28=Floor 29=Pos"`
 }
 

@@ -19,17 +19,19 @@ type ReadRequest struct {
 	// such a write.
 	News  bool   `pb:"5"`
 	Since uint64 `pb:"6"`
-	// Await asks for a position after the prepares that write reminders now. No other read waits for a prepare.
+	// Await asks for a ledger position after the end of the pending prepares that write reminders. A prepare is one ledger's part
+	// of a transaction that spans ledgers. No other read waits for a prepare.
 	Await bool `pb:"7"`
 }
 
-// Scan asks for a page of the saved states and journals of a kind. It may get other fields too.
+// Scan asks for a page of the saved states and journals of a kind. The page may have other records too.
 type Scan struct {
 	From commit.StateKey `pb:"1"`
 	// Slots is a view.SlotSet. Grouping says which slot a grain is in.
 	Slots    []byte        `pb:"2"`
 	Grouping wire.Grouping `pb:"3,zigzag"`
-	// Field, unless it is 0, leaves out all but that state, or that journal with its segments.
+	// Field, unless it is 0, selects only the state with that number, or the journal with that number and all its stored
+	// segments.
 	Field uint32 `pb:"4"`
 }
 

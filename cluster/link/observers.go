@@ -56,7 +56,7 @@ type Observers struct {
 	sending sync.WaitGroup
 	counts  wire.ObserverCounts
 
-	// See observers_held.go.
+	// The calls that wait for their transactions to end: see observers_held.go.
 	held    map[wire.ObserverRef]*heldCalls
 	heldFor map[commit.Attempt][]wire.ObserverRef // the observer of each call that awaits the attempt
 	holding atomic.Bool                           // false only if heldFor is empty; Settle reads it without mu
@@ -71,8 +71,8 @@ const (
 	observerTimeout = 3 * time.Second
 	// unknownAddrDelay is the delay before the silos are asked again about an address that none of them knows.
 	unknownAddrDelay = 500 * time.Millisecond
-	// observerGoneFor is how long a single silence counts as the end of an observer. It is limited because the observer's client
-	// may be back later.
+	// observerGoneFor is how long an observer counts as gone after its node has failed to answer for the first time. It is
+	// limited because the observer's client may be back later.
 	observerGoneFor = time.Minute
 	// maxDormant is how many observers are remembered as gone or silent, for the next call.
 	maxDormant = 16 << 10

@@ -49,7 +49,7 @@ func (b *Batch) Next() (ctx context.Context, by view.Grant, inv wire.Invocation)
 		b.renewContext()
 	}
 
-	// Only a call's own deadline is checked, because a sweep closes the queue long before the default deadline.
+	// Only a call's own deadline is checked, because queueShard.sweep closes the queue long before the default deadline.
 	if b.bare.Parent.Err() != nil || b.call.hasDeadline && time.Until(b.call.deadline) <= 0 {
 		return nil, by, nil
 	}
@@ -132,7 +132,7 @@ func (o *Outbox) deliverAlone(to wire.ID, call queuedCall) {
 	err = o.Deliver(wire.WithValues(limit, call.values), call.grant, to, call.inv)
 }
 
-// endQueued counts the outcome of a call, and releases its share of the outbox's capacity.
+// endQueued counts the outcome of a call, and releases the capacity that it had reserved in the outbox.
 func (o *Outbox) endQueued(to wire.ID, call *queuedCall, err error) {
 	if err != nil && err != ErrTold {
 		err = o.logFailure(to, call.inv.Method().Info().Name, err)

@@ -18,10 +18,12 @@ import (
 // in one queue for that grain. The grain host adds them with Outbox.Queue. One goroutine, a worker, takes all waiting calls as
 // one batch, and runs them in order (oneway_batch.go). When the queue is empty, the worker takes another queue.
 //
-// No queue waits for the calls of another: while a queue lacks a worker, a spare worker has been started.
+// No queue waits for the calls of another queue: while a queue lacks a worker, a spare worker (a new goroutine that has no queue
+// yet) has been started.
 //
-// A queue closes when its running call is about to wait, or when its other calls have been queued for tuning.TrayTime. Each call
-// then gets a goroutine, and waits at the grain like any other call: within the grain's bounds, and until its own deadline.
+// A queue closes when its running call is about to wait, or when its other calls have been queued for tuning.TrayTime. A timer,
+// the sweep, looks for such calls. Each call of a closed queue gets a goroutine, and waits at the grain like any other call:
+// within the grain's bounds, and until its own deadline.
 
 // queueShard has a part of an outbox's queues, chosen by the hash of the grain. No other lock is taken under mu.
 type queueShard struct {

@@ -37,7 +37,7 @@ func addStep(steps []commit.Step, f wire.Field) ([]commit.Step, error) {
 //
 //pb:options append=Append decode=DecodePlanReply
 type PlanReply struct {
-	// Late reports whether the attempt was refused its places. It may ask again with a time after After.
+	// Late reports whether the attempt was refused its places. It may ask again with a timestamp later than After.
 	Late  bool  `pb:"1"`
 	After int64 `pb:"2"`
 }

@@ -19,8 +19,8 @@ type ReportRequest struct {
 	Flow   bool `pb:"2"` // describe the dataflow graph too
 
 	Schema bool `pb:"9"` // list the kinds, and count undeclared data
-	// Live asks for the figures of the live page instead of everything else. Only silos may ask for them. Older builds answer as
-	// if it were not set.
+	// Live asks for the metrics for the live page (package live) instead of everything else. Only silos may ask for them. Older
+	// builds answer as if it were not set.
 	Live bool        `pb:"3"`
 	Keys bool        `pb:"4"`                  // with Live: name grains by their keys
 	Of   view.SiloID `pb:"5,max=maxAdminText"` // with Live: forward the request to that silo
@@ -56,7 +56,7 @@ type Report struct {
 
 	Incarnation uint64 `pb:"36"` // of the process that answers; older builds send none
 
-	Relocations []ReportRelocation `pb:"37"` // in its newest membership version; older builds send none
+	Relocations []ReportRelocation `pb:"37"` // kinds moved by automatic placement, in its newest membership; older builds send none
 
 	Kinds []KindCount `pb:"11"` // only if they were requested
 
@@ -91,11 +91,12 @@ type ReportMember struct {
 	Log         LogStanding `pb:"8,max=Voter"`
 	Zone        string      `pb:"10"`
 	HandedOver  bool        `pb:"11"` // it is dead, and has given its variables to other silos
-	Stranded    bool        `pb:"12"` // its store has recorded that its last handover failed
+	Stranded    bool        `pb:"12"` // its store has recorded that it last failed to give its variables to other silos
 	Ineligible  bool        `pb:"13"` // it may not vote, because it has no disk and other silos have one
 }
 
-// ReportRelocation is a view.Relocation. The silo formats the reason as text, because the caller's build may not know it.
+// ReportRelocation is a view.Relocation: the last move of a kind of grains whose placement follows its transactions. The silo
+// formats the reason as text, because the caller's build may not know it.
 type ReportRelocation struct {
 	Kind       string `pb:"1"`
 	WithLedger bool   `pb:"2"`
@@ -117,7 +118,7 @@ const (
 type ReportSuspect struct {
 	ID        view.SiloID   `pb:"1"`
 	Votes     int           `pb:"2,get=countOf"` // the number of other silos that cannot reach it
-	Silent    time.Duration `pb:"3,positive"`    // since its last renewal
+	Silent    time.Duration `pb:"3,positive"`    // since it last renewed its lease
 	Condemned bool          `pb:"4"`             // it is no longer granted a lease
 }
 

@@ -2,8 +2,8 @@ package link
 
 import "time"
 
-// The dataflow part of a Report (report.go). A station is an instance of an operator or a source on one silo, a site is its
-// name, and a link is an edge into it. Package cluster joins the reports of all silos into one graph.
+// The dataflow part of a Report (report.go). A station is an instance of an operator or a source on one silo, a site is a
+// station's name, and a link is an edge into it. Package cluster joins the reports of all silos into one graph.
 
 // ReportFlow is what a silo reports about its variables and its dataflow.
 //
@@ -34,7 +34,7 @@ type ReportSite struct {
 type ReportStation struct {
 	Site     ReportSite `pb:"1"`
 	Kind     string     `pb:"2"`
-	Code     uint64     `pb:"8"` // differs if builds compute the node differently; 0 if the silo does not report it
+	Code     uint64     `pb:"8"` // a hash of the code that computes the station; 0 if the silo does not report it
 	Ready    bool       `pb:"3"` // it has an output
 	Counted  bool       `pb:"4"` // Elements is known
 	Elements uint64     `pb:"5"`

@@ -8,7 +8,8 @@ const (
 	ServiceUndeclared = actor.OnBulk | 45    // pieces of variables that the sender does not declare
 )
 
-// ReportSchema is what a silo knows of the kinds of its cluster. It travels as JSON.
+// ReportSchema is what a silo knows of the kinds of its cluster: the declared grain types, variables and the like. A schema
+// describes the stored types of a kind in one build. It travels as JSON.
 type ReportSchema struct {
 	Kinds []ReportKind `json:"kinds"`
 	// Undeclared is what this silo stores of kinds that no live member declares.

@@ -47,7 +47,7 @@ type Router struct {
 	// The default is 3 s.
 	Patience time.Duration
 	// Slot is the slot of a grain as far as this silo knows. It is nil for a client, which routes by the hash. The receiving silo
-	// then forwards the calls of a grain whose slot was chosen.
+	// then forwards the calls of a grain whose slot was chosen by //grain:place.
 	Slot func(wire.ID) int
 	// PeerCalls is how many requests of this silo another silo serves at a time. Background work gets half. Default 8,192.
 	PeerCalls int
@@ -76,7 +76,7 @@ type Calling struct {
 	Here func(root wire.BlockID, retry bool) (done bool, refused, err error)
 	// May is called before each attempt, and its error ends the call. It may be nil.
 	May func() error
-	// Effects is told what the call has done outside of In. It may be nil.
+	// Effects is told what the call has done outside of the transaction In. It may be nil.
 	Effects wire.EffectRecorder
 	// Unsure reports whether the call was made before, and may have run.
 	Unsure bool
@@ -93,7 +93,7 @@ type Calling struct {
 type Relay struct {
 	Principal string
 	Claims    *wire.Claims
-	// Written is what the client's session has changed recently.
+	// Written is the set of variables that the client's session has changed recently.
 	Written wire.Written
 	// IsClient reports whether the caller is a client that dials silos, and not a session.
 	IsClient bool
@@ -205,7 +205,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 			rc.payload = encode(ctx, to, inv, &rc.call)
 		}
 
-		if rc.call.series != nil { // its events may be deleted while the call waits
+		if rc.call.series != nil { // the stream events in the series may be deleted while the call waits
 			rc.call.series = nil
 			rc.payload = encode(ctx, to, inv, &rc.call)
 		}

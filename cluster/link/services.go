@@ -15,13 +15,14 @@ import (
 // The numbers of most services, and Peers, which addresses silos by their ids. Silos register the handlers with their
 // actor.Node, and clients register a few. Other files declare further services beside their messages.
 
-// The services of a silo, each on its channel. The numbers are part of the protocol. Small messages that many others wait for, or
-// that decide the membership, use the Control channel. Large messages that only background work waits for use Bulk.
+// The services of a silo, each on its channel: a traffic class of package actor, such as actor.OnControl. "The log" is the
+// membership log. The numbers are part of the protocol. Small messages that many others wait for, or that decide the membership,
+// use the Control channel. Large messages that only background work waits for use Bulk.
 const (
 	ServiceFounding  = actor.OnControl | 1        // a store's description of itself, for bootstrapping
 	ServiceView      = actor.OnControl | 2        // the newest view; see ViewIfLeased
 	ServiceProbe     = actor.OnControl | 3        // probes of the failure detectors
-	ServicePropose   = actor.OnCalls | 4          // entries for the log, at its leader
+	ServicePropose   = actor.OnCalls | 4          // requests to the leader of a ledger
 	ServiceCalls     = actor.OnCalls | 5          // calls of grains
 	ServiceBlocks    = actor.OnControl | 6        // notices about attempts of transactions
 	ServiceStatus    = actor.OnControl | 7        // the outcome of an attempt
@@ -44,12 +45,12 @@ const (
 	ServiceRecall    = actor.OnControl | 26       // tells a silo to open its replica of one of several ledgers
 	ServicePlans     = actor.OnCalls | 28         // places in the queues of grains, for a transaction with a plan
 	ServiceChanges   = actor.OnCalls | 35         // the changes of variables that were too large to go with a call
-	ServicePast      = actor.OnControl | 37       // whether the cluster has all that a client has seen
+	ServicePast      = actor.OnControl | 37       // whether the cluster still has all that a client has seen
 	ServiceUptime    = actor.OnControl | 38       // for how long at least one silo of the cluster has been up without a gap
 	ServiceSeen      = actor.OnControl | 39       // on which states of the ledger and of other stores a silo's variables depend
-	ServiceRest      = actor.OnControl | 41       // tells a silo to quiesce slots, because they are about to move by load
+	ServiceRest      = actor.OnControl | 41       // tells a silo to quiesce slots that are about to move for load balancing
 	ServicePrincipal = actor.OnControl | 42       // the principal that a silo knows the asking client as
-	ServiceEcho      = actor.OnCalls | 63         // has no handler: its refusal shows that a node runs
+	ServiceEcho      = actor.OnCalls | 63         // has no handler: its refusal shows that a node is running
 )
 
 // ServiceControlEcho is ServiceEcho on the channel Control. It must never get a handler.

@@ -2,7 +2,8 @@ package link
 
 import "github.com/martinelli-go/martinelli/actor"
 
-// Silos use these services only while all of them advertise view.BalanceVersion. Neither takes a payload.
+// The services for load balancing. A round is a period in which silos count calls. Silos use these services only while all of
+// them advertise view.BalanceVersion. Neither takes a payload.
 const (
 	ServiceCounted = actor.OnControl | 46 // tells the leader of the membership that a silo has counted enough calls for a round
 	ServiceCounts  = actor.OnControl | 47 // answers with a view.Load, and begins the next round

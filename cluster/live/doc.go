@@ -10,7 +10,7 @@
 // a request that every build answers.
 //
 // For each request of the page, [Watcher.Look] runs a round (watcher.go), builds a snapshot from the answers (snapshot.go), and
-// adds the problems (problems.go). values.go serves what is stored under a key. The other views get their data from
+// adds the problems (problems.go). values.go serves what is stored under a key. The page's other screens get their data from
 // cluster/silo/internal/dashboard. The page's source is in ui/, and "make dashboard" bundles it into page/.
 //
 // # Terms

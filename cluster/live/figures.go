@@ -47,7 +47,7 @@ type Figures struct {
 // Relocation is the last move of a kind whose placement has followed its transactions.
 type Relocation struct {
 	Kind       string `json:"kind"`
-	WithLedger bool   `json:"with_ledger"` // otherwise it is spread again
+	WithLedger bool   `json:"with_ledger"` // whether its grains are placed with their ledger's leader; otherwise they are spread again
 	Because    string `json:"because"`
 }
 
@@ -114,7 +114,7 @@ func (f Figures) Encode(limit int) ([]byte, error) {
 	}
 }
 
-// DecodeFigures reads what Encode returns. It ignores fields of later builds.
+// DecodeFigures reads what Encode returns. It ignores fields that this build does not know.
 func DecodeFigures(b []byte) (*Figures, error) {
 	f := new(Figures)
 	if err := json.Unmarshal(b, f); err != nil {

@@ -25,8 +25,8 @@ func HandlerWith(g Guard, look func() *Snapshot, values Values) http.Handler {
 	return Dashboard(g, look, values, http.NotFoundHandler())
 }
 
-// Dashboard is like [HandlerWith], for a page with all its views. The views get their data from api, which serves the paths below
-// /live/api.
+// Dashboard is like [HandlerWith], for the full dashboard. Its further screens get their data from api, which serves the paths
+// below /live/api.
 func Dashboard(g Guard, look func() *Snapshot, values Values, api http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	api = http.NewCrossOriginProtection().Handler(http.StripPrefix("/live/api", api))

@@ -26,7 +26,7 @@ type Snapshot struct {
 	Flows    []Flow       `json:"flows"`    // the worst first
 	Hot      []HotGrain   `json:"hot"`      // the hottest first
 	Diverged []Divergence `json:"diverged"` // the longest first
-	// Region has the links from other regions, as cluster.RegionReport does. It is nil without any.
+	// Region has the replication links from other regions, as cluster.RegionReport does. It is nil without any.
 	Region *trouble.Region `json:"region,omitempty"`
 	// BackupAge is the age of the newest scheduled backup, in seconds. It is nil if no silo that answers has taken one.
 	BackupAge *float64 `json:"backup_age_s,omitempty"`
@@ -148,7 +148,7 @@ const (
 	divergedAfter    = 1.0 // seconds; younger changes are considered in transit
 	laggingAfter     = 3.0 // seconds
 	quietRoundsLimit = 3   // rounds of probes in which nothing has arrived
-	settledAfter     = 4   // samples
+	settledAfter     = 4   // the number of samples after which a Snapshot is Settled
 )
 
 func emptySnapshot(at time.Time) *Snapshot {

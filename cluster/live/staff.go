@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// staffMetaTag makes the page sign in before it requests any data. ui/staff.tsx looks for it.
+// staffMetaTag marks the page that is served to staff, who sign in with an identity provider. It makes the page sign in before it
+// requests any data. ui/staff.tsx looks for it.
 const staffMetaTag = `<meta name="martinelli-staff" />`
 
 // providerSources lets the page reach the identity provider, whose endpoints may be on several hosts.

@@ -174,7 +174,8 @@ func (l *Login) Who(r *http.Request) (principal string, err error) {
 	return who.Principal, nil
 }
 
-// maxToken bounds a token, in bytes. The greeting of a session cannot carry a larger one.
+// maxToken bounds a token, in bytes. The first message of a session (a connection through Silo.Edges or Silo.API) cannot carry a
+// larger one.
 const maxToken = 16 << 10
 
 // logoutEvent marks a logout token, which has the signature, issuer, audience and subject of an ID token. See OpenID Connect
@@ -249,8 +250,8 @@ func (l *Login) verify(r *http.Request) (key string, verified accounts.Token, _ 
 // source is the logins.Source of a Login. Applications do not see its methods.
 type source struct{ *Login }
 
-// maxClaimsAge is how long the last verified claims stay valid for a change that a friend's device pushes on the principal's
-// behalf.
+// maxClaimsAge is how long a principal's last verified claims stay valid for a change that a device of another principal pushes
+// on its behalf.
 const maxClaimsAge = 7 * 24 * time.Hour
 
 func (s source) LastClaims(ctx context.Context, principal string) (*grains.Claims, error) {
@@ -275,7 +276,8 @@ func (s source) Forget(principal string) {
 
 func (s source) ForgetWhere(match func(principal string) bool) { s.principals.forget(match) }
 
-// Examine also does the periodic work, so that no goroutine outlives the silo.
+// Examine reports the health warnings. The silo calls it periodically, so it also does the periodic work, and no goroutine
+// outlives the silo.
 func (s source) Examine(f *wire.Findings) {
 	s.provider.refreshIfDue()
 	s.principals.sweepIfDue()

@@ -42,7 +42,7 @@ func keyOf(issuer, subject string) string {
 // principals finds the principals of persons, and caches them.
 type principals struct {
 	silo      grains.Caller
-	directory func() *logins.Directory // returns nil unless the application has global variables
+	directory func() *logins.Directory // returns the principals that linked regions share; nil without global variables
 	failing   wire.Failing
 
 	mu          sync.Mutex
@@ -76,7 +76,7 @@ func (p *principals) lookup(ctx context.Context, key string, t accounts.Token) (
 	p.mu.Unlock()
 
 	directory := p.directory()
-	if known && directory.IsErased(cached.principal) { // The erasure has arrived before its revocation.
+	if known && directory.IsErased(cached.principal) { // The erasure has arrived before its call of forget.
 		p.forget(func(principal string) bool { return principal == cached.principal })
 		return p.lookup(ctx, key, t)
 	}

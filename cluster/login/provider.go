@@ -26,7 +26,7 @@ const (
 	// minFetchInterval is the minimum time between two fetches for unknown keys, and between two attempts while the provider is
 	// down.
 	minFetchInterval = 5 * time.Second
-	// fetchTimeout bounds a fetch. A session has ten seconds for its whole login.
+	// fetchTimeout bounds a fetch. A connection through Silo.Edges or Silo.API has ten seconds for its whole login.
 	fetchTimeout = 5 * time.Second
 )
 

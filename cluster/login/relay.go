@@ -19,7 +19,8 @@ import (
 // the client itself (client_credentials).
 
 const (
-	// relayTimeout bounds a forwarded request, including its wait for a slot. A page waits for eight seconds.
+	// relayTimeout bounds a forwarded request, including its wait while maxRelayed other requests are in flight. A page waits for
+	// eight seconds.
 	relayTimeout = 7 * time.Second
 	// maxRelayed bounds the concurrent requests to the provider.
 	maxRelayed = 64

@@ -7,8 +7,9 @@
 //	…
 //	err = shop.Favorites.At(n, "alice").Add(ctx, "merlot")
 //
-// Reads and writes are local, and work without any neighbour. Nodes that are connected and have an [Interest] in a
-// variable converge on it. A node is not a grains.Caller, so grain calls and transactions do not compile.
+// Reads and writes are local, and work without any neighbour. Nodes that are connected and have an [Interest] in a variable
+// converge on it. A node's interest is the set of variables that it holds, and a period is Config.Period. A node is not a
+// grains.Caller, so grain calls and transactions do not compile.
 //
 // Each process and each invariant runs at every node that declares it and holds the variables that it reads. Actions must
 // therefore be idempotent, even when they are repeated much later. docs/mesh.md is the manual, and package meshtest simulates

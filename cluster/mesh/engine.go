@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file gives handles and views access to a node's variables. Handles call engine, on the application's goroutines or in a
-// run of a process (turn.go). A write goes to the machine under Node.mu, and then waits for the store. The host of the views, a
-// derive.Host, reads their input through sources.
+// This file gives handles (the typed values through which applications use variables) and views access to a node's variables.
+// Handles call engine, on the application's goroutines or in a run of a process (turn.go). A write goes to the machine under
+// Node.mu, and then waits for the store. The host of the views, a derive.Host, reads their input through sources.
 
 // engine implements wire.Engine, through which handles use the node.
 type engine struct {
@@ -209,7 +209,8 @@ func (e engine) Hosted(name string) (wire.Kind, bool) {
 	return k, ok
 }
 
-// A mesh has no grains. Only the action of an invariant, and a move, get as far as calling these three methods.
+// A mesh has no grains. Only the action of an invariant, and a move of elements between variables, get as far as calling these
+// three methods.
 
 func (engine) Call(context.Context, wire.ID, wire.Invocation) error        { return errNoSilos }
 func (engine) Atomic(context.Context, wire.Closure) error                  { return errNoSilos }
@@ -247,8 +248,8 @@ func (b build) uncomputableViewError(view string) error {
 // sources implements derive.Families, through which views read the node's variables.
 type sources Node
 
-// Whole returns 0 unless the node holds the kind completely. After any period in which it did not, the number is different, so a
-// view notices that it may have missed changes.
+// Whole returns 0 unless the node holds the kind completely. After any time during which it did not, the result is a different
+// number, so a view notices that it may have missed changes.
 func (s *sources) Whole(kind string) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -21,7 +21,7 @@ import (
 // The keys of the store. The comments list the rest of each key, and then the value. A name is encoded as a length byte followed
 // by its text.
 const (
-	headerKey       = "!mesh" // value: storeFormat, then Config.Name. This key sorts first
+	headerKey       = "!mesh" // value: storeFormat, then Config.Name. This first record is the header
 	crossingPrefix  = "c"     // an invariant's name and a key; value: the invariant's record
 	deliveredPrefix = "d"     // a kind's name and a key; empty value. Other nodes have stored this dormant variable completely
 	schemaPrefix    = "s"     // a kind; value: its schema in the last build that had it

@@ -37,7 +37,7 @@ const (
 type scheduler struct {
 	n            *Node
 	processes    []*process          // fixed after open
-	barrier      uint64              // no run begins before the node has passed it
+	barrier      uint64              // no run begins before the node has caught up to this spread.Machine.Barrier
 	waitingSince time.Duration       // when that barrier was set
 	now          time.Duration       // the ticks so far, times the period
 	lastSerial   uint64              // the serial number of the last job that was created

@@ -28,12 +28,12 @@ type Status struct {
 	// name of the variable or family.
 	Changes  int64
 	LastNews map[string]time.Time
-	// Sent and Received are the bytes for variables since Open. Overlay counts all traffic that was sent, including the
-	// maintenance of the links.
+	// Sent and Received are the bytes of the messages about variables since Open. Overlay counts all traffic that was sent,
+	// including the maintenance of the links.
 	Sent, Received int64
 	Overlay        overlay.Stats
-	// Entries counts the rows of each GCounter that were sent, and the other deltas as Config.Entries says. Retransmissions count
-	// too.
+	// Entries counts the rows (one for each replica) of each GCounter that were sent, and the other deltas as Config.Entries
+	// says. Retransmissions count too.
 	Entries int64
 }
 

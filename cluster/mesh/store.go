@@ -288,7 +288,7 @@ func (n *Node) storeSoon() {
 	})
 }
 
-// await waits for a commit, which may be nil.
+// await waits for a commit (one write of the store), which may be nil.
 func (n *Node) await(ctx context.Context, c *commit) error {
 	if c == nil {
 		return nil

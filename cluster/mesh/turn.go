@@ -16,8 +16,8 @@ import (
 
 // turn is the engine of one run of a process: it records what the run reads. It is a wire.Fenced and a wire.Sharer.
 //
-// It is not a wire.Recorder. Many nodes run a process concurrently, and any of them may leave, so only the set itself can
-// determine which elements Assign has to remove.
+// It is not a wire.Recorder. Many nodes run a process concurrently, and any of them may leave, so a record of this node's earlier
+// writes would not tell which elements a set's Assign has to remove. Only the set itself can.
 type turn struct {
 	engine
 	job   *job

@@ -1,6 +1,6 @@
-// Package mirror, which is internal, keeps copies of views over a session, for clients without a listening port and for
-// devices. It builds for the browser.
-// It is an engine, and not for applications: see docs/stability.md.
+// Package mirror, which is internal, keeps local copies of dataflow views up to date over a session (a connection to a silo), for
+// clients without a listening port and for devices. It builds for the browser. It is an engine, and not for applications: see
+// docs/stability.md.
 //
 // When a copy connects to a silo, it first compares a hash of all its elements with the silo's. If the hashes differ, set
 // reconciliation finds the elements that differ, at a cost in bytes that does not depend on the size of the view; see package
@@ -15,7 +15,8 @@
 // # Terms
 //
 //   - A view is held from the first Follow until Release, with or without a copy. A parameter called node is the view's name (its
-//     node in the dataflow graph), which may stand for the rows of one key of the view.
+//     node in the dataflow graph), which may stand for the rows of one key of the view. Elsewhere, "this node" is the client or
+//     device.
 //   - A follower is the goroutine that keeps one view up to date over one session. Each of its attempts is a subscription.
 //   - A batch is a list of encoded elements, each with a weight of +1 (added) or -1 (removed).
 //   - The set hash (exchange.Whole) is a hash of all elements. The frontier identifies the updates of its source that a view

@@ -15,7 +15,7 @@ import (
 )
 
 // A device stores its copies through Config.Save, under Copies.mu, and gives the records to Load when it starts. A view that is
-// held is stored as a header record and a sequence of records:
+// held is stored as a header record (the first line below) and a sequence of records:
 //
 //	"w" name "/"                   when a silo has last confirmed the copy, in milliseconds since 1970
 //	"w" name "/" 16 hex digits     flags (1 byte), fingerprint, ingress and number of the frontier, a batch
@@ -72,8 +72,8 @@ func (v *view) code() uint64 {
 	return cmp.Or(v.build.Code, v.build.Fingerprint, v.kind.Bound.Fingerprint())
 }
 
-// madeBy reports whether a record with this fingerprint was written by the view's build. Older generated code has no Code, so its
-// records have the Fingerprint.
+// madeBy reports whether a record with this fingerprint (the value of view.code when it was saved) was written by the view's
+// build. Older generated code has no Code, so its records have the Fingerprint.
 func (v *view) madeBy(fingerprint uint64) bool {
 	return fingerprint == v.code() || fingerprint != 0 && fingerprint == v.build.Fingerprint
 }

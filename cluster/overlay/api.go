@@ -200,7 +200,7 @@ type (
 	}
 	// Wake asks for a [Tick] at a time. It replaces the previous Wake.
 	Wake struct{ At time.Duration }
-	// Refused reports why the input had no effect.
+	// Refused reports that the input had no effect, and why.
 	Refused struct{ Err error }
 
 	// Up reports that a link to a neighbour works in both directions.

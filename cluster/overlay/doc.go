@@ -27,9 +27,9 @@
 // subscriber that is connected to a node that has it within [Config.Retain]. Nodes that join in that time get it too. A
 // node that comes back later misses it: see [Missed].
 //
-// So does a node that was cut off while more than [Config.RetainBytes] were broadcast. A broadcast is lost if its sender crashes
-// before a neighbour has it. Leave, and Stop of package host, push the last broadcasts to the neighbours that the node has in
-// each group.
+// A node also misses broadcasts if it was cut off while more than [Config.RetainBytes] were broadcast. A broadcast is lost if its
+// sender crashes before a neighbour has it. Leave, and Stop of package host, push the last broadcasts to the neighbours that the
+// node has in each group.
 //
 // # Groups
 //
@@ -103,3 +103,7 @@ package overlay
 //   - A component is a set of nodes that reach each other over links.
 //   - An advert is a broadcast to Everybody that names the leader of one component of a group.
 //   - A client is a node with Config.Client. Its links do not count towards Config.Active.
+//   - A membership is the strategy that chooses a node's neighbours ([Membership]), not the glossary's table of silos.
+//   - A node carries a group if it forwards the group's broadcasts, as a subscriber or on behalf of its clients.
+//   - A newcomer is a node that is joining. A shuffle is an exchange of samples of the nodes that two nodes know.
+//   - A span is a range of one sender's broadcast numbers ([Span]). Gossip is a message that carries a broadcast's payload.

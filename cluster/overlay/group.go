@@ -10,7 +10,7 @@ import (
 // carries for its clients. It creates and drops them, and implements the adverts by which the subscribers of a group find each
 // other. The methods of a group for links are in link.go, and those for broadcasts in plumtree.go and repair.go.
 
-// group is a node's state for one group: its links, and its ends of the trees over them.
+// group is a node's state for one group: its links to neighbours, and its part of each sender's broadcast tree over those links.
 type group struct {
 	m          *Machine
 	id         Group
@@ -134,11 +134,11 @@ func (f *formerGroups) expire(now time.Duration) {
 
 const (
 	maxAdvertBeats   = 15
-	staleAdvertBeats = 4 // older adverts come from the log of a new neighbour
+	staleAdvertBeats = 4 // older adverts are ignored: a new neighbour has replayed them from its log
 )
 
 // advertise makes the leader of each component of a group broadcast its address to all nodes. The payload of an advert is an
-// encoded forward-join for the leader, with Force set if the leader has no neighbours in the group.
+// encoded KindForwardJoin message that names the leader, with Force set if the leader has no neighbours in the group.
 func (h *hyParView) advertise(alone bool) {
 	m := h.g.m
 	if h.leader != m.self.ID {

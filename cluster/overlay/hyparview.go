@@ -13,7 +13,7 @@ import (
 // the passive view, and fill replaces lost links with links to spares.
 
 const (
-	joinWalkHops    = 6 // hops of a forward-join
+	joinWalkHops    = 6 // the length of the random walk that finds a neighbour for a newcomer
 	shuffleWalkHops = 4
 	// A shuffle lists the node itself, shuffleActive neighbours, and shufflePassive spares.
 	shuffleActive, shufflePassive = 3, 4
@@ -29,8 +29,9 @@ const (
 
 // hyParView keeps Config.Active links, and spares to replace them. It adds three things to the paper.
 //
-// A node that lacks two links forces one. If the other node is full, it drops a neighbour, and redirects that neighbour to the
-// newcomer. So one link becomes two, the overlay stays connected, and nearly all nodes have all their links.
+// A node that lacks two links sends a forced request. If the other node already has all its links, it drops a neighbour, and
+// redirects that neighbour to the newcomer. So one link becomes two, the overlay stays connected, and nearly all nodes have all
+// their links.
 //
 // In each quarter of a heartbeat, a contact admits 1.5 times as many newcomers as in the previous quarter. The others ask again.
 // If a thousand joined at once, all walks would end at the first few nodes, and the overlay would be long and thin.
@@ -49,8 +50,8 @@ type hyParView struct {
 	admitted, quota int           // the newcomers admitted in this window, and their limit
 
 	// The leader, and the two ways to find other components: probes to the contacts in Everybody, and adverts in other groups.
-	// The fields that end in In count down the heartbeats to the next one, and those that end in Interval are the current
-	// interval.
+	// The fields that end in In count down the heartbeats to the next probe or advert, and the fields that end in Interval are
+	// the current interval.
 	leader           machine.NodeID
 	leaderHeard      time.Duration // when the latest news of the leader originated
 	leaderSince      time.Duration

@@ -173,7 +173,7 @@ func (g *group) onHeartbeat(from Peer, l *link, msg *Message) {
 }
 
 // confirm records that the peer has the link too, and reports Up the first time. If the node had no working link for about
-// Config.Retain, it reports that it may have missed broadcasts.
+// Config.Retain, it also reports Missed, because it may have missed broadcasts.
 func (g *group) confirm(l *link) {
 	if cfg := &g.m.cfg; g.lastLinked != 0 && g.m.now-g.lastLinked > cfg.Retain-cfg.Timeout { // catching up takes time too
 		g.reportMissed(Span{})

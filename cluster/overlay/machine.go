@@ -39,7 +39,7 @@ type Machine struct {
 	started  bool
 	beats    int           // heartbeats so far
 	nextBeat time.Duration // when the next heartbeat is due
-	wake     time.Duration // the time of the Wake that is not answered yet
+	wake     time.Duration // the time that the last Wake asked for, until its Tick arrives
 
 	// These fields belong to the current step.
 	now     time.Duration

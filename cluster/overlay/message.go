@@ -17,14 +17,14 @@ const (
 	KindHeartbeat                   // keeps a link alive; names the leader in Peer, and gives the Age of that information
 	KindJoin                        // asks a contact for neighbours
 	KindForwardJoin                 // a random walk of Hops more hops, to find a neighbour for Peer
-	KindOffer                       // tells a newcomer where a walk has ended
+	KindOffer                       // tells a newcomer that a walk has ended at the sender, so that it may ask for a link
 	KindShuffle                     // a random walk of Hops more hops, with Peers that Peer knows
 	KindPeers                       // answers a shuffle
 	KindProbe                       // names the leader in Peer to a contact, which links if it has a different leader
-	KindGossip                      // a broadcast
+	KindGossip                      // carries the payload of a broadcast
 	KindAdvert                      // an internal broadcast, by which the subscribers of a group find each other
 	KindHint                        // announces one broadcast at once, while its tree is being built
-	KindAnnounce                    // names the broadcasts at the positions From to To of the sender's log
+	KindAnnounce                    // names the broadcasts at the positions From to To in the log of the node that sends this message
 	KindAck                         // acknowledges those positions
 	KindGraft                       // makes a link eager, and with Force asks for the payloads of Span
 	KindPrune                       // makes a link lazy for the sender of Span

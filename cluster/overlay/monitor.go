@@ -135,7 +135,7 @@ func (o *monitor) alert(problems []Problem) (lasting []Problem) {
 		open[i] = finding{p, rounds[key(p)]}
 		delete(rounds, key(p))
 
-		// The last report of a node that has died proves nothing about its links.
+		// Only rounds with fresh reports count, because the last report of a node that has died proves nothing about its links.
 		if p.Trouble == Silent || o.fresh(p.Node) && o.fresh(p.Other) {
 			open[i].rounds++
 			if open[i].rounds == alertRounds {

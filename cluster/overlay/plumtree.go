@@ -33,7 +33,7 @@ type stream struct {
 const (
 	streamRetainFactor = 5        // an idle stream is kept for this many times Config.Retain
 	busyBeats          = 2        // a broadcast is refused if it would evict one that is younger than this
-	maxHints           = 64       // per burst; the remaining broadcasts are announced together
+	maxHints           = 64       // the hints in one burst (see startHinting); the remaining broadcasts are announced together
 	maxGraftBytes      = 1 << 20  // the bytes sent in answer to one graft; the rest is requested again
 	maxPushBytes       = 32 << 20 // the bytes pushed in one step; the rest is announced, and then requested
 )
@@ -289,7 +289,8 @@ func (g *group) onTree(l *link, msg *Message) {
 	}
 }
 
-// onGraft makes a neighbour a child. With Force it also pushes the payloads of the span that the log still has.
+// onGraft makes a neighbour a child. If the message has Force set, it also pushes the payloads of the span that the log still
+// has.
 func (g *group) onGraft(l *link, msg *Message) {
 	s := g.streams[msg.Span.Sender]
 	if s == nil {
@@ -314,7 +315,7 @@ func (g *group) onGraft(l *link, msg *Message) {
 	}
 }
 
-// graft makes a neighbour the parent in a tree, and with fetch asks it for the payloads of a span.
+// graft makes a neighbour the parent in a tree, and, if fetch is true, asks it for the payloads of a span.
 func (g *group) graft(s *stream, l *link, span Span, fetch bool) {
 	if old := g.link(s.parent); old != nil && old != l {
 		g.send(old.Peer, Message{Kind: KindPrune, Span: span})

@@ -17,14 +17,14 @@ import (
 
 const (
 	reannounceBeats   = 2 // long enough for an acknowledgement, which travels with a heartbeat
-	fastGraftAttempts = 8 // the number of unanswered grafts after which they slow down
+	fastGraftAttempts = 8 // the number of unanswered grafts after which the interval between grafts grows
 )
 
 // missingRange is a range of broadcasts that were announced and have not arrived. The missing ranges of a stream are sorted, and
 // overlap neither each other nor stream.seen.
 type missingRange struct {
 	numberRange
-	holders    [4]machine.NodeID // the last neighbours that announced it
+	holders    [4]machine.NodeID // the last neighbours that announced the range, and so hold its payloads
 	shortest   route
 	attempts   int
 	since, due time.Duration

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// Snapshot is the membership as a monitor saw it. It can be written and read with encoding/json.
+// Snapshot is the graph of nodes and links as a monitor saw it at one time. It can be written and read with encoding/json.
 type Snapshot struct {
 	// At is the time of the monitor's host: on TCP, the time since 1970.
 	At       time.Duration `json:"at"`
@@ -36,7 +36,7 @@ const (
 	Silent   Trouble = "silent"   // Node has stopped reporting without leaving: it is dead, or cut off from the monitor
 )
 
-// Problem is something wrong with a membership.
+// Problem is a fault in the links of an overlay, as found by a monitor. Trouble determines the meaning of the other fields.
 type Problem struct {
 	Trouble Trouble `json:"trouble"`
 	Node    Peer    `json:"node"`

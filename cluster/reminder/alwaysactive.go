@@ -12,7 +12,8 @@ import (
 // and activates the grain by delivering it. The entry then stays in memory, outside of its queue, until the host reports that the
 // activation has ended. Nothing is polled or written meanwhile.
 
-// reactivationDelay keeps a grain that deactivates itself from spinning.
+// reactivationDelay is the wait before a grain is activated again. It keeps a grain that deactivates itself from causing a busy
+// loop.
 const reactivationDelay = time.Second
 
 // alwaysActive holds the entries of always-active grains. The host looks up every grain that it is about to deactivate, so these
@@ -75,7 +76,7 @@ func (s *Service) Deactivated(grain wire.ID) {
 	}
 }
 
-// planActivation queues the tick. s.mu is held.
+// planActivation queues the tick that activates the grain, to be due after delay. s.mu is held.
 func (s *Service) planActivation(e *entry, delay time.Duration) {
 	e.deactivated = false
 	e.due = time.Now().Add(delay)
@@ -91,7 +92,8 @@ func (s *Service) settleActivation(e *entry) {
 }
 
 // shouldActivate asks the ledger whether the reminder is still stored. For other ticks the host does that, but only after it has
-// activated the grain. Here, that order would reactivate a grain that was just released and deactivated, or erased.
+// activated the grain. Here, that order would reactivate a grain that has just stopped being always active and was deactivated,
+// or that was erased.
 func (s *Service) shouldActivate(e *entry) (bool, error) {
 	if !s.mayAttempt(e) {
 		return false, errSlotMoved

@@ -71,7 +71,7 @@ func (s *Service) call(e *entry, tick wire.Tick) {
 	_, single := e.plan.(once)
 	isFinished := v == delivered || v == givenUp
 	mustSweep := single && isFinished && !e.IsAlwaysActive() && s.finished.add(e.grain, e.Reminder)
-	release() // after finished.add, so that Settle removes the work before its slot moves
+	release() // after finished.add, so that Service.Settle removes the work from the ledger before its slot moves
 
 	s.mu.Lock()
 	s.settle(e, tick, v, err)
@@ -138,7 +138,7 @@ func (s *Service) deliver(e *entry, tick wire.Tick) error {
 	})
 
 	if e.Post {
-		if !s.mayAttempt(e) { // after pin: either the move finds the pin, or this finds the move
+		if !s.mayAttempt(e) { // checked after pin: either a slot move sees the pin and waits, or this check sees the move
 			return errSlotMoved
 		}
 
@@ -151,7 +151,7 @@ func (s *Service) deliver(e *entry, tick wire.Tick) error {
 	return err
 }
 
-// serves reports whether the slot of an entry is still this silo's, and is not sealed.
+// serves reports whether the slot of an entry is still this silo's, and is not sealed, that is, closed to new turns for a move.
 func (s *Service) serves(e *entry) bool {
 	g, ok := s.Holds(e.grain)
 	return ok && g.Token == e.slot.token
@@ -305,7 +305,7 @@ func (s *Service) hasRun(e *entry) (bool, error) {
 	}
 
 	pos, err := s.leaderPosition(ctx)
-	if err != nil || pos == 0 { // a leader with an old format reports no position
+	if err != nil || pos == 0 { // a leader with an old storage format reports no log position
 		return false, err
 	}
 	if err := s.Applied(ctx, pos); err != nil {

@@ -11,10 +11,11 @@ import (
 )
 
 // This file decides which ticks of recurring reminders count as delivered, according to a progress (progress.go). A progress has
-// one time for the whole slot, and claims for the parts of a list that a late round has already passed. Both apply only to
-// reminders that their writer knew. The field heard is the time up to which the writer had seen all commits, and the writer knew
-// the reminders that were set more than commitAllowance before that time. Slots use these rules to build their progress, and
-// adopt uses them to find the first tick of a reminder that it loads.
+// one time for the whole slot, and claims for the parts of a list that a round (round.go) has already passed while it is behind
+// schedule. Both apply only to reminders that their writer, the silo that stored the progress, knew. The field heard is the time
+// up to which the writer had seen all commits, and the writer knew the reminders that were set more than commitAllowance before
+// that time. Slots use these rules to build their progress, and adopt uses them to find the first tick of a reminder that it
+// loads.
 
 // claim says that the ticks of a method were delivered up to upTo, for the reminders before the position (order, key) in its
 // list. Its writer knew all reminders that were committed by heard. A progress has claims while a round is late. Earlier
@@ -117,7 +118,8 @@ func (sl *slot) baseProgress(now time.Time) progress {
 
 // startCatchUp catches up with the ledger in the background, and then advances knownUpTo, the time up to which this silo knows
 // all commits. A progress covers a reminder only once that time is commitAllowance after the reminder's Set, and until then the
-// reminder cannot leave memory. So startCatchUp acts only while the youngest reminder that has ticked is not covered.
+// reminder cannot leave memory. So startCatchUp acts only while the most recently set reminder that has ticked (Service.youngest)
+// is not covered.
 func (s *Service) startCatchUp() {
 	s.mu.Lock()
 	isNeeded := !s.youngest.IsZero() && s.horizon.knownUpTo.Sub(s.youngest) <= commitAllowance

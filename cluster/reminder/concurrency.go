@@ -26,7 +26,8 @@ const (
 	maxPerBusyGrain, busyDuration = 2, time.Minute
 )
 
-// grainQueue counts the durable calls of one method that are in flight to one grain, and holds the calls that wait for them.
+// grainQueue counts the durable calls of one method that are in flight to one grain, and holds the parked calls, which wait for
+// those in flight to end.
 type grainQueue struct {
 	calls  int
 	parked []*entry    // calls that are due, and wait until fewer are in flight
@@ -51,7 +52,8 @@ func (s *Service) startDueAttempts(now time.Time) time.Duration {
 			heap.Pop(q)
 			e.releaseCapacity()
 
-			// This queue is for reminders that have replaced one whose tick still runs. That tick has ended.
+			// An overlapping queue (see queueKey) is for reminders that have replaced one whose tick still runs. That tick has
+			// now ended.
 			if key.overlapping && !s.overlapsTick(e) {
 				s.requeue(e)
 				continue

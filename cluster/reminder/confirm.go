@@ -44,7 +44,8 @@ func (s *Service) confirm() {
 
 		for _, grains := range byLedger {
 			faults.Pause("reminders/ticked-before-confirmation")
-			// After an error, the rest is confirmed at the next flush. Progress writes and reads already report a failing ledger.
+			// After an error, the rest is confirmed by the next call of confirm. Progress writes and reads already report a
+			// failing ledger.
 			_ = s.confirmIn(slices.Collect(maps.Keys(grains)), grains)
 		}
 	})

@@ -67,7 +67,7 @@ func (s *Service) countSleeping() (sum int64, errs error) {
 		errs = errors.Join(errs, err)
 	}
 
-	if r, ok := s.source.(*remote); ok && r.hasLostLedger() { // Holds is false for the grains of a lost ledger, so their calls were not counted
+	if r, ok := s.source.(*remote); ok && r.hasLostLedger() { // the calls in a ledger that does not answer were not counted
 		return sum, errLost
 	}
 
@@ -113,8 +113,8 @@ func (s *Service) countIn(ledger int) (n int64, _ error) {
 	return n, nil
 }
 
-// listIn reads a page of a list in one ledger. It bypasses s.source, which would prefetch the listed grains, and would count
-// the ledger as lost after an error.
+// listIn reads a page of a list in one ledger. It bypasses s.source, which would prefetch the listed grains, and would mark the
+// ledger as lost (see remote) after an error.
 func (s *Service) listIn(ledger int, q commit.ListQuery) (commit.ListPage, error) {
 	if ledger == 0 {
 		return s.Ledger.List(q)

@@ -22,6 +22,11 @@
 //   - The holder of a grain is the silo that serves its slot. Config.Holds returns the slot's fencing token, which grows with
 //     each new holder.
 //   - An entry is a reminder or a durable call in memory. Work is sleeping while it is only in the ledger.
+//   - A grain's record is its stored list of reminders and durable calls. The host is the silo's grain host (grains/host).
+//   - A grant (view.Grant) is this silo's right to serve a slot, with its fencing token. A view is one numbered membership.
+//   - A position is an index in a ledger's log, or, in a claim, a place in a list. To catch up is to wait until this silo has
+//     seen all commits so far.
+//   - A letter is a dead letter. To give up on work is to store it as a dead letter.
 //   - A change notification names a grain whose stored reminders have changed. The loop then reloads them.
 //   - A list is an ordered index in the ledger, and a mark (commit.Mark) is a grain's row in it. The mark's order is the sort
 //     key, and its brief is a short summary that can be read without the grain's record. A cursor reads one list up to the

@@ -15,7 +15,7 @@ import (
 // administrator erases the grains. cluster/silo/internal/operations calls it.
 
 // Erase removes the keys of grains whose reminders were deleted from the progress of all slots. The holder of a slot does the
-// same with its next progress write, but it makes no such write for a slot that had no reminders when it arrived.
+// same with its next progress write, but it makes no such write for a slot that had no reminders when it moved to that holder.
 func Erase(ctx context.Context, d txnhost.Directory, grains []wire.ID) error {
 	backoff.Sleep(ctx, 2*flushEvery) // wait for progress writes that are in flight
 	if err := d.CatchUp(ctx); err != nil {

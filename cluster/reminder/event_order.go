@@ -7,7 +7,7 @@ import "github.com/martinelli-go/martinelli/grains/wire"
 type eventOrder uint8
 
 const (
-	unordered    eventOrder = iota // not an event, or already in the stream
+	unordered    eventOrder = iota // not an event, or already published to the stream
 	waitingEvent                   // waits for the previous event
 	firstEvent                     // the later events wait for this one
 )

@@ -13,9 +13,10 @@ import (
 
 // This file decides which single ticks and durable calls are in memory. It runs on the service's loop. A single tick stays in the
 // ledger ("sleeps") until it is nearly due. A cursor reads each of the ledger's lists up to the horizon, a minute ahead. Work
-// that is written behind a cursor is within the horizon, and is loaded on its change notification. The progress of a slot does
-// not cover single ticks, so none counts as delivered while it sleeps. A durable call is treated like a tick that is due: it
-// sleeps while its list has no capacity in memory. round.go reads the lists of recurring reminders.
+// that is written to the part of a list that its cursor has already read is within the horizon, and is loaded on its change
+// notification. The progress of a slot does not cover single ticks, so none counts as delivered while it sleeps. A durable call
+// is treated like a tick that is due: it sleeps while its list has no capacity in memory. round.go reads the lists of recurring
+// reminders.
 
 const (
 	// lookahead is how many seconds the horizon is ahead of now. A tick is fetched at least half that time before it is due.
@@ -44,7 +45,7 @@ type cursor struct {
 	paused bool   // waiting for capacity in memory
 	round  *round // set for a list of recurring reminders, if they may sleep
 
-	// Service.mu guards these. Loads are sums of weights.
+	// Service.mu guards these. A load is the sum of entry.weight over some entries.
 	waiting   int // the load of the fetched entries that have not had their first attempt
 	stuck     map[*entry]struct{}
 	stuckLoad int
@@ -101,12 +102,12 @@ func (s *Service) sleeps(grain wire.ID, r wire.Reminder) bool {
 }
 
 // admits reports whether a new entry is loaded into memory now. A durable call must not overtake the calls that wait for
-// capacity. So if its list is full, admits pauses the cursor and moves it back to that call, to fetch it later. fetcher is the
-// cursor that found the entry, or nil. s.mu is held.
+// capacity. So if its list is full, admits pauses the list's cursor and moves it back to the new call, to fetch it later. fetcher
+// is the cursor that found the entry, or nil. s.mu is held.
 func (s *Service) admits(e *entry, fetcher *cursor) bool {
 	c := e.list
-	// Only a durable call whose list may sleep can be refused. A call whose attempts the progress counts is admitted, so that the
-	// count is kept. So is a call that its own cursor fetches, because advance has checked the capacity.
+	// Only a durable call whose list may sleep can be refused. A call for which the slot's progress stores failed attempts is
+	// admitted, so that their count is kept. So is a call that its own cursor fetches, because advance has checked the capacity.
 	if _, hasAttempts := e.slot.tries[e.name()]; hasAttempts || !e.Post || c == nil || c == fetcher || !c.paused && c.load() < mostFetched {
 		return true
 	}

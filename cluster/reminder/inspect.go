@@ -19,7 +19,7 @@ type Group struct {
 	// Is is "once", "recurring" or "always active" for reminders, and otherwise "durable call" or "delayed call".
 	Is     string `json:"is"`
 	Method string `json:"method"`
-	// Count counts the durable calls that one grain has stored within a second as one.
+	// Count is the number of rows in the list. The durable calls that one grain has stored within a second count as one.
 	Count int64 `json:"count"`
 }
 

@@ -11,9 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Work may be withdrawn while its attempt is in flight. So before the method runs, the host of the grain may ask Kept whether the
-// work is still stored. Kept gets a position from the ledger's leader, waits until this silo's replica has reached it, and reads
-// there. If reminders are not in ledger 0, it reads at their ledger's leader instead (remote.go).
+// Work may be withdrawn (cancelled or replaced) while its attempt is in flight. So before the method runs, the host of the grain
+// may ask Kept whether the work is still stored. Kept gets the current log position from the ledger's leader, waits until this
+// silo's replica has reached it, and reads there. If reminders are not in ledger 0, it reads at their ledger's leader instead
+// (remote.go).
 
 // catchUpTimeout is how long a turn waits for this silo's replica of the ledger. Then it asks the leader for the record, and
 // waits loadTimeout for the answer, which is shorter than an election.
@@ -23,8 +24,8 @@ func remindersOf(grain wire.ID) commit.StateKey {
 	return commit.StateKey{Grain: grain, State: wire.ReminderState}
 }
 
-// Kept reports whether the work of an attempt is still stored: a reminder, a durable call, or the order to retry a dead letter.
-// It sees all changes that were acknowledged before the call.
+// Kept reports whether the work of an attempt is still stored: a reminder, a durable call, or an administrator's request to retry
+// a dead letter. It sees all changes that were acknowledged before the call.
 func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
 	// isWanted is nil unless the attempt retries a dead letter. It then tests that letter's record, which is stored under key.
 	key, isWanted := deadletter.Wants(b)
@@ -46,7 +47,8 @@ func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
 	defer cancel()
 
 	if pos == 0 || s.Applied(catchUpCtx, pos) != nil { // a leader with an old format reports no position
-		// A load does not verify that the leader is still the leader. So its answer counts only if it is prompt and positive.
+		// Blocks.Load does not verify that the leader is still the leader. So its answer counts only if it comes within
+		// loadTimeout and says that the work is stored.
 		loadCtx, cancel := context.WithTimeout(ctx, loadTimeout)
 		defer cancel()
 

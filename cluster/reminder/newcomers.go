@@ -9,11 +9,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// newcomers tracks the recurring reminders of a slot that its earlier holders may not have known.
+// newcomers tracks the recurring reminders of a slot that were set so recently that its earlier holders may not have known them.
+// Such a reminder is called a newcomer.
 //
 // A transaction may commit any time after it has set a reminder, and during an upgrade it marks none as unconfirmed (confirm.go).
 // A reminder that has just been committed then looks the same in the ledger as one that has ticked and left memory. So the holder
-// keeps two numbers for each reminder that has ticked and left memory. Service.mu guards the fields.
+// keeps a hash and the Set time of each reminder that has ticked and left memory. Service.mu guards the fields.
 type newcomers struct {
 	since   time.Time        // the earlier holders had seen all commits before it
 	ticked  map[uint64]int64 // the Set times of reminders that have ticked, by hashOf; a collision repeats a tick

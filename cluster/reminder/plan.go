@@ -132,14 +132,15 @@ func cronOf(s wire.Schedule, p plan) *cron.Schedule {
 	return &cron.Schedule{}
 }
 
-// CronVersion is the version by which a member shows that it reads all of [cron.Schedule.Recent].
+// CronVersion is the name-value pair that a silo publishes in the membership, to show that its build can parse the crontab syntax
+// that [cron.Schedule.Recent] reports.
 var CronVersion = view.Pair{Name: "cron", Value: "2"}
 
 // Check validates a schedule. The error is a *wire.Invalid.
 func Check(s wire.Schedule) error { return CheckIn(nil, s) }
 
-// CheckIn is Check for a schedule that any member of a cluster may have to keep. It also refuses spellings that a member
-// with an older release cannot read, because that member would drop the ticks.
+// CheckIn is Check for a schedule that any silo of the membership t may have to run. It also refuses crontab syntax that a silo
+// with an older release cannot read, because that silo would drop the ticks.
 func CheckIn(t *view.Table, s wire.Schedule) error {
 	p, err := planOf(s, time.Now())
 	if err != nil {

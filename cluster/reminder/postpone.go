@@ -32,8 +32,8 @@ func (e *entry) markStuck() {
 	}
 }
 
-// delayExcessCalls chooses the stuck calls that exceed the capacity, and delays them in memory. It returns their new schedules,
-// by grain and ID.
+// delayExcessCalls chooses the stuck calls that exceed the capacity of their list, and delays them in memory. It returns their
+// new schedules, by grain and ID.
 func (s *Service) delayExcessCalls(now time.Time) map[wire.ID]map[uint64]wire.Schedule {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,7 +16,8 @@ import (
 const (
 	// maxRequestBytes limits the total size of the keys in one request.
 	maxRequestBytes = 24 << 10
-	// maxCacheBytes bounds the records of a prefetchCache, and maxExpected the grains that it expects.
+	// maxCacheBytes bounds the records of a prefetchCache, and maxExpected the grains that it expects, which are those about to
+	// be loaded.
 	maxCacheBytes, maxExpected = 2 << 20, 16 << 10
 )
 
@@ -67,7 +68,7 @@ func (e *prefetchCache) clear() {
 	e.bytes = 0
 }
 
-// drop is called under mu.
+// drop removes the cached record of a grain. It is called under mu.
 func (e *prefetchCache) drop(grain wire.ID) {
 	if r := e.records[grain]; r != nil {
 		e.bytes -= r.size

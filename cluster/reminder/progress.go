@@ -15,7 +15,7 @@ const progressState = wire.ReminderState + 1
 // progress records which of a slot's ticks were delivered: all that were due up to a time, apart from the exceptions.
 type progress struct {
 	upTo   time.Time
-	heard  time.Time // its writer knew all reminders that were committed by then
+	heard  time.Time // the silo that wrote it knew all reminders that were committed by this time
 	claims []claim
 	after  map[name]time.Time // the exceptions: the time up to which the ticks of each of these reminders were delivered
 	tries  map[name]tries     // the failed attempts of their next tick; nil if there are none

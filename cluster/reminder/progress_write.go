@@ -28,7 +28,7 @@ func (s *Service) collectProgress() (writes []progressWrite) {
 	now := time.Now()
 	s.mu.Lock()
 	for key, sl := range s.slots {
-		if g, ok := s.Holds(sl.grain); !ok || g.Token != sl.token { // another silo has newer information, or soon will
+		if g, ok := s.Holds(sl.grain); !ok || g.Token != sl.token { // the slot has moved: another silo has newer information, or soon will
 			sl.freeze(now)
 			if now.Sub(sl.frozenAt) > forgetAfter {
 				faults.Probe("reminders/lost-slot-forgotten")
@@ -85,7 +85,7 @@ func (s *Service) Settle(ctx context.Context, kind string, slots []int) {
 
 // writeProgress performs the pending writes, and returns those that failed.
 func (s *Service) writeProgress(ctx context.Context, pending []progressWrite) (failed []progressWrite) {
-	if s.Ledger.Halted() != nil { // a reminder that was not read would count as delivered
+	if s.Ledger.Halted() != nil { // a halted ledger cannot be read, and a reminder that was not read would count as delivered
 		return pending
 	}
 

@@ -7,8 +7,8 @@ type queueKey struct {
 	kind   string
 	number uint32
 	post   bool
-	// overlapping marks a second queue, for reminders that have replaced one whose tick still runs. The running tick may
-	// wait for the new one, as the call of a saga does for its Cancel. So the new ones have a budget of their own.
+	// overlapping marks a second queue, for reminders that have replaced one whose tick still runs. The running tick may wait for
+	// the new reminder's tick, as a saga's call waits for its Cancel. So this queue has its own limit of calls in flight.
 	overlapping bool
 }
 
@@ -38,8 +38,8 @@ func (s *Service) setBusy(e *entry, busy bool) {
 	}
 }
 
-// requeue moves an entry that no longer overlaps a running tick to the method's ordinary queue. Its own tick may be long,
-// and must not use up the budget of overlapping ones. s.mu is held, and the entry is in no heap.
+// requeue moves an entry that no longer overlaps a running tick to the method's ordinary queue. Its own tick may be long, and
+// must not count against the overlapping queue's limit of calls in flight. s.mu is held, and the entry is in no heap.
 func (s *Service) requeue(e *entry) {
 	f, isFailing := e.queue.failing[e]
 	e.clearFailure()
@@ -56,7 +56,7 @@ func (s *Service) requeue(e *entry) {
 type queue struct {
 	name        string // of the method
 	entries     []*entry
-	calls, slow int // the calls in flight, by budget
+	calls, slow int // the ordinary and the slow calls in flight: see maxCalls and maxSlowCalls
 	grainQueues map[wire.ID]*grainQueue
 	failing     map[*entry]failure
 	failures    uint64

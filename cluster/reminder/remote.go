@@ -24,7 +24,8 @@ import (
 // This file is the source of reminders in a cluster whose ledgers 1 to n keep the reminders of their own grains. A silo may have
 // no replica of those, so it reads at their leaders. One goroutine for each ledger (follow) asks which grains were written, and
 // forwards the answer as change notifications. The service's loop calls load and list. remote also wraps Config.Holds and
-// Config.View, so that the loss or return of a ledger looks like a membership change to the rest of the service.
+// Config.View, so that a ledger that stops answering (is lost) or answers again (is regained) looks like a membership change to
+// the rest of the service.
 
 // readTimeout is how long a ledger may take to answer. That is longer than an election.
 const readTimeout = 4 * time.Second
@@ -47,7 +48,7 @@ type remote struct {
 // followedLedger is what remote knows of one ledger.
 type followedLedger struct {
 	number      int
-	epoch       atomic.Uint64 // only increases; even while the ledger is lost, as it is initially
+	epoch       atomic.Uint64 // grows when the ledger is lost or regained; an even value means lost, as it is initially
 	reportedPos atomic.Uint64 // the service was notified of all writes up to this position
 	cache       prefetchCache
 	failing     wire.Failing
@@ -98,8 +99,9 @@ func (r *remote) choosesSlot(grain wire.ID) bool {
 	return k != nil && k.ChoosesSlot()
 }
 
-// holds is Config.Holds for the service: it is false for the grains of a lost ledger. Grains that have chosen their slot
-// share its progress, and may be in any ledger. So for those it is false while any ledger is lost.
+// holds is Config.Holds for the service: it is false for the grains of a lost ledger. For some kinds, a grain's first call
+// chooses its slot (wire.KindOptions.ChoosesSlot). The grains of such a slot share its progress, and may be in any ledger. So for
+// those it is false while any ledger is lost.
 func (r *remote) holds(grain wire.ID) (view.Grant, bool) {
 	g, ok := r.Holds(grain)
 	if ok && r.choosesSlot(grain) {
@@ -191,7 +193,8 @@ func (r *remote) follow(l *followedLedger) {
 	}
 }
 
-// pollBurst is how many polls may follow each other without delay after an idle period. Each step of a lone saga needs one.
+// pollBurst is how many polls may follow each other without delay after an idle period. When only one saga is running, each of
+// its steps needs one poll.
 const pollBurst = 16
 
 // pollLimiter is a token bucket for the polls of one ledger. The zero value is full.
@@ -216,7 +219,7 @@ func (r *remote) regain(l *followedLedger) (uint64, error) {
 	if err == nil {
 		l.cache.clear()
 		l.regained = time.Now()
-		if l.stalls > 1 { // a position does not show that reads work
+		if l.stalls > 1 { // getting a position does not prove that reads work, so keep the health warning
 			l.failing.NoteFor(l.failing.Err(), stableTime)
 		} else {
 			l.failing.Note(nil)
@@ -252,8 +255,8 @@ func (r *remote) readChanges(l *followedLedger) (uint64, error) {
 }
 
 // catchUp returns once the service has been notified of everything that was committed before the call. A transaction may be
-// committed in one ledger while it is only prepared in the grain's ledger. So catchUp fails while a ledger is lost, because that
-// ledger may come back with such a prepare.
+// committed in one ledger while it is only prepared (the first phase of two-phase commit) in the grain's ledger. So catchUp fails
+// while a ledger is lost, because that ledger may come back with such a prepare.
 func (r *remote) catchUp(ctx context.Context) error {
 	if r.hasLostLedger() {
 		return errLost
@@ -267,8 +270,8 @@ func (r *remote) catchUp(ctx context.Context) error {
 	return requests.Wait()
 }
 
-// catchUpWith is catchUp for one ledger. A read with Await returns a position after the prepares that write reminders now.
-// catchUpWith then waits until follow has forwarded the changes up to that position.
+// catchUpWith is catchUp for one ledger. A read with Await returns a position after the outcomes of the currently prepared
+// transactions that write reminders. catchUpWith then waits until follow has forwarded the changes up to that position.
 func (r *remote) catchUpWith(ctx context.Context, l *followedLedger) error {
 	if _, err := r.Blocks.Position(ctx, l.number); err != nil { // ensures that the next read is not behind this position
 		return err

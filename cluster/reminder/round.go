@@ -11,8 +11,9 @@ import (
 
 // This file loads recurring reminders shortly before their ticks, and drops them from memory afterwards. It runs on the service's
 // loop. Only the first tick of such a reminder writes its record, so its list cannot be ordered by due time. A cursor scans the
-// list in rounds instead. Each round fetches the ticks of a span of time, and skips the crontabs and phases that have none (see
-// orderOf). The first round after a membership change cannot skip: it compares each mark with the progress of its slot.
+// list in rounds instead. Each round fetches the ticks of a span of time, and skips the crontabs and phases that have none. A
+// phase is the second within its period at which a reminder ticks (see orderOf). The first round after a membership change cannot
+// skip: it compares each mark with the progress of its slot.
 
 // maxPagesPerPass is how many pages a cursor reads before the service turns to other work.
 const maxPagesPerPass = 128
@@ -21,7 +22,7 @@ const maxPagesPerPass = 128
 type round struct {
 	method uint32
 	done   int64 // all ticks before it were fetched; 0 in the first round
-	until  int64 // the end of this round's span: ticks before it were fetched for the marks behind the cursor; 0 between rounds
+	until  int64 // the end of this round's span: ticks before it were fetched for the marks that the cursor has passed; 0 between rounds
 	first  int64 // between rounds, no sleeping tick is due before this
 	failed bool  // the last read of a page failed
 
@@ -225,7 +226,7 @@ func (r *round) count(due, now int64) bool {
 }
 
 // coverage returns, as claims, the times up to which the cursor has fetched ticks: one for the whole list, and during a round one
-// for the marks behind the cursor.
+// for the marks that the cursor has passed.
 func (c *cursor) coverage() []claim {
 	r := c.round
 	all := []claim{{method: r.method, order: wholeList}}
@@ -249,8 +250,8 @@ func secondAfter(p plan, t time.Time) int64 {
 	return math.MaxInt64
 }
 
-// trackResting is called when a recurring reminder begins to wait for its next tick. It registers the reminder with startCatchUp,
-// confirm and evict, where they apply. s.mu is held.
+// trackResting is called when a recurring reminder begins to rest, that is, to wait for its next tick. It registers the reminder
+// with startCatchUp, confirm and evict, where they apply. s.mu is held.
 func (s *Service) trackResting(e *entry) {
 	if e.deliveredUpTo.After(e.Set) && !knows(e.slot.knownUpTo, e) {
 		s.youngest = later(s.youngest, e.Set)

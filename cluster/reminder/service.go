@@ -29,7 +29,7 @@ type Config struct {
 	Ledger *commit.Ledger
 	Blocks *txnhost.Coordinator
 	Views  *view.Holder
-	// Holds reports whether this silo serves a grain, and since when.
+	// Holds reports whether this silo serves a grain, and returns the grant of its slot.
 	Holds func(id wire.ID) (view.Grant, bool)
 	// View returns the number of the membership on which Holds bases its answers. Views announces that membership a moment later.
 	View  func() uint64
@@ -96,7 +96,7 @@ type Service struct {
 	byKeeper    map[wire.ID][]*entry // the entries in memory, by the grain that stores them
 	resting     map[*entry]struct{}  // recurring reminders whose next tick is far away: see evict
 	toConfirm   map[*entry]struct{}
-	youngest    time.Time // the latest Set of a reminder that has ticked, and is too young for its slot's progress
+	youngest    time.Time // the latest Set time of a reminder that has ticked, and that its slot's progress cannot cover yet
 	queues      map[queueKey]*queue
 	ticks       map[grainMethod]int // how many ticks are in flight
 	unreadable  map[wire.ID]error
@@ -112,7 +112,7 @@ type changeSet struct {
 	mu       sync.Mutex
 	grains   map[wire.ID]struct{} // the grains whose reminders have changed
 	all      bool                 // the set of grains that this silo serves may have changed, or restored is set
-	restored bool                 // the reminders of any grain may have changed
+	restored bool                 // changes were missed, so the reminders of any grain may have changed
 }
 
 // take returns the changes since the previous call, and resets the set.
@@ -522,8 +522,8 @@ func (s *Service) setEntries(id wire.ID, kept []*entry) {
 }
 
 // adopt finds the next tick of a new entry, and queues the entry. Ticks were delivered up to the entry's exception in the
-// progress of its slot, if it has one. Otherwise none was delivered if it is a newcomer, and if it is not, all that the progress
-// covers. s.mu is held.
+// progress of its slot, if it has one. Otherwise, if it is a newcomer (newcomers.go), no tick was delivered. For any other entry,
+// the ticks that the progress covers were delivered. s.mu is held.
 func (s *Service) adopt(e *entry) *entry {
 	e.plan, e.queue, e.maxAttempts = s.storedPlan(e), s.queueOf(e), s.maxAttemptsOf(e)
 	e.slot.entries[e] = struct{}{}

@@ -18,8 +18,9 @@ type slotKey struct {
 	slot int
 }
 
-// slot is a part of the key space with reminders that this silo serves. The embedded progress is the one that it has started
-// from. Its exceptions and attempt counts are dropped when the slot is complete, because the entries hold them from then on.
+// slot is a part of the key space with reminders that this silo serves. The embedded progress is the starting point for this
+// silo's deliveries. Its exceptions and attempt counts are dropped when the slot is complete, because the entries hold them from
+// then on.
 type slot struct {
 	progress
 	grain    wire.ID        // any one grain of the slot

@@ -20,7 +20,8 @@ type source interface {
 	// missed returns a predicate for the grains that the calls of reportChange with the zero ID referred to, since the last call
 	// of missed.
 	missed() func(wire.ID) bool
-	// causePosition returns a position of ledger 0 that covers the commits of all work loaded so far, or 0 if it knows none.
+	// causePosition returns a position of ledger 0 that is at or after the commits that stored all work loaded so far, or 0 if it
+	// knows none.
 	causePosition() uint64
 }
 

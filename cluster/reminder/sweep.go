@@ -23,8 +23,8 @@ import (
 // has read the reminders run again.
 const turnTimeout = 5 * time.Second
 
-// finished holds the durable calls and single ticks that need no more delivery, and that the ledger may still have. Each of its
-// grains has one sweep.
+// finished holds the durable calls and single ticks that need no more delivery, and that the ledger may still have. For each
+// grain in this set, one goroutine runs a sweep.
 type finished struct {
 	mu     sync.Mutex
 	grains map[wire.ID]map[uint64]uint32 // the number of the method, by ID
@@ -124,7 +124,8 @@ func (s *Service) sweep(grain wire.ID) {
 	}
 }
 
-// sweepOnce removes finished work of a grain. A grain that is in memory does that itself, so that it knows the ledger's version.
+// sweepOnce removes finished work of a grain. A grain that is in memory does that itself, so that it knows the version that its
+// record has in the ledger.
 func (s *Service) sweepOnce(grain wire.ID, ids map[uint64]uint32) error {
 	_, value, err := s.source.load(s.lifetime, grain)
 	if err != nil {

@@ -7,8 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// The previous holder of a slot writes its progress to the ledger, and then releases the slot in the membership. These are two
-// logs, so a silo can gain a slot before its replica of the ledger has that progress. It would then repeat the last ticks.
+// The previous holder of a slot writes its progress to the ledger, and then releases the slot in the membership. The ledger and
+// the membership are separate Raft logs, so a silo can gain a slot before its replica of the ledger has that progress. It would
+// then repeat the last ticks.
 
 const (
 	// HandoverTimeout is how long each of the two holders of a moving slot waits for the ledger. After that, ticks may be repeated.

@@ -16,8 +16,8 @@ import (
 // One-way calls return early: see oneway.go.
 //
 // A caller who is told that a call did not run may make it again. So call.earlier remembers whether an earlier attempt may have
-// run, and Judge then turns "not executed" into wire.ErrUnknown. Settle marks the call's id as answered, unless the error tells
-// the application to ask for its outcome.
+// run, and its method Judge then turns "not executed" into wire.ErrUnknown. calling.Retries.Settle marks the call's id as
+// answered, unless the error tells the application to ask for its outcome.
 
 // Call implements wire.Engine.
 func (e *engine) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {

@@ -31,7 +31,8 @@ type Config struct {
 	Logger Logger
 	// Outgoing interceptors run around every call. The first is the outermost.
 	Outgoing []wire.Interceptor
-	// Past returns what this node has seen of its cluster, for the field Seen of each session.Hello. It may be nil.
+	// Past returns what this node has seen of its cluster's history, for the field Seen of each session.Hello. From it, the silo
+	// can tell whether the cluster has lost data that the node has seen. It may be nil.
 	Past func() string
 	// Attach is called for each new session, before it starts. An error ends that session, and becomes the link's state. The
 	// returned detach may be nil. It is called when the session has ended, and before the next Attach.

@@ -12,10 +12,13 @@
 //   - A request enters a session before it is sent, and exits afterwards. A silo that shuts down waits for the requests that have
 //     entered. A repeatable request can safely be sent twice, so the silo does not wait for it.
 //   - A request's fate is whether it has run: wire.ErrNotExecuted means that it has not, and wire.ErrUnknown that it may have.
-//   - A refusal is lasting if retrying does not help until somebody fixes the cause.
+//   - A refusal here is a silo's rejection of a session ([Refused]), not of a device's change. It is lasting if retrying does not
+//     help until somebody fixes the cause.
 //   - An id identifies a call or a transaction, so that its outcome can be queried. See calling.Series.
 //   - An attempt is one execution of a transaction's function.
-//   - A proxy is an observer at the silo that forwards its calls to an observer of this node.
+//   - An observer is a callback of this node that grains can call. A proxy is an observer at the silo that forwards its calls to
+//     an observer of this node.
+//   - The engine is the link's wire.Engine, through which generated code makes calls, transactions, reads and writes.
 //   - This node is the client or device in which the package runs.
 //   - An id is answered when nobody will query its outcome any more. Each call and transaction tells the silo up to which id all
 //     ids are answered (Request.Answered), so that the ledger can forget their outcomes.

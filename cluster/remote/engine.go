@@ -18,7 +18,7 @@ import (
 
 // engine is the wire.Engine of a link.
 type engine struct {
-	wire.Barrier // closed while the silos belong to another cluster
+	wire.Barrier // fails all requests while the silos belong to another cluster
 	link         *Link
 	ids          *calling.Series
 	retries      calling.Retries
@@ -43,7 +43,7 @@ func (e *engine) attach(sess *siloSession) {
 	e.resume(sess)
 }
 
-// close waits for one-way calls, ends the observers, and releases this node's client number.
+// close waits for one-way calls, ends the observers, and releases this node's client number, the prefix of its ids (ids.go).
 func (e *engine) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), calling.CloseTime)
 	defer cancel()

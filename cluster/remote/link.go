@@ -36,7 +36,7 @@ type Link struct {
 
 	lifetime context.Context
 	cancel   context.CancelFunc
-	done     chan struct{} // closed when keep has returned
+	done     chan struct{} // closed when maintain has returned
 	retryNow chan struct{} // capacity one; signals that a caller wants an attempt now
 	once     sync.Once
 
@@ -195,7 +195,8 @@ func (l *Link) handleNetworkOnline() {
 	l.skipBackoff()
 }
 
-// Close ends the link, after its last detach. It waits up to 5 seconds for one-way calls that are in flight.
+// Close ends the link, and returns after the last call of a detach function from Config.Attach. It waits up to 5 seconds for
+// one-way calls that are in flight.
 func (l *Link) Close() error {
 	l.once.Do(func() {
 		l.engine.close()
@@ -218,7 +219,7 @@ func (l *Link) maintain() {
 		if err == nil {
 			onlineSince := time.Now()
 
-			// After silence or a refusal, the next round begins with the next URL.
+			// If the silo has stopped answering or has refused the session, the next round begins with the next URL.
 			err = l.stayOnline(sess)
 			if !errors.Is(err, session.ErrSilent) && !errors.As(err, new(*Refused)) {
 				next = (next + len(l.urls) - 1) % len(l.urls) // The same silo first: it has this node's observers.
@@ -441,7 +442,7 @@ func offlineError(operation string, err error) error {
 // endedError returns the state of a link whose session has ended.
 func endedError(sess *siloSession) error {
 	cause := context.Cause(sess.Context())
-	if errors.Is(cause, wire.ErrUnknown) { // The state must report that nothing is sent, so strip the other fate.
+	if errors.Is(cause, wire.ErrUnknown) { // The state must mean "not sent" (ErrOffline), so strip wire.ErrUnknown.
 		cause = errors.New(wire.WithoutFate(cause.Error()))
 	}
 	return offlineError("the session has ended", cause)

@@ -15,8 +15,8 @@ import (
 
 // Grains cannot reach a node that has no listening port. So each observer of this node has a proxy at the silo, and grains call
 // the proxy. The proxy's calls arrive as notifications. The silo keeps the proxies for some seconds after a session has ended.
-// The next session takes them over by presenting their key (claim). If that fails, the observers end, and Config.ObserversLost is
-// called.
+// The next session takes them over by presenting the random key under which they were registered (see claim). If that fails, the
+// observers end, and Config.ObserversLost is called.
 
 // observers holds this node's observers, by the numbers that the node has assigned to them.
 type observers struct {

@@ -15,7 +15,8 @@ const maxSending = 256
 // OneWay returns the outcomes of the one-way calls that were made through the link.
 func (l *Link) OneWay() wire.OneWayCounts { return l.engine.outbox.Counts() }
 
-// sendOneWay admits a one-way call to the outbox, and returns. A goroutine delivers the call, and counts how it has ended.
+// sendOneWay adds a one-way call to the outbox, which counts and limits the pending one-way calls, and returns without waiting. A
+// goroutine delivers the call, and counts how it has ended.
 func (e *engine) sendOneWay(ctx context.Context, c *call) error {
 	if err := e.link.checkSize(len(c.Body)); err != nil {
 		return c.fail(ctx, err)
@@ -39,7 +40,7 @@ func (e *engine) sendOneWay(ctx context.Context, c *call) error {
 		case <-callCtx.Done():
 		}
 
-		if err != nil && calling.Failed(err, c.To) { // No method runs here: the call was not admitted.
+		if err != nil && calling.Failed(err, c.To) { // Grains do not run on this node, so the error means that the call was not admitted.
 			err = &wire.CallError{To: c.To, Cause: err}
 		}
 

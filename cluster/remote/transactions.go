@@ -71,7 +71,7 @@ func (a *attempt) request(ctx context.Context, service session.Service, class se
 		reply, err = a.siloSession.request(ctx, service, class, r)
 		if err != nil && !errors.Is(err, wire.ErrNotExecuted) {
 			cause := calling.AbortCause(&wire.CallError{To: r.To, Method: r.Method.Name, Cause: err, Ended: ctx.Err()}, r.Method.Of)
-			a.abortCause.CompareAndSwap(nil, &cause) // The first lost call may be the reason why the others are cancelled.
+			a.abortCause.CompareAndSwap(nil, &cause) // Keep the first cause: that call's failure may be why the others are cancelled.
 		}
 		return err
 	})
@@ -248,7 +248,7 @@ func (e *engine) serveRun(ctx context.Context, b []byte) ([]byte, error) {
 	}
 
 	exec := found.(*execution)
-	a := &attempt{engine: e, id: r.ID, number: r.Block, siloCtx: ctx, answer: make(chan *protocol.Reply, 1)} // one: its only answer
+	a := &attempt{engine: e, id: r.ID, number: r.Block, siloCtx: ctx, answer: make(chan *protocol.Reply, 1)} // capacity one, for the attempt's only answer
 	select {
 	case exec.attempts <- a:
 		return (<-a.answer).Append(nil), nil

@@ -11,9 +11,9 @@ import (
 )
 
 // This node keeps no replica: each read and write of a variable is a request that the silo passes to replicas. The request
-// carries the options of the context (wire.Consistency). Session is the session token, whose stamps record what the reader has
-// seen. Tail is the position of a watcher, which gets the novelties after it. Once is the id of a write that must take effect
-// only once.
+// carries the options of the context (wire.Consistency). Session is the session token, whose entries (stamps) record what the
+// reader has seen. Tail is the position of a watcher, which gets the changes (novelties) after that position. Once is the id of a
+// write that must take effect only once.
 //
 // Such a write takes two requests. The first writes nothing, and gets the list of replicas (protocol.Choose). The second names
 // one of them in Only. So this node knows which replica may have the write, even if no reply comes. It records that replica in
@@ -44,7 +44,7 @@ func (e *engine) requestVariable(ctx context.Context, class session.Class, r *pr
 	if att != nil {
 		reply, err = att.request(ctx, session.ServiceVariables, class, r)
 	} else if err == nil {
-		// The second case is the request that only asks for the list of replicas.
+		// Besides reads, the first request of a write with an id is repeatable, because it only asks for the list of replicas.
 		repeatable := r.Op.Reads() || r.Once != "" && r.Silo == "" && r.Only == ""
 		reply, err = e.request(ctx, session.ServiceVariables, class, r, repeatable)
 	}
@@ -131,7 +131,8 @@ func (e *engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 
 	class := session.Changes // A state may be large, and must not keep calls waiting.
 
-	// A replica may answer a question instead of sending the whole state. A question that is too large is not sent.
+	// A question (wire.Question) is a read that a replica may answer without sending the whole state. A question that is too
+	// large is not sent.
 	question := wire.QuestionOf(ctx)
 	if question != nil {
 		if b := question.Encode(); len(b) > 0 && e.link.checkSize(len(b)) == nil {

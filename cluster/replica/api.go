@@ -60,7 +60,7 @@ type Config struct {
 	// MaxDelta is the size in bytes that one variable's delta or digest may have: a little less than the transport's limit. The
 	// host transfers larger deltas itself: see Large. A larger digest is reported as Failed with a *TooLargeError. Default 3 MiB.
 	MaxDelta int
-	// MaxDeltaTo, if set, is the same for the deltas that go to one neighbour.
+	// MaxDeltaTo, if set, returns the limit that replaces MaxDelta for the deltas that go to one neighbour.
 	MaxDeltaTo func(peer machine.NodeID) int
 	// MaxPage is the size in bytes up to which keys and hashes are batched into one message. Default 128 KiB.
 	MaxPage int
@@ -116,8 +116,9 @@ type (
 	Local struct {
 		Key     wire.ID
 		Novelty []byte
-		// Spare means that the neighbours usually get it another way, too. A busy stream batches such novelties into one message.
-		// That delays each by at most 25 ms and one Tick. If there are more than two sharers, they are sent only announcements.
+		// Spare means that the novelty is redundant: the neighbours usually get it another way, too. A busy stream batches such
+		// novelties into one message. That delays each by at most 25 ms and one Tick. If there are more than two sharers, they
+		// are sent only announcements.
 		Spare bool
 	}
 	// Applied holds deltas that this node has read from a log that all neighbours also apply. They are in the order of the log,
@@ -147,8 +148,8 @@ type (
 	PeerDown struct{ ID machine.NodeID }
 	// PeerRemoved reports that a neighbour left the cluster: nothing is kept for it.
 	PeerRemoved struct{ ID machine.NodeID }
-	// Replaced reports that Config.Shares may answer differently now. Peer names the neighbour concerned, or is zero for all.
-	// Kind names the kind concerned, or is "" for all. Only these are compared again.
+	// Replaced reports that the placement of variables has changed, so Config.Shares may answer differently now. Peer names the
+	// neighbour concerned, or is zero for all. Kind names the kind concerned, or is "" for all. Only these are compared again.
 	Replaced struct {
 		Peer machine.NodeID
 		Kind string

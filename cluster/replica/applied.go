@@ -20,8 +20,8 @@ type Delta struct {
 	Bytes []byte
 }
 
-// reach is how far a node is in the common log. The node has every delta up to pos, except that it may lack the deltas of an
-// omitted kind up to that omission's position.
+// reach is how far a node is in the common log. The node has every delta up to pos, except that it may lack the deltas of a kind
+// for which it has skipped a delta (see Omitted), up to the position of that omission.
 type reach struct {
 	pos     uint64
 	omitted []omission // one for each kind at most
@@ -77,7 +77,7 @@ func (m *Machine) onApplied(deltas []Delta) {
 	m.reach.pos = max(m.reach.pos, deltas[len(deltas)-1].Pos)
 	m.applied.push(a)
 
-	// Deltas do not wait if the queue is full, or if tuning has switched waiting off.
+	// Deltas do not wait if the queue is full, or if the setting tuning.Values.SendLate is off.
 	for m.applied.bytes += a.bytes; m.applied.bytes > m.cfg.Window || m.applied.len() > 0 && !tuning.Get().SendLate; {
 		m.releaseApplied()
 	}

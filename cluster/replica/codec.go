@@ -12,8 +12,8 @@ import (
 )
 
 // This file contains the handwritten half of the messages' encoding. The pb tags in message.go generate format_gen.go, which
-// calls most of the functions here. A message lists the names of its kinds once, before its body, and each key names its kind by
-// an index into that list. The type kinds is that list while one message is encoded or decoded.
+// calls most of the functions here. A message lists the kinds of the variables that it mentions once, by name, before its body,
+// and each key names its kind by an index into that list. The type kinds is that list while one message is encoded or decoded.
 
 var (
 	errKind  = errors.New("a key names a kind that the message does not list")
@@ -179,7 +179,7 @@ func (k *kinds) appendFrame(b []byte, f frame) []byte {
 		p.circle = f.news.circle
 	}
 
-	if len(f.delta) == 0 && f.key.Key() == "" && k.number(f.key.Kind()) == 0 { // it would be read as a mark
+	if len(f.delta) == 0 && f.key.Key() == "" && k.number(f.key.Kind()) == 0 { // without a field, it would be empty, and be decoded as a mark
 		b = append(protowire.AppendTag(b, 1, protowire.VarintType), 0)
 	}
 

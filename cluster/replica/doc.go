@@ -71,11 +71,16 @@
 //
 // # Terms
 //
-//   - A peer is a neighbour. The sharers of a variable are the neighbours that hold it too.
+//   - A peer is a neighbour: another node that this one replicates with, not the glossary's device. The sharers of a variable are
+//     the neighbours that hold it too.
+//   - A novelty is the part of a delta that was new to a state. A stream is the ordered sequence of frames to one neighbour.
+//   - "The log" is the host's durable log of novelties (Log, Logged). The common log is the one that all nodes apply (Applied).
 //   - A kind is a declared variable or family. An entry is the machine's record of one variable.
-//   - The position of a variable is the hash of its kind and key. Passes go through variables in that order (index.go).
+//   - The position of a variable is the hash of its kind and key. Passes go through variables in that order (index.go). A
+//     position in the common log or in a stream is a sequence number instead.
 //   - A frame is one numbered item of a stream: a novelty, an announcement or a mark. A mark is an empty frame, which signals
-//     that the sender's pass or repair has ended. The window holds the frames that are not acknowledged (stream.go).
+//     that the sender's pass or repair has ended. It is unrelated to the type Mark. The window holds the frames that are not
+//     acknowledged (stream.go).
 //   - A ticket is the sequence number of a Log effect. A tag is a hash of a node's id and incarnation.
 //   - A broadcast is a delta that travels along a tree. A note is a control message that grafts, prunes or settles (spread.go,
 //     graft.go).

@@ -5,9 +5,9 @@ import (
 )
 
 // This file is the receiver's side of broadcast trees; spread.go is the sender's. A neighbour sends either a payload or only its
-// id, an announcement. recordPayload remembers the ids of payloads, and prunes a link that brings a duplicate. await holds back
-// the stream's acknowledgement until an announced payload has arrived, from any neighbour. If none arrives, a Tick grafts: it
-// asks an announcer for the payload (tickTrees). Grafts and prunes travel in notes, outside the stream.
+// id, an announcement. recordPayload remembers the ids of payloads, and prunes a link that brings a duplicate. await delays the
+// stream's acknowledgement until an announced payload has arrived, from any neighbour. If none arrives, a Tick grafts: it asks an
+// announcer for the payload (tickTrees). Grafts and prunes travel in notes, outside the stream.
 
 const (
 	// maxSeen is the number of ids in each of the two generations of Machine.seen, which remembers recent broadcasts. An id that
@@ -52,8 +52,8 @@ func (m *Machine) recordPayload(p *peer, e *entry, f frame, supplied bool) *broa
 		return nil
 	}
 
-	// Update the root's tree. A spare novelty has none. The root itself, or a neighbour that supplies what was missing,
-	// becomes this node's parent, which is never pruned. Any other neighbour is pruned if it brings a duplicate from the
+	// Update the root's tree. A spare novelty has no tree (see rootless). The root itself, or a neighbour that supplies what was
+	// missing, becomes this node's parent, which is never pruned. Any other neighbour is pruned if it brings a duplicate from the
 	// same root.
 	switch root := f.news.root; {
 	case root == rootless:
@@ -164,7 +164,7 @@ func (m *Machine) onNote(p *peer, n *note) {
 	for _, f := range n.supplies {
 		if e := m.sharedEntry(f.key, p); e != nil {
 			m.join(p, e, f, true)
-		} else { // another announcer may share it
+		} else { // this node does not share the variable with p, but may share it with another announcer
 			m.missing.Withdraw(broadcastID(position(f.key), f.delta), p.id)
 		}
 	}

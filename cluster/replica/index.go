@@ -19,11 +19,11 @@ type entry struct {
 	position            uint64 // the hash of its kind and key, which orders passes
 	object              Object
 	evicted             bool  // it was evicted, or is resting
-	queuedAnnouncements int32 // how many of its novelties wait to be announced
+	queuedAnnouncements int32 // how many of its novelties wait in Machine.announcements
 	unlogged            int   // how many of its novelties wait for Logged
 
 	sharers    []*peer // sorted by id
-	generation uint64  // of sharers; see kind.generation
+	generation uint64  // the kind's generation for which sharers was computed; see kind.generation
 
 	spareHash     uint64 // the hash of its last spare novelty, so that a neighbour's copy of it is not joined; 0: none
 	hash          uint64 // the object's hash when it was last computed

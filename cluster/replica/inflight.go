@@ -14,9 +14,9 @@ import (
 // them out of a delta. For that, peer.recentAcked holds the last frames that the neighbour has acknowledged, and
 // peer.recentJoined the last frames that it has sent.
 //
-// isPendingDuplicate and blankCrossedFrames likewise avoid sending a neighbour a delta that it has sent here. All searches are
-// bounded. A frame that they miss costs only a duplicate. Without Config.Empty, which creates empty objects, only
-// isPendingDuplicate works.
+// isPendingDuplicate and blankCrossedFrames likewise avoid sending a neighbour a delta that it has itself sent to this node. Two
+// frames with the same delta that travel in opposite directions have crossed. All searches are bounded. A frame that they miss
+// costs only a duplicate. Without Config.Empty, which creates empty objects, only isPendingDuplicate works.
 
 const (
 	// maxRecent is how many frames are remembered of each direction. They expire after Config.Retry.
@@ -41,8 +41,8 @@ func (p *peer) streamPositions() streamPositions {
 }
 
 // isDurableBefore reports whether the neighbour's frames before a position are durable here. It is also true if a newer stream
-// has replaced that stream, or if there are no such frames: frames count from 1. Synced waits for this, because answers omit
-// those frames (peer.syncPoint).
+// has replaced that stream, or if there are no such frames: frames count from 1. Synced waits for this, because the neighbour's
+// answers to digests leave out the deltas in those frames (peer.syncPoint).
 func (p *peer) isDurableBefore(before streamPos) bool {
 	return before.number <= 1 || p.inStream > before.stream || p.inStream == before.stream && p.durable >= before.number
 }

@@ -23,12 +23,12 @@ type kind struct {
 
 	sums      map[*peer]uint64 // over the counted variables that are shared with each neighbour
 	uncounted int              // how many variables are not in sums with their current state
-	changed   []*entry         // uncounted variables that total counts again; not all of them if there are many, see maxChanged
+	changed   []*entry         // the uncounted variables that Machine.total has to count again; incomplete if there are many, see maxChanged
 	evicted   int              // how many of changed are evicted
 }
 
-// maxChanged bounds kind.changed, unless a 32nd of the kind's variables is more. If more variables have changed, the kind's
-// sums are unknown, and a pass goes through all its variables.
+// maxChanged bounds kind.changed, or 1/32 of the number of the kind's variables does, whichever is greater. If more variables
+// have changed, the kind's sums are unknown, and a pass goes through all its variables.
 const maxChanged = 1 << 10
 
 func newKind(name string) *kind {
@@ -80,7 +80,8 @@ func (k *kind) noteChanged(e *entry) {
 	}
 }
 
-// noteEvicted releases the evicted variables in kind.changed, once they are many. Without neighbours nothing else would.
+// noteEvicted releases the evicted variables in kind.changed, once they are many. On a node without neighbours, total is never
+// called, so nothing else would release them.
 func (k *kind) noteEvicted(e *entry) {
 	if !e.inChangedList {
 		return
@@ -209,7 +210,7 @@ func (m *Machine) onTotals(p *peer, t *totals) {
 		return // the neighbour will ask again
 	}
 
-	p.pass.wait = 0 // the neighbour has ignored questions while it was fetching, so repeat an open one at once
+	p.pass.wait = 0 // this node's questions may have been ignored while the neighbour was fetching, so repeat an open one at once
 	m.yieldToPeerPass(p)
 	answer := &unequal{id: t.id}
 	isNamed := map[string]bool{}

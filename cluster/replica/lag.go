@@ -33,7 +33,8 @@ func (m *Machine) Lag(id machine.NodeID, now time.Duration) (l Lag) {
 	return l
 }
 
-// Mark is the end of the stream to a neighbour at some moment.
+// Mark records where the stream to a neighbour ended at some moment, for [Machine.Delivered]. It is unrelated to the empty frame
+// that is also called a mark.
 type Mark struct {
 	neighbour    machine.NodeID
 	stream, next uint64
@@ -49,7 +50,7 @@ func (m *Machine) Mark(id machine.NodeID) Mark {
 	return Mark{id, p.stream, p.next}
 }
 
-// Delivered reports whether a neighbour has logged all changes up to a mark. It is also true if the neighbour has gone.
+// Delivered reports whether a neighbour has logged all changes up to a Mark. It is also true if the neighbour has gone.
 func (m *Machine) Delivered(mark Mark) bool {
 	p := m.peers[mark.neighbour]
 	if p == nil || !p.up || p.stream != mark.stream {

@@ -18,8 +18,8 @@ import (
 
 // This file contains the machine's state and its entry point, Step. A local write goes straight to spread (spread.go). A
 // neighbour's delta is joined at once (join), and its novelty goes to the host as a Log effect. Only when the host answers Logged
-// is the novelty shown, spread and acknowledged (onLogged). Handlers touch the neighbours that may have something to send, and
-// Step ends by calling pump (stream.go) for each of them.
+// is the novelty reported as Changed, forwarded and acknowledged (onLogged). Handlers call touch for the neighbours that may have
+// something to send, and Step ends by calling pump (stream.go) for each of them.
 
 // Machine synchronises the variables of one node with its neighbours. See the package's documentation for
 // what it does and package machine for how it is driven.
@@ -41,14 +41,14 @@ type Machine struct {
 	ticket, logged uint64                // the ticket of the last Log effect; the last ticket that is durable
 	unlogged       fifo[unloggedNovelty] // novelties that wait for Logged
 
-	tag           uint64 // of this incarnation
+	tag           uint64 // identifies this incarnation: see the function tag
 	trees         *tree.Forest[uint64, machine.NodeID]
 	announcements announcementQueue                    // announcements that wait to be sent: see spread.go
 	seen          tree.Recent[uint64, *broadcast]      // by id
 	seenUntil     time.Duration                        // when seen next forgets its older half
 	missing       tree.Missing[uint64, machine.NodeID] // announced payloads that have not arrived, and the neighbours that have them
 
-	reach   reach // of this node
+	reach   reach // this node's position in the common log
 	applied appliedQueue
 
 	hooks hooks

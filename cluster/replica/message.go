@@ -24,7 +24,8 @@ type batch struct {
 	frames []frame `pb:"4,put=c.appendFrames,add=c.addFrame,type=Payload 5,write=-,add=c.addFrame,type=fixed64,name=lazy_frames"`
 }
 
-// frame is one novelty. One without key is empty and marks the end of the sender's pass.
+// frame is one item of a stream, usually a novelty. A frame without a key is a mark: it is empty, and signals the end of the
+// sender's pass or repair.
 type frame struct {
 	key   wire.ID
 	delta []byte
@@ -32,7 +33,7 @@ type frame struct {
 	lazy  bool       // only the id of its broadcast is sent
 }
 
-// payload is a frame on the wire, unless it is lazy. A mark has no bytes.
+// payload is the encoded form of a frame that is not lazy. A mark is encoded as no bytes.
 //
 //pb:options before=c.first
 type payload struct {
@@ -92,7 +93,7 @@ type kindSum struct {
 	sum  uint64 `pb:"3,fixed"`
 }
 
-// unequal answers totals.
+// unequal answers totals with the names of the kinds that may differ.
 type unequal struct {
 	id    uint64   `pb:"1"`
 	kinds []string `pb:"2,enc=c.appendKind,dec=c.decodeKind,type=KindSum"`

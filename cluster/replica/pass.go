@@ -35,9 +35,9 @@ type pass struct {
 	wanted   bool          // a pass should begin at pass.at
 	at       time.Duration // when a wanted pass begins, or when a running pass may make its next comparison
 	complete bool          // a pass has ended with this incarnation of the neighbour, and since the last Replaced
-	slow     bool          // this pass is only the safety net, and spreads its work over Config.AntiEntropy
+	slow     bool          // this is the periodic pass, which spreads its work over Config.AntiEntropy
 	routine  bool          // it is slow, and nothing was known to differ when it began
-	differed bool          // it has found that a busy variable differs
+	differed bool          // it has found that a busy variable differs: see shouldPostpone
 
 	only          []string // the kinds that it covers; nil for all
 	running       bool
@@ -337,10 +337,10 @@ func (m *Machine) markDiffering(p *peer, x *index, s segment, stalled bool) {
 // retryPeriod returns the current time, in units of Config.Retry.
 func (m *Machine) retryPeriod() uint32 { return uint32(m.now / m.cfg.Retry) }
 
-// shouldPostpone reports whether a routine pass leaves a differing variable to a later pass. A busy variable often differs only
-// by deltas that are in flight, and its repair may send much that the other side already has. So it is repaired only if the
-// previous pass found a difference too, and if neither stream is stalled. Neighbours also take turns, so that a node repairs the
-// variable with about two of them in each Config.AntiEntropy.
+// shouldPostpone reports whether a routine pass leaves a differing variable to a later pass. A busy variable, one with recent
+// broadcasts, often differs only by deltas that are in flight, and its repair may send much that the other side already has. So
+// it is repaired only if the previous pass found a difference too, and if neither stream is stalled. Neighbours also take turns,
+// so that a node repairs the variable with about two of them in each Config.AntiEntropy.
 func (m *Machine) shouldPostpone(p *peer, e *entry, stalled bool) bool {
 	// A variable is busy for one to two periods after spread has forwarded a broadcast for it.
 	if !p.pass.routine || m.retryPeriod() >= e.busyUntil {

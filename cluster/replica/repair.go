@@ -17,7 +17,7 @@ import (
 //
 // Both sides leave out the deltas that the streams carry anyway (collectInFlight, missingDelta). So questions and answers include
 // their sender's stream positions, and announceAll first moves waiting announcements into the stream. An answer that has omitted
-// something sets owes. A delta that is too large for a message is left to the host: see Large.
+// something has answers.owes set. A delta that is too large for a message is left to the host: see Large.
 
 const (
 	// maxDirty bounds the dirty variables of a neighbour. Beyond it the set is dropped, and a pass over everything begins.
@@ -35,7 +35,7 @@ type repair struct {
 	transferring map[wire.ID]bool // variables that this node's host is sending: after Large, and before Brought
 	coming       fifo[recheck]    // variables that the neighbour's host is sending
 
-	collapsed bool // a window was dropped, and its repair is in progress
+	collapsed bool // the stream's window overflowed and was dropped, and the repair of its variables is in progress
 
 	caughtUp uint64 // the ticket of the last novelty that the last complete pass brought
 }

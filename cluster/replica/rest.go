@@ -9,9 +9,9 @@ import (
 )
 
 // A variable that nobody uses need not take much memory. The host unloads its object and calls Machine.Rest. The machine drops
-// the entry, and keeps a small record in the variable's bucket: its key and the hash of its state. So comparisons count it as
-// before, and neighbours notice no difference. When the object is needed, the machine gets it from Config.Open. Machine.add then
-// creates an entry, and calls dropResting.
+// the entry, and keeps a small record in the variable's bucket: its key and the hash of its state. The variable is then resting.
+// So comparisons count it as before, and neighbours notice no difference. When the object is needed, the machine gets it from
+// Config.Open. Machine.add then creates an entry, and calls dropResting.
 //
 // Each function here must maintain three invariants for a kind k:
 //

@@ -12,8 +12,9 @@ import (
 
 // This file is the sender's side of broadcast trees; graft.go is the receiver's. spread gets each durable novelty, local or
 // received. It pushes the payload into the streams of some sharers. The others get only its id, an announcement, which first
-// waits in Machine.announcements. The announcement is dropped if the root settles the novelty meanwhile, and has the same sharers
-// as this node. Otherwise a Tick sends it (releaseDue), and supply answers a neighbour that asks for the payload.
+// waits in Machine.announcements. The announcement is dropped if the root, the node where the novelty began, has the same sharers
+// as this node, and meanwhile settles the novelty: declares that all of them have logged it. Otherwise a Tick sends it
+// (releaseDue), and supply answers a neighbour that asks for the payload.
 
 const (
 	// maxFlooded is the number of sharers up to which a node starts no tree. Among three nodes a tree would save two frames, cost
@@ -40,8 +41,8 @@ type broadcast struct {
 	sharers     []*peer // at the root: the neighbours to notify when all acknowledgements have arrived
 }
 
-// broadcastID identifies a delta by its content. So a write, its copy from an older build and a repair that equals it have the
-// same id.
+// broadcastID identifies a delta by its content. So a write, the same write as forwarded by a build without trees, and a repair
+// that equals it have the same id.
 func broadcastID(position uint64, delta []byte) uint64 { return mix(position, xxh3.Hash(delta)) }
 
 // tag identifies one incarnation of a node.
@@ -63,7 +64,7 @@ type pendingAnnouncement struct {
 	frame
 	recipients []*peer
 	since      time.Duration
-	covered    bool // the root's circle is this node's
+	covered    bool // the root has the same circle as this node, so it sends directly to all of this node's sharers
 }
 
 // isRedundant reports whether all sharers are known to have the broadcast, or its variable was evicted.

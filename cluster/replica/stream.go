@@ -16,8 +16,8 @@ import (
 // acknowledged (onAck). The receiver joins frames in order (onBatch), and acknowledges them only when the host has logged them
 // (releaseAcks). A window that overflows is dropped, and its variables are repaired instead (collapse).
 
-// maxInFlight is the number of messages of a stream, and of questions, that may be unanswered. While a stream has that many,
-// novelties accumulate and are then sent together. This is what creates batches under load.
+// maxInFlight is the number of messages of a stream, and separately of repair questions, that may be unanswered. While a stream
+// has that many, novelties accumulate and are then sent together. This is what creates batches under load.
 const maxInFlight = 4
 
 // A message that was overtaken counts as lost after Config.Retry/reorderDivisor.
@@ -48,7 +48,7 @@ type peer struct {
 	bytes            int
 	urgent           uint64        // frames below this are sent at once
 	batchUntil       time.Duration // until when the other frames, which are spare, wait to be batched
-	inFlight         fifo[uint64]  // the end of each message that was sent and not acknowledged
+	inFlight         fifo[uint64]  // for each unacknowledged message, the number after its last frame
 	waitingSince     time.Duration // when it last acknowledged something, or was first sent something
 	wait             time.Duration // the retransmission timeout
 	recentAcked      recentFrames  // the last frames that it has acknowledged
@@ -58,10 +58,10 @@ type peer struct {
 	// The stream from it: everything below expected has been joined.
 	inStream, expected uint64
 	gaps               []earlyBatch  // batches that arrived out of order
-	gapSince           time.Duration // when expected was first overtaken
+	gapSince           time.Duration // when a frame after expected first arrived ahead of it
 	gapReported        bool          // an acknowledgement has named the missing frames
 	recentJoined       recentFrames  // the last frames that were joined
-	syncPoint          streamPos     // its answers have omitted the frames before this position, so Synced waits for them
+	syncPoint          streamPos     // its answers to digests have omitted the deltas of the frames before this position, so Synced waits for them
 	gapBytes           int
 	awaited            fifo[awaited]
 	acks               fifo[ackWait]
@@ -80,7 +80,7 @@ type earlyBatch struct {
 	size int // of the message, which its frames alias
 }
 
-// ackWait is an acknowledgement that waits for the log.
+// ackWait is an acknowledgement of the frames below next, which waits until the host has logged ticket.
 type ackWait struct{ next, ticket uint64 }
 
 // resetPeer starts a session with a new incarnation. Nothing that was agreed with the previous incarnation remains valid.

@@ -18,9 +18,12 @@
 //   - A frame is one message of the underlying connection. It consists of chunks, each of which is a part of one message of the
 //     session.
 //   - A [Service] names the handler of a request or a notification. A notification has no answer.
+//   - The greeting is the first frame in each direction: a [Hello], and then a [Welcome] or a [Refused].
+//   - The cause of a session is the error with which it has ended: context.Cause of [Session.Context].
 //   - A request's fate is whether its handler has run: wire.ErrNotExecuted means that it has not, and wire.ErrUnknown that it may
 //     have.
-//   - A refusal is the answer to a request whose handler was not started. A [Refused] refuses a whole session.
+//   - A refusal is the answer to a request whose handler was not started. A [Refused] refuses a whole session. Neither is the
+//     glossary's refusal of a device's change.
 //   - Each session limits the memory of its answers (reserve.go). A [Budget] is memory that several sessions share. A [Meter]
 //     throttles the other side, or refuses its requests. At a silo, both enforce the quotas of the principal.
 //

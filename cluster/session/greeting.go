@@ -24,7 +24,8 @@ const maxDetail = 1 << 10
 type Hello struct {
 	// Token identifies the caller. It may be empty.
 	Token string
-	// Seen is what a device or a client has seen of its cluster.
+	// Seen is what a device or a client has seen of its cluster's history. From it, the silo can tell whether the cluster has
+	// lost any of that.
 	Seen string
 }
 

@@ -2,13 +2,15 @@ package session
 
 import "time"
 
-// A timer calls beat four times per Config.Silence. The session ends if nothing has arrived for three beats, or a write has made
-// no progress for stuckBeats. After a silent beat it sends a ping. If it has received but not sent, it sends an unsolicited pong.
+// A timer calls beat four times per Config.Silence, and each such interval is a beat. The session ends if nothing has arrived for
+// three beats, or a write has made no progress for stuckBeats. After a beat in which nothing arrived, the session sends a ping.
+// After a beat in which it received but did not send, it sends an unsolicited pong.
 
 // beatsPerSilence is how often a session checks its connection within Config.Silence.
 const beatsPerSilence = 4
 
-// stuckBeats is for how many beats one write may wait. A slow link frees its buffers in large steps.
+// stuckBeats is for how many beats one write may wait. It is long, because a slow connection frees its send buffer only rarely,
+// in large steps.
 const stuckBeats = 6 * beatsPerSilence
 
 // heartbeat detects a broken connection. It counts beats and not time: a browser may run the timers of a hidden tab once a

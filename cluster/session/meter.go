@@ -11,8 +11,8 @@ import (
 )
 
 // A silo gives each session a Meter, which applies the quotas of the principal (package gateway). This file puts the meter
-// between the connection and the handlers. A pause of the reader stops reading, so the other side has to slow down. Insist
-// is for that other side: it repeats a request that a quota has refused.
+// between the connection and the handlers. To throttle the other side, the meter returns a Pause, during which this side reads
+// nothing. Insist is for that other side: it repeats a request that a quota has refused.
 
 // Meter limits the resources that the other side of a session uses on this side.
 type Meter interface {

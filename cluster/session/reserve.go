@@ -21,7 +21,7 @@ import (
 
 // Budget is memory that several sessions share. Its methods do not wait, and do not call a session.
 type Budget interface {
-	// Take takes bytes, from the budget, or returns the reason why it cannot. The other side gets that error, so it should be a
+	// Take takes bytes from the budget, or returns the reason why it cannot. The other side gets that error, so it should be a
 	// wire.ErrOverloaded.
 	Take(bytes int) error
 	Give(bytes int)
@@ -34,8 +34,8 @@ const (
 	freeRefusals, refusalBytes = 256, 512
 	// reservationsPerLimit is how many of the largest reservations fill the session's limit.
 	reservationsPerLimit = 16
-	// reservationTimeout is how long a reservation lasts. A handler that takes longer waits for something, and must not hold
-	// up the others.
+	// reservationTimeout is how long a reservation lasts. A handler that takes longer is presumably waiting for something, and
+	// must not hold up the others.
 	reservationTimeout = 100 * time.Millisecond
 )
 
@@ -218,8 +218,8 @@ func (s *Session) unreserve(r *requestContext) {
 	s.grantWaiting()
 }
 
-// queueAnswer queues the answer to a request of size bytes. The answer takes over the request's share of the Budget, and takes or
-// returns the difference. If the Budget refuses, the answer becomes a failure. The caller holds mu.
+// queueAnswer queues the answer to a request of size bytes. The answer takes over the bytes that the request has taken from the
+// Budget, and takes or returns the difference. If the Budget refuses, the answer becomes a failure. The caller holds mu.
 func (s *Session) queueAnswer(r *requestContext, size int, answer *message) {
 	// Session.admit has taken size and smallAnswer from the Budget, and Keep the rest.
 	taken, needed := size+smallAnswer+r.kept, len(answer.data)

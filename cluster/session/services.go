@@ -4,7 +4,7 @@ package session
 // service.
 type Service uint8
 
-// The services.
+// The services. Package cluster/edge defines the terms of devices: tickets, friends and grants.
 const (
 	ServiceToken     Service = 1  // the silo asks for the client's current token
 	ServiceCalls     Service = 2  // calls of grains
@@ -14,14 +14,14 @@ const (
 	ServiceRun       Service = 6  // the silo asks the client to run the function of that transaction
 	ServiceObservers Service = 7  // calls of the client's observers
 	ServiceLeaving   Service = 8  // the silo is shutting down, and asks the client to finish what it has begun
-	ServicePast      Service = 12 // a client asks for the cluster's current marks, which it presents in its next hello
+	ServicePast      Service = 12 // a client asks for the current point in the cluster's history, for its next Hello.Seen
 
-	ServiceSync        Service = 16 // held variables and pushes
+	ServiceSync        Service = 16 // the variables that a device holds, and the changes that it pushes
 	ServiceViews       Service = 17 // requests to follow views
 	ServiceViewChanges Service = 18 // changes of followed views
 	ServiceTicket      Service = 19 // tickets that nodes present to their peers, and notices that tickets were revoked
-	ServiceSignal      Service = 20 // offers and answers between peers
-	ServiceFriends     Service = 24 // grants, statements and signed changes, with silos and between devices
+	ServiceSignal      Service = 20 // WebRTC offers and answers between peers
+	ServiceFriends     Service = 24 // signed permissions, snapshots and changes, for sharing among different principals' devices
 )
 
 // Class is the priority of a message. An answer has the class of its request.

@@ -65,8 +65,8 @@ func Upgrade(w http.ResponseWriter, r *http.Request) (*websocket.Conn, error) {
 	return websocket.Accept(upgrade{w}, r, &websocket.AcceptOptions{InsecureSkipVerify: true})
 }
 
-// upgrade writes the 101 response to the hijacked connection itself. Routers and their middleware hold a status back until there
-// is a body, or refuse to hand the connection over after one.
+// upgrade writes the 101 response to the hijacked connection itself. Routers and their middleware may delay the status line until
+// there is a body, or refuse to be hijacked once a status was written.
 type upgrade struct{ http.ResponseWriter }
 
 func (u upgrade) WriteHeader(status int) {

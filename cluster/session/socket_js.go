@@ -15,7 +15,8 @@ import (
 // In a browser, a Conn is the page's own WebSocket. Its callbacks must not block, so receive only queues each frame for Read.
 
 const (
-	// maxBuffered is how much the browser may hold unsent before Write waits. Urgent messages cannot overtake that.
+	// maxBuffered is how much the browser may hold unsent before Write waits. Messages of a higher Class cannot overtake those
+	// bytes.
 	maxBuffered = 128 << 10
 	// maxUnread bounds the bytes that have arrived and were not read. A browser cannot tell the other side to wait.
 	maxUnread = 64 << 20

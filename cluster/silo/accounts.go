@@ -16,7 +16,7 @@ import (
 // Accounts configures what grains.DeleteAccount erases. It must be the same on all silos.
 type Accounts struct {
 	// Kinds names families of variables and kinds of grains whose key is the principal, such as "names" and "shop.Profile", and
-	// file stores, such as "photos". Files are found by their owner. The login of package login is always erased.
+	// file stores, such as "photos". Files are found by their owner. What package login stores for the account is always erased.
 	//
 	// The list in the running build applies, even to accounts that were deleted earlier and are still waiting to be erased.
 	Kinds []string

@@ -34,11 +34,11 @@ type APIConfig = api.Config
 // The function who returns the principal of each request, as for [Silo.Edges]. It must not read the body. Rules, hooks, quotas,
 // [Silo.Revoke] and [Silo.Recheck] treat the caller as a session.
 //
-// A silo may reject a request with an idempotency key before it looks up the key, because of a quota, a shutdown or overload.
-// The error then has the fate "unknown", because an earlier attempt may have run. Two kinds of clients get "not-run" instead,
-// because they track their own attempts: WebSocket clients, and release 0.4 of the TypeScript client. Silos recognize that
-// release by its keys: four long numbers joined by hyphens, sent from a browser or Node.js. If your own keys have that form,
-// "not-run" says nothing about earlier attempts. So use UUIDs, or include a letter.
+// A silo may reject a request with an idempotency key before it looks up the key, because of a quota, a shutdown or overload. The
+// error's fate, which says whether the request has run, is then "unknown", because an earlier attempt may have run. Two kinds of
+// clients get "not-run" instead, because they track their own attempts: WebSocket clients, and release 0.4 of the TypeScript
+// client. Silos recognize that release by its keys: four long numbers joined by hyphens, sent from a browser or Node.js. If your
+// own keys have that form, "not-run" says nothing about earlier attempts. So use UUIDs, or include a letter.
 //
 // POST /sagas/{name}/{id}/result calls the saga's Start and then its Wait. If APIConfig.Serve or the rules deny either method,
 // no run starts. An Authorize hook is asked about Wait only after the run has started, so the caller can get status 403 while

@@ -16,9 +16,9 @@ import (
 // the same principal.
 //
 // If the periodic check of a session finds different claims, the session gets the new claims. A session that has lost a role
-// ends, and its client reconnects. Silos do not store these claims, so a change that a friend pushes waits for its author. A silo
-// knows that logins have such claims only after the first such login since it started. So with Config.Friends, give claims to all
-// logins, even if the claims are empty.
+// ends, and its client reconnects. Silos do not store these claims, so a change that another user's device (a friend: see
+// [Friends]) pushes on its author's behalf waits until the author connects. A silo knows that logins have such claims only after
+// the first such login since it started. So with Config.Friends, give claims to all logins, even if the claims are empty.
 func WithClaims(who func(*http.Request) (principal string, c grains.Claims, err error)) func(*http.Request) (principal string, err error) {
 	if who == nil {
 		return nil // the handlers report the missing function

@@ -195,8 +195,9 @@ type Config struct {
 	// the deadlines of the waiting calls. When it has passed, those calls fail, and the next call activates the grain again.
 	// Default 5 minutes.
 	ActivationTimeout time.Duration
-	// ReaderPause is how long the reader of a stream may take before it asks for more elements. After that the stream
-	// is lost. A longer pause keeps grains in memory for readers that are gone. Default 1 minute.
+	// ReaderPause is how long the caller of a method that returns an iterator may take before it asks for more elements. After
+	// that the iteration fails with grains.ErrStreamLost. A longer pause keeps grains in memory for readers that are gone.
+	// Default 1 minute.
 	ReaderPause time.Duration
 	// MemoryLimit is how many bytes the process may use. When more than three quarters of that are live on the heap, idle
 	// variables and the grains that were idle the longest are evicted early. The copies of variables for the watches and queries
@@ -215,11 +216,11 @@ type Config struct {
 	Queue int
 	// Calls is how many calls may wait or run at this silo, and CallBytes is how many bytes the arguments of the calls from other
 	// nodes may have together. More are refused. Calls that grains make have separate limits of the same size, so that calls that
-	// have begun can finish. A waiting call costs about 12 KiB in addition. Open streams have a separate limit of CallBytes, of
+	// have begun can finish. A waiting call costs about 12 KiB in addition. Open iterators have a separate limit of CallBytes, of
 	// which each uses 64 KiB and the size of its arguments. Defaults 16,384 and 128 MiB.
 	Calls, CallBytes int
 	// Quota limits how much of this silo's resources the devices and WebSocket clients of each principal may use. Default: each
-	// principal has a share, and borrows the capacity that other principals do not need.
+	// principal has the default amounts that [Quota] lists, and borrows the capacity that other principals do not need.
 	Quota Quota
 	// QuotaOf gives individual principals a higher or lower quota. Zero fields of its result take their values from Quota. It is
 	// called when a session begins, on any goroutine. Default: all principals have Quota.

@@ -177,7 +177,7 @@ func (s *run) probeDisk(context.Context) error {
 func (s *run) checkDataDirComplete(store *consensus.Store) error {
 	c := s.config
 
-	// The store has begun once its membership log has held an entry. Before that, no directory can have been lost.
+	// Begun is true once the store's membership log has held an entry. Before that, no directory can have been lost.
 	if !store.Begun() {
 		pending := backup.Pending(c.DataDir)
 		names, err := c.fileSystem().List(pending)

@@ -91,9 +91,10 @@
 // without waiting for the disk. The stalled directory stays locked until the silo's process has exited, and Linux may keep that
 // process alive until the disk responds.
 //
-// The snapshots of a ledger share their tables with DataDir/states by hard links. On a file system without hard links, each
-// snapshot and each start copies all states. The same is true of a copy of the directory that does not preserve the links. The
-// receipts of devices are on disk too; a record of each device, or its tombstone, stays in memory.
+// The snapshots of a ledger share their tables (the data files of the ledger's database) with DataDir/states by hard links. On a
+// file system without hard links, each snapshot and each start copies all states. The same is true of a copy of the directory
+// that does not preserve the links. The receipts of devices, which count the changes that each has pushed, are on disk too; a
+// record of each device, or the tombstone that marks its removal, stays in memory.
 //
 // A silo does not read the ledger's tables when it starts. It detects damage in a table when it reads the damaged part, and stops
 // with a *consensus.Damaged. Its next start checks all tables, and uses the second newest snapshot if that snapshot does not
@@ -134,8 +135,8 @@
 // replica returns. A silo that shuts down waits for this for at most a minute, and no longer than until one second
 // before the shutdown deadline. Requests that it still serves after it has closed its ledgers get up to 2 more seconds.
 //
-// The silo that runs an index follows the leaders of all ledgers, and the index starts when each has answered. A
-// transaction within one ledger changes the rows of an index together.
+// The silo that runs an index (a view over the states of grains) follows the leaders of all ledgers, and the index starts when
+// each has answered. A transaction within one ledger changes the rows of an index together.
 //
 // # Costs with several ledgers
 //
@@ -156,8 +157,9 @@
 //     about 4,000 requests from each silo to each ledger, and ticks may be late meanwhile. A silo also asks each ledger about
 //     each kind when it fetches one-time ticks or durable calls. While calls wait on disk, it reads all their rows to count its
 //     own calls.
-//   - A backfill fetches all values of its saved state or journal from the leaders, and repeats that from time to time until the
-//     migration is removed. If the kind chooses its silo, every silo fetches all of them.
+//   - A backfill, the background migration of stored values, fetches all values of its saved state or journal from the leaders,
+//     and repeats that from time to time until the migration is removed. If the kind chooses its silo, every silo fetches all of
+//     them.
 //
 // # When a ledger does not answer
 //
@@ -267,4 +269,11 @@ package silo
 //   - A voter is a store with a vote in a log. A silo has left when it has handed its slots over and is no longer in the view.
 //     Its store may still vote then.
 //   - The hooks are Config.Authorize and Config.AuthorizeRead. A principal is the identity of an external caller.
+//   - A session is the WebSocket connection of a device or a client. A request's fate is whether it has run.
+//   - Friends are devices of different principals that exchange variables offline. A grant is a silo's signed permission to do
+//     so. A peer ticket is the secret with which the devices of one principal authenticate each other.
+//   - An observer is a callback of a client that grains can call. A range is an edge.Range: the keys of a family with one prefix.
+//   - A schema describes the stored types of a kind. A file store is a declared collection of files.
+//   - A global variable is shared between linked regions (variable.Global).
+//   - The live page is the dashboard at /live/. Staff are the people who may sign in to it ([Staff]).
 //   - Operators, in Config and Live, are administrators. Elsewhere an operator is a step of a dataflow graph.

@@ -31,9 +31,9 @@ type EdgeConfig = gateway.Config
 // token; an error or another principal then ends the session. If who is nil, every session is refused. [Silo.Revoke] makes the
 // silo call it at once. The request's context does not have the values that a router's middleware has put there.
 //
-// A device whose login is refused loses its peer ticket. If the function who cannot determine whether a login is valid, have its
-// error wrap grains.ErrNotExecuted. The session ends in that case too, but the node retries soon, and keeps its peers. A timeout
-// of the function is not a refusal either.
+// A device whose login is refused loses its peer ticket, the secret with which it authenticates to the principal's other devices.
+// If the function who cannot determine whether a login is valid, have its error wrap grains.ErrNotExecuted. The session ends in
+// that case too, but the node retries soon, and keeps its peers. A timeout of the function is not a refusal either.
 //
 // Set Config.Rules, or both hooks. Otherwise, without Config.Authorize every device may change every variable and call every grain. Without
 // Config.AuthorizeRead every device may read everything, whatever Authorize says. Edges logs a warning if one is missing.
@@ -79,8 +79,8 @@ func (s *server) edgeHost() *gateway.Host {
 }
 
 // Quota limits how much of a silo's resources the sessions of one principal may use. The zero value works. A field that is zero
-// gives the principal the share below, beyond which it may borrow. A positive number is a strict limit, and a negative one turns
-// the limit off.
+// gives the principal its share: the default amount listed below, beyond which it may borrow unused capacity. A positive number
+// is a strict limit, and a negative one turns the limit off.
 //
 //	Sessions     int   // its sessions. Share: 64
 //	Calls, Bytes int   // its requests that wait or run, and their size. Shares: by default 1,024 and 8 MiB

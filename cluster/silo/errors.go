@@ -61,7 +61,8 @@ func (e *SecondRestore) Error() string {
 //
 //   - The build does not declare a kind that the cluster has. The data of that kind is kept.
 //   - The build lacks a state or a method of a kind. Its stored data is kept.
-//   - The build is from before an integer was widened, and has run in this cluster before, as after a rollback.
+//   - The build is from before a stored integer type was changed to a wider one, and has run in this cluster before, as after a
+//     rollback.
 //   - The build is incompatible with a kind, but Config.AcceptSchemas lists that kind.
 //   - The generated code has no schema, so its types cannot be checked. Run go generate.
 type WrongBuild struct {

@@ -5,7 +5,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
 )
 
-// Friends configures what the devices of different principals may exchange, and for how long. The zero value works.
+// Friends configures what the devices of different principals (friends) may exchange offline, and for how long. A silo permits
+// each exchange with a signed grant. The zero value works.
 //
 //	GrantTime time.Duration
 //	Grant     func(ctx context.Context, s Sharing) (write bool, err error)

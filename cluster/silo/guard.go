@@ -13,7 +13,7 @@ import (
 // This file folds Config.Rules into the hooks Authorize and AuthorizeRead, so that the parts of a silo only have to call the
 // hooks. startServer calls compileRules once, and newRun calls installGuard for each incarnation.
 
-// compileRules validates the rules and the hook settings, and returns the rule book, which is nil if there are no rules.
+// compileRules validates the rules and the hook settings, and returns the compiled rules, which are nil if there are no rules.
 func (c Config) compileRules(kinds map[string]wire.Kind) (book *rules.Book, err error) {
 	if c.AuthorizeEvents && c.AuthorizeRead == nil {
 		return nil, &ConfigError{"AuthorizeEvents", "is set without AuthorizeRead, which it would ask. Set that too"}

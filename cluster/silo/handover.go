@@ -12,15 +12,16 @@ import (
 )
 
 // A silo that stops hands its variables over before it leaves the membership, and records the outcome in ledger 0. The variable
-// host implements the protocol (grains/variable/host/departure.go). This file gives each step its time budget. Without a
-// deadline, as in a drain, a step continues while it makes progress.
+// host implements the protocol (grains/variable/host/departure.go). The handover has two steps: the silo copies its variables
+// while it still serves them, and then freezes them, so that reads and writes go to other replicas, and sends the rest. This file
+// gives each step its time budget. Without a deadline, as in a drain, a step continues while it makes progress.
 
 // ErrNotHandedOver means that a silo has stopped, but may have the only copy of some writes to variables. Keep its DataDir, start
 // it again, and drain it. If the silo could record the failure, the cluster does not remove it after [Config.Forget].
 var ErrNotHandedOver = errors.New("it has stopped without handing its variables over")
 
 // copyingShare and frozenShare are the fractions of the shutdown time after which the two steps of the handover end. The
-// remaining time is for transferring votes.
+// remaining time is for transferring this silo's votes in the Raft logs to other silos.
 const copyingShare, frozenShare = 2.0 / 3, 4.0 / 5
 
 // votesShare is the fraction of that remaining time which transferring votes may take.
@@ -50,8 +51,9 @@ func (s *run) leaveMembership(ctx context.Context) (complete bool) {
 	return complete || s.rights.HasNotedHandover()
 }
 
-// handOverAsMember copies the variables, freezes them, and records the outcome. If the ledger has no marks (see
-// variablehost.Host.Mark), a commit may still reach only this silo, and the handover is then not complete until the silo has left.
+// handOverAsMember copies the variables, freezes them, and records the outcome. A mark is an entry of ledger 0 that names a
+// membership (see variablehost.Host.Mark). In a cluster whose format has no marks, a commit may still reach only this silo, and
+// the handover is then not complete until the silo has left.
 func (s *run) handOverAsMember(ctx context.Context) (complete bool) {
 	copyCtx, cancelCopying := withTimeShare(ctx, copyingShare)
 	defer cancelCopying()
@@ -106,7 +108,7 @@ func (s *run) finishHandover(ctx context.Context, complete bool) error {
 	}
 
 	// A silo that is cut off cannot compare its variables with other replicas. Like a silo that crashes, it relies on the other
-	// replicas for most variables.
+	// replicas for most variables. stranded means that it may have writes that exist nowhere else.
 	stranded := err != nil && (left || s.rights.HasNotedStranded() || s.variables.SoleCopies() > 0)
 	if ended && (err == nil || stranded) {
 		s.recordHandover(ctx, err == nil, recordLimit)

@@ -12,8 +12,9 @@ import (
 // The number of ledgers and of their replicas is fixed when a cluster is bootstrapped. Each store keeps it as a setting, which
 // package consensus compares between silos. This file derives that setting from the Config, and explains a mismatch.
 
-// ledgerLayout returns the layout of a cluster that is bootstrapped with this Config. It is zero for a single ledger. Whole means
-// that a grain's ledger holds its saved states, journals and reminders too, and not only its transactional state.
+// ledgerLayout returns the ledger layout (the number of ledgers and of their replicas) of a cluster that is bootstrapped with
+// this Config. It is zero for a single ledger. Whole means that a grain's ledger holds its saved states, journals and reminders
+// too, and not only its transactional state.
 func (c Config) ledgerLayout() view.Ledgers {
 	if c.Ledgers <= 1 {
 		return view.Ledgers{}

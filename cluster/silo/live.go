@@ -28,7 +28,7 @@ import (
 // silo come from package reports.
 
 // Live configures who may see the live page, the dashboard that the silo's [Monitor] serves at /live/. The page shows the whole
-// cluster, and changes nothing without Changes. With the zero value there is no page. docs/dashboard.md describes its views.
+// cluster, and changes nothing without Changes. With the zero value there is no page. docs/dashboard.md describes what it shows.
 //
 // With Loopback, a request must come from a loopback address, and its Host must be localhost or a loopback address. That stops
 // DNS rebinding. Requests that another site's page makes are refused, and so are those with a proxy's headers, such as
@@ -195,7 +195,7 @@ func (s *server) livePage(m *Monitor) http.Handler {
 	return cluster.page(guard, live.NewWatcher(s.life, cluster), c.Live, users)
 }
 
-// page creates a handler of the page. It uses only the fields of settings that control what the page shows and may change.
+// page creates a handler of the live page. Of settings, it uses only the fields that control what the page shows and may change.
 func (w liveCluster) page(guard live.Guard, watcher *live.Watcher, settings Live, users dashboard.Users) http.Handler {
 	var values live.Values
 	if settings.Values {

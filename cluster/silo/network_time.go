@@ -18,8 +18,8 @@ import (
 // messages.
 
 // Advance is time.Sleep for a test under testing/synctest, and must not be called outside of one. Whenever nothing has been
-// written for a second, the silos of this network skip their heartbeats, lease renewals, probes and comparisons. Everything else
-// happens on schedule. See graintest.Cluster.Advance.
+// written for a second, the silos of this network skip their heartbeats, lease renewals, failure-detector probes and comparisons
+// of replicas. Everything else happens on schedule. See graintest.Cluster.Advance.
 func (n *Network) Advance(d time.Duration) { n.clock().Pass(d) }
 
 // Another returns an empty network for a linked region. The two networks have no node in common, but calling Advance on either

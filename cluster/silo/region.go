@@ -16,8 +16,8 @@ import (
 )
 
 // Region links a cluster with others. Each cluster has its own silos, grains and states. All share the variables that are
-// declared with variable.Global, and none waits for another. Each region fetches the writes of the others from their
-// [Silo.RegionHandler].
+// declared with variable.Global (global variables; writes to them are global writes), and none waits for another. Each region
+// fetches the writes of the others from their [Silo.RegionHandler].
 //
 // A region is added by giving its address to the others, one silo after the other. It then catches up by itself. A name belongs to
 // the first cluster that answers under it, and to that cluster's restores. Any other cluster is refused.
@@ -29,8 +29,8 @@ import (
 //
 // # Full transfers
 //
-// A region that has fallen behind the retained log (see LogBytes) fetches the global variables in full. A region that may
-// have lost data does so too, from every other region. That happens in three cases:
+// A region that has fallen behind the log of global writes that another region retains for it (see LogBytes) fetches the global
+// variables in full. A region that may have lost data does so too, from every other region. That happens in three cases:
 //
 //   - A partial backup was restored.
 //   - A variable may have lost all its replicas.

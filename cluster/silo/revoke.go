@@ -14,10 +14,10 @@ import (
 )
 
 // Revoke ends all sessions of a principal, on all silos, and invalidates its peer tickets. Its devices reconnect automatically.
-// The function of [Silo.Edges] and the hooks then decide again about each login, and about everything that the device holds and
-// follows. So first end the login or remove the permission, and then call Revoke. Calls that are in flight in those sessions end
-// with grains.ErrUnknown. Clients with a port of their own have no sessions, and are not affected. The principal is the name that
-// hooks see, including its EdgeConfig.Prefix.
+// The function who of [Silo.Edges] and the hooks then decide again about each login, and about everything that the device holds
+// and follows. So first end the login or remove the permission, and then call Revoke. Calls that are in flight in those sessions
+// end with grains.ErrUnknown. Clients with a port of their own have no sessions, and are not affected. The principal is the name
+// that hooks see, including its EdgeConfig.Prefix.
 //
 // Revoke returns when all silos have done that. It waits until ctx ends, or for 30 seconds if ctx has no deadline. After an error
 // some silos may not have done it, and you can call Revoke again. A grain calls [grains.Revoke].
@@ -73,8 +73,8 @@ func (s *server) warnOfPrefix(principal string) {
 
 // Recheck makes all silos evaluate rules and hooks again for each session that holds or watches a variable. A session gets no
 // later change until they allow it, and a device deletes its copy if they refuse. Call it when a user has lost the right to read
-// the variable, with the ID of its handle. The ID may also be that of a view, or of a group. It waits, fails and reaches linked
-// regions as [Silo.Revoke] does.
+// the variable, with the ID of its handle. The ID may also be that of a view, or of one dataflow.Group of a view. It waits, fails
+// and reaches linked regions as [Silo.Revoke] does.
 //
 // With Config.Friends it also ends all grants for the variable, which requires a majority. Devices get new grants at their next
 // contact.
@@ -91,7 +91,8 @@ func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
 
 		regionsResult := notifyRegions(ctx, r, edges.OrderRecheck, variable)
 
-		// Grants end last, so that the hooks that are called for new grants see the reason.
+		// Grants for friends are revoked last, so that the hooks that decide on new grants see the change that caused the
+		// recheck.
 		return errors.Join(r.edges.OrderAll(ctx, edges.OrderRecheck, variable), r.edges.EndGrants(ctx, variable), <-regionsResult)
 	})
 }

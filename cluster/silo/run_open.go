@@ -215,8 +215,8 @@ func (s *run) bootstrapOrJoin(ctx context.Context) error {
 	restoreEpochs := epochs.New(epochs.Config{Self: s.self, Membership: s.membership, Ledger: ledger})
 	s.builds = versions.New(versions.Config{Self: s.self, Kinds: s.silo.kinds, Ledger: ledger, AcceptSchemas: s.config.AcceptSchemas})
 
-	// Rights need the hosts, which need the variables, so s.rights is still nil here. Only a write asks for a successor, and no
-	// write arrives before the silo serves.
+	// s.rights, which passes on the bounded-counter rights of departed stores, is still nil here: it needs the hosts, which need
+	// the variables. Only a write asks which replica succeeds a departed one, and no write arrives before the silo serves.
 	successor := func(ctx context.Context, previous crdt.Actor) (crdt.Actor, error) {
 		return s.rights.SuccessorOf(ctx, previous)
 	}
@@ -248,7 +248,8 @@ func (s *run) bootstrapOrJoin(ctx context.Context) error {
 	})
 	ledger.WatchWrites(s.judge.NoteWrites)
 
-	// CheckTables: after an incarnation has recorded damage, the next one reads all tables of the ledgers.
+	// CheckTables: after an incarnation has recorded damage, the next one verifies all tables (data files) of the ledgers'
+	// databases.
 	config := consensus.Config{
 		Self: self, Founders: servers, FS: s.config.fileSystem(), Lull: s.self.Views.Lull, Distant: s.config.DistantZones,
 		Fatal: func(err error) {
@@ -283,8 +284,9 @@ func (s *run) markZoned(zoned bool) {
 	}
 }
 
-// membershipSnapshotAfter amounts to about a thousand entries, or ten minutes. A silo that starts replays the entries after the
-// last snapshot, and computes the placement again for each membership change among those entries.
+// membershipSnapshotAfter is how many bytes of entries the membership log takes between two snapshots. That is about a thousand
+// entries, or ten minutes. A silo that starts replays the entries after the last snapshot, and computes the placement again for
+// each membership change among those entries.
 const membershipSnapshotAfter = 1 << 20
 
 // openLogs opens the membership log, ledger 0 and this silo's replicas of the other ledgers, all over one port. config has the
@@ -347,7 +349,7 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 	membershipConfig.Store = s.config.Memory.views
 	membershipConfig.Segment = 2 << 20 // its entries are small, and few
 	membershipConfig.Routine = true    // nearly all entries are lease renewals
-	membershipConfig.Prompt = true     // announce a commit while the silos are still awake for its entry
+	membershipConfig.Prompt = true     // tell followers about a commit at once, while they are still awake from receiving its entry
 	membershipConfig.SnapshotAfter = min(membershipSnapshotAfter, tuning.Get().SnapshotAfter)
 	membershipConfig.Seed = s.restore.SeedViews()
 	membershipLog, err := open(ledgers.MembershipGroup, membershipConfig)

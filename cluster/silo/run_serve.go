@@ -39,8 +39,8 @@ import (
 //  3. It joins the membership, and waits until the others have admitted the incarnation.
 //  4. It starts the background work that requires a member.
 //
-// The cluster's format depends on the view, and on which stores have a copy of ledger 0. Both change during these steps, so
-// serve repeats CountFormat.
+// The cluster's format depends on the view, and on which stores have a replica of ledger 0. Both change during these steps, so
+// serve calls CountFormat, which recomputes the format, several times.
 
 // startEngines starts the engines that serve calls, variables, views and transactions, and creates the parts that depend on them.
 func (s *run) startEngines(context.Context) (err error) {
@@ -223,19 +223,20 @@ func (s *run) serve(ctx context.Context) error {
 		}
 	}
 
-	// Several ledgers may have started from copies of different ages. Compare detects that.
+	// The directories of several ledgers may be copies that were taken at different times. Compare detects that.
 	s.life.Go(s.hosts.Leaders.Compare)
 	stores, _ := s.ledgers.Members()
 	if err := trial.Pass(ctx, s.past, stores); err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}
 
-	s.membership.CountFormat(s.ledgers.LedgerLog) // for the copies of the ledger
+	s.membership.CountFormat(s.ledgers.LedgerLog) // the replayed log now shows which stores have a replica of ledger 0
 	if err := cmp.Or(s.self.CheckUpgrade(s.membership.HasCopy), lifetime.Halted(ctx)); err != nil {
 		return err
 	}
 
-	// From here on, ledger 0 keeps the changes of variables until this store has confirmed them too.
+	// From here on, ledger 0 keeps the changes of variables until this store, like the others, has confirmed that it has stored
+	// them.
 	if err := s.keeper.ConfirmFirst(ctx); err != nil {
 		return err
 	}
@@ -303,7 +304,7 @@ func (s *run) serve(ctx context.Context) error {
 // errRemoved ends an incarnation before it has served. The next incarnation may succeed.
 var errRemoved = errors.New("silo: the others have removed this incarnation while it joined: it was not heard of for longer than a lease")
 
-// watchHealth starts the polls, and logs health warnings until the incarnation ends.
+// watchHealth registers the remaining periodic health checks, and logs health warnings until the incarnation ends.
 func (s *run) watchHealth() {
 	s.hosts.WatchHealth()
 	s.health.Watch(s.disks.Examine)

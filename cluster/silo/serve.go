@@ -43,7 +43,7 @@ const (
 	// requestGraceTime is how long Serve lets requests finish before it stops the silo.
 	requestGraceTime = 5 * time.Second
 	// headerTimeout is how long a connection may take to send a header, and idleTimeout is how long it may be idle between two
-	// requests. The latter is longer than load balancers keep an idle connection.
+	// requests. idleTimeout is longer than the time for which load balancers keep an idle connection.
 	headerTimeout, idleTimeout = 10 * time.Second, 15 * time.Minute
 )
 

@@ -19,7 +19,8 @@ import (
 )
 
 // This file describes an incarnation to the cluster at startup: its number, which the data directory remembers, and its
-// view.Member. The member's versions are name-value pairs by which other silos learn its settings and what its build can do.
+// view.Member. The member's Versions are not release numbers, but name-value pairs by which other silos learn its settings and
+// what its build can do.
 
 // hostedKinds lists the kinds that have slots on this silo: grains, processes and operators. Grains that are placed by a label
 // which this silo does not have are returned in lacking, keyed by that label.

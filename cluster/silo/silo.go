@@ -61,7 +61,7 @@ type server struct {
 	rules             *rules.Book // nil without Config.Rules
 	accounts          deletions.Plan
 	build             builds.Build
-	schemaWarningOnce sync.Once // for the warning about how the build differs from earlier builds
+	schemaWarningOnce sync.Once // logs the warning about how the build's schemas differ from those of earlier builds only once
 	prefixes          sync.Map  // the EdgeConfig.Prefix of each handler, as keys
 	api               api.Metrics
 	activity          *activity.Log // nil without a live page

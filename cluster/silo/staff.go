@@ -19,8 +19,8 @@ import (
 //	ada@shop.example  a verified e-mail address, in upper or lower case
 //	user:k3v…         a principal. The dashboard shows it to a person whom it refuses
 //
-// If your provider lets customers connect identity providers of their own, those providers may be able to assert any address.
-// Then name principals.
+// If your login provider lets customers connect identity providers of their own, those providers may be able to assert any
+// address. Then name principals.
 //
 // # Revoking access
 //

@@ -93,7 +93,7 @@ func (s *run) handOverAll(ctx context.Context) error {
 	s.awaitClients(ctx, requestCounts)
 	err := <-finished
 
-	// A silo that this one has relied on may have died or begun to leave since.
+	// A silo that has taken over this silo's votes or replicas may have died or begun to leave since, so check again.
 	if votesHandedOver {
 		s.handOverVotes(ctx)
 	}
@@ -108,8 +108,9 @@ func (s *run) handOverAll(ctx context.Context) error {
 	return err
 }
 
-// handOverVotes keeps a silo that has left voting, until the silos that stay are a majority by themselves. Several may leave at
-// once, and the leader removes their votes one at a time. It reports whether the logs can do without this silo.
+// handOverVotes makes a silo that has left the membership continue to vote in the Raft logs, until the silos that stay are a
+// majority by themselves. Several may leave at once, and the leader removes their votes one at a time. It reports whether the
+// logs can do without this silo.
 func (s *run) handOverVotes(ctx context.Context) bool {
 	// This gets most of the time that is left, because the cluster becomes unavailable if this step fails.
 	ctx, cancelShare := withTimeShare(ctx, votesShare)
@@ -147,10 +148,10 @@ func (s *run) handOverVotes(ctx context.Context) bool {
 	return !needed.Load()
 }
 
-// awaitClients keeps a silo that has left answering until its clients have switched to the other silos. A request that arrives
-// while a connection closes is lost, and its caller cannot know whether it ran. requestCounts is how many requests each client
-// had sent a moment ago. awaitClients waits until each client answers promptly and none has sent more requests. That takes at
-// most clientsTimeout, and at most half of the time that ctx has left.
+// awaitClients makes a silo that has left the membership continue to answer until its clients have switched to the other silos. A
+// request that arrives while a connection closes is lost, and its caller cannot know whether it ran. requestCounts is how many
+// requests each client had sent a moment ago. awaitClients waits until each client answers promptly and none has sent more
+// requests. That takes at most clientsTimeout, and at most half of the time that ctx has left.
 func (s *run) awaitClients(ctx context.Context, requestCounts map[string]uint64) {
 	ctx, cancel := withHalfTimeLeft(ctx, clientsTimeout)
 	defer cancel()
@@ -196,7 +197,7 @@ func sentMore(before, now map[string]uint64) bool {
 
 // A silo that has left forwards no calls, and tells callers which silos hold their grains. It keeps doing so for lingerTime, and
 // then for up to clientsTimeout until each client answers and has stopped sending. That takes at most half of the time that Stop
-// has left. A second signal cuts it short.
+// has left. A second SIGINT or SIGTERM (see Serve) cuts it short.
 const (
 	// lingerTime is longer than the interval at which a running client asks for the view.
 	lingerTime = 800 * time.Millisecond
@@ -258,8 +259,8 @@ const voteRemovalTimeout = 5 * time.Second
 //
 //   - This incarnation has applied changes of variables. Only a build that declares a variable can apply such an entry again, and
 //     the next build may have dropped the variable.
-//   - The ledger's snapshots are checkpoints, which share their tables with its database. Such a snapshot is cheap, and without
-//     it the next start would read the disk for each entry of the log.
+//   - The ledger's snapshots are checkpoints, which share their data files with its database. Such a snapshot is cheap, and
+//     without it the next start would read the disk for each entry of the log.
 func (s *run) closeLedger(ctx context.Context, group *consensus.Group, checkpoints bool) error {
 	if !s.lattices.Used() && !checkpoints || ctx.Err() != nil {
 		return nil

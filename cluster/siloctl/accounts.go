@@ -112,8 +112,8 @@ func deletedAccounts(ctx context.Context, r *dataInvocation) error {
 	return nil
 }
 
-// revoke is the command revoke, a dataCommand. It revokes before it looks the name up, because the application may have another
-// login, whose principals can have any form.
+// revoke is the command revoke, a dataCommand. It revokes the name before it looks for it in the records of package login,
+// because the application may use another login system, whose principals can have any form.
 func revoke(ctx context.Context, r *dataInvocation) error {
 	principal := r.args[0]
 	d, err := r.open(ctx)

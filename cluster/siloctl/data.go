@@ -167,7 +167,7 @@ func (p program) exitCodeOf(err error) int {
 	return exitUnhealthy
 }
 
-// open connects to the cluster as an administrator, and reads its schemas. program.data closes the connection.
+// open connects to the cluster as an administrator, and reads its schemas. program.runDataCommand closes the connection.
 func (r *dataInvocation) open(ctx context.Context) (*cluster.Data, error) {
 	if r.resolveSilos(&r.options) != exitHealthy {
 		return nil, usageError("")

@@ -176,3 +176,8 @@ package main
 //   - A record (cluster.Record) is one stored value as JSON. Its tag identifies that value, so that put and import replace only
 //     what was read.
 //   - A tick is one firing of a reminder.
+//   - A run is one execution of a saga, except where it is a run of a command.
+//   - The entries of a map or a set are its elements. With --entries, each is one row of a CSV file.
+//   - A line of an import is kept if its stored state differs from the line, and is left as it is.
+//   - An erasure deletes data, and then purges it from the disks of all silos.
+//   - A global variable is a variable that all linked regions share.

@@ -128,7 +128,7 @@ func (r *dataInvocation) reportExport(w io.Writer, summary exportSummary, err er
 	return err
 }
 
-// selection returns the full names of the kinds to export. The table is zero unless one state, or CSV, was asked for.
+// selection returns the full names of the kinds to export. The CSV layout t is zero unless one state, or CSV, was asked for.
 func (r *dataInvocation) selection(c cluster.Catalog) (kinds []string, t files.Table, err error) {
 	var k cluster.StoredKind
 	for _, name := range r.kinds {
@@ -191,8 +191,8 @@ func (r *dataInvocation) exportTo(ctx context.Context, out io.Writer, tempParent
 
 	summary.Position = b.Backup.Position
 
-	// Of the kinds with states outside of the ledger, only the selected ones are missing. A txn.State is always in the
-	// ledger.
+	// Of the kinds with states outside of the ledger, only those selected for export are reported as missing. A txn.State is
+	// always in the ledger.
 	summary.Missing = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(append(b.Elsewhere, live.Elsewhere...)))), func(kind string) bool {
 		return len(kinds) > 0 && !slices.Contains(kinds, kind) || t.State.Is == "txn.State"
 	})

@@ -142,7 +142,7 @@ type importer struct {
 	progress               *importProgress
 	errors                 fileErrors // the errors of the current pass
 	changedSinceEarlierRun bool       // a state has changed since an earlier run stored its line
-	mayBePartial           bool       // a whole variable is in doubt
+	mayBePartial           bool       // a line with a whole variable is in doubt, so it may be stored only in part
 	inDryRun               bool       // the silos only check the lines
 	hasHeader              bool       // the file is CSV
 	mayBeEntries           bool       // the file is CSV for a map or a set, and --entries is not given
@@ -544,8 +544,8 @@ func (in *importer) storeAll(ctx context.Context) error {
 	return err
 }
 
-// checkBatch replaces store in the dry run. The silos report one invalid line at a time, so it repeats the request without that
-// line.
+// checkBatch is called instead of importer.store in the dry run. The silos report one invalid line at a time, so it repeats the
+// request without that line.
 func (in *importer) checkBatch(ctx context.Context, rows []files.Row) error {
 	for in.errors.total < errorsShown {
 		err := in.store(ctx, rows)
@@ -612,7 +612,7 @@ func (in *importer) send(ctx context.Context, rows []files.Row) (results []clust
 
 // resolveLineID returns the id of a line, computed from the full names of its kind and its state.
 func (in *importer) resolveLineID(r cluster.Record) (lineID, error) {
-	if in.entries { // the table has already filled in the full names
+	if in.entries { // the CSV reader (files.ReadTable) has already filled in the full names
 		return lineIDOf(r), nil
 	}
 

@@ -29,7 +29,7 @@ type lineStage byte
 const (
 	lineNotStored lineStage = iota // the line was not stored
 	lineSent                       // the line was sent, and may have been stored
-	lineDone                       // the state has had the line's value
+	lineDone                       // the state was known to have the line's value
 )
 
 // lineID identifies a line by its state and its value, so that an administrator may fix, add or remove other lines between two

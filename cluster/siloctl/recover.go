@@ -168,7 +168,7 @@ func (p program) confirmRecovery(o recoverOptions) error {
 	return nil
 }
 
-// prepareRecovery copies the survivors, and shows the progress.
+// prepareRecovery copies the data of the surviving silos into the new directory, and shows the progress.
 func (p program) prepareRecovery(ctx context.Context, o recoverOptions, survey *survivors.Survey) error {
 	if p.interactive {
 		defer fmt.Fprint(p.stderr, clearLine)

@@ -60,7 +60,8 @@ func (o *sagaOptions) repairFlags(f *flag.FlagSet) {
 		"for repair: `file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretEnvVar+")")
 }
 
-// encodeCorrections closes its connection before it returns, because the client needs the same --listen address.
+// encodeCorrections connects as an administrator, and encodes the JSON of each correction. It closes its connection before it
+// returns, because the client that sends the corrections needs the same --listen address.
 func (p program) encodeCorrections(ctx context.Context, o *sagaOptions) error {
 	if len(o.corrections) == 0 {
 		return nil

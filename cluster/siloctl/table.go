@@ -169,7 +169,8 @@ func labels(s cluster.SiloReport) string {
 	return strings.Join(all, " ")
 }
 
-// remarks describes whether the leader of the membership log suspects a silo, and how many slots are moving away from it.
+// remarks describes whether the leader of the membership log suspects that a silo is dead, and how many slots are moving away
+// from it.
 func remarks(s cluster.SiloReport) string {
 	var all []string
 	if x := s.Suspect; x != nil {

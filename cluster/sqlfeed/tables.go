@@ -11,8 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the SQL for the two tables. The table feed has one row, with the position, and records has one row for each
-// record. An update (feeder.go) calls lock, apply for each batch, and savePosition, all within one transact.
+// This file has the SQL for the two tables. The table "feed" has one row, with the position, and the table "records" has one row
+// for each record. An update (feeder.go) calls lock, apply for each batch, and savePosition, all within one transact.
 
 // tables manages the tables of one schema. Their columns do not depend on the application, so a copy never blocks a report.
 type tables struct {
@@ -100,8 +100,8 @@ func (t *tables) transactDDL(ctx context.Context, fn func() error) error {
 	})
 }
 
-// lock locks the row of the table feed, so it waits for the update of another feeder. It returns the stored position, and
-// the --kind with which the tables were filled.
+// lock locks the row of the table "feed", so it waits for the update of another feeder. It returns the stored position, and the
+// --kind with which the tables were filled.
 func (t *tables) lock(ctx context.Context) (position string, kinds []string, err error) {
 	err = t.exec(ctx, "INSERT INTO "+t.name("feed")+" (position) VALUES ('') ON CONFLICT DO NOTHING")
 	if err == nil {

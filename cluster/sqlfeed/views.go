@@ -15,9 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// This file keeps one SQL view over the table records for each state of a grain and for each saga. The view has a typed
-// column for each field of the JSON value. After each update the feeder calls updateViews, which does nothing unless the
-// schemas have changed. A view never loses a column, because users' own views may depend on it.
+// This file keeps one SQL view over the table "records" for each state of a grain and for each saga. The view has a typed column
+// for each field of the JSON value. After each update the feeder calls updateViews, which does nothing unless the schemas have
+// changed. A view never loses a column, because users' own views may depend on it.
 
 // sqlView shows one state of a kind, or the runs of a saga.
 type sqlView struct {
@@ -32,8 +32,8 @@ const maxColumns = 1500
 
 var sqlTypes = map[string]string{"text": "text", "integer": "numeric", "number": "float8", "boolean": "bool", "time": "timestamptz"}
 
-// viewsOf returns the views for some kinds, by name. If two states of a kind have the same name, the state with the higher number
-// gets it, so a new state takes the name over from a dropped one.
+// viewsOf returns the views for some kinds, by name. If two states of a kind have the same name, the state with the higher field
+// number gets it, so a new state takes the name over from a dropped one.
 func viewsOf(kinds []cluster.StoredKind) map[string]sqlView {
 	all := map[string]sqlView{}
 	for _, k := range kinds {
@@ -153,7 +153,7 @@ func (t *tables) replace(ctx context.Context, name string, v sqlView) error {
 		return nil
 	})
 
-	// Without the barrier, a condition of a report could see the rows of other views.
+	// Without security_barrier, a WHERE condition in a user's query could see the rows of other views.
 	query := fmt.Sprintf("WITH (security_barrier) AS SELECT %s FROM %s WHERE %s", v.selectList(existing), t.name("records"), v.where)
 	stamp := fmt.Sprintf("kept by sqlfeed (%.8x)", sha256.Sum256([]byte(query)))
 	if err != nil || comment == stamp {

@@ -34,7 +34,7 @@ func (t *Table) MayBalance() bool {
 type Planner struct {
 	view uint64 // the number of the view in the last round
 	plan []Move
-	busy map[Place]int // for each busy slot, the number of rounds for which it must still stay where it is
+	busy map[Place]int // for each slot that could not move (see Busy), the number of rounds for which it is still left out of plans
 }
 
 // busyRounds is the number of rounds for which a slot that could not move is left out of plans.
@@ -107,7 +107,7 @@ func newRound(t *Table, loads []Load, busy map[Place]int) *round {
 			hosts = append(hosts, t.seats[c.seat])
 		}
 
-		// Slots that follow their ledger's leader, and busy ones, count as load but cannot move.
+		// Slots that follow their ledger's leader, and those reported by Planner.Busy, count as load but cannot move.
 		fixed := t.WithLedger(p.kinds[0])
 		for slot, row := range p.rows {
 			if key := (Place{p.id, slot}); calls[key] > 0 {
@@ -171,9 +171,9 @@ func (r *round) plan() []Move {
 	return nil
 }
 
-// fit places the slots so that no silo has more calls than limit. The first slot of each silo stays, so a hot grain does not
-// move; the other slots of its silo move instead. Slots leave only an overloaded silo, and the hotter ones go first, so few slots
-// move.
+// fit places the slots so that no silo has more calls than limit. The first slot that is placed for each silo stays there, so a
+// hot grain does not move; the other slots of its silo move instead. Slots leave only an overloaded silo, and the hotter ones go
+// first, so few slots move.
 func (r *round) fit(limit float64) (moves []Move, fits bool) {
 	placed := make([]float64, len(r.siloCalls)) // by silo: the calls of the slots that are already placed
 	expected := slices.Clone(r.siloCalls)       // by silo: placed, plus the calls of its slots that are not placed yet

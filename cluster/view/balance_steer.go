@@ -10,7 +10,8 @@ import (
 // View is the newest view. It is Unknown if a move names an unknown pool, a silo that is not an active host of the pool, or a
 // pool that is placed with the ledger. In those cases nothing moves.
 //
-// A table does not record that a Steer was applied, so the next membership change gives all silos the same number of slots again.
+// A table does not record that a Steer was applied, so the next membership change undoes it, and gives all silos the same number
+// of slots again.
 //
 //pb:options append=append decode=decodeSteer
 type Steer struct {

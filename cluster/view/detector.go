@@ -172,7 +172,7 @@ type pendingProbe struct {
 }
 
 // relay is a Ping that this silo has sent as a helper. seq is the sequence number of that Ping, and helpSeq is the number of the
-// requester's Help. If the member about has not answered by the deadline, the requester gets a Nack.
+// requester's Help. If the pinged member (the field "about") has not answered by the deadline, the requester gets a Nack.
 type relay struct {
 	seq, helpSeq uint64
 	requester    Member

@@ -29,7 +29,8 @@ type Fence struct {
 	hooks  hooks
 }
 
-// Apply records a newer view. Its tokens count as seen, except for those that were raised only by a merge of pools.
+// Apply records a newer view. Its tokens count as seen, except for those that were raised only by a merge of pools (see
+// [raisedTokens]).
 func (f *Fence) Apply(t *Table) {
 	if f.table == nil {
 		f.table = t

@@ -29,9 +29,9 @@ const Format = 8
 // release, such as fencing tokens and the positions of commits, are sent at any format: silos of release 0.5 skip them.
 const CausalFormat = 8
 
-// Oldest is the Format of the previous release. A silo runs only beside silos that state at least this format in the handshake.
-// Release 0.4 also has this format, but does not state it. Data stored by older releases can still be opened, so a table may list
-// members with any format.
+// Oldest is the Format of the previous release, 0.5. A silo runs only beside silos that state at least this format in the
+// handshake. Release 0.4 also has this format, but does not state it. Data stored by older releases can still be opened, so a
+// table may list members with any format.
 const Oldest = 7
 
 // OldestVersion returns the version entry with which a member advertises that it does not run beside builds with a format before

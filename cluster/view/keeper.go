@@ -101,7 +101,7 @@ type Keeper struct {
 	maxHeard       uint64 // the number of the newest view that another silo has mentioned
 	started        bool
 	stopping       bool
-	staying        bool          // Left must not be requested yet: see Stay
+	staying        bool          // the silo must remain a member, so Left must not be requested yet: see Stay
 	askedAt        time.Duration // when a Join, Ready, Leave or Left was last sent
 	pendingCommand Command       // the command sent at askedAt; nil if none is outstanding
 	sealed         map[Place]*sealedSlot
@@ -290,7 +290,8 @@ func (k *Keeper) sealRow(p *pool, slot int) Row {
 func (k *Keeper) end(old *Table, out []Effect) []Effect {
 	held, _ := old.Held(k.join.Member.Run)
 
-	// The exit is voluntary only if the member was leaving, held no slots, and was no longer told to stay.
+	// The exit is voluntary only if the member was leaving, held no slots, and was no longer required to remain a member (see
+	// Stay).
 	out = append(out, Ended{Removed: k.member.State != Leaving || held > 0 || k.staying})
 	k.ended = true
 	k.member = Member{}

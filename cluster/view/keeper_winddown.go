@@ -6,7 +6,7 @@ import (
 )
 
 // A sealed slot serves no calls until its last turn has ended, and background work may take long. So a slot that is to move first
-// winds down: no background work begins there, but its grains still serve calls. The keeper seals the slot when the host reports
+// winds down: no background work begins there, but its grains still serve calls. The Keeper seals the slot when the host reports
 // that it has waited for the work. Like a seal, winding down is not cancelled if the slot's target changes meanwhile.
 
 // WindDown asks the host to wait for the background work in rows that are to move. The host answers with WoundDown: immediately
@@ -54,7 +54,8 @@ func (k *Keeper) handleWoundDown(rows []Row, out []Effect) (_ []Effect, resealed
 }
 
 // updateWindingDown forgets the slots that the silo no longer holds under their tokens. A slot whose pool has been split or
-// merged winds down again in its new pools, even if it no longer has to move: only a release resumes the work that was held back.
+// merged winds down again in its new pools, even if it no longer has to move: the background work that winding down has suspended
+// resumes only after the slot's Release.
 func (k *Keeper) updateWindingDown(old *Table, out []Effect) (_ []Effect, changed bool) {
 	repooled := map[Place]Row{}
 	for place, token := range k.windingDown {

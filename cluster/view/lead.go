@@ -73,7 +73,7 @@ type Lead struct {
 	cfg   LeadConfig
 	hooks hooks
 
-	now, lastStep time.Duration // now is the leader's own time, without stalls; last is the host's clock at the last Step
+	now, lastStep time.Duration // now is the leader's own time, without stalls; lastStep is the host's clock at the last Step
 	table         *Table
 	records       map[Run]*memberRecord
 	lastBatch     time.Duration // when renewals were last proposed
@@ -97,9 +97,9 @@ type memberRecord struct {
 	inheritedAge time.Duration
 }
 
-// NewLead returns the Lead for a leader whose first barrier completed at the time now. a is the state of its registry (see
-// [Registry.Current]). Every member counts as renewed at that moment, because no member could renew while there was no leader.
-// [Lead.Inherit] makes an exception for condemned members.
+// NewLead returns the Lead for a leader that had applied all entries of earlier terms at the time now. The argument a is the
+// state of its registry (see [Registry.Current]). Every member counts as renewed at that moment, because no member could renew
+// while there was no leader. [Lead.Inherit] makes an exception for condemned members.
 func NewLead(cfg LeadConfig, now time.Duration, a Applied) *Lead {
 	cfg.Times = cfg.Times.withDefaults()
 	if cfg.Votes <= 0 {

@@ -20,7 +20,8 @@ import (
 //     removal. The log rejects the removal if it contains a later renewal.
 //   - Like the Lead, RenewalAges counts at most Times.Stall between two steps. So neither a pause of this silo nor a jump of its
 //     clock, before or after the election, adds more than that to an age.
-//   - An age is independent of the duration of the lease. The Lead still waits for the longer lease of a distant member.
+//   - An age is independent of the duration of the lease. The Lead still waits for the longer lease that a member advertises with
+//     DistantVersion.
 //
 // It would be safe for the Lead to use every age. But no member can renew while there is no leader, so after a long outage all
 // members would be removed. The Lead therefore uses an age only for a member that is condemned and has not sent it a renewal

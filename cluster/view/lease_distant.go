@@ -2,9 +2,9 @@ package view
 
 import "time"
 
-// An election across regions may take longer than the usual lease, so silos with distant zones use a longer lease. That setting
-// is rolled out one silo at a time. So each member advertises its lease duration in a version entry, and every leader waits for
-// that duration before it removes the member.
+// An election across regions may take longer than the usual lease, so silos whose zones are far apart (silo.Config.DistantZones)
+// use a longer lease. That setting is rolled out one silo at a time. So each member advertises its lease duration in a version
+// entry, and every leader waits for that duration before it removes the member.
 
 const distantName = "distant"
 

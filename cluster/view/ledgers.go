@@ -25,7 +25,7 @@ type Ledgers struct {
 	Whole bool
 }
 
-// Of returns the number of the ledger that holds the transactional state of an ungrouped grain.
+// Of returns the number of the ledger that holds the transactional state of a grain without a grouping.
 func (l Ledgers) Of(grain wire.ID) int { return l.OfSlot(Slot(grain)) }
 
 // OfSlot returns the number of the ledger for the grains in a slot, whether their own hash or their group puts them there.
@@ -106,8 +106,8 @@ func (t *Table) Staying() (silos []SiloID) {
 	return silos
 }
 
-// SameStaying reports whether two views have the same staying silos that may vote, in the same zones. If so, PlaceIn returns the
-// same result for both.
+// SameStaying reports whether two views have the same staying silos (see [Table.Staying]) that may vote, in the same zones. If
+// so, PlaceIn returns the same result for both.
 func (t *Table) SameStaying(o *Table) bool {
 	same := func(a, b SiloID) bool { return a == b && t.ZoneOf(a) == o.ZoneOf(b) }
 

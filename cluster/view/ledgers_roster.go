@@ -179,8 +179,8 @@ func (r Roster) isDemotedLater(id SiloID) bool {
 	})
 }
 
-// AwaitsZone reports whether a voter is in a lost zone while all other voters are staying. The ledger can then wait a while for
-// the zone.
+// AwaitsZone reports whether a voter is in a zone without live members while all other voters are joining or active. The ledger
+// can then wait a while for the zone.
 func (r Roster) AwaitsZone() (lost bool) {
 	for _, s := range r.Servers {
 		m, _ := r.Table.Member(s.ID)

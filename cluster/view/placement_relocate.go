@@ -23,8 +23,8 @@ type Relocate struct {
 	Kinds      []string `pb:"2,limit=maxKinds"`
 	WithLedger bool     `pb:"3"`
 	Motive     Motive   `pb:"4"`
-	// Leader is the silo that leads the only ledger. The kinds go there unless another silo is wanted as the leader, which saves
-	// a handover.
+	// Leader is the silo that leads the only ledger. The kinds go there, which saves a handover, unless [Table.WantedLeader]
+	// names another silo.
 	Leader SiloID `pb:"5,max=maxName"`
 }
 
@@ -74,7 +74,8 @@ func (m Motive) String() string {
 	return fmt.Sprintf("of reason %d, which only a later release knows", uint32(m))
 }
 
-// FixedVersion returns the version entry with which a member advertises that placement must not follow transactions.
+// FixedVersion returns the version entry with which a member advertises that kinds must not be relocated because of their
+// transactions (silo.Config.FixedPlacement).
 func FixedVersion() Pair { return Pair{"fixed-placement", "1"} }
 
 // FixesPlacement reports whether a live member advertises [FixedVersion].

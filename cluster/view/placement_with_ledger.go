@@ -31,10 +31,11 @@ func (Gather) tag() protowire.Number { return tagGather }
 const (
 	// GatherFormat is the [Format] of the builds that support Gather.
 	GatherFormat = 7
-	// gatherName is the name prefix of the version entries that list the hashes of such kinds. A number follows the prefix.
+	// gatherName is the name prefix of the version entries that list the hashes of the kinds that are placed with their ledgers.
+	// A number follows the prefix.
 	gatherName       = "with-ledger-"
 	gatheredPerEntry = maxName / HashText
-	// MaxGathered is the maximum number of such kinds that a member can advertise.
+	// MaxGathered is the maximum number of kinds placed with their ledgers that a member can advertise.
 	MaxGathered = 4 * gatheredPerEntry
 )
 
@@ -133,7 +134,7 @@ func (t *Table) placeWithLedger(rows *[Slots]row, kind string, chosen seat) seat
 	before, eligible := *rows, candidates(t.Members, kind)
 	place(rows, eligible)
 
-	// Unlike PlaceIn, this counts diskless silos, because release 0.5 must compute the same targets from the same log.
+	// Unlike PlaceIn, this includes silos without a disk, because release 0.5 must compute the same targets from the same log.
 	for i, replicas := range ledgers.place(t, t.Staying()) {
 		var leader seat
 		if len(replicas) > 0 {

@@ -6,12 +6,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Share selects the variables of a family whose keys hash to some slots. A dataflow host uses it to follow only the
-// variables that its own slots need.
+// Share is a subset of the variables of a family: those whose keys hash to the given slots. A silo's dataflow engine uses it to
+// subscribe only to the variables that the silo's own slots need.
 type Share struct {
 	Kind   string
-	Prefix string // the prefix of their keys; the rest of a key is hashed
-	By     string // the kind with which the rest of the key is hashed
+	Prefix string // the prefix of the selected keys; the rest of a key is hashed
+	By     string // the kind name that is hashed together with the rest of the key, to give the slot
 	Slots  SlotSet
 }
 

@@ -57,7 +57,7 @@ func (s *Standing) Activate(now time.Duration, id wire.ID) (Grant, error) {
 	return s.ActivateIn(now, id.Kind(), s.table.Slot(id))
 }
 
-// ActivateIn is Activate for a slot that need not be the hash of a name.
+// ActivateIn is like Activate, but takes the slot instead of computing it from a grain's id.
 func (s *Standing) ActivateIn(now time.Duration, kind string, slot int) (Grant, error) {
 	g := Grant{Kind: kind, Slot: slot}
 	p := s.table.kinds[g.Kind]
@@ -73,7 +73,7 @@ func (s *Standing) ActivateIn(now time.Duration, kind string, slot int) (Grant, 
 // serve such a slot whenever it has a lease.
 func (s *Standing) Holds(id wire.ID) (Grant, bool) { return s.HoldsSlot(id.Kind(), s.table.Slot(id)) }
 
-// HoldsSlot is Holds for a slot that need not be the hash of a name.
+// HoldsSlot is like Holds, but takes the slot instead of computing it from an id.
 func (s *Standing) HoldsSlot(kind string, slot int) (Grant, bool) {
 	g := Grant{Kind: kind, Slot: slot}
 	p := s.table.kinds[g.Kind]

@@ -36,8 +36,8 @@ type Table struct {
 	onlyDisksVote bool // see voters_diskless.go
 
 	zoned         bool
-	zoneKeepers   [][]keeperEntry // the keepers of each zone; nil unless zoned
-	zoneKeepersOf [][]keeperEntry // by index in Members: the keepers of that member's zone
+	zoneKeepers   [][]keeperEntry // the members that store variables, grouped by zone; nil unless zoned
+	zoneKeepersOf [][]keeperEntry // by index in Members: the element of zoneKeepers for that member's zone
 }
 
 // pool holds the slots of a set of kinds. It is immutable once its table is built.
@@ -107,7 +107,7 @@ func (t *Table) Living() []Member {
 // allocates nothing.
 func (t *Table) Of(id wire.ID) (Row, bool) { return t.OfSlot(id.Kind(), t.Slot(id)) }
 
-// OfSlot is Of for a slot that need not be the hash of a name.
+// OfSlot is like Of, but takes the slot instead of computing it from an id.
 func (t *Table) OfSlot(kind string, slot int) (Row, bool) {
 	p := t.kinds[kind]
 	if p == nil {
@@ -167,7 +167,7 @@ func (x RowIndex) Find(kind string, slot int) (int, bool) {
 // Owner returns the member that holds the slot of a grain, an operator or a process, or false if the slot has no holder.
 func (t *Table) Owner(id wire.ID) (Member, bool) { return t.OwnerOfSlot(id.Kind(), t.Slot(id)) }
 
-// OwnerOfSlot is Owner for a slot that need not be the hash of a name.
+// OwnerOfSlot is like Owner, but takes the slot instead of computing it from an id.
 func (t *Table) OwnerOfSlot(kind string, slot int) (Member, bool) {
 	p := t.kinds[kind]
 	if p == nil {

@@ -104,7 +104,7 @@ func (e Electorate) Next() (VoterChange, bool) {
 // survey classifies the servers of the Raft configuration by their state in the view.
 type survey struct {
 	servers       map[SiloID]Server
-	serving       []Server // voters that are staying members, or bootstrap silos that have not joined yet
+	serving       []Server // voters that are joining or active, or bootstrap silos that have not joined yet
 	leaving       []Server // voters that are leaving, or that may not vote
 	dead          []Server // voters whose last incarnation has ended, and those that are gone
 	ready         []Server // non-voters that may be promoted
@@ -281,7 +281,7 @@ func (e Electorate) demote(s survey) (VoterChange, bool) {
 	// The list is tried from its end: first the leaving voters, then those of the zone with the most voters. A serving voter is
 	// listed only if there are too many, none is dead, the bootstrap is complete, and no leadership transfer to Wanted is due.
 	candidates := s.leaving
-	_, handsOver := e.Successor() // to Wanted, which keeps its vote as the leader
+	_, handsOver := e.Successor() // the leadership is about to pass to Wanted, which keeps its vote as the leader
 	if len(s.serving) > s.want && len(s.dead) == 0 && s.allJoined(e.Table) && !(handsOver && e.Wanted != "") {
 		candidates = slices.Clone(s.serving)
 		slices.SortStableFunc(candidates, func(a, b Server) int { return cmp.Compare(e.zoneVoters(s, a.ID, 0), e.zoneVoters(s, b.ID, 0)) })

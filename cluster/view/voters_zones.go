@@ -6,8 +6,8 @@ import (
 )
 
 // These are the Electorate's rules for zones (see voters.go). They spread the voters so that the log survives the loss of a zone,
-// keep one vote for a lost zone, and move the leadership to the configured leader zone. Without zones each silo is a zone of its
-// own (domainOf), and the spreading changes no choice.
+// keep one vote for a lost zone (one whose silos are all dead), and move the leadership to the configured leader zone. Without
+// zones each silo is a zone of its own (domainOf), and the spreading changes no choice.
 //
 // The rules work on a survey of the log's servers, in which each voter is serving, leaving or dead. survey.ready lists the
 // non-voters that are active and have caught up, and survey.want is the desired number of voters. A store is gone if it is not a
@@ -68,8 +68,8 @@ func (e Electorate) zoneVoters(s survey, id SiloID, extra int) int {
 }
 
 // keepLostZoneVote counts one dead voter of a zone without serving voters as serving. It does so while there are too few voters,
-// and no silo of a zone without voters is ready to replace it. A voter stays a keeper of variables, so the variables of the lost
-// zone are not all copied to the other zones.
+// and no silo of a zone without voters is ready to replace it. A voter remains among the members that store variables, so the
+// variables of the lost zone are not all copied to the other zones.
 //
 // With five voters, four are then alive, and one more may fail. With three voters no further one may fail, so in that case the
 // dead voter counts only while it is Awaited. A zone whose silos have departed is not lost, and keeps no vote.

@@ -99,7 +99,7 @@ func (t *Table) domainOf(id SiloID) failureDomain {
 	return failureDomain{silo: id}
 }
 
-// indexZones determines whether zones are in effect, and groups the keepers by zone.
+// indexZones determines whether zones are in effect, and groups the keepers (the members that store variables) by zone.
 func (t *Table) indexZones() {
 	t.zoned = false
 	t.zoneKeepers = nil
@@ -190,7 +190,7 @@ func (t *Table) MostReplicas(n int, silos []SiloID) (count int) {
 }
 
 // Spreads reports whether variables have different replicas in this view than a build without zones would compute. With one zone,
-// or with one keeper per zone, the rounds produce the plain order of the weights.
+// or with one keeper per zone, the zone-by-zone rounds of [Table.Replicas] produce the plain order of the weights.
 func (t *Table) Spreads() bool {
 	return len(t.zoneKeepers) > 1 && len(t.zoneKeepers) < len(t.keeperEntries)
 }

@@ -525,4 +525,6 @@ package main
 // The tables of refusals and warnings above are parsed by table_test.go: each row needs a test package that triggers it.
 //
 // Terms: a lattice is a CRDT type. A node is an operator of a dataflow graph. A rule is a dataflow.Rule, such as a process or a
-// trigger. The traits of a method are the properties that its directives set.
+// trigger. The traits of a method are the properties that its directives set. The model (check.Model) describes a package's
+// declarations. The lock file is grain_gen.lock, and the numbers are the ones that it assigns: see Numbers above. A file is stale
+// if it differs from what grainc would write.

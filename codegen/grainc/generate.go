@@ -271,8 +271,8 @@ func lacksTransparency(generated string) bool {
 	return strings.Contains(generated, "Lineage: 0x") && !strings.Contains(generated, emit.TransparentField)
 }
 
-// addVerdict records why a lock file refuses a change, and which changes the user can accept. martinelli dev looks for these
-// lines.
+// addVerdict adds lines to r.changes that state why a change is incompatible with the lock file, and which changes the user can
+// allow with -accept. The command "martinelli dev" looks for these lines.
 func (r *result) addVerdict(lockFile string, problems []load.Problem) {
 	worst := load.BreaksNothing
 	for _, p := range problems {

@@ -18,7 +18,8 @@ import (
 
 // This file handles a change of the application that is incompatible with its stored data or its earlier builds. dev detects that
 // from the output of go generate (a lock file refuses the change) or from the server's exit code. It prints advice for the cause.
-// The user can then accept changed signatures, or make a fresh start, which --fresh does too.
+// The user can then accept changed signatures, or make a fresh start, which moves the data and the refusing lock files aside. The
+// flag --fresh makes one too.
 
 // conflict is the error for a change that a lock file or the server refuses.
 type conflict struct {

@@ -13,12 +13,12 @@ import (
 	"strings"
 )
 
-// This file chooses the server's data directory. Two branches may assign the same number to different fields, so they cannot
+// This file chooses the server's data directory. Two git branches may assign the same number to different fields, so they cannot
 // share a directory. The server decides which directory is compatible: a silo refuses data that it would misread, before it
 // modifies any. dev remembers where each set of lock files has run, so a branch returns to its data without a failed start.
 //
 // A new directory is never a copy of another. So it is a different cluster, in which each user has a different principal.
-// Browsers name their offline copies after the principal, and so keep one for each directory.
+// Browsers name their local databases after the principal, and so keep one for each directory.
 
 const (
 	// dataDir is the first data directory. The others are data-2, data-3 and so on.
@@ -128,8 +128,8 @@ func (s *session) startWithData(ctx context.Context, program string) (err error)
 	return err
 }
 
-// isCausedByEdit reports whether the server has refused its data because of an edit that the user should reconsider, and not because
-// of another branch: a lock file was deleted, or a migration was removed before its backfill had finished.
+// isCausedByEdit reports whether the server has refused its data because of an edit that the user should reconsider, and not
+// because of another branch: a lock file was deleted, or a migration was removed before all stored values had been converted.
 func (s *session) isCausedByEdit(refusal error) bool {
 	return s.lockRecreated || strings.Contains(refusal.Error(), "has no migration from it")
 }

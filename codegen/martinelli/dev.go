@@ -39,7 +39,8 @@ type session struct {
 	proxy  *proxy
 	vite   *vite   // nil without a page
 	server *server // the last good build; nil while none runs
-	// watcher knows the dependencies of the latest build. dependencyEdits counts the builds that have followed an edit of one.
+	// watcher knows the dependencies of the latest build. dependencyEdits counts the builds that have followed an edit of a
+	// dependency.
 	watcher         *watcher
 	dependencyEdits int
 	// seed is the command of --seed, with its arguments.
@@ -180,7 +181,7 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 }
 
 // hasOnlyDerivedChange reports whether something other than the latest go generate has changed the inputs of derivedHash. If
-// sources have changed too, their signal starts the build.
+// sources have changed too, the watcher's signal for them starts the build.
 func (s *session) hasOnlyDerivedChange() bool {
 	return !bytes.Equal(s.readInputs().derivedHash(), s.generated.derivedHash()) && len(s.watcher.sources) == 0
 }
@@ -220,7 +221,7 @@ func (s *session) rebuild(ctx context.Context) error {
 func (s *session) showGoodBuild() error {
 	s.failed = false
 	shared := s.generated.nodeHash()
-	if s.dependencyEdits > 0 { // nodeHash does not read dependencies, so any edit there may affect the node.
+	if s.dependencyEdits > 0 { // nodeHash skips dependencies, so any edit there may affect the offline node.
 		shared = fmt.Append(shared, s.dependencyEdits)
 	}
 

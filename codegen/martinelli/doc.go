@@ -44,17 +44,17 @@
 // If the signature of a method changes, and its calls are not stored, dev prints which callers the change breaks. Type "accept"
 // to continue. Without a terminal, run the grainc command that dev prints.
 //
-// Branches whose lock files are incompatible get separate data directories: data, data-2 and so on. dev uses the directory in
-// which the current lock files last ran. If that directory is incompatible, it uses the most recently used compatible one, or
-// else a new, empty one, and prints its choice. A user has a different principal in each directory, so the browser keeps a
-// separate offline copy for each. Compatible branches share a directory, as builds do in a rollback: a branch that writes a value
-// erases the fields that it does not know. docs/changing.md explains how to merge branches. To delete a directory, stop dev
-// first.
+// Branches whose lock files (grain_gen.lock) are incompatible get separate data directories: data, data-2 and so on. dev uses the
+// directory in which the current lock files last ran. If that directory is incompatible, it uses the most recently used
+// compatible one, or else a new, empty one, and prints its choice. A user has a different principal in each directory, so the
+// browser keeps a separate offline copy for each. Compatible branches share a directory, as builds do in a rollback: a branch
+// that writes a value erases the fields that it does not know. docs/changing.md explains how to merge branches. To delete a
+// directory, stop dev first.
 //
 // With --seed, dev runs a command once the first server has started in an empty data directory: at the first start, after a fresh
-// start, and for another branch. The command is split at spaces, and runs in the module's root without a shell. It can call the
-// API at $MARTINELLI_URL, with a user's token from /_dev/token?name=ada. It can also import a file, because siloctl finds the
-// server through $MARTINELLI_SILOS and $MARTINELLI_SECRET. A command that fails is not retried.
+// start (see below), and for another branch. The command is split at spaces, and runs in the module's root without a shell. It
+// can call the API at $MARTINELLI_URL, with a user's token from /_dev/token?name=ada. It can also import a file, because siloctl
+// finds the server through $MARTINELLI_SILOS and $MARTINELLI_SECRET. A command that fails is not retried.
 //
 //	go tool martinelli dev --seed "go tool siloctl import items.csv --kind items --entries --create"
 //
@@ -63,10 +63,11 @@
 // On systems other than Linux a restart takes three seconds longer, because the silo waits for the lease of the previous silo to
 // expire.
 //
-// The offline node is rebuilt only after a change of go.mod, go.sum, or code that the node can run. That code consists of the
-// package-level variables and init functions of the packages with generated code and of those that they import, with all the
-// types, functions and constants that these refer to. So adding or changing a grain's method does not rebuild it. Under dev, the
-// page has no service worker: it works offline while it is open, but does not load offline.
+// The offline node, which is the page's edge node in WebAssembly, is rebuilt only after a change of go.mod, go.sum, or code that
+// the node can run. That code consists of the package-level variables and init functions of the packages with generated code and
+// of those that they import, with all the types, functions and constants that these refer to. So adding or changing a grain's
+// method does not rebuild it. Under dev, the page has no service worker: it works offline while it is open, but does not load
+// offline.
 //
 // A fresh start moves the current data directory, and each grain_gen.lock that refuses your change, into .martinelli/old-TIME. A
 // new lock file may assign different numbers to fields. So if a deployed server has data, restore the old file and write a
@@ -95,9 +96,9 @@
 //
 // # test
 //
-// test runs the tests that call graintest.Explore with exact replay, and with slow disks that lose unsynced writes in a crash. It
-// works in any module, builds with your GOFLAGS, and does not run go generate. It selects the packages whose tests import
-// graintest. Their other tests run once, as under go test.
+// test runs the tests that call graintest.Explore with exact replay, in which a random seed determines the whole run, and with
+// slow disks that lose unsynced writes in a crash. It works in any module, builds with your GOFLAGS, and does not run go
+// generate. It selects the packages whose tests import graintest. Their other tests run once, as under go test.
 //
 // Each seed runs in its own process, with limits on memory and wall-clock time. The first seed that fails is run again. The
 // output says whether the failure repeated, and gives the command that replays it. A seed is reproducible until the code, the
@@ -124,6 +125,9 @@ package main
 //   - server: the application's own program, which dev runs as a child process.
 //   - client: the npm package @martinelli/client.
 //   - offline node: the application's edge node in WebAssembly, which the Vite plugin builds.
+//   - clone: a local checkout of Martinelli's repository.
+//   - last good build: the latest build whose server has started.
+//   - seed: for dev, the command of --seed, which fills a new data directory. For test, the random seed of one simulated run.
 //   - grainc: the code generator, which go generate runs.
 //   - lock file: a grain_gen.lock, in which grainc records the stored types. grainc refuses a change that is incompatible with
 //     it.

@@ -18,8 +18,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/replay"
 )
 
-// testCommand is "martinelli test". It builds each package's tests with the patched runtime, and runs them once to learn which of
-// them call graintest.Explore. test_seeds.go then runs the seeds of those tests.
+// testCommand is "martinelli test". It builds each package's tests with a Go runtime that is patched for exact replay (see
+// doc.go), and runs them once to learn which of them call graintest.Explore. test_seeds.go then runs each of those tests with
+// many random seeds.
 type testCommand struct {
 	packages []string
 	pattern  string

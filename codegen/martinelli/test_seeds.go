@@ -15,7 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/replay"
 )
 
-// search runs the seeds of one test for "martinelli test", each in its own process, until one fails.
+// search runs one test for "martinelli test" with one random seed after another, each in its own process, until a seed fails.
 type search struct {
 	options *testCommand
 	pkg     testPackage

@@ -12,7 +12,7 @@ import (
 )
 
 // This file runs Vite for dev, and tells Vite's plugin the result of each build by rewriting .martinelli/status.json. The plugin
-// then builds the offline node if necessary and reloads the browser's pages, or shows the problem in them.
+// then builds the offline node (the page's edge node) if necessary and reloads the browser's pages, or shows the problem in them.
 
 // vite is Vite's development server. Its plugin martinelli() watches a status file: see cluster/web/src/vite/dev.ts. A nil *vite
 // represents an application without a page.
@@ -28,7 +28,7 @@ type status struct {
 	Build int `json:"build"`
 	// Shared changes when the offline node must be rebuilt.
 	Shared string `json:"shared"`
-	// Edited is set if the files have changed since that build. A node that was compiled meanwhile may not match Shared.
+	// Edited is set if the files have changed since that build. An offline node that was compiled meanwhile may not match Shared.
 	Edited bool `json:"edited"`
 	// Problem is the reason why the latest change does not run, or "".
 	Problem string `json:"problem"`

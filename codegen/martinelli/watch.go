@@ -22,8 +22,9 @@ import (
 
 // This file tells dev when to rebuild. After any file system event, the watcher's goroutine waits for debounceDelay, reads all
 // inputs of the module, and compares their hashes with the previous hashes. So only a change of contents counts, and lost events
-// do no harm. It also polls, because network file systems send no events, and dependencies are not watched. Generated files are
-// not among the sources, or each go generate would start another build. session.serve receives the signals.
+// do no harm. It also polls, because network file systems send no events, and packages outside the module's directories
+// (dependencies.go) are not watched. Generated files are not among the sources, or each go generate would start another build.
+// session.serve receives the signals.
 
 const (
 	// debounceDelay is how long the steps of one save may take: many editors move the old file away, and then write the new one.

@@ -27,8 +27,9 @@ const (
 // syscall/js, which would otherwise allocate for each call into JavaScript. The build tag martinelli_page is set in addition to
 // tags: it leaves out packages that only silos use. The result passes through Optimize.
 //
-// The program lacks the functions of sagas, triggers and invariants, and the rules that package-level variables hold. It has the
-// function of a process only if its code refers to that process, or to Grains. Packages in Go's module cache are not stripped.
+// The program lacks the functions of sagas, triggers and invariants, and the permission rules that package-level variables hold.
+// It has the function of a process only if its code refers to that process, or to Grains. Packages in Go's module cache are not
+// stripped.
 func Build(ctx context.Context, pkg, dir string, tags ...string) error {
 	return build(ctx, pkg, dir, tags, nil)
 }

@@ -20,10 +20,10 @@ import (
 	"strings"
 )
 
-// This file keeps code that only silos run out of the program that anybody can download: rules, and the functions of sagas,
-// triggers, invariants and unused processes. Go runs the initializers of all package-level variables, so its linker keeps every
-// function that a declaration refers to. Before go build, compile calls strip, which type-checks the application's packages and
-// rewrites such expressions. Only the compiler sees the result, through an overlay. An expression x of type T becomes
+// This file keeps code that only silos run out of the program that anybody can download: permission rules, and the functions of
+// sagas, triggers, invariants and unused processes. Go runs the initializers of all package-level variables, so its linker keeps
+// every function that a declaration refers to. Before go build, compile calls strip, which type-checks the application's packages
+// and rewrites such expressions. Only the compiler sees the result, through an overlay. An expression x of type T becomes
 //
 //	func() (_ T) { if false { return x }; return }()
 //
@@ -71,7 +71,7 @@ func (p compiledPackage) mayHaveSiloCode() bool {
 
 // strip returns the new contents of the program's files that declare code that only silos run. To get the types, it has go list
 // compile the packages with the same flags as the build. So the build recompiles only the changed packages and those that import
-// them. added is the generated main of a worker, or nil.
+// them. added is the generated main of a worker (worker.go), or nil.
 func strip(ctx context.Context, pkg string, tags, flags []string, added map[string][]byte) (map[string][]byte, error) {
 	var stderr bytes.Buffer
 	list := goCommand(ctx, "list", tags, slices.Concat(flags, []string{"-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Deps,Module", pkg}))

@@ -20,7 +20,7 @@ import (
 // is compressed as if there were no cache.
 
 const (
-	// maxCachedPrograms is how many files the cache keeps. An offline node takes about 2 MB.
+	// maxCachedPrograms is how many files the cache keeps. The edge node of the TypeScript client takes about 2 MB.
 	maxCachedPrograms = 16
 	// minCachedQuality is the lowest compression quality that is slow enough to be worth caching.
 	minCachedQuality = 6

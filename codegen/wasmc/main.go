@@ -9,7 +9,8 @@
 //
 // # What a page contains
 //
-// Anybody can download main.wasm, and read its code and constants. It contains these parts of the application:
+// Anybody can download main.wasm, and read its code and constants. It is the program of a web page, and contains these parts of
+// the application:
 //
 //   - the names and types of grains, variables, views, streams, rooms, sagas and signals, and the options of variables and steps;
 //   - the functions of views, the types of variables with their methods, and the migrations of variables and of the data of
@@ -19,9 +20,9 @@
 //     that is not generated;
 //   - the implementations of grains, but only if the page calls Grains.
 //
-// It lacks rules, and the functions of sagas, triggers and invariants. So a constant in a saga's step stays on the silos, but a
-// variable such as key = decode("…") beside it does not. wasmc cannot strip functions from a module that Go has downloaded,
-// unless you vendor it. The same holds for the node of the TypeScript client.
+// It lacks permission rules, and the functions of sagas, triggers and invariants. So a constant in a saga's step stays on the
+// silos, but a variable such as key = decode("…") beside it does not. wasmc cannot strip functions from a module that Go has
+// downloaded, unless you vendor it. The same holds for the edge node of the TypeScript client, which -worker builds.
 package main
 
 import (

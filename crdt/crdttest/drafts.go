@@ -13,13 +13,13 @@ import (
 // mutator's delta or error. When it is called again with an equal state, it must make the same change.
 type Mutation[L any] func(state L, as *crdt.Minter, now int64) (delta L, err error)
 
-// Drafts checks Effect and Observe of a lattice that is a [crdt.Operation]. It makes each change twice: directly, and as a
-// draft on a copy, which is then encoded, observed and put into effect. Both must give the same bytes, except for gaps (see
-// [crdt.CloseGaps]), whatever the replicas have received meanwhile. A refused draft must leave no trace, and a change under
-// another identity than the draft's must be refused.
+// Drafts checks Effect and Observe of a lattice that is a [crdt.Operation]. It makes each change twice: directly, and as a draft
+// on a copy, which is then encoded, and passed to [crdt.Observe] and [crdt.Effect]. Both must give the same bytes, except for
+// gaps (see [crdt.CloseGaps]), whatever the replicas have received meanwhile. A refused draft must change neither the minter nor
+// the argument own of Effect, and a change under another identity than the draft's must be refused.
 //
 // codec is the canonical encoding, and must also handle empty states. draw generates a random Mutation. If no Mutation uses the
-// lattice's identities, the test passes without checking them.
+// minter or its replica id, the test passes without checking how Effect replaces them.
 func Drafts[L crdt.Lattice[L]](t *testing.T, codec crdt.Codec[L], draw func(t *rapid.T) Mutation[L]) {
 	t.Helper()
 
@@ -67,7 +67,8 @@ func roundTrip[L any](t *rapid.T, codec crdt.Codec[L], l L) L {
 	return out
 }
 
-// encodeWithoutGaps returns the encoding of state after closing the gaps that the dots of the given replicas leave in its parts.
+// encodeWithoutGaps returns the encoding of state after closing the gaps that the dots of the given replicas leave in the causal
+// contexts of its parts; see crdt.CloseGaps.
 func encodeWithoutGaps[L crdt.Lattice[L]](codec crdt.Codec[L], state L, replicas ...*drafter[L]) []byte {
 	state = state.Clone()
 	for _, r := range replicas {

@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// Laws runs each law as a property test. For each case, run plays a random history of mutators and joins at three replicas,
-// and collects every state, delta and novelty in a pool. The law draws its operands from that pool, so it sees only
-// reachable states.
+// Laws runs each law as a property test. For each case, run plays a random history of mutators and joins at three replicas, and
+// collects every state, delta and novelty in a pool. The law draws its operands from that pool, so it sees only states that real
+// replicas can reach. A mutator is a method that changes a state and returns the delta.
 
 // Subject is a lattice under test.
 type Subject[L crdt.Lattice[L]] struct {

@@ -27,9 +27,10 @@ type Decoder struct {
 	Constant int
 }
 
-// Fuzz combines several decoders into one fuzz target. The first value of an input selects the decoder. The second may select one
-// field of the bytes to inflate, because a fuzzer seldom generates a long list by itself. Each seed is also run with each field
-// inflated in each way, so an ordinary test run checks the densest lists. No other test may run in parallel, because the runtime
+// Fuzz combines several decoders into one fuzz target. A fuzz input has three values. The first selects the decoder, and the
+// third is the bytes to decode. The second may select one field of those bytes to inflate, that is, to enlarge into a very long
+// list, because a fuzzer seldom generates a long list by itself. Each seed is also run with each field inflated in each way, so
+// an ordinary test run checks the lists with the most elements per byte. No other test may run in parallel, because the runtime
 // counts allocations for the whole process.
 func Fuzz(f *testing.F, decoders []Decoder) {
 	if len(decoders) > 256 {
@@ -92,7 +93,7 @@ const (
 	repeated    = iota
 	emptied     // repeated without its content
 	interleaved // repeated without its content, with another field after each occurrence
-	zeros       // as a packed list
+	zeros       // the content is replaced by a packed list of zeros or, in the next way, of ones
 	ones
 
 	numWays

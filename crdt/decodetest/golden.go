@@ -89,8 +89,8 @@ func (s sample) encode(encode any) []byte {
 	return f.Call(args)[0].Bytes()
 }
 
-// fill sets v to a value that is derived from its path alone, so that adding a field changes no other field. outer lists the
-// struct types that contain v.
+// fill sets v to a value that is derived from s and from path alone, the field names and indexes that lead to v, so that adding a
+// field changes no other field. outer lists the struct types that contain v.
 func (s sample) fill(v reflect.Value, path string, outer []reflect.Type) {
 	n := uint64(crc32.ChecksumIEEE(fmt.Append(nil, s, path)))
 	generate := func(t reflect.Type, step string) reflect.Value {

@@ -23,9 +23,9 @@ import (
 // first Map, FlatMap or Union, and calls the functions of those operators itself. It stores the elements that contribute, and
 // their contributions. A change costs O(its contributions). This is the bag semantics of SQL's SUM(ALL x).
 //
-// All changes the code of its operator, so builds with and without it compute the view separately. siloctl flow shows the edge
-// from the node that the operator really reads. One silo holds all elements that contribute, even for a family with
-// variable.Split.
+// All changes the fingerprint of its operator, so builds with and without it compute the view separately. siloctl flow shows the
+// edge from the node that the operator really reads. One silo holds all elements that contribute, even for a family that
+// variable.Split spreads over several silos.
 //
 //go:noinline
 func All[E any](in Node[E]) Node[E] { return Node[E]{allOf(in.spec)} }
@@ -132,8 +132,8 @@ func (s *Spec) trace(codecOf func(*Spec) codec, next path, found func(from *Spec
 }
 
 // throughCodec returns a path that passes each element to next as a reader would decode it. A time loses its zone that way, and
-// an empty slice may become nil. Only records can change. A record that cannot be decoded has no other reader, and is passed on
-// unchanged.
+// an empty slice may become nil. Only records (elements with slices, maps, pointers, times or floats; see record.go) can change.
+// A record that cannot be decoded has no other reader, and is passed on unchanged.
 func throughCodec(c codec, next path) path {
 	if !holdsRecords(c) {
 		return next
@@ -155,14 +155,15 @@ func (s *Spec) unfiltered() *Spec {
 	return s
 }
 
-// merges reports whether s is a Map, FlatMap or Union, or a Filter of one of them. Only those three and Filter set Spec.yields,
-// which produces the node's results for an element. Only a Filter sets Spec.keep.
+// merges reports whether s can merge several elements into one: it is a Map, FlatMap or Union, or a Filter of one of them. Only
+// those three and Filter set Spec.yields, which produces the node's results for an element. Only a Filter sets Spec.keep.
 func (s *Spec) merges() bool {
 	first := s.unfiltered()
 	return first.yields != nil && first.keep == nil
 }
 
-// bagFold is the pairing of a fold over All. sources, paths, inputs and memos have one element for each port.
+// bagFold is the logic (a pairing) of a fold over All, which treats its input as a bag, or multiset. sources, paths, inputs and
+// memos have one element for each port.
 type bagFold struct {
 	fold    *groupFold // used without its field seen, so that equal elements all count
 	sources []*Spec

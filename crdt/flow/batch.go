@@ -67,7 +67,7 @@ func AppendBatch[E any](b []byte, items []Weighted[E], c crdt.Codec[E]) []byte {
 	return b
 }
 
-// span is one encoded element inside an arena.
+// span locates one encoded element, with its weight, in an arena: a buffer that holds all encoded elements of a batch.
 type span struct {
 	start, end int
 	weight     int64

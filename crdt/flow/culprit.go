@@ -61,7 +61,7 @@ func culprit(newReplayer func() replayer, inputs [][][]byte) (found any) {
 		return found
 	}
 
-	if len(all) == 1 { // the panic needs the operator's existing state, so name the element only if the batch has just one
+	if len(all) == 1 { // the panic depends on earlier input, so name an element only if the batch has just one
 		n := 0
 		replay(all[0].port, all[0].batch, func(elem any, _ func()) {
 			found = elem

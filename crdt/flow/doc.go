@@ -24,7 +24,7 @@
 // earlier function gave it.
 //
 // Two elements are equal if their codec gives the same bytes. They may have slices, maps, pointers, times and floats. Operators
-// hold such elements encoded, which costs an encoding for each access. Keys of groups and joins must be equal under == if and
+// hold such elements encoded, which costs an encoding for each access. Keys of groups and of Join must be equal under == if and
 // only if their encodings are equal. A NaN is refused as input, and if a function returns one, the operator panics. In an element
 // with slices or maps, detecting a NaN is up to the codec. Generated codecs refuse it.
 //
@@ -197,17 +197,19 @@ package flow
 //
 //   - A variable is a replicated CRDT of package crdt, and a family has one for each key. A delta is a change of a variable, as a
 //     small state. A dot names one addition: a replica and its count. A silo is a server process, which hosts operators.
-//   - A view is the output of an operator. A fold is an operator that reduces each group to one value.
+//   - A view is the output of an operator. A fold is an operator that reduces each group to one value. A source is a node without
+//     inputs, and its Feed turns the deltas of a variable into batches.
 //   - A frontier has, for each source that a collection depends on, the number of the last batch that it contains. One frontier
 //     covers another if none of its numbers is lower. A node fires when it applies changes and passes its own change on.
 //   - A host is the code that runs operators and moves their batches. A port is one input of an operator, counted from 0.
 //   - A support is one reason for an element to be in a collection. It is born with a weight of +1, and dies with -1.
 //   - An element crosses when its weight becomes positive or ceases to be: it enters or leaves the collection.
-//   - A group is the elements with one key, as in SQL's GROUP BY.
+//   - A group is the elements with one key, as in SQL's GROUP BY. To join means to merge a delta into a state, except in the
+//     operator Join, which is SQL's join, and in FoldBy, where it means to combine two values.
 //   - A boxed element is held as an interface value (boxed.go). An item is a boxed element with a weight.
 //   - A record is an element that == cannot compare as its encoding would, so maps hold it encoded (record.go).
 //   - A core is the logic of an operator whose inputs have one type and are treated alike. A pairing is the logic of an operator
 //     that tells its ports apart.
-//   - A faults.Switch breaks a rule on purpose, so that a test can show that the violation is detected.
+//   - A faults.Switch breaks an invariant on purpose, so that a test can show that the violation is detected.
 //   - The parameter steps counts accesses to indexes, for Work.Steps.
 //   - A fingerprint is a hash of the code of a node. Spec.Place is the file and line of its declaration.

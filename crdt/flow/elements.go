@@ -9,8 +9,8 @@ import (
 // This file describes, for each type of package crdt, which collection a state holds and how a delta changes it. A feed (feed.go)
 // uses these descriptions to turn deltas into batches. Lists and texts are in sequences.go.
 
-// Elements describes which collection of E the states of a lattice L hold, and how a delta changes it. NewFeed and NewFeedBy
-// create feeds from it. It is immutable and safe for concurrent use.
+// Elements describes which collection of E the states of a lattice (a CRDT type) L hold, and how a delta changes it. NewFeed and
+// NewFeedBy create feeds from it. It is immutable and safe for concurrent use.
 //
 // Elements must equal themselves: operators refuse batches with a NaN, or with a value that contains one.
 type Elements[L crdt.Lattice[L], E comparable] struct {
@@ -168,8 +168,8 @@ func entriesOf[K, S, V any](list func(S) iter.Seq[V]) func(K, S, func(Entry[K, V
 	}
 }
 
-// mapElements describes a map whose join reports each key before it changes the key's value. It emits the elements of the old
-// value with weight -1, and those of the new value with +1. Elements that have not changed cancel out.
+// mapElements describes a map whose join function calls touched with each key before it changes the key's value. It emits the
+// elements of the old value with weight -1, and those of the new value with +1. Elements that have not changed cancel out.
 func mapElements[M crdt.Lattice[M], K, E comparable, S any](states crdt.Codec[M], elem crdt.Codec[E],
 	all func(M) iter.Seq2[K, S], get func(M, K) (S, bool), join func(m, delta M, touched func(K)) M, elementsOf func(K, S, func(E)),
 ) Elements[M, E] {

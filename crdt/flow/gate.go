@@ -8,10 +8,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// Gate makes one operator fire only at common frontiers. If two paths from one source meet again, one of them may be ahead, and
-// the output would show a state that never existed. So changes of an input wait until all inputs that depend on the same source
-// can reach the same batch number of that source. They are then applied as one. The view at frontier F is the operator applied to
-// the inputs at F. The price is that the output is as late as the slowest path.
+// Gate makes one operator fire (apply its input and emit a change) only at a common frontier, where its inputs agree on the batch
+// number of each source that they share. If two paths from one source meet again, one of them may be ahead, and the output would
+// show a state that never existed. So changes of an input wait until all inputs that depend on the same source can reach the same
+// batch number of that source. They are then applied as one. The view at frontier F is the operator applied to the inputs at F.
+// The price is that the output is as late as the slowest path.
 //
 // A Gate has no I/O and is not safe for concurrent use.
 type Gate struct {
@@ -167,7 +168,7 @@ func sameSources(f, g Frontier) bool {
 }
 
 // fire applies all waiting changes that lead to a common frontier. After an error, either nothing was applied or the gate is
-// broken.
+// broken (see ErrBroken).
 func (g *Gate) fire() (out Change, fired bool, err error) {
 	counts := g.applicableCounts()
 	if !slices.ContainsFunc(counts, func(n int) bool { return n > 0 }) {

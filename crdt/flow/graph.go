@@ -65,7 +65,7 @@ type NodeInfo struct {
 	// fingerprints of two views differ, different code made them, and they must not be mixed.
 	Fingerprint uint64
 	// Code is a fingerprint that survives renaming. If two views both have a Code, it is compared instead of Fingerprint. It is 0
-	// unless the node and all nodes before it were bound with a code.
+	// unless the node and all nodes before it were bound with Bound.WithCode.
 	Code uint64
 }
 
@@ -87,7 +87,7 @@ func (e *GraphError) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// Graph is a closed, checked set of nodes. It is immutable and safe for concurrent use.
+// Graph is a checked set of nodes that includes the inputs of each of its nodes. It is immutable and safe for concurrent use.
 type Graph struct {
 	order []*vertex
 	named map[string]*vertex
@@ -121,7 +121,7 @@ func Compile(nodes []Bound) (*Graph, error) {
 		c.bind(b)
 	}
 
-	// Sort by name, so that the order of the graph does not depend on the order of nodes.
+	// Sort by name, so that the order of the graph does not depend on the order of the argument nodes.
 	roots := make([]*Spec, 0, len(c.bound))
 	for s := range c.bound {
 		roots = append(roots, s)

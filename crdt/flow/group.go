@@ -23,7 +23,7 @@ type groupFold struct {
 	newGroup func() group
 	entry    twoParts
 	indexed  bool // groups hold each of their elements. Otherwise they get only the amounts
-	records  bool // the entries are records, so only the encoding of a batch tells whether a value has changed
+	records  bool // the entries are records (record.go), so only their encodings show whether a value has changed
 
 	seen   weights // the input, so that an element counts once whatever its weight
 	groups map[any]group

@@ -92,8 +92,8 @@ func buildUnion(inputs []codec, output codec) engine {
 	return buildCore(func(_, out codec) core { return &linear{weights{codec: out}} })(inputs, output)
 }
 
-// linear is the core of Union and sources. It passes weights on element by element. It stores only its output, which it needs for
-// snapshots.
+// linear is the core of Union and sources. It passes weights on element by element. It stores only its output (the view), which
+// it needs for snapshots.
 type linear struct{ view weights }
 
 func (l *linear) apply(in []item, steps *int64) ([]item, error) {
@@ -154,6 +154,8 @@ func (m *mapping) apply(in []item, steps *int64) ([]item, error) {
 	return out, nil
 }
 
+// appendResults appends the keyOf of each result of it.Elem to keys, with it.Weight. A Filter first looks for the element in its
+// output, because its memo holds only the elements that it has rejected.
 func (m *mapping) appendResults(keys []item, it item) []item {
 	if m.memo.onlyEmpty {
 		if key := keyOf(m.view.codec, it.Elem); m.view.byKey[key] != 0 {

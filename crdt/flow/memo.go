@@ -4,8 +4,8 @@ import "hash/maphash"
 
 // A function of the application may return a different result when an element leaves than when it entered: it may range over a Go
 // map, or read the time. This file has the two defenses. Map, FlatMap and Filter remember their results in a memo. Operators that
-// group detect the difference, and panic, so that their host recomputes them. Operators without an index of their groups use a
-// checklist.
+// group detect the difference, and panic, so that their host recomputes them. Those that do not store the elements of each group,
+// such as CountBy and SumBy, detect it with a checklist.
 
 // digest identifies an element by a hash of its encoding. It has 128 bits, so collisions are negligible.
 type digest [2]uint64

@@ -8,10 +8,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Network runs a whole graph in one place, without glitches. It takes numbered batches of the sources. Every node
-// fires at the common frontier of its inputs (see [Gate]), and its output carries that frontier. The caller of Step
-// decides in which order changes travel; the views at equal frontiers do not depend on it. A Network has no I/O and
-// is not safe for concurrent use.
+// Network runs a whole graph in one place, without glitches (intermediate outputs that match no state of the sources). It takes
+// numbered batches of the sources. Every node fires at the common frontier of its inputs (see [Gate]), and its output carries
+// that frontier. The caller of Step decides in which order changes travel; the views at equal frontiers do not depend on it. A
+// Network has no I/O and is not safe for concurrent use.
 type Network struct {
 	graph *Graph
 	nodes []*netNode // each after its inputs
@@ -145,8 +145,8 @@ func (n *Network) Pending() int {
 	return count
 }
 
-// Step delivers the oldest change of the i-th pending edge. It returns which nodes fired since the last Step or Run,
-// in order. It returns an error if there is no edge i. Other errors and panics are those of Run.
+// Step delivers the oldest change of the i-th edge that has changes in flight (see Pending). It returns which nodes fired since
+// the last Step or Run, in order. It returns an error if there is no edge i. Other errors and panics are those of Run.
 func (n *Network) Step(i int) ([]Fired, error) {
 	if err := n.checkIntact(); err != nil {
 		return n.takeFired(), err

@@ -79,7 +79,8 @@ func (s *Spec) addProblemIf(invalid bool, problem string) {
 	}
 }
 
-// Of is embedded by handles of variables whose element is E.
+// Of is embedded by the handle of a variable whose elements have type E. A handle is the value through which code reads and
+// writes a variable.
 type Of[E any] struct{}
 
 func (Of[E]) element() (e E) { return e }

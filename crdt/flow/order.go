@@ -17,7 +17,7 @@ const OpOrderBy = "order-by"
 // greater encoding comes first. by and cmp must be pure, and cmp must be a weak order. A change costs O(log g) in a group of g
 // elements. OrderBy is TopBy without a limit, and comes from the same papers.
 //
-// In a cluster, an OrderBy starts with its silo, without waiting for a reader. If it moves to another silo, it is built
+// In a cluster, an OrderBy starts when its silo does, without waiting for a reader. If it moves to another silo, it is built
 // again.
 func OrderBy[K comparable, E any](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
 	s := declare(OpOrderBy, name, in.spec)

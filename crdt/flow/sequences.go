@@ -99,7 +99,7 @@ func joinLines(t, delta *crdt.Text, emit func(string, int64)) {
 
 // undoChanges returns the passage at pos as it was before the given changes, which must all lie within it.
 func undoChanges(passage string, pos int, changes []crdt.TextChange) string {
-	// A scratch text undoes the changes in reverse order. Its dots are never sent anywhere, so any actor will do.
+	// A scratch text undoes the changes in reverse order. Its dots are never sent anywhere, so any replica id (Actor) will do.
 	old := crdt.NewText()
 	minter := &crdt.Minter{Actor: 1}
 	_, _ = old.Splice(minter, 0, 0, passage) // these splices are in range, and their texts are valid

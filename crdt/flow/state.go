@@ -57,8 +57,8 @@ func (o *Operator) AppendState(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// Restore replaces what o holds by a state that AppendState produced. It also repairs a broken operator. It costs O(state), in
-// the operator's own terms.
+// Restore replaces what o holds by a state that AppendState produced. It also repairs a broken operator. It costs as much as
+// applying each element of the state to the operator.
 //
 // A state is valid only for the functions that led to it, all the way from the sources, and only if they are deterministic.
 // Restore refuses a state that is malformed, or that other code produced, with a *StateError; nothing has changed then.

@@ -10,7 +10,8 @@ import (
 )
 
 // StoreBy is an OrderBy whose pages silos keep on their disks. It sorts each group by rank, least first. Elements of equal rank
-// have a fixed order. in must be an index of grains, or a chain of Filters over one. by and rank must be pure.
+// have a fixed order. in must be an index of grains, or a chain of Filters over one. An index is the source that //grain:indexed
+// declares. It has one element, called a row, for each grain that has stored the indexed state. by and rank must be pure.
 //
 // Only pages are read from disk. For any other reader, and for a downstream operator, StoreBy runs in memory as OrderBy does.
 //
@@ -18,7 +19,7 @@ import (
 //
 //   - Memory grows neither with the rows nor with the groups. Reading a page takes two requests to each ledger. Each replica of a
 //     ledger calls the functions for each write, and stores the row twice.
-//   - A row must fit into one message (MaxMessage), together with its rank and three times its group.
+//   - A row must fit into one message (MaxMessage), together with its rank and three copies of its group's key.
 //   - After a start, or a move of a slot, no state is read again if the ledger has checkpoints.
 //   - After a new or changed query, or a restore, each replica reads all states of the kind once, in the background. Pages wait
 //     until one replica of each ledger has finished. A query has changed if its code has: see package dataflow.

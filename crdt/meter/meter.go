@@ -7,9 +7,9 @@
 // trial, the size counts towards that trial's limit. So the accounting works across nested codecs, and across code that any
 // release has generated. While no trial runs, a report costs one atomic load.
 //
-// The gateway, the grain's silo and a device run such trials. A report is matched to its trial by the address of the bytes,
-// because a crdt.Codec has no context. The price is a second decoding of untrusted lists and maps. A new decoder of lists or maps
-// must call [Grow] or [Entry].
+// Trials run at the gateway that receives a client's request, at the silo of the called grain, and on devices. A report is
+// matched to its trial by the address of the bytes, because a crdt.Codec has no context. The price is a second decoding of
+// untrusted lists and maps. A new decoder of lists or maps must call [Grow] or [Entry].
 package meter
 
 import (
@@ -23,7 +23,7 @@ import (
 )
 
 // PerByte is how many bytes of allocations may be counted per byte of input. Strings and the trial's copy are not counted.
-// Including them, the total stays below 16.
+// Including them, the total stays below 16 bytes per byte of input.
 const PerByte = 12
 
 // ErrTooMuch reports that decoding the bytes takes more memory than a Scale allows.
@@ -211,8 +211,8 @@ func Entry(b []byte, entries int, key, value uintptr) {
 	}
 }
 
-// chargeEntry models the runtime's maps. They start with one group of slots, grow by doubling, and store large keys and values
-// outside the slots.
+// chargeEntry models the runtime's maps. They start with one group of slots (places for a key and its value), grow by doubling,
+// and store large keys and values outside the slots.
 func chargeEntry(b []byte, entries int, key, value uintptr) {
 	const header, group, inline = 64, 8, 128
 	const slotsPerEntry = 6 // including the slots of tables that the map has outgrown

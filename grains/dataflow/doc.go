@@ -27,18 +27,18 @@
 // processes, too.
 //
 // The reads of [Process], [ForEach] and [Bind] are inflationary (monotonic), as in Lasp: no run sees an older variable, list of
-// keys or view than an earlier run for the same key. When a key moves, its new silo first catches up with all replicas that are
-// up, and the replicas refuse further writes of the former silo. A process also waits for a view whose operator has restarted,
-// until the operator has caught up with its sources. After 30 seconds it no longer waits for every silo, so that one broken link
-// does not stop it. An input can therefore only regress if a write was solely on silos that are down or cut off. All this
-// requires that no silo runs release 0.5.
+// keys or view than an earlier run for the same key. When a process's key moves, its new silo first catches up with all replicas
+// that are up, and the replicas refuse further writes of the former silo. A process also waits for a view whose operator has
+// restarted, until the operator has caught up with its sources. After 30 seconds it no longer waits for every silo, so that one
+// broken link does not stop it. An input can therefore only regress if a write was solely on silos that are down or cut off. All
+// this requires that no silo runs release 0.5.
 //
 // The actions of triggers and invariants read as a grain does. Their late writes are refused too.
 //
 // Two inputs of a run are not read at one moment, so a run may see part of a transaction. A later run sees the rest.
 //
-// A silo follows only the keys that it runs. If a process reads a key other than its own, the silo follows that whole
-// family.
+// A silo follows (keeps an up-to-date copy of) only the variables of the keys for which it runs a process. If a process reads a
+// key other than its own, the silo follows that whole family.
 //
 // # Partitions
 //
@@ -53,8 +53,8 @@
 // A source starts with all the data that the running silos have. If all replicas of some variables may be down, its views lack
 // those variables, and readers see the rest. For a process, reading such a view or listing such a family is an error, so its
 // outputs keep their last values. Processes and [Bind] wait until the silos are back or removed, which Config.Forget does after
-// an hour. A silo that has started after those silos died takes into account only dead silos that are still voters, unless the
-// variables have one replica.
+// an hour. A silo that has started after those silos died takes into account only dead silos that are still Raft voters, unless
+// the variables have one replica.
 //
 // # Upgrades
 //
@@ -73,8 +73,9 @@
 //
 // # Indexes of states at a provider
 //
-// The ledger keeps a copy of each indexed grains.State that is at a provider, and the index reads those copies. A copy
-// is deleted when its state is cleared or erased. The silos delete all copies when a build drops the index.
+// An index (//grain:indexed) is a source with one row for each grain that has stored a certain state. The ledger keeps a copy of
+// each indexed grains.State that is at a provider, and the index reads those copies. A copy is deleted when its state is cleared
+// or erased. The silos delete all copies when a build drops the index.
 //
 //   - A save costs two more writes of the ledger, and fails if either does. The provider may still have stored the value. A
 //     stored page costs one more request to ledger 0.
@@ -102,12 +103,16 @@ package dataflow
 //
 // Terms:
 //
+//   - A node is a source or an operator of a graph (flow.Node). In "this node" and "on a node", it is a silo, a client or a
+//     device.
 //   - A run is one call of a process's function for one key. A Turn is where the run reads and writes.
+//   - A silo owns a key while it runs the process for that key. It loses the key when the key's slot moves to another silo.
 //   - A Rule is the declaration of a process. It has nothing to do with permissions.
+//   - An action is the application's function that an invariant or a trigger calls.
 //   - A crossing is one occasion on which the variable of an invariant reaches its threshold.
 //   - A record is what a process stores for one key, so that another silo can continue from there.
 //   - A view is complete ("whole" in the names of methods) if no variable of its sources is unreachable.
-//   - A novelty is the part of a delta that was new to a replica.
+//   - A novelty is the part of a delta that was new to a replica. To join a delta is to merge it into a state.
 //
 // What the files share:
 //

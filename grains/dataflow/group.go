@@ -14,8 +14,9 @@ import (
 
 // Group is the entries of a view that have one key. Its methods may be called from any goroutine.
 //
-// A device, and a client with a session, follow only the group, so they need only permission for the group. A device stores its
-// copy, and reads it offline. Silos, and clients at the silos' port, follow the whole view for All and Watch.
+// A device, and a client with a session (a connection through Silo.Edges or Silo.API), follow only the group, so they need only
+// permission for the group. A device stores its copy, and reads it offline. Silos, and clients at the silos' port, follow the
+// whole view for All and Watch.
 type Group[K comparable, E any] struct {
 	engine wire.Engine
 	spec   *flow.Spec
@@ -108,7 +109,7 @@ func GroupOf[K comparable, E any](ctx context.Context, n flow.Node[flow.Entry[K,
 		return key, false
 	}
 
-	// a.Group is an encoded key, and the codec decodes only whole entries. An entry is a tag of one byte, the key with its
+	// asked.Group is an encoded key, and the codec decodes only whole entries. An entry is a tag of one byte, the key with its
 	// length, and the value. So take the zero entry, and replace its key.
 	zero := codec.Append(nil, flow.Entry[K, E]{})
 	value := zero[1+protowire.SizeBytes(len(wire.KeyOfEntry(zero))):]

@@ -47,7 +47,8 @@ func CrossingOf(ctx context.Context) Crossing { return Crossing(wire.WorkOf(ctx)
 // A variable also crosses again after a time below its threshold, unless that time was too short to be noticed. A variable that
 // was never written does not cross, even at a threshold of 0. Counting continues while actions wait.
 //
-// A crossing is saved under the fencing token of its slot, as a grain saves its state.
+// A crossing is saved like a grain's state: with the fencing token of its key's slot, so that a silo that has lost the slot
+// cannot save.
 func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, of variable.Family[K, H],
 	threshold L, action func(ctx context.Context, c grains.Caller, k K) error) Rule {
 	r := ForEach(name, of, func(ctx context.Context, t *Turn, k K) error {
@@ -101,8 +102,9 @@ func limitOf[K comparable, L Limit[K]](threshold L, t *Turn, k K) func(context.C
 	}
 }
 
-// enforce runs the action of a pending crossing. Then it records and runs the next crossing, if one is due. The ID that act
-// receives is only the suffix: act prepends the name, the key and the number.
+// enforce runs the action of a pending crossing. Then it records and runs the next crossing, if one is due. A crossing is pending
+// until its action has succeeded. The ID that act receives is only crossings.suffix: act prepends the name, the key and the
+// number.
 func enforce(ctx context.Context, fenced wire.Fenced, amount uint64, readLimit func(context.Context) (limit, error), act func(Crossing) error) error {
 	threshold, err := readLimit(ctx)
 	if err != nil || !threshold.isSet && !threshold.deleted {

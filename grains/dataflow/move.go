@@ -18,9 +18,10 @@ import (
 )
 
 // A move is a process that migrates the changes of an old variable to a new variable of another type. It keeps a copy of the part
-// of the old variable that has been carried over. Each run reads what the copy lacks, and carries it over in steps. Move has one
-// long run that waits for changes (follow), and MoveEach has a run for each change of a key (runOnce). move_progress.go has the
-// steps and their stored record, and variable.Carrier converts a delta into writes.
+// of the old variable that has been carried over, that is, converted and written to the new variable. Each run reads what the
+// copy lacks, and carries it over in steps. Move has one long run that waits for changes (follow), and MoveEach has a run for
+// each change of a key (runOnce). move_progress.go has the steps and their stored record, and variable.Carrier converts a delta
+// into writes.
 //
 // progress (move_progress.go) is the state of one key. load reads it from the record, and resume finishes a step that was
 // interrupted. Its Copy is the state that has been carried over. readMissing reads the old variable, and returns the rest in
@@ -41,7 +42,7 @@ import (
 //   - A counter changes by as much as the sum of the converted elements does.
 //   - In a map or a register the later write wins, in whichever variable it was made. If the old variable is of a type without
 //     timestamps, the application's write wins. In a map with variable.MergeFields, only Set and Remove count as such writes: a
-//     record that is carried over again replaces the earlier one with all its updates.
+//     map entry that is carried over again replaces the earlier one with all its updates.
 //
 // A move needs a majority of the silos. It may wait until all of them declare the new variable. It keeps a copy of the old
 // variable and of its converted elements, and costs O(change). Its progress belongs to the pair of variables, so declare one move
@@ -97,7 +98,8 @@ const (
 	unmovedConcurrency = 32
 )
 
-// runOnce carries over the silo's current copy of the variable for one key. A stale copy does no harm, because it is joined.
+// runOnce carries over the silo's current copy of the variable for one key. A stale copy does no harm, because it is merged into
+// what was carried over before, and so undoes nothing.
 func (m *move) runOnce(ctx context.Context, t *Turn) error {
 	return m.run(ctx, t, func(p *progress) error {
 		missing, err := p.readMissing(ctx, t.engine)
@@ -112,9 +114,9 @@ func (m *move) runOnce(ctx context.Context, t *Turn) error {
 // error.
 func (m *move) follow(ctx context.Context, t *Turn) error {
 	return m.run(ctx, t, func(p *progress) error {
-		// With a Tail, the read waits some seconds for changes after the tail's position, and puts them into tail.Novelties. If
-		// the replica does not know the position, as on the first read, the read shows the state instead. missing is nil if the
-		// read has returned neither.
+		// A wire.Tail makes the read a long poll: it waits some seconds for changes after the tail's position, and puts them into
+		// tail.Novelties. If the replica does not know the position, as on the first read, the read shows the state instead.
+		// missing is nil if the read has returned neither.
 		for tail := (wire.Tail{}); ; tail.Novelties = nil {
 			start := time.Now()
 			missing, err := p.readMissing(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = &tail }), p.engine)

@@ -20,17 +20,17 @@ import (
 // was carried over never looks new again. A list of the carried elements would not be enough, because it cannot distinguish a
 // removal from a stale replica.
 //
-// A step adds one delta, in a transaction that also makes the step's writes to the new variable. Writes with fixed timestamps are
-// made after the transaction instead, and are repeated until a second transaction has recorded them as done. Each transaction
-// replaces the head, and fails if the head is not the one that this silo knows. So two silos that both run the move cannot
-// perform the same step twice.
+// A step adds one delta, in a transaction that also makes the step's writes to the new variable. Writes with fixed timestamps,
+// which keep the time of the old variable's write, are made after the transaction instead, and are repeated until a second
+// transaction has recorded them as done. Each transaction replaces the head, and fails if the head is not the one that this silo
+// knows. So two silos that both run the move cannot perform the same step twice.
 //
 // The embedded variable.Carrier holds the join of the deltas (Copy). Its Load joins a delta whose writes were already made. Its
 // Take joins a new delta, and returns the function that writes to the new variable. Timed reports whether those writes have fixed
 // timestamps: repeating them changes nothing, but a transaction would give them new timestamps.
 
-// An entry of the record consists of a mark, the number of its step in 16 hex digits and, for a delta, the delta's bytes. These
-// marks are stored, and must not change.
+// An entry of the record consists of a mark (one character that gives the type of the entry), the number of its step in 16 hex
+// digits and, for a delta, the delta's bytes. These marks are stored, and must not change.
 const (
 	markDelta   = "="
 	markHead    = "+"
@@ -134,8 +134,8 @@ func (p *progress) trackDelta(entry string) {
 	p.deltaBytes = p.deltaBytes + len(entry) + entryOverhead
 }
 
-// readMissing reads the old variable, and returns the parts that the copy may lack, in pieces. The result is nil if the read
-// shows no state.
+// readMissing reads the old variable, and returns the parts that p.Copy may lack, in pieces. The result is nil if the read shows
+// no state.
 func (p *progress) readMissing(ctx context.Context, e wire.Engine) (pieces iter.Seq[[]byte], err error) {
 	var piecesErr error
 	err = e.Read(ctx, p.source, func(state wire.Object) { pieces, piecesErr = state.Pieces(p.Copy.FineDigest(), p.stepBytes) })
@@ -170,7 +170,7 @@ func (p *progress) resume(ctx context.Context) error {
 	return p.finish(ctx, write)
 }
 
-// carry performs a step for each piece that the copy lacks.
+// carry performs a step for each piece that p.Copy lacks.
 func (p *progress) carry(ctx context.Context, pieces iter.Seq[[]byte]) error {
 	for piece := range pieces {
 		if p.Copy.Covers(piece) {
@@ -184,7 +184,7 @@ func (p *progress) carry(ctx context.Context, pieces iter.Seq[[]byte]) error {
 	return p.compact(ctx)
 }
 
-// advance performs one step: it joins a delta into the copy, records the delta, and writes its consequences to the new variable.
+// advance performs one step: it joins a delta into p.Copy, records the delta, and writes its consequences to the new variable.
 func (p *progress) advance(ctx context.Context, delta []byte) error {
 	p.step++
 	write, err := p.Take(delta, p.step)

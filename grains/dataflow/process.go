@@ -15,8 +15,8 @@ type place = wire.AtPlace
 // again. What was assigned there is recorded, so that the next run writes only the difference. A Turn is valid until its run
 // ends. It is not a grains.Caller: a process cannot call grains or begin transactions.
 //
-// Assign remembers the elements that it has removed until no replica of the set has them. Until then, it removes such an element
-// again if another writer adds it.
+// The Assign method of a set remembers the elements that it has removed until no replica of the set has them. Until then, it
+// removes such an element again if another writer adds it.
 type Turn struct {
 	place
 	engine wire.Engine

@@ -18,17 +18,18 @@ import (
 //
 // One run may cover several changes, and a run may be repeated. So the action, or the grain that it calls, reads the variable and
 // acts on what it finds. All replicas that are up have the change before the action runs. If one is down, the action runs once
-// more when that replica is back or removed. So the last run sees the change at any level. If a transaction has made the change,
-// the action and the grains that it calls see all its writes. A new trigger runs once for each variable that was ever written.
+// more when that replica is back or removed. So the last run sees the change at any consistency level. If a transaction has made
+// the change, the action and the grains that it calls see all its writes. A new trigger runs once for each variable that was ever
+// written.
 //
 // An action that fails is repeated until it succeeds. Its context ends after a minute, so leave long work to a durable method.
 // Actions wait while the silos have no majority. Calls and writes through c fail on a silo that has lost the key.
 //
 // Deleting a variable ends its trigger, even if an action has not succeeded yet. An action that is under way may read the empty value.
 //
-// Only its own variable starts a trigger. A renamed trigger counts as a new one. An action runs as the silo, and one that panics
-// counts as failed. Other keys continue while up to 256 actions wait on a silo. The durable calls of the last action see the
-// change too.
+// Only its own variable starts a trigger. A renamed trigger counts as a new one. An action runs with the silo's own authority,
+// and one that panics counts as failed. Other keys continue while up to 256 actions wait on a silo. The durable calls of the last
+// action see the change too.
 //
 // Nothing polls. After an action has succeeded, the ledger records the hash of the variable's state. That takes one entry each
 // time, and one record for each key, which is kept permanently. A silo compares the two hashes when the variable changes, and
@@ -88,7 +89,7 @@ func trigger(ctx context.Context, t *Turn, id wire.ID, act func(grains.Caller) e
 
 	caller := wire.NewCaller(silo.Caller()) // from here on, waiting does not occupy a worker that other keys need
 
-	// Align first: this silo's copy may be behind the record, and the action must not read a replica that lacks the change.
+	// Call Align first: this silo's copy may be behind the record, and the action must not read a replica that lacks the change.
 	current.hash, current.absent, err = silo.Align(ctx, id)
 	if err != nil || last.covers(current) || silo.IsDeleted(id) {
 		return err

@@ -27,15 +27,15 @@ type OperatorError = wire.OperatorError
 // view resumes when a silo with the reader's build starts.
 type BuildError = wire.BuildError
 
-// ErrReset is the error of reading a view in a session (variable.WithSession) after a source of the view, or an operator with
-// several inputs, has restarted, on the same silo or on another. The view may then lack changes that the session has seen. The
-// error is returned once, and the next read continues from the view's current state.
+// ErrReset is the error of reading a view with a session token (variable.WithSession) after a source of the view, or an operator
+// with several inputs, has restarted, on the same silo or on another. The view may then lack changes that the token's reader has
+// seen. The error is returned once, and the next read continues from the view's current state.
 //
 // The read does not wait instead, because what the old operator showed may be on a silo that never returns.
 var ErrReset = wire.ErrReset
 
-// Frontier records which updates of its source a view contains. [wire.Frontier.Ingress] identifies the instance that has numbered
-// the updates, and [wire.Frontier.Number] is the number of the last update.
+// Frontier records which updates of its source a view contains. [wire.Frontier.Ingress] identifies the running instance of the
+// source that has numbered the updates, and [wire.Frontier.Number] is the number of the last update.
 type Frontier = wire.Frontier
 
 // View is the output of an operator. Its methods may be called from any goroutine. The first call on a node waits until
@@ -211,8 +211,8 @@ func useCopy(ctx context.Context, engine wire.Engine, name string, requireComple
 	checked, isChecked := followed.(wholeCopy)
 	switch s := wire.ConsistencyOf(ctx).Session; {
 	case isStamped && s != nil:
-		// A read in a session must not show an older state than the session has seen. UseIn checks that. If the view must also be
-		// complete, that is checked afterwards.
+		// A read with a session token must not show an older state than the token has recorded. UseIn checks that. If the view
+		// must also be complete, that is checked afterwards.
 		err = stamped.UseIn(ctx, s, typed)
 		if err == nil && isChecked && requireComplete {
 			err = checked.UseWhole(func(any) {})

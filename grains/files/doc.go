@@ -8,16 +8,18 @@
 // The ledger holds a small record for each file. The bytes are in the DataDir of a single silo, or at the [Provider] of
 // silo.Config.Files. They are streamed, and never fully loaded into memory.
 //
-// Silos, grains and actions use this package. Other programs and web pages use Silo.API, which serves a store at /files/NAME/KEY.
+// A store is a declared collection of files, such as Photos. Silos, grains and the actions of invariants and triggers use this
+// package. Other programs and web pages use Silo.API, which serves a store at /files/NAME/KEY.
 //
 // # Permissions
 //
-// rules.Read allows downloading a file, and rules.Write uploading, replacing and deleting it. Hooks see a file as a
-// variable of the kind "files:NAME". An upload is authorized twice: before its first byte, and after its last.
+// rules.Read allows downloading a file, and rules.Write uploading, replacing and deleting it. Authorization hooks, such as
+// silo.Config.Authorize, see a file as a variable of the kind "files:NAME". An upload is authorized twice: before its first byte,
+// and after its last.
 //
 // # Rare cases
 //
-//   - A slow transfer keeps the login with which it began. Revoke ends it, and Recheck does not.
+//   - A slow transfer keeps the login with which it began. Silo.Revoke ends it, and Silo.Recheck does not.
 //   - An upload of unknown size reserves 1 MiB of the quota, and then up to twice what it has received.
 //   - A request for several ranges gets the whole file.
 //   - A read of a whole file checks its hash, and fails before the last bytes if the hash is wrong. A range read cannot check the

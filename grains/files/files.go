@@ -52,7 +52,7 @@ func Of(name string, limits Limits) Store[string] { return Store[string]{name, l
 func By[K comparable](s Store[string]) Store[K] { return Store[K](s) }
 
 // At returns the handle of the file with a key, whose text form must have 1 to 1,024 bytes. It makes no remote call. The caller
-// must be a silo, a grain or an action.
+// must be a silo, a grain or the action of an invariant or a trigger.
 func (s Store[K]) At(c grains.Caller, key K) File {
 	return File{wire.Of(c), wire.NewID(seam.Prefix+s.name, wire.MustKeyCodec[K]().Text(key))}
 }
@@ -92,8 +92,8 @@ func kindOf(name string, l Limits, checkKey func(string) error) grains.Kind {
 	return wire.NewFilesKind(seam.Prefix+name, s)
 }
 
-// File is the handle of one key in a store. Its methods may be called from any goroutine, but not inside a transaction. No rule
-// applies to them.
+// File is the handle of one key in a store. Its methods may be called from any goroutine, but not inside a transaction. They are
+// not checked against authorization rules.
 type File struct {
 	engine wire.Engine
 	id     wire.ID

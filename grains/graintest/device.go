@@ -22,9 +22,9 @@ import (
 // by closing that pipe, by refusing to dial, or by dropping what is read from the pipe. Cluster.mu guards all of that state
 // except losesAnswers.
 
-// Device is an edge node whose store and connection are in memory. It has a real session with one silo, and switches to another
-// when that silo is killed or stopped. Pause, Partition, Drop and Delay do not affect its connection. It is closed when the test
-// ends.
+// Device is an edge node whose store (its database) and connection are in memory. It has a real session (an authenticated
+// connection) with one silo, and switches to another when that silo is killed or stopped. Pause, Partition, Drop and Delay do not
+// affect its connection. It is closed when the test ends.
 type Device struct {
 	*edge.Node
 	cluster      *Cluster

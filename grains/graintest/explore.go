@@ -51,7 +51,7 @@ const (
 )
 
 // Explore runs a program once per seed, each time on a new cluster under random faults. It fails the test at the first seed after
-// which the invariant does not hold.
+// which the invariant, the function that checks the cluster's final state, returns an error.
 //
 //	func TestMoneyStays(t *testing.T) {
 //		const faults = graintest.AllFaults | graintest.Shutdowns | graintest.LostReplies
@@ -69,7 +69,7 @@ const (
 // are up and can reach each other again, and invariant is called. Time is simulated: see testing/synctest.
 //
 // Transactions take no simulated time on the leader of their ledger, so no fault would occur between two of them. Odd seeds
-// therefore ignore //grain:place ledger.
+// therefore ignore //grain:place ledger, the directive that runs grains on that leader.
 //
 // Faults and decisions are derived from a seed. The error reports the seed, and lists the faults. Set GRAINTEST_SEED to that
 // number to run only this seed, a hundred times: Go decides the order of goroutines, so a single run may pass. After a panic, a
@@ -336,7 +336,8 @@ func (d *faultInjector) run(stop <-chan struct{}) {
 	}
 }
 
-// shutDown stops a silo gracefully. An incomplete handover is not a failure, because the silo returns with its data.
+// shutDown stops a silo gracefully. An incomplete handover of its data to the other silos is not a failure, because the silo
+// returns with its data.
 func (d *faultInjector) shutDown(i int) {
 	d.record("silo %d shuts down", i)
 

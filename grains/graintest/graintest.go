@@ -77,8 +77,9 @@ func Start(t testing.TB, silos int, kinds []grains.Kind) *Cluster {
 type Config struct {
 	// Silos is the number of silos. Default 1.
 	Silos int
-	// Grains lists the kinds that every silo hosts, and that the client and the devices know. As with a generated Shared list,
-	// the client and the devices have the schema for queries only for packages that import grains/query.
+	// Grains lists the kinds that every silo hosts, and that the client and the devices know. As with the list of kinds that the
+	// generated function Shared returns, the client and the devices have the schema for queries only for packages that import
+	// grains/query.
 	Grains []grains.Kind
 	// Labels holds the labels of each silo, in order. Silos beyond its length have none. See silo.Config.Labels.
 	Labels []map[string]string
@@ -271,8 +272,9 @@ func (c *Cluster) Settle() {
 	require.Eventually(c.t, func() bool { return c.settled(c.View()) }, 2*timeout, 50*time.Millisecond, "waiting for the silos that are up to share the slots")
 }
 
-// settled reports whether table shows a settled cluster. It trusts the table only if it is the newest version at every silo. An
-// older version may list an incarnation that has ended, or a move.
+// settled reports whether the membership table shows a cluster that has settled, as Settle defines it. It trusts the table only
+// if it is the newest version at every silo. An older version may list an incarnation that has ended, or a slot that was still
+// moving.
 func (c *Cluster) settled(table *view.Table) bool {
 	if !c.shareSlots(table) {
 		return false

@@ -14,10 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 )
 
-// This file implements Explore for a process that "martinelli test" has started. With exact replay, the global functions of
-// math/rand follow the seed too.
+// This file implements Explore for a process that "martinelli test" has started. With exact replay (replay.Exact), where the seed
+// also decides the order of goroutines, the global functions of math/rand follow the seed too.
 
-// runForCommand does what the value of replay.SeedVariable requests.
+// runForCommand runs Explore for the command "martinelli test". request is the value of the environment variable
+// replay.SeedVariable: a seed to run, or replay.ListOnly to announce the test and skip it.
 func (e exploration) runForCommand(t *testing.T, request string, seeds int) {
 	t.Helper()
 

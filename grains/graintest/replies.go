@@ -7,13 +7,14 @@ import (
 )
 
 const (
-	// maxReplyLoss is shorter than a lease, so that this fault moves no grains.
+	// maxReplyLoss is the longest time for which replies are dropped. It is shorter than a lease, so that this fault moves no
+	// grains.
 	maxReplyLoss = 400 * time.Millisecond
 
 	maxReplyLossInterval = 1500 * time.Millisecond
 )
 
-// repliesTo is the prefix of the history lines that report this fault.
+// repliesTo is the prefix of the lines in faultInjector.history that report the fault LostReplies.
 const repliesTo = "replies to"
 
 // clientAddr is the name that the network gives to its first node without an address.

@@ -8,7 +8,8 @@ import (
 )
 
 // queryPackage is the import path of package query. Generated code has two lists of kinds: Grains for silos, and Shared for
-// clients and devices. Grains always has the schema, and Shared only if the application's package imports queryPackage.
+// clients and devices. Grains always has the schema (the description of the types, which queries need), and Shared only if the
+// application's package imports queryPackage.
 const queryPackage = "github.com/martinelli-go/martinelli/grains/query"
 
 // asShared returns the kinds for the test's client and devices. It removes the schema from the variables and views that

@@ -35,7 +35,8 @@ func encodeStatus(err error) ([]byte, bool) {
 		return nil, false
 	}
 
-	// gRPC uses the whole text of a wrapped error as the message. The framework's own wrappers add no text, and do not count.
+	// gRPC uses the whole text of a wrapped error as the message. The errors in which the framework wraps it add no text, so they
+	// leave the message unchanged.
 	message := inner.GRPCStatus().Proto()
 	if text := err.Error(); text != inner.Error() {
 		message.Message = text

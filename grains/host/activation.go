@@ -74,7 +74,7 @@ type request struct {
 	indirect      bool         // root is not this call, but a call that led to it
 	retry         bool         // the call was made before under the id root, so its outcome is looked up first
 	reply         []byte       // for a retry: the stored reply of the transaction that the call committed earlier
-	answered      uint64       // link.CallRequest.Answered
+	answered      uint64       // the sequence number up to which the caller has received all replies
 	effects       wire.Effects // the effects of the call, once it has run
 
 	// enclosingCall is the external call that this call is a part of, although this call has its own id in root. It is nil for
@@ -86,7 +86,7 @@ type request struct {
 	internal      bool // made by the host for its own purposes: interceptors and limits do not apply
 	withoutGrain  bool // the grain is not activated for it
 	ifActive      bool // it is refused if the grain is not active (ifactive.go)
-	mayDivert     bool // if a slow method or a backlog has the turn, it goes to the secondary activation
+	mayDivert     bool // if a slow method or a backlog of durable calls and events has the turn, it goes to the secondary activation
 	inCycle       bool // a turn of the grain waits for it, so only the secondary activation can serve it
 	diverted      bool // it runs at the secondary activation
 
@@ -98,7 +98,7 @@ type request struct {
 	batch *link.Batch
 	// handoffTime is set for a call that gets the turn directly from the previous call. It is that turn's repliedAt.
 	handoffTime time.Duration
-	// background is set for a delivery of background work.
+	// background is set for a delivery: one attempt to run a reminder tick, a durable call or an event.
 	background *wire.Background
 }
 
@@ -222,7 +222,7 @@ func newTurn(ctx context.Context, a *activation, r *request) *turn {
 func runInTurn(ctx context.Context, t *turn, reentered reentry, r *request) (verdict, error) {
 	a := t.activation
 
-	// A pull of an iterator may need no turn: see streams.go.
+	// A call that pulls the next batch from an iterator may need no turn: see streams.go.
 	if r.traits.Stream && a.gate.joinsStream(t, r) {
 		defer t.finish()
 		return a.perform(ctx, t, r, false)

@@ -419,8 +419,8 @@ func (p *attemptTable) handleNotice(n link.Notice) {
 		p.planQueues.leave(n.Attempt)
 	}
 
-	// The attempt has failed after an early lock release. The leader may be holding back the attempts that built on it, and can
-	// now refuse them.
+	// The attempt has failed after an early lock release. The ledger's leader may be delaying the attempts that have read its
+	// writes, and can now refuse them.
 	if failedAfterRelease {
 		p.config.Blocks.Forgo(n.Attempt)
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // recordParts is preallocated memory for the records of attempts. Most records have one read and one write, and one operation at
-// most. The parts of several attempts share an allocation.
+// most. Each of those is called a part here. The parts of several attempts share an allocation.
 type recordParts struct {
 	reads  []commit.Read
 	writes []commit.Write

@@ -19,7 +19,7 @@ import (
 type Client struct{ Addr, Principal string }
 
 // setOrigin records who made a call. client is nil if a silo sent the call. Only silos are trusted, so for a client it clears the
-// calling grain, the chain, the root of an outer call, the background work and the cause. It also makes the client the
+// calling grain, the chain, the root of an outer call, the background work and the wire.Cause. It also makes the client the
 // coordinator of its transaction, and clamps the transaction's timestamp, which decides which transaction wounds which. A
 // forwarded call keeps the origin that the forwarding silo gave it.
 func (h *Host) setOrigin(req *link.CallRequest, client *Client) {
@@ -46,13 +46,14 @@ func (h *Host) setOrigin(req *link.CallRequest, client *Client) {
 		req.Origin = link.OriginSilo
 		req.Principal = ""
 	case req.Origin == link.OriginClient && !req.Values.Origin().Direct:
-		// A silo of an earlier release does not report how the client is connected. Assume a session, which is trusted less.
+		// A silo of an earlier release does not report how the client is connected. Assume a user's session
+		// (wire.Origin.Session), which is trusted less.
 		req.Values = req.Values.From(wire.Origin{Principal: req.Principal, Client: true, Session: true, Direct: true})
 	}
 
 	req.Values = req.Values.WithClaims(req.Claims)
 
-	// The background work of a silo of release 0.5 names no cause.
+	// The background work of a silo of release 0.5 carries no wire.Cause.
 	if req.Caused || req.Background != nil {
 		req.Values = req.Values.WithCause(req.CausePosition)
 	}

@@ -59,8 +59,8 @@ func (a *activation) runSeries(ctx context.Context, r request) (verdict, error) 
 	return v, err
 }
 
-// continuesSeries reports whether the next event of a series may begin. It may not after a deletion, because only the sender
-// knows which events were deleted.
+// continuesSeries reports whether the next event of a series may begin. It may not after a recent deletion of events with the
+// grain's key, because only the sender knows which events were deleted.
 func (a *activation) continuesSeries(ctx context.Context, start time.Time) bool {
 	if time.Since(start) >= tuning.Get().SeriesTime || ctx.Err() != nil || a.host.draining.Load() {
 		return false

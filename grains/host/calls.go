@@ -99,7 +99,8 @@ func (h *Host) callElsewhere(ctx context.Context, caller *activation, target wir
 	c.In = link.BranchOf(wire.BlockOf(ctx))
 	c.By = caller.callerGrant()
 
-	// An attempt that waits for another node lets the next transaction in its serial execution begin. c.In may be nil.
+	// The attempt is about to wait for another node, so the next transaction that is queued behind it for serial execution may
+	// begin. c.In may be nil.
 	c.In.Waits()
 
 	callerTurn := turnOf(ctx)

@@ -33,7 +33,18 @@
 //     run such work.
 //   - A stream, in the names of this package, is an open iterator. A worker is a stateless worker.
 //   - Package view and Config.Views provide the membership. Views.Lull pauses periodic work during an idle period.
-//   - To seal a slot is to stop new turns from beginning there, before the slot moves to another silo.
+//   - To seal a slot is to stop new turns from beginning there, before the slot moves to another silo. Before it is sealed, a
+//     slot winds down: it still serves calls, but begins no background work.
+//   - A grain's memory, in a handover, is the in-memory state that the grain takes along to its next silo (handover.go).
+//   - The primary activation is a grain's ordinary one. A secondary activation is an additional one, which serves only the calls
+//     that list or change the grain's reminders and durable calls while the primary is busy (secondary.go).
+//   - A single-transaction method is a method that consists of one transaction. It may give up its turn early, that is, while
+//     that transaction waits (turn_single_transaction.go).
+//   - An attempt waits for serial execution if its coordinator queues it behind the transactions that it would conflict with.
+//   - A startup is the work of activating a grain: loading its durable state and running its hooks (startup.go).
+//   - A kind with location transparency is one whose local calls behave like calls from another silo.
+//   - A sealed kind (wire.KindOptions.Sealed) is a kind of the framework's own grains. It has nothing to do with sealed slots.
+//   - "The leader" is the Raft leader of a ledger. A tuning value is a field of the result of tuning.Get.
 //   - The switches in faults turn safety checks off. Only tests set them.
 //
 // # Parts

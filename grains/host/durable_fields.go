@@ -25,7 +25,8 @@ func (a *activation) owner() states.Owner {
 	return states.Owner{Grain: a.id(), Slot: int(a.slot), Token: a.token, Silos: silos}
 }
 
-// Look implements wire.Activation. It loads a field like Restore, but also in a readonly method or a transaction.
+// Look implements wire.Activation. It loads a field like the method Restore below, but also in a readonly method or a
+// transaction.
 func (a *activation) Look(ctx context.Context, s wire.Saved) error {
 	if err := a.mayContinue(ctx); err != nil {
 		return err

@@ -18,8 +18,9 @@ import (
 // identified by its attempt, and so can stand for only one value. [commit.Turnstile.Returned] decides when early release is worth
 // the risk.
 //
-// The leader holds back the commit records of the dependent attempts only for the tuning value OrderTime, 200 ms. So if a
-// transaction continues for longer than that after such a call, it or its dependents may have to run again.
+// The ledger's leader makes the commit records of the dependent attempts wait for the record of that attempt, but only for the
+// tuning value OrderTime, 200 ms. So if a transaction continues for longer than that after such a call, it or its dependents may
+// have to run again.
 //
 // There are two entry points. activation.exit calls callReturned for a grain that the transaction has called. planner.PassOwn
 // calls releaseOwnEarly for the grain in whose turn a planned transaction began. Both lead to releaseEarly. There, the
@@ -89,7 +90,7 @@ func (a *activation) releaseOwnEarly(t *turn, branch *link.Branch) (released boo
 	var wounds []commit.Attempt
 	holder, _ := g.turnstile.Held()
 
-	// alone is true if no other turn is nested in t or waits for it here, and that the attempt is the one that is open in t.
+	// alone is true if no other turn is nested in t or waits for it here, and the attempt is the one that is open in t.
 	alone := len(g.turnHolders) == 1 && t.state&nested == 0 && t.openBranch.Load() == branch
 	if holder == branch.Holder && alone && a.states.drafted(g) && branch.Err() == nil && (onlyStates(g.impl) || a.host.faults.passFields.On()) {
 		// The turnstile lets no attempt release the lock while it has the turn. So the transaction releases the turn first, and
@@ -110,7 +111,7 @@ func (a *activation) releaseOwnEarly(t *turn, branch *link.Branch) (released boo
 // onlyStates reports whether a grain has no fields other than grains.Implements and txn.State.
 func onlyStates(impl any) bool { return onlyStatesType(reflect.TypeOf(impl)) }
 
-// onlyStatesType is isOnlyStates with a cache.
+// onlyStatesType returns the result of isOnlyStates, which it caches by type.
 func onlyStatesType(t reflect.Type) bool {
 	only, known := hasOnlyStates.Load(t)
 	if !known {
@@ -124,6 +125,8 @@ func onlyStatesType(t reflect.Type) bool {
 // hasOnlyStates caches the results of onlyStates by type.
 var hasOnlyStates sync.Map
 
+// isOnlyStates reports whether t points to a struct with no fields other than grains.Implements, txn.State and the Unimplemented
+// struct of a gRPC service.
 func isOnlyStates(t reflect.Type) bool {
 	if t.Kind() != reflect.Pointer || t.Elem().Kind() != reflect.Struct {
 		return false

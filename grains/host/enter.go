@@ -42,8 +42,8 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 	share := r.canShareTurn()
 	g.lock()
 
-	// An attempt cannot use both activations (secondary.go). An attempt that has used the secondary activation is aborted, and
-	// the next attempts of its transaction wait for the primary.
+	// An attempt cannot use both the primary and the secondary activation (secondary.go). An attempt that has used the secondary
+	// activation is aborted, and the next attempts of its transaction wait for the primary.
 	if g.secondary != nil {
 		g.unlock()
 		if a.hasUsedSecondary(r) {

@@ -210,7 +210,7 @@ func (g *gate) waitWhile(ctx context.Context, limit time.Duration, cond func() b
 	defer cancel()
 
 	for cond() {
-		// An attempt that waits lets the next transaction in its serial execution begin.
+		// The attempt is about to wait, so the next transaction that is queued behind it for serial execution may begin.
 		link.BranchOf(wire.BlockOf(ctx)).Waits()
 		if ctx.Err() != nil {
 			return false

@@ -24,7 +24,7 @@ import (
 //     nested in.
 //
 // A local caller waits for the method itself to return, so a turn whose call's context has ended moves to the front of the queue
-// (awaitReacquired). A pipelined method then returns without its turn (turn_single_transaction.go).
+// (awaitReacquired). A method with //grain:pipelined then returns without its turn (turn_single_transaction.go).
 
 // withoutTurn gives up the turn while call runs, unless a transaction is open or grains.Parallel is waiting. It reacquires the
 // turn before it returns.
@@ -135,8 +135,8 @@ func (g *gate) requestTurnAgain(t *turn, holder commit.Holder) bool {
 }
 
 // awaitReacquired waits until the turnstile answers w, which is the request of call to reacquire t's turn. When the context of
-// t's call ends, it stops waiting for the lock and for the queue, and waits only for the running turn. A turn that was lent does
-// so immediately.
+// t's call ends, it stops waiting for the lock and for the queue, and waits only for the running turn. A turn that was lent to
+// other calls during its transaction (turn_lend.go) does so immediately.
 func (g *gate) awaitReacquired(t *turn, call commit.CallID, w *waiter) {
 	if !t.flags.has(reclaimsTurn) {
 		select {

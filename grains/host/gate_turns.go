@@ -33,8 +33,8 @@ func (g *gate) requestTurn(t *turn, holder commit.Holder, nestedIn commit.CallID
 		g.backlog = append(g.backlog, t.call)
 	}
 
-	// The turn that this attempt waits for may itself wait for serial execution. So the attempt lets the next transaction in that
-	// serial execution begin.
+	// The turn that this attempt waits for may belong to a transaction that is queued behind the attempt for serial execution. So
+	// the attempt reports that it waits, which lets the next transaction in that queue begin.
 	if t.branch != nil && (g.startup != nil || g.hasWaitingTurn()) {
 		t.branch.Waits()
 	}

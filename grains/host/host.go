@@ -120,7 +120,8 @@ type Config struct {
 	Prepare func(ctx context.Context, variable wire.ID, op []byte) (commit.Operation, error)
 	// Blocks coordinates transactions. It may be set after New, and before the first call.
 	Blocks Coordinator
-	// CommitPosition returns a position of ledger 0 that covers the commits of Blocks, or 0. It is set likewise, and may be nil.
+	// CommitPosition returns a position of ledger 0 that is not before any commit that Blocks has made, or 0. Like Blocks, it may
+	// be set after New, and may be nil.
 	CommitPosition func() uint64
 	// States stores the durable state of grains. It may be set after New as well. If it is nil, grains with such state are
 	// refused.
@@ -141,7 +142,7 @@ type Config struct {
 	MaxKey int
 	// CountSlots counts the calls of each slot, for TakeSlotCalls.
 	CountSlots bool
-	// Meter measures the kinds whose placement may follow their transactions. It may be nil.
+	// Meter measures the kinds whose grains may be moved to the silo of the ledger's leader. It may be nil.
 	Meter *Meter
 	// IdleAfter is how long an activation is kept without calls, unless its kind sets its own time. Default 10 minutes.
 	IdleAfter time.Duration
@@ -155,8 +156,8 @@ type Config struct {
 	Queue int
 	// Calls is how many calls may wait or run here. CallBytes limits the total size of the arguments of the calls that came from
 	// other nodes. Both limits are doubled for calls that grains make. Beyond them, calls are refused as overload. Refusals may
-	// begin at three quarters of Calls, because shards reserve capacity in batches. Open streams have a separate budget of
-	// CallBytes, from which each stream takes a full batch and its arguments. Defaults 16,384 and 128 MiB.
+	// begin at three quarters of Calls, because shards reserve capacity in batches. Open iterators have a separate budget of
+	// CallBytes, from which each iterator takes a full batch and its arguments. Defaults 16,384 and 128 MiB.
 	Calls, CallBytes int
 	// HandOver sends the in-memory state of a moving grain to its next silo, as a request to link.ServiceHandover. If it is nil,
 	// grains move without their in-memory state.
@@ -175,7 +176,7 @@ type Config struct {
 	// Silence is how long a client may be unresponsive before it is considered gone. Its attempts then lose their locks, within
 	// half of AskAfter. A client that is still alive retries them. Default 4 seconds.
 	Silence time.Duration
-	// ReaderPause is how long the reader of a stream may take before it asks for more elements. Default wire.DefaultPause.
+	// ReaderPause is how long the reader of an iterator may take before it asks for more elements. Default wire.DefaultPause.
 	ReaderPause time.Duration
 	// Authorize is called before a client's call runs here, even if another silo has forwarded the call. Its error is a
 	// wire.ErrDenied. If Authorize is nil, all calls may run.

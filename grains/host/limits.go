@@ -88,9 +88,9 @@ func (l *limits) release(s *shard, r *request) {
 	}
 }
 
-// detachStartup lets a startup continue without its first call, or cancels it if Config.Calls startups are already detached.
-// Otherwise they would pile up without bound while a provider hangs. They use none of the capacity for calls, so that active
-// grains keep serving.
+// detachStartup lets a startup (the activation of a grain, see startup.go) continue after its first call has given up, or cancels
+// it if Config.Calls startups are already detached. Otherwise they would pile up without bound while a provider hangs. They use
+// none of the capacity for calls, so that active grains keep serving.
 func (l *limits) detachStartup(s *startup) {
 	if l.startups.Add(1) > int64(l.config.Calls) {
 		l.startups.Add(-1)
@@ -168,7 +168,7 @@ const maxWait = link.DefaultTimeout
 // waitingSince is when a call began to wait for its grain's next activation.
 type waitingSince struct{ time.Time }
 
-// tooLong reports whether more than maxWait has passed since its first call.
+// tooLong reports whether more than maxWait has passed since tooLong was first called.
 func (s *waitingSince) tooLong() bool {
 	if s.IsZero() {
 		s.Time = time.Now()

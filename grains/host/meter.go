@@ -10,9 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file measures the kinds whose placement may follow their transactions: how many requests they get, how much time their
-// methods take, and how much memory their activations need. Package cluster/silo/internal/attract reads the figures. A few
-// calls are timed, each with a stopwatch (meter_stopwatch.go).
+// This file measures the kinds that may move, which means that the cluster may place their grains on the silo of the ledger's
+// leader, where their transactions commit. It records: how many requests they get, how much time their methods take, and how much
+// memory their activations need. Package cluster/silo/internal/attract reads the figures. A few calls are timed, each with a
+// stopwatch (meter_stopwatch.go).
 
 // Meter measures the calls of the kinds that may move. It is off at first.
 type Meter struct {
@@ -123,7 +124,7 @@ func (k *kindMeter) add(spent time.Duration) {
 }
 
 // Take returns an estimate of the time that the methods of a kind have taken since the last Take. It also returns how many of
-// their calls have come from callers that would not be at the ledger's leader with them.
+// their calls have come from callers that would not move to the silo of the ledger's leader together with the kind.
 func (m *Meter) Take(kind *wire.GrainKind) (work time.Duration, requests uint64) {
 	k := m.kinds[kind]
 	requests = k.requests.Swap(0)
@@ -158,14 +159,14 @@ func robustMean(times []time.Duration) time.Duration {
 	return sum / time.Duration(len(times))
 }
 
-// pin notes that an activation has something that a move would end: a timer, an observer or an open stream. m may be nil.
+// pin notes that an activation has something that a move would end: a timer, an observer or an open iterator. m may be nil.
 func (m *Meter) pin(a *activation) {
 	if k := m.forKind(a.kind); k != nil {
 		k.pinned.Store(true)
 	}
 }
 
-// IsPinned reports whether a grain of the kind has ever had a timer, an observer or an open stream on this host.
+// IsPinned reports whether a grain of the kind has ever had a timer, an observer or an open iterator on this host.
 func (m *Meter) IsPinned(kind *wire.GrainKind) bool {
 	k := m.forKind(kind)
 	return k != nil && k.pinned.Load()

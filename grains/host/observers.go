@@ -120,8 +120,8 @@ func (a *activation) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told)
 
 	err := a.host.Observers.Tell(ctx, to, t)
 
-	// Inside a transaction the call is held back until the attempt ends. If that notice is lost, the attemptMonitor queries the
-	// coordinator.
+	// Inside a transaction the call is buffered until the attempt ends. If the notice of its end is lost, the attemptMonitor
+	// queries the coordinator.
 	if branch := link.BranchOf(wire.BlockOf(ctx)); branch != nil && err == nil {
 		a.host.attempts.register(branch.Holder.Attempt, branch.Coordinator)
 	}

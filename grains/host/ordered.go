@@ -331,7 +331,8 @@ func (s *orderedQueues) runFirst(q *orderedQueue, call orderedCall) (*activation
 	return a, v, err
 }
 
-// next is advanceQueue for an ordered call.
+// next finishes the ordered call that has succeeded, and prepares r for the next call in its queue. It returns that call's
+// context, or nil if no call may begin. See advanceQueue.
 func (s *orderedQueues) next(kind *wire.GrainKind, r *request) context.Context {
 	call, ok := s.finishAndPeek(r.queue)
 	if !ok {

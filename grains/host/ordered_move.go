@@ -16,9 +16,9 @@ import (
 )
 
 // This file handles the queues of ordered calls when slots move and when the silo stops. A slot that winds down waits for the
-// calls that were queued before. The calls that are left once the sealed slot has no activations are copied to the slot's target,
-// before the slot is released. If the target changes before the release is logged, the release has no effect, and the slot is
-// sealed and copied again (view.Seal).
+// calls that were queued before. The calls that are left once the sealed slot has no activations are copied to the slot's target
+// (its next holder), before the slot is released. If the target changes before the release is logged, the release has no effect,
+// and the slot is sealed and copied again (view.Seal).
 //
 // The old holder keeps its copy, because it may get the slot back. Only the silo that holds the slot under the very next token runs
 // its copy, and all others drop theirs. So no call runs twice, or after a call that a later holder has queued.
@@ -155,7 +155,8 @@ func (s *orderedQueues) interrupt(sealed view.RowIndex) {
 	}
 }
 
-// handOver copies the queues of sealed rows, which have no activations left, to their targets.
+// handOver copies the queues of sealed slots, which are given as rows of the membership and have no activations left, to their
+// targets.
 func (s *orderedQueues) handOver(rows []view.Row) {
 	leaving := s.markLeaving(rows)
 	if len(leaving) == 0 || s.host.HandOver == nil {
@@ -185,7 +186,7 @@ type leavingQueue struct {
 	calls    []orderedCall
 }
 
-// markLeaving stops the queues of sealed rows, and returns the non-empty queues that their targets have no copy of.
+// markLeaving stops the queues of sealed slots, and returns the non-empty queues that their targets have no copy of.
 func (s *orderedQueues) markLeaving(rows []view.Row) []leavingQueue {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -289,7 +289,7 @@ func (s *orderedQueues) leave(w *queueWaiter) bool {
 	return w.passed
 }
 
-// first returns the next call for the worker of a queue. If it returns false, the worker must end.
+// first returns the next call for the goroutine that runs a queue. If it returns false, that goroutine must end.
 func (s *orderedQueues) first(q *orderedQueue) (orderedCall, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -70,7 +70,8 @@ func (t *turn) warnOfGoroutines() {
 	}
 }
 
-// waitsInParallel reports whether t is a turn of a whose method waits in grains.Parallel, outside of transactions. t may be nil.
+// waitsInParallel reports whether t is a turn of the activation a, and its method waits in grains.Parallel, outside of
+// transactions. t may be nil.
 func (t *turn) waitsInParallel(a *activation) bool {
 	return t != nil && t.activation == a && t.flags.has(inParallel)
 }

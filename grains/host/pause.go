@@ -36,7 +36,7 @@ func (p *slotPause) slotOf(a *activation) (view.Place, bool) {
 	return place, ok && !a.isWorker()
 }
 
-// suspend delays a call while its slot is paused. At first, calls from turns and transactions are not delayed, so that those can
+// holdBack delays a call while its slot is paused. At first, calls from turns and transactions are not delayed, so that those can
 // finish.
 func (p *slotPause) holdBack(ctx context.Context, a *activation, r *request) {
 	isAwaited := r.callerTurn != nil || len(r.chain) > 0 || r.branch != nil
@@ -52,7 +52,7 @@ func (p *slotPause) holdBack(ctx context.Context, a *activation, r *request) {
 // is being read. It replaces an earlier pause.
 //
 // At first only external calls wait, so that the turns and transactions in progress can finish. Once each activation has been
-// quiet, all calls wait (slotPause.pausesAllCalls), and Rest checks again.
+// seen without a turn, a waiting call or an open iterator, all calls wait (slotPause.pausesAllCalls), and Rest checks again.
 func (h *Host) Rest(ctx context.Context, places []view.Place) (busy []view.Place, end func()) {
 	p := &slotPause{places: map[kindSlot]view.Place{}, done: make(chan struct{})}
 	table := h.Standing().Table()

@@ -21,8 +21,9 @@ import (
 //
 // A commit.Place is the position of one attempt in one queue. A step is a grain of the plan, with the number of calls that it
 // will get. An attempt is late if a younger attempt has already proceeded at one of its grains. It then gets no position on that
-// silo, and must enter again with a time later than PlanReply.After. An attempt leaves a queue when its last planned call there
-// returns. It leaves all queues when its coordinator's notice arrives, or when it delays other attempts for too long (tick).
+// silo, and must enter again with a timestamp later than PlanReply.After. An attempt leaves a queue when its last planned call
+// there returns. It leaves all queues when its coordinator's notice arrives, or when it delays other attempts for too long
+// (tick).
 
 // Planner is a turn in which a transaction with a plan begins.
 type Planner interface {
@@ -166,7 +167,7 @@ func (p *planner) giveUp() {
 
 func (p *planner) PassOwn(branch *link.Branch, target wire.ID) {
 	if !slices.Contains(p.plan, target) || slices.Contains(p.plan, p.activation.id()) {
-		return // the plan is wrong, or says that the transaction calls its own grain again
+		return // the plan is wrong, or it includes another call of the transaction's own grain
 	}
 	if !p.mu.TryLock() { // another call is doing this, or the attempt is over
 		return

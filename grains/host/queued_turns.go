@@ -81,7 +81,8 @@ func advanceQueue(a *activation, r *request) context.Context {
 	return ctx
 }
 
-// passTurn is activation.leave for t. If that leaves the grain idle, it returns a turn for r that may begin, and otherwise nil.
+// passTurn ends the turn t, as activation.leave does. If that leaves the grain idle, it returns a turn for r that may begin, and
+// otherwise nil.
 func passTurn(ctx context.Context, t *turn, r *request) *turn {
 	if t.holdCount.Add(-1) >= 0 {
 		return nil

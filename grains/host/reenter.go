@@ -46,8 +46,8 @@ func (a *activation) findReentry(t *turn, r *request) (reentered reentry, err er
 			continue
 		}
 
-		// InBlock is true if the waiting turn belongs to the call's transaction, or the transaction began in that turn. That
-		// settles the matter, unless a nearer turn of this grain already has.
+		// InBlock is true if the waiting turn belongs to the call's transaction, or the transaction began in that turn. The call
+		// is then nested in that turn, unless a nearer turn of this grain has already determined how the call may run.
 		if l.InBlock && reentered == (reentry{}) && !wouldDeadlock {
 			return reentry{nestedIn: l.Call}, nil
 		}

@@ -14,7 +14,7 @@ import (
 
 // A grain's reminders and durable calls are one transactional state, wire.ReminderState. This file has the methods that package
 // wire calls for them, and the writes that replace that state by compare-and-swap, outside of transactions. Those writes set the
-// reminders that expire saved values.
+// reminders that delete a value of durable state when its time to live is over.
 //
 // Coordinator.Swap changes the record in the ledger directly, bypassing the activation's cell. So each such write is followed by
 // unloadReminders, which makes the next transaction load the record again. If the cell stays stale because a transaction is using

@@ -12,20 +12,21 @@ import (
 )
 
 // This file ends activations because their slots leave this silo. For a graceful move, the silo seals the slots and calls Seal,
-// and gives each slot away when Seal reports it as drained. Each activation is stopped on a goroutine of its own, and is fenced
-// if its turns take too long. Drop is for a silo that has lost all its slots already.
+// and gives each slot away when Seal reports it as drained, which means that it has no activation left. Each activation is
+// stopped on a goroutine of its own, and is fenced if its turns take too long. Drop is for a silo that has lost all its slots
+// already.
 
 const (
-	// drainBatchDelay is how long drained rows wait for other rows, so that they are reported in one batch.
+	// drainBatchDelay is how long drained slots wait for other slots, so that they are reported in one batch.
 	drainBatchDelay = 10 * time.Millisecond
-	// handoverTimeout is how long the grains of one seal have, all together, to hand their memory over.
+	// handoverTimeout is how long the grains of one seal have, all together, to hand their in-memory state over.
 	handoverTimeout = 5 * time.Second
 	// returnTimeout is how long a turn that was fenced may take to return, before its activation is dropped.
 	returnTimeout = 250 * time.Millisecond
 )
 
-// sealID identifies the seal under which a grain's memory or queue was sent. A token is not enough: when pools are split or
-// merged, the holder forgets its seals, and may serve the slot again under the same token.
+// sealID identifies the seal under which a grain's in-memory state or its queue of ordered calls was sent. A token is not enough:
+// when pools are split or merged, the holder forgets its seals, and may serve the slot again under the same token.
 type sealID struct {
 	pool       uint64 `pb:"1"` // the slot's pool
 	membership uint64 `pb:"2"` // the number of a membership in which the slot was sealed in that pool
@@ -36,9 +37,9 @@ func (s sealID) isValidIn(t *view.Table, row view.Row) bool {
 	return t.Number <= s.membership || row.Pool == s.pool
 }
 
-// Seal ends the activations in these rows of the slot table. Waiting calls are refused, and their callers retry. Running turns
-// run to completion, or are fenced after Config.FinishWithin. Each grain hands its memory to the row's target, and is
-// deactivated.
+// Seal ends the activations in the given slots, each of which is a row of the membership. Waiting calls are refused, and their
+// callers retry. Running turns run to completion, or are fenced after Config.FinishWithin. Each grain hands its in-memory state
+// to the row's target (the slot's next holder), and is deactivated.
 //
 // Seal returns immediately. It calls drained with the rows that have no activation left, beginning with the rows that had none.
 // These calls come one at a time, on another goroutine. Each row is reported once, unless the host stops meanwhile, and does not

@@ -28,8 +28,8 @@ const (
 	// backlogWait is how long a request waits behind a backlog before a secondary activation is used. A backlog of quick methods
 	// is served faster without one, because its deliveries need not ask the ledger whether they are still wanted.
 	backlogWait = 20 * time.Millisecond
-	// capacityWait is how long the durable calls of a full grain may make no progress, before further durable calls are refused
-	// immediately.
+	// capacityWait is how long the durable calls of a grain that has no capacity for more of them may make no progress, before
+	// further durable calls are refused immediately.
 	capacityWait = 5 * time.Second
 	// maxBarred bounds busyState.barred.
 	maxBarred = 64
@@ -50,9 +50,9 @@ type secondary struct {
 }
 
 // mayUseSecondary reports whether a secondary activation may serve a call. The call must only list or change reminders and
-// durable calls. It must not be diverted already, be a one-way call from another node, or reenter a turn of this grain. A
-// transaction cannot use both activations, and a plan knows only one. So the call's attempt must not have used this activation or
-// have a plan, and its transaction must not be barred.
+// durable calls. It must not be at the secondary activation already, be a one-way call from another node, or reenter a turn of
+// this grain. A transaction cannot use both activations, and a plan knows only one. So the call's attempt must not have used this
+// activation or have a plan, and its transaction must not be barred from the secondary activation (barFromSecondary).
 func (a *activation) mayUseSecondary(r *request, reentered reentry) bool {
 	if !wire.IsAboutReminders(r.method) || r.diverted || r.onAdmitted != nil || a.isWorker() || reentered != (reentry{}) {
 		return false
@@ -154,8 +154,9 @@ func (r *request) escapesCycle(ctx context.Context, a *activation) bool {
 	}
 }
 
-// untilSlowTurn watches a request about reminders while it waits for the turn. If the request may be diverted, the context
-// ends with errSlowTurn when a slow method or a backlog has the turn. After slowTurn the request overtakes the backlog.
+// untilSlowTurn watches a request about reminders while it waits for the turn. If the request may be diverted to the secondary
+// activation, the context ends with errSlowTurn when a slow method or a backlog has the turn. After slowTurn the request
+// overtakes the backlog.
 func (a *activation) untilSlowTurn(ctx context.Context, call commit.CallID, mayDivert bool) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
@@ -248,7 +249,8 @@ func (a *activation) AwaitRoom(ctx context.Context, reminders wire.Reminders) bo
 	return true
 }
 
-// noteFull returns since when the secondary activation act has been full with the same reminders, or zero if it has ended.
+// noteFull returns since when the secondary activation act has had the same reminders and no capacity for more, or zero if it has
+// ended.
 func (g *gate) noteFull(act *activation, reminders wire.Reminders) time.Time {
 	ids := make([]uint64, len(reminders))
 	for i := range reminders {

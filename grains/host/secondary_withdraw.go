@@ -7,8 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// While a delivery asks the ledger whether its work is still wanted, the secondary activation can withdraw that work and answer
-// its caller. The ledger's answer is then out of date when it arrives, by seconds if this silo's replica lags.
+// While the delivery of a reminder tick or a durable call asks the ledger whether that work is still stored, the secondary
+// activation (secondary.go) can withdraw the work, that is, remove it, and answer its caller. The ledger's answer is then out of
+// date when it arrives, by seconds if this silo's replica lags.
 
 var errBeingWithdrawn = errors.New("a transaction is withdrawing it")
 

@@ -18,7 +18,8 @@ func newSlotCalls(c Config) slotCalls {
 
 	counters := slotCalls{}
 	for _, k := range c.Kinds {
-		// Workers and local grains are where their callers are. That load would come back however many slots a silo gave away.
+		// Stateless workers and grains with //grain:place local are where their callers are. That load would come back however
+		// many slots a silo gave away.
 		if g := k.Grain(); g != nil && g.Workers == 0 && !g.PreferLocal {
 			counters[g] = new([view.Slots]atomic.Uint32)
 		}
@@ -37,7 +38,8 @@ func (s slotCalls) count(a *activation) {
 	}
 }
 
-// TakeSlotCalls calls f for each slot of each kind that has had calls since the last time. It requires Config.CountSlots.
+// TakeSlotCalls calls f for each slot of each kind that has had calls since TakeSlotCalls last ran. It requires
+// Config.CountSlots.
 func (h *Host) TakeSlotCalls(f func(kind string, slot int, calls uint64)) {
 	for name, k := range h.Kinds {
 		slots := h.slotCalls[k.Grain()]

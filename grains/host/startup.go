@@ -80,7 +80,7 @@ func (a *activation) activate(ctx context.Context, t *turn, r *request) (impl an
 
 	s := a.newStartup(t)
 	a.gate.beginStartup(s, t.call)
-	t.branch.Waits() // the hook's transactions may need the serial execution that this attempt is in
+	t.branch.Waits() // the hook's transactions may be queued behind this attempt for serial execution
 	go a.runStartup(s, impl, saved)
 
 	select {
@@ -216,7 +216,7 @@ func (a *activation) startInstance(ctx context.Context, impl any, saved []wire.S
 		return nil, err
 	}
 
-	// The grain's former silo may have sent its memory (handover.go).
+	// The grain's former silo may have sent the grain's in-memory state (handover.go).
 	memory, sent := a.host.handovers.take(a.id(), a.token)
 	receiver, takesOver := impl.(grains.HandsOver)
 	if !sent || !takesOver {

@@ -14,9 +14,9 @@ import (
 // ([commit.Cut]). It loads them from the ledger's leader, takes no lock, and waits for none. It reports the versions like any
 // other attempt, and its coordinator checks that they all belong to the snapshot.
 //
-// The leaders keep the values of a snapshot for the transaction. For a state that is not in the snapshot, they return its current
-// value instead. Two such values of one grain may never have existed together, so the method must not see both. Admit refuses the
-// second value, which dooms the attempt.
+// The leaders of the ledgers keep the values of a snapshot for the transaction. For a state that is not in the snapshot, they
+// return its current value instead. Two such values of one grain may never have existed together, so the method must not see
+// both. commit.Firsts.Admit refuses the second value, which dooms the attempt.
 
 var (
 	errWritesSnapshot       = fmt.Errorf("the transaction changes a state after all, and requires its lock: %w", wire.ErrAborted)
@@ -101,8 +101,8 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, branch *link.Bra
 		a.reportOwn(t, branch)
 	}
 
-	// The read is recorded, so the next snapshot has the state. The branch is asked too, because a coordinator can make the silo
-	// forget an attempt in the middle of a call.
+	// The read is recorded, so the snapshot of the transaction's next attempt includes this state. The branch checks the value
+	// too, because a coordinator can make the silo forget an attempt in the middle of a call.
 	if !p.admit(attempt, c.key, v) || !branch.Admit(c.key, v) {
 		return a.doom(branch, field, errInconsistentSnapshot)
 	}
@@ -130,7 +130,8 @@ func (c *cell) forgetOutdated(g *gate, version commit.Attempt) {
 	}
 }
 
-// admit is [commit.Firsts.Admit] for all calls of an attempt.
+// admit is [commit.Firsts.Admit] for all calls of an attempt on this silo. It returns false if the attempt must not see the
+// value, or is over.
 func (p *attemptTable) admit(id commit.Attempt, key commit.StateKey, v commit.Loaded) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -138,7 +139,7 @@ func (p *attemptTable) admit(id commit.Attempt, key commit.StateKey, v commit.Lo
 	return l != nil && l.firsts.Admit(key, v)
 }
 
-// snapshotReadsOf returns nil if the attempt is over. p.mu is held.
+// snapshotReadsOf returns what an attempt has read here without a lock, or nil if the attempt is over. p.mu is held.
 func (p *attemptTable) snapshotReadsOf(id commit.Attempt) *snapshotReads {
 	entry := p.attempts[id]
 	if entry == nil {

@@ -36,7 +36,7 @@ type turn struct {
 
 	ownContext atomic.Pointer[cancellable]      // created on the first call of Done
 	txns       atomic.Pointer[turnTransactions] // created when the turn first needs it
-	holdCount  atomic.Int32                     // how many holds keep the turn beyond its call; see Keep and hold
+	holdCount  atomic.Int32                     // how many operations keep the turn beyond its call; see Keep and hold
 	flags      turnFlags
 
 	repliedAt     time.Duration // when mayReply was called, by the lease clock; 0 if it was not
@@ -224,6 +224,7 @@ func (t *turn) transactions() *turnTransactions {
 	return t.txns.Load()
 }
 
+// newWatched returns the storage for the context of one attempt.
 func (x *turnTransactions) newWatched() *watched {
 	if x.firstUsed.CompareAndSwap(false, true) {
 		return &x.first
@@ -287,8 +288,8 @@ func (t *turn) links(branch *link.Branch) []link.Link {
 	return append(links, t.link(branch))
 }
 
-// hasWaiters reports whether the turns before t still wait for a call that t has led to, and that is made in the transaction
-// branch. They stop waiting when t is over, unless their transaction has to wait for the call.
+// isAwaited reports whether the turns before t in the chain of callers still wait for a call that t has led to, and that is made
+// in the transaction branch. They stop waiting when t is over, unless their transaction has to wait for the call.
 func (t *turn) isAwaited(branch *link.Branch) bool {
 	return !t.flags.has(isOver) || t.isCalledIn(branch)
 }

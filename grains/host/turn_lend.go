@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A method that is listed in wire.KindOptions.OneTransaction gives up its turn like a pipelined method (turn_single_transaction.go), but only
-// lends it. This file has the two differences: the method takes the turn back before its transaction returns, and it lends the
-// turn only if no other turn would have to wait for that.
+// A method that is listed in wire.KindOptions.OneTransaction gives up its turn like a pipelined method
+// (turn_single_transaction.go), but only lends it to other calls. This file has the two differences: the method takes the turn
+// back before its transaction returns, and it lends the turn only if no other turn would have to wait for that.
 
 // mayLendTurn reports whether the method of a call may lend its turn, provided that the other conditions of runsSingleTxn hold.
 //
@@ -38,7 +38,8 @@ func mayLendTurn(kind *wire.GrainKind, r *request) bool {
 // isPipelined reports whether the turn's method has the directive //grain:pipelined.
 func (t *turn) isPipelined() bool { return t.activation.kind.IsPipelined(t.method.Info().Number) }
 
-// runTransaction runs a transaction that t opens. A lent turn is taken back before it returns or panics.
+// runTransaction runs a transaction that t opens. If t lends its turn meanwhile, it takes the turn back before the transaction
+// returns or panics.
 func (t *turn) runTransaction(ctx context.Context, c wire.Closure) error {
 	defer t.reclaim()
 

@@ -22,12 +22,12 @@ import (
 //     So the silo compares the two afterwards, and stops storing the replies of a method for which they have differed.
 
 // maxUsedAttempts is how many attempts the transactions of one turn may make under the call's id before they stop getting that
-// id. It is far below the number of attempts that a retry of the call aborts.
+// id. It is far below the number of attempts under that id that are aborted when the call is retried.
 const maxUsedAttempts = 1 << 12
 
 // Ending is how a transaction has ended.
 type Ending struct {
-	// OwnedID is Root.Own, and Used the new value of Root.Used.
+	// OwnedID is true if the transaction had the call's id (Root.Own), and Used the new value of Root.Used.
 	OwnedID bool
 	Used    uint32
 	// Committed is true if the transaction has committed changes, or may have.

@@ -8,17 +8,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the step before a seal (view.WindDown). The silo waits for the long-running work in a slot that is about to move,
-// while the slot's grains still serve calls. Long-running work consists of background work, the calls that it makes, timer ticks,
-// and iterators.
+// This file has the wind-down (view.WindDown), which is the step before a slot is sealed. The silo waits for the long-running
+// work in a slot that is about to move, while the slot's grains still serve calls. Long-running work consists of background work,
+// the calls that it makes, timer ticks, and iterators.
 //
 // The silo waits only for the turns that are in progress at the beginning. They must not be followed by other turns that take as
 // long. So background work is refused in the slot, a timer skips its ticks if the last tick was slow, and a grain whose iterator
 // was running serves no more iterators.
 
-// WindDown tells the long-running work in these rows that its grain is about to move: a wait in grains.Receive ends, and so does
-// an iterator at its next element. The returned function lists the slots in which some of that work is still in progress. It is
-// not safe for concurrent use.
+// WindDown tells the long-running work in the given slots, each of which is a row of the membership, that its grain is about to
+// move: a wait in grains.Receive ends, and so does an iterator at its next element. The returned function lists the slots in
+// which some of that work is still in progress. It is not safe for concurrent use.
 //
 // The standing in which these rows wind down must have been published before: background work that begins after that is
 // refused, and work that began before is seen here.

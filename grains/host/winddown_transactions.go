@@ -70,9 +70,9 @@ func (c *closingSlots) refusal(a *activation, r *request) error {
 	return standing.BeginBackground(a.grant())
 }
 
-// FinishTransactions makes the grains in these rows refuse calls outside of transactions, if they have only transactional state.
-// The rows must be winding down, and have no long-running work left. The returned function lists the slots in which such a call
-// is still in progress. It is not safe for concurrent use.
+// FinishTransactions makes the grains in the given slots refuse calls outside of transactions, if they have only transactional
+// state. The slots must be winding down, and have no long-running work left. The returned function lists the slots in which such
+// a call is still in progress. It is not safe for concurrent use.
 func (h *Host) FinishTransactions(rows []view.Row) (busy func() map[view.Place]bool) {
 	h.closing.add(rows)
 	index := h.Standing().Table().IndexRows(rows)

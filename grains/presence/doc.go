@@ -28,7 +28,7 @@
 // rules.Read allows seeing the others, and rules.Show allows showing a value. Its Which predicate sees the value.
 // Config.Authorize is asked about the methods Show, Hide and Watch. AuthorizeRead is asked about Watch too, with the room as its
 // Variable. Each call is checked, and counts against the quotas. So a user who loses a permission gets at most one more response,
-// even after Recheck.
+// even after Silo.Recheck.
 //
 // # Changing a room
 //

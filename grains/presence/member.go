@@ -242,7 +242,7 @@ func (m *Member[V]) apply(peers map[string]Peer[V], n news) (changed bool) {
 	for _, p := range n.Peers {
 		if v, err := m.codec.Decode(p.Value); err == nil {
 			peers[p.ID] = Peer[V]{p.ID, p.Principal, v}
-		} else { // A later build may have wider integers.
+		} else { // A newer build than this one may have wider integers.
 			delete(peers, p.ID)
 		}
 	}

@@ -29,7 +29,7 @@ const (
 	maxWatchers = 1024
 	// fairShare is how many entries, or watchers, the sessions of one principal may have in a room that is half full.
 	fairShare = 4
-	// maxHeld limits the entries of one principal's sessions in all rooms of a kind on a silo.
+	// maxHeld limits the number of entries that one principal's sessions have in all rooms of a kind on a silo.
 	maxHeld = 4096
 )
 
@@ -113,7 +113,7 @@ type room struct {
 	entries              map[string]*memberEntry // by ID
 	entryCount, watchers principalCounts
 	version              uint64
-	horizon              uint64        // a watcher with an older version may have missed a removed entry, and gets the whole room
+	horizon              uint64        // the newest version of a removed entry; a watcher with an older version may have missed it, and gets the whole room
 	changed              chan struct{} // closed at the next version
 }
 

@@ -12,10 +12,10 @@
 // source, it includes a device's pending changes, and a client fetches the whole source. For callers of Silo.API, the silo
 // evaluates the query.
 //
-// That node must know the schema of the source. A package's Grains always has it. Shared has it only if that package
-// imports this one, which keeps the schema out of WebAssembly bundles that use no queries. So declare the fields in the
-// package of their source, or import this package there with a blank name. Without the schema, a query fails with
-// txn.ErrUnsupported, even in package graintest.
+// That node must know the schema of the source. The generated function Grains of the source's package always has it. The
+// generated function Shared has it only if that package imports this one, which keeps the schema out of WebAssembly bundles that
+// use no queries. So declare the fields in the package of their source, or import this package there with a blank name. Without
+// the schema, a query fails with txn.ErrUnsupported, even in package graintest.
 //
 // # Shared copies
 //

@@ -13,7 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file has the parts of a Source that do not depend on the type of its rows, and so are compiled once.
+// This file has the parts of a Source that do not depend on the type of its rows, and so are compiled once for all row types. A
+// copy here is an in-memory copy of the rows of a set or a map, which package copies keeps up to date. The queries on a node
+// usually share one copy. A private copy has a single reader.
 
 // ErrInvalid is the error of a query that is malformed, or that names a field or an operator which this build lacks. The text
 // says where.
@@ -54,7 +56,7 @@ func (o origin) compile(kind wire.Kind, json string) (*eval.Query, error) {
 	return q, nil
 }
 
-// copyFor returns the request for the copy of a set or a map.
+// copyFor returns the request for the in-memory copy of the rows of a set or a map.
 func (o origin) copyFor(q *eval.Query) copies.Request {
 	kind, _ := o.engine.Hosted(o.id.Kind())
 	return q.Copy(kind.Variable(), o.id, false)

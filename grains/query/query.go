@@ -34,9 +34,9 @@ func (q Query[E]) OrderBy(fields ...Order[E]) Query[E] {
 // that the fields of [Query.OrderBy] leave equal, or between all rows if there are no such fields. A query of the whole view has
 // the groups in the order of their keys.
 //
-// Next then contains the whole last row. So a view whose rows have a field with the tag json:"-" refuses the query with
-// [ErrInvalid], as does any source without a declared order. A query that is sent as JSON, for example over HTTP, is also
-// rejected if the rows embed grains.Unknown.
+// The cursor [Page.Next] then contains the whole last row. So a view whose rows have a field with the tag json:"-" refuses the
+// query with [ErrInvalid], as does any source without a declared order. A query that is sent as JSON, for example over HTTP, is
+// also rejected if the rows embed grains.Unknown.
 //
 // A row that enters or leaves the result costs O(log n) decodings.
 func (q Query[E]) InDeclaredOrder() Query[E] {

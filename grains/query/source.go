@@ -35,7 +35,7 @@ type Collection[E any] interface {
 	Watch(context.Context, *variable.Cursor) iter.Seq2[variable.Change[E], error]
 }
 
-// On returns a set or a map at p as a source. Like the other sources, it makes no call.
+// On returns a set or a map at p as a source. Like the other functions that return a source, it makes no remote call.
 func On[H Collection[E], E any](p variable.Place, v variable.Var[H]) *Source[E] {
 	return ofVariable(p, Collection[E](v.On(p)), wire.NodeCodec[E])
 }

@@ -12,7 +12,8 @@ import (
 
 // A silo builds its Book when it starts. cluster/internal/guard then calls MayAccess or MayRead for each request of a client or a
 // device, from any goroutine. These methods look up the rules for the request's kind and action. One rule may allow the whole
-// request, or several rules may each allow some parts of a write. The rules Admin and Others are tried last.
+// request, or several rules may each allow some parts of a write, such as some of the elements that it adds. The rules Admin and
+// Others are tried last.
 
 // Book is the index of a silo's authorization rules. It is exported for silos, with no compatibility promise.
 type Book struct {
@@ -28,7 +29,8 @@ type ruleKey struct {
 
 // NewBook validates rules against the kinds that a silo hosts, and indexes them.
 func NewBook(rules []Rule, kinds map[string]wire.Kind) (*Book, error) {
-	// The records of processes contain copies of the elements of other variables, so Others must not cover them.
+	// The variable record.Name, in which dataflow processes record their output, contains copies of the elements of other
+	// variables, so Others must not cover them.
 	b := &Book{index: map[ruleKey][]*Rule{}, hasRules: map[string]bool{record.Name: true}}
 	for i, r := range rules {
 		if r.actions == nil {
@@ -146,7 +148,8 @@ func (v *verdict) allowsByParts() bool {
 	return err == nil && v.allowsEach(added, addFilters...) && v.allowsEach(removed, removeFilters...)
 }
 
-// allowsUpdate reports whether a write is an update of records, and rules allow each field that it changes.
+// allowsUpdate reports whether a write is an update of the records in a map with variable.MergeFields, and rules allow each field
+// that it changes.
 func (v *verdict) allowsUpdate() bool {
 	filters, rule := v.matchingRules(actionUpdate)
 	if rule == nil || wire.AskedOf(v.ctx).Early {

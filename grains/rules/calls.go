@@ -107,7 +107,7 @@ func accepts(method, args reflect.Type) bool {
 func arguments[A any](ctx context.Context) (parts, _ []any, err error) {
 	args, err := grains.Arguments[A](ctx)
 	if errors.Is(err, grains.ErrNoArguments) && wire.AskedOf(ctx).Method.Info().Stream {
-		return nil, nil, nil // the arguments were checked when the stream began
+		return nil, nil, nil // the arguments were checked when the method's iterator was opened
 	}
 	return []any{args}, nil, err
 }
@@ -132,8 +132,8 @@ func InBlockOf[K comparable, T any](v Declared[K, T], who Who[K]) Rule {
 }
 
 // Commit is [InBlock] for a client at the silos' port, which commits its transactions itself. Such a client writes the grain's
-// state and its stored calls. So it can store a state that no method would produce, and durable calls to any grain under any
-// origin. Allow it only to your own programs.
+// state and the durable calls that the grain stores. So it can store a state that no method would produce, and durable calls to
+// any grain under any origin. Allow it only to your own programs.
 func Commit[K comparable, G Grain](get func(grains.Caller, K) G, who Who[K]) Rule {
 	return keyedRule[K, any]("Commit", kindOf(get), fixedActions(actionLock, actionCommit), who)
 }

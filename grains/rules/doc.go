@@ -66,9 +66,9 @@
 // logs a warning about the streams that rules do not guard. AuthorizeRead sees a read of a range as a request to list
 // the whole family, unless Config.AuthorizeRanges is set.
 //
-// The variable dataflow.outputs has a copy of what processes have written. No session may write it, and no rule but Admin lets a
-// client read it. A device holds only the records of what it may read. Hooks are asked about other reads of it: deny those reads,
-// unless the client calls dataflow.Unmoved.
+// The variable dataflow.outputs has a copy of what dataflow processes have written. No session may write it, and no rule but
+// Admin lets a client read it. A device holds only the records of what it may read. Hooks are asked about other reads of it: deny
+// those reads, unless the client calls dataflow.Unmoved.
 //
 // Before a session gets the result of a call in its own transaction, Authorize is asked about each variable and each
 // grain that the call has changed. Method is empty then. A denial aborts the transaction with txn.ErrAborted and
@@ -92,4 +92,4 @@ package rules
 //
 // An action is what a request does, such as a read or the call of one method. A part is one element, amount or set of arguments
 // in a request; a Which allows or denies each part. A write adds some parts and removes others. A session is a connection through
-// Silo.Edges or Silo.API.
+// Silo.Edges or Silo.API. A request is checked early (wire.Asked.Early) if it is not decoded yet: only its Who is evaluated then.

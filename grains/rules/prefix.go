@@ -13,8 +13,8 @@ import (
 // Prefix allows a device to hold an edge.Prefix of a family. The request's Key is the prefix, which is not empty. The device
 // learns only of the keys that [Read] allows. [List] allows every prefix.
 //
-// The device chooses its prefix, so the who function must itself require the separator. The range needs a rule of its own,
-// because Read alone would reveal keys that nobody could guess.
+// The device chooses its prefix, so the who function must itself check that the prefix ends with the separator that your keys
+// use. The range of keys with the prefix needs a rule of its own, because Read alone would reveal keys that nobody could guess.
 func Prefix[K comparable, H any](f variable.Family[K, H], who Who[string]) Rule {
 	return keyedRule[string, any]("Prefix", f.Name, fixedActions(actionRange), who)
 }

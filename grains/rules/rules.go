@@ -19,7 +19,7 @@ type Request[K comparable] struct {
 	caller
 	// Principal identifies the requester. It is "" for a client without a certificate or a login.
 	Principal string
-	// Key is the key of the variable, the grain, the stream or the group.
+	// Key is the key of the variable, the grain, the stream or the group of a view's rows.
 	Key K
 	// Session reports whether the request came through Silo.Edges or Silo.API, rather than the silos' own port.
 	Session bool

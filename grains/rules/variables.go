@@ -38,7 +38,7 @@ func readActions(k wire.Kind) ([]action, error) {
 	return []action{actionRead}, nil
 }
 
-// List allows listing the keys of a family of variables, and holding each range of it.
+// List allows listing the keys of a family of variables, and holding any range of its keys on a device (see [Prefix]).
 func List[K comparable, H any](f variable.Family[K, H], who Who[Single]) Rule {
 	return keyedRule[Single, any]("List", f.Name, fixedActions(actionList), who)
 }
@@ -162,8 +162,8 @@ func Cut[K comparable, E any, H Sequence[E]](v Declared[K, H], who Who[K], which
 }
 
 func edits[E any](ctx context.Context) (added, removed []any, err error) {
-	// Until a transaction commits, its writer could use the same ids elsewhere, and thereby move the elements that other writers
-	// have attached to those ids.
+	// Each element of a text or a list has an id, which its writer chooses. Until a transaction commits, its writer could use the
+	// same ids elsewhere, and thereby move the elements that other writers have attached to those ids.
 	if wire.AskedOf(ctx).InBlock {
 		return nil, nil, errors.New("an edit in an atomic block requires rules.Write. Use a group, or a grain's method")
 	}

@@ -15,16 +15,15 @@
 //
 // # What a deletion leaves
 //
-// The ledger, local, PostgreSQL and NATS keep no record of a cleared value, nor of a grain that has never saved. Logs,
-// caches and database files can contain a key or a value until newer data overwrites it. There are also these
-// exceptions:
+// The ledger and the providers local, postgres and natskv keep no record of a cleared value, nor of a grain that has never saved.
+// Logs, caches and database files can contain a key or a value until newer data overwrites it. There are also these exceptions:
 //
 //   - A NATS bucket keeps the key until its LimitMarkerTTL has passed, and forever without one.
 //   - [Memory] keeps the key forever. So does PostgreSQL, if the role lacks the DELETE privilege.
-//   - An empty record that an earlier release has left stays until the value is stored and deleted again. Some stay
-//     forever in PostgreSQL and NATS: see CHANGELOG.md.
-//   - With several ledgers, a leader has the key of an indexed state in memory for about two more minutes, if the index
-//     still follows that silo.
+//   - An empty record that an earlier release has left stays until the value is stored and deleted again. Some stay forever in
+//     PostgreSQL and NATS: see CHANGELOG.md.
+//   - With several ledgers, a ledger's leader has the key of a state with //grain:indexed in memory for about two more minutes,
+//     if the silo that runs the index still receives changes from that leader.
 //
 // # Writing a provider
 //

@@ -23,7 +23,8 @@ var Ledger Provider = ledger{}
 // A silo that is given the old provider after the move is refused too. Take a new backup afterwards: a backup from before a move
 // into the ledger needs a backup of the old provider from the same time.
 //
-// Only the fields that the build declares leave the ledger. An indexed grains.State keeps a copy there.
+// Only the fields that the build declares leave the ledger. A grains.State that has an index keeps a copy of its value in the
+// ledger.
 func Move(from, to Provider) Provider { return move{from: from, to: to} }
 
 type ledger struct{ placeholder }

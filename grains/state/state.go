@@ -46,8 +46,9 @@ type Lister interface {
 // provider that wraps one should forward Fence. Otherwise such records stay.
 type Fencer interface {
 	Lister
-	// Fence takes slots of a kind away from owners that have loaded grains of those slots with smaller tokens. Afterwards such an
-	// owner cannot save a field that a later List omits. tokens has the new fencing token of each slot.
+	// Fence revokes, for some slots of a kind, the right to save of the owners that have loaded grains of those slots with
+	// smaller tokens. Afterwards such an owner cannot save a field that a later List omits. tokens has the new fencing token of
+	// each slot.
 	Fence(ctx context.Context, kind string, tokens map[int]uint64) error
 }
 

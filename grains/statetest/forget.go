@@ -20,7 +20,8 @@ func RunForgetting(t *testing.T, open func(t *testing.T) state.Fencer) {
 	t.Run("a first save comes before the next load, or fails", func(t *testing.T) { testFirstRace(t, Forgetting(open(t))) })
 }
 
-// Forgetting wraps p so that each owner has Forget set, as it has once all silos run this release or a later one.
+// Forgetting wraps p so that each owner has Forget set, as it has once no silo runs a release that needs the records of fields
+// without a value.
 func Forgetting(p state.Fencer) state.Fencer { return forgetting{p} }
 
 type forgetting struct{ state.Fencer }

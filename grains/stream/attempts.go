@@ -24,9 +24,10 @@ const (
 // attemptCounter counts the failed attempts for the events of one call of Subscribe. Only the subscription's goroutine uses it.
 //
 // A record in the ledger keeps the counts for the next activation. Otherwise an event whose failure ends the activation would
-// never become a dead letter. The record is emptied once the subscription is past its events, but its key stays in the ledger. So
-// it is written only for an event that has failed persistThreshold times, or that is still failing when the subscription ends.
-// The next activation may read the record before that write. It then makes one extra attempt, which does not count.
+// never become a dead letter. The record is emptied once the subscription has passed the events that the record counts, but its
+// key stays in the ledger. So it is written only for an event that has failed persistThreshold times, or that is still failing
+// when the subscription ends. The next activation may read the record before that write. It then makes one extra attempt, which
+// does not count.
 type attemptCounter struct {
 	silo  wire.EventService // nil if the grain's silo has no streams
 	grain wire.ID
@@ -75,8 +76,8 @@ func (t *attemptCounter) failuresOf(position uint64) failures {
 
 // shouldSkip reports whether an event is skipped because it is already a dead letter. The grain may not have stored a position
 // past it, because the failure ended its activation, or no later event has arrived. If earlier events have succeeded in this
-// subscription, the grain may have gone back on purpose, so the event gets one more attempt. If that fails too, its count exceeds
-// defaultMaxAttempts, and it is skipped in any case.
+// subscription, the grain may have subscribed from an earlier position on purpose, so the event gets one more attempt. If that
+// fails too, its count exceeds defaultMaxAttempts, and it is skipped in any case.
 func (t *attemptCounter) shouldSkip(position uint64) bool {
 	n := t.failuresOf(position).count
 	return n > defaultMaxAttempts || n == defaultMaxAttempts && t.lastSuccess == 0

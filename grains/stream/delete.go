@@ -23,9 +23,10 @@ import (
 // Delete waits, and may run out of time, in these cases:
 //
 //   - A silo has died, and is not removed yet.
-//   - Events of committed transactions are not published yet. That takes five seconds if the deleting grain holds such an event.
-//   - A grain holds an unpublished event of the key, and no silo hosts its kind. The error names the kind.
-//   - So many grains hold unpublished events of the stream that a silo cannot read them in nine seconds.
+//   - Events of committed transactions are not published yet. That takes five seconds if the deleting grain itself stores such an
+//     event for publication.
+//   - A grain stores an unpublished event of the key, and no silo hosts its kind. The error names the kind.
+//   - So many grains store unpublished events of the stream that a silo cannot read them in nine seconds.
 //   - A backup has yet to copy the events of natsserver. An abandoned backup has this effect for two more minutes.
 //
 // After Delete has returned:
@@ -45,8 +46,8 @@ import (
 //   - in a file of events in NATS, until NATS compacts it or all its events are gone;
 //   - in the Raft log of a stream on several servers, until NATS has taken a snapshot and dropped that file of the log;
 //   - in a directory N.aside-… of natsserver, until you remove it;
-//   - in the ledger's tables, if a grain has published the event in a transaction, until newer data replace them or you erase
-//     that grain.
+//   - in the ledger's database files, if a grain has published the event in a transaction, until newer data replace them or you
+//     erase that grain.
 func (t Topic[E]) Delete(ctx context.Context) error {
 	if _, err := t.codec(); err != nil {
 		return err
@@ -91,7 +92,8 @@ type deletionService interface {
 	WatchDeletions(q wire.EventQuery, f func(key string, upTo uint64)) (cancel func())
 }
 
-// behindSuffix ends the key of a part's full progress record: see the type progress.
+// behindSuffix ends the key of the ledger record that has a part's full progress, including the keys that are behind: see the
+// type progress.
 const behindSuffix = "/behind"
 
 // WithoutDeleted is for silos, which use it to erase a topic's key from the ledger. note and value are the ID and the value of a

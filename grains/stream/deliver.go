@@ -89,8 +89,8 @@ func fetchData(ctx context.Context, log wire.EventLog, topic wire.ID, position u
 	return nil, fmt.Errorf("read event %d of %s: %w", position, topic, ctx.Err())
 }
 
-// deliverer runs this silo's share of the delivery of events to the grains of one kind. Each part of a stream is delivered by the
-// silo that holds the slot of the part's ID (see partID).
+// deliverer runs the delivery of events to the grains of one kind, for the parts that this silo holds. Each part of a stream is
+// delivered by the silo that holds the slot of the part's ID (see partID).
 type deliverer struct {
 	wire.EventHost
 	events    wire.EventService // the host's Log

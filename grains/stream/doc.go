@@ -42,8 +42,8 @@
 // A dead letter has a copy of its event, so it outlasts the stream's MaxAge. If the limit of dead letters has been reached, the
 // key waits.
 //
-// Events that are queued behind the first event of their key are sent in one call, and each gets its own turn. If that
-// call is not answered, the attempt counts against its first event, and all the events are redelivered one by one.
+// Events that are queued behind the first event of their key are sent in one call, and each gets its own turn. If that call is
+// not answered, the attempt counts against its first event, and all the events are redelivered one by one.
 //
 // Each method reads the stream in 16 parts (partitions), each on one silo at a time. A part has up to 1,024 events, or
 // 8 MiB, in flight. In addition, about 500 keys of each part may fail or be slow, fewer if keys are long. Beyond that
@@ -114,6 +114,9 @@ package stream
 //   - behind: describes a queue or key that the window no longer waits for, because it fails or is slow.
 //   - spilled: describes a queue that keeps only some of its events in memory, and must read the others from the log again.
 //   - series: a batch of events of one key that are sent to the grain in one call.
+//   - progress: which events of a part were delivered. The ledger has it in two records. The plain record names no keys, and
+//     earlier releases read it too. The full record also has the keys that are behind, and the counts of attempts.
+//   - reader: the goroutine that reads a part or a topic from the log.
 //   - slot: a set of grain IDs that one silo serves at a time. Its fencing token increases when it moves to another silo.
 //   - turn: one execution of a method or a timer in a grain.
 //   - durable call: a call that a transaction stores, and that is made after the commit.

@@ -82,8 +82,8 @@ type event struct {
 	Age time.Duration `pb:"3,zigzag"`
 	// Unique reports whether the framework generated the ID.
 	Unique bool `pb:"4"`
-	// Values are the request values of the durable call. They are added only for Admit, and are never sent or stored in this
-	// field.
+	// Values are the request values of the durable call. They are added only for publishLaterMethod.Admit, and are never sent or
+	// stored in this field.
 	Values *wire.Values `pb:"15,put=.Append,get=wire.DecodeValues,type=wire.Values"`
 }
 
@@ -120,8 +120,8 @@ func (errDeadlineInDoubt) Unwrap() []error { return []error{wire.ErrUnknown, con
 // with it.
 const longestCallKey = "0123456789abcdef-0123456789abcdef"
 
-// publishLaterMethod is the durable call that Publish makes inside a transaction. Admit refuses a bad key, name or size before
-// the commit.
+// publishLaterMethod is the durable call that Publish makes inside a transaction. Its function Admit refuses a bad key, name or
+// size before the commit.
 var publishLaterMethod = wire.Method[event, struct{}]{
 	Number: 2, Name: "PublishLater", Traits: wire.Traits{Durable: true}, Args: eventCodec, Result: wire.EmptyCodec,
 	Admit: func(engine wire.Engine, topic wire.ID, e event) error {

@@ -23,8 +23,8 @@ import (
 const (
 	// flushInterval is how often the progress is written to the ledger, if it has changed.
 	flushInterval = 500 * time.Millisecond
-	// idleFlushInterval is how often the progress is written if only other parts had events. Then this part does not mistake the
-	// expiry of those events for a loss.
+	// idleFlushInterval is how often the progress is written if only other parts had events. The stored position then moves past
+	// those events, so their expiry is not mistaken for a loss in this part.
 	idleFlushInterval = 30 * time.Second
 	// maxRefills is how many queues of a part may read the log concurrently.
 	maxRefills = 8
@@ -475,8 +475,9 @@ type ledgerRecord struct {
 	replace func(context.Context, []byte) error // nil if the record has to be opened again
 }
 
-// flush periodically writes the progress to the plain and the full record, records[0] and records[1], and once more when ctx
-// ends. It stops early if another silo has taken over. upTo is how far the part had been read at the last write.
+// flush periodically writes the progress to its two ledger records, the plain one in records[0] and the full one in records[1]
+// (see the type progress), and once more when ctx ends. It stops early if another silo has taken over. upTo is how far the part
+// had been read at the last write.
 func (f *partDelivery) flush(ctx context.Context, records []ledgerRecord, upTo uint64) {
 	ticker := time.NewTicker(flushInterval)
 	defer ticker.Stop()

@@ -9,12 +9,12 @@ import (
 // This file encodes how far a part has been delivered. The tracker produces a progress value, partDelivery.flush writes it to the
 // ledger, and the part's next silo starts from it. Events that were delivered after the last write are redelivered.
 
-// progress describes which events of a part were delivered: all events up to upTo and the events in the set had, except for the
-// spans of the keys in the map behind.
+// progress describes which events of a part were delivered: all events up to upTo and the events whose positions are in the field
+// had, except for the ranges of positions that the field behind lists by key.
 //
-// The ledger stores it in two records. The full record has everything, and exists only while keys are behind or attempts have
-// failed. Silos of earlier releases know only the plain record, so its position stays before the first undelivered event of any
-// key that is behind. Each record is valid by itself, so they need not be written atomically.
+// The ledger stores it in two records. The full record has all of these fields, and exists only while keys are behind or attempts
+// have failed. Silos of earlier releases know only the other record, called the plain record, so its position stays before the
+// first undelivered event of any key that is behind. Each record is valid by itself, so they need not be written atomically.
 type progress struct {
 	upTo   uint64
 	had    map[uint64]bool // positions after upTo that were delivered
@@ -38,7 +38,7 @@ type progressRecord struct {
 	had    []uint64 `pb:"2,omitempty"` // delivered positions, as offsets from upTo
 	behind []row    `pb:"3,omitempty"` // key, after, last
 	tries  []row    `pb:"4,omitempty"` // position, count
-	// These two fields have highBit set, because release 0.2 treats every unknown field as an element of the list had. The time
+	// These two fields have highBit set, because release 0.2 treats every unknown field as an element of the field had. The time
 	// is in Unix nanoseconds.
 	newestAt   uint64 `pb:"5"`
 	newestTime uint64 `pb:"6"`

@@ -59,15 +59,16 @@ const orDeletedText = "or they were removed by a deletion that was too large to 
 //
 // A stream does not remember the keys of expired events. So f is called too if all of them belonged to other keys.
 //
-// Without OnExpired, a reader that begins at an expired position gets no error, because the last event of a quiet key
-// is often that old.
+// Without OnExpired, a reader that begins at an expired position gets no error, because the last event of a key that rarely gets
+// events is often that old.
 func (t Topic[E]) OnExpired(f func(ctx context.Context, upTo Position) error) Topic[E] {
 	t.onExpired = &f
 	return t
 }
 
 // reportsExpiry reports whether a mark is reported as ErrExpired to a reader without OnExpired. MarkExpiredBefore is not: the
-// last event of a quiet key is often older than all retained events, and a loop that restarts there would never make progress.
+// last event of a key that rarely gets events is often older than all retained events, and a loop that restarts there would never
+// make progress.
 func (t Topic[E]) reportsExpiry(m wire.EventMark) bool {
 	return m == wire.MarkExpired
 }

@@ -50,9 +50,9 @@ func (f *partDelivery) attempt(grainID wire.ID, q *keyQueue, e wire.Event) (_ wi
 	}
 
 	succeeded := int(series.Passed.Load())
-	// Adapt the length if the grain has stopped early, or has handled a series of the full length. A shorter series that was
-	// handled completely gives no information. series.Args excludes the first event, and succeeded excludes the last event that
-	// ran, so the two counts are equal if all events have run.
+	// Adapt the length if the grain has stopped early, or has handled a series of the full length. A series of less than
+	// q.seriesLen events that was handled completely gives no information. series.Args excludes the first event, and succeeded
+	// excludes the last event that ran, so the two counts are equal if all events have run.
 	if succeeded < len(series.Args) || succeeded == q.seriesLen {
 		q.seriesLen = min(2*succeeded+1, maxSeriesLen)
 	}

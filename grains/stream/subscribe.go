@@ -36,15 +36,15 @@ func (s *Subscription) Stop() { s.cancel() }
 //		return err
 //	}
 //
-// An event is retried until on returns nil, or has failed 16 times, which takes about seven minutes. Attempts of earlier
-// activations count, and the context of an attempt ends after 24 hours. After the last attempt the event becomes a dead letter,
-// and the next event follows. An event that cannot be decoded also becomes a dead letter. A retry of the dead letter reaches on
-// if the grain is subscribed at that time; see [Retried]. Until a later event has succeeded, a subscription that would begin with
-// that event skips it. To read earlier events again, stop the subscription, and subscribe from an earlier position. The silo logs
-// events that expire unread: see [Topic.OnExpired].
+// An event is retried until the function on returns nil, or has failed 16 times, which takes about seven minutes. Attempts of
+// earlier activations count, and the context of an attempt ends after 24 hours. After the last attempt the event becomes a dead
+// letter, and the next event follows. An event that cannot be decoded also becomes a dead letter. A retry of the dead letter
+// reaches the function on if the grain is subscribed at that time; see [Retried]. Until a later event has succeeded, a
+// subscription that would begin with that event skips it. To read earlier events again, stop the subscription, and subscribe from
+// an earlier position. The silo logs events that expire unread: see [Topic.OnExpired].
 //
-// From [Now], on gets all events that are published after Subscribe has returned. Subscribe asks the provider for its last
-// position then, and fails if the provider does not answer within 30 seconds.
+// From [Now], the function on gets all events that are published after Subscribe has returned. Subscribe asks the provider for
+// its last position then, and fails if the provider does not answer within 30 seconds.
 //
 // The subscription ends with the activation. It does not keep the grain in memory, nor reactivate it: see grains.KeepAlive. A
 // method with the directive //grain:subscribe is called whether or not its grain is in memory.

@@ -241,7 +241,8 @@ func (t *tracker) first(q *keyQueue) (e wire.Event, ok bool) {
 	return e, true
 }
 
-// pop removes the first event of a queue after it was delivered or given up, and reports whether the queue has more.
+// pop removes the first event of a queue after it was delivered or has become a dead letter, and reports whether the queue has
+// more.
 func (t *tracker) pop(q *keyQueue) (more bool) {
 	t.account(q, q.loaded[0], -1)
 	q.loaded[0] = wire.Event{}

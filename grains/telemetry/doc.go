@@ -8,11 +8,11 @@
 //
 // # Traces
 //
-// A call has a span where it is made, and a child span where it runs. Both are named by kind and method
-// ("wine.User/Purchase"). The trace context is propagated with the call in the W3C format (traceparent, tracestate). A
-// stream has a span for each batch ("wine.User/Orders next batch"). Attributes: rpc.system.name "martinelli",
-// rpc.method; grains.outcome as below; error.type, the class of the error; grains.in_block; and, if Config.Keys is set,
-// grains.key.
+// A call has a span where it is made, and a child span where it runs. Both are named by kind and method ("wine.User/Purchase").
+// The trace context is propagated with the call in the W3C format (traceparent, tracestate). A method that returns an iterator
+// has a span for each batch of its results ("wine.User/Orders next batch"). Attributes: rpc.system.name "martinelli", rpc.method;
+// grains.outcome as below; error.type, the class of the error; grains.in_block, whether the call is part of a transaction; and,
+// if Config.Keys is set, grains.key.
 //
 // # Metrics
 //

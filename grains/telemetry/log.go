@@ -15,7 +15,7 @@ import (
 
 // Log returns an interceptor, for incoming and outgoing calls, that logs calls. Calls that were refused, that were slow or whose
 // outcome is unknown are logged at Warn. Calls whose method returned an error are logged at Info. The logger gets the call's
-// context, from which handlers can add the trace.
+// context, from which a slog.Handler can add the trace.
 func Log(c Config) grains.Interceptor {
 	c = c.withDefaults()
 	return func(ctx context.Context, call grains.CallInfo, next func(context.Context) error) error {

@@ -49,7 +49,8 @@ func reportFailure[I any](instrument I, err error) I {
 type meters struct {
 	client, server metric.Float64Histogram
 	active         metric.Int64UpDownCounter
-	// sets caches the attributes of each seriesKey that has been seen: as many as there are methods, times outcomes.
+	// sets caches the attributes of each seriesKey that has been seen: as many as there are methods, multiplied by the number of
+	// outcomes.
 	sets sync.Map
 }
 

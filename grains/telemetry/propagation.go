@@ -12,7 +12,7 @@ import (
 // calls inject before an outgoing call, and extract before an incoming one. Each header of the trace travels as a
 // grains.Value.
 
-// carrier exposes the values of a request to a propagator, which writes and reads them.
+// carrier exposes the request values (grains.Value) in a context to an OpenTelemetry propagator, which writes and reads them.
 type carrier struct{ ctx context.Context }
 
 // header returns the request value that carries a header of the trace.

@@ -40,7 +40,7 @@ func (o *object[L, O]) Admit(op []byte, a *crdt.Admission) (prepared []byte, err
 		}
 	}
 
-	// A plain operation (see Plain) observes nothing, so there is nothing to check or prepare. It only needs a new dot.
+	// A plain operation (see object.Plain) observes nothing, so there is nothing to check or prepare. It only needs a new dot.
 	if set, ok := any(o.value).(dottedState); ok && o.Plain(op) {
 		a.Mints(set.Context())
 		return bytes.Clone(op), nil
@@ -59,7 +59,7 @@ func (r *typedOperations[L, D, O]) admitEncoded(state L, op []byte, a *crdt.Admi
 
 	r.admit(decodedOp, state, a)
 	if a.Stamps != nil {
-		a.Refused = nil // the state contains only some deltas of the variable, so the verdict is meaningless
+		a.Refused = nil // with Stamps, the state has only some deltas of the variable, so the verdict is meaningless
 	}
 
 	if a.Refused != nil || a.Handed && !a.Changed {
@@ -269,8 +269,9 @@ func admitMap(op mapOp, m *encodedMap, keyCodec wire.Codec[encoding], a *crdt.Ad
 	}
 
 	for _, u := range op.Update {
-		// The replica gives an update a timestamp above that of the record which the update names. An untrusted writer must not
-		// be able to choose a timestamp that way. The ledger itself bounds the timestamps of devices.
+		// The replica gives an update a timestamp above that of the record (the Set of a map with MergeFields) which the update
+		// names. An untrusted writer must not be able to choose a timestamp that way. The ledger itself bounds the timestamps of
+		// devices.
 		storedTimestamp := checkWrite(u.Key, u.Timestamp)
 		if a.Stranger && !a.Handed && u.Record.Timestamp > max(storedTimestamp, a.Now+int64(crdt.DefaultMaxDrift+time.Millisecond)) {
 			a.Refuse(crdt.Unseen, "the update names a record that is dated in the future, and is not known here: read it, and make the change again")

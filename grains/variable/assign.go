@@ -12,8 +12,9 @@ import (
 
 // SetHandle.Assign makes a set contain exactly the given elements. An ordinary caller reads the set and writes the difference. A
 // dataflow process calls Assign in each turn, and must not undo the additions and removals of other writers. So it compares the
-// elements with its record (wire.Recorder) of its own earlier output. In that record an element is either written or doubtful. It
-// is doubtful if its addition has begun or it is being retracted, so that a replica may or may not have it.
+// elements with its record (wire.Recorder) of the elements that it has assigned in earlier turns. In that record an element is
+// either written or doubtful. It is doubtful if its addition has begun or it is being retracted (removed because the process no
+// longer assigns it), so that a replica may or may not have it.
 //
 // A wire.OutputChange updates the record. Begun marks elements as doubtful before an addition, and Doubted does so before a
 // removal. Written marks them as written, after the addition. The record stores each element as encoded by the build that wrote

@@ -15,10 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Elements, Entries, Assigned and Amount tell a Config.Authorize hook or a rule what a write does. The silo puts the encoded
-// operation into the hook's context as a wire.Asked, and these functions decode it. The writer is untrusted, and an operation can
-// remove more elements than it names: through the dots that it has observed, or through the mask of another build (mask.go). So
-// these functions also read the variable, and report what the operation would really do.
+// The functions Elements, Entries, Assigned and Amount tell a Config.Authorize hook or a rule what a write does. The silo puts
+// the encoded operation into the hook's context as a wire.Asked, and these functions decode it. The writer is untrusted, and an
+// operation can remove more elements than it names: through the dots that it has observed, or through the mask of another build
+// (mask.go). So these functions also read the variable, and report what the operation would really do.
 //
 // The wire.Asked is the authorization request. It holds the variable and the operation (Op). Place.Peek reads the variable
 // without the writer's latest changes. Early means that the silo is calling the hook before Op has arrived, and Weigh fails if
@@ -297,8 +297,9 @@ func Assigned[V any](ctx context.Context) (value V, err error) {
 	return value, unexpectedWriteError("Assigned", "such a register", reflect.TypeOf((*V)(nil)).Elem())
 }
 
-// Amount returns what the write of a [Counter], a [GCounter] or a [BoundedCounter] adds. It is negative for Take. Pass it the
-// context of Config.Authorize. It fails for Give, and for amounts that do not fit into an int64.
+// Amount returns what the write of a [Counter], a [GCounter] or a [BoundedCounter] adds. It is negative for
+// [BoundedCounterHandle.Take]. Pass it the context of Config.Authorize. It fails for Give, and for amounts that do not fit into
+// an int64.
 func Amount(ctx context.Context) (int64, error) {
 	var added, subtracted uint64
 	request, l := writeToAuthorize(ctx)
@@ -318,7 +319,7 @@ func Amount(ctx context.Context) (int64, error) {
 			return 0, err
 		}
 
-		own := draft.Own(crdt.NewDraft().Actor) // a prepared operation also contains the transfers of rights that it has observed
+		own := draft.Own(crdt.NewDraft().Actor) // a prepared operation also contains the transfers of rights (see BoundedCounterHandle) that it has observed
 		added = own.Value()
 		subtracted = own.Spent()
 

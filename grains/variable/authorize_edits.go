@@ -30,14 +30,16 @@ type Edits[E any] struct {
 //
 // The following holds for a hook, and for rules.Insert and rules.Cut:
 //
-//   - A change may delete items that it inserts itself. The writer must then pass the Who of both rules, and no Which sees those
-//     items. The same holds for a writer's own insertion that has not reached the authorizing silo yet, if the change repeats it.
+//   - A change may delete items that it inserts itself. The writer must then pass the rules.Who function of both rules, and no
+//     rules.Which function sees those items. The same holds for a writer's own insertion that has not reached the authorizing
+//     silo yet, if the change repeats it.
 //   - A silo defers a change that inserts, removes or moves an element which its build cannot read.
-//   - Inspecting the removal of items that the same push has inserted costs a ledger entry.
-//   - To limit the size of a text, add the inserted length to its Size, and allow removals without a limit. Size counts
-//     characters, or ranges of ids if there are more of those. Each change of a device then costs a ledger entry.
+//   - Inspecting the removal of items that the same push has inserted costs an extra entry in the ledger's Raft log.
+//   - To limit the size of a text, add the inserted length to the Size of its state (crdt.Text), and allow removals without a
+//     limit. Size counts characters, or ranges of ids if there are more of those. Each change of a device then costs an extra
+//     entry in the ledger's Raft log.
 //
-// A client's transaction requires rules.Write.
+// To edit a text or a list in a transaction, a client needs rules.Write.
 func Edited[E any](ctx context.Context) (e Edits[E], err error) {
 	request, l := writeToAuthorize(ctx)
 	d, ok := draftEngineAs(l, nil)

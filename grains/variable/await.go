@@ -74,8 +74,8 @@ func AwaitAny(ctx context.Context, conditions ...Condition) (index int, err erro
 }
 
 // conditionOf returns the condition that predicate is true of the state. predicate must be monotone: once true, it stays true.
-// The condition watches the variable. In a session it then also reads the variable, because the session does not record the
-// changes that a watch receives.
+// The condition watches the variable. With a Session (WithSession) it then also reads the variable, because the session does not
+// record the changes that a watch receives.
 func conditionOf[L crdt.Lattice[L]](h base, predicate func(L) bool) Condition {
 	return Condition{func(ctx context.Context) error {
 		for met, err := range watch(ctx, h, nil, valueStep(predicate)) {
@@ -102,7 +102,7 @@ func conditionOf[L crdt.Lattice[L]](h base, predicate func(L) bool) Condition {
 }
 
 // Covers returns the condition that the state has grown to least or beyond, in the order of its lattice. For versioned state,
-// such as a crdt.MaxRegister or a crdt.LexPair, that means this version or a later one.
+// such as a crdt.MaxRegister or a crdt.LexPair, that means the version of least or a later one.
 func (h *Handle[L]) Covers(least L) Condition {
 	return coversCondition(h.base, reflect.TypeOf((*L)(nil)).Elem(), least)
 }

@@ -15,12 +15,13 @@ import (
 // [BoundedCounter] declares borrows and reclaims rights. A crdt.BoundedCounter inside another type does neither.
 //
 // A silo that is down keeps its rights. They can be reclaimed once its data directory has left the cluster: after a restore,
-// siloctl remove or Config.Forget. The first Take that needs them reclaims them. That requires a majority, and an answer from
-// every remaining silo, because any of them may know the last amounts that the removed silo took.
+// siloctl remove or the automatic removal after silo.Config.Forget. The first Take that needs them reclaims them. That requires a
+// majority, and an answer from every remaining silo, because any of them may know the last amounts that the removed silo took.
 //
 //   - The rights are reclaimed if the silo was drained or shut down gracefully, or belongs to the cluster from before a restore.
 //   - They are withheld if the silo was killed, lost or partitioned, because it may still be taking amounts. The error of Take
-//     and siloctl status name its store id. Make sure that the silo is not running, and run siloctl return-rights ID.
+//     and siloctl status name its store id, the id of its data directory. Make sure that the silo is not running, and run siloctl
+//     return-rights ID.
 //
 // While the rights of one silo are withheld, the rights of other silos are not reclaimed either, because that silo may have
 // borrowed them.
@@ -54,7 +55,7 @@ func newBounded() wire.LendingLattice {
 // moves rights between replicas.
 type boundedLattice struct{ *drafts[*crdt.BoundedCounter] }
 
-// inner returns the lattice that handles expect; see hostedLattice.
+// inner returns the wrapped lattice, whose type the methods of BoundedCounterHandle assert; see hostedLattice.
 func (l boundedLattice) inner() wire.Lattice { return l.drafts }
 
 // Spends implements wire.LendingLattice.

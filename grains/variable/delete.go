@@ -13,23 +13,25 @@ var ErrDeleted = wire.ErrDeleted
 // Delete deletes the variable of a key permanently: it reads as empty, and writes fail with [ErrDeleted]. Each silo keeps only a
 // hash of its name. Delete requires a majority of the silos, and can be retried after any error.
 //
-// p is a silo, a grain, or the caller of an action. Clients, devices and the turns of processes get grains.ErrDenied. Delete is
-// refused inside a transaction, and while a silo runs a release that cannot delete.
+// p is a silo, a grain, or the caller that an invariant or a trigger passes to its action, the function that it runs. Clients,
+// devices and the turns of processes get grains.ErrDenied. Delete is refused inside a transaction, and while a silo runs a
+// release that cannot delete.
 //
 // After the deletion:
 //
 //   - A read shows the empty value, also to a rule. A replica that is behind the ledger serves the old value until it has caught
 //     up, at any level. Writes that it accepts meanwhile are deleted too.
-//   - Watch and Await fail with ErrDeleted, as writes do. Writes of processes and moves are skipped, and those of actions fail.
+//   - Watch and Await fail with ErrDeleted, as writes do. Writes of processes and of moves (dataflow.Move) are skipped, and those
+//     of actions fail.
 //   - A device drops its copy at the next contact, and its reads then fail with ErrDeleted. Its pending changes are refused with
 //     that error, and so are their groups.
 //   - A view loses the variable's elements.
-//   - A dataflow.ForEach over the family retracts what it has assigned for the key, and ends.
+//   - A dataflow.ForEach over the family removes the elements that it has assigned to sets for the key, and ends.
 //   - An invariant, a trigger or a move over the family ends for the key, even if an action has not succeeded yet. An action that
 //     is in progress may read the empty value. The new variable of a move stays: delete it too.
 //   - An invariant that used the variable as its threshold finishes handling a threshold crossing that is already recorded, and
 //     detects no further crossings.
-//   - A process that assigns to it deletes it from its record of outputs, and continues.
+//   - A process that assigns to it deletes it from its record of the elements that it has assigned, and continues.
 //
 // The silos and backups keep the hash permanently, and one more hash for each process over the family, or two for a move. A hash
 // takes about 300 bytes of memory on every silo. Old files contain the name and the value until they are replaced, or until

@@ -50,8 +50,8 @@
 // a NaN, that build does not show the value. Nothing is lost, and siloctl get shows the reason.
 //
 // A writer stores each value in its own version and all earlier ones, and a build reads the latest version that it knows. A rule
-// sees only that version. So a silo defers a value of a later version if a rule or a hook inspects the write. If a rule checks
-// the values of a variable, a write is therefore handled as follows:
+// sees only that version. So if a rule or a hook (Config.Authorize) inspects the write, a silo defers a value whose version is
+// newer than its build knows. If a rule checks the values of a variable, a write is therefore handled as follows:
 //
 //   - If a new device writes through an old silo, the change waits until the silos are upgraded.
 //   - If the versions of the written value disagree, the change is rejected.
@@ -141,12 +141,12 @@
 //
 // # Untrusted writers
 //
-// A replica compares each write of a device or session with its state, so that one writer cannot make the writes of
+// A replica compares each write of a device or of a client's session with its state, so that one writer cannot make the writes of
 // others fail or vanish. A device finds its refused changes in Node.Refused.
 //
 //   - An amount of up to 2²⁴, about 16 million, is accepted if the counter has enough capacity left and its value stays within
 //     the type. It takes 200 billion other writes to use up that capacity.
-//   - A larger amount must leave a capacity of 2⁵⁷ for each of its bits. A counter accepts only a few amounts near 2⁵⁶ in two
+//   - An amount above 2²⁴ must leave a capacity of 2⁵⁷ for each of its bits. A counter accepts only a few amounts near 2⁵⁶ in two
 //     minutes. So it takes 100 million writes before an amount of a billion is rejected. No amount may be above 2⁵⁶.
 //   - A timestamp that is more than a second ahead is clamped to that bound.
 //   - A device's change that replaces a value to which a silo has given a future timestamp waits until that time, for up to an
@@ -236,7 +236,17 @@ package variable
 //
 // docs/glossary.md defines the general terms. This package also uses the following:
 //
-//   - A node is a silo, a device or a client. A friend is a device of another user that shares a variable.
+//   - A node is a silo, a device or a client. An edge node is the node of a device. A friend is a device of another user that
+//     shares a variable. A gateway is the part of a silo that serves devices.
+//   - A device's visible state is what its reads show: the state from the silos, with the device's pending changes applied.
+//   - A lattice is a CRDT, whose states merge by Join. "The lattice" of a variable is the wire.Lattice that wraps that CRDT.
+//   - A kind (wire.Kind) describes a declared variable or family to the nodes that use it.
+//   - A graph is a dataflow graph. A feed (flow.Feed) turns the deltas of a variable into changes of the graph's input.
+//   - A migration converts a value between versions of its type: see "Values" above.
+//   - A record of a map with MergeFields is the struct under one key, whose fields merge separately. It is unrelated to the own
+//     record.
+//   - A trial run decodes or applies an operation only to inspect it, and discards the result.
+//   - Functions whose names begin with put or take encode and decode a struct. They are generated, in format_gen.go.
 //   - A hook is the function Config.Authorize. Like a rule, it decides whether a client or a device may make a write.
 //   - A dot identifies one addition by an actor and a counter. A state's context (crdt.Context) contains all dots that the state
 //     has seen. A dot that is in the context but belongs to no element has been removed. So a removal lists the dots that it has

@@ -106,7 +106,8 @@ func typedOf(o wire.Object) any {
 }
 
 // maxStaleAttempts is the number of attempts that Mutate makes at a change that a device rejects with wire.ErrStale. Such a
-// change must be applied at the silos, but has observed changes of the device that were still in flight.
+// change cannot be made offline and must be applied at the silos, but has observed changes of the device that were still in
+// flight.
 const maxStaleAttempts = 3
 
 // withUntrackedRead returns the context for a write that reads its variable only to replace the current value. A process must not
@@ -273,8 +274,8 @@ func (d *drafter[L]) check(ctx context.Context, h base, draft L) error {
 	err := crdt.CheckDraft(draft, crdt.EmptyState(d.lattice.states))
 	var foreign *crdt.ForeignChange
 
-	// The draft contains a change under a replica's id. That is allowed in the first part of a crdt.LexPair, which each delta
-	// repeats in full, provided that the state already has the change. The state is read only in this case.
+	// The draft contains a change under a replica's id. That is allowed in the first component of a crdt.LexPair, which each
+	// delta repeats in full, provided that the state already has the change. The state is read only in this case.
 	if errors.As(err, &foreign) {
 		state, readErr := copyOf[L](ctx, h)
 		if readErr != nil {

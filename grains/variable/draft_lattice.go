@@ -38,14 +38,14 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 			})()
 
 			// crdt.Effect closes the gaps in the actor's dots with each change, unless it is told to leave them. Devices leave
-			// them. Replicas close them later, from the state (closeGaps). A ledger with silos of release 0.1 passes no past, and
-			// must produce the same deltas as those silos do.
+			// them. Replicas close them later, from the state (closeGaps). A ledger with silos of release 0.1 passes no
+			// wire.Past, and must produce the same deltas as those silos do.
 			if source.past == nil && source.naming == nil || actor.OnDevice() {
 				record.minter.LeaveGaps()
 			}
 
-			// Without exact, overflows are handled as in earlier releases, because a ledger's log must have the same result in
-			// all releases.
+			// Without source.exact, overflows of counters are handled as in earlier releases, because a ledger's log must have
+			// the same result in all releases.
 			if !source.exact {
 				record.minter.Replay()
 			}
@@ -159,7 +159,8 @@ func hasContent[L crdt.Lattice[L]](l L) bool {
 	return !l.IsEmpty()
 }
 
-// ownRecord is an actor's own record for a type with drafts: its minter, and its part of the state.
+// ownRecord is an actor's own record for a type with drafts: its minter, and the part of the state that it stores for itself,
+// such as its rows of counters (see crdt.Operation).
 type ownRecord[L crdt.Lattice[L]] struct {
 	minter crdt.Minter
 	part   L

@@ -13,9 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A TextEditor has two goroutines, which end with its context. The user's edits change the copy at once, and are queued in
-// batches. sendAll writes the batches one at a time, in order. follow watches the variable, and collects the deltas in
-// incoming until the user calls Pull. Either goroutine stops the editor when it fails.
+// A TextEditor has two goroutines, which end with its context. The user's edits change the editor's copy of the text at once, and
+// are queued in batches. sendAll writes the batches one at a time, in order. follow watches the variable, and collects the deltas
+// in incoming until the user calls Pull. Either goroutine stops the editor when it fails.
 //
 // Deltas only add to a state, so they cannot undo a change that the silos have refused. Instead, a device then reports a reset
 // (wire.Tail.Reset). follow responds by calling reload, which puts a whole state into incoming, and the next Pull replaces the
@@ -31,12 +31,13 @@ import (
 //
 // On a device, a change that is refused later is removed from the copy by a Pull, and the editor keeps working.
 //
-// A write fails permanently if it is denied or exceeds a limit that the node did not know, if the device is full, or if the
-// variable is deleted. The editor retries a write whose response is lost, and the write counts once. The editor also stops when
-// its context ends, so close it first.
+// A write fails permanently if it is denied or exceeds a limit that the node did not know, if the device has no capacity for more
+// changes, or if the variable is deleted. The editor retries a write whose response is lost, and the write counts once. The
+// editor also stops when its context ends, so close it first.
 //
-// Edits that accumulate are sent together, in changes of at most 16 KiB that fit MaxMessage. A device assumes a MaxMessage of 1
-// MiB until its first contact. A change is refused as a whole, so call Flush between two edits to keep them apart.
+// Edits that accumulate are sent together, in changes of at most 16 KiB that fit MaxMessage, the silos' limit on the size of a
+// message. A device assumes a MaxMessage of 1 MiB until its first contact. A change is refused as a whole, so call Flush between
+// two edits to keep them apart.
 //
 // A deletion, an Undo or a Redo that does not fit is sent as several changes, which rules check one by one. The changes that
 // delete depend on the changes that insert, so nothing is deleted if an insertion is refused.
@@ -109,7 +110,8 @@ func (e *TextEditor) Value() (text string) {
 	return text
 }
 
-// Read calls use with the copy, for cursors and slices. use must not change or keep it, nor call the editor.
+// Read calls use with the copy, for example to create a crdt.Cursor or to read a part of the text. use must not change or keep
+// it, nor call the editor.
 func (e *TextEditor) Read(use func(*crdt.Text)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -22,8 +22,9 @@ import (
 // encoding is an element, a key or a value as this build encodes it. Values that this build cannot distinguish have the same
 // encoding. If the writer's build has produced different bytes, the state keeps those too: see [crdt.Codec].
 //
-// The exception is a migrated value. Its encoding contains the earlier versions as its writer stored them, because a reverse
-// migration may return different bytes at each call. values.go explains what identifies such a value.
+// The exception is a migrated value. Its encoding contains the value in the earlier versions of its type too, as its writer
+// stored them, because a reverse migration may return different bytes at each call. values.go explains what identifies such a
+// value.
 type encoding string
 
 // bytes returns the encoding without copying it. That is safe because a Codec only reads the bytes.
@@ -198,7 +199,7 @@ type engine interface {
 	wire.Lattice
 	// declared returns the name of the type in package crdt, and the typed codecs: a wire.Codec, or an entryCodec.
 	declared() (name string, codecs any)
-	// trace implements the method trace of [MoveSource].
+	// trace implements MoveSource.trace (move.go).
 	trace(h base, dest wire.Object, delta []byte, report func(e encoding, weight int, timestamp int64)) error
 }
 
@@ -211,8 +212,8 @@ type collectionEngine interface {
 // declared implements engine.
 func (t *typedLattice[L, O]) declared() (name string, codecs any) { return t.name, t.codecs }
 
-// Codecs returns the typed codecs of a state that holds encodings, and otherwise nil. Package cluster/internal/front learns the
-// types from them.
+// Codecs returns the typed codecs of a state that holds encodings, and otherwise nil. Package cluster/internal/front, which
+// serves variables as JSON, learns the types from them.
 func (o *object[L, O]) Codecs() any { return o.lattice.codecs }
 
 // engineOf returns the engine of a handle's variable on this node, and its typed codecs. It fails with a *typeMismatchError

@@ -8,7 +8,8 @@ import (
 
 // Dataflow graphs read variables as collections. A flow.Feed turns the deltas of a variable into changes of that collection. The
 // functions that generated code calls, such as SetKind and SetKindBy, use sourceKind and sourceKindBy to create a wire.Kind with
-// the lattice, the graph's source node, and a constructor of feeds. Types that graphs cannot read use kindOf and kindBy (of.go).
+// the lattice, the graph's source node (the vertex that reads the variable), and a constructor of feeds. Types that graphs cannot
+// read use kindOf and kindBy (of.go).
 
 // sourceLattice is a lattice that graphs can read, with the constructors of its feeds: single for one variable, family for a
 // family.
@@ -42,7 +43,7 @@ func textKeyCodec(check func(string) error) wire.Codec[string] {
 }
 
 // sourceKind returns the kind of a variable that graphs read. elem encodes the elements as the feed does. The source node
-// contains no application function, so its fingerprint is 0.
+// contains no application function, so its fingerprint, the hash of such code that wire.BindNode takes, is 0.
 //
 //go:noinline
 func sourceKind[H flow.Collection[E], E any](v Var[H], elem wire.Codec[E], source sourceLattice) wire.Kind {

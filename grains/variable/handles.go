@@ -182,7 +182,7 @@ func (h *GSetHandle[E]) Contains(ctx context.Context, e E) (held bool, err error
 	return askContainsOne[*crdt.GSet[E]](ctx, h.base, e)
 }
 
-// ORMapHandle is a handle on an add-wins map of causal values. The values are dot stores of package crdt, which can be maps
+// ORMapHandle is a handle on an add-wins map of nested CRDTs. The values are dot stores (crdt.DotStore), which can be maps
 // themselves. As a source of graphs it is the collection of its keys.
 type ORMapHandle[K comparable, S crdt.DotStore[S]] struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded

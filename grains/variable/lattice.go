@@ -63,7 +63,8 @@ type typedLattice[L crdt.Lattice[L], O any] struct {
 	decodeAll func(deltas [][]byte) (L, error)
 }
 
-// origin describes where an operation comes from. past and naming are nil for an operation that a replica applies directly.
+// origin describes whether an operation comes from a transaction, from a device or from an ordinary caller. past and naming are
+// nil for an operation that a replica applies directly.
 type origin struct {
 	past   wire.Past    // set for an operation of a transaction
 	naming *crdt.Naming // set for an operation of a device
@@ -179,7 +180,7 @@ func (t *typedLattice[L, O]) With(state wire.Object, ops [][]byte) (wire.Object,
 	for _, op := range ops {
 		delta, newOwn, err := t.EffectAfter(crdt.BlockActor, own, op, trialPast{o, names.Next(op)})
 		if errors.As(err, new(*crdt.NoRights)) {
-			continue // own does not include the rights that transactions have; the ledger checks those at the commit
+			continue // own does not include the rights of transactions to a bounded counter; the ledger checks those at the commit
 		}
 
 		if err == nil && len(delta) > 0 {
@@ -197,7 +198,8 @@ func (t *typedLattice[L, O]) With(state wire.Object, ops [][]byte) (wire.Object,
 }
 
 // trialPast is the wire.Past of an operation during a trial run of its transaction before the commit. state is the variable with
-// the transaction's earlier operations applied, and change is the operation's name within the transaction.
+// the transaction's earlier operations applied, and change is the number that identifies the operation within the transaction
+// (wire.ChangeNames).
 type trialPast struct {
 	state  wire.Object
 	change uint64

@@ -96,7 +96,7 @@ type listHandle[L anyList[L, E], E any] struct {
 	Handle[L]
 }
 
-// listEngine is the part of a list's engine that works without typed states.
+// listEngine is the part of a list's engine that works on encodings, without the Go type of the elements.
 type listEngine interface {
 	append(ctx context.Context, h base, elements []encoding) error
 	watchEdits(ctx context.Context, h base, cursor *Cursor) iter.Seq2[[]crdt.ListChange[encoding], error]

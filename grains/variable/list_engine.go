@@ -49,8 +49,8 @@ type listDrafter[L anyList[L, encoding]] struct {
 }
 
 // newLattice creates the list's lattice, and connects d to it. toTyped and toStored convert a state to the handle's type and
-// back. The lattice answers only askListEnd, and no question that contains a position, because the replica's build may show
-// different elements than the caller's.
+// back. The lattice answers only askListEnd, and no question that contains an index into the list, because the replica's build
+// may show different elements than the caller's.
 func (d *listDrafter[L]) newLattice(states wire.Codec[L], values *wire.VariableValues,
 	toTyped func(crdt.AnyList) any, toStored func(crdt.AnyList) L) *drafts[L] {
 	l := newSequence(states)

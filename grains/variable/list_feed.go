@@ -6,8 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A list decodes an element again when it is removed, and its feed must then report the same bytes as before. A migration may
-// return different bytes at each call. So the feed of a migrated type caches the values that it has migrated.
+// A list decodes an element again when it is removed, and its feed (feed.go) must then report the same bytes as for the
+// insertion. A migration, which converts an element from an older version of its type, may return different bytes at each call.
+// So the feed of a type with migrations caches the values that it has migrated.
 
 // listSource is asSource for a list.
 func listSource[L crdt.Lattice[L]](l wire.Lattice, elem *elementType, elements func(wire.Codec[encoding]) flow.Elements[L, encoding]) sourceLattice {
@@ -30,7 +31,7 @@ func listSource[L crdt.Lattice[L]](l wire.Lattice, elem *elementType, elements f
 	}
 }
 
-// fullFeed is what the feeds of package flow implement.
+// fullFeed combines the interfaces that the feeds of package flow implement, so that migratingFeed has all their methods.
 type fullFeed interface {
 	flow.HashedFeed
 	flow.ReplacingFeed
@@ -80,8 +81,8 @@ func (f *migratingFeed) Replace(key string, state []byte) ([]byte, error) {
 	return f.fullFeed.Replace(key, state)
 }
 
-// prune evicts the values that no list contains any more. It takes a snapshot, which decodes all remaining values. The limit
-// grows with the size of the snapshot, so the amortized cost per migrated byte is constant.
+// prune evicts the values that no list contains any more. It calls the feed's Snapshot, which decodes all remaining values. The
+// limit grows with the size of the snapshot, so the amortized cost per migrated byte is constant.
 func (f *migratingFeed) prune() {
 	if f.size <= f.limit {
 		return

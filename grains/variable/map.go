@@ -82,7 +82,8 @@ type mapEngine interface {
 // would be compiled again for each type of map.
 const mapType = "RegisterMap"
 
-// Set writes v under k. With [MergeFields] it creates a new record, to which updates of the old one do not apply.
+// Set writes v under k. With [MergeFields] it creates a new record (a struct whose fields merge separately), to which updates of
+// the key's previous record do not apply.
 func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
 	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
@@ -107,7 +108,8 @@ func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
 // clock is later.
 //
 // The read and the write are atomic only under txn.Validate. Otherwise two increments of a field may count as one. On a device,
-// a refusal shows the record as the device has it, with the refused fields, and Redo writes those fields to that record.
+// an edge.Refusal shows the record as the device has it, with the refused fields, and its method Redo writes those fields to that
+// record.
 //
 // Fields of the record that only another build has are kept. But a nested struct is written whole, so changing it drops its
 // unknown fields, unless it embeds grains.Unknown.
@@ -119,9 +121,9 @@ func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
 // they refuse only the Set, the accepted updates have no record to apply to. Redo of the refused Set then restores the record
 // with those updates.
 //
-// Separate updates can add up to a record that is larger than MaxMessage. Such a record cannot be sent to a node that has no
-// copy of the map. So clients, and silos that are not replicas, cannot call Get or Update for it. Replicas and devices still
-// can. Patch and updates by HTTP work everywhere, and can shorten the record.
+// Separate updates can add up to a record that is larger than MaxMessage, the limit on the size of a message. Such a record
+// cannot be sent to a node that has no copy of the map. So clients, and silos that are not replicas, cannot call Get or Update
+// for it. Replicas and devices still can. Patch and updates by HTTP work everywhere, and can shorten the record.
 func (h *MapHandle[K, V]) Update(ctx context.Context, k K, change func(v *V)) error {
 	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
 	if err != nil {

@@ -70,7 +70,8 @@ func newMapLattice(codecs any, elemType, valueType *elementType, states wire.Cod
 			ops: ops, deltas: deltas, effect: effectWithActor(mapOp.EffectAs),
 			admit: func(op mapOp, m *encodedMap, a *crdt.Admission) { admitMap(op, m, key, a) },
 			prepare: func(m *encodedMap, op mapOp, now int64) mapOp {
-				// Drop the entry that carries the mask, and add a removal for each other live key that matches under that mask.
+				// Drop the entry that carries the mask, and add a removal for each other key that has a value and matches under
+				// that mask.
 				set, removed := keysOf(op)
 				removed, mask := splitMask(removed)
 				part := m.Encoded(key, value, elemType.searchKeys(mask, slices.Concat(set, removed))...)
@@ -154,7 +155,7 @@ func mapAnswers(elemType *elementType, values wire.Codec[encoding]) answerFunc[*
 		part := m.Encoded(elemType.codec, values, elemType.searchKeys(mask, wanted)...)
 		keys := elemType.matcher(mask, liveKeys(part), wanted)(wanted[0])
 		if len(keys) > 1 {
-			return nil, errUnknownQuestion // the reader's own copy of the map determines which of them is visible
+			return nil, errUnknownQuestion // the reader's own copy of the map determines which of the matching keys is visible
 		}
 
 		for _, k := range keys {

@@ -7,7 +7,8 @@ import (
 	"reflect"
 )
 
-// Field is a field of type T in the records of type V, for [MapHandle.Patch].
+// Field is a field of type T in the records of type V, which are the values of a [Map] with [MergeFields]. It is for
+// [MapHandle.Patch].
 type Field[V, T any] struct {
 	name string
 	pick func(*V) *T
@@ -61,9 +62,10 @@ var errNoField = errors.New("an assignment names no field: make it with variable
 // one field, the one with the later timestamp wins, and in transactions the one that commits later. Zero values are written like
 // any other. If a field is given twice, its last value counts.
 //
-// Patch requires [MergeFields]. It reads the identity of the record, but not its value, and returns [ErrNoRecord] if k has
-// none. Outside a transaction, that read may miss a recent Set, unless both use a session or overlapping levels. The patch then
-// fails with ErrNoRecord, or goes to the replaced record and has no effect.
+// Patch requires [MergeFields]. It reads the id of the record (crdt.RecordID), but not its value, and returns [ErrNoRecord] if k
+// has none. Outside a transaction, that read may miss a recent Set, unless both use a [Session], or levels that add up to more
+// than the number of replicas (see [Level]). The patch then fails with ErrNoRecord, or goes to the replaced record and has no
+// effect.
 //
 // Everything else is as for Update: where it works, how it merges, and how devices handle a refusal. Rules and hooks see all given
 // fields as changed, so rules.Update must allow each of them.

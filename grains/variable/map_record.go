@@ -11,11 +11,13 @@ import (
 )
 
 // This file has the caller's and the replica's side of askRecord, the read that begins an update of a map with MergeFields. A
-// record may be larger than a message. So the answer has only its id and the fields that the reader requires.
+// record, the struct under one key, may be larger than a message. So the answer has only its id and the fields that the reader
+// requires.
 
 // readRecord is a record as an update has read it.
 type readRecord struct {
-	// key is encoded as the writer of the Set encoded it. That writer's build may know different fields of the key.
+	// key is encoded as it was in the MapHandle.Set that created the record. That writer's build may know different fields of the
+	// key.
 	key   string
 	id    crdt.RecordID
 	value encoding
@@ -89,7 +91,7 @@ func (l *mapLattice) recordsByKeys(ctx context.Context, h base, keys []encoding,
 	return append(first, second...), err
 }
 
-// recordsByFields reads each half of the fields separately. The ids are those of the second read.
+// recordsByFields reads each half of the fields separately. The record ids in the result come from the read of the second half.
 func (l *mapLattice) recordsByFields(ctx context.Context, h base, keys []encoding, fields []uint32) ([]readRecord, error) {
 	first, err := l.records(ctx, h, keys, onlyFields(fields[:len(fields)/2]))
 	if err != nil {

@@ -5,14 +5,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file displays and redoes the changes of a map with MergeFields that the silos have refused. Package cluster/device calls
-// it with the operation as it was originally prepared, and with the state that the device has now.
+// This file lets a device display and redo (edge.Refusal) its changes of a map with MergeFields that the silos have refused. In
+// this file, a Set is a write of a whole record (MapHandle.Set), and an update writes some of its fields. Package cluster/device
+// calls it with the operation as it was originally prepared, and with the state that the device has now.
 
 // mergingLattice is the lattice of a map with MergeFields. It is a separate type, so that plain maps do not link this file.
 type mergingLattice struct{ *mapLattice }
 
-// AsSets returns an operation in which each update has become a Set of the updated record. An update alone would show nothing.
-// If the state has no record, the other fields are zero.
+// AsSets returns an operation in which each update has become a Set of the updated record. The refused operation is displayed on
+// its own, and an update without its record would show nothing. If the state has no record, the other fields are zero.
 func (l mergingLattice) AsSets(state wire.Object, refused []byte) []byte {
 	op, err := l.ops.Decode(refused)
 	if err != nil {
@@ -34,7 +35,8 @@ func (l mergingLattice) AsSets(state wire.Object, refused []byte) []byte {
 }
 
 // Redone returns the operation that redoes a refused operation. An update names the record that the state shows. A Set
-// incorporates the updates that were accepted without it, because it will create a new record, to which they do not apply.
+// incorporates the updates that the silos accepted although they refused the Set, because it will create a new record, to which
+// they do not apply.
 func (l mergingLattice) Redone(state wire.Object, refused []byte) []byte {
 	op, err := l.ops.Decode(refused)
 	if err != nil {
@@ -52,8 +54,8 @@ func (l mergingLattice) Redone(state wire.Object, refused []byte) []byte {
 		singleSet.Set = op.Set[i : i+1]
 		singleSet.Remove = nil
 
-		// The ledger may have moved the updates to before the Set's timestamp. An early timestamp keeps them, and the id stays
-		// the same.
+		// The ledger may have lowered the timestamps of the updates to below that of the Set. So the Set gets the earliest
+		// timestamp here (Latest: 1), which lets the updates apply. The hash in the record's id stays the same.
 		record := singleSet.EffectAs(0, &crdt.Naming{Latest: 1})
 		op.Set[i].Value = withUpdates(record, l.entries(state, set.Key), set.Key)
 	}

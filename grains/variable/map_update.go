@@ -13,8 +13,9 @@ import (
 )
 
 // This is what MergeFields adds to the engine of a Map; crdt.NewMergingMap has the lattice. An update takes two steps. record
-// reads the id of the Set that has created the record, and as much of the value as is needed (map_record.go). update or patch
-// then sends the fields with that id, so the replica that gets the write need not have the record.
+// reads the id of the MapHandle.Set that has created the record (crdt.RecordID), and as much of the value as is needed
+// (map_record.go). update or patch then sends the fields with that id, so the replica that gets the write need not have the
+// record.
 
 // ErrNoRecord is the error of [MapHandle.Update] and [MapHandle.Patch] for a key that has no value.
 var ErrNoRecord = errors.New("the key has no record to update: create one with Set")
@@ -39,8 +40,8 @@ func (l *mapLattice) merges() bool { return l.fieldNames != nil }
 // RecordFields returns the sorted names of the fields that updates can write, for package rules. It is nil without MergeFields.
 func (l *mapLattice) RecordFields() []string { return slices.Sorted(maps.Values(l.fieldNames)) }
 
-// update writes the fields in which the value changed differs from r. It compares only the fields of this build, so it leaves
-// those of other builds alone, even if the caller has dropped a grains.Unknown.
+// update writes the fields in which the new value, changed, differs from the record r. It compares only the fields of this build,
+// so it leaves those of other builds alone, even if the caller has dropped a grains.Unknown.
 func (l *mapLattice) update(ctx context.Context, h base, r readRecord, changed encoding) error {
 	known := slices.Collect(maps.Keys(l.fieldNames))
 	before := crdt.PickFields(r.value.bytes(), known)
@@ -98,9 +99,9 @@ func (l *mapLattice) writeFields(ctx context.Context, h base, r readRecord, fiel
 	return sendOperation(ctx, h, l.values, l.ops.Append(nil, op))
 }
 
-// BeginUpdates performs the read of [MapHandle.Update] for package cluster/internal/front, which has no Go types. For each
-// encoded key it returns an update without fields, and the encoded value with only the given fields. Both are zero if the key has
-// no record.
+// BeginUpdates performs the read of [MapHandle.Update] for package cluster/internal/front, which serves variables as JSON and
+// does not know their Go types. For each encoded key it returns an update without fields, and the encoded value with only the
+// given fields. Both are zero if the key has no record.
 func (l *mapLattice) BeginUpdates(ctx context.Context, e wire.Engine, id wire.ID, keys []string,
 	fields []uint32) (updates []crdt.RegisterMapUpdate[string], values []string, err error) {
 	decoded := make([]encoding, len(keys))

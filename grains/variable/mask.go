@@ -16,8 +16,8 @@ import (
 //
 // A build shows elements as one if they differ only in fields that it lacks. Its Remove and Contains must apply to all of them,
 // even at a replica of another build. So these calls carry the caller's mask, which lists the fields that its build knows. The
-// element's bytes alone would be ambiguous. A Remove of {tax} by a build that lacks the second field must remove {tax 31}. The
-// same bytes from a build that has the field must not.
+// element's bytes alone would be ambiguous. Suppose that a set stores the two-field element {"tax", 31}. A Remove of {"tax"} by a
+// build that lacks the second field must remove it. The same bytes from a build that has the field must not.
 //
 // A mask is a protobuf message with the numbers of the known fields. The value of a nested struct is its own mask. The value of
 // any other field is a number that grows with the width of its integers. If the field maskField is present, the struct also keeps

@@ -15,9 +15,9 @@ import (
 // makes the writes.
 //
 // Each delta is one numbered step. The move records its deltas, and after a restart passes them to Load. That rebuilds the copy
-// and the target's counts, and writes nothing. A source reports weights, and not just elements, because an element of a set can
-// have several dots. The Carrier sums the weights, and tells the target whether each affected element was present before and is
-// present now.
+// and the target's counts of converted elements, and writes nothing. A source reports each element with a weight, +1 for an
+// addition and -1 for a removal, because an element of a set can have several dots. The Carrier sums the weights, and tells the
+// target whether each affected element was present before and is present now.
 
 // MoveSource is the handle of a variable that dataflow.Move can read: a Set, RWSet, GSet, Map, ORMap, Register, Counter or
 // GCounter. E is its element type, as in dataflow graphs.

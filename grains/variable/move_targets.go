@@ -17,8 +17,8 @@ import (
 // An elementChange holds the converted value, the timestamp of the old variable's write, and a change: +1 if the element was
 // added, -1 if it was removed, and 0 if it was written again. Sets and counters get differences, which must be written exactly
 // once. Maps and registers get writes with fixed timestamps, which may be repeated. Such a timestamp is sent negated, which tells
-// the replica to keep it instead of using its clock (chooseTimestamp). After a restart the move replays its steps without
-// writing, to rebuild the receivers' counts.
+// the replica to keep it instead of using its clock (chooseTimestamp). After a restart the move replays its steps, one for each
+// delta, without writing, to rebuild the receivers' counts.
 
 // MoveTarget is the handle of a variable that dataflow.Move can write: a Set, RWSet, Map, Register, Counter or GCounter. E is its
 // element type, as in dataflow graphs.
@@ -138,7 +138,7 @@ type timedReceiver struct {
 
 // candidates holds the values that elements of the source convert to under one key. Usually there is only one.
 type candidates struct {
-	counts    map[encoding]candidate // by the identity of the value
+	counts    map[encoding]candidate // by encoding.identity of the value
 	value     encoding               // the value that was last written
 	timestamp int64                  // the timestamp of that write
 }
@@ -225,7 +225,7 @@ func (r *timedReceiver) accumulate(changes []elementChange, write bool) func(con
 }
 
 // accumulate counts an added or removed value, and reports whether the key has to be written. If the written value was removed,
-// any other candidate replaces it. Among several candidates, an older write does not replace a newer one.
+// any other candidate replaces it. Among several candidates, a write with an older timestamp does not replace the written value.
 func (c *candidates) accumulate(v encoding, change int, timestamp int64) bool {
 	id := v.identity()
 	c.counts[id] = candidate{v, c.counts[id].count + change}

@@ -18,10 +18,10 @@ import (
 //	})
 //
 // A change is made on this node, on a copy of the state. The result is a draft (package crdt): a delta without a replica id. It
-// is sent to a replica, which puts its own id and time into it. So a lattice whose deltas carry dots, rows or timestamps must be
-// a [crdt.Operation]. All types of package crdt are, and so are generated structs. Any other lattice can be a variable too, if
-// its deltas need no identity. But it cannot be part of another lattice, nor be changed in a transaction: see [crdt.NoEffect] and
-// [NotInBlock].
+// is sent to a replica, which puts its own id and time into it. So a lattice whose deltas carry dots, rows of a counter or
+// timestamps must be a [crdt.Operation]. All types of package crdt are, and so are generated structs. Any other lattice can be a
+// variable too, if its deltas need no identity. But it cannot be part of another lattice, nor be changed in a transaction: see
+// [crdt.NoEffect] and [NotInBlock].
 //
 // Make deltas only with the minter, replica id and time of the draft, which Mutate provides. Any other delta is refused with a
 // *crdt.ForeignChange, and so is a state in place of a delta.
@@ -80,11 +80,11 @@ func (h *Handle[L]) Read(ctx context.Context, use func(L)) error {
 // that take a time. The replica that applies the delta puts its own id and time in their place. If the lattice is not a
 // [crdt.Operation], the minter panics when it is used, and as.Actor is 0, which is not a valid replica id.
 //
-// The copy does not show how many rights the replica has to a bounded counter. as.Actor may take the whole value in the copy, and
-// Mutate returns a *crdt.NoRights if the replica has less.
+// The copy does not show how much of a bounded counter the replica may take (its rights). as.Actor may take the whole value in
+// the copy, and Mutate returns a *crdt.NoRights if the replica has less.
 //
-// Mutate needs a copy of the state, which comes over the network if this node is not a replica. See Join for deltas
-// that need no state. On an edge node, change may be called again if it requires the silos.
+// Mutate needs a copy of the state, which comes over the network if this node is not a replica. See Join for deltas that need no
+// state. On an edge node, change may be called again if its delta cannot be applied offline, and has to go to the silos.
 func (h *Handle[L]) Mutate(ctx context.Context, change func(l L, as *crdt.Minter) (delta L, err error)) error {
 	return mutateDraft(ctx, h.base, reflect.TypeOf((*L)(nil)).Elem(), boxedChange(change))
 }

@@ -23,14 +23,14 @@ import (
 //		err = shown.AddOnce(ctx, &once, 1)
 //	}
 //
-// The replica that may have applied the change has its id on disk, and retries go to that replica. While that silo is down they
-// fail with grains.ErrUnknown. An hour after the first attempt they fail with [ErrTooLate]. After a *crdt.NoRights nothing was
-// taken, and no earlier attempt will take anything.
+// The replica that may have applied the change has the change's id on disk, and retries go to that replica. While that silo is
+// down they fail with grains.ErrUnknown. An hour after the first attempt they fail with [ErrTooLate]. After a *crdt.NoRights
+// nothing was taken, and no earlier attempt will take anything.
 //
 // For a [Global] variable the region's ledger stores the id, and expires it by the clock of its leader. If that clock jumps
 // ahead, or the next leader's clock is ahead, by more than 15 minutes, a retry may count again.
 //
-// A Once does not outlive its process.
+// A Once does not outlive its operating system process.
 //
 // No other replica accepts a retry. It cannot know whether the first replica has counted the change, and correcting a double
 // count later could undo a threshold that was already reached.
@@ -46,8 +46,9 @@ type Once struct {
 // applied.
 var ErrTooLate = errors.New("the first try is more than an hour ago, and a repetition could count twice")
 
-// These markers are carried in a write's id and in an error's text, so they pass through silos of earlier releases, which do not
-// log refusals. Package host has the same constants.
+// These two strings are carried in a write's id and in an error's text, so they pass through silos of earlier releases, which do
+// not log refusals. A refusal here is a *crdt.NoRights of a bounded counter, and to log it is to store it on disk. The variable
+// engine, package host, has the same constants.
 const (
 	// renewableIDPrefix begins an id. It signals that the caller switches to a new id after a refusal that the replica has
 	// logged.

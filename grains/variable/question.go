@@ -41,7 +41,8 @@ type inquiry struct {
 	question  question `pb:"1"`
 	arguments [][]byte `pb:"2,counted"`
 	mask      string   `pb:"3,max=maxMask"` // the fields that the caller's build knows: see mask.go
-	// With partial, askRecord requires only these fields of each record. Older replicas send all.
+	// With partial, askRecord requires only the fields of each record that are listed in fields. Replicas of earlier releases
+	// send all fields.
 	partial bool     `pb:"4"`
 	fields  []uint32 `pb:"5,limit=maxAskedFields"`
 }

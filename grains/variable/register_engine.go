@@ -73,8 +73,8 @@ func registerOps[V any](value wire.Codec[V]) wire.Codec[crdt.RegisterOp[V]] {
 }
 
 // chooseTimestamp returns the timestamp for a write that arrived with the timestamp requested. An ordinary write gets the
-// timestamp prepared, which the replica has chosen. A move sends the time of the original write, negated. That time is kept, but
-// clamped to at most crdt.DefaultMaxDrift ahead of now.
+// timestamp prepared, which the replica has chosen. A move (dataflow.Move) sends the time of the original write, negated. That
+// time is kept, but clamped to at most crdt.DefaultMaxDrift ahead of now.
 func chooseTimestamp(requested, prepared, now int64) int64 {
 	if requested >= 0 {
 		return prepared

@@ -7,9 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// The leader of the ledger gives all last-writer-wins writes of a transaction one timestamp, if the variables are global: see
-// cluster/silo/internal/stamps. This file does that for the operations of registers and maps. Drafts need no code here, because
-// crdt.Stamps changes them.
+// The leader of the ledger gives all last-writer-wins writes of a transaction one timestamp, if the variables are shared between
+// regions (Global): see cluster/silo/internal/stamps. This file does that for the operations of registers and maps. Drafts need
+// no code here, because crdt.Stamps changes them.
 //
 // Restamp takes the prepared operations of one transaction on one variable, in their order, and replaces them in the slice.
 // Only the last write to each register or key gets the new timestamp. The earlier writes keep their timestamps, which must be
@@ -30,8 +30,9 @@ func (l *registerLattice) Restamp(ops [][]byte, timestamp int64) error {
 
 // Restamp gives the new timestamp to the last Set or removal of each key, and to the updates that follow it.
 //
-// The id of a record depends on the timestamp of its Set. An update of a record that the transaction has created still finds the
-// record, because the ledger applies an update to any Set that is later than the Set which the update names.
+// In a map with MergeFields, the id of a record depends on the timestamp of the Set that has created it. An update of a record
+// that the transaction has created still finds the record, because the ledger applies an update to any Set whose timestamp is
+// later than that of the Set which the update names.
 func (l *mapLattice) Restamp(ops [][]byte, newTimestamp int64) error {
 	decoded := make([]mapOp, len(ops))
 	for i, op := range ops {

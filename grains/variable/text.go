@@ -27,10 +27,10 @@ import (
 //
 //   - Mutate, and so each edit of a field of a struct.
 //   - Set, and the methods that end in Func.
-//   - Other changes of lists, and a handle's cursors, on a node without a replica or a copy.
+//   - Other changes of lists, and a handle's cursors, on a node that is neither a replica nor a device that holds the variable.
 //   - Further edits of the same variable in one transaction or group.
 //   - A removal or a move that rules.Cut or [Edited] inspects, in a group or on a silo without a replica.
-//   - A refusal, and each signed state of a variable that is shared with friends (devices of other users).
+//   - Handling a refused change, and each state that is signed for friends (devices of other users that share the variable).
 //   - The first read, and a client's first insertion, after a node has loaded the variable.
 //
 // A transaction that edits a text runs again if another transaction or a device has changed the text meanwhile, as under
@@ -40,7 +40,8 @@ import (
 //
 // Each insertion is attached to a neighbouring character. If the silos refuse a change of a device, they also refuse the changes
 // that are attached to it or delete a part of it. Value at the edge.Refusal returns what the change has inserted, in the order in
-// which a rule sees it. In a struct, call Inserted on the field. Redo puts the characters back, and never duplicates them.
+// which a rule sees it. In a struct, call Inserted on the field. The refusal's method Redo puts the characters back, and never
+// duplicates them.
 //
 // A change is also refused if it is attached to one of these:
 //

@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The values of maps, registers and lists may have floats and migrations, and this file checks a write for both. A write
-// with a NaN is refused, at the caller and again at the replica if the writer is not trusted. A migrated value is stored in
-// its writer's version and all earlier ones, but a rule sees only one of them. So checkValueVersions makes sure that a
-// writer cannot hide something else in the other versions.
+// The values of maps, registers and lists may have floats and migrations (conversions between versions of their type), and this
+// file checks a write for both. A write with a NaN is refused, at the caller and again at the replica if the writer is not
+// trusted. A migrated value is stored in its writer's version and all earlier ones, but a rule sees only one of them. So
+// checkValueVersions makes sure that a writer cannot hide something else in the other versions.
 //
 // The versions follow each other in the stored bytes, the oldest first. wire.VersionOf returns the newest version, and wire.UpTo
 // cuts off the versions after a given one. A wire.VariableValues works without the Go type: Of lists the values that an operation
@@ -25,8 +25,8 @@ import (
 // (wire.Newest), and code that counts values converts each of them only once.
 
 // valueCodec returns the codec with which a variable reads and writes its values. In a type without migrations, a grains.Unknown
-// would keep the later versions of a value and write them again, although no rule of this build can check them. So the codec cuts
-// them off.
+// would keep the versions of a value after the first, and write them again, although no rule of this build can check them. So the
+// codec cuts them off.
 //
 //go:noinline
 func valueCodec[V any](codec wire.Codec[V]) (c wire.Codec[V]) {
@@ -174,7 +174,7 @@ func checkValueVersions(request *wire.Asked) error {
 
 	values := kind.Variable().Values
 	for _, v := range values.Of(request.Op) {
-		if err := checkVersions(values, []byte(v), schema.Parts[0].Version()); err != nil { // the first part describes the values
+		if err := checkVersions(values, []byte(v), schema.Parts[0].Version()); err != nil { // Parts[0] of the schema describes the values
 			return err
 		}
 	}
@@ -183,8 +183,8 @@ func checkValueVersions(request *wire.Asked) error {
 }
 
 // checkVersions is checkValueVersions for one value, in a build whose version is buildVersion. A rule sees only the newest
-// version that the build knows. So a write with a later version has to wait for an upgrade. Each earlier version must equal the
-// result of this build's reverse migration of the value that the rule sees.
+// version that the build knows. So a write with a version above buildVersion has to wait for an upgrade. Each earlier version
+// must equal the result of this build's reverse migration of the value that the rule sees.
 func checkVersions(values *wire.VariableValues, stored []byte, buildVersion uint32) error {
 	version := wire.VersionOf(stored)
 	if version > buildVersion {

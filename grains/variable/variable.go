@@ -12,8 +12,9 @@ import (
 )
 
 // This file has what all types of variables share. A declaration is a Var or a Family: a name, options, and a function that
-// creates handles. Each handle embeds a base, which is the engine of a place and the variable's id. A handle has no state and no
-// lattice. For each call it looks up the lattice that its node was started with, and fails if that lattice is of another type.
+// creates handles. Each handle embeds a base, which is the wire.Engine of a place and the variable's id. A handle has no state
+// and no lattice. For each call it looks up the lattice that its node was started with, and fails if that lattice is of another
+// type.
 
 // Place is anything that holds variables: a client, a silo, a grain, the turn of a process.
 type Place = wire.Place
@@ -47,7 +48,8 @@ func Replicas(n int) Option { return Option{replicas: max(n, 1)} }
 //     it in another, needs a session too. Otherwise a third region may show a removal before the addition.
 //   - Devices only read the variable, and write it through grains. A mesh refuses it.
 //   - A bounded counter cannot be global, nor can a lattice that transactions refuse ([NotInBlock]).
-//   - No invariant or trigger may watch the variable, and no process, bind or move may write it: each region would run those.
+//   - No invariant or trigger may watch the variable, and no process, dataflow.Bind or dataflow.Move may write it: each region
+//     would run those.
 //
 // Only a new variable can be global, and it stays so. To drop it, stop writing it, replace its declaration by a
 // //grain:dropped comment in all regions, and run siloctl drop-global. That deletes its data, and its name cannot be used again.
@@ -61,7 +63,8 @@ var MergeFields = Option{mergeFields: true}
 // Split divides a family by key into n parts for graphs, at most 64. Each part, and each Map, FlatMap and Filter of it, is an
 // operator of its own, and its silo follows only the keys of that part. Split has no effect on a single variable.
 //
-// The first operator of any other kind gathers the parts. A later build may choose another n.
+// The first operator of any other kind reads all parts, and so joins them into one collection again. A later build may choose
+// another n.
 func Split(n int) Option { return Option{parts: min(max(n, 1), 64)} }
 
 // mergeOptions merges the options of a declaration. A later one overrides an earlier one of the same kind.
@@ -170,9 +173,9 @@ func By[K comparable, H any](v Var[H]) Family[K, H] {
 func (f Family[K, H]) At(p Place, k K) H { return f.bind(p, wire.NewID(f.Name, f.keys.Text(k))) }
 
 // Keys yields the keys of the variables that hold anything (a set with an element, a counter that is not 0, a register that was
-// set), in the order of their texts. Before it yields the first key, it asks all silos that may have such variables, in parallel.
-// An error ends the sequence. In a transaction the keys reflect its own writes, at the cost of one read per changed key. They are
-// never a part of its conflict check.
+// set), sorted by the text form of the keys. Before it yields the first key, it asks all silos that may have such variables, in
+// parallel. An error ends the sequence. In a transaction the keys reflect its own writes, at the cost of one read per changed
+// key. They are never a part of its conflict check.
 func (f Family[K, H]) Keys(ctx context.Context, p Place) iter.Seq2[K, error] {
 	return allKeys(ctx, p, f.Name, f.keys)
 }

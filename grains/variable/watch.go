@@ -14,9 +14,9 @@ import (
 )
 
 // This is the loop behind every Watch, Await and TextEditor. It runs on the caller's goroutine, and keeps a copy of the variable
-// in the Cursor. nextDelta makes a read with a wire.Tail, which waits at the replica for the novelties after the cursor's
-// position. If the replica does not know that position, it sends the whole state. A step function (watch_handles.go) joins the novelty
-// or the state into the copy, and computes what to yield.
+// in the Cursor. nextDelta makes a read with a wire.Tail, which waits at the replica for the novelties (the new parts of its
+// deltas) after the cursor's position. If the replica does not know that position, it sends the whole state. A step function
+// (watch_handles.go) joins the novelty or the state into the copy, and computes what to yield.
 //
 // In a wire.Tail, Trail identifies one list of recent changes at a replica, and is 0 before the first read. Number is the
 // position in that list. A read advances both, and leaves the changes in Novelties, which nextDelta returns one by one. Joining a
@@ -35,8 +35,8 @@ import (
 //
 // On an edge node, Watch follows the node's visible state. That state is rolled back if the silos refuse a change.
 //
-// Transactions and processes cannot watch. In a grain's method that returns an iterator, other calls of the grain run while Watch
-// waits.
+// Transactions and dataflow processes cannot watch. In a grain's method that returns an iterator, other calls of the grain run
+// while Watch waits.
 type Cursor struct {
 	variable wire.ID
 	tail     wire.Tail
@@ -44,7 +44,7 @@ type Cursor struct {
 	encoded  []byte      // the copy after UnmarshalBinary, until its type is known
 }
 
-// MarshalBinary encodes the cursor for another process. It contains the variable's state.
+// MarshalBinary encodes the cursor for another operating system process. It contains the variable's state.
 //
 //pb:message Cursor Cursor 1=variable.Kind 2=variable.Key 3=tail.Trail 4=tail.Number 5=encoded,copy
 func (c *Cursor) MarshalBinary() ([]byte, error) {

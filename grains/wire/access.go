@@ -1,7 +1,8 @@
 package wire
 
-// Access is a call or a write that a client or a device requests, as rules and hooks see it; see grains.Call. For a write,
-// Variable is set. If Grain is set without a Method, the client changes that grain in a transaction of its own.
+// Access is a call or a write that a client or a device requests, as rules and authorization hooks see it; see grains.Call. For a
+// write, Variable is set. If Grain is set without a Method, the client changes that grain in a transaction that the client itself
+// has begun.
 type Access struct {
 	Principal string
 	Grain     ID

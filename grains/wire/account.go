@@ -5,12 +5,14 @@ import (
 	"fmt"
 )
 
-// AccountDeleter is implemented by the engines of silos, grains and actions.
+// AccountDeleter deletes the account of a principal. It is implemented by the engines of silos, of grains, and of the actions of
+// triggers and invariants.
 type AccountDeleter interface {
 	DeleteAccount(ctx context.Context, principal string) error
 }
 
-// DeleteAccount is grains.DeleteAccount. It is refused unless e is an AccountDeleter, and inside a transaction. e may be nil.
+// DeleteAccount implements grains.DeleteAccount. It is refused unless e is an AccountDeleter, and inside a transaction. e may be
+// nil.
 func DeleteAccount(ctx context.Context, e Engine, principal string) error {
 	deleter, ok := e.(AccountDeleter)
 	switch {

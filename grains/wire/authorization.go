@@ -12,13 +12,14 @@ import (
 // endpoints fill in the request, and cluster/internal/guard evaluates the rules and hooks. Packages rules and grains find the
 // Asked in their context with AskedOf, and decode the operation or the arguments only if the application asks for them.
 //
-// One request may be checked several times. A gateway may check it before the body has arrived (Early), so that it need not
-// receive a body that it would refuse anyway. The complete request is first checked with reads at the nearest replicas. Those
-// replicas may lag, and a device discards a refused change permanently. So if a refusal is based on such a read (Doubt), the
-// request is checked again with fresh reads.
+// One request may be checked several times. A gateway, the part of a silo that serves clients and devices, may check it before
+// the body has arrived (Early), so that it need not receive a body that it would refuse anyway. The complete request is first
+// checked with reads at the nearest replicas. Those replicas may lag, and a device discards a refused change permanently. So if a
+// refusal is based on such a read (Doubt), the request is checked again with fresh reads.
 
 // Asked is an authorization request. It is the context of a hook or a rule, and describes the request to be authorized. It holds
-// the data that Access and Reading omit so that programs can compare them with ==. Its contents are decoded only on demand.
+// the details that the types Access and Reading omit, because programs must be able to compare those two with ==. Its contents
+// are decoded only on demand.
 type Asked struct {
 	context.Context
 	Origin Origin

@@ -6,8 +6,8 @@ import (
 )
 
 // This file lets a grain's method wait without blocking its grain. Receive and AwaitNext find the host in the turn's context, and
-// release the turn until the wait is over. If the method returns an iterator, its source (stream_source.go) is notified before and after
-// the wait, so that the reader gets the elements that have been yielded so far.
+// release the turn until the wait is over. If the method returns an iterator, its source (the grain's side of the iterator, in
+// stream_source.go) is notified before and after the wait, so that the reader gets the elements that have been yielded so far.
 
 // Waiter is the host's side of a wait inside a turn. A turn's context has one under WaiterKey.
 type Waiter interface {

@@ -139,7 +139,8 @@ type noDeadlineContext struct{ context.Context }
 
 func (noDeadlineContext) Deadline() (time.Time, bool) { return time.Time{}, false }
 
-// These prefixes of CallError.Detail say why a call did not run. Silos of earlier releases report that in no other way.
+// These prefixes of CallError.Detail say why a call did not run. Callers match the text, because silos of earlier releases report
+// the reason in no other way.
 const (
 	activatingPrefix = "activating "
 	// NoTurn is the prefix that a host writes when a call has waited too long for its turn.
@@ -155,8 +156,9 @@ func Unactivated(err error) bool { return refusedWith(err, activatingPrefix) }
 const OutageTime = 5 * time.Minute
 
 // Interrupted reports whether a method returned err because a grain that it called lost its silo, or because no replica had
-// applied its [Cause] in time. If the error is inconclusive, it calls lostSilo. For a transaction the callee is zero, because its
-// error does not say which grain it was waiting for.
+// applied its [Cause] in time. If err does not settle that, Interrupted calls lostSilo, which reports whether the called grain
+// has lost its silo. For the error of a transaction the callee is zero, because that error does not say which grain the
+// transaction was waiting for.
 func Interrupted(err error, lostSilo func(callee ID) bool) bool {
 	call, _ := errors.AsType[*CallError](err)
 	_, inDoubt := errors.AsType[*InDoubt](err)
@@ -167,7 +169,7 @@ func Interrupted(err error, lostSilo func(callee ID) bool) bool {
 		return (inDoubt || errors.Is(err, ErrAborted)) && lostSilo(ID{})
 	case !call.PassedOn || errors.Is(err, ErrNoSuchKind):
 		return false
-	case call.Ended == nil && errors.Is(call, ErrUnknown): // the connection broke, or the called turn was fenced
+	case call.Ended == nil && errors.Is(call, ErrUnknown): // the connection broke, or the callee's silo lost the right to run the turn (ErrFenced)
 		return true
 	}
 

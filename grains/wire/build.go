@@ -51,8 +51,9 @@ func (e *BuildError) Operator() *OperatorError {
 
 type buildKey struct{}
 
-// WithBuild returns a context in which a silo's Engine.Follow returns the view of another build. That copy of the view holds the
-// encodings of the elements, as strings, and lasts until ctx ends.
+// WithBuild returns a context in which a silo's Engine.Follow returns the view as the build b computes it, which may differ from
+// the silo's own build. The silo's local copy of that view holds the encodings of the elements, as strings, and lasts until ctx
+// ends.
 func WithBuild(ctx context.Context, b Build) context.Context {
 	return context.WithValue(ctx, buildKey{}, b)
 }

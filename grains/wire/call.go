@@ -144,7 +144,8 @@ type Method[A, R any] struct {
 	Limits Limits
 	// Ordered is set, together with Traits.OneWay, for //grain:ordered. See IsOrdered.
 	Ordered bool
-	// Admit may refuse a call of a durable method. The silo that is about to store the call invokes it.
+	// Admit validates a call of a durable method, and returns an error to refuse it. The silo that is about to store the call
+	// invokes it.
 	Admit func(e Engine, to ID, a A) error
 }
 

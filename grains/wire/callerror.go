@@ -17,7 +17,7 @@ type CallError struct {
 	To     ID
 	Method string
 	Cause  error
-	// Call identifies the call for txn.Outcome, if its outcome is unknown and it came from outside the cluster.
+	// Call identifies the call for txn.Outcome, if its outcome is unknown and the call came from outside the cluster.
 	Call BlockID
 	// Detail says what happened.
 	Detail string
@@ -30,7 +30,7 @@ type CallError struct {
 }
 
 // advice tells a caller what it can do about a call whose outcome is unknown. Nodes recognize an encoded CallError by its text,
-// so the encoded text uses sentAdvice in all releases.
+// so the encoded text keeps the wording of sentAdvice in all releases.
 const (
 	advice     = ". If the method changes data only in transactions, ask txn.Outcome what became of call %v, or repeat it with txn.Retry"
 	sentAdvice = ". Ask txn.Outcome what became of call %v, or repeat it with txn.Retry"

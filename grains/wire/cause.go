@@ -8,9 +8,10 @@ import (
 // Cause represents the transaction that has caused some background work. It is sent in the Values of each call that the work
 // makes, and replicas of variables serve those calls only once they have applied that transaction.
 //
-// A Cause is a position of ledger 0, which orders all transactions that write variables. Any position after the commit will do,
-// so each attempt takes a new one, and none is ever stored. If the silo that starts the attempt knows no such position, the Cause
-// is unknown at first. The first use of a variable then asks the ledger's leader, so work that uses no variables pays nothing.
+// A Cause is a position in the log of ledger 0, the ledger that orders all transactions that write variables. Any position after
+// the commit will do, so each attempt takes a new one, and none is ever stored. If the silo that starts the attempt knows no such
+// position, the Cause is unknown at first. The first use of a variable then asks the ledger's leader, so work that uses no
+// variables pays nothing.
 type Cause struct{ position atomic.Uint64 }
 
 // Position returns the position, or 0 while it is unknown.

@@ -6,10 +6,11 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// ChangeNames assigns names to the operations of a transaction on one variable, so that an operation can refer to the earlier
-// operations that it has observed. A position would not work as a name: grains that the transaction calls concurrently see
-// different operations, and none of them knows their order in the log. So a name is a hash of the operation's bytes and of the
-// number of equal operations before it. The zero value is ready for use.
+// ChangeNames assigns names (numeric identifiers) to the operations of a transaction on one variable, so that an operation can
+// refer to the earlier operations that it has observed. The operation's index within the transaction would not work as a name:
+// grains that the transaction calls concurrently see different operations, and none of them knows their order in the ledger's
+// log. So a name is a hash of the operation's bytes and of the number of equal operations before it. The zero value is ready for
+// use.
 type ChangeNames struct{ countByHash map[uint64]uint64 }
 
 // Next returns the name of the transaction's next operation, which is a nonzero multiple of [crdt.BlockDots].

@@ -3,8 +3,9 @@ package wire
 import "errors"
 
 // This file has the checks and rewrites that a silo applies to a call from a client or a device, before the call runs. Closed
-// refuses the framework's methods that only silos may call. The two Renamed methods replace the names by which duplicate requests
-// are recognized, such as the id of a published event. Package gateway passes a function that scopes those names to the sender.
+// refuses the framework's methods that only silos may call. The two Renamed methods replace the idempotency keys ("names" here)
+// by which duplicate requests are recognized, such as the id of a published event. Package gateway passes a function that scopes
+// those names to the sender.
 
 var (
 	errBringsEvents = errors.New("only silos bring events to grains: publish the event")
@@ -41,8 +42,8 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 
 	c, err := decodeReminderChange(args)
 
-	// The called method is remind, so c.Method is the method that it schedules, stores or clears. At a sealed kind, a client may
-	// only store durable calls.
+	// The called method is remind, so c.Method is the method that it schedules, stores or clears. At a sealed kind (see
+	// KindOptions.Sealed), a client may only store durable calls.
 	storesDurableCall := c.Post && !c.clear && c.Method != 0
 	s := c.Schedule
 	switch {

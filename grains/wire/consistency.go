@@ -39,13 +39,13 @@ type Consistency struct {
 	Once    *Once    // applies to one write
 	Tail    *Tail    // applies to one read
 	Raw     *RawRead // applies to one read
-	// Followed means that a read must show every change that watchers on this silo have been notified of. A process sets it,
-	// because such a change is the reason why the process runs.
+	// Followed means that a read must show every change that the variable's watchers on this silo have been notified of. A
+	// process sets it, because such a change is the reason why the process runs.
 	Followed bool
 	// Validated means that a read is part of the conflict check of its transaction.
 	Validated bool
-	// Derived means that a process, a bind or a move makes the write. Every region runs its own instances of those, so they must
-	// not write global variables.
+	// Derived means that the write comes from a process other than an invariant or a trigger, such as dataflow.Bind or
+	// dataflow.Move. Every region runs its own instances of those, so they must not write global variables.
 	Derived bool
 	// Process is set for one read or write that a process makes on a silo.
 	Process *ProcessAccess
@@ -53,7 +53,8 @@ type Consistency struct {
 
 // ProcessAccess describes one read or write of a process.
 type ProcessAccess struct {
-	// Kind, Slot and Token are the grant under which the silo runs the process. Replicas refuse a write with an outdated token.
+	// Kind, Slot and Token prove the silo's right to run the process: they are the name of the process, its slot, and the fencing
+	// token under which the silo serves that slot. Replicas refuse a write with an outdated token.
 	Kind  string
 	Slot  int
 	Token uint64
@@ -61,8 +62,9 @@ type ProcessAccess struct {
 	// replicas that are down.
 	CatchUp Level
 
-	// Replica is set for a variable that the job writes. It names a silo that has the job's last write, and is then replaced by
-	// the silo that served this request. Any other replica first catches up at the level CatchUpElsewhere.
+	// Replica is set for a variable that the process writes. It names a silo that has the last write of the process, and the
+	// engine then replaces it by the silo that served this request. Any other replica first catches up at the level
+	// CatchUpElsewhere.
 	Replica          *string
 	CatchUpElsewhere Level
 }
@@ -95,7 +97,8 @@ type Once struct {
 }
 
 // Tail turns a read into a long poll for the next changes of a variable. The read ends after a few seconds if there is no change.
-// If the replica does not know the position, the state is read as usual. Either way the engine advances the position.
+// If the replica does not know the reader's position (Trail and Number), the state is read as usual. Either way the engine
+// advances the position.
 type Tail struct {
 	Trail, Number uint64   // the position: the id of a replica's list of recent changes, and an offset in that list
 	Novelties     [][]byte // set by the engine: the new parts of the deltas since the position
@@ -116,8 +119,8 @@ type RawRead struct {
 	Withheld int
 }
 
-// LendingLattice is a Lattice whose replicas hold rights, as those of a bounded counter do. An operation may consume rights, and
-// replicas can transfer rights to each other.
+// LendingLattice is a Lattice whose replicas hold rights, as those of a bounded counter do. A right is the permission to spend
+// one unit without asking other replicas. An operation may consume rights, and replicas can transfer rights to each other.
 type LendingLattice interface {
 	Lattice
 	// Spends reports whether an operation consumes rights.

@@ -1,9 +1,9 @@
 package wire
 
-// DeactivationReason is grains.DeactivationReason.
+// DeactivationReason says why an activation ends. Applications know it as grains.DeactivationReason.
 type DeactivationReason string
 
-// The reasons for which the hooks of a grain are called. Package grains documents them.
+// The reasons for which a grain's lifecycle methods HandOver and OnDeactivate are called. Package grains documents them.
 const (
 	DeactivatedIdle           DeactivationReason = "idle"
 	DeactivatedMemoryPressure DeactivationReason = "memory pressure"

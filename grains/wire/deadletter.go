@@ -7,10 +7,12 @@ import (
 	"time"
 )
 
-// Letter is a dead letter: background work that was given up, with everything that is needed to retry it.
+// Letter is a dead letter: background work that has run out of attempts (was "given up"), with everything that is needed to retry
+// it.
 type Letter struct {
 	Source string // FromStream, FromCall or FromTick
-	// Name distinguishes it from all other work of its source, grain and method. It is the same if the work is given up again.
+	// Name distinguishes the work from all other work with the same Source, Grain and Method. It stays the same if the work runs
+	// out of attempts again.
 	Name   string
 	Grain  ID
 	Method string // the method's name, for display
@@ -21,7 +23,7 @@ type Letter struct {
 	Values  *Values
 	Timeout time.Duration // the timeout of a retry, if the method declares none
 
-	Stream   string // set for an event
+	Stream   string // the stream's name; set only for an event, as is Position
 	Position uint64
 	Due      time.Time // when the event was published, the call made, or the tick due
 	Tries    int
@@ -38,7 +40,8 @@ const (
 // ErrNoRoom means that a dead letter was not stored, because there are too many.
 var ErrNoRoom = errors.New("there is no room for another dead letter: retry or drop some with siloctl dead-letters")
 
-// Deliver calls h with the dead letter's arguments. If h returns false, the grain's build lacks the subscribed method.
+// Deliver retries the work: it calls the method h of the dead letter's grain with the stored arguments. If that method has a bool
+// result and returns false, the grain's build lacks the method that subscribed to the event, and Deliver returns an error.
 func (l *Letter) Deliver(ctx context.Context, e Engine, h Handler) error {
 	call := &encodedCall{h: h, args: l.Args}
 	if err := e.Call(WithValues(ctx, l.Values), l.Grain, call); err != nil {

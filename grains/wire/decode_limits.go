@@ -14,7 +14,7 @@ import (
 
 // WeighCall returns an error if the arguments of a call would take too much memory when decoded. That includes the arguments of a
 // durable call or a reminder that the call sets, and an event or a saga's data inside them. The error is an ErrTooLarge, or the
-// error of the scale's Reserve. k is the kind of a grain.
+// error of s.Reserve. k is the kind of a grain, and s is the memory limit.
 func WeighCall(k Kind, method uint32, args []byte, s meter.Scale) error {
 	m := k.grain.Method(method)
 	if IsAboutReminders(m) {

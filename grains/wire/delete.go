@@ -9,10 +9,12 @@ import (
 // ErrDeleted means that a variable was deleted. Its text is sent to devices as the reason for a refusal, so it must not change.
 var ErrDeleted = errors.New("the variable was deleted, and stays deleted. Use another key")
 
-// VariableDeleter is implemented by the engines of silos, grains and actions.
+// VariableDeleter deletes variables permanently. It is implemented by the engines of silos, of grains, and of the actions of
+// triggers and invariants.
 type VariableDeleter interface {
 	DeleteVariable(ctx context.Context, variable ID) error
-	// KeysToDelete returns the keys of all variables that have the prefix and have been written.
+	// KeysToDelete returns the keys of all variables of the family prefix.Kind() that begin with prefix.Key() and have been
+	// written.
 	KeysToDelete(ctx context.Context, prefix ID) ([]string, error)
 }
 

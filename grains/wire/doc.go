@@ -72,11 +72,12 @@
 //
 // The [glossary] defines the common terms. This package also uses these:
 //
-//   - A dot identifies one addition by an actor (a replica, the ledger or a device) and that actor's sequence number. A global
-//     variable is shared by regions, which are linked clusters.
+//   - An actor is an author of changes to a variable: a replica, the ledger or a device. It is not a grain. A dot identifies one
+//     addition by an actor and that actor's sequence number. A global variable is shared by regions, which are linked clusters.
 //
-//   - Invariants and triggers are processes that run an action. A move is a process that carries the changes of an old
-//     variable over to a new one.
+//   - Invariants and triggers are processes that run an action, which is a function of the application. A move (dataflow.Move) is
+//     a process that carries the changes of an old variable over to a new one. A bind (dataflow.Bind) is a process that writes
+//     the output of a view to a set.
 //
 //   - grainc is the code generator. A stub is the type that it generates to call a grain.
 //
@@ -87,12 +88,25 @@
 //
 //   - A kind ([Kind]) is one declaration that can be hosted, such as a grain interface or a variable.
 //
-//   - A locked number is the number of a method, a field or an error in grainc's lock file. It survives a rename.
+//   - The lock file is where grainc records the numbers of a package's methods, fields and errors. A locked number is a number in
+//     that file. It survives a rename.
+//
+//   - Location transparency is a setting in the lock file ([Interface.Transparent]). With it, a call to a grain on the caller's
+//     own silo behaves like a call to another silo.
+//
+//   - Background work consists of the calls that silos make by themselves, such as reminder ticks, durable calls and event
+//     deliveries. To give such work up is to stop retrying it, which makes it a dead letter.
+//
+//   - A worker is a grain with //grain:worker, which each silo runs locally. A sealed kind ([KindOptions.Sealed]) is a kind of
+//     the framework's own grains, such as those of sagas and streams.
+//
+//   - An erasure permanently removes the stored data of a key.
 //
 //   - A lattice ([Lattice]) is the type of a variable. An operation is an encoded change. Preparing it adds what its writer
 //     has observed, and its effect is a delta. Novelty is the part of a delta that was new to a replica.
 //
-//   - A stream is a method that returns an iterator, except in events.go and subscription.go, which are about published events.
+//   - A stream is a method that returns an iterator, in the files stream*.go and in [StreamMethod]. Where a comment is about
+//     events, subscribers or kinds, as in events.go and subscription.go, it is a stream of published events, as in the glossary.
 //
 //   - A post ([Post]) is a durable call. It is stored together with the reminders of a grain. A tick is one firing of a reminder
 //     or a timer.
@@ -109,7 +123,10 @@
 //   - A [Slot] or [Cell] is a field of transactional state, and not a slot of the key space. A draft is the uncommitted value
 //     that an open transaction has given it.
 //
-//   - A hook is Config.Authorize or Config.AuthorizeRead of a silo.
+//   - A hook is Config.Authorize or Config.AuthorizeRead of a silo. The hooks of a grain are something else: its lifecycle
+//     methods, such as OnActivate and OnDeactivate.
+//
+//   - Package faults lets tests inject bugs. If faults.Is reports true, the code omits a safeguard on purpose.
 //
 //   - A session is the connection of a client or a device through Silo.Edges or Silo.API. The type [Session] is a session token.
 //

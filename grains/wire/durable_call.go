@@ -26,11 +26,11 @@ var errTooManyDurableCalls = fmt.Errorf("%d calls of durable methods wait at one
 
 var errDurableCallTooLarge = fmt.Errorf("%w to be stored: keep large things in a grain, and pass their key: %w", ErrTooLarge, ErrNotExecuted)
 
-// reservedScheduleBytes is the capacity that durable calls leave free for the schedules of their grain.
+// reservedScheduleBytes is the capacity that durable calls leave free for the scheduled reminders of their grain.
 const reservedScheduleBytes = 16 << 10
 
-// Admit returns an error if a grain whose reminders are all cannot store r as well. Together they may take up maxBytes. For a
-// durable call it also calls the method's own Admit.
+// Admit returns an error if a grain cannot store r in addition to its existing reminders, the receiver. Together they may take up
+// maxBytes. For a durable call it also calls Method.Admit of the called method.
 func (all Reminders) Admit(e Engine, grain ID, r Reminder, maxBytes int) error {
 	if r.Post {
 		maxBytes -= reservedScheduleBytes

@@ -16,8 +16,9 @@ import (
 // RefType.Bind therefore gives a received reference the stub of its own kind wherever it can: if the receiver's package knows
 // the kind, or its node hosts it. Such a reference is like one from GetBusiness.
 //
-// Any other receiver gets Account's stub on an embeddedEngine. Its calls use Account's encodings, and a method number that is
-// derived from Account's. The grain's silo finds Account's handler under that number. A silo that lacks it refuses the call.
+// Any other receiver of the reference gets Account's stub on an embeddedEngine. Its calls use Account's encodings, and a method
+// number that is derived from Account's. The grain's silo finds Account's handler under that number. A silo that lacks it refuses
+// the call.
 
 // embeddedMethods is the first of the derived method numbers. The numbers of the framework's own methods are below it.
 const embeddedMethods = 1 << 30
@@ -132,7 +133,8 @@ func (e embeddedEngine) Call(ctx context.Context, to ID, inv Invocation) error {
 		return e.Engine.Call(ctx, to, inv)
 	}
 
-	// The node would have given the reference its own stub if the kind allowed the call.
+	// A node that hosts the grain's kind would have given the reference the stub of that kind, if the kind embedded this
+	// interface.
 	info := inv.Method().Info()
 	if info.Of == nil || hostsKindOf(e.Engine, to) {
 		return notEmbedded(to, info)

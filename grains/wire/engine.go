@@ -115,7 +115,8 @@ type Closure struct {
 	Restore func(resultCodec any, b []byte) error
 	// ReadOnly means that the transaction must not change anything, and that all its reads of variables are validated.
 	ReadOnly bool
-	// Plan lists the grain of each call that the transaction will make. It is nil if the transaction has not declared them.
+	// Plan (see txn.Planned) lists the grain of each call that the transaction will make. It is nil if the transaction has not
+	// declared them.
 	Plan []ID
 	// Reminders is set for a transaction of the framework that uses only the reminders of its own grain. The method that caused
 	// it has not begun a transaction itself, and so does not expect other turns to run in the meantime.

@@ -76,8 +76,8 @@ func (t *ErrorTable) withoutTransparency() *ErrorTable {
 	return &ErrorTable{Package: t.Package, Errors: t.Errors}
 }
 
-// appendMarks appends the fields that this file defines. chain has the parts of err. Only what errors.Is and errors.As find in
-// err is sent, so a wrapper can hide a part.
+// appendMarks appends the fields that this file defines. chain has the parts of err, which are err itself and the errors that it
+// wraps. Only what errors.Is and errors.As find in err is sent, so a wrapper can hide a part.
 func appendMarks(b []byte, err error, chain []error, t *ErrorTable) []byte {
 	for _, mark := range marksOf(err, chain, t) {
 		b = appendMessage(b, errMark, putErrorMark(nil, &mark))

@@ -57,8 +57,8 @@ var (
 		"save it before or after the block, or use a txn.State")
 	// ErrAborted means that the transaction had no effect, so a retry is safe.
 	ErrAborted = errors.New("the atomic block was aborted")
-	// ErrClientGone means that the ledger no longer remembers the transaction's id, or the client number in that id. The
-	// coordinator that had the number gets a new one.
+	// ErrClientGone means that the ledger no longer remembers the transaction's id, or the client number in that id
+	// (BlockID.Client). The coordinator that had the number, which is the node that runs the transaction, gets a new one.
 	ErrClientGone = errors.New("the coordinator's client number has ended")
 	// ErrUnbound means that a state field was used in a struct that no silo created.
 	ErrUnbound = errors.New("the grain was not made by a silo. Get a reference from the generated Get function; in tests, " +
@@ -274,7 +274,7 @@ func MethodError(err error, t *ErrorTable) error { return errorForCaller(err, t,
 func errorForCaller(err error, t *ErrorTable, f fate) error {
 	_ = err.Error() // it may panic for a nil pointer, and must do so while that still counts as the method's panic
 
-	// errors.Is might never return on an error with too many parts, so local callers get the flat form too.
+	// errors.Is might never return on an error that wraps too many others, so local callers also get it flattened (errortree.go).
 	if t.convertsLocalErrors() || hasTooManyParts(err) {
 		return DecodeError(appendError(nil, err, t, f), t)
 	}

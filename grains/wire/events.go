@@ -31,7 +31,7 @@ type Event struct {
 	Unique bool
 	// Mark is zero for an event. Otherwise the element is not an event, but a marker that describes the positions up to Position.
 	Mark EventMark
-	// OrDeleted is set on an expiry mark if the log cannot tell whether the events expired or were deleted.
+	// OrDeleted is set on MarkExpired and MarkExpiredBefore if the log cannot tell whether the events expired or were deleted.
 	OrDeleted bool
 	// Values are the publisher's request values, as Values.ForEvent returns them, or nil. They never leave the silos. A log that
 	// stores bytes uses EncodeEventValues and DecodeEventValues.
@@ -86,7 +86,7 @@ type EventLog interface {
 	Close(ctx context.Context) error
 }
 
-// EventChecker is implemented by an EventLog that knows its size limits, and that supports marks.
+// EventChecker is implemented by an EventLog that knows its size limits, and that supports marks (see EventMark).
 type EventChecker interface {
 	// Check returns an ErrTooLarge if Append would. It does not block.
 	Check(stream string, e Event) error
@@ -137,8 +137,9 @@ type EventSite struct {
 	// Zones returns the zones of the silos that have one, by store id, and the preferred zone for leaders, or "". A nil function
 	// means that there are no zones.
 	Zones func() (byStore map[string]string, leaderZone string)
-	// Upgraded reports whether every silo of the cluster runs a release in which events have names per key, and servers know
-	// their cluster. Both results are false while the silo starts, and true once it serves. A nil function counts as true.
+	// Upgraded reports whether no silo of the cluster runs a release with the older layout of events. In the newer layout, the
+	// ids that deduplicate events are scoped to their key, and the provider's servers know which cluster they belong to. Both
+	// results are false while the silo starts, and true once it serves. A nil function counts as true.
 	Upgraded func() (upgraded, known bool)
 	// Secret is the cluster's secret, or "" if there is none. Cert, Key and CA are the certificate files, and SiloName is the
 	// name in the silos' certificates.
@@ -146,7 +147,7 @@ type EventSite struct {
 	Logger                          siloLogger
 }
 
-// EventNotes are small records that all silos share.
+// EventNotes are small records in the ledger that all silos share.
 type EventNotes interface {
 	// Open returns a record, or nil if there is none, and a function that replaces it. That function fails if another writer has
 	// replaced the record since Open; the record must then be opened again.

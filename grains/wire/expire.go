@@ -23,16 +23,17 @@ import (
 // of the stored states (the backfill) creates the missing reminders.
 //
 // Release 0.3 renews the reminder, but does not know the stored time. It drops that time, unless the value has a field of type
-// Unknown. Then it writes the old time back, and nothing in the record shows this. So the stored time of such a value is only a
-// lower bound: see expiry.keepsUnknown.
+// Unknown, which preserves fields that a build does not know. Then it writes the old time back, and nothing in the record shows
+// this. So the stored time of such a value is only a lower bound: see expiry.keepsUnknown.
 
 // expiryMethods plus the number of a field is the number of the method that deletes it. The range has 1<<20 numbers.
 const expiryMethods = reservedMethods + 1<<20
 
 func isExpiry(method uint32) bool { return method>>20 == expiryMethods>>20 }
 
-// ReminderWriter is an [Activation] that can change its reminders without a transaction. A save must not begin a transaction: it
-// would use up the id of the save's call, and OnDeactivate cannot have a transaction.
+// ReminderWriter is an [Activation] that can change its reminders without a transaction. A save must not begin a transaction: the
+// transaction would use up the id of the call that saves, which identifies only one transaction (see BlockID), and OnDeactivate
+// cannot have a transaction.
 type ReminderWriter interface {
 	ReminderKeeper
 	// WriteReminders replaces the reminders by compare-and-swap, if ctx's turn may save s.

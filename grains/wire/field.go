@@ -41,8 +41,8 @@ func (f Field) Errorf(format string, args ...any) error {
 	return &FieldError{f.Offset, f.Number, fmt.Sprintf(format, args...)}
 }
 
-// EachField calls do with each field of the message b, in order, and stops at the first error. Groups are refused. It allocates
-// nothing.
+// EachField calls do with each field of the message b, in order, and stops at the first error. Protobuf's deprecated group fields
+// are refused. It allocates nothing.
 func EachField(b []byte, do func(Field) error) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {

@@ -19,24 +19,27 @@ package wire
 //pb:fields 5=call,type=BlockID 6=callError,type=CallError 7=quota,type=OverQuota 8=reason,type=string
 //pb:fields 9=marks,type=[]ErrorMark 10=foreign,type=[]ForeignError 11=noRights,type=NoRights 12=invalid,type=Invalid
 
-// ended is 1 if the call was canceled, and 2 if its deadline passed. own is true if the error belongs to the call that is being
-// answered, and not to a call that the method made.
+// In a CallError, ended is 1 if the call was canceled, and 2 if its deadline passed. own is true if the error belongs to the call
+// that is being answered, and not to a call that the method made.
 //
 //pb:message CallError sentCall decode=decodeSentCall 1=to.Kind 2=to.Key 3=method 4=detail 5=cause,type=Error,once
 //pb:fields 6=ended 7=call,if=!v.call.IsZero() 8=own
 
-// A batch answers a Pull. Elements and errors are delivered in the order in which they are encoded.
+// A batch holds the next elements of an iterator, and answers a pull, the reader's request (stream.go). Elements and errors are
+// delivered in the order in which they are encoded.
 //
 //pb:message Batch batch given=itemDecoder[R] 1=status,clamp=255 2=elements,type=[]bytes,write=.appendItems,read=c.add
 //pb:fields 3=errors,type=[]Error,write=-,read=c.add 4=end 5=detail
 
-// A journal stores segments and a snapshot. A fold with a fingerprint puts its own snapshot after the plain one.
+// A journal stores segments of events, and a snapshot of its state (journal.go). If a build has a fingerprint of its fold, the
+// function that applies events, it stores its snapshot in the field own, after the snapshot of builds without a fingerprint.
 //
 //pb:message JournalSnapshot snapshot 1=count 2=next,cast 3=state,has=hasState 4=own,type=JournalSnapshot,read=.readOwn 5=fingerprint
 //pb:message Segment segment 1=from 2=events,type=bytes,enc=v.codec.Append,dec=v.codec.Decode
 
-// An entry belongs to a variable or to a view. A variable's stamp is five varints: silo, run, number, view and hash. A view's
-// stamp is three: ingress, number and hash.
+// An entry of a session token (session.go) belongs to a variable or to a view. A stamp identifies a state that the reader has
+// seen. A variable's stamp is five varints, the fields of Stamp: silo, run, number, view and hash. A view's stamp is three, the
+// fields of ViewStamp: ingress, number and hash.
 //
 //pb:message SessionEntry - 1=name,type=string 2=key,type=string 3=stamps,type=[]bytes 4=viewStamp,type=bytes
 //pb:message Session - 1=entries,type=[]SessionEntry

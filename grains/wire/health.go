@@ -11,10 +11,10 @@ import (
 // (Figure) to a Findings. Failing is a helper for work that is retried repeatedly: the work records each result, and Report turns
 // a persistent failure into a health warning.
 
-// Findings is the health report that background work fills in when its silo polls it. The silo shows it in its report, on the
-// live page, in its log and in its metrics. The silo polls every few seconds, from any goroutine, and the answer must not wait
-// for anything but a lock. Health warnings therefore need not be cleared explicitly: a warning that is not reported again has
-// ended.
+// Findings is the health report that background work fills in when its silo polls it. The silo shows it in its status report, on
+// its live status page, in its log and in its metrics. The silo polls every few seconds, from any goroutine, and the answer must
+// not wait for anything but a lock. Health warnings therefore need not be cleared explicitly: a warning that is not reported
+// again has ended.
 type Findings struct {
 	Troubles []Trouble
 	Figures  []Figure

@@ -12,10 +12,10 @@ import (
 // ifActiveFlag is above all method numbers.
 const ifActiveFlag = 1 << 31
 
-// ErrNotActive is grains.ErrNotActive.
+// ErrNotActive is grains.ErrNotActive, the error of such a call if the grain has no activation.
 var ErrNotActive = fmt.Errorf("the grain is not active: %w", ErrNotExecuted)
 
-// IfActive is grains.IfActive.
+// IfActive implements grains.IfActive: calls through references that are created from the result do not activate their grains.
 //
 //go:noinline
 func IfActive(c Caller) Caller { return NewCaller(ifActiveEngine{optionEngine{referenceEngine(c)}}) }
@@ -23,8 +23,8 @@ func IfActive(c Caller) Caller { return NewCaller(ifActiveEngine{optionEngine{re
 // IsIfActive reports whether a method number is that of a call which must not activate its grain.
 func IsIfActive(number uint32) bool { return number&ifActiveFlag != 0 }
 
-// methodIfActive returns a method that may be called with the flag, or nil. The framework's own methods may not, because Closed
-// and Renamed recognize them by their numbers.
+// methodIfActive returns a method that may be called with the flag, or nil. The framework's own methods may not, because the
+// checks of clients' calls (Closed and Renamed in client_calls.go) recognize them by their numbers.
 func (k *GrainKind) methodIfActive(number uint32) Handler {
 	switch {
 	case k.Workers > 0:

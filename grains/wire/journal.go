@@ -161,7 +161,8 @@ type journal[S, E any] struct {
 	next      uint32      // the segment after tail; while tail is nil, the one to load first
 	tail      *segment[E] // the last segment; nil until the snapshot is loaded
 	savedNext uint32      // the value of next in the stored snapshot
-	// plain is the last snapshot of a build without a fingerprint. Such a build would otherwise fold all events at each activation.
+	// plain is the last snapshot that a build without a fingerprint has stored. It is kept, because such a build would otherwise
+	// fold all events at each activation.
 	plain []byte
 	deletionState
 }
@@ -180,7 +181,8 @@ func KeepJournal[S, E any](g *Grain, number uint32, name string, field interface
 	g.core.fields().saved = append(g.core.fields().saved, l)
 }
 
-// FoldIs gives a journal the fingerprint of its fold. Generated code calls it after KeepJournal.
+// FoldIs gives a journal the fingerprint of its fold, a hash that changes when the fold or the state's type does. Generated code
+// calls it after KeepJournal.
 func FoldIs[S, E any](field interface{ log() *Log[S, E] }, fingerprint uint64) {
 	field.log().fingerprint = fingerprint
 }

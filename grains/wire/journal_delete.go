@@ -9,18 +9,19 @@ import (
 // A provider changes one record at a time, and a journal (journal.go) has many: a snapshot, and segments of events. So
 // DeleteJournal works in steps, and may be interrupted after each:
 //
-//  1. It saves a mark in place of the snapshot. From then on the journal loads as empty.
+//  1. It saves a mark (a tombstone) in place of the snapshot. From then on the journal loads as empty.
 //  2. It removes the segments, the last one first, so that the remaining segments have no gap.
 //  3. It removes the mark.
 //
 // Nothing is appended while the mark may be there: the next activation would not see those events. So each append calls
-// settleDeletion, which finishes steps 2 and 3, or overwrites a mark that is only in doubt.
+// settleDeletion, which finishes steps 2 and 3, or overwrites a mark that is in doubt, which means that the response to its save
+// was lost.
 //
 // The mark is a zero byte, with which no snapshot begins, and the number of segments in 4 bytes, big-endian.
 
-// Deleter is an [Activation] that may be unable to delete.
+// Deleter is an [Activation] that reports whether the cluster supports deleting stored state.
 type Deleter interface {
-	// MayDelete returns an ErrUnsupported while a silo runs an older release.
+	// MayDelete returns an ErrUnsupported while any silo runs a release that cannot delete.
 	MayDelete() error
 }
 
@@ -70,9 +71,9 @@ func DeleteJournal[S, E any](ctx context.Context, field interface{ log() *Log[S,
 	}
 
 	if !l.marked && l.version == "" {
-		// A save whose response was lost may arrive much later. A mark that expects no record could then hit a new journal,
-		// because a record can be absent again. A version never repeats. So an empty record is saved first, for the mark to
-		// replace.
+		// Each save is a compare-and-swap on the record's version, and a save whose response was lost may arrive much later. A
+		// save of the mark that expects no record could then succeed after this deletion, and hide a new journal, because a
+		// record can be absent again. A version never repeats. So an empty record is saved first, for the mark to replace.
 		blank := &record{number: l.number, name: l.name, inDoubt: l.inDoubt, append: func(b []byte) []byte { return b }}
 		err := activation.Save(ctx, blank, false)
 		l.version, l.inDoubt = blank.version, blank.inDoubt

@@ -86,7 +86,8 @@ type GrainKind struct {
 	Of *Interface
 	// Delivery delivers the events of streams to the grains. It is nil if they subscribe to no stream.
 	Delivery *Delivery
-	// Lookup describes the kind whose states hold the keys of these grains. It is nil if an erasure has no such kind to consider.
+	// Lookup describes the kind whose states hold the keys of these grains. It is nil if there is no such kind. An erasure of a
+	// key uses it to remove those states too.
 	Lookup *Lookup
 
 	pipelined []uint32
@@ -126,10 +127,10 @@ func (k *GrainKind) Method(number uint32) Handler {
 	return k.Methods[number]
 }
 
-// IsPipelined reports whether Pipelined names the method with that number.
+// IsPipelined reports whether the method with that number has //grain:pipelined: see KindOptions.Pipelined.
 func (k *GrainKind) IsPipelined(number uint32) bool { return slices.Contains(k.pipelined, number) }
 
-// HasPipelined reports whether Pipelined names any method.
+// HasPipelined reports whether any method has //grain:pipelined.
 func (k *GrainKind) HasPipelined() bool { return len(k.pipelined) > 0 }
 
 // KeepsReplies reports whether the ledger keeps the replies of the method with that number, that is, whether NoReplies omits it.
@@ -148,7 +149,8 @@ func (k *GrainKind) IsBlockMethod(number uint32) bool {
 	return m != nil && slices.Contains(strings.Fields(k.BlockMethods), m.Info().Name)
 }
 
-// Spread returns k without the effect of //grain:place ledger. graintest.Explore uses it.
+// Spread returns k without the effect of //grain:place ledger, so that its grains are spread over the silos. graintest.Explore
+// uses it.
 func Spread(k Kind) Kind {
 	if k.grain != nil && k.grain.WithLedger {
 		spread := *k.grain
@@ -174,7 +176,8 @@ type KindOptions struct {
 	LeastLoadedOf int
 	// WithLedger keeps a grain on the silo that leads the ledger of its states.
 	WithLedger bool
-	// Pipelined names the methods with //grain:pipelined, separated by spaces.
+	// Pipelined names the methods with //grain:pipelined, separated by spaces. Such a method releases its turn while its
+	// transaction commits, and returns without reacquiring it.
 	Pipelined string
 	// OneTransaction names the other methods that would be allowed to have that directive, separated by spaces. It is only a
 	// hint, because they may have been edited since: each of them reacquires its turn before its transaction returns.
@@ -260,7 +263,7 @@ type Lattice interface {
 
 // LateLattice is a Lattice that supports transactions. A transaction prepares an operation at one replica, and the ledger applies
 // it at the commit. Other transactions may have changed the variable in the meantime, or that replica may have been lagging. The
-// later transaction must win nevertheless, so its operation observes those changes late, at the commit.
+// later transaction must win nevertheless, so its operation is treated as if it had observed those changes when it was prepared.
 type LateLattice interface {
 	Lattice
 	// EffectAfter is like Effect, for an operation that also observes past. The error is ErrMissed if the type cannot tell what
@@ -324,8 +327,8 @@ type VariableKind struct {
 	Family bool
 	// Parts is the number of partitions into which a family is split as a source. With 0 or 1 it is not split.
 	Parts int
-	// Source is the variable as a source of graphs, and NewFeed creates the feed of that source. Both are nil if the lattice has
-	// no elements.
+	// Source is the variable as a source of graphs, and NewFeed creates the feed, which turns the variable's deltas into elements
+	// of that source. Both are nil if the lattice has no elements.
 	Source  *NodeKind
 	NewFeed func() flow.Feed
 	// Values is nil unless the variable is a map, a register or a list.
@@ -462,16 +465,17 @@ type ProcessKind struct {
 	Of string
 	// Round is the minimum interval between two runs that changes of views trigger. Changes of variables start a run immediately.
 	Round time.Duration
-	// Stays means that a run lasts until its silo loses the process. Such a run watches its dependencies by itself.
+	// Stays means that a run lasts until the process is no longer assigned to its silo. Such a run watches its dependencies by
+	// itself.
 	Stays bool
-	// Acts means that runs have side effects outside of variables. Their reads without a level show the silo's own copy, and
-	// changes do not shorten the backoff after a failure.
+	// Acts means that runs have side effects outside of variables. Their reads that set no consistency level show the silo's own
+	// copy of the variable, and changes do not shorten the backoff after a failure.
 	Acts bool
 	// Run executes one run for key, on the engine of the turn.
 	Run func(ctx context.Context, turn Engine, key string) error
 	// Watches is the variable that a trigger without keys watches. It is "" for other processes.
 	Watches string
-	// Progress is the name under which a move keeps its records; "" for other processes.
+	// Progress is the name under which a move (dataflow.Move) records its progress; "" for other processes.
 	Progress string
 	// StartScheduler calls s.RunProcesses. NewProcess sets it. An edge node starts its scheduler only this way, so that a program
 	// without processes does not link the scheduler.

@@ -2,15 +2,16 @@ package wire
 
 import "context"
 
-// Lookup describes a kind whose states hold keys of another kind, as an index does. Erasing such a key removes those states
-// too.
+// Lookup describes a secondary index: a kind of grain whose states hold the keys of grains of another kind. An erasure, which
+// permanently removes the data of such a key, removes the states that refer to the key too.
 type Lookup struct {
-	// Kind is the name of that kind. Its states are in the ledger.
+	// Kind is the name of the kind that serves as the index. Its states are in the ledger.
 	Kind string
 	// Unlink deletes the states that refer to a key. The silo calls it before it erases that key, and again if the erasure is
 	// repeated.
 	Unlink func(ctx context.Context, c Caller, key string) error
-	// Drop is Unlink in linked regions. It also deletes the states of the key itself, because another region may have erased it.
+	// Drop is used in place of Unlink if the cluster is linked with other regions. It also deletes the states of the key itself,
+	// because the erasure may have been made in another region.
 	Drop func(ctx context.Context, c Caller, key string, how Dropping) error
 	// Find returns the key of the grain of Kind that refers to a key, or "". It is set if Drop is.
 	Find func(ctx context.Context, c Caller, key string) (string, error)

@@ -57,8 +57,9 @@ func (m Marshaler[T]) Clone(v T) T {
 
 // roundTrip returns the encoding of v, and what that decodes to. It panics with a *MarshalFailure.
 //
-// Some types marshal values that they cannot unmarshal, such as "invalid Prefix". If such a value were stored, its grain could
-// never be activated again. Many types cannot marshal or unmarshal their zero value, whose encoding is then empty.
+// Some types marshal values that they cannot unmarshal, as netip.Prefix does with the text "invalid Prefix". If such a value were
+// stored, its grain could never be activated again. Many types cannot marshal or unmarshal their zero value, whose encoding is
+// then empty.
 func (m Marshaler[T]) roundTrip(v T) (encoded []byte, decoded T) {
 	encoded, err := m.marshal(v)
 	if err == nil {

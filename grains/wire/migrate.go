@@ -85,8 +85,9 @@ func versioned[T any](version uint32, current Codec[T], decodeOlder func([]byte)
 	}
 }
 
-// Layered returns an encoding of a type whose version is 2 or higher, as [Converted] reads it. Earlier builds would read the zero
-// value, so it must be encoded again before it is stored.
+// Layered wraps the encoding of a value in a single layer of the given version, which is 2 or higher. The codec of [Converted]
+// reads that form. The result has no earlier versions, and earlier builds would read it as the zero value. So it must be decoded
+// and encoded again before it is stored.
 func Layered(version uint32, encoding []byte) []byte {
 	return appendLayer(nil, 0, version, EncodedCodec(nil), encoding)
 }

@@ -7,12 +7,13 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// An offline device applies a change under a replica name of its own, and shows the effect. Later the ledger applies the same
-// change under the ledger's name, and translates the dots that the change has observed. A crdt.Naming controls that. This file
-// has the interfaces that devices and the ledger require of a variable's type for this.
+// An offline device applies a change under an actor id of its own, and shows the effect. Later the ledger applies the same change
+// under the ledger's actor id, so the change gets other dots ("names" here). The ledger also translates the dots that the change
+// has observed. A crdt.Naming controls both. This file has the interfaces that devices and the ledger require of a variable's
+// type for this.
 
-// ErrStale means that a change must be made at the silos, but has observed changes of this device that the silos know under other
-// names.
+// ErrStale means that a change cannot be made on the device and must be sent to the silos, but it has observed earlier changes of
+// this device that the silos know under other dots.
 var ErrStale = fmt.Errorf("the change was made from changes of this device that were still on their way. Make it again: %w", ErrNotExecuted)
 
 // ErrGlobalOnDevice is the error of writing a global variable on a device. It is an ErrUnsupported.
@@ -38,14 +39,15 @@ type Copyable interface {
 	Clone() Copyable
 	// Covers reports whether joining a delta would change nothing.
 	Covers(delta []byte) bool
-	// FineDigest is a digest that gets smaller answers from Since and Pieces; see [crdt.FineDigest]. Only devices send it,
-	// because silos of earlier releases cannot read it.
+	// FineDigest is like Digest, but more detailed, so that Since and Pieces return smaller deltas for it; see [crdt.FineDigest].
+	// Only devices send it, because silos of earlier releases cannot read it.
 	FineDigest() []byte
 }
 
-// ExactLattice is a lattice that applies an amount either in full or not at all.
+// ExactLattice is a lattice with counters that adds an amount either in full or not at all.
 type ExactLattice interface {
 	// EffectExactly is like EffectAs if n is not nil, and otherwise like EffectAfter, in which case past may be nil. Those two
-	// methods reduce an amount if a counter's row would overflow. EffectExactly returns an ErrTooLarge instead.
+	// methods reduce an amount if a counter's row (the total of one actor) would overflow. EffectExactly returns an ErrTooLarge
+	// instead.
 	EffectExactly(actor crdt.Actor, own, op []byte, past Past, n *crdt.Naming) (delta, newOwn []byte, err error)
 }

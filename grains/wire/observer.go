@@ -37,7 +37,7 @@ type Told struct {
 	Values *Values `pb:"3,get=valuesWithoutOrigin"` // the values of the caller's context, or nil
 }
 
-// valuesWithoutOrigin drops the origin that the sender names.
+// valuesWithoutOrigin decodes request values, and drops the Origin that the sender claims in them.
 func valuesWithoutOrigin(f Field) (*Values, error) {
 	v, err := DecodeValues(f)
 	return v.From(Origin{}), err
@@ -94,8 +94,8 @@ func (m *ObserverMethod[A]) hear(ctx context.Context, e Engine, impl any, args [
 	return nil
 }
 
-// Tell calls a method of an observer, without waiting for it. ctx must be the context of a grain's method, or of a silo's
-// service.
+// Tell calls a method of an observer, without waiting for it. ctx must be the context of a grain's method, or of a service
+// (long-running application code on a silo).
 func Tell[A any](ctx context.Context, to ObserverRef, m *ObserverMethod[A], args A) error {
 	host, _ := ctx.Value(TellerKey{}).(ObserverHost)
 	err := ErrUnsupported

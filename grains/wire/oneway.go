@@ -1,7 +1,7 @@
 package wire
 
-// OneWayCounts counts the outcomes of one-way calls at a node since it started. A call that another silo has acknowledged counts
-// as delivered here, and under its actual outcome at that silo.
+// OneWayCounts counts the outcomes of one-way calls (calls whose callers do not wait for the method) at a node since it started.
+// A call that another silo has acknowledged counts as delivered here, and under its actual outcome at that silo.
 type OneWayCounts struct {
 	// Pending calls are in flight, or are waiting for their turns here.
 	Pending int

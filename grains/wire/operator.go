@@ -9,7 +9,7 @@ import (
 // OperatorError is the error of reading a view whose operator has stopped because one of its functions panicked, or whose inputs
 // come from such an operator.
 type OperatorError struct {
-	Operator string // the name of the node whose function panicked
+	Operator string // the name of the operator whose function panicked
 	Place    string // file:line of its declaration
 	Element  string // the element at which it panicked, as text; "" if no single one can be named
 	Panic    string // the panic value

@@ -6,7 +6,9 @@ import "context"
 // grain makes while it serves that call are not. So such Values come as a pair: the values that arrived with the call
 // (OriginKey), and a copy without Direct for nested calls (Onward, ValuesKey).
 
-// Origin identifies who started a request; see grains.Origin.
+// Origin identifies who started a request. Client means that a client or a device did so, and not a silo. Session means that this
+// client is connected through Silo.Edges or Silo.API. Direct means that it made this call itself, with no grain in between. See
+// grains.Origin.
 //
 // It is field 2 of a request's values. Earlier releases drop that field, so they never forward a false origin. The silo that
 // receives a client's call overwrites it, even in the arguments of a durable call.

@@ -10,7 +10,7 @@ import "context"
 type Place interface{ place() Engine }
 
 // Caller is a Place from which grains can be called and transactions started. Its second method has a long name because the
-// compiler prints that name for a Place that is not a Caller.
+// compiler prints that name for a Place that is not a Caller, where the name serves as the explanation.
 type Caller interface {
 	Place
 	grainsAndAtomicBlocksNeedANodeThatIsOnline()

@@ -1,7 +1,7 @@
 package wire
 
-// NewPresenceKind returns the kind of the rooms of package presence. codec is the Codec of their values. In a browser, grain is
-// nil.
+// NewPresenceKind returns the kind of the rooms of package presence. A room is a grain whose members share short-lived values,
+// such as cursors or who is online. codec is the Codec of those values. In a browser, which hosts no grains, grain is nil.
 func NewPresenceKind(name string, grain *GrainKind, codec any) Kind {
 	if grain == nil {
 		grain = new(GrainKind)

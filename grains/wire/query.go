@@ -47,7 +47,8 @@ func NewIndex[K, E comparable, T any](n flow.Node[E], rows Codec[E], fingerprint
 	return kind
 }
 
-// NodeCodec returns the codec of a node's elements. ok is false if k is not a node with elements of type E.
+// NodeCodec returns the codec of the elements of a dataflow operator or variable. ok is false if k is neither, or if its elements
+// are not of type E.
 func NodeCodec[E any](k Kind) (c Codec[E], ok bool) {
 	if n := k.Node(); n != nil {
 		c, ok = n.codec.(Codec[E])
@@ -55,14 +56,15 @@ func NodeCodec[E any](k Kind) (c Codec[E], ok bool) {
 	return c, ok
 }
 
-// Query asks an operator for one page of the rows of one key; see flow.Operator.Page. If its context has a Query,
-// Engine.Follow fills in the answer, and returns no copy of the view.
+// Query asks an operator that sorts its rows for one page of the rows of one key; see flow.Operator.Page. From is an encoded
+// entry (a key and a row) that selects the key. If After is set, the page begins after that entry. Size is the maximum number of
+// rows. If its context has a Query, Engine.Follow fills in the answer, and returns no copy of the view.
 type Query struct {
 	From  []byte
 	After bool
 	Size  int
 
-	// The answer.
+	// The answer: the encoded entries of the page, the number of rows that the key has, and whether more rows follow.
 	Entries [][]byte
 	Total   int
 	More    bool

@@ -126,7 +126,7 @@ var wireTypePhrases = map[uint64]string{
 	uint64(protowire.Fixed64Type): "a fixed64 is", uint64(protowire.BytesType): "bytes are",
 }
 
-// Skip skips an unknown field. A known field with a different wire type is an error, and so is a group.
+// Skip skips an unknown field. A known field with a different wire type is an error, and so is a deprecated protobuf group field.
 func (r *Reader) Skip() {
 	if r.start >= len(r.b) { // decoding has already ended
 		return
@@ -258,7 +258,7 @@ func (r *Reader) Float32() float32 { return math.Float32frombits(r.Fixed32()) }
 // Float64 reads a float64.
 func (r *Reader) Float64() float64 { return math.Float64frombits(r.Fixed64()) }
 
-// Messages that this package reads itself add nothing to the path.
+// The fields of the messages that this package reads itself. They add nothing to the field path in errors.
 var (
 	timeFields = Fields{{1 << 3, ""}, {2 << 3, ""}}
 	mapFields  = Fields{{1<<3 | 2, ""}, {2<<3 | 2, ""}}
@@ -267,7 +267,8 @@ var (
 // Time reads what AppendMoment wrote, in UTC.
 func (r *Reader) Time() time.Time { return r.TimePart(time.Time{}) }
 
-// decodeTimestamp decodes a time into v, which is zero or the result of an earlier part.
+// decodeTimestamp decodes a time into v, which is zero or the result of an earlier occurrence of the same field
+// (reader_merge.go).
 func decodeTimestamp(b []byte, v time.Time) (time.Time, error) {
 	var sec, nano int64
 	if !v.IsZero() {

@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// A message may hold the same field several times. Protobuf merges the parts of a submessage, and for a number or a string the
-// last occurrence wins. Generated decoders decode each later part into the result of the earlier ones. The functions here do the
-// same for values that are not structs.
+// A message may hold the same field several times. Each occurrence is called a part here. Protobuf merges the parts of a
+// submessage, and for a number or a string the last occurrence wins. Generated decoders decode each later part into the result of
+// the earlier ones. The functions here do the same for values that are not structs.
 
 // ReadPart reads a message that has a single value in field 1, as Put… writes it. v is the result of earlier parts, and is
 // returned if this part lacks the field.

@@ -194,7 +194,8 @@ const otherKindMark = "\xf7\x9ckind\xc1\x8e"
 // reference.
 func NamesOtherKind(encoded []byte) bool { return bytes.Contains(encoded, []byte(otherKindMark)) }
 
-// isOtherKind reports whether a reference must be encoded with its kind. A fake without a kind counts as the declared kind.
+// isOtherKind reports whether a reference must be encoded with its kind. A test's fake reference, whose ID has no kind, counts as
+// the declared kind.
 func isOtherKind(declared string, id ID) bool {
 	return id.kind != declared && id.kind != "" && !faults.Is(faults.Reference)
 }
@@ -283,7 +284,8 @@ func checkKey(f Field, id ID, check func(key string) error) error {
 	return nil
 }
 
-// ownStub returns r as a stub of its own kind, or nil if neither known nor the node of r has that kind.
+// ownStub returns r as a stub of its grain's own kind. It looks for that kind in the list known, and then among the kinds that
+// the node of r hosts. It returns nil if neither has it.
 func ownStub(r Ref, known []Stub) Referrer {
 	for _, stub := range known {
 		if stub.Kind == r.id.kind {

@@ -1,7 +1,8 @@
 package wire
 
-// IfActive and Delayed return a Caller whose engine wraps the engine of another Caller. So an option belongs to the references
-// that are created from that Caller, and to nothing else: no context carries it, and RefType.Bind removes it.
+// The reference options IfActive (ifactive.go) and Delayed (delayed.go) return a Caller whose engine wraps the engine of another
+// Caller. So an option belongs to the references that are created from that Caller, and to nothing else: no context carries it,
+// and RefType.Bind removes it.
 
 // optionEngine is the common part of those engines.
 type optionEngine struct{ Engine }
@@ -50,8 +51,8 @@ const (
 	alwaysActiveMethod = reservedMethods + 33
 )
 
-// applicationMethod is the part of Method for the numbers that only the kinds of the application have. If it were inlined,
-// each package that uses a kind would compile the method remind again.
+// applicationMethod is the part of GrainKind.Method that looks up the method numbers which only the application's kinds have, and
+// sealed kinds lack. If it were inlined, each package that uses a kind would compile the method remind again.
 //
 //go:noinline
 func (k *GrainKind) applicationMethod(number uint32) Handler {

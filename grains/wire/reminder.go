@@ -60,7 +60,8 @@ type Reminder struct {
 	Set      time.Time `pb:"3"` // when the reminder was set; periods count from then
 	ID       uint64    `pb:"4"` // differs from the ID of every earlier reminder of the method
 	// Post marks a durable call, which is retried with Args until it succeeds. To is the called grain, or the zero ID for the
-	// grain that stores the reminder. Without Post, silos use Args to mark a new recurring reminder.
+	// grain that stores the reminder. Without Post, silos use Args to mark a recurring reminder whose first tick has not been
+	// delivered: see unconfirmedMarker.
 	Post   bool    `pb:"11"`
 	Args   []byte  `pb:"12,copy"`
 	Values *Values `pb:"13,once,get=DecodeValues"`
@@ -264,8 +265,8 @@ func changeReminders(ctx context.Context, id ID, activation Activation, c remind
 				if !c.clear {
 					err := keeper.Takes(*r, c.Reminder)
 
-					// The wait is inside the transaction, because only a call's first transaction is protected against running
-					// twice.
+					// The wait for capacity is inside the transaction, and not between two transactions, because only a call's
+					// first transaction is protected against running twice.
 					for w, canWait := activation.(capacityWaiter); canWait && err == errTooManyDurableCalls && w.AwaitRoom(ctx, *r); {
 						*r = slices.DeleteFunc(*r, keeper.Finished)
 						err = keeper.Takes(*r, c.Reminder)
@@ -315,8 +316,8 @@ func changeReminders(ctx context.Context, id ID, activation Activation, c remind
 }
 
 // unconfirmedMarker returns the Args of a new reminder. A recurring reminder has a marker there until a silo has delivered its
-// first tick: see package reminder. It gets no marker while any silo runs a release that cannot delete, because that release
-// would never remove the marker.
+// first tick: see package reminder. It gets no marker while any silo runs a release that cannot delete state (see Deleter),
+// because that release would never remove the marker.
 func unconfirmedMarker(activation Activation, s Schedule) []byte {
 	if d, ok := activation.(Deleter); ok && s.recurs() && d.MayDelete() == nil {
 		return []byte{1}
@@ -338,7 +339,8 @@ func (all Reminders) withChange(c reminderChange, now time.Time) (result Reminde
 		}
 
 		if c.clear && c.ID != 0 {
-			removed = c.ID == r.ID && isExpiry(c.Method) == isExpiry(r.Method) // Closed looks only at c.Method, so the ID alone must not reach an expiry
+			// GrainKind.Closed checks only c.Method, so an ID alone must not select an expiry
+			removed = c.ID == r.ID && isExpiry(c.Method) == isExpiry(r.Method)
 			if removed && isExpiry(r.Method) {
 				r = withoutExpiry(r, added.ID)
 				removed = false

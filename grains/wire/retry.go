@@ -10,22 +10,23 @@ import (
 // still have committed. A caller that is told "not executed" makes a new call and may, for example, pay twice, so a retry never
 // reports that outcome.
 
-// RetryKey is the key under which a context has the id of WithRetry. A turn hides it, because the calls that a retried method
-// makes are not retries.
+// RetryKey is the key under which a context has the id that was passed to WithRetry. A turn's context hides it, because the calls
+// that a retried method makes are not retries.
 type RetryKey struct{}
 
-// WithRetry returns a context whose next call from outside is made under an id that was used before.
+// WithRetry returns a context whose next call is made under id, the id of an earlier call. It applies only to a call from outside
+// the grains.
 func WithRetry(ctx context.Context, id BlockID) context.Context {
 	return context.WithValue(ctx, RetryKey{}, id)
 }
 
-// RetryOf returns the id of WithRetry.
+// RetryOf returns the id that was passed to WithRetry, and whether ctx has one.
 func RetryOf(ctx context.Context) (BlockID, bool) {
 	id, ok := ctx.Value(RetryKey{}).(BlockID)
 	return id, ok
 }
 
-// IDOf is txn.IDOf.
+// IDOf implements txn.IDOf. It returns the id of the transaction or call whose outcome err reports as unknown.
 func IDOf(err error) (BlockID, bool) {
 	if err == nil {
 		return BlockID{}, false
@@ -77,7 +78,7 @@ const (
 // EffectsKey is the key under which the context of a turn has an EffectRecorder.
 type EffectsKey struct{}
 
-// EffectRecorder is a turn, which collects the effects of its method and of the calls that the method makes.
+// EffectRecorder is implemented by a turn, which collects the effects of its method and of the calls that the method makes.
 type EffectRecorder interface {
 	// RecordEffects adds effects. It may be called from any goroutine.
 	RecordEffects(e Effects)
@@ -93,7 +94,7 @@ func RecordChange(ctx context.Context) {
 // KeptReplyKey is the key under which the context of a turn has a KeptReply, once the ledger keeps a reply for the turn's call.
 type KeptReplyKey struct{}
 
-// KeptReply is a turn whose transaction has stored a reply for txn.Retry.
+// KeptReply is implemented by a turn whose transaction has stored a reply for txn.Retry.
 type KeptReply interface {
 	// CompareReply gets the encoding of the result that the method actually returned.
 	CompareReply(result []byte)

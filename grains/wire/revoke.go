@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// Revoker is implemented by the engines of silos, grains and actions.
+// Revoker ends the sessions (connections) of a principal. It is implemented by the engines of silos, of grains, and of the
+// actions of triggers and invariants.
 type Revoker interface {
 	Revoke(ctx context.Context, principal string) error
 }

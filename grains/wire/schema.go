@@ -3,8 +3,9 @@ package wire
 // A schema is plain data that describes an application's types, methods and stored values. Code that lacks the Go types
 // works from it, as package transcode does for JSON. Clusters also store the schemas of kinds, as JSON.
 
-// Schema describes what one package stores and sends. grainc writes it into the generated function GrainSchema. The
-// generated function Grains calls that, and Shared does not, so a program for the browser does not link it.
+// Schema describes what one package stores and sends. grainc writes it into the generated function GrainSchema. The generated
+// function Grains calls GrainSchema. The generated function Shared, which lists the kinds for clients and devices, does not, so a
+// program for the browser does not link it.
 type Schema struct {
 	// Package is the import path. It is "" in generated code that describes only what is stored.
 	Package string
@@ -30,7 +31,7 @@ type MessageJSON interface {
 	Encode(json []byte) ([]byte, error)
 }
 
-// Sort is the category of a kind, or of a part of a kind.
+// Sort is the category of a kind, or of a part of a kind. A part is one place where the kind stores values: see PartSchema.
 type Sort string
 
 // The sorts of kinds.

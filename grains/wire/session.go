@@ -13,12 +13,12 @@ import (
 // This file implements session tokens, which ensure that a reader never sees older data than it has already seen. For each
 // variable the token keeps stamps, each of which names a state that one replica had. An engine gets them with Stamps before a
 // read or a write, requires the replica to have those states, and records the replica's new stamp with Saw. A view has one stamp.
-// Append and Merge carry a token between processes.
+// Append and Merge carry a token between processes. In this file, "session" means such a token, and not a connection.
 
-// ErrBehind is variable.ErrBehind.
+// ErrBehind is variable.ErrBehind: no reachable replica is known to have the states that a session token requires.
 var ErrBehind = errors.New("no replica within reach is known to hold what the session token has seen; try again, or start with a new token")
 
-// ErrSessionLost is variable.ErrSessionLost.
+// ErrSessionLost is variable.ErrSessionLost: the session token is from before a restore of the cluster.
 var ErrSessionLost error = &markedError{
 	errors.New("the session token is of the cluster before a restore, and what it has seen may be lost; start with a new token"),
 	errors.Join(ErrBehind, ErrNotExecuted),
@@ -30,10 +30,10 @@ var ErrOtherCluster error = &markedError{
 	ErrNotExecuted,
 }
 
-// ErrReset is dataflow.ErrReset.
+// ErrReset is dataflow.ErrReset: a view has restarted since it was read with the session token.
 var ErrReset = errors.New("it has started again since it was read with this session token, and may lack changes that were seen then; read again to accept that")
 
-// SessionLimit is how many variables a session may use.
+// SessionLimit is how many variables a session token may record.
 const SessionLimit = 10_000
 
 // Stamp identifies one state of a variable at one replica. The entries of a session token are stamps.
@@ -44,13 +44,14 @@ type Stamp struct {
 	Hash        uint64 // the hash of the state; 0 for a large state
 }
 
-// regionRun is the Run of region stamps. No silo has that incarnation.
+// regionRun is the Stamp.Run of the stamps that RegionStamp creates. No silo has that incarnation.
 const regionRun = 1 << 63
 
 // RegionStamp returns a stamp that represents the writes of global variables that one origin has made, up to a number: see
-// commit.Serial. An origin is one region, since its bootstrap or its last restore. If its ledger is rolled back to an earlier
-// state, it assigns the same numbers again in another epoch. RegionStamp reuses the fields of a Stamp: Silo identifies the
-// origin, and View holds its epoch. Run is 2⁶³, which no incarnation of a silo has, and so marks the stamp as a region stamp.
+// commit.Serial. An origin here is one region, since its bootstrap or its last restore, and is unrelated to the type Origin. If
+// its ledger is rolled back to an earlier state, it assigns the same numbers again in another epoch. RegionStamp reuses the
+// fields of a Stamp: Silo identifies the origin, and View holds its epoch. Run is 2⁶³, which no incarnation of a silo has, and so
+// marks the stamp as a region stamp.
 func RegionStamp(origin, number, epoch uint64) Stamp {
 	return Stamp{Silo: origin, Run: regionRun, Number: number, View: epoch}
 }

@@ -3,10 +3,11 @@ package wire
 import "time"
 
 // Silos use these descriptions to work on stored states without activating their grains, as cluster/internal/backfill does to
-// migrate them and to give them their expiry. GrainKind.Stores finds the fields of a kind by creating one instance.
+// migrate them and to create their missing expiry reminders. GrainKind.Stores finds the fields of a kind by creating one
+// instance.
 
-// Store describes one field in which the grains of a kind store values of one type. It can convert those values without
-// their grain.
+// Store, which is unrelated to a silo's data directory, describes one field in which the grains of a kind store values of one
+// type. It can convert those values without their grain.
 type Store struct {
 	// Is is IsTxnState, IsState, IsJournal, IsData or IsSignal.
 	Is Sort

@@ -7,9 +7,9 @@ import (
 	"math/rand/v2"
 )
 
-// This file is the reader's side of a method that returns an iterator, which the code calls a stream. Published events are
-// in events.go. Stream sends a pull for each batch, as an ordinary call, and yields the elements of the reply. stream_source.go is
-// the grain's side.
+// This file is the reader's side of a method that returns an iterator, which the code calls a stream. Published events are in
+// events.go. Stream sends a request (a pull) for each batch of elements, as an ordinary call, and yields the elements of the
+// reply. stream_source.go is the grain's side.
 
 // StreamMethod describes a method whose only result is an iter.Seq2[R, error]. Generated code declares one such variable per
 // method, next to the Methods of the interface and in the same list of Handlers:
@@ -61,7 +61,8 @@ func (m *StreamMethod[A, R]) Info() MethodInfo {
 	return MethodInfo{m.Number, m.Name, t, m.Of}
 }
 
-// ResultCodec returns nil, because the result of a transaction is never a batch.
+// ResultCodec returns nil. The ledger uses that codec to keep a transaction's result as the reply of its call, and a batch is
+// never such a result.
 func (m *StreamMethod[A, R]) ResultCodec() any { return nil }
 
 // ErrorTable returns the table with which the method's errors are encoded and decoded.

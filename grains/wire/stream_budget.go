@@ -21,7 +21,7 @@ type readerID struct {
 	client    bool
 }
 
-// Readers returns the principals that have a stream.
+// Readers returns the principals that have an open iterator (a "stream" here).
 func (r *StreamRoom) Readers() (principals []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -10,13 +10,13 @@ import (
 )
 
 // An activation keeps its open iterators ("streams" here) in a Streams, by the id that each reader has chosen. StreamMethod.pull
-// (stream_source.go) brackets each call of a reader with beginCall or add, and endCall. This file limits how many streams are open, and
-// ends the streams whose reader has paused or was revoked. A suspended method can end only in a turn, so a timer finds such
-// streams and asks the host for a turn in which to call Expire.
+// (stream_source.go) brackets each call of a reader with beginCall or add, and endCall. This file limits how many streams are
+// open, and ends the streams whose reader has paused or was revoked (see Revoke). A suspended method can end only in a turn, so a
+// timer finds such streams and asks the host for a turn in which to call Expire.
 //
 // A stream is open until its method has returned. It has then ended, and may be kept with its last batch, in case the reply was
 // lost. Each stream also reserves bytes in the silo's StreamRoom, on behalf of its reader: a principal, or the silos. The limits
-// reserve a share for readers that have few streams, so that one reader cannot lock the others out.
+// set some capacity aside for readers that have few streams, so that one reader cannot lock the others out.
 
 // StreamHost is implemented by an activation, for the streams of its grain.
 type StreamHost interface {
@@ -225,7 +225,7 @@ func (s *Streams) armTimer() {
 	}
 }
 
-// checkIdle runs on the timer's goroutine, and finds the streams that nobody has read for s.pause. It removes those that
+// checkIdle runs on the timer's goroutine, and finds the streams that nobody has read for s.idleTimeout. It removes those that
 // have ended. It interrupts the others, and asks for a turn in which Expire ends them.
 func (s *Streams) checkIdle() {
 	s.mu.Lock()

@@ -7,8 +7,8 @@ import (
 )
 
 // A grain may subscribe one of its functions to a stream of events while it is active (package grains/stream). If such a function
-// gives up on an event, the dead letter holds a Redelivery. A retry calls redeliver, a method that every kind has, which looks
-// the function up in the silo's Subscriptions.
+// runs out of attempts for an event, the dead letter holds a Redelivery. A retry calls redeliver, a method that every kind has,
+// which looks the function up in the silo's Subscriptions.
 
 // Subscriptions holds the subscriptions that the activations of a silo have created at run time. The retry of a dead letter finds
 // its function here.
@@ -19,14 +19,15 @@ type subscription struct {
 	topic, function string
 }
 
-// Redelivery is an event that is delivered to a function of a grain again.
+// Redelivery is an event that is delivered to a function of a grain again. Topic names the stream and the key whose events the
+// function has subscribed to, and At is the event's position in the stream.
 //
 //pb:options decode=decodeRedelivery 1=Topic 2=Function 3=Data,copy 4=At 5=Large 6=Origin,omitzero
 type Redelivery struct {
 	Topic, Function string
 	Data            []byte
 	At              uint64
-	Large           bool // Data is only in the log
+	Large           bool // the event is too large to be included, so Data must be read from the event log
 	Origin          Origin
 }
 
@@ -37,7 +38,7 @@ func (s *Subscriptions) Add(g Implementation, topic, function string, f func(con
 	return func() { s.all.CompareAndDelete(key, &f) }
 }
 
-// EventServiceOf returns the log of a grain's silo, or nil if there is none.
+// EventServiceOf returns the event log of a grain's silo, or nil if there is none.
 func EventServiceOf(g Implementation) EventService {
 	events, _ := EventsOf(engineOf(g)).(EventService)
 	return events
@@ -51,7 +52,8 @@ func (r Redelivery) Letter(g Implementation) Letter {
 // BringsEvents reports whether a method is one through which silos deliver events. Clients must not call these.
 func BringsEvents(method uint32) bool { return method == DeliverNumber || method == redeliver.Number }
 
-// redeliver is a method of every kind. Like remind, its initializer must not copy another variable.
+// redeliver is the method, present in every kind, that retries a Redelivery. Its initializer must not copy another variable, or
+// it would be linked into every browser program: see remind.
 var redeliver = Method[Redelivery, struct{}]{
 	Number: reservedMethods + 16, Name: "ReceiveEvent", Result: Codec[struct{}]{Append: appendNothing, Decode: decodeNothing},
 	Args: Codec[Redelivery]{

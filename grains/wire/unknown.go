@@ -56,7 +56,7 @@ type BuildLattice interface {
 	// NeedsChecksum reports whether two states can have the same Hash but different bytes. That happens if an earlier release has
 	// dropped fields from elements, and the Hash covers only their dots.
 	NeedsChecksum() bool
-	// Fields returns the paths of all fields of the structs of lattices in the type; see crdt.Fields.
+	// Fields returns the paths of all fields of the type's structs whose fields are lattices themselves; see crdt.Fields.
 	Fields() []string
 	// Changes returns the paths of the fields that an operation changes.
 	Changes(op []byte) []string

@@ -178,11 +178,11 @@ func DecodeValues(f Field) (*Values, error) {
 		if err := takeValues(b, sent); err != nil {
 			return nil, err
 		}
-		if sent.origin.Client && !sent.origin.Direct { // as with a grain's call: there are no onward values to create
+		if sent.origin.Client && !sent.origin.Direct { // not Direct, as in a call that a grain makes, so Onward needs no separate copy
 			return sent, nil
 		}
 		v := &Values{all: sent.all, size: sent.size}
-		v = cmp.Or(v.FromSession(sent.origin, sent.written), v) // never nil, so a second list can be refused
+		v = cmp.Or(v.FromSession(sent.origin, sent.written), v) // never nil, so that a decoder can detect and refuse a repeated field of values
 
 		return v.withWork(sent.work), nil
 	})

@@ -6,7 +6,8 @@ import (
 )
 
 // This file decides which parts of a request's Values are passed to code that is not called directly: stored work, subscribers
-// and observers. Each of its methods accepts nil values.
+// and observers. Each of its methods accepts nil values. "The texts" are the named strings of a Values, without its origin,
+// claims and other metadata.
 
 // ForStorage returns the values that are stored with a durable call or the run of a saga: the texts and the origin.
 func (v *Values) ForStorage() *Values { return v.WithClaims(nil).withWork(nil) }
@@ -20,8 +21,8 @@ func (v *Values) ForObserver() *Values {
 	return &Values{all: v.all, size: v.size}
 }
 
-// ForEvent returns the values that are stored with an event: the texts without the call key. That key names the publisher's work,
-// and all subscribers of all its events would share it.
+// ForEvent returns the values that are stored with an event: the texts without the call key (see CallKeyOf). That idempotency key
+// names the publisher's work, and all subscribers of all its events would share it.
 func (v *Values) ForEvent() *Values {
 	texts := v.ForObserver()
 	if texts == nil {
@@ -70,7 +71,7 @@ func DecodeEventValues(b []byte) (*Values, error) {
 	return stored.ForEvent(), nil
 }
 
-// WithEventValues returns a context that has the texts of an event in place of its own. It keeps the cause of ctx.
+// WithEventValues returns a context that has the texts of an event in place of its own. It keeps the [Cause] of ctx.
 func WithEventValues(ctx context.Context, texts *Values) context.Context {
 	if texts == nil {
 		return ctx
@@ -82,8 +83,8 @@ func WithEventValues(ctx context.Context, texts *Values) context.Context {
 	}))
 }
 
-// eventValuesField is the field in which the arguments of a stream's methods carry the values of their event, in cases where the
-// call's own values cannot be used for that. Package stream declares it in two messages.
+// eventValuesField is the field in which the arguments of the methods that publish and deliver events carry the values of their
+// event, in cases where the call's own values cannot be used for that. Package stream declares it in two messages.
 const eventValuesField = 15
 
 // WithSeriesValues returns the context for one call of a Series, whose arguments have the values of its event.

@@ -10,16 +10,17 @@ import "context"
 //
 // A Work is never changed.
 type Work struct {
-	// Crossing is set for the action of an invariant.
+	// Crossing is set for the action of an invariant. It describes the occasion on which the variable reached its threshold.
 	Crossing Crossing `pb:"1,omitzero"`
-	// Step and Rounds are set for the step of a saga, or its compensation. Rounds has the steps to which the run has looped back.
+	// Step and Rounds are set for the step of a saga, or its compensation. Rounds lists the steps to which the run has looped
+	// back, each with its round, which is the number of its current iteration.
 	Step   StepAttempt `pb:"2,omitzero"`
 	Rounds []StepRound `pb:"3,limit=4096"`
-	// Retried is set for an event that was a dead letter.
+	// Retried is set for the delivery of an event that was a dead letter, and is now retried.
 	Retried bool `pb:"4"`
 }
 
-// Crossing has the fields of dataflow.Crossing.
+// Crossing is one occasion on which a variable has reached the threshold of an invariant. dataflow.Crossing documents the fields.
 type Crossing struct {
 	ID        string `pb:"1"`
 	Number    uint64 `pb:"2"`
@@ -27,7 +28,7 @@ type Crossing struct {
 	Threshold uint64 `pb:"4"`
 }
 
-// StepAttempt has the fields of txn.Try.
+// StepAttempt describes one attempt of a saga's step. txn.Try documents the fields.
 type StepAttempt struct {
 	Saga   string `pb:"1"`
 	Run    string `pb:"2"`

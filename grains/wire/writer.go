@@ -2,13 +2,14 @@ package wire
 
 import "context"
 
-// Writer identifies the device that makes a change and will push it. A crdt.Pen needs it to name the elements that are inserted
-// into texts and lists. It is zero for a change that goes to a replica, or into a transaction.
+// Writer identifies the device that makes a change and will push it. A crdt.Pen, which generates the ids of the elements that are
+// inserted into texts and lists, needs it for those ids. It is zero for a change that is sent directly to a replica, or is part
+// of a transaction.
 type Writer struct {
 	// Principal is "" until the device has been online.
 	Principal string
 	// Opening is the id under which the device currently makes changes, and is new each time the device opens its database. When
-	// it changes, the device must stop using the names of its pens.
+	// it changes, the device must stop using the actor ids of its existing crdt.Pens.
 	Opening uint64
 }
 

@@ -11,7 +11,8 @@ import (
 // live until its own leader ends it. So that ledger can distinguish a client that it has forgotten from one that it has never
 // seen, without an entry in ledger 0.
 
-// client is what the ledger knows of one client number.
+// client is what the ledger knows of one client number. A sequence is the ID.Seq of one of its transactions, and a record is the
+// stored outcome of that transaction.
 type client struct {
 	horizon       uint64 // sequences up to here are forgotten
 	highest       uint64 // the highest sequence with a record; at most horizon + Window
@@ -107,7 +108,7 @@ func (o *outcomes) forget(n uint64) {
 	o.bytes -= clientCost
 }
 
-// maxAdmitted bounds how many numbers one command admits. Lower numbers count as forgotten.
+// maxAdmitted bounds how many numbers one command admits. If more are new, the lowest ones count as forgotten.
 const maxAdmitted = 1 << 18
 
 // isNew reports whether this ledger has yet to admit a number.
@@ -129,7 +130,7 @@ func (o *outcomes) admit(number uint64) {
 	o.nextClient = number + 1
 }
 
-// skip skips n client numbers.
+// skip leaves the next n client numbers unassigned: see [Ledger.SkipClients].
 func (o *outcomes) skip(n uint64) { o.nextClient += n }
 
 // Owner returns who may use the ids of a client number. It also returns the next number to be assigned: this replica does not

@@ -5,12 +5,12 @@ import "slices"
 // This file and client_quota_principal.go implement the quotas of clients. They only read the ledger, and the results of entries do not depend on
 // them. A silo asks its replica, and then appends the returned commands, or keeps a command out of the log.
 
-// Surplus returns commands that make the ledger forget the outcomes of idle clients, which have taken part in no entry after
-// since. It returns commands only if more than maxClients idle clients have outcomes, or if the idle clients use more than
-// maxBytes.
+// Surplus returns commands that make the ledger forget the outcomes of idle clients, which have taken part in no entry after the
+// log position since. It returns commands only if more than maxClients idle clients have outcomes, or if the idle clients use
+// more than maxBytes.
 //
-// The clients that have been idle longest come first, except that the last few clients of each owner come after all others. A
-// client keeps its number, unless the numbers alone use too much memory.
+// The clients that have been idle longest come first, except that the few most recently active clients of each owner come after
+// all others. A client keeps its number, unless the numbers alone use too much memory.
 func (l *Ledger) Surplus(since uint64, maxClients, maxBytes int) (forget []Command) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

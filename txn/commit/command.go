@@ -26,8 +26,8 @@ type Command interface {
 // An entry of a ledger's log is one byte, its format from 1 to 8, followed by this message. The commands are applied in the order
 // in which they are encoded. Format 2 adds late decisions, format 3 owners and calls, format 4 pushes, and format 5 checks,
 // patches and the commands from 10 on. Format 6 adds groups of changes, deletions and erasures. It also refuses an amount that a
-// counter cannot hold. Format 7 adds the commands 17 to 21, and format 8 view marks and the hashes of tallies. An entry with a
-// field that its format lacks is Invalid.
+// counter variable cannot hold. Format 7 adds the commands 17 to 21, and format 8 view marks and the hashes of tallies. An entry
+// with a field that its format lacks is Invalid.
 //
 //pb:message Entry - 1=register,type=[]Register 2=decision,type=[]Decision 3=inquire,type=[]Inquire 4=confirm,type=[]Confirm
 //pb:fields 5=end,type=[]End 6=logged,type=[]Logged 7=left,type=[]Left 8=handIn,type=[]HandIn 10=prepare,type=[]Prepare
@@ -54,7 +54,8 @@ type Inquire struct {
 	// Past, if not 0, is for a coordinator that takes over an ID from another coordinator, which may still be running. Instead of
 	// the attempts up to N, the ledger then aborts the next Past attempts after the last one that it knows to be aborted. No
 	// other caller gets the same Attempt.N in its result. So the attempts after that one (see [NewBlockAfter]) have unique names,
-	// as long as no coordinator makes more than Past attempts. A committed part of a call still counts only if N is 0.
+	// as long as no coordinator makes more than Past attempts. With or without Past, a committed part of a call (Decision.Call)
+	// makes the call count as committed only if N is 0.
 	Past uint32 `pb:"4,get=uint32Of"`
 }
 
@@ -74,7 +75,8 @@ type End struct{ Client uint64 }
 // Logged reports that all replicas of variables on a silo have durably logged every delta that the silo has drained from the
 // entries up to Pos. The ledger keeps deltas for a silo from its first Logged on. A silo sends one before it hosts any variable,
 // and whenever it starts again, even if it has nothing to report. Positions only increase, and a position that is not yet applied
-// is refused as Invalid. The leader sends Logged on behalf of a silo that has handed over its variables and replicates none.
+// is refused as Invalid. The leader sends Logged on behalf of a silo that has handed its variables over to other silos, and has
+// no replica of any.
 //
 //pb:options append=body decode=decodeLogged
 type Logged struct {

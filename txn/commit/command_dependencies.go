@@ -3,8 +3,9 @@ package commit
 import "github.com/martinelli-go/martinelli/grains/wire"
 
 // The leader of a ledger calls Dependencies before it appends an entry (see Order in txn/host). Locks are released before a
-// decision reaches the leader, so a successor's decision may arrive first, and would be refused as stale. The leader delays it
-// until the decisions whose versions it has read are in the log. Safety does not depend on this delay.
+// decision reaches the leader, so the decision of the next transaction to take those locks may arrive first, and would be refused
+// as stale. The leader delays it until the decisions whose versions it has read are in the log. Safety does not depend on this
+// delay.
 //
 // An ordinary Decision is not decoded completely. Only its attempt and its reads are decoded, without copying their kinds and
 // keys.

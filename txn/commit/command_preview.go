@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file lets the leader of ledger 0 predict what an entry will do to global variables, before it appends the entry. See
-// cluster/silo/internal/stamps.
+// This file lets the leader of ledger 0 predict what an entry will do to global variables, before it appends the entry. Its user
+// is cluster/silo/internal/stamps.
 
 // Preview describes what can be learned about an entry without fully decoding it.
 type Preview struct {

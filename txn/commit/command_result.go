@@ -26,8 +26,8 @@ const (
 	// Forgotten means that the ledger no longer remembers the ID. The attempt did not commit now, and it is unknown whether the
 	// transaction committed earlier.
 	Forgotten
-	// Invalid means that the command was malformed, or that an effect refused it. Result.Reason explains why. If the command was
-	// a Decision of a live client, this attempt will never commit.
+	// Invalid means that the command was malformed, or that a variable's type refused one of its operations. Result.Reason
+	// explains why. If the command was a Decision of a live client, this attempt will never commit.
 	Invalid
 	// Aborted means, for an Inquire, that no attempt up to Result.Attempt has committed or ever will.
 	Aborted

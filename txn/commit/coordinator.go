@@ -148,7 +148,7 @@ func (b *Block) Merge(rec Record) error {
 	switch {
 	case existing.Participant.Activation == 0 && existing.Revision == 0:
 		existing.Participant = rec.Participant
-	case rec.Participant.Activation == 0 && rec.Revision == 0: // another silo has only joined the grain, which then refused the call
+	case rec.Participant.Activation == 0 && rec.Revision == 0: // a record from another silo that has only called Join for the grain, which refused the call
 	case existing.Participant.Activation != rec.Participant.Activation:
 		return b.Doom(fmt.Errorf("%w: %v was reactivated during the transaction", ErrContradiction, rec.Participant.Grain))
 	}

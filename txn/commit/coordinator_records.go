@@ -17,8 +17,8 @@ type Participant struct {
 }
 
 // Record is everything that one participant has done for one attempt so far. A later revision replaces an earlier one, so records
-// may arrive late, twice or out of order. A participant that only ran calls has an empty record, because it too must be told the
-// outcome.
+// may arrive late, twice or out of order. A participant that ran calls without reading or changing anything has an empty record,
+// because it too must be told the outcome.
 type Record struct {
 	Participant Participant
 	Revision    uint64

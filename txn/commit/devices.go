@@ -8,11 +8,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file bounds what the ledger remembers about devices, without ever applying a change twice. A push calls copyOf for each
-// device that it names, changes the copy, and stores it with update. To forget an opening, the ledger drops its receipts and
-// raises a horizon to the opening's start time. The ledger accepts no change from an unknown opening that began at or before the
-// horizon, because it cannot tell whether it has already applied that change. All modifications in this file happen while an
-// entry is being applied.
+// This file bounds what the ledger remembers about devices, without ever applying a change twice. An opening is the time from one
+// opening of a device's database to the next ([Opening]). A push calls copyOf for each device that it names, changes the copy,
+// and stores it with update. To forget an opening, the ledger drops its receipts and raises a horizon to the opening's start
+// time. The ledger accepts no change from an unknown opening that began at or before the horizon, because it cannot tell whether
+// it has already applied that change. All modifications in this file happen while an entry is being applied.
 
 // devices remembers which changes of devices the ledger has counted, so that none takes effect twice. Devices and their openings
 // are in memory. The receipts are stored as rows (devices_receipt_rows.go). A device that is forgotten leaves a tombstone (devices_expiry.go,
@@ -36,8 +36,8 @@ func newDevices(rows Rows, records ownRecords, usage *usages) *devices {
 }
 
 const (
-	// minOpenings is how many openings of a device are remembered even if the device has received their answers, because a copy
-	// of its database may lack the answers. maxOpenings is the hard limit.
+	// minOpenings is how many openings of a device are remembered even if the device has received the answers to their changes,
+	// because a copy of its database may lack the answers. maxOpenings is the hard limit.
 	minOpenings, maxOpenings = 8, 1024
 	// sharedRetention is how long the ledger remembers an opening that changes of peers may refer to.
 	sharedRetention = int64(30 * 24 * time.Hour)
@@ -149,10 +149,10 @@ type deviceTimes struct {
 // adjusted returns now minus the clock jumps that were longer than maxClockStep.
 func (t *deviceTimes) adjusted(now int64) int64 { return now - t.skipped }
 
-// nextMaxTimestamp returns the greatest timestamp that the next change may have. The bound increases with each call, so writes
-// that are clamped to it keep their order. It is slightly ahead of now, because a write must win over the writes that it has
-// observed, even if they came from a silo with a fast clock. If the previous bound is a minute or more ahead, it came from a
-// wrong clock, and is ignored.
+// nextMaxTimestamp returns the greatest timestamp that the next change of a device may have. The bound increases with each call,
+// so writes that are clamped to it keep their order. It is slightly ahead of now, because a write must win over the writes that
+// it has observed, even if they came from a silo with a fast clock. If the previous bound is a minute or more ahead, it came from
+// a wrong clock, and is ignored.
 func (t *deviceTimes) nextMaxTimestamp(now int64) int64 {
 	bound := now + int64(crdt.DefaultMaxDrift)
 	if t.latest >= bound && t.latest-bound < int64(time.Minute) {

@@ -2,16 +2,16 @@ package commit
 
 import "github.com/zeebo/xxh3"
 
-// The changes of a group must become visible together, even on a device that receives its variables one by one from a friend. So
-// the ledger remembers which variables each recent group has changed, and sends these dependencies with a variable as its Ties.
-// This file defines the types, and devices_dependencies_records.go contains the rules.
+// The changes of a group must become visible together, even on a device that receives its variables one by one from a friend (a
+// device of another principal). So the ledger remembers which variables each recent group has changed, and sends these
+// dependencies with a variable as its Ties. This file defines the types, and devices_dependencies_records.go contains the rules.
 
 // MaxTies bounds the number of ties of a variable. A group contributes one tie for each other variable that it has changed.
 const MaxTies = 256
 
 // Ties lists the dependencies of one variable: the other variables that recent groups have changed together with it. If a device
-// accepted a copy of this variable while its copy of a listed variable is older than the Tie's Position, it would show only part
-// of that group. So the device holds such a copy back.
+// accepted a friend's state of this variable while its own state of a listed variable is older than the Tie's Position, it would
+// show only part of that group. So the device does not apply such a state yet.
 //
 //pb:options append=*Append decode=DecodeTies
 type Ties struct {

@@ -21,7 +21,7 @@ import (
 const circlesKind, queuesKind, seatsKind = "martinelli.circles", "martinelli.circle-queues", "martinelli.seats"
 
 // The ledger may drop a circle at any time, which raises Ties.Forgotten for its variables. A device that lacks the forgotten
-// group then holds back a friend's copy of such a variable.
+// group then does not apply a state of such a variable that it receives from a friend (a device of another principal).
 const (
 	// maxCircleBytes bounds the total size of the circles of one principal.
 	maxCircleBytes = 4 << 20

@@ -9,8 +9,9 @@ import (
 
 // The ledger forgets a device that has changed nothing for DeviceTime, in two steps. Both run while a HandIn is being applied.
 //
-// First, the daily sweep marks all inactive devices as expired, in memory only. Their receipts are ignored from then on. It marks
-// all of them at once because earlier releases forget them in a single entry, and the results of later entries depend on that.
+// First, the daily sweep (a scan of all devices) marks all inactive devices as expired, in memory only. Their receipts are
+// ignored from then on. It marks all of them at once because earlier releases forget them in a single entry, and the results of
+// later entries depend on that.
 //
 // Second, later pushes purge the expired devices, a few at a time, by replacing their receipts with a tombstone. A push always
 // purges whole devices, including any expired device that it names. The progress of purging is not visible in any result,
@@ -41,8 +42,8 @@ func (g expiredDevices) has(k deviceKey) bool {
 // horizon for unknown devices, so that none of their changes is applied again.
 //
 // If the time has jumped since the last sweep, a silo's clock may be wrong. In that case expireInactive expires nothing, and adds
-// the jump to skipped, so that the jump does not age any device. touched is a time without such jumps, and touched+skipped is
-// comparable with now.
+// the jump to deviceTimes.skipped, so that the jump does not age any device. opening.touched is a time without such jumps, and
+// touched+skipped is comparable with now.
 func (d *devices) expireInactive(now int64) {
 	elapsed := now - d.times.swept
 	d.times.swept = now

@@ -22,7 +22,8 @@ import (
 //     observed are translated using the folds in receipts (translateDots). The change's own dots get a new fold.
 //  4. finish publishes one delta for each variable, and stores the receipts and the devices.
 //
-// A refusal is counted, so it is final, and later changes of the sequence proceed. A Stop counts nothing.
+// To count a change is to record in its receipt that it was applied or refused. So a refusal is final, and later changes of the
+// sequence proceed. In contrast, a stopped sequence (Answered.Stop) has no further change counted in this push.
 
 // pushes applies the changes that devices push. It decides whether each change takes effect, uses variables to create the deltas,
 // and uses devices to store the receipts. The state of a single command is kept in a pendingPush.
@@ -40,7 +41,7 @@ type pushes struct {
 
 // deviceFaults turns off safety checks of pushes, for the tests that prove that the checkers detect the resulting bugs.
 type deviceFaults struct {
-	anyWriter     mutations.Switch // a device may edit a text under the names of another principal
+	anyWriter     mutations.Switch // a device may edit a text under another principal's signature
 	acceptOrphans mutations.Switch // an edit takes effect although the edit that it builds on has failed
 }
 
@@ -259,9 +260,9 @@ func (h *pendingPush) effectOf(c *Change, own []byte) effect {
 		return effect{cause: CauseTooOld, reason: err.Error()}
 	case err != nil:
 		return effect{cause: CauseInvalid, reason: err.Error()}
-	case found.Online != "": // such a change cannot be prepared under one actor and applied under another
+	case found.Online != "": // the change needs a connection to the silos: see crdt.Findings
 		return effect{cause: CauseInvalid, reason: found.Online}
-	case !found.OwnedBy(h.Owner, true) && !h.faults.anyWriter.On(): // true: an edit may also be signed without an owner
+	case !found.OwnedBy(h.Owner, true) && !h.faults.anyWriter.On(): // true: signatures without an owner are allowed too
 		return effect{cause: CauseInvalid, reason: crdt.ErrOtherWriter.Error()}
 	case h.isOrphan(c.Variable, found.Sequences) && !h.faults.acceptOrphans.On():
 		return effect{cause: CauseInvalid, reason: crdt.Orphaned}
@@ -298,7 +299,8 @@ func (h *pendingPush) applyEffect(c *Change, r *Receipt, e effect) {
 }
 
 // translateDots translates dots that a change has observed on its device into the ledger's dots. It skips dots whose actor is not
-// an opening, such as those of an overlay, because they are not part of any state in this cluster.
+// an opening, such as those of an overlay (a device's in-memory layer over a variable, which is never pushed), because they are
+// not part of any state in this cluster.
 func (h *pendingPush) translateDots(variable wire.ID, run crdt.Run, each func(crdt.Run)) error {
 	if !run.Actor.IsOpening() {
 		return nil

@@ -7,12 +7,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An orphan is an edit of a text that builds on an edit which has failed. It would never become visible, so effectOf refuses it.
+// An orphan is an edit of a collaborative text or list that builds on an edit which has failed. It would never become visible, so
+// effectOf refuses it.
 //
-// A replica admits an edit that builds on an earlier change in the same entry. Only the ledger knows whether the earlier change
-// takes effect: it may have been refused before, with the answer getting lost. A change of a forgotten opening counts as failed
-// too, because it may never be applied. So devices wait for the answer to such a change before they push edits of other openings
-// that build on it.
+// Before a push is appended, a replica of the variable checks its edits, and admits an edit that builds on an earlier change in
+// the same push. Only the ledger knows whether the earlier change takes effect: it may have been refused before, with the answer
+// getting lost. A change of a forgotten opening counts as failed too, because it may never be applied. So devices wait for the
+// answer to such a change before they push edits of other openings that build on it.
 
 // failures tracks the changes of one variable that were admitted but had no effect.
 type failures struct {

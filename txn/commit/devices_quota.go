@@ -69,8 +69,8 @@ func (l *Ledger) Usage(o Owner) (u Usage, totalBytes int64) {
 	return l.usage.byOwner[o], l.usage.bytes
 }
 
-// Frees tells the quota check how many bytes a push would free. newest is the newest opening of the pushing device among the
-// changes. If a change of that opening gets a receipt, the ledger forgets receipts of older openings that total at least bytes.
+// Frees returns how many bytes of quota a push would free. newest is the newest opening of the pushing device among the changes.
+// If a change of that opening gets a receipt, the ledger forgets receipts of older openings that total at least bytes.
 func (l *Ledger) Frees(push HandIn) (newest Opening, bytes int64) {
 	named := map[crdt.Actor]bool{}
 	oldest := int64(0)

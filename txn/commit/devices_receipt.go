@@ -128,7 +128,7 @@ func (r *Receipt) Refused(number uint64) (Refusal, bool) {
 }
 
 // hasCounted reports whether a change is already counted. Only the Sum of the last counted change is kept, so an earlier change
-// is not checked for a fork.
+// is not checked for a fork (a different change with the same number).
 func (r *Receipt) hasCounted(c *Change) bool {
 	return c.Number < r.Count || c.Number == r.Count && c.Sum == r.Sum
 }
@@ -197,7 +197,7 @@ func (r Receipt) since(c *Change) Receipt {
 	return r
 }
 
-// Merge adds another receipt of the same sequence, or a part of one, if the other receipt is newer.
+// Merge adds another receipt of the same sequence, or a part of one, if the other receipt has counted more changes than r.
 func (r *Receipt) Merge(other Receipt) {
 	if other.Count <= r.Count {
 		return
@@ -231,8 +231,8 @@ func (r *Receipt) appendFolds(b []byte, n protowire.Number) []byte {
 	return wire.AppendBytes(b, n, folds)
 }
 
-// evictIdleClients preallocates Refusals before decoding. It allocates once, through meter, because receipts also come from
-// peers.
+// makeRoom preallocates Refusals before decoding. It allocates once, through meter, which limits the memory that untrusted input
+// can use, because receipts also come from peers.
 func (r *Receipt) makeRoom(b []byte) error {
 	refusals := 0
 	err := eachField(b, func(f wire.Field) error {
@@ -303,7 +303,7 @@ type Handed struct {
 	// Deltas are the effects of the changes that this push has applied, one for each variable.
 	Deltas []Delta `pb:"3,enc=appendWithoutPos,dec=decodeWithoutPos"`
 	// Newest is the start time of the device's newest opening that the ledger knows. If the device has had no such opening, its
-	// database is a copy.
+	// database is a copy of one that has been used elsewhere.
 	Newest int64 `pb:"4"`
 }
 

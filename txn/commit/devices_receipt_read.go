@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file reads all receipts of a variable for the gateway, which forwards them to devices that share the variable with
-// friends. The rows may be on disk, so they are read from a capture, without the ledger's lock. Tap also collects the deltas that
-// lie between a replica's state and those receipts: see devices_tap.go.
+// This file reads all receipts of a variable for the gateway, which forwards them to devices that share the variable with friends
+// (devices of other principals). The rows may be on disk, so they are read from a capture, without the ledger's lock. Tap also
+// collects the deltas that lie between a replica's state and those receipts: see devices_tap.go.
 
 // TagOf returns the tag of a variable.
 func TagOf(id wire.ID) Tag {
@@ -34,8 +34,8 @@ func (l *Ledger) Receipts(tag Tag) []Owned {
 	}
 }
 
-// maxCopiedDevices bounds how many changed devices a read of receipts copies. Changed devices accumulate while other captures are
-// open.
+// maxCopiedDevices bounds how many changed devices a read of receipts copies. These are the entries in table.overlay, which
+// accumulate while other captures are open.
 const maxCopiedDevices = 1024
 
 // readUnlocked calls read with the receipts as they are now. The caller holds l.mu, which is released during read, so that Apply

@@ -7,9 +7,9 @@ import (
 )
 
 // A tap is a temporary subscription to the deltas of some variables: see [Ledger.Tap]. A silo gives devices the state of a
-// variable together with its receipts, so that they can forward both to friends. The state comes from a replica of the variable,
-// and the receipts come from the ledger. The tap collects the deltas in between, so that state and receipts correspond to the
-// same position. The ledger's lock guards everything in this file.
+// variable together with its receipts, so that they can forward both to friends (devices of other principals). The state comes
+// from a replica of the variable, and the receipts come from the ledger. The tap collects the deltas in between, so that state
+// and receipts correspond to the same position. The ledger's lock guards everything in this file.
 
 // Tapped holds the changes that the ledger has made to the tapped variables, up to a position.
 type Tapped struct {

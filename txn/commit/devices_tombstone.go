@@ -11,11 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// When the ledger forgets a device (devices_expiry.go), it keeps a tombstone, which records how many changes of each sequence it had
-// counted. A device that returns asks for the tombstone, and so learns which of its changes were never applied, regardless of
-// what its copies and peers have pushed. It can push those changes again under a new opening. That is safe only where the counts
-// are complete, which is the case for the openings that began after Unsure and up to Horizon. So Unsure is raised whenever counts
-// are lost:
+// When the ledger forgets a device (devices_expiry.go), it keeps a tombstone, which records how many changes of each sequence it
+// had counted. A device that returns asks for the tombstone, and so learns which of its changes were never applied, regardless of
+// what its peers, or devices with a copy of its database, have pushed. It can push those changes again under a new opening. That
+// is safe only where the counts are complete, which is the case for the openings that began after Unsure and up to Horizon. So
+// Unsure is raised whenever counts are lost:
 //
 //   - devices.update has dropped openings of a live device, which leaves no counts (withHorizonOf).
 //   - The counts exceed maxCountsBytes (withCountsOf).
@@ -86,8 +86,8 @@ func (l *Ledger) Tombstone(owner Owner, id uint64) Tombstone {
 // tombstonesKind is the kind of the states that hold tombstones. Only silos write states of such kinds under wire.PlaceState.
 const tombstonesKind = "martinelli.devices"
 
-// sweptKey is the key of a record that reuses the encoding of a Tombstone. Its Horizon is the time of the last sweep that left
-// tombstones, and its Unsure is the result of unsureUpTo at that time.
+// sweptKey is the key of a record that reuses the encoding of a Tombstone. Its Horizon is the time of the last sweep (the daily
+// scan for inactive devices) that left tombstones, and its Unsure is the result of unsureUpTo at that time.
 var sweptKey = StateKey{Grain: wire.NewID(tombstonesKind, ""), State: wire.PlaceState}
 
 // stateKey returns the key of a device's stored tombstone. While the ledger remembers the device, the stored Horizon is the

@@ -45,8 +45,17 @@
 //   - An [Attempt] is one execution of a transaction. It consists of the transaction's [ID] (a client number and a sequence
 //     number) and the attempt number N. A version of a state is named after the attempt that wrote it. A read is stale if its
 //     version is not the current one.
-//   - An external call has an ID too. A transaction that the call causes may have an ID of its own, and is then a part of that
-//     call (Decision.Call).
+//   - An external call is a call that no grain has made. It has an ID too. A transaction that the call causes may have an ID of
+//     its own, and is then a part of that call (Decision.Call).
+//   - The coordinator is the silo or client process that runs a transaction. Its participants are the grains that it calls. In
+//     two-phase commit, the participants are the ledgers other than the home (see below).
+//   - An inquiry ([Inquire]) asks the ledger for an outcome, and aborts the transaction unless it has committed.
+//   - A [Check] is a read of a variable that must still be current when the transaction commits. A patch is a new value of a
+//     state, encoded as its difference from the version that was read ([Diff]).
+//   - A version is tentative until the outcome of the attempt that wrote it is known.
+//   - A claim ([ClaimOf]) is the record that says which silo may save the grains of a slot. A save is a write of a grain's
+//     durable state outside of a transaction. A chosen slot is one that a grain's first call has picked, instead of a hash of its
+//     name.
 //   - A [Decision] is the commit record of an attempt: its reads, its writes, and its operations on variables. It is late
 //     (Decision.Late) if its operations also observe the transactions that committed after the operations were prepared.
 //   - A log entry contains one or more commands ([Command]). Positions increase with each entry. The first byte of an entry is
@@ -56,6 +65,8 @@
 //     the principal that may use a client number, or that a device belongs to.
 //   - A [Cut] is a snapshot read: the versions of a set of states at one moment.
 //   - The home of a transaction is its coordinating ledger. A share is the part of a decision that concerns one ledger.
+//   - A prepare is a share that a ledger has voted to commit, and whose outcome it awaits ([Prepare]). A commit is settled once
+//     all participating ledgers have applied that outcome ([Settled]).
 //   - The decision of a transaction that spans ledgers is identified by its hash, a [Sum]. A [Tally] counts the transactions that
 //     two ledgers have in common.
 //   - To wound an attempt is to have its coordinator abort it, because an older transaction needs a lock or turn that it holds
@@ -65,11 +76,17 @@
 //   - A plan lists the grains that a transaction will call. [Lines] keeps a queue of planned attempts for each grain, and a
 //     [Place] is an attempt's position in such a queue.
 //   - A horizon is the point up to which the ledger has forgotten the ids of a client, or the openings of a device.
+//   - The outbox keeps the ledger's deltas until all silos have logged them, which means stored them durably ([Logged]). Exported
+//     names call such deltas owed. To drain deltas is to deliver them to the silo's replicas of variables ([Ledger.Drain]).
 //   - The floor of a state is the last position at which it may have been deleted. The floor of the outbox is the position up to
 //     which all silos have logged their deltas.
 //   - A view mark ([MarkView]) records a membership view in the log. After the first such mark, a large outbox spills to the
 //     [Store].
 //   - A capture is a cheap, read-only, point-in-time copy, which must be released.
+//   - A store is a ledger's database ([Store]), and a row is a key and a value in its ordered map ([Rows]). A checkpoint is a
+//     snapshot that leaves the store's contents in the store's own files. The stream of a snapshot is the bytes that it writes.
+//   - A kind is the name of a type of grain or variable. A family is all variables of one kind, except in index_*.go, where it is
+//     all states of one kind and state number.
 //   - A [Mark] is a state's entry in a sorted list. A [Trail] receives the writes of each log entry, and a feed ([Ledger.Feed])
 //     receives its deltas.
 //   - A browser build uses the build tag martinelli_page. It needs the encodings in this package but runs no ledger, and omits
@@ -89,7 +106,9 @@
 //   - A sequence has forked if two different changes have the same number in it, for example after a running device was cloned.
 //   - A device is expired if the ledger has forgotten it but has not purged it yet. Purging replaces its receipts with a
 //     [Tombstone].
-//   - A [Tag] is a hash that stands for a variable's name.
+//   - A [Tag] is a hash that stands for a variable's name. A hidden name consists of hashes, and replaces the name of a deleted
+//     variable in pushes and receipts ([HandIn.Hide]).
+//   - A denial is a refusal for lack of permission ([CauseDenied]).
 //   - The [Ties] of a variable are its dependencies: the other variables that recent groups have changed together with it. The
 //     stored records for them are the types circle (the set of variables of a group) and seat (a variable's membership in such a
 //     set).
@@ -98,8 +117,9 @@
 //
 // For regions:
 //
+//   - A global variable is one that linked clusters (regions) replicate to each other. Other variables are local.
 //   - An [Origin] is a region between two restores. A [Serial] identifies one entry of an origin, and a [Vector] is a version
-//     vector.
+//     vector. A vector covers an entry if it includes that entry.
 //   - An epoch (Era in exported names) is a stretch of a ledger's log under one random name. The name changes whenever the ledger
 //     may have been rolled back (see cluster/internal/history).
 //   - The stage ([Staged]) holds the pieces of a state transfer that have been received but not yet joined.

@@ -10,15 +10,15 @@ import (
 //
 //pb:options append=body decode=decodeErase
 type Erase struct {
-	// Grain is the erased grain. The record of the slot that it has chosen moves to [HiddenPlace].
+	// Grain is the erased grain. If its first call has chosen its slot, the record of that choice moves to [HiddenPlace].
 	Grain wire.ID `pb:"1=Kind 2=Key"`
 	// Replies drops all stored replies, because it is unknown whose data they contain. The outcomes of their transactions are
 	// kept.
 	Replies bool `pb:"3"`
 	// Variable indicates that Grain names a variable, which is deleted permanently.
 	Variable bool `pb:"4"`
-	// Reasons removes the texts from the denials in a batch of receipts, because it is unknown whom they mention. It requires
-	// [ReasonsFormat]. If the result has a Reply, that is the From of the command for the next batch.
+	// Reasons removes the texts from the denials (refusals with CauseDenied) in a batch of receipts, because it is unknown whom
+	// they mention. It requires [ReasonsFormat]. If the result has a Reply, that is the From of the command for the next batch.
 	Reasons bool   `pb:"5"`
 	From    string `pb:"6"`
 }
@@ -33,7 +33,7 @@ func (Erase) tag() protowire.Number { return tagErase }
 // eraser applies [Erase]. It knows which parts of the ledger may contain a name or a value of the application. Its methods are in
 // erase_apply.go, which browser builds omit.
 type eraser struct {
-	records   ownRecords // hold the chosen slots
+	records   ownRecords // hold the slots that grains have chosen
 	taps      *taps
 	progress  *progress
 	outcomes  *outcomes

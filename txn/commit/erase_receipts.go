@@ -10,8 +10,8 @@ import (
 
 // This file contains the methods of devices that remove names and texts from receipts for an [Erase].
 
-// hideReceipts moves the receipts of a deleted variable to its hidden name. They cannot be dropped, because a device may still
-// ask whether a group was applied.
+// hideReceipts moves the receipts of a deleted variable to its hidden name, which consists only of hashes (hiddenName). They
+// cannot be dropped, because a device may still ask whether a group was applied.
 func (d *devices) hideReceipts(kind string, variable Tag) {
 	rows := d.rows.CaptureRows()
 	defer rows.Release()
@@ -65,8 +65,8 @@ func (d *devices) hideReceipt(r receiptRecord) {
 // eraseBatchSize is how many receipts one Erase examines. No transaction can commit in the meantime.
 const eraseBatchSize = 4096
 
-// dropReasons replaces the reasons of denials with the generic reason, in the receipts starting at the name from. It returns the
-// name at which to continue, or "" at the end.
+// dropReasons replaces the reasons of denials (refusals with CauseDenied) with the generic reason, in the receipts starting at
+// the name from. It returns the name at which to continue, or "" at the end.
 func (d *devices) dropReasons(from string) (next string) {
 	for len(d.expired) > 0 { // replicas may differ in how far they have purged, but next must be the same on all of them
 		d.purge(d.expired[0].deviceKey)

@@ -12,7 +12,8 @@ import (
 // This file stores index rows alongside a ledger's states. When a write commits, the ledger only appends it to a queue, which
 // also consists of rows (derivedQueues.queue). Later, a goroutine of cluster/silo/internal/indexes reads that queue, runs the
 // application's code, and replaces the queued rows with index rows in one Change. In this file, a family is a kind and a state
-// number (familyOf), and the owner is the code that uses a Derived.
+// number (familyOf), and the owner is the code that uses a Derived (not an [Owner]). Each Derived is registered under a name that
+// its owner chooses.
 
 // Derived is a set of rows that a silo derives from the states of one kind and number, using the application's code. That code
 // may be slow, so the ledger does not call it, and only queues each write. The rows and the queue are stored alongside the lists,

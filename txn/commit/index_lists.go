@@ -18,7 +18,8 @@ import (
 // find certain states without reading all of them. Lists are included in checkpoints, but not in snapshot streams or the ledger's
 // hash.
 type Lister struct {
-	// Version identifies the behavior of Of. A ledger rebuilds the lists of a checkpoint if they were built by another version.
+	// Version identifies the behavior of Of. A ledger rebuilds the lists of a checkpoint if they were built under a different
+	// Version.
 	Version string
 	// Of returns the function that computes the marks of a state, or nil if no value of that state is in a list. The marks must
 	// depend only on the value, and must not alias it.

@@ -18,9 +18,9 @@ type Config struct {
 	// EffectAs replaces Effect for the changes of devices, under [Actor]; see [wire.NamingLattice]. If it is nil, every [HandIn]
 	// is Invalid.
 	EffectAs func(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error)
-	// Exact returns the lattice whose effects, under [Actor], replace the three functions above in entries of [ExactFormat]. If
-	// it is nil or returns no lattice, those functions apply. Its errors are treated like those of Effect. Global variables use
-	// only Exact.
+	// Exact returns the lattice (a variable's type) whose effects, under [Actor], replace the three functions above in entries of
+	// [ExactFormat]. If it is nil or returns no lattice, those functions apply. Its errors are treated like those of Effect.
+	// Global variables use only Exact.
 	Exact func(variable wire.ID, op []byte) (wire.ExactLattice, error)
 	// CanJoin returns an *Unknown if this build cannot store a delta from another region. The ledger then halts, as it does for
 	// an operation that requires another build. Other errors are ignored. CanJoin may be nil.
@@ -34,8 +34,9 @@ type Config struct {
 	// silo to the set, and [Left] removes one. A delta is kept until each silo in the set has logged it. While the set is empty,
 	// nothing is kept. The field must not change later. Snapshots contain the current set.
 	Silos []string
-	// Window is how many sequences of a client are remembered, counting back from the highest. Older ones are Forgotten. Default
-	// 65,536. A larger window costs memory. A smaller one forgets long-running transactions that overlap many short ones.
+	// Window is how many sequence numbers (ID.Seq) of a client have their outcomes remembered, counting back from the highest.
+	// Older ones are Forgotten. Default 65,536. A larger window costs memory. A smaller one forgets long-running transactions
+	// that overlap many short ones.
 	Window int
 	// Clients is how many clients are remembered. The clients that have been idle longest are evicted first. Default 65,536.
 	Clients int

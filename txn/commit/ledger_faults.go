@@ -15,6 +15,6 @@ type faults struct {
 	ignoreReadHolds         mutations.Switch // a single-ledger transaction overwrites what a prepare has only read
 	validateIgnoresPrepares mutations.Switch // Validate ignores prepares
 	cutIgnoresPrepares      mutations.Switch // Cut ignores prepares
-	noFloors                mutations.Switch // a state that is absent in both rounds counts as absent in between
+	noFloors                mutations.Switch // Router.Validate ignores deletions between its two rounds: see floors
 	forgetDecisions         mutations.Switch // a home keeps a commit no longer than other outcomes
 }

@@ -2,8 +2,8 @@ package commit
 
 // Recall returns what a ledger remembers about an attempt, and records nothing. The result is one of these codes:
 //
-//	Committed  the ledger has committed the attempt, either alone or as its home
-//	Held       the ledger has a prepare of the attempt
+//	Committed  the ledger has committed the attempt, either alone or as the home (coordinator) of a two-phase commit
+//	Held       the ledger has voted to commit the attempt ([Prepare]), and awaits the outcome
 //	Refused    the attempt has ended here in another way, which includes a commit that was finished as a participant
 //	Forgotten  the ledger no longer knows
 //	Done       the ledger has never seen the attempt

@@ -81,7 +81,7 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 
 	l.decider.spans.forgetCommits()
 
-	// No prepares, commits or tallies are left, so the snapshot needs none of the later formats, unless the ledger is a region.
+	// No prepares, commits or tallies are left, so the snapshot needs no format after 4, unless the ledger is a region.
 	if !l.regions.exists() {
 		l.progress.setFormat(min(l.progress.format, formatV4))
 	}

@@ -2,8 +2,8 @@ package commit
 
 import "maps"
 
-// table is a map that can be captured cheaply while it continues to change. A capture freezes base, and changes go to the map
-// overlay until the last capture is released.
+// table is a map that can be captured cheaply while it continues to change. A capture is a read-only, point-in-time copy. It
+// freezes base, and changes go to the map overlay until the last capture is released.
 type table[K comparable, V any] struct {
 	base    map[K]V
 	overlay map[K]change[V] // nil when nothing is captured
@@ -96,7 +96,8 @@ func (t *table[K, V]) release() {
 	t.overlay = nil
 }
 
-// view is a captured table. It is safe to read concurrently with changes to the table.
+// view is a captured table, and is unrelated to dataflow views and membership views. It is safe to read concurrently with changes
+// to the table.
 type view[K comparable, V any] struct {
 	base    map[K]V
 	overlay map[K]change[V]

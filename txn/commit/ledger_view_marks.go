@@ -8,8 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// MarkView records a membership view in the log of ledger 0. Silos use the last mark before a delta to decide which of them keep
-// the delta. Marks only increase, so a delayed mark changes nothing. Its result is Done, and it requires [MarkFormat].
+// MarkView records a membership view (one numbered version of the membership) in the log of ledger 0. Such a log entry is called
+// a mark, and is unrelated to the type [Mark]. Silos use the last mark before a delta to decide which of them keep the delta.
+// Marks only increase, so a delayed mark changes nothing. Its result is Done, and it requires [MarkFormat].
 //
 //pb:options append=body decode=decodeMarkView 1=Number
 type MarkView struct {

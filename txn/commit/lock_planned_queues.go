@@ -164,9 +164,9 @@ func (l *Lines) Leave(a Attempt) []Place {
 	return l.out
 }
 
-// Tick removes each attempt that has been at the head of its queue since the last Tick, while another attempt waits there. The
-// attempt at the head may be slow, or it may be waiting for a non-transactional turn that is itself waiting for the other
-// attempt.
+// Tick is called periodically. It removes each attempt that has been at the head of its queue since the last Tick, while another
+// attempt waits there. The attempt at the head may be slow, or it may be waiting for a non-transactional turn that is itself
+// waiting for the other attempt.
 func (l *Lines) Tick() []Place {
 	l.out = l.out[:0]
 	var stuck []*queueEntry

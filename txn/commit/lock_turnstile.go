@@ -33,7 +33,8 @@ const (
 	NeedsLock Need = iota
 	// NeedsTurn waits only for the turn, because the attempt reads a [Cut]. It wounds a younger transaction that has the turn.
 	NeedsTurn
-	// AwaitsTurn is like NeedsTurn, for a call that no turn is waiting for. It cannot be part of a deadlock, so it wounds nobody.
+	// AwaitsTurn is like NeedsTurn, for a call whose reply no grain's turn is waiting for. It cannot be part of a deadlock, so it
+	// wounds nobody.
 	AwaitsTurn
 )
 
@@ -506,9 +507,10 @@ func (t *Turnstile) Drop(client uint64) []Signal {
 	return t.settle()
 }
 
-// Outwait is for a transaction's call that is no longer admitted, and waits for the activation to end instead. Like a queued
-// call, it wounds younger holders. hasYounger reports whether a holder is wounded, or a younger transaction is waiting to get a
-// yielded turn back. Such a turn then comes back without waiting for the lock, which the older transaction may hold.
+// Outwait is for a transaction's call that the activation no longer admits, and that waits for the activation to end instead.
+// Like a queued call, it wounds younger holders. hasYounger reports whether a holder is wounded, or a younger transaction is
+// waiting to get a yielded turn back. Such a turn then comes back without waiting for the lock, which the older transaction may
+// hold.
 func (t *Turnstile) Outwait(holder Holder) (hasYounger bool, signals []Signal) {
 	t.signals = t.signals[:0]
 	if holder.Need == NeedsTurn { // the activation does not end while its lock is held

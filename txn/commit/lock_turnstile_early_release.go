@@ -12,9 +12,9 @@ import (
 // and fails if the first attempt fails (lock retiring in Bamboo; Guo et al., SIGMOD 2021). One version must stand for one value,
 // so an attempt never reacquires a lock that it has released early.
 //
-// A failure then aborts all successors. So Returned recommends early release only after a streak of attempts for which it would
-// have worked. The required streak doubles when a failure comes too soon: see endStreak. grains/host asks Returned, and then
-// calls Pass.
+// A failure then aborts all attempts that have built on the failed one. So Returned recommends early release only after a streak
+// of attempts for which it would have worked. The required streak doubles when a failure comes too soon: see endStreak.
+// grains/host asks Returned, and then calls Pass.
 
 // maxStreak bounds the number of consecutive successful attempts that can be required.
 const maxStreak = 1 << 16
@@ -32,8 +32,8 @@ type earlyRelease struct {
 func (p *earlyRelease) required() uint32 { return tuning.Get().PassStreak << p.doublings }
 
 // endStreak is called after a failure. The attempts beyond the required streak were advised to release early. If there were at
-// least WorthStreak of them, early release has paid off, and the required streak is halved. If there were fewer, it is doubled. A
-// failure before the required streak was reached leaves the requirement unchanged.
+// least tuning.Values.WorthStreak of them, early release has paid off, and the required streak is halved. If there were fewer, it
+// is doubled. A failure before the required streak was reached leaves the requirement unchanged.
 func (p *earlyRelease) endStreak() {
 	switch required := p.required(); {
 	case p.streak >= required+tuning.Get().WorthStreak && p.doublings > 0:

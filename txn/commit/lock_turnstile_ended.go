@@ -13,7 +13,7 @@ type endedAttempts struct {
 	attempts         []Attempt
 	tags             []byte // hashes of the ids in attempts
 	next             uint8
-	hasDroppedClient bool // a client was dropped at some time
+	hasDroppedClient bool // Turnstile.Drop has been called at some time
 }
 
 func tagOf(id ID) byte { return byte(id.Seq + id.Client*151) }
@@ -34,7 +34,8 @@ func (e *endedAttempts) add(a Attempt) {
 }
 
 // has reports whether an attempt has ended. This includes the attempts before a released attempt, because the attempts of a
-// transaction run in order. It also includes all attempts of a dropped client, which is stored with sequence 0.
+// transaction run in order. It also includes all attempts of a client whose ids have ended ([Turnstile.Drop]), which is stored as
+// an attempt with ID.Seq 0.
 func (e *endedAttempts) has(a Attempt) bool {
 	return e.hasAtOrAfter(a) || e.hasDroppedClient && e.hasAtOrAfter(Attempt{ID: ID{Client: a.ID.Client}})
 }

@@ -10,9 +10,9 @@ import (
 // submitted, before its outcome is known, so the current version may be tentative, and built on other tentative ones. The
 // host calls Loaded after a load, Submitted for each attempt that has written, and Finished with each outcome.
 
-// Versions tracks the current version of one state at one activation. A successor reads the version that its predecessor would
-// commit, and fails if the predecessor fails. In the zero Versions, the current version is unknown. It is not safe for concurrent
-// use. The host keeps one value alongside it, the value of the Current version.
+// Versions tracks the current version of one state at one activation. An attempt reads the version that the previous attempt at
+// this activation would commit, and fails if that attempt fails. In the zero Versions, the current version is unknown. It is not
+// safe for concurrent use. The host keeps one value alongside it, the value of the Current version.
 type Versions struct {
 	known         bool
 	cautionLeft   uint8     // set to the tuning parameter WaryVersions by a failure, and decremented by each new version: see Unsettled
@@ -107,8 +107,7 @@ func (v *Versions) Finished(a Attempt, committed, stale bool) (keep bool) {
 	return v.known
 }
 
-// Unknown makes the current version unknown, for example when a load or a fence has shown that another activation has changed the
-// state.
+// Unknown makes the current version unknown, for example when the host has learned that another activation has changed the state.
 func (v *Versions) Unknown() {
 	v.known = false
 	v.current = Attempt{}

@@ -12,8 +12,8 @@ import (
 // router_cut.go takes a cut across several ledgers.
 
 // Cut holds the versions of a set of states that were all committed and current at one moment. A read-only transaction takes a
-// cut after a conflict, and the leaders retain the values for it. An attempt that has read nothing else is valid without locks or
-// a log entry, because the moment of the cut lies between the beginning and the end of the transaction.
+// cut after a conflict, and the leaders retain the values for it. An attempt that has read only versions of the cut is valid
+// without locks or a log entry, because the moment of the cut lies between the beginning and the end of the transaction.
 type Cut struct {
 	Versions map[StateKey]Attempt
 	// Moment and Pos locate that moment in the log of ledger 0, which orders the changes of variables.

@@ -39,8 +39,8 @@ type regions struct {
 // epoch returns the id of the ledger's current epoch.
 func (r *regions) epoch() uint64 { return max(1, xxh3.Hash(r.records.get(HistoryKey))) }
 
-// closedAt implements variableHooks.closedAt. A global variable is closed while the region does not serve, or if its family
-// is dropped.
+// closedAt implements variableHooks.closedAt. A global variable is closed (accepts no operations) while [Region.Serves] is false,
+// or if its family is dropped.
 func (r *regions) closedAt(variable wire.ID) uint64 {
 	if kind := variable.Kind(); r.IsGlobal(kind) && (!r.Serves() || r.IsDropped(kind)) {
 		return math.MaxUint64

@@ -48,7 +48,7 @@ type SetRegion struct {
 	Now     int64  `pb:"3"`
 	// LogLimit bounds the log, in bytes. 0 keeps the current limit, which is initially 1 GiB.
 	LogLimit uint64 `pb:"4"`
-	// Families become global permanently. List only kinds that the builds of all members have.
+	// Families become global permanently. List only kinds that the builds of all silos have.
 	Families []string `pb:"5,meter"`
 	// Others are the regions that the log is kept for. A region that was removed stays removed.
 	Others []string `pb:"6,meter"`
@@ -57,7 +57,7 @@ type SetRegion struct {
 	Drop []string `pb:"7,meter"`
 }
 
-// SetOther removes another region, or reverts its removal. After that, any cluster may connect under the name.
+// SetOther removes another region, or reverts its removal. After a removal is reverted, any cluster may connect under the name.
 //
 //pb:options append=body decode=decodeSetOther
 type SetOther struct {
@@ -153,7 +153,7 @@ type Piece struct {
 type Transfer struct {
 	// Era is the epoch of the sender's ledger: see [Ledger.Era].
 	Era uint64 `pb:"1"`
-	// Start covers entries that all transferred states include.
+	// Start is a vector of entries whose changes are included in all transferred states.
 	Start Vector `pb:"2,meter,limit=MaxOrigins"`
 	// Done is the tag up to which all variables have been sent. It is initially zero.
 	Done Tag `pb:"3,omitzero,get=DecodeTag"`

@@ -35,7 +35,8 @@ func (r *regions) removeDeltas(start string, limit int) {
 	})
 }
 
-// drop marks families as dropped, and begins a sweep for their variables.
+// drop marks families as dropped, and begins a sweep: a scan of all global variables, in batches, that deletes those of dropped
+// families.
 func (r *regions) drop(kinds []string) {
 	if all := sortedUnion(r.Dropped, kinds); len(all) > len(r.Dropped) {
 		r.Dropped, r.sweeping, r.swept = all, true, Tag{}

@@ -3,7 +3,8 @@ package commit
 import "slices"
 
 // This file is the receiving side of a state transfer. A region that lacks entries which the sender's log has dropped receives
-// the states of all global variables instead, in pieces. A stream is the response to one request.
+// the states of all global variables instead, in pieces. The stage is where the receiver stores the pieces until all have
+// arrived. In this file, a stream is the sender's response to one request for pieces.
 //
 //  1. Piece 0 begins a stream (beginStream). The sender goes through the variables in tag order, and Transfer.Done is the tag up
 //     to which all have been sent. An interrupted transfer resumes from that tag in a new stream.

@@ -133,8 +133,8 @@ func (r *Region) vector(number func(*Origin) uint64) Vector {
 }
 
 // Unpurged returns the names of the other regions that have not confirmed all erasures known to this region. A confirmation can
-// overtake the entries of its region. It counts only once this region has the entries that requested the confirmed erasures,
-// because one erasure may have led to another.
+// arrive before the entries of the region that sent it. It counts only once this region has the entries that requested the
+// confirmed erasures, because one erasure may have led to another.
 func (r *Region) Unpurged() []string {
 	erasures := r.Erasures()
 	has := r.Has()

@@ -54,7 +54,8 @@ type Router struct {
 	// Ledgers is the number of ledgers in addition to ledger 0. Of returns the number of the ledger that stores a grain's states.
 	Ledgers int
 	Of      func(grain wire.ID) int
-	// Whole is set if the grain's ledger also stores its saved states, journals and reminders. Otherwise ledger 0 stores them.
+	// Whole is set if the ledger that Of returns for a grain also stores its saved states (those written outside of
+	// transactions), journals and reminders. Otherwise ledger 0 stores them.
 	Whole bool
 	// Zero is a replica of ledger 0. It may lag.
 	Zero *Ledger
@@ -282,10 +283,10 @@ type decideCall struct {
 	decided    bool // the home has given a final answer
 }
 
-// vote asks all participants to prepare, and retries the prepares that are held or unanswered. It returns nil, nil if all have
-// voted to commit. Among several votes to abort, one that is not a Conflict takes precedence, and the stale reads of Conflicts
-// are combined. A prepare that was not executed, or that stays held or unanswered for too long, counts as a Conflict, so that the
-// transaction may be retried.
+// vote asks all participants to prepare, and retries the prepares that are unanswered or have the result [Held]. It returns nil,
+// nil if all have voted to commit. Among several votes to abort, one that is not a Conflict takes precedence, and the stale reads
+// of Conflicts are combined. A prepare that was not executed, or that stays Held or unanswered for too long, counts as a
+// Conflict, so that the transaction may be retried.
 func (x *decideCall) vote(prepares []Request) (abortVote *Result, err error) {
 	for round := 1; len(prepares) > 0; round++ {
 		var retries []Request

@@ -119,10 +119,10 @@ func (s *Snapshot) Release() {
 // in formats 2 and 3, 15 in format 4, 18 in format 5, and 20 in format 7.
 //
 // From the first entry of format 2 on, the snapshot has a different magic, and the recent deltas precede the last record. From
-// the first entry of format 3 on, the magic changes again, and clients have owners. Format 4 adds devices, format 5 spans, and
-// format 7 tallies. Builds that do not support such entries are never given such a snapshot. The ledger of a region has its own
-// magic within format 7, and ends with record 23. Format 8 adds hashes to tallies and decisions. It has no magic of its own,
-// because older builds reject those fields as unknown.
+// the first entry of format 3 on, the magic changes again, and clients have owners. Format 4 adds devices, format 5 the state of
+// two-phase commits (spans), and format 7 tallies. Builds that do not support such entries are never given such a snapshot. The
+// ledger of a region has its own magic within format 7, and ends with record 23. Format 8 adds hashes to tallies and decisions.
+// It has no magic of its own, because older builds reject those fields as unknown.
 //
 //pb:message Snapshot - 1=head,type=Head 2=clients,type=[]ClientRecord 3=kept,type=[]KeptRecord 4=states,type=[]StateRecord
 //pb:fields 5=own,type=[]Delta 6=logged,type=[]Logged 7=owed,type=[]Delta 9=eras,type=[]Era 10=past,type=[]Delta 12=times,type=Times
@@ -260,7 +260,7 @@ func (s *Snapshot) writeStates(e *recordWriter) {
 		return e.err == nil
 	}
 
-	// A detached snapshot is a backup, and has only the records that AllStored declares for backups.
+	// A detached snapshot ([Snapshot.Detach]) is a backup, and has only the records that AllStored declares for backups.
 	inMemory := sortedStates(filterStates(s.devices.withTombstones(s.states), func(k StateKey) bool { return !s.detached || StoredAs(k).Backup }))
 	if s.stored == nil {
 		inMemory(write)

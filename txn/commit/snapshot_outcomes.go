@@ -37,7 +37,7 @@ func (s *capturedOutcomes) write(e *recordWriter) {
 func (o *outcomes) restoreNextClient(n uint64) { o.nextClient = n }
 
 // readClient reads a client from a snapshot. It rejects a number that was never assigned, an owner before format 3, and sequences
-// that do not fit the window. The client's counts and its lowest sequence are not stored: readKept rebuilds them.
+// that do not fit into Config.Window. The client's counts and its lowest sequence are not stored: readKept rebuilds them.
 func (o *outcomes) readClient(b []byte) error {
 	r, err := decodeClient(b)
 	num := r.number
@@ -110,7 +110,7 @@ func (o *outcomes) copyFrom(s *capturedOutcomes) {
 
 // absorb merges the outcomes of another ledger into o. It also forgets whatever the other ledger has forgotten, because a
 // forgotten transaction may have committed there. If both have an outcome for the same id, a commit wins, and otherwise the later
-// abort. The flag part is kept if either outcome has it.
+// abort. keptOutcome.part stays set if either outcome has it.
 func (o *outcomes) absorb(s *capturedOutcomes) {
 	for _, n := range slices.Collect(o.clients.numbers()) {
 		c, _ := o.clients.get(n)

@@ -28,7 +28,7 @@ func (v *variables) capture() capturedVariables {
 func (v *variables) release() { v.own.release() }
 
 // write writes the records. rows must have been captured at the same moment. It is nil for a checkpoint, whose files contain the
-// rows. A detached snapshot has no outbox.
+// rows. A detached snapshot (a backup: see [Snapshot.Detach]) has no outbox.
 func (s *capturedVariables) write(e *recordWriter, rows CapturedRows, detached bool) {
 	writeAll(e, recOwn, sortedByName(s.own.all, func(v wire.ID) wire.ID { return v }, compareID), func(b []byte, v wire.ID, own []byte) []byte {
 		return appendDelta(b, Delta{Variable: v, Bytes: own})

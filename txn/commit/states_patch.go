@@ -14,8 +14,8 @@ import (
 //	patch  = hash of the result (8 bytes), steps
 //	step   = length of new bytes, the new bytes, length of a copy, its offset in the old value
 //
-// Numbers are varints. A result is never longer than the old value and the patch together, so a small entry cannot create a large
-// state.
+// Each step appends its new bytes to the result, and then a copy of a range of the old value. Numbers are varints. A result is
+// never longer than the old value and the patch together, so a small entry cannot create a large state.
 
 const (
 	// PatchFrom is the minimum size in bytes at which a value is worth sending as a patch.

@@ -12,9 +12,9 @@ import (
 // claimPrefix begins the key of a claim outside of ledger 0. It is followed by the numbers of the ledger and the slot.
 const claimPrefix = "@"
 
-// ClaimOf returns the key of the record by which a silo claims a slot in a ledger. Every save of a grain reads that record, so a
-// new claim fences off the previous silo. A slot that its grains have chosen explicitly has a claim in each ledger, because a
-// grain's ledger is determined by the grain's hash.
+// ClaimOf returns the key of the record by which a silo claims a slot in a ledger. Every save of a grain's durable state reads
+// that record, so a new claim fences off the previous silo. For some kinds, a grain's first call chooses its slot. A slot of such
+// a kind has a claim in each ledger, because a grain's ledger is still determined by the hash of its name.
 func ClaimOf(kind string, slot, ledger int) StateKey {
 	key := strconv.Itoa(slot)
 	if ledger > 0 {

@@ -7,8 +7,8 @@ import (
 	"github.com/RaduBerinde/btreemap"
 )
 
-// Rows is an ordered map, in which a ledger keeps its lists, its receipts and the log of its region. The ledger never
-// changes it concurrently with another call.
+// Rows is an ordered map, in which a ledger keeps its secondary indexes ([Lister]), the receipts of devices ([Receipt]) and the
+// log of its [Region]. The ledger never changes it concurrently with another call.
 type Rows interface {
 	// Row looks up a key. After a failure of the store, it finds nothing.
 	Row(key string) (value string, ok bool)

@@ -9,7 +9,8 @@ import (
 
 // This file is the catalog of everything that ledgers store, including the records of other packages. For each type of record it
 // declares whether backups and exports include it, and how an erasure treats it. A package that adds a type of record must add a
-// line to AllStored.
+// line to AllStored. The Name of a record type is only a label: search for its Kind to find the package that writes and describes
+// the record.
 
 // Stored declares one type of record that ledgers store. Backups, exports and erasures follow these declarations. An erasure
 // fails while a ledger contains an undeclared record.
@@ -35,7 +36,8 @@ const (
 	Impersonal Erasure = iota + 1
 	// WithKey records are deleted together with the grain, variable or stream key that they belong to.
 	WithKey
-	// Swept records may mention any key. An erasure has a separate step for each such type, identified by its Name.
+	// Swept records may mention any key, whichever key they are stored under. An erasure has a separate step for each such type,
+	// identified by its Name.
 	Swept
 )
 

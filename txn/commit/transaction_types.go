@@ -90,7 +90,7 @@ func (t Timestamp) Compare(o Timestamp) int {
 	return cmp.Or(cmp.Compare(t.Time, o.Time), cmp.Compare(t.Client, o.Client), cmp.Compare(t.Seq, o.Seq))
 }
 
-// StateKey identifies one transactional state: a grain and the stable (locked) number of its field.
+// StateKey identifies one transactional state: a grain and the number of its field, which stays the same across builds.
 type StateKey struct {
 	Grain wire.ID `pb:"1=Kind,get=c.kind 2=Key,get=c.key"`
 	State uint32  `pb:"3,get=uint32Of"`

@@ -6,14 +6,15 @@ import (
 	"slices"
 )
 
-// When ledgers are started from copies of different ages, one ledger may have its part of a transaction while another lacks its
-// part. To detect this, each ledger keeps a tally: it counts the transactions that it has in common with each other ledger, both
-// as their coordinating ledger (home) and as a participant. A loss leaves a difference between the counts of two ledgers, which
-// later transactions do not change. Silos collect the tallies and call FindGap (cluster/silo/internal/ledgers).
+// When ledgers are started from copies of their data directories that were made at different times, one ledger may have its part
+// of a transaction while another lacks its part. To detect this, each ledger keeps a tally: it counts the transactions that it
+// has in common with each other ledger, both as their coordinating ledger (home) and as a participant. A loss leaves a difference
+// between the counts of two ledgers, which later transactions do not change. Silos collect the tallies and call FindGap
+// (cluster/silo/internal/ledgers).
 //
-// The survivors of a lost quorum may also have entries that their cluster has discarded. Two ledgers can then count the same
-// number of transactions, but different ones. So a tally also has hashes, which Ahead compares. A hash adds up the 64-bit
-// prefixes of the transactions' sums, modulo 2^64, so their order does not matter.
+// After a ledger has lost its quorum, the surviving replicas may also have entries that their cluster has discarded. Two ledgers
+// can then count the same number of transactions, but different ones. So a tally also has hashes, which Ahead compares. A hash
+// adds up the 64-bit prefixes of the transactions' sums, modulo 2^64, so their order does not matter.
 //
 // The home's log records whether a transaction is counted and hashed, and each Finish repeats that. So both ledgers treat the
 // transaction in the same way, even if the cluster's format is raised between its steps.

@@ -159,8 +159,9 @@ func (v *variables) effect(own []byte, late bool, past operationPast) (delta, ne
 	return delta, newOwn, nil
 }
 
-// ExactFormat is the first format in which the ledger refuses an amount that its row of a counter cannot hold. In entries of
-// earlier formats, such an amount is partially applied, as it is in the releases that wrote those entries.
+// ExactFormat is the first format in which the ledger refuses an amount that would overflow its own actor's entry in a counter
+// variable. In entries of earlier formats, such an amount is partially applied, as it is in the releases that wrote those
+// entries.
 const ExactFormat = formatV6
 
 // Exactly returns entry with its format raised to at least ExactFormat. It does not modify its argument. Once the cluster has

@@ -3,8 +3,9 @@ package commit
 import "slices"
 
 // A feed delivers the deltas of each entry to one listener, in log order, under the ledger's lock. The silo uses it to serve
-// devices whose variables are changed by groups (cluster/silo/internal/edges). The feed delivers nothing until a given record
-// exists, so it costs little in a cluster without groups.
+// devices whose variables are changed by groups, which are atomic sets of a device's changes (cluster/silo/internal/edges). The
+// feed delivers nothing until the system record whose key was passed to [Ledger.Feed] exists, so it costs little in a cluster
+// without groups.
 
 // Fed is one notification of a feed: the changes that one entry has made to variables.
 type Fed struct {

@@ -73,8 +73,8 @@ func openSpill(store Store, records ownRecords) spill {
 	return s
 }
 
-// isAllowed reports whether deltas may be spilled. Earlier releases would overlook spilled deltas in a checkpoint, and a view
-// mark proves that those releases can no longer read this ledger.
+// isAllowed reports whether deltas may be spilled. Earlier releases would overlook spilled deltas in a checkpoint, and a
+// [MarkView] in the log proves that those releases can no longer read this ledger.
 func (s *spill) isAllowed() bool { return s.store != nil && s.records.markedView() > 0 }
 
 func (s *spill) isEmpty() bool { return s.last <= s.trimmed }

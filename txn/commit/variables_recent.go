@@ -13,9 +13,9 @@ import (
 )
 
 // This file keeps the recent deltas of variables in memory. variables.publish adds each new delta. There are two readers:
-// read_check.go asks whether a variable has changed since a position, and the operations of late decisions observe the deltas through
-// operationPast. The deltas are divided into segments. The snapshot record of a segment is called Era.
-// Pages are byte buffers.
+// read_check.go asks whether a variable has changed since a position, and the operations of late decisions observe the deltas
+// through operationPast. The deltas are divided into segments. The snapshot record of a segment is called Era, and is unrelated
+// to the epochs of regions. Pages are byte buffers.
 
 // recentDeltas holds the recent deltas of all variables. An operation is prepared at a replica that may lack some of them, and
 // observes them here when it takes effect. So transactions change variables in log order.

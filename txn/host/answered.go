@@ -5,14 +5,15 @@ import (
 	"sync/atomic"
 )
 
-// answeredSet is the set of ids in a series whose callers know the outcome. answeredUpTo is the sequence number up to which all
-// ids are answered. The coordinator sends answeredUpTo with its decisions, as a commit.Confirm, so that the ledger can forget
-// those outcomes. An id stays unanswered if a caller was given it to ask for the outcome later.
+// answeredSet is the set of ids in a series (the ids under one client number) that are answered, which means that their callers
+// know the outcome. upTo is the sequence number up to which all ids are answered. The coordinator sends upTo with its decisions,
+// as a commit.Confirm, so that the ledger can forget those outcomes. An id stays unanswered if a caller was given it to ask for
+// the outcome later.
 type answeredSet struct {
 	upTo atomic.Uint64
 
 	mu   sync.Mutex
-	bits [rememberedIDs / 64]uint64 // a ring buffer: for each id after answeredUpTo, whether it is answered
+	bits [rememberedIDs / 64]uint64 // a ring buffer: for each id after upTo, whether it is answered
 }
 
 // rememberedIDs is how many ids of a node the ledger remembers. Older ids need no answer.

@@ -7,10 +7,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A call from outside has an id, by which txn.Retry and txn.Outcome find out whether it has committed. That id belongs to the
-// first transaction of the call's turn that commits changes. It is not known in advance which transaction that is. So each
-// transaction runs under the call's id while the id is unused, and gives it back if it changes nothing. The next transaction
-// continues with the following attempt number, so that its predecessor looks like an aborted attempt to all participants.
+// A call from outside (one that no grain has made) has an id, by which txn.Retry and txn.Outcome find out whether it has
+// committed. That id belongs to the first transaction of the call's turn that commits changes. It is not known in advance which
+// transaction that is. So each transaction runs under the call's id while the id is unused, and gives it back if it changes
+// nothing. The next transaction continues with the following attempt number, so that its predecessor looks like an aborted
+// attempt to all participants.
 
 // reportEnding tells the turn that began a transaction how it has ended.
 func reportEnding(x *execution, root grainhost.Root) {
@@ -28,7 +29,8 @@ func reportEnding(x *execution, root grainhost.Root) {
 	root.Turn.Ended(&x.ending)
 }
 
-// lastAttemptOf returns the last possible attempt of the execution of a call whose attempts are numbered from after+1.
+// lastAttemptOf returns the last attempt that one execution of a call may make, if that execution numbers its attempts from
+// after+1. Each retry of the call is another execution, with its own range of attempt numbers: see attemptsPerExecution.
 func lastAttemptOf(call commit.ID, after uint32) commit.Attempt {
 	return commit.Attempt{ID: call, N: min(after, commit.AllAttempts-attemptsPerExecution) + attemptsPerExecution - 1}
 }

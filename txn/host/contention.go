@@ -12,8 +12,8 @@ import (
 )
 
 // This file reports the kinds of grains whose transactions keep aborting each other. Only retries are counted, so other
-// transactions pay nothing. The evidence is the share of retries that are wounded again. Unlike a share of all transactions,
-// it does not depend on what else the silo does.
+// transactions pay nothing. The evidence is the fraction of retries that are wounded (aborted for an older transaction) again.
+// Unlike a fraction of all transactions, it does not depend on what else the silo does.
 
 const (
 	// contentionWindow is how long wounds are counted before they are evaluated.
@@ -27,7 +27,7 @@ const (
 // contention counts wounded attempts by the kinds that they have called. The zero value is ready to use.
 type contention struct {
 	mu          sync.Mutex
-	windowStart time.Time // of the window
+	windowStart time.Time // the start of the current window
 	kinds       map[string]*woundCounts
 }
 

@@ -52,8 +52,8 @@ type Config struct {
 	// Format returns the newest format of entries that all silos support. If it is nil, the first format is used. See
 	// view.Table.Format.
 	Format func() int
-	// Forgoes reports whether the leader supports link.OpForgo, which early lock release requires. The default is
-	// Leader.TakesAll.
+	// Forgoes reports whether the leader supports link.OpForgo (the message that an attempt will have no commit record), which
+	// early lock release requires. The default is Leader.TakesAll.
 	Forgoes func() bool
 	// Committed is called when a transaction has changed a variable, with a position of the ledger at or after that change. It
 	// may be nil.
@@ -319,9 +319,9 @@ type execution struct {
 	retries      int
 	afterPos     uint64 // the position up to which replicas apply the ledger before they prepare the transaction's operations
 	// yieldFor is the next attempt, if the opener's turn still has to be released for it. waitForSerializer releases the turn,
-	// because Yield would wound the attempt that holds the serializer.
+	// because Opener.Yield would wound the attempt that holds the serializer (serial.go).
 	yieldFor commit.Holder
-	ticket   *serialTicket // the current attempt's ticket, until the attempt is submitted or over
+	ticket   *serialTicket // the current attempt's ticket for the serializer, until the attempt is submitted or over
 	// submitted is the result that the last decision has if it commits. ending is the final result of the transaction.
 	submitted, ending grainhost.Ending
 	cancellations     link.Cancellations
@@ -418,7 +418,7 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 	x.txnMu.Unlock()
 
 	branch.After = x.afterPos
-	if !x.Late() { // without late decisions, replicas first apply this coordinator's earlier transactions
+	if !x.Late() { // before format 2, replicas first apply this coordinator's earlier transactions: see Late
 		branch.After = max(branch.After, x.variablesChangedPos.Load())
 	}
 

@@ -48,8 +48,9 @@ const (
 )
 
 // Take answers a link.OpValidate with Cut: it keeps the current values of r.Reads under the transaction's id. The reply has the
-// cut's position, the versions that differ from those of r.Reads (Stale), and the deltas that bring r.Copies to that position.
-// maxDeltaBytes bounds the deltas, in bytes. The caller has made sure that the ledger is current.
+// cut's position, the versions that differ from those of r.Reads (Stale), and the deltas that bring r.Copies (the transaction's
+// snapshots of variables) to that position. maxDeltaBytes bounds the deltas, in bytes. The caller has made sure that the ledger
+// is current.
 //
 // The reply is commit.NoCut if the values are too large, or if a prepare writes one of them.
 func (c *Cuts) Take(ledger *commit.Ledger, r *link.LeaderRequest, maxDeltaBytes int) *link.LeaderReply {

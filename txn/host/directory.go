@@ -16,8 +16,8 @@ import (
 )
 
 // Directory reads and writes the silos' own records in ledger 0. It reads at the local replica, and writes by compare-and-swap
-// ([Coordinator.Write]), so a stale read only costs a retry. One such record is the slot that a grain has chosen. That record is
-// written only once, so any replica that has it is up to date.
+// ([Coordinator.Write]), so a stale read only costs a retry. One such record is the slot of a grain whose first call, rather than
+// a hash of its name, has chosen its slot. That record is written only once, so any replica that has it is up to date.
 type Directory struct {
 	Blocks *Coordinator
 	Ledger *commit.Ledger // this silo's replica

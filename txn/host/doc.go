@@ -43,6 +43,15 @@
 //   - An execution is one transaction, from its first attempt to its end. A branch (link.Branch) is the context of one attempt
 //     that its calls carry.
 //   - The opener is the grain's turn in which a transaction was begun.
+//   - A call from outside (an external call) is a call that no grain has made. It has an id too. A transaction that the call
+//     causes, and that has an id of its own, is a part of that call. If the call is retried, each run of it is also called an
+//     execution.
+//   - An inquiry (commit.Inquire) asks the ledger for an outcome, and aborts the transaction unless it has committed.
+//   - A decision is late (commit.Decision.Late) if its operations also observe the transactions that committed after the
+//     operations were prepared.
+//   - A node is a silo or a client. A record is a value that a ledger or a provider stores. The silos' own records are those that
+//     silos keep for their own use, outside of the application's states.
+//   - A save is a write of a grain's durable state outside of a transaction.
 //   - An attempt is doomed when it can no longer commit, as after a wound or a failed call.
 //   - A notice is a one-way message about an attempt, between its coordinator and a participant's silo.
 //   - A series is the set of ids under one client number. An id is answered when its caller knows the outcome.
@@ -91,8 +100,8 @@
 // Saves of grains share records, because a record costs more than the value in it. If one save is stale, each save is retried
 // alone.
 //
-// The goroutine that reads a connection handles the notices that tell participants an outcome. So their handler must not
-// wait: probes and votes arrive on the same connection.
+// The goroutine that reads a connection handles the notices that tell participants an outcome. So their handler must not wait:
+// the probes and votes of the cluster's own protocols arrive on the same connection.
 //
 // # Conflicting transactions
 //

@@ -10,10 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A backfill is a background pass over the stored states of a kind. It calls Fence before it lists the states of the slots
-// that its silo holds. Otherwise an earlier holder could still save a state that the list has missed. Each save reads the
-// claim of its slot, so it fails once the claim is rewritten. With whole grains, a slot's claim is in the slot's ledger, or
-// in each ledger if the kind's grains choose their slots.
+// A backfill is a background pass over the stored states of a kind. It calls Fence before it lists the states of the slots that
+// its silo holds. Otherwise a silo that held one of these slots earlier could still save a state that the list has missed. Each
+// save reads the claim of its slot, so it fails once the claim is rewritten. If saved states are spread over several ledgers
+// (commit.Router.Whole), a slot's claim is in the slot's ledger, or in each ledger if each grain's first call chooses its slot.
 
 // maxClaimsPerBatch is how many claims fit into a batch, even with the longest possible name of a kind.
 const maxClaimsPerBatch = 64

@@ -10,8 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file contains what a silo's coordinator does for a client that has no coordinator, such as one that comes through the
-// gateway. The ledger treats these requests as the silo's own, so the caller must first check that the ids belong to the client.
+// This file contains what a silo's coordinator does for a client that has no coordinator, such as one that comes through package
+// cluster/gateway. The ledger treats these requests as the silo's own, so the caller must first check that the ids belong to the
+// client.
 
 // Guest is a transaction that a silo coordinates for a client.
 type Guest struct {
@@ -51,7 +52,8 @@ func (x *execution) check(ctx context.Context, d commit.Decision) error {
 	return x.guest.Check(ctx, d)
 }
 
-// RegisterFor gets a client number for a client's ids. NewSeries also returns where the ids begin.
+// RegisterFor gets a client number for a client's ids. [Coordinator.NewSeries] does the same, and also returns where the ids
+// begin.
 func (c *Coordinator) RegisterFor(ctx context.Context, owner commit.Owner) (uint64, error) {
 	before, err := c.NewSeries(ctx, owner)
 	return before.Client, err

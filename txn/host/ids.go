@@ -30,7 +30,7 @@ type series struct {
 }
 
 // isNearlyExhausted reports whether an unanswered id is so far back that the ledger would soon forget it. A transaction that is
-// part of that call, and is still running, could then commit although the call was reported as aborted.
+// part of the call with that id, and is still running, could then commit although the call was reported as aborted.
 func (s *series) isNearlyExhausted() bool {
 	return s.lastSeq.Load() > s.answered.upTo.Load()+inquiryWindow
 }

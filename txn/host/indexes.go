@@ -10,7 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Indexes exposes the committed states of grains to the sources that index them. A nil state means that the state was cleared.
+// Indexes exposes the committed states of grains to indexes (wire.Index), which are the sources of dataflow graphs that read one
+// state of each grain of a kind. A nil state means that the state was cleared.
 type Indexes struct {
 	Ledger *commit.Ledger // this silo's replica
 }

@@ -12,7 +12,7 @@ import (
 
 // Any client may ask for the outcome of a silo's transaction, and the ids are easy to guess. The ledger aborts a transaction that
 // it is asked about, even one that has not begun. So before a silo appends a client's inquiry, it calls MayInquire, which asks
-// this coordinator and the other silos whether the transaction has yet to return.
+// this coordinator and the other silos whether the transaction is still running or has not begun.
 
 // recordInDoubt records that a transaction has returned an error with its id, by which clients may now ask for the outcome.
 func (c *Coordinator) recordInDoubt(id commit.ID) {
@@ -58,7 +58,8 @@ func (c *Coordinator) isOpenElsewhere(ctx context.Context, id commit.ID) bool {
 		return false
 	}
 
-	// The caller must not be able to cut this short. A silo that does not answer may have died, which is why clients ask.
+	// The caller must not be able to cut this short. A silo that does not answer counts as having no such transaction: it may
+	// have died, which is the usual reason for an inquiry.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tuning.Get().VouchTime)
 	defer cancel()
 

@@ -206,8 +206,9 @@ func (c *Coordinator) Serve(ctx context.Context, r *link.LeaderRequest) *link.Le
 }
 
 // releaseLocks lets the participants of a submitted attempt release their locks. If the attempt spans ledgers, they keep the
-// locks until its outcome is known: a successor could not be prepared before that, and a queue of successors would fail as a
-// whole. In that case releaseLocks returns a function, which the caller must call before it announces the outcome.
+// locks until its outcome is known: the next transaction to take those locks could not be prepared before that, and a queue of
+// such transactions would fail as a whole. In that case releaseLocks returns a function, which the caller must call before it
+// announces the outcome.
 func (x *execution) releaseLocks(branch *link.Branch, d commit.Decision) (releaseNow func()) {
 	notice := link.Notice{Kind: link.NoticeSubmitted, Attempt: d.Attempt}
 	if !x.spansLedgers(d) || tuning.Get().KeepLocksTime == 0 {

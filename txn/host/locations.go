@@ -19,12 +19,14 @@ import (
 )
 
 // This file determines which provider has the states of a kind. Providers.resolve calls enrol before the silo's first load or
-// save of the kind. enrol compares the silo's Config.States with two records in ledger 0, the location and the enrolment. The
-// result is a provider, a Move (move.go), or a *Misplaced error.
+// save of the kind. enrol compares the silo's Config.States with two records in ledger 0, the location, which says where the
+// states are, and the enrolment, which lists the silos that are configured to move them. The result is a provider, a Move
+// (move.go), or a *Misplaced error.
 //
 // A move has three steps. Each is a compare-and-swap on both records, so no silo decides based on stale values:
 //
-//  1. Each silo with a state.Move enrols as a mover, with its plan. Its grains keep using the old provider.
+//  1. Each silo with a state.Move enrols as a mover, with its plan (movePlan, which is unrelated to the plan of a transaction).
+//     Its grains keep using the old provider.
 //  2. When all members that host the kind have enrolled with the same plan, the location becomes "moving". From then on locate
 //     refuses a silo without that Move or its reverse, because such a silo would miss states.
 //  3. When the old provider is empty, Move.Finish sets the location to the new one. It fails if the enrolment's Round has

@@ -13,16 +13,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 )
 
-// This file moves the states of a kind between providers while grains use them. Providers.locate returns a Move if
-// Config.States has a state.Move that is not done. Each load then moves the grain's values. The backfill
-// (cluster/internal/backfill) calls Advance, empties the old provider, and calls Finish. The progress is in the kind's
-// location and enrolment: see locations.go.
+// This file moves the states of a kind between providers while grains use them. Providers.locate returns a Move if Config.States
+// has a state.Move that is not done. Each load then moves the grain's values. The backfill (cluster/internal/backfill), a
+// background pass over all stored states of the kind, calls Advance, empties the old provider, and calls Finish. The progress is
+// in the kind's location and enrolment: see locations.go.
 
 // Move is the provider of a kind whose states are moving from one provider to another.
 //
-// A load queries both providers, which fences earlier owners at both. It copies any value that the old provider has to the new
-// one, and then removes it from the old one. Nothing else changes the copy before that. So a value at the old provider is always
-// the current one, and if both providers have a value, it is the same. That holds for silos that move in opposite directions too.
+// A load queries both providers, which makes both refuse the saves of the grain's earlier activations. It copies any value that
+// the old provider has to the new one, and then removes it from the old one. Nothing else changes the copy before that. So a
+// value at the old provider is always the current one, and if both providers have a value, it is the same. That holds for silos
+// that move in opposite directions too.
 //
 // Silos that have only the old provider would not find what has moved. So the move begins when no such silo is left. Until then
 // each load asks the ledger whether it has begun.
@@ -197,8 +198,8 @@ func (m *Move) unenrolledSilos(r enrolment, table *view.Table) (addrs []string) 
 	return addrs
 }
 
-// begin sets the location to "moving" if all silos that may use the states have the same plan. A table that is older than
-// r.View may lack such a silo, so it decides nothing.
+// begin sets the location to "moving" if all silos that may use the states have the same plan. A membership table that is older
+// than the one numbered r.View may lack such a silo, so it decides nothing.
 func (m *Move) begin(location *string, r *enrolment, table *view.Table) {
 	if *location != locationAt(m.plan.To) && table.Number >= r.View && len(m.unenrolledSilos(*r, table)) == 0 {
 		*location = m.plan.movingLocation()
@@ -243,7 +244,7 @@ func (m *Move) Advance(ctx context.Context) (s Stage, err error) {
 
 var errOtherRound = errors.New("a silo with another state.Move has started")
 
-// Finish ends the move, after the old provider was emptied in that round.
+// Finish ends the move, after the old provider was emptied in the given round (Stage.Round).
 func (m *Move) Finish(ctx context.Context, round uint64) error {
 	defer m.refreshStatus()
 

@@ -11,8 +11,9 @@ import (
 )
 
 // This file runs at the leader of a ledger, before entries reach the Raft log (cluster/silo/internal/ledgers). Submit asks the
-// ledger which tentative versions a decision has read, and holds the decision back until the decisions that create those versions
-// are queued. A timer releases the decisions that have waited too long, or wait for each other in a cycle.
+// ledger which tentative versions a decision has read, and delays ("holds back") the decision until the decisions that create
+// those versions are queued, which means passed to the [Log]. A timer releases the decisions that have waited too long, or wait
+// for each other in a cycle.
 
 // chainWaitFactor is how many times longer a decision waits if the decision that it depends on has arrived, but is held back
 // itself.

@@ -10,10 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A method may begin a transaction at a client. The ledger does not let a client declare which call a transaction is part of,
-// because that would let it change the outcomes of other principals. So before the client submits changes, the method's silo
-// commits an empty part of the call. From then on the call is not repeated. If the call has been retried already, that part is
-// refused, and the transaction fails.
+// A grain's method may begin a transaction through a client, whose coordinator then runs it. The ledger does not let a client
+// declare which call a transaction is part of, because that would let it change the outcomes of other principals. So before the
+// client submits changes, the method's silo commits an empty part of the call: a transaction without changes that names the call
+// in commit.Decision.Call. From then on the call is not repeated. If the call has been retried already, that part is refused, and
+// the transaction fails.
 
 // announceChanges makes the silo of the method that began x commit an empty part of its call, if the attempt needs that.
 func announceChanges(ctx context.Context, x *execution, branch *link.Branch) error {

@@ -24,7 +24,7 @@ type planning struct {
 }
 
 // mayReleaseEarly reports whether the next attempt may release locks before it is submitted. That requires a leader that orders
-// decisions, and a function that does not wait for a client. With several ledgers, transactions keep their locks.
+// decisions ([Order]), and a function that does not wait for a client. With several ledgers, transactions keep their locks.
 func (x *execution) mayReleaseEarly() bool {
 	return (x.retries == 0 || x.planned) && !x.keepsLocks && x.Silo && x.guest == nil && x.Leader.Ledgers.Count == 0 && x.Forgoes()
 }
@@ -40,8 +40,8 @@ func (x *execution) enterQueues(ctx context.Context) (participants []commit.Part
 	x.planner.Away()
 	var after int64
 
-	// The queues are ordered by age. If a younger attempt has gone ahead in one of them, the reply is Late, and its After is the
-	// timestamp that the next request must exceed.
+	// The queues are ordered by age. If a younger attempt has gone ahead in one of them, the reply has its field Late set, and
+	// its field After is the timestamp that the next request must exceed.
 	for range tuning.Get().EnterTries {
 		x.txnMu.Lock()
 		x.txn.SetTime(max(x.clock.at(x.Now()), after+1))

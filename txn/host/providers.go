@@ -96,8 +96,8 @@ func (p *Providers) resolutionOf(kind string) *resolution {
 	return known.(*resolution)
 }
 
-// resolve returns the provider of a kind. One caller at a time enrols. After a success r.resolving stays locked, so nobody enrols
-// again. After a failure the next caller tries.
+// resolve returns the provider of a kind. One caller at a time calls enrol, which records this silo's use of the kind in the
+// ledger. After a success r.resolving stays locked, so nobody enrols again. After a failure the next caller tries.
 func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (state.Provider, error) {
 	select {
 	case <-r.resolved:
@@ -131,8 +131,9 @@ func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (st
 }
 
 // ownerAt returns owner with Forget set as appropriate for the provider. Forget lets a provider remove the record of a cleared
-// field. The backfill, which lists all records of a kind, would not find that record, and an earlier holder of the slot could
-// still save there. So Forget is set only for a state.Fencer, which can refuse the earlier holders of whole slots.
+// field. The backfill (cluster/internal/backfill), which lists all records of a kind, would not find that record, and an earlier
+// holder of the slot could still save there. So Forget is set only for a state.Fencer, which can refuse the earlier holders of
+// whole slots.
 func (p *Providers) ownerAt(provider state.Provider, owner state.Owner) state.Owner {
 	_, canFence := provider.(state.Fencer)
 	owner.Forget = canFence && p.Blocks.Deletes()

@@ -35,7 +35,7 @@ type reading struct {
 	cut *cut
 	// staleReads lists the states that the participants of an abandoned attempt must load again.
 	staleReads []commit.Read
-	// copies is nil until a check of a txn.ReadAtomic has failed.
+	// copies holds snapshots of the variables that the transaction reads. It is nil until a check of a txn.ReadAtomic has failed.
 	copies *link.Copies
 }
 
@@ -130,7 +130,7 @@ func (x *execution) validateReads(ctx context.Context, branch *link.Branch, read
 	}
 
 	request := &link.LeaderRequest{Op: link.OpValidate, Reads: reads, Checks: branch.Checks()}
-	widened := false // whether a check must hold for longer than it would with locks
+	widened := false // whether a check must hold from an earlier position, that of the cut, than it would with locks
 
 	// If the cut has all versions that were read, the states were current at the cut, and only the variables are left to
 	// check. That requires the cut's position in ledger 0, which is 0 if it is unknown.

@@ -68,8 +68,9 @@ func (c *Coordinator) choosesSlot(kind string) bool {
 	return k != nil && k.ChoosesSlot()
 }
 
-// ScanSaved calls the callback each with the saved states and journals that some slots of a kind have throughout the call, and
-// with some other records. A field other than 0 asks only for that state or journal. It is for ledgers with whole grains.
+// ScanSaved calls the callback each with all saved states and journals that exist in the given slots of a kind throughout the
+// call. It may also pass other records. A field other than 0 asks only for that state or journal. It requires
+// commit.Router.Whole.
 func (c *Coordinator) ScanSaved(ctx context.Context, kind string, field uint32, slots view.SlotSet, each func(commit.StateKey, []byte)) error {
 	if c.choosesSlot(kind) {
 		slots = view.SlotsWhere(func(int) bool { return true })

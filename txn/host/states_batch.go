@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file implements group commit for the saves of grains. States.Save calls batcher.write on the grain's goroutine, with one
-// batcher for each ledger. While a batch is in flight, further saves collect in the next one. A sender goroutine submits each
-// batch as one decision, and ends when no batch is waiting.
+// This file implements group commit for saves, the writes of grains' durable state outside of transactions. States.Save calls
+// batcher.write on the grain's goroutine, with one batcher for each ledger. While a batch is in flight, further saves collect in
+// the next one. A sender goroutine submits each batch as one decision, and ends when no batch is waiting.
 
 const (
 	// maxBatchBytes limits the size of a batch. A batch of that size fits into a message between silos whatever their MaxMessage

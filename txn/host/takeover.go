@@ -10,10 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A retry of a call takes over the call's id (Coordinator.Resume), although the first execution may still be running. That
-// execution normally learns of it when it submits a decision. But a grain that has seen the retry refuses all attempts of the
-// first execution, which may therefore never get that far. It would then repeat them until its deadline, and keep its grain's
-// turn from all younger transactions. So an execution whose attempts keep being refused asks the ledger.
+// A retry of a call takes over the call's id (Coordinator.Resume), although the call's first execution may still be running. That
+// execution normally learns of the takeover when it submits a decision. But a grain that has seen the retry refuses all attempts
+// of the first execution, which may therefore never get that far. It would then repeat them until its deadline, and keep its
+// grain's turn from all younger transactions. So an execution whose attempts keep being refused asks the ledger.
 
 const (
 	// takeoverAttempts is the number of attempts per inquiry. Each inquiry costs an entry in every ledger.

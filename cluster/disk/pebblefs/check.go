@@ -84,7 +84,8 @@ func (d *FS) check() error {
 			}
 		}
 
-		// A log before first is not a loss: pebble has removed it, and the power was cut before its mark was dropped.
+		// A missing log whose number is below first is not a loss: pebble has removed it, and the power was cut before its mark
+		// was dropped.
 		for _, name := range missing {
 			if numberOf(name) >= first {
 				return fmt.Errorf("%s, which holds the newest writes, is missing", name)
@@ -151,7 +152,7 @@ func (d *FS) firstLog(manifest string) (first uint64, err error) {
 			return 0, err
 		}
 
-		if len(b) > 1 && b[0] == tagComparer { // its name is short
+		if len(b) > 1 && b[0] == tagComparer { // skip the comparer's name, whose length fits in one byte
 			b = b[min(2+int(b[1]), len(b)):]
 		}
 		if len(b) > 1 && b[0] == tagFirstLog {

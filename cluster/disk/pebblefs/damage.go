@@ -20,7 +20,7 @@ func Explain(err error) error {
 	return err
 }
 
-// Line formats a line of pebble's log, with its errors explained.
+// Line formats a diagnostic message of pebble, and passes each error among args through [Explain].
 func Line(format string, args []any) string {
 	shown := make([]any, len(args))
 	for i, arg := range args {

@@ -2,9 +2,9 @@
 // detects the damaged and missing files that pebble would overlook.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// Pebble is the key-value database under ledgers, variables and local states. Its owner calls [Open], which checks the directory
-// (check.go), and passes the [FS] to pebble. After each write, the owner must check [FS.Err] before it acknowledges anything.
-// [Purge] removes deleted records from the files.
+// Pebble is the key-value database under ledgers, variables and local states. The code that opens a database, its owner, calls
+// [Open], which checks the directory (check.go), and passes the [FS] to pebble. After each write, the owner must check [FS.Err]
+// before it acknowledges anything. [Purge] removes deleted records from the files.
 //
 // # Terms
 //

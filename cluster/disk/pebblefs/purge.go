@@ -16,10 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
-// Purge supports erasure: it removes deleted records from the disk. Pebble keeps a deleted record in three ways: its value in an
-// older table, its key in a tombstone, and that key in the manifest if a table has ever begun or ended with it. So Run waits for
-// older snapshots to close, and compacts the spans until they have no old tombstones. Then it makes pebble replace its manifests
-// and logs, and waits until the old files are gone.
+// Purge supports the erasure of a user's data: it removes deleted records from the disk. Pebble keeps a deleted record in three
+// ways: its value in an older table, its key in a tombstone, and that key in the manifest if a table has ever begun or ended with
+// it. So Run waits for older snapshots to close, and compacts the spans until they have no old tombstones. Then it makes pebble
+// replace its manifests and logs, and waits until the old files are gone.
 
 // ErrInUse means that a purge has timed out waiting for readers of the old data.
 var ErrInUse = errors.New("a backup or a long scan still reads the old states")
@@ -33,12 +33,12 @@ type Purge struct {
 	On  disk.FS
 	Dir string
 	Err func() error // returns the error with which the database has failed, if any
-	// Mixed spans contain live records too, and Gone spans must contain none.
+	// Mixed spans contain both deleted and live records. Gone spans must contain no live record.
 	Mixed, Gone []pebble.KeyRange
 	// Replaced spans contain records whose old values must be removed. No tombstone marks those values, so all tables of these
 	// spans are rewritten.
 	Replaced []pebble.KeyRange
-	// Logs is the file system of a database that writes logs.
+	// Logs is the database's file system if the database writes logs, and nil otherwise.
 	Logs *FS
 }
 
@@ -125,8 +125,8 @@ func isCompacted(db *pebble.DB, span pebble.KeyRange) (bool, error) {
 	return !slices.ContainsFunc(slices.Concat(levels...), func(t pebble.SSTableInfo) bool { return t.Properties.NumRangeKeys() > 0 }), err
 }
 
-// isClean reports whether a span has no tombstone from before a sequence number. If gone is set, the span must contain nothing at
-// all.
+// isClean reports whether a span has no tombstone whose sequence number is below before. If gone is set, the span must contain
+// nothing at all.
 func isClean(ctx context.Context, db *pebble.DB, span pebble.KeyRange, gone bool, before pebble.SeqNum) (bool, error) {
 	clean, err := isCompacted(db, span)
 	if err != nil {
@@ -208,7 +208,8 @@ func (p Purge) awaitOldFilesRemoved(ctx context.Context) error {
 			live[t.BackingSSTNum.String()+".sst"] = true
 		}
 
-		// Keep waiting only for old manifests and replaced tables that are still on the disk.
+		// Keep waiting only for the old manifests and the tables that compactions have replaced, as far as they are still on the
+		// disk.
 		old = slices.DeleteFunc(old, func(name string) bool {
 			return live[name] || !slices.Contains(names, name) || !isManifest(name) && !strings.HasSuffix(name, ".sst")
 		})

@@ -9,6 +9,10 @@
 //
 // # Grants
 //
+// A friend is a device of another principal. A grant is a silo's signed permission for a principal to exchange a variable, or a
+// range of keys (edge.Range), with friends. A signed state is a state of a variable that a silo has signed. The author of a
+// change is the principal whose device made it.
+//
 // A device forwards what it has received from others, including to the other devices of its own principal. Views and processes on
 // the device follow the changes of friends. When a friend pushes a change, rules and hooks see the author as the principal, and
 // the author's quotas apply.
@@ -19,10 +23,10 @@
 // last 2,048 revocations. When one drops out of the list, all older grants of all principals become invalid. Between
 // two fetches of the list, a device waits a quarter of a second per entry.
 //
-// A restored cluster signs with a different key, so its devices cannot be friends with those of the old cluster. After
-// silos start from old copies of their directories, devices and silos ignore anything that depends on the lost period.
-// Each device resubmits its own changes, including those that a friend had pushed. It keeps what it shares, and gets
-// new grants.
+// A restored cluster signs with a different key, so its devices cannot be friends with those of the old cluster. After silos
+// start from old copies of their directories, devices and silos ignore anything that depends on the time since those copies were
+// taken. Each device resubmits its own changes, including those that a friend had pushed. It keeps what it shares, and gets new
+// grants.
 //
 // # What a dishonest friend can do
 //
@@ -78,7 +82,7 @@
 //   - the group has changed a variable that the device neither holds nor receives, in a family of which it holds a range. That
 //     may be a new key of the range, since the device has only a hash of the name. This includes an empty key of which the friend
 //     has no copy; or
-//   - the state no longer lists the group. A state lists its latest groups, with 256 other variables in all, and groups of the
+//   - the state no longer lists the group. A state lists its latest groups, up to a total of 256 other variables. Groups of the
 //     same variables count once. The silos forget a group after 30 to 60 days, or beyond its author's quota.
 //
 // The friend's later changes of that variable wait too, and Status.Waits names it. Other variables, the device's own changes,
@@ -126,8 +130,8 @@
 // # Costs and rare limits
 //
 // After a change of a shared variable, each device that is online makes a request, for which its silo reads the whole variable
-// and asks the leader twice. The device stores the variable a second time, and forwards it in full. Towards its limit of 1 MiB, a
-// variable counts about 40 bytes for each incarnation of a device that has changed it in the last 30 days.
+// and asks the ledger's leader twice. The device stores the variable a second time, and forwards it in full. Towards its limit of
+// 1 MiB, a variable counts about 40 bytes for each incarnation of a device that has changed it in the last 30 days.
 //
 // Two copies are not exchanged if more than 31 incarnations of silos have become leader in the time between them. The device with
 // the older copy must reach a silo. A range whose prefix has more than 128 bytes is exchanged only with friends who share the

@@ -24,7 +24,7 @@ import (
 // device.Friends makes all decisions. It is embedded, so it supplies the methods of circle.Driver that are not defined here. Its
 // Take method returns the effects to carry out: Sends are messages for friends, Ended are connections whose certificate is no
 // longer valid, and Asks are requests to the silo. A peer is another device of the same principal. Peers forward the changes of
-// friends, so they get a link too.
+// friends, so each has an entry in driver.links too.
 
 // Config limits the resources that friends can use on a device. The zero value works.
 type Config struct {
@@ -180,8 +180,8 @@ func (d *driver) ServeFriend(ctx context.Context, c session.Conn, cert grant.Cer
 	}
 }
 
-// Admit does for Node.Pipe what the handshake does on a network. There is no connection to bind the proof to, so the other
-// node signs this node's public key.
+// Admit does for Node.Pipe what the handshake does on a network. On a network, the other node proves its identity by signing a
+// secret of the connection. Here there is none, so it signs this node's public key.
 func (d *driver) Admit(other circle.Driver, now time.Time) (grant.Certificate, error) {
 	own, theirs := d.Credentials(), other.Credentials()
 	if own == nil || theirs == nil {

@@ -15,7 +15,7 @@ import (
 )
 
 // The file has one bucket. Its keys have a prefix, because bbolt does not allow an empty key. Its values begin with a checksum.
-// The bucket's sequence number holds the sum of the weights of all values, so a load notices when a record is missing.
+// The bucket's sequence number holds a sum over all values (see weight), so a load notices when a record is missing.
 var bucket = []byte("records")
 
 const keyPrefix = "r"

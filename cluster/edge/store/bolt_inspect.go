@@ -16,7 +16,8 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// Open calls inspect before it opens the file for writing. inspect walks all pages that are in use, and the list of free pages.
+// Open calls inspect before it opens the file for writing. A page here is a fixed-size block of the bbolt file. inspect walks all
+// pages that are in use, and the list of free pages.
 
 // Some kinds of damage make bbolt do things that recover cannot undo: it follows a cycle of pages, allocates memory according to
 // a wrong count, overwrites a page that is in use, or silently reverts to the state before the last write. So the structure is

@@ -61,7 +61,7 @@ type indexed struct {
 
 	journal  journal
 	file     *journalFile // nil while the journal accepts no writes
-	inDoubt  bool         // the last transaction has failed, and may have given the journal another epoch
+	inDoubt  bool         // the outcome of the last transaction is unknown, so the mark may name another epoch
 	fatalErr error        // if set, all writes fail with this error
 }
 

@@ -18,12 +18,12 @@ import (
 // of the journal, and only when the database is full. So a full store can still be emptied.
 
 // While a journal is in use, the database has a mark with its epoch. The mark's key is a number, unlike the key of any record.
-// Its value is a frame that a release without journals reads as the header of a store in format 2. So that release refuses the
-// store, instead of overlooking the journal's records.
+// Its value is a frame that an earlier release, which has no journal, reads as the record with the store's format number, here 2.
+// That release does not know format 2. So it refuses the store, instead of overlooking the journal's records.
 const (
 	markKey    = 1
 	markRecord = "m"
-	markPrefix = "\x08\x02\x79" // field 1 is 2; field 15 has the 8 bytes that follow
+	markPrefix = "\x08\x02\x79" // protobuf: field 1 has the value 2, and field 15 holds the 8 bytes of the epoch
 )
 
 func markOf(epoch uint64) []byte {

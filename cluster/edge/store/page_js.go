@@ -19,13 +19,13 @@ import (
 // errTakenOver is the error of all writes after another tab has opened the store.
 var errTakenOver = fmt.Errorf("another tab has opened the database while this page was away. Reload the page: %w", ErrInUse)
 
-// storageFrame is the hidden frame through which this page reaches IndexedDB, if it needs one. It needs no lock, because
+// storageFrame is the hidden iframe through which this page reaches IndexedDB, if it needs one. It needs no lock, because
 // WebAssembly has only one thread.
 var storageFrame js.Value
 
 // withIndexedDB calls open with the IDBFactory to use. iOS may terminate WebKit's storage process while a page is in the
 // background. IndexedDB then fails permanently in that document, but works in a new one. So after such an error, open is called
-// again with the IDBFactory of a new frame. A worker has no frames: its page replaces the whole worker instead
+// again with the IDBFactory of a new iframe. A worker has no iframes: its page replaces the whole worker instead
 // (cluster/web/src/offline/storage.ts).
 func withIndexedDB(open func(factory js.Value) error) error {
 	window, document := js.Global(), js.Global().Get("document")

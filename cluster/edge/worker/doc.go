@@ -1,8 +1,8 @@
 // Package worker is the edge node of the TypeScript client. It runs in a web worker: see docs/typescript.md.
 //
-// "wasmc -worker" generates a main that calls Run. Write that main yourself only to run processes in the browser. Build
-// it with "wasmc -tags martinelli_worker", and give the directory to the Vite plugin as "prebuilt". For friends, set
-// Config.Friends and leave out the tag.
+// "wasmc -worker" generates a main that calls Run. Write that main yourself only to run processes in the browser. Build it with
+// "wasmc -tags martinelli_worker", and give the output directory to the TypeScript client's Vite plugin as "prebuilt". To
+// exchange variables with devices of other principals (package friends), set Config.Friends and leave out the tag.
 //
 // The package answers JSON requests, each independently of the others. The code that coordinates several tabs is in
 // cluster/web/src/offline.
@@ -35,7 +35,7 @@ package worker
 //
 // Most operations are the methods of edge.Node of the same names. The following exist only for the script:
 //
-//	follow    signals each change of a target, until it is cancelled
+//	follow    signals each change of a variable, a view or a query, until it is cancelled
 //	overtake  waits until the node's copy of a variable includes all that the silos have now, so that a tab shows no older value
 //	persist   waits until the database contains all that reads return, so that the next worker shows nothing older
 //	tabs      lists the tabs that have a receipt; the script calls forget for each of them once it has been closed

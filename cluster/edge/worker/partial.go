@@ -9,8 +9,8 @@ import (
 // This file tells the client when a local view is partial: the node has requested some of the view's inputs, but has no copy of
 // them.
 
-// readLocal is read for a local view. It checks the inputs first, so that a value that is not marked as partial includes all of
-// them.
+// readLocal is service.read for a local view. It checks the inputs first, so that a value that is not marked as partial includes
+// all of them.
 func (s *service) readLocal(ctx context.Context, r *front.Request) ([]byte, error) {
 	partial := s.engine.Partial(r.Name)
 	answer, err := s.read(ctx, r)

@@ -17,7 +17,7 @@ import (
 // receipts wraps the node's store, and filters the receipts out of the records that the node loads.
 //
 // The key of a receipt is embedded.Prefix followed by the tab's name. Its value is the write's number, in decimal. The number is
-// negated if the write was sent to a silo instead of being stored.
+// negated if the write went straight to a silo, instead of being stored as a pending change.
 type receipts struct {
 	store.Store
 	last       map[string]int64 // by tab, as loaded. It needs no update, because a tab sends a write to each worker only once

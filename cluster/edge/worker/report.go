@@ -63,7 +63,7 @@ func (s *service) refusals(ctx context.Context) []byte {
 			o = o.Text("group", strconv.FormatUint(r.Group, 16))
 		}
 
-		// A refusal is also an engine, whose reads return what the refused change wrote.
+		// A refusal is also a place, at which reads return what the refused change wrote.
 		refused := s.data
 		refused.Engine = wire.Of(r)
 		// This build may not declare the variable.

@@ -198,7 +198,7 @@ func (s *service) rangeOf(r *front.Request) embedded.Range {
 	return nil
 }
 
-// followAny follows a query, or any other target.
+// followAny calls followQuery for a query, and follow for any other request.
 func (s *service) followAny(ctx context.Context, r *front.Request, changed func(value []byte)) error {
 	if r.Method == front.QueryMethod {
 		return s.followQuery(ctx, r, changed)
@@ -206,7 +206,7 @@ func (s *service) followAny(ctx context.Context, r *front.Request, changed func(
 	return s.follow(ctx, r, func() { changed(nil) })
 }
 
-// follow calls changed when the node has a copy, and after each change. It ends with an error.
+// follow calls changed when the node has a copy of what the request names, and after each change of it. It ends with an error.
 func (s *service) follow(ctx context.Context, r *front.Request, changed func()) error {
 	if r.Name == statusName || r.Name == pendingName || r.Name == refusalsName || r.Name == friendsName {
 		// The status also reports that the browser has deleted the database, which Node.Watch does not notice.
@@ -243,7 +243,7 @@ func (s *service) follow(ctx context.Context, r *front.Request, changed func()) 
 		return s.data.FollowView(ctx, k, r, changed)
 	}
 
-	// With a Tail, each read after the first waits for a change.
+	// A wire.Tail is a watcher's position in the variable's changes. With a Tail, each read after the first waits for a change.
 	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = new(wire.Tail) })
 	for {
 		if err := s.engine.Read(ctx, id, func(wire.Object) {}); err != nil {

@@ -35,7 +35,7 @@ type Period struct {
 }
 
 type history struct {
-	latency [buckets]atomic.Uint64 // since the last sample, like failed
+	latency [buckets]atomic.Uint64 // requests by latency bucket, since the last sample; failed covers the same time
 	failed  atomic.Uint64
 
 	samplingMu sync.Mutex

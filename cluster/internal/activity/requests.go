@@ -1,8 +1,9 @@
 // Package activity records what a silo has done recently, for the dashboard: its latest requests, and its rates and latencies
 // over the last minutes. All of it is bounded, and in memory only.
 //
-// The entry point that serves a request adds it when it has ended. The rules add each denial as a separate entry, because they may
-// run on another silo, or for a request that no entry point logs. [Merge] joins the two.
+// The entry point that serves a request (see [Request.Via]) adds it to the [Log] when it has ended. The authorization rules add
+// each denial as a separate entry, because they may run on another silo, or for a request that no entry point logs. [Merge] joins
+// the two.
 package activity
 
 import (
@@ -32,7 +33,7 @@ type Request struct {
 	// Result is OK, or the name of the error as the API has it.
 	Result string `json:"result"`
 	Error  string `json:"error,omitempty"`
-	// Rules names the rules that have denied the request, or says that none exists.
+	// Rules names the rules that have denied the request, or says that no rule covers it.
 	Rules string `json:"rules,omitempty"`
 }
 
@@ -42,7 +43,7 @@ const OK, Denied = "OK", "Denied"
 const (
 	// ringSize is how many successes a silo keeps, and separately how many failures. So a flood of successes evicts no failure.
 	ringSize = 1000
-	// Shown is the maximum number of requests in an answer.
+	// Shown is the maximum number of requests that [Merge] returns.
 	Shown = 200
 	// The maximum lengths of a name and of an error in an entry, in bytes.
 	maxNameBytes, maxErrorBytes = 256, 2048

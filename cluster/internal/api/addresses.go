@@ -31,7 +31,7 @@ import (
 //
 // The signature is a signedLogin, encrypted and authenticated together with the file's store and key. Silos store nothing for it,
 // and it reveals nothing of the user to logs and proxies. It becomes invalid at its expiry, and when Revoke changes the epoch of
-// its principal.
+// its principal, a value that the signature contains (see Secrets.Epoch).
 
 const (
 	signatureParameter = "martinelli-signature"

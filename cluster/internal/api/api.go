@@ -27,8 +27,8 @@ import (
 // Config determines what a handler serves, and to whom. Only Serve is required.
 type Config struct {
 	// Serve names the kinds that are served, such as "shop.User", "favorites", "saga:buy" or a store of files. A "*" stands for
-	// any text. An entry can also name one method, as hooks do: "shop.User.Purchase", "saga:buy.Start", "sales.Events".
-	// Everything else is answered with "not found".
+	// any text. An entry can also name one method, in the same syntax as the patterns of hooks: "shop.User.Purchase",
+	// "saga:buy.Start", "sales.Events". Everything else is answered with "not found".
 	Serve []string
 	// Origins are the origins whose pages may call, besides the handler's own: "https://shop.example" or
 	// "https://*.example". Such a page acts with the user's cookies, so list only origins that you trust.

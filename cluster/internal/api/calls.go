@@ -17,8 +17,9 @@ import (
 )
 
 // Requests over HTTP and over sockets both reach caller.do, which picks the operation. Package front serves variables and views.
-// This file serves calls of grains, outcomes and observers. It has no Go types of the application: package transcode turns JSON
-// into the encoding of grains and back, and the visitor makes the call with those bytes.
+// This file serves calls of grains, queries for the outcome of a call that is in doubt, and observers (objects on a client that
+// receive one-way calls). It has no Go types of the application: package transcode turns JSON into the encoding of grains and
+// back, and the visitor makes the call with those bytes.
 
 // caller serves the requests of one principal, whichever transport delivered them.
 type caller struct {
@@ -131,7 +132,7 @@ func (c *caller) encode(t *transcode.Type, json []byte) (wire.Encoded, error) {
 }
 
 // requestContext returns a context with Config.Timeout, and with the idempotency key if there is one. A retry with that key must
-// have the same part and body.
+// have the same body and the same part, which identifies the method or the signal.
 func (c *caller) requestContext(ctx context.Context, key, part string, body []byte) (context.Context, context.CancelFunc) {
 	if key != "" {
 		ctx = front.WithOnce(ctx, front.Once{Key: key, Content: append(wire.AppendText(nil, part), body...)})
@@ -310,7 +311,8 @@ func (c *caller) observe(ctx context.Context, r *front.Request, emit front.Emit)
 	return err
 }
 
-// forwardToObserver forwards a call to an observer. It drops a call of a method that only a later build has.
+// forwardToObserver forwards a call to an observer. It drops a call of a method that this silo's build lacks, and only a newer
+// build has.
 func forwardToObserver(k *transcode.Kind, t wire.Told, emit front.Emit) error {
 	for _, m := range k.Methods {
 		if m.Number != t.Method {

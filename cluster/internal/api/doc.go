@@ -18,6 +18,10 @@
 //   - To hold bytes is to count them against the principal's Memory. To weigh a value is to compute the memory that it decodes
 //     to. To pace is to throttle a principal while other principals need the silo.
 //   - The group of a view is the key by which its rows are selected. A store is a named collection of files.
+//   - A kind is a named declaration of the application: a grain type, a variable, a view, a stream, a saga or a store. A kind is
+//     served if Config.Serve names it.
+//   - A plain request is an HTTP request that is not a WebSocket. A socket is a WebSocket, and its hello is the client's first
+//     message.
 //   - A front.Request is any request, whichever transport delivered it. Op is the operation, such as "call" or "watch". Name and
 //     Key are the kind and the key of its target, and Body is JSON. Once is the idempotency key.
 //   - A front.Ran wraps the error of a request that has run. front.Run, NotRun and Unknown are the three fates. A problem with

@@ -16,7 +16,7 @@ import (
 
 // This file serves /files/{store}/{key}, where a store is a named collection of files. It routes the request, lets the visitor
 // ask the rules and count the quotas, and then passes it to the silo's host of files. That host transfers the bytes, and is
-// reached through package seam. addresses.go handles requests without a login.
+// reached through package seam, which declares the host's interface. addresses.go handles requests without a login.
 
 const (
 	fileMethods = "GET, HEAD, PUT, DELETE"

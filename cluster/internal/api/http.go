@@ -56,7 +56,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 const minLegacyKey = 28
 
 // hasLegacyKey recognizes an idempotency key that release 0.4 of the TypeScript client generated. That client needs the fate of
-// the current attempt, because after an unknown fate it retries only for a limited time. Later clients need no exception.
+// the current attempt, because after an unknown fate it retries only for a limited time. Clients after release 0.4 need no
+// exception.
 //
 // Nothing marks such a key, so this function matches everything that is known about it: four 32-bit numbers without leading
 // zeros, sent by fetch. Browsers send Origin with each POST, and Node.js sends Sec-Fetch-Mode.

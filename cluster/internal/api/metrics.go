@@ -46,9 +46,10 @@ func (m *Metrics) count(r *front.Request, p *front.Problem) {
 	m.ended[e]++
 }
 
-// Examine reports a handler that cannot work, and the metrics from the first request on.
+// Examine reports a health warning if a handler has an invalid configuration. Once the first request has arrived, it also reports
+// the metrics.
 func (m *Metrics) Examine(f *wire.Findings) {
-	if s := m.silo.Load(); s != nil { // A silo that has joined again has a new host, and nothing else tells the handler.
+	if s := m.silo.Load(); s != nil { // A silo that has rejoined has a new gateway.Host, and the handler is not notified of that.
 		s.sweepKeys()
 	}
 

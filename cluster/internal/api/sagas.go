@@ -71,8 +71,8 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 	return resultJSON(k.Value, data)
 }
 
-// startAndWait starts no run whose result is not served, or is denied by the rules. Hooks are asked only about real calls, so they
-// can still refuse the wait after the start.
+// startAndWait starts no run whose result is not served, or is denied by the rules. The application's authorization hooks run
+// only when a call is actually made, so they can still refuse the wait after the start.
 func (c *caller) startAndWait(ctx context.Context, start front.Request) ([]byte, error) {
 	start.Method = "start"
 	wait := front.Request{Op: start.Op, Name: start.Name, Key: start.Key, Method: "result"}

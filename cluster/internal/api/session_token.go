@@ -14,8 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file gives callers a session token across regions, so that they read their own writes of global variables. It has
-// nothing to do with logins. respond calls awaitToken before a request, and setTokenHeader after it. A socket uses socketTokens.
+// This file gives callers a session token across regions, so that they read their own writes of global variables, which are
+// replicated between linked regions. It has nothing to do with logins. respond calls awaitToken before a request, and
+// setTokenHeader after it. A socket uses socketTokens.
 //
 // A caller that may change its region sends the header Martinelli-Session: "new" at first, and then the token of the last answer.
 // The request waits until all silos of its region have the global writes that the token stands for. The token of the answer

@@ -19,9 +19,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the transport of GET /socket; front.Conn speaks the protocol. The request's goroutine reads the hello, gets a
-// visitor, and then watches the silo's lease until the socket ends. One more goroutine reads messages, and another pings. At the
-// end the client gets a "bye" message with the reason.
+// This file is the transport of GET /socket; front.Conn speaks the protocol. The request's goroutine reads the hello (the
+// client's first message), gets a visitor, and then watches the silo's lease until the socket ends. One more goroutine reads
+// messages, and another pings. At the end the client gets a "bye" message with the reason.
 
 const (
 	// protocolVersion is the version of the socket's protocol.

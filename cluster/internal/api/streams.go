@@ -18,7 +18,7 @@ import (
 // This file publishes to a stream, and reads its events. It uses the ordinary stream.Topic through the visitor, with events as
 // encoded bytes. A reader that loses its iterator continues from its last position, so the client does not notice.
 
-// topic is the events of one key, encoded.
+// topic is one key of a stream. Its events stay encoded.
 type topic struct {
 	stream.Topic[wire.Encoded]
 	event *transcode.Type

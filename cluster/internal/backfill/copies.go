@@ -26,12 +26,13 @@ type Copying struct {
 	Field state.Field
 	// Round returns the Goal.Round to work towards, or else the silos that may still save a value without a copy.
 	Round func(context.Context) (round uint64, others []string, err error)
-	// Doubt marks the copy of a grain as in doubt, and leaves it to the holder of its slot, which keeps retrying and reports it.
-	// It needs no turn of the grain.
+	// Doubt marks a grain's copy of the field as possibly out of date. The holder of the grain's slot then keeps trying to repair
+	// the copy, and reports it. It needs no turn of the grain.
 	Doubt func(context.Context, state.Owner) error
 }
 
-// copiesKey names a record that backups leave out. The provider of a restored cluster may have different values than the copies.
+// copiesKey returns the key of the job's progress record. Backups omit that record, because the provider of a restored cluster
+// may have different values than the copies.
 func copiesKey(kind string, field uint32) commit.StateKey {
 	return commit.StateKey{Grain: wire.NewID(RecordsKind, fmt.Sprint(kind, " copies ", field)), State: commit.SlotState}
 }

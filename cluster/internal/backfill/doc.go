@@ -10,9 +10,9 @@
 // journal are replaced in a turn of their grain, which does not activate it. No grains.State is written without its grain's
 // knowledge, because the grain's next Save would fail with ErrChanged.
 //
-// A silo lists the old values from its replica of a ledger, or from the provider. With several ledgers, each leader
-// lists the txn.State of its own ledger, and sends the holders their saved states in pages. One entry replaces up to
-// 256 values. The record names the round in which the backfill began, and the start of an older build begins a new
+// A silo lists the old values from its replica of a ledger, or from the provider. With several ledgers, each leader lists the
+// txn.State of its own ledger, and sends the holders of slots the saved states (grains.State) of those slots, in pages. One entry
+// replaces up to 256 values. The record names the round in which the backfill began, and the start of an older build begins a new
 // round.
 //
 // Each silo has one [Service], which cluster/silo/internal/hosts starts. The same steps also copy indexed fields from providers
@@ -25,6 +25,10 @@
 //   - A source lists and converts the records of a job. It is transactional for txn.State, and durable for a provider.
 //   - A share is the slots that this silo works on together, and a pass goes through one share once.
 //   - The holder of a slot is the silo that serves it.
+//   - A part (wire.PartSchema) is what a kind stores under one name or number, such as a state. Each migration adds a version to
+//     it.
+//   - A copy is the duplicate, in the ledger, of an indexed field whose value a provider stores. Indexes read the copies.
+//   - An entry is one entry of a ledger's log, unless state.Entry is named.
 //   - A record (state.Entry) is the value that one grain stores under one number: a state, or a segment of a journal.
 //   - A provider stores grains.State and journals. It is a database, or the ledger itself. During a move (txnhost.Move) a kind has
 //     an old and a new provider, and loading a record carries it to the new one.

@@ -30,7 +30,7 @@ type durableSource struct {
 	// isOld and convert are nil for a move: loading a record moves it.
 	isOld   func(record []byte) bool
 	convert func(record []byte) ([]byte, error)
-	// visit, if set, is called with each record in the turn of its grain, instead of older and convert.
+	// visit, if set, is called with each record in the turn of its grain, instead of isOld and convert.
 	visit func(ctx context.Context, grain wire.ID, record []byte) error
 }
 
@@ -62,7 +62,7 @@ func (d *durableSource) prepare(ctx context.Context, sh share) error {
 		}
 	}
 
-	return d.States.CatchUp(ctx) // for the slots that grains have chosen
+	return d.States.CatchUp(ctx) // for the slots of grains with an explicit placement
 }
 
 // list yields only the old values if the records are in the ledger, where it can see their values. A provider lists only names,
@@ -104,7 +104,8 @@ func (d *durableSource) list(ctx context.Context, sh share, each func(int, state
 
 // scan calls each with the records of a share in the ledgers, and with some other records.
 func (d *durableSource) scan(ctx context.Context, sh share, each func(state.Entry, []byte)) error {
-	// Unless Whole is set, ledger 0 has the saved states of all grains, and this silo has a replica of it.
+	// Unless view.Ledgers.Whole is set, ledger 0 has the saved states (grains.State) of all grains, and this silo has a replica
+	// of it.
 	if !d.Ledgers.Whole {
 		return scan(ctx, d.States.Ledger, d.kind, d.has, each)
 	}

@@ -13,12 +13,13 @@ import (
 // The stored events of a stream are never converted. So for their migration, the job only reads the stream periodically, and
 // records that it is done when no old event is left. job.work calls watch instead of a pass.
 
-// eventScan is a stream whose events have a migration. They stay as they are, so the migration is done when no old one is left.
+// eventScan searches a stream whose events have a migration for events in an old version. The events stay as they are, so the
+// migration is done when no old one is left.
 type eventScan struct {
 	log     wire.EventLog
 	stream  string
 	version uint32
-	// checkedUpTo holds, for each part, the position up to which no event is old.
+	// checkedUpTo holds, for each partition of the stream's keys, the position up to which no event is old.
 	checkedUpTo [wire.EventParts]uint64
 }
 
@@ -55,8 +56,8 @@ func (j *job) watch(ctx context.Context, p plan) {
 }
 
 // hasOld reads up to the first old event. That event is the only one that it reads twice. The keys of a stream are divided into
-// parts, which are read one by one. A read does not end by itself, so each stops at the position that was the last at the start.
-// A mark is not an event: it only indicates how far the read has come.
+// partitions (wire.EventParts), which are read one by one. A read does not end by itself, so each stops at the position that was
+// the last at the start. A read also yields marks, which are not events: a mark only indicates how far the read has come.
 func (s *eventScan) hasOld(ctx context.Context) (found bool, err error) {
 	var last uint64
 

@@ -33,7 +33,8 @@ func (j *job) keepFailures(pending unrecorded) {
 }
 
 // failuresIn returns the failures of the slots that are not finished in p, because another silo may have finished one. It does
-// not rely on p.Failed: this replica's record may lack a failure that another silo already counts.
+// not rely on p.Failed: the progress record in this silo's replica of the ledger may lack a failure that another silo already
+// counts.
 func (j *job) failuresIn(p progress) []failure {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -37,7 +37,8 @@ const (
 	checkDelayFactor = 20
 )
 
-// job is one migration, or the move of one kind.
+// job is one migration, the move of one kind to another provider, the copying of an indexed field (copies.go), or a check of
+// expiries (expiry.go).
 type job struct {
 	*Service
 	title link.Migration  // the fields of its report that never change
@@ -46,7 +47,8 @@ type job struct {
 	plan func(context.Context) (plan, error)
 	// advice is shown to administrators when the job is done.
 	advice string
-	// unlisted is set if nobody has to wait for it. It shows only as a health warning.
+	// unlisted is set for a job that nobody has to wait for. Service.Report omits such a job, so it shows only as a health
+	// warning.
 	unlisted bool
 
 	mu          sync.Mutex
@@ -163,7 +165,7 @@ func storeOf(kind wire.Kind, part wire.PartSchema) (_ wire.Store, ok bool) {
 func (s *Service) newMove(kind string) *job {
 	j := &job{
 		Service: s, title: link.Migration{Kind: kind}, currentPlan: waitFor("the silo to start"),
-		// A backup leaves the record out. A restored cluster looks at the old provider again.
+		// Backups omit this progress record, so a restored cluster checks the old provider again.
 		key:    commit.StateKey{Grain: wire.NewID(RecordsKind, kind), State: commit.SlotState},
 		advice: "The old provider is no longer needed for this kind",
 	}
@@ -357,8 +359,8 @@ func (j *job) work(ctx context.Context) {
 }
 
 // recheck reopens the slots of a finished migration in which a ledger has an old value. It skips moves, which end permanently,
-// and sources that are not cheap, whose lists do not distinguish old values from new ones. Each interval is four times the
-// previous one, up to maxCheckInterval.
+// and sources for which isCheap is false, because their lists do not distinguish old values from new ones. Each interval is four
+// times the previous one, up to maxCheckInterval.
 func (j *job) recheck(ctx context.Context, p plan, finishedAt time.Time) {
 	if p.finish != nil || !p.source.isCheap() {
 		j.passFailure.Note(nil)

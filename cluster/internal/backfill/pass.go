@@ -211,8 +211,8 @@ func (p *pass) process(ctx context.Context, batch []state.Entry, tallies []*tall
 // unless the slot has moved.
 func (p *pass) countOutcome(t *tally, e state.Entry, o outcome) {
 	switch {
-	// The slot or the replica has left this silo, and its next holder does the work. A provider's fence counts as a failure
-	// while this silo still holds the slot.
+	// This silo no longer has the slot or the ledger's replica, and their next holder does the work. A provider's state.ErrFenced
+	// counts as a failure while this silo still holds the slot.
 	case errors.As(o.err, new(*view.Refusal)), errors.Is(o.err, state.ErrFenced) && !p.holds(t.slot), errors.Is(o.err, wire.ErrFenced):
 		t.lost = true
 	case o.err != nil:

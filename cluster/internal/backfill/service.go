@@ -75,7 +75,7 @@ func New(c Config) *Service {
 			s.jobs = append(s.jobs, s.newMove(name))
 		}
 
-		if g := kinds[name].Grain(); g != nil && c.IsOutside(name) { // Stores calls the constructor
+		if g := kinds[name].Grain(); g != nil && c.IsOutside(name) { // Stores calls the grain's constructor
 			for _, store := range g.Stores() {
 				if store.Durable() && store.Expires > 0 {
 					s.jobs = append(s.jobs, s.newExpiring(name, store))
@@ -139,7 +139,8 @@ func (s *Service) pollJobs(ctx context.Context, jobs []*job, do func(*job, conte
 	}
 }
 
-// findStranded records the kinds that a move would cover if the build had not dropped their durable state.
+// findStranded records the stranded kinds. Their values stay at the old provider of a move, because this build no longer declares
+// their durable state.
 func (s *Service) findStranded(ctx context.Context) {
 	if !s.States.MovesAny() {
 		return

@@ -32,7 +32,7 @@ const (
 	// recordOverhead is the most that a record adds to an entry besides its names and its value.
 	recordOverhead = 64
 	// maxSingleAttempts is the number of attempts to write a record on its own. A transaction that changes the record also
-	// converts it, so only a prepared transaction keeps the write failing.
+	// converts it, so only a transaction that is prepared (in two-phase commit) keeps the write failing.
 	maxSingleAttempts = 3
 )
 
@@ -96,8 +96,8 @@ func (t *transactionalSource) list(ctx context.Context, sh share, each func(int,
 	})
 }
 
-// scan calls each with the records of a kind that has selects, from one consistent snapshot. It holds no lock, and uses half of a
-// CPU.
+// scan calls each with those records of a kind for which the function has returns true, from one consistent snapshot. It holds no
+// lock, and uses half of a CPU.
 func scan(ctx context.Context, ledger *commit.Ledger, kind string, has func(record uint32) bool, each func(state.Entry, []byte)) error {
 	const chunk = 4096
 	scanned := 0
@@ -184,7 +184,7 @@ func (t *transactionalSource) convert(ctx context.Context, r Replica, c *convert
 
 // write writes records in one entry, on the condition that none has changed since convert. If one has (ErrStale), the ledger does
 // not say which. So write catches up, converts the changed records again, and retries each half. Only the attempts for a single
-// record count against attempts.
+// record count against the parameter attempts.
 func (t *transactionalSource) write(ctx context.Context, sh share, r Replica, entry []converted, attempts int) {
 	if len(entry) == 0 {
 		return

@@ -29,7 +29,8 @@ func SchemaKey(id string) commit.StateKey {
 	return commit.StateKey{Grain: wire.NewID("martinelli.schemas", id), State: wire.PlaceState}
 }
 
-// Shown is the pair that a member advertises among its Versions if it enters its build in the Record. Earlier releases do not.
+// Shown is the name and value that a silo advertises in the membership (Versions) if it adds its build to the Record. Releases
+// that predate the Record do neither.
 var Shown = view.Pair{Name: "schemas", Value: "1"}
 
 // Record lists the schemas that have run, and the build that each store ran last. It is stored as JSON.
@@ -57,7 +58,7 @@ type History struct {
 // Run is the last incarnation of the silo of a store.
 type Run struct {
 	Incarnation uint64 `json:"incarnation"`
-	Build       string `json:"build,omitempty"` // "" for an earlier release
+	Build       string `json:"build,omitempty"` // "" for a release that predates the Record
 }
 
 // Encode returns the stored form.
@@ -134,7 +135,7 @@ func (r Record) schemaIDs() (ids []string) {
 	return slices.Compact(ids)
 }
 
-// Encode returns the form in which a silo keeps its copy, and sends it.
+// Encode returns the form in which a silo stores and sends its copy of a Known.
 func (k Known) Encode() []byte { return encode(k) }
 
 // Decode reads what [Known.Encode] returned.
@@ -154,7 +155,8 @@ func (k Known) Ran(kind string) (all []schema.Kind) {
 }
 
 // Of returns the schema of a kind in the build that a store ran last. It is nil if that build has none. The result has is false
-// if the build certainly lacks the kind. The table shows incarnations of earlier releases that the record does not have yet.
+// if the build certainly lacks the kind. The membership table t shows the incarnations that the Record lacks so far, because
+// their release predates it.
 func (k Known) Of(store view.SiloID, kind schema.Kind, t *view.Table) (s *schema.Kind, has bool) {
 	run := k.Stores[store]
 	m, member := t.Member(store)

@@ -12,7 +12,7 @@ import (
 // This file has the decisions of a silo that starts. Package schema finds the differences, and this file decides which of them
 // forbid a start. The caller (cluster/silo/internal/schemas) takes these steps with the Known that it has read from ledger 0:
 //
-//  1. Notice adds the silos of earlier releases, which do not add themselves to the record.
+//  1. Notice adds the silos whose release predates the Record, and which therefore do not add themselves to it.
 //  2. Judge compares the build with all schemas that have ever run, because their values may still be stored.
 //  3. Beside compares it with the build of each running silo, which must be able to read what this one writes.
 //  4. Enter returns the next Known. The caller writes it by compare-and-swap, so of two silos that start at once, one is checked
@@ -82,8 +82,8 @@ func (b Build) HasGroups() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(b.Schemas)), func(s schema.Kind) bool { return s.Group != wire.Ungrouped })
 }
 
-// Regroups compares the groupings of a build with the groupings that members advertise. Silos of earlier releases are not in the
-// record.
+// Regroups compares the groupings of a build with the groupings that members advertise. This covers the silos whose release
+// predates the Record.
 func (b Build) Regroups(t *view.Table) (diffs []schema.Difference) {
 	for _, m := range t.Members {
 		advertised := m.Groupings()
@@ -158,8 +158,8 @@ func (k Known) Beside(store view.SiloID, t *view.Table, b Build, accepted []stri
 }
 
 // Enter returns what is known once a silo has started with a build. The parameter stores lists the stores that belong to the
-// cluster; other stores are forgotten. So are the schemas that the build is incompatible with, which only an accepted kind can
-// have.
+// cluster; other stores are forgotten. So are the schemas that the build is incompatible with, which can happen only if an
+// administrator has accepted the differences of their kind.
 func (k Known) Enter(run view.Run, b Build, stores []string) Known {
 	next := k.successor()
 	for kind, id := range b.ids {
@@ -226,8 +226,8 @@ func (k Known) mayDowngrade(b Build, kind string) bool {
 	})
 }
 
-// Notice records the silos of earlier releases that a table shows, because they do not add themselves to the record. Each counts
-// as a downgrade (History.Setbacks) of all kinds with versions. It returns false if there is nothing new.
+// Notice records the silos in a membership table whose release predates the Record, because they do not add themselves to it.
+// Each counts as a downgrade (History.Setbacks) of all kinds with versions. It returns false if there is nothing new.
 func (k Known) Notice(t *view.Table, stores []string) (Known, bool) {
 	var runs []view.Run
 	for _, m := range t.Members {

@@ -1,8 +1,9 @@
-// Package builtin declares the global variables through which silos share revocations and logins with linked regions. A silo
-// has them if its application has a global variable. No client or session can use them.
+// Package builtin declares the global variables through which silos share revocations and logins with linked regions. A silo has
+// them if its application has a global variable, which is a variable that is replicated between regions. No client or session can
+// use them.
 //
-// Release 0.4 lacks them, and its link would pause at their first write. So they are written only while no region is known
-// to lack them: see cluster/silo/internal/regions.
+// Release 0.4 lacks them, and its replication between regions would pause at their first write. So they are written only while no
+// region is known to lack them: see cluster/silo/internal/regions.
 package builtin
 
 import (

@@ -8,7 +8,8 @@
 //
 // # Terms
 //
-//   - A node is a silo or a client.
+//   - A node is a silo or a client. A session is a client's WebSocket connection to a silo.
+//   - A call is lost if it ended without an answer, so that its transaction cannot commit.
 //   - wire.Traits are the directives of the called method, such as ReadOnly, Idempotent and OneWay (the caller does not wait for
 //     the result).
 //   - A wire.CallError is a failure of the call itself. Any other error was returned by the method.

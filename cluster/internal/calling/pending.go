@@ -112,8 +112,8 @@ func (c *Cancellations) FinalError(failure, lost error) error {
 }
 
 // AbortCause returns the error that dooms a transaction's attempt after a call was lost. iface is the called interface, and may
-// be nil. A timeout counts for [Cancellations] only if the interface has location transparency. Other programs rely on further
-// attempts, for example during a failover.
+// be nil. A timeout counts for [Cancellations] only if the interface has location transparency (wire.Interface.Transparent).
+// Programs with other interfaces rely on further attempts, for example during a failover.
 func AbortCause(lost error, iface *wire.Interface) error {
 	call, ok := lost.(*wire.CallError)
 	if !ok || call.Ended != context.DeadlineExceeded || iface != nil && iface.Transparent {

@@ -28,8 +28,8 @@ type boundCall struct {
 	name   string
 	id     wire.BlockID // the id under which the call was made. The application may instead have the id of a transaction inside the call
 
-	// mayArrive reports whether a retry may still be in flight to the grain. Such a retry would take the call over from a later
-	// retry.
+	// mayArrive reports whether a retry may still be in flight to the grain. If it arrived late, it would supersede a retry that
+	// was sent after it.
 	mayArrive bool
 
 	// Once a retry has succeeded, the id is also bound to the retry's arguments. args is their checksum.

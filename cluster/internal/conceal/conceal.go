@@ -1,5 +1,6 @@
-// Package conceal redacts the errors that sessions see, at every endpoint. It hides three things: the value of a panic, the
-// addresses of silos, and the value of a counter. Each is replaced by an id, under which the silo logs the full text.
+// Package conceal redacts the errors that are sent to sessions, the connections of devices and of other callers to which rules
+// apply, at every endpoint. It hides three things: the value of a panic, the addresses of silos, and the value of a counter. Each
+// is replaced by an id, under which the silo logs the full text.
 //
 // It works on the text of an error, because errors come from other silos, from stored records, and wrapped in the application's
 // own errors.

@@ -21,7 +21,7 @@ type Schedule struct {
 	Every time.Duration
 	// Doubt is a warning that explains why the schedule may not tick as its author expects. It is "" if there is no warning.
 	Doubt string
-	// Recent describes a part of the text that the earliest releases cannot parse. It is "" if there is none.
+	// Recent describes a part of the text that the earliest releases of Martinelli cannot parse. It is "" if there is none.
 	Recent string
 
 	zone                                            *time.Location

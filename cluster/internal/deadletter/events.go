@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// DropEvents removes the letters for a topic's events up to a position, and for its events that could not be published. It is
-// called when a topic's events are deleted, after [Store.Settle] has returned on all live silos.
+// DropEvents removes the letters for the events of a topic (one key of a stream) up to a position, and for its events that could
+// not be published. It is called when a topic's events are deleted, after [Store.Settle] has returned on all live silos.
 func (s *Store) DropEvents(ctx context.Context, topic wire.ID, upTo uint64) error {
 	if err := s.Fence(ctx); err != nil {
 		return err

@@ -117,8 +117,8 @@ func (l *letter) toDeadLetter() cluster.DeadLetter {
 	}
 }
 
-// Wants returns the key of a letter's record if b is an attempt to retry that letter, and a function that reports whether a value
-// of the record still requests that attempt. For other attempts, the function is nil.
+// Wants returns the key of a letter's record if the background work b is an attempt to retry that letter (see Store.deliver), and
+// a function that reports whether a value of the record still requests that attempt. For other attempts, the function is nil.
 func Wants(b wire.Background) (commit.StateKey, func(value []byte) bool) {
 	if b.Keeper.Kind() != recordsKind {
 		return commit.StateKey{}, nil

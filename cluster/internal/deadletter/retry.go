@@ -72,8 +72,8 @@ func (s *Store) startRetries() {
 // reached.
 func (s *Store) retry(l *letter) {
 	failure := s.deliver(l)
-	// The request stays if the grain has moved, this silo is stopping, or the call itself has failed (Untaken). The exception is
-	// a grain that fails to activate, which counts as a failed attempt.
+	// The request stays if the grain has moved, this silo is stopping, or the call itself has failed before the grain accepted it
+	// (wire.Untaken). The exception is a grain that fails to activate, which counts as a failed attempt.
 	if failure == errGrainMoved || failure != nil && s.life.Err() != nil || wire.Untaken(failure) && !wire.Unactivated(failure) {
 		backoff.Sleep(s.life, retryDelay)
 		return

@@ -25,6 +25,8 @@
 //
 // The [glossary] defines the common terms. This package also uses these:
 //   - The node is settled while it is online and none of its own changes is waiting for the silos.
+//   - A single variable is a variable that is not a member of a family.
+//   - To follow a view is to keep a copy of it that a silo computes and updates.
 //   - A job is one key of a process, and a run is one call of the process's function for that key. A turn is the wire.Engine that
 //     a run receives.
 //   - An overlay is an in-memory layer over a variable. It is never pushed to the silos.

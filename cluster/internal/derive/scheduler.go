@@ -57,7 +57,7 @@ type scheduler struct {
 	overlays         map[wire.ID]*overlay
 }
 
-// overlay is a variable that runs have written.
+// overlay tracks the in-memory layer over one variable that runs have written.
 type overlay struct {
 	writers   map[*job]struct{}
 	expiresAt time.Time // zero before the node has settled

@@ -108,8 +108,8 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 		return t.refuse("waits for variable " + variable.String())
 	}
 
-	// A set's Assign reads the record, and reads the set with a wire.Concern. The silos' own runs keep changing both, which
-	// should not trigger a dry run.
+	// A set's Assign method, which makes the set equal to a process's output, reads the record (package record). It also reads
+	// the set itself, with a wire.Concern. The silos' own runs keep changing both, which should not trigger a dry run.
 	byAssign := variable.Kind() == record.Name || wire.ConcernOf(ctx) != nil
 	if err := t.depend(dependency{variable, onVariable}, !byAssign); err != nil {
 		return err

@@ -72,7 +72,7 @@ func (v *view) Watch(ctx context.Context, changed func(born, died any, reset boo
 			return v.refresh(ctx)
 		}
 
-		_, err := v.update(mirror) // refresh would make the node hold a released view again
+		_, err := v.update(mirror) // refresh would make the node follow the view again after it has been released
 		return err
 	}, changed)
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file converts between the JSON of one field and the text of one CSV cell. Export calls indexPtrOf, which guards any cell
-// that a spreadsheet would evaluate or reformat. Import calls Spelling.valueOf, which accepts numbers, booleans and times as
+// This file converts between the JSON of one field and the text of one CSV cell. Export calls cellOf, which guards any cell that
+// a spreadsheet would evaluate or reformat. Import calls Spelling.valueOf, which accepts numbers, booleans and times as
 // spreadsheets in several languages write them. It refuses an ambiguous cell.
 
 // guard is the prefix that keeps a cell as text. Without it, a spreadsheet evaluates a cell that looks like a formula, and
@@ -113,7 +113,7 @@ func textOf(cell string) (string, error) {
 		"If the file is not an export, give --keep-apostrophes", cell)
 }
 
-// indexPtrOf returns the cell for a JSON value. typ is the type of its column.
+// cellOf returns the cell for a JSON value. typ is the type of its column.
 func cellOf(typ string, value []byte) string {
 	text, err := transcode.Text(value)
 	switch isString := err == nil && typ != records.JSON; {
@@ -234,13 +234,13 @@ func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 		return s.parseTime(cell)
 	}
 
-	if thousands.MatchString(cell) { // for a pointer or a register
+	if thousands.MatchString(cell) { // the value may be a pointer to a number, or a register of one
 		return s.parseNumber(cell)
 	}
 	if json.Valid([]byte(cell)) {
 		return []byte(cell), nil
 	}
-	if value, ok := booleanOf(cell); ok { // for a pointer. The schema refuses it anywhere else
+	if value, ok := booleanOf(cell); ok { // the value may be a pointer to a bool; the schema refuses it for other types
 		return strconv.AppendBool(nil, value), nil
 	}
 

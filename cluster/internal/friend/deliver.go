@@ -12,7 +12,7 @@ import (
 // This file implements the silo's side of a request in which a device pushes the signed units of its friends. Notary.Answer calls
 // deliver. For each unit in order, process checks the signatures and the grants. prepare then checks that the ledger has counted
 // all changes that the unit depends on, and adds the ledger's names to the dots that the unit has observed. flush submits a batch
-// to the ledger on the author's behalf. A unit for which no time is left keeps the zero Result, whose outcome is Again.
+// to the ledger on the author's behalf. A unit for which no time is left keeps the zero Result, whose Outcome is Again.
 //
 // The silo trusts neither the author nor the carrier. The carrier may repeat, reorder or omit units, so the ledger's receipts
 // decide: the outcome is Done for a counted unit, and Later for a unit that depends on an uncounted change. The author may name

@@ -25,13 +25,17 @@
 //     field lists the other variables that groups have changed together with this one.
 //   - An [Alias] is a hash that stands for an opening, and a tag is a hash that stands for a variable.
 //   - A [Veil] is the hashes that let a device present a grant without revealing the name of its scope.
-//   - A restore epoch is a period in which the ledger has not gone back in time. Marks identify the states of a cluster from
-//     which some data is derived.
+//   - A restore epoch is a period in which the ledger has not gone back in time.
+//   - The marks of some data (device.Past) identify the states of a cluster from which that data is derived. In veil.go, a mark
+//     is instead a short hash in a locator.
+//   - A [Share] is a scope that a device exchanges with its friends. Its locator (Veil.Locator) identifies the scope without
+//     naming it.
+//   - A variable's base is its state as the silos have it, without the changes that devices have layered over it.
+//   - A lineage (grant.Lineage) is a position of the ledger with the restore epochs that led to it. Its head is that position.
 //
 // # How it works
 //
-// Signatures are Ed25519. The cluster's key is derived from its id and a secret in the ledger. A variable's base is its state
-// as the silos have it.
+// Signatures are Ed25519. The cluster's key is derived from its id and a secret in the ledger.
 //
 //  1. A device signs a change or a group when it is about to send it to a friend. That [Unit] contains the certificate, the
 //     grants, and its dependencies. Each variable has its own sequences, so changes that are not shared leave no gaps.

@@ -44,9 +44,9 @@ const (
 	LooseBase      // a base that has advanced without a statement shows no changes of friends
 	BulletinSignature
 	BulletinOrder
-	HelloKey   // the certificate in a hello is the connection's certificate
+	HelloKey   // the certificate in a Hello is the connection's certificate
 	ReadGrant  // a friend is sent only what it may read
-	HelloNames // a hello hides the names of scopes
+	HelloNames // a Hello hides the names of scopes
 	numChecks
 )
 

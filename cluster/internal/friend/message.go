@@ -41,8 +41,8 @@ func TagOf(s grant.Scheme, id wire.ID) commit.Tag {
 
 // Alias returns the name by which friends know an opening. A device chooses the names of its openings, so it could reuse the name
 // of another device's opening. It cannot choose an alias, because that is a hash that includes the owner. Aliases are in the
-// range of actors that overlays use, and the ledger ignores that range. So no change is refused because it has observed a
-// friend's change that never arrives.
+// interval of actor ids that is reserved for in-memory layers over variables (from crdt.FirstOverlay on), and the ledger ignores
+// that interval. So no change is refused because it has observed a friend's change that never arrives.
 func Alias(s grant.Scheme, owner commit.Owner, opening crdt.Actor) crdt.Actor {
 	sum := s.Hash(binary.BigEndian.AppendUint64(owner[:], uint64(opening)))
 	return crdt.FirstOverlay | crdt.Actor(binary.BigEndian.Uint64(sum[:])>>3)
@@ -266,6 +266,6 @@ type Share struct {
 //pb:options append=*Append decode=DecodeCarried
 type Carried struct {
 	Signed []byte `pb:"1"`
-	Waited int    `pb:"2"` // the number of ticks for which silos have postponed its author's units
+	Waited int    `pb:"2"` // for how many ticks (device.TickTime) silos have postponed its author's units
 	Amount uint64 `pb:"3"` // the sum of the large amounts that it adds to counters, or subtracts
 }

@@ -28,12 +28,12 @@ type Silo interface {
 	Receipts(commit.Tag) []commit.Owned
 	Tap(variables []wire.ID, maxBytes int) (after uint64, end func() commit.Tapped)
 	Lineage(position uint64) grant.Lineage
-	// Grouped returns the device.Kinds that groups change.
+	// Grouped returns the kinds of variables that groups change, as a device.Kinds.
 	Grouped() string
 
 	// Rights reports whether the device may share a scope, and write it.
 	Rights(grant.Scope) (write bool, err error)
-	// State returns a variable that the device may read, as of a position or later, and its marks.
+	// State returns a variable that the device may read, as of a position or later, and its marks, as an encoded device.Past.
 	State(id wire.ID, position uint64) (state, past []byte, err error)
 	// Advance joins deltas that the ledger has just produced into a result of State.
 	Advance(id wire.ID, state, past []byte, deltas [][]byte) (newState, newPast []byte, err error)

@@ -26,9 +26,9 @@ type Veil struct {
 	// Labels is the concatenation of one label for each scope that enclosingScopes returns.
 	Labels []byte
 	// Locator identifies the scope in a Unit. It is the scope's label, followed by a mark for each range that contains the scope.
-	// A mark is a short hash of the label, keyed with that range's Secret, so only a device with a grant for the range can check
-	// it. The labels of the ranges cannot be used instead: anybody could get grants for keys of their choice, compare labels, and
-	// learn the name byte by byte.
+	// In this file, a mark is a short hash of the label, keyed with that range's Secret, so only a device with a grant for the
+	// range can check it. The labels of the ranges cannot be used instead: anybody could get grants for keys of their choice,
+	// compare labels, and learn the name byte by byte.
 	Locator []byte
 	// Secret is set only in a grant for a range.
 	Secret []byte

@@ -200,7 +200,7 @@ func (v *variable) renderStruct(t *transcode.Type, states [][]byte) ([]byte, err
 }
 
 // operation reads the state, and returns one draft for all parts. It does not announce which elements to expect, so a socket
-// reads the whole state before it sends the ack.
+// reads the whole state before it acknowledges the write.
 func (s composed) operation(w *write) []byte {
 	root := s.root(w.variable)
 	if name := typeWithoutJSON(root); name != "" {

@@ -26,6 +26,10 @@
 //     describes one such type by its schema, and converts between the encoding and JSON.
 //   - A member is a field of the JSON body of a write. A splice removes and inserts at one position of a text or a list.
 //   - To charge memory is to count it against the caller's quota, through [Data].Hold, until it is released.
+//   - A node is the silo or the edge node on which this package runs. The worker is the web worker that runs a browser's edge
+//     node.
+//   - A part of a composed variable is one of the lattices in it: a field of a struct, or a value of an ORMap.
+//   - A mask lists the fields that a caller can see: see mask.go.
 //
 // # Shared types
 //

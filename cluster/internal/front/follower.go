@@ -130,7 +130,7 @@ type follower struct {
 	hasChecked bool // check has been called
 }
 
-// follow returns a follower of a copy that is as fresh as the replica.
+// follow returns a follower of a shared copy that has caught up with the variable's replica.
 func (v *variable) follow(ctx context.Context, req copies.Request) (_ *follower, err error) {
 	f := &follower{variable: v, endWatch: func() {}}
 	set := v.sharedCopies(ctx, &req)
@@ -183,7 +183,8 @@ func (f *follower) wait(ctx context.Context, interrupt <-chan struct{}) error {
 }
 
 // check returns an error if the caller may no longer read. Call it between reading a change and sending it, so that no change is
-// sent that was made after the permission ended. If the rules cannot be evaluated, it retries for as long as a copy would.
+// sent that was made after the permission ended. If the rules cannot be evaluated, it retries for copies.Patience, as a shared
+// copy does.
 func (f *follower) check(ctx context.Context) error {
 	if !f.hasChecked || f.variable.Guard == nil {
 		f.hasChecked = true

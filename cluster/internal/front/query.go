@@ -77,8 +77,8 @@ func (q *query) reset() {
 	q.stale = true
 }
 
-// apply applies a change of the source. The work is charged first, so a principal that has used up its share waits before it
-// causes more. The growth of the result is charged as memory during the call. Afterwards the caller charges the whole result.
+// apply applies a change of the source. The work is charged first, so a principal that has used up its quota of work waits before
+// it causes more. The growth of the result is charged as memory during the call. Afterwards the caller charges the whole result.
 func (q *query) apply(ctx context.Context, change []eval.Row) error {
 	if q.data.Pace != nil {
 		q.data.Pace(ctx, q.compiled.Work(change))

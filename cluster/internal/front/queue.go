@@ -137,7 +137,7 @@ func (q *variableQueue) watch(t *task) {
 
 	var whole Update
 	err = q.notify(nil, 0, &whole)
-	if err == nil { // The earlier watchers must reach the same value.
+	if err == nil { // notify has first brought the earlier watchers to the same value.
 		q.watchers = append(q.watchers, t)
 		_ = q.conn.send(t.update(whole)) // An error ends the connection.
 	}

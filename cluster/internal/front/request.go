@@ -115,7 +115,7 @@ type Effect uint8
 const (
 	Settles Effect = iota // idempotent: the value is the same as after one write
 	Counts                // the write counts twice, and can be made in a transaction
-	Spends                // the write counts twice, and uses the rights of one replica
+	Spends                // the write counts twice, and uses one replica's rights to a bounded counter
 )
 
 type onceKey struct{}

@@ -95,8 +95,8 @@ func (v *variable) inheritFromOneOf(value string, replaced iter.Seq[string]) str
 	return inheritStored(v.types[0], value, old[max(chosen, 0)])
 }
 
-// inheritStored is like inherit, for stored values, which may have several versions. Nothing is inherited from a later version,
-// or from a value that cannot be decoded.
+// inheritStored is like inherit, for stored values, which may have several versions. Nothing is inherited from a value whose
+// version is newer than this build's, or from a value that cannot be decoded.
 func inheritStored(t *transcode.Type, value, old string) string {
 	own, err := t.Present([]byte(value))
 	if err != nil {

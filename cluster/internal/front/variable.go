@@ -171,7 +171,7 @@ func (c *jsonCopy) Weigh(size int, state []byte) (int, error) {
 
 // Join implements copies.Form.
 func (c *jsonCopy) Join(delta []byte, replace bool) error {
-	if replace || c.join == nil { // replace means that a device has rolled a change back, or renamed it.
+	if replace || c.join == nil { // replace means that a device has rolled a change back, or renamed its dots.
 		c.clear()
 		c.join = c.variable.shape.open(c.variable, &c.contents)
 		c.tombstones = copies.Tombstones{}

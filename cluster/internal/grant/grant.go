@@ -23,7 +23,8 @@ type Scheme interface {
 // The sizes of a seed or a public key, and of a signature.
 const KeySize, SignatureSize = 32, 64
 
-// MaxTime limits the lifetime of a certificate and of a grant. The ledger keeps the receipts of shared changes for the same time.
+// MaxTime limits the lifetime of a certificate and of a grant. The ledger keeps the receipts of changes that are shared with
+// friends for the same time. A receipt records how many of a device's changes the ledger has applied or refused.
 const MaxTime = 30 * 24 * time.Hour
 
 // Purpose is signed together with each message, so that one type of message cannot be mistaken for another (domain separation).

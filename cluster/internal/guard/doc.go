@@ -14,6 +14,7 @@
 //   - A fresh read reflects everything that was committed. A decision is unsure if a fresh read was not possible. Its refusal
 //     then says "try again", and is not final.
 //   - A range is the keys of a family that begin with a prefix. A room is a presence room (package presence).
+//   - A session is the connection of one client or device to a silo. A group is a device's atomic group of changes.
 //   - A grant is the permission that a device presents to its friends. Friends are devices of other principals, with which it
 //     exchanges changes directly.
 //

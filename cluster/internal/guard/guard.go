@@ -270,8 +270,8 @@ func (p *hookEngine) catchUp(ctx context.Context) {
 }
 
 // Read implements wire.Engine. It returns the variable as the request would find it: with the session's recent writes, and with
-// the earlier operations of its transaction, which LateLattice.With applies to a copy. Without a wire.Question in its context, a
-// read gets the whole state, and not just a replica's answer.
+// the earlier operations of its transaction, which LateLattice.With applies to a copy. For that it removes any wire.Question (a
+// partial read) from the context, so that it gets the whole state, and not just a replica's answer to the question.
 func (p *hookEngine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	a := p.asked
 	if a.Reads != nil {

@@ -22,7 +22,8 @@ import (
 // Key is where ledger 0 keeps the History.
 var Key = commit.HistoryKey
 
-// History is the past of a ledger. The zero History belongs to a cluster that only earlier releases have led.
+// History is the past of a ledger. The zero History belongs to a cluster that has only had leaders whose release predates restore
+// epochs.
 type History struct {
 	Eras    []Era     `json:"eras,omitempty"`    // oldest first
 	Dropped bool      `json:"dropped,omitempty"` // older epochs were dropped
@@ -102,8 +103,8 @@ func (h History) Founding() Restore {
 }
 
 // Sequence returns the commit.ID.Seq after which the ids of a new client number begin. A ledger that has gone back in time
-// assigns the same client numbers again. In that case sequences start at the current time, in units that are shorter than any
-// call, so that no id repeats.
+// assigns the same client numbers again. In that case sequences start at the current time, in units that are shorter than the
+// duration of any call, so that no id repeats.
 func (h History) Sequence(now time.Time) uint64 {
 	if !h.Resumed {
 		return 0

@@ -187,7 +187,7 @@ func (s *Store) read(key commit.StateKey) cachedRecord {
 }
 
 // change applies f to a record, and writes the record if f returns true. It calls f again if the record was stale. It does not
-// wait for this silo's replica, because a follower learns late that an entry is committed.
+// wait for this silo's replica, because a follower learns late that a ledger entry is committed.
 func (s *Store) change(ctx context.Context, record *cachedRecord, f func(*bucket) bool) error {
 	for ; ; *record = s.read(record.Key) {
 		b, err := decodeBucket(record.value)

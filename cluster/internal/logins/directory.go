@@ -17,7 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The names of the grain kinds of package login. State 1 of a subject is its principal.
+// The names of the grain kinds of package login. The grain of a subject stores its principal in state number 1.
 const (
 	SubjectKind = "login.Subject"
 	UserKind    = "login.User"
@@ -139,14 +139,15 @@ func (d *Directory) IsErased(principal string) bool {
 	return d != nil && d.IsDeleted(idOf(principal)) && d.Region.Has(builtin.Logins)
 }
 
-// Shared is a snapshot of what the regions share about all logins.
+// Shared is a snapshot of what the regions share about all logins. Its field header holds the elements of the variable with the
+// empty key, and key is the HMAC key.
 type Shared struct {
 	*Directory
 	header entry
 	key    string // empty if there is neither a stored key nor a secret
 }
 
-// Open reads what the regions share. It waits for as long as global variables have to wait.
+// Open reads what the regions share. It first waits until global variables may be used (Region.AwaitGlobal).
 func (d *Directory) Open(ctx context.Context) (s Shared, err error) {
 	if err := d.Region.AwaitGlobal(ctx); err != nil {
 		return s, err
@@ -202,9 +203,9 @@ func (s Shared) Offer(ctx context.Context, subject string) (principal string, er
 	ctx = variable.WithLevel(ctx, variable.Majority)
 	principal, e, err := s.current(ctx, subject)
 
-	// A deletion can arrive before the element with the time of its erasure: a state transfer has its own order, and a log
-	// replaces the earlier changes of a deleted variable with the deletion. Even within one entry of the ledger, deletions take
-	// effect first.
+	// A deletion can arrive before the element with the time of its erasure: a transfer of whole states between regions has its
+	// own order, and the log of changes that regions exchange replaces the earlier changes of a deleted variable with the
+	// deletion. Even within one entry of the ledger, deletions take effect first.
 	if err == nil && principal != s.nextDerived(subject) && e.previousErasure() == 0 {
 		if !s.Region.IsCaughtUp() || !s.IsCurrent(ctx, idOf(principal)) {
 			return "", 0, errErasureArriving

@@ -51,8 +51,8 @@ func (s Shared) PrepareDrop(ctx context.Context, subject, principal string, at i
 	return dropping, s.AskRegions(ctx)
 }
 
-// erasureTime returns the time that the erasure of a principal has stored under the principal's successor. It is 0 for a
-// principal that was erased as an alias. The deletion may have arrived before the time: see Offer.
+// erasureTime returns the time that the erasure of a principal has stored under the next derived principal (nextDerived). It is 0
+// for a principal that was erased as an alias. The deletion may have arrived before the time: see Offer.
 func (s Shared) erasureTime(ctx context.Context, principal string) (int64, error) {
 	next := s.nextDerived(principal)
 

@@ -1,6 +1,17 @@
-// Package logins connects an application's authentication function, which is called who, with its silo. A [Note] carries claims
-// from that function to the silo, although the function returns only a principal. A [Registry] lets the silo reach package
-// cluster/login, which it must not import.
+// Package logins connects an application's authentication function (the parameter who of Silo.API and similar handlers) with its
+// silo. A [Note] carries claims from that function to the silo, although the function returns only a principal. A [Registry] lets
+// the silo reach package cluster/login, which it must not import. A [Directory] gives a person the same principal in all linked
+// regions.
+//
+// # Terms
+//
+//   - An issuer is an OpenID Connect provider. A subject identifies one person at one issuer.
+//   - A first login is a person's sign-in in a region that has no principal for their subject yet.
+//   - A derived principal is computed from the subject, so all regions compute the same one. An alias is another principal of the
+//     same person, such as a random one: see [Directory].
+//   - To publish a principal is to make it known to the other regions.
+//   - To erase a principal is to delete it permanently, together with its login.
+//   - A global variable is replicated between regions.
 package logins
 
 import (

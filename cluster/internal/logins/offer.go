@@ -16,7 +16,7 @@ import (
 // principal there. A region that has stopped writing delays no login, because it may be partitioned for a long time, or be new
 // and still catching up.
 
-// activeDuration is how long a region counts as active after its first response, and after each of its writes.
+// activeDuration is how long a region counts as active after this silo first hears from it, and after each of its writes.
 const activeDuration = 10 * time.Second
 
 // activity holds the write counts that this silo last saw for the other regions, and when they changed, by region name.

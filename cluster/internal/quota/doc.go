@@ -12,7 +12,9 @@
 //
 // # Terms
 //
+//   - A principal's share of a resource is the amount that it may always use if it has no explicit limit (Book.Shares).
 //   - A principal is paced (throttled) while other principals compete with it: its work is delayed, but not refused.
+//   - A debt is an amount that was spent and has not refilled yet, or work that was charged and is not done yet.
 //   - Work is measured in bytes transferred. A request counts as one [Unit].
 //   - A [Turn] says when some work may proceed. It is unrelated to the turn of a grain.
 //   - A [Place] is a permit to run one request. A paced principal has a limited number of permits (limiter.go).

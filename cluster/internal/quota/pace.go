@@ -12,8 +12,9 @@ import (
 // quota.go, the permits in limiter.go and the speed in work.go.
 
 const (
-	// maxPermitTime is the longest that a request keeps a permit. So slow requests still reach the rate, and fast requests exceed
-	// it. Readers all come back together after each change, and then wait, so they keep a permit only for readerPermitTime.
+	// maxPermitTime is the longest that a request keeps a permit. So slow requests still reach the principal's Rate, and fast
+	// requests exceed it. Readers all come back together after each change, and then wait, so they keep a permit only for
+	// readerPermitTime.
 	maxPermitTime, readerPermitTime = 10 * time.Millisecond, time.Millisecond
 	// maxDebtPerSession is how much of its Rate a principal can owe for each of its sessions.
 	maxDebtPerSession = 2 * time.Second

@@ -17,7 +17,7 @@ import (
 
 // Resource is something that principals use:
 //   - Calls and Blocks are the calls and transactions that are waiting or running, and Bytes is their size.
-//   - Readers are watches, observers, ranges and followed views.
+//   - Readers are watches, observers, subscriptions to ranges of keys, and followed views.
 //   - Memory is the bytes of messages.
 //   - Held is the variables that devices hold.
 //   - Devices is the devices that the ledger remembers, and Stored is the bytes that it keeps for them and for idempotency keys.

@@ -12,7 +12,7 @@ const MostDeletedAccounts = 100
 type AccountsOrder struct {
 	// Principal selects one account.
 	Principal string `json:"principal,omitempty"`
-	// Delete first deletes the selected account, and starts the next batch without delay.
+	// Delete first deletes the selected account, and starts the next batch of erasures without delay.
 	Delete bool `json:"delete,omitempty"`
 }
 

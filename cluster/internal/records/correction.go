@@ -70,7 +70,8 @@ func (c *change) narrowToChangedFields(stored string) {
 	}
 }
 
-// gatherUpdates moves the updates behind the other values and before the removals, because they need writes of their own.
+// gatherUpdates moves the updates after the other additions and replacements and before the removals, because they need writes of
+// their own.
 func gatherUpdates(changes []change) {
 	rank := func(c change) int {
 		switch {

@@ -8,7 +8,13 @@
 //   - A [Record] is one stored value as JSON. To put a record is to store it in place of the current value.
 //   - A tag is a hash of a stored value, like an ETag. A put carries the tag that was read, so that it cannot overwrite a later
 //     change.
-//   - An entry is a key of a map with its value, or an element of a set. It can be a record by itself, with its own tag.
+//   - An entry is a key of a map with its value, or an element of a set. It can be a record by itself, with its own tag. In the
+//     files about feeds, an entry ([Entry]) is instead an entry of a ledger's log.
+//   - A [Correction] is the changes that a put makes to a variable.
+//   - A run is one execution of a saga.
+//   - A ledger record is the bytes that a ledger stores under one key, as opposed to a [Record].
+//   - A durable or saved state is a grains.State or a journal, which a provider may store instead of the ledger.
+//   - An erasure permanently removes keys from all silos and their files. Its purge is the steps Tables and Logs below.
 //   - A [Part] is what a kind stores under one name: a state, a journal, the arguments of a method, or the value of a variable.
 //   - A [Feed] gives a reader a copy of the states of grains and sagas, and then their changes (change data capture). The trail
 //     is the buffer of recent log entries that a replica keeps in memory for feeds.
@@ -57,10 +63,10 @@
 //     instead. If the slot were forgotten, a lagging silo could serve the grain at the same time as another silo.
 //  5. Visit. A former replica of a ledger must keep its log, or its vote could elect a second leader. So it rejoins as a
 //     non-voter, catches up, and leaves after the next two steps.
-//  6. Tables. Pebble compacts the tables around each key until no tombstone is left. It then starts new manifests, because a
-//     manifest contains the first and last key of each table. The database of variables also replaces its logs, which Pebble
-//     would otherwise reuse.
-//  7. Logs. The replica closes the current file of its log, takes two snapshots, and removes everything older.
+//  6. Tables. Pebble, the embedded database, compacts its files (SSTables) around each key until none of its deletion markers is
+//     left. It then starts new manifests, because a manifest contains the first and last key of each SSTable. The database of
+//     variables also replaces its write-ahead logs, which Pebble would otherwise reuse.
+//  7. Logs. The replica closes the current file of its Raft log, takes two snapshots, and removes everything older.
 //  8. Survey. A silo that has started or received a snapshot in the meantime may have old files again. In that case all silos
 //     repeat the last three steps.
 //

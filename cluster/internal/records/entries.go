@@ -18,7 +18,8 @@ import (
 // of its variable. Its value is {"key": …, "value": …} for a map, and {"value": …} for a set. Its tag covers only that one value,
 // so an import leaves the application's changes to other entries alone.
 //
-// The value is always an object. An older silo expects an array for a map or a set, so it refuses the record.
+// The value is always an object. A silo whose release predates entries expects an array for a map or a set, so it refuses the
+// record.
 
 // EntryColumn is a column of the entries of a map or a set. Its path begins with "key" or "value".
 type EntryColumn struct {

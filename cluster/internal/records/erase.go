@@ -28,7 +28,8 @@ type Erase struct {
 	Found []Found `json:"found,omitempty"`
 	// Principal is the subject of a StepAliases or a StepEndLogin.
 	Principal string `json:"principal,omitempty"`
-	// Stores lists the kinds of files from which a StepPurge purges all deleted records.
+	// Stores lists the named collections of files (package grains/files), by kind, from which a StepPurge purges all deleted
+	// records.
 	Stores []string `json:"stores,omitempty"`
 }
 
@@ -55,7 +56,7 @@ const (
 	StepDelete  EraseStep = "delete"  // the silo that serves the grain deletes it
 	StepSweep   EraseStep = "sweep"   // any silo removes the grains from the records of silos
 	StepPurge   EraseStep = "purge"   // each silo replaces its files
-	StepRegions EraseStep = "regions" // any silo reports which other regions have confirmed, if the sweep has named any
+	StepRegions EraseStep = "regions" // if the sweep has named other regions, any silo reports which of them have confirmed
 	StepLogins  EraseStep = "logins"  // each silo of another region drops the erased logins; release 0.4 runs a survey instead
 )
 
@@ -67,7 +68,8 @@ const (
 
 // Erased answers an Erase.
 type Erased struct {
-	// Store and Stores answer a survey: the silo's own store, and the addresses of all silos of the cluster, by store.
+	// Store and Stores answer a survey: the id of the silo's own store (its data directory), and the addresses of all silos of
+	// the cluster, by store id.
 	Store  string            `json:"store,omitempty"`
 	Stores map[string]string `json:"stores,omitempty"`
 	// Stamp changes whenever the silo may have received files from another silo. A purge returns the stamp for which it is valid.

@@ -43,7 +43,7 @@ type Batch struct {
 	AsOf     time.Time
 }
 
-// position is the only state that a reader keeps between sessions. It is stored as JSON.
+// position is the only state that a reader keeps between its uses of a feed. It is stored as JSON.
 type position struct {
 	Cluster string
 	Marks   []commit.Point // by ledger
@@ -177,7 +177,8 @@ func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
 	return b, nil
 }
 
-// readAgain refreshes the first pending writes from a replica's trail, and returns how many it has refreshed.
+// readAgain refreshes the first pending writes from a replica's buffer of recent log entries, and returns how many it has
+// refreshed.
 func (f *Feed) readAgain(ctx context.Context) (n int, _ error) {
 	first := f.writes[0]
 	q := FeedRequest{Op: FeedRead, Ledger: first.ledger, Kinds: f.selected, After: first.after, Until: first.pos}

@@ -106,7 +106,7 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 	}
 
 	c.changes, err = before.difference(varType.Lattice, after)
-	if err != nil && !rule.Strict { // the administrator's file alone does not reveal this error
+	if err != nil && !rule.Strict { // checking the imported record by itself cannot reveal this error
 		return Correction{Outcome: Kept, Tag: c.Tag}, nil
 	}
 
@@ -129,7 +129,8 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 var errHidden = errors.New("the variable has a value that this silo's build cannot read, or has no fields for, and the write could lose that. " +
 	"Wait until all silos have the newest build, with a migration that works, or give --drop-unknown")
 
-// omitsData reports whether the JSON of a state leaves out a value, or a field of a value. A later version does not count.
+// omitsData reports whether the JSON of a state leaves out a value, or a field of a value. Data in a version that is newer than
+// this build's does not count.
 func (h *Hosted) omitsData(state []byte) (hides bool) {
 	if h.values == nil {
 		return false
@@ -172,9 +173,10 @@ func (h *Hosted) Query(ctx context.Context, key string, query []byte) ([]byte, e
 }
 
 // Rows returns the view as JSON, or only the rows of key if key is not empty. A key that is not a string is given as JSON. build
-// selects the build of the view to read. With a query, Rows returns the query's page.
+// selects which build's version of the view to read, because silos of different builds may compute it differently. With a query,
+// Rows returns the query's page.
 func (h *Hosted) Rows(ctx context.Context, build wire.Build, key string, query []byte) ([]byte, error) {
-	ctx, cancel := context.WithCancel(wire.WithBuild(ctx, build)) // the silo keeps the copy for a named build only until ctx ends
+	ctx, cancel := context.WithCancel(wire.WithBuild(ctx, build)) // see wire.WithBuild: the silo keeps its copy of that build's view until ctx ends
 	defer cancel()
 
 	r := h.request(key, query)
@@ -214,7 +216,8 @@ func (h *Hosted) Watch(ctx context.Context, build wire.Build, key string, query 
 	return h.data.Watch(ctx, h.request(key, query), emit)
 }
 
-// follow is the front.Data.Follow of Rows and Watch. It follows a copy whose elements are encodings.
+// follow is the front.Data.Follow of Rows and Watch. It follows the silo's copy of the view for the requested build
+// (wire.WithBuild), whose elements stay encoded.
 func (h *Hosted) follow(ctx context.Context, name string, changed func(front.Change) bool) error {
 	view, key := wire.SplitGroup(name)
 	followed, err := h.data.Engine.Follow(ctx, view)

@@ -115,7 +115,7 @@ type Grains struct {
 type Failure struct {
 	Key []byte `json:"key"` // of the grain that stores it
 	ID  uint64 `json:"id"`  // as in wire.Reminder
-	// Attempts counts the attempts in which the method has failed. What has the same meaning as in wire.Trouble.
+	// Attempts counts the attempts in which the method has failed. The field What has the same meaning as wire.Trouble.What.
 	Attempts int64     `json:"attempts"`
 	What     string    `json:"what"`
 	Error    string    `json:"error,omitempty"`
@@ -171,8 +171,8 @@ type Reply struct {
 	Erased   *Erased          `json:"erased,omitempty"`
 	Accounts *DeletedAccounts `json:"accounts,omitempty"`
 
-	// Ordered reports whether a RegionOrder or a Revoke was carried out. An older silo answers as if it had been asked for the
-	// schemas.
+	// Ordered reports whether a RegionOrder or a Revoke was carried out. A silo whose release lacks that request answers as if it
+	// had been asked for the schemas.
 	Ordered bool `json:"ordered,omitempty"`
 
 	// Shown is the JSON that answers a Show, and Problem describes what the JSON omits.
@@ -190,7 +190,7 @@ type Reply struct {
 	Failures []Failure `json:"failures,omitempty"`
 
 	Feed *FeedReply `json:"feed,omitempty"`
-	// Activity answers Requests and History. It is nil if the silo has no live page.
+	// Activity answers Requests and History. It is nil if the silo does not serve the dashboard.
 	Activity *activity.Report `json:"activity,omitempty"`
 }
 

@@ -20,7 +20,7 @@ const MostJSON = 64 << 20
 type Encoded struct {
 	Part  *Part
 	Value []byte // nil for a variable
-	// Lacks lists the parts that the JSON omits, which are zero in Value. It is empty if the JSON is complete.
+	// Lacks lists the fields that the JSON omits, which are zero in Value. It is empty if the JSON is complete.
 	Lacks string
 	// Entry is the JSON of an entry's key, or of a set's element, in the form that silos write; "" for other records.
 	Entry string
@@ -98,7 +98,8 @@ const (
 	Kept      Outcome = "kept"      // the stored value does not match the tag, and is not replaced
 )
 
-// Rule determines which stored values a record may replace, besides the value that matches its tag.
+// Rule determines which stored values a record may replace, besides the value that matches its tag. It is unrelated to the rules
+// for permissions.
 type Rule struct {
 	Create      bool `json:"create,omitempty"`       // store it if nothing is stored, whatever the tag
 	Overwrite   bool `json:"overwrite,omitempty"`    // store it whatever is stored

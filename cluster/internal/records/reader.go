@@ -15,7 +15,7 @@ import (
 // errors.
 type Ask func(ctx context.Context, operation, subject, first string, r Request) (Reply, error)
 
-// Reader lists and shows stored values, for an administrator or for the live page.
+// Reader lists and shows stored values, for an administrator or for the dashboard.
 type Reader struct {
 	Catalog *Catalog
 	Ledgers int // not counting ledger 0

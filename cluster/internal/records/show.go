@@ -63,8 +63,8 @@ func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 	r.Is = string(p.Is)
 	r.State = p.Name
 
-	// The value of a grains.State or a journal is wrapped in the ledger, and present is false if it was cleared. A txn.State is
-	// stored as it is.
+	// The ledger wraps the value of a grains.State or a journal in an envelope, which Held removes. present is false if the value
+	// was cleared. A txn.State is stored as it is.
 	value, present := txnhost.Held(stored)
 	switch {
 	case p.Is == wire.IsTxnState:
@@ -91,7 +91,8 @@ func unknownRecord(r Record, state string, stored []byte) []Record {
 	return []Record{r.withValue(nil, errNoSchema, stored)}
 }
 
-// asRead returns what the current build reads of a stored value. After a rollback, that leaves out the later version.
+// asRead returns what the current build reads of a stored value. After a rollback, that leaves out the layers of versions that
+// are newer than the current build's.
 func (p *Part) asRead(value []byte) []byte {
 	if p == nil {
 		return value

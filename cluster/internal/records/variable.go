@@ -46,8 +46,8 @@ func (d Reader) ShowVariable(ctx context.Context, id wire.ID, states ...[]byte) 
 	all := d.Catalog.ShowVariable(id, states...)
 	p := d.Catalog.partOf(id.Kind(), isValue)
 
-	// A record with both a value and a problem has values of an earlier version. A silo can convert those if its build has
-	// the kind.
+	// A record with both a value and a problem has values of a version older than the current one. A silo can convert those if
+	// its build has the kind.
 	if len(all) == 0 || all[0].Value == nil || all[0].Problem == "" || !d.Catalog.kinds[id.Kind()].running {
 		return all, nil
 	}

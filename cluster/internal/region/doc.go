@@ -1,13 +1,13 @@
-// Package region implements the replication link between clusters that share global variables. It does no I/O, reads no clock and
-// starts no goroutine. The package comment of txn/commit explains what a ledger keeps for regions, and why the result is causal
-// and atomic.
+// Package region implements the replication link between clusters that share global variables (those declared with
+// variable.Global). Each such cluster is a region. The package does no I/O, reads no clock and starts no goroutine. The package
+// comment of txn/commit explains what a ledger keeps for regions, and why the result is causal and atomic.
 //
 // The host, which does the I/O for it, is cluster/silo/internal/regions.
 //
 // # Terms
 //
 //   - An entry is the changes that one transaction has made to global variables. A vector (a version vector) records how many
-//     entries of each region a ledger has applied.
+//     entries of each region a ledger has applied. A vector counts an entry if it includes that entry's number.
 //   - A stream is one request, and the frames that answer it. It is not a stream of events.
 //   - A transfer (a state transfer) sends the states of all global variables, in pieces, to a region that needs entries which
 //     have left the sender's log. The receiver's ledger stages the pieces (commit.Region.Stage) until it has all of them.
@@ -21,11 +21,13 @@
 //   - A tag is a hash of a variable's name. A transfer proceeds in the order of tags. commit.Transfer has the tag that the
 //     transfer has reached (Done), the vector that all its states include (Start), and the epoch of the sender's ledger (Era). A
 //     ledger that has gone back in time is in a different epoch.
-//   - An erasure asks each region to remove deleted data from its files. Purged has the erasures that a region has carried out.
+//   - An erasure asks each region to remove deleted data from its files. Purged, a field of a batch, has the erasures that a
+//     region has carried out.
 //
 // commit.Region is what ledger 0 knows: its own vector (Has), and what each other region has last reported (Others). Its Stage is
 // the single transfer that the ledger is receiving. Stage.Sender is "" if there is none. Stage.Whole means that all pieces have
-// arrived, and the ledger is joining (merging) them. Until the join is complete, Serves is false, and no stream is opened.
+// arrived, and the ledger is joining (merging) them. Until the join is complete, Serves is false, and no stream is opened. A
+// joining region (joining.go) is something else: a new or restored region that has not caught up yet.
 //
 // A link reacts to these causes of refusals:
 //
@@ -44,8 +46,8 @@
 //
 // Links proposes the frames that arrive to its ledger. Each link has at most one proposal in flight, and the next proposal
 // includes all frames that have arrived in the meantime. Links stops reading a stream while too many bytes are queued. It omits
-// entries that have arrived through another link, and the deltas of deleted variables, so that those deltas do not reenter the
-// silos' files after an erasure.
+// entries that have arrived through another link, and the deltas of deleted variables and of dropped families (families that were
+// deleted as a whole), so that those deltas do not reenter the silos' files after an erasure.
 //
 // # Why any silo may answer
 //

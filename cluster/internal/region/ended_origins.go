@@ -19,8 +19,9 @@ import (
 // Reports may be old. But a report from before an origin began cannot name that origin, so the writes of a cluster that this
 // region has not met yet never count as lost. A region of an earlier release reports nothing, and so keeps tokens waiting.
 
-// A report travels at the end of Import.Purged, as serials with the number 0 and one of these marks in the field Era. Such a
-// serial covers no entry, so all releases store it in commit.LinkedRegion, with the vector, and are not affected by it.
+// A report travels at the end of Import.Purged, as serials (commit.Serial, the id of an entry) with the number 0. Their field Era
+// has one of these marks, for a source or for an ended origin. Such a serial covers no entry, so all releases store it in
+// commit.LinkedRegion, with the vector, and are not affected by it.
 const markSource, markEnded = 1, 2
 
 // sourcesOf returns the sources of a region. For a linked region that has not been met yet, it returns a placeholder origin.
@@ -44,7 +45,8 @@ func markedOrigins(other commit.LinkedRegion, mark uint64) (all []crdt.Actor) {
 }
 
 // reportEnded adds the report of a region to a batch, if any origin has ended. It also replaces the sender's vector, which must
-// be from the same moment. A ledger that is joining states reports nothing, because its vector does not include them yet.
+// be from the same moment. A ledger that is joining (merging) the states of a transfer reports nothing, because its vector does
+// not include them yet.
 func (rec Record) reportEnded(r *commit.Region, batch *commit.Import) {
 	sources, ended := sourcesOf(r), slices.Clone(rec.Met)
 	for _, o := range r.Origins {

@@ -29,7 +29,8 @@ type Joining struct {
 	Serves bool `json:"serves,omitempty"`
 	// Answers has the regions that have answered.
 	Answers []Answer `json:"answers,omitempty"`
-	// Era is the ledger's epoch at the last review. It is not updated under a leader whose build has no global variables.
+	// Era is the ledger's epoch at the last [Record.Review]. It is not updated under a leader whose build has no global
+	// variables.
 	Era uint64 `json:"era,omitempty"`
 }
 
@@ -37,7 +38,7 @@ type Joining struct {
 type Answer struct {
 	Region string `json:"region"`
 	// Told reports whether a frame has arrived, and Has is that frame's vector. Until then there was only a refusal or an
-	// announcement.
+	// [Announcement].
 	Told bool          `json:"told,omitempty"`
 	Has  commit.Vector `json:"has,omitempty"`
 	// Arrived reports whether this region has the writes in Has.
@@ -78,7 +79,8 @@ func (rec Record) Awaited(r *commit.Region) (names []string) {
 	return names
 }
 
-// review returns the next state. It returns nil once the region has caught up, or has no other region left.
+// review returns the Joining that follows from the facts. It returns nil once the region has caught up, or has no other region
+// left.
 func (j *Joining) review(f *Facts) *Joining {
 	next := *j
 	next.Answers = nil

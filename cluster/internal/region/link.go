@@ -45,9 +45,9 @@ type link struct {
 	announcedBytes uint64        // the size of the next frame, if it was announced
 	openAt         time.Duration // no stream is opened before this time
 
-	queue             []queuedBatch // frames that wait for the previous proposal
-	queuedBytes       int           // their bytes, or their cost if that is more
-	ticket            uint64        // of the proposal in flight
+	queue             []queuedBatch // frames that wait for the proposal in flight to end
+	queuedBytes       int           // their bytes, or their commit.CostOf if that is more
+	ticket            uint64        // the id of the proposal in flight; 0 if there is none
 	proposedAt        time.Duration
 	proposalEndsPause bool // if the ledger accepts that proposal, the link works again
 
@@ -61,7 +61,8 @@ type link struct {
 	answered       bool // the other region has refused this one, or has announced or sent a frame
 	gotAnyFrame    bool // a frame has arrived from the other region
 	streamGotFrame bool // a frame has arrived in the latest stream
-	// interruptions counts the transfer streams that ended while the transfer was at the tag interruptedAt.
+	// interruptions counts the transfer streams that ended before the last piece, while the transfer was at the tag
+	// interruptedAt.
 	interruptions int
 	interruptedAt commit.Tag
 }
@@ -266,6 +267,7 @@ func (l *link) truncateAtUnsupported(batch *commit.Import) *commit.LinkError {
 	return nil
 }
 
+// check returns a refusal if this region's build cannot store one of the changes.
 func (l *link) check(changes []commit.GlobalChange) *commit.LinkError {
 	m := l.parent
 	for _, c := range changes {
@@ -289,7 +291,7 @@ func (l *link) propose() {
 	taken := 0
 	for size := 0; taken < len(l.queue) && (size == 0 || size+l.queue[taken].size <= proposalBytes); taken++ {
 		f := l.queue[taken]
-		if !l.parent.repair.Doubtful[l.name].Covers(l.doubtful(f.Import)) { // The frame waits until the Record lists its doubtful entries.
+		if !l.parent.repair.Doubtful[l.name].Covers(l.doubtful(f.Import)) { // Wait until the Record lists the entries that its states may lack.
 			break
 		}
 

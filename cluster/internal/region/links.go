@@ -103,7 +103,8 @@ type Links struct {
 	// staged is the tag that the ledger's state transfer had reached at stagedAt, when it last made progress.
 	staged   commit.Tag
 	stagedAt time.Duration
-	// confirmed is how many entries the other regions had together at confirmedAt, when that number last changed.
+	// confirmed is the total number of entries that the other regions had reported as applied at confirmedAt, when that number
+	// last changed.
 	confirmed   uint64
 	confirmedAt time.Duration
 }
@@ -137,8 +138,7 @@ func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 	}
 
 	// A Tidy makes the ledger do a bounded part of its pending work. Pressed reports whether some of that work is urgent, such as
-	// joining a transfer or bounding the log. The region has Founded unset between a restore and the command that sets it up
-	// again.
+	// joining a transfer or bounding the log. Region.Founded is false between a restore and the command that sets it up again.
 	if m.tidyTicket == 0 && now >= m.tidyAt && m.region.Founded && (m.region.Pressed() || m.isTimeToTrim(in)) {
 		m.tidyTicket = m.propose(commit.Tidy{})
 	}
@@ -150,7 +150,8 @@ func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 
 // isTimeToTrim reports whether a Tidy should remove entries that all regions have. After a long partition the log needs thousands
 // of Tidy commands, and no transaction commits during one. So at most one is proposed per tick, and none while another region is
-// still catching up. In the meantime, each transaction and each confirmation trims more than it adds.
+// still catching up. In the meantime, each transaction and each confirmation (another region's report of its vector) trims more
+// than it adds.
 func (m *Links) isTimeToTrim(in Input) bool {
 	_, ticked := in.(Tick)
 	return ticked && m.now-m.confirmedAt >= 2*reportInterval && m.region.Untidy()

@@ -13,8 +13,8 @@ import (
 // 0, so it survives restarts and changes of the leader, all silos read the same, and earlier releases keep it without reading it.
 // The leader calls Review periodically, and writes the result if it has changed.
 
-// RecordKey is where ledger 0 keeps the [Record]. It has the kind of the ledger's history, because an earlier release refuses
-// to erase anything while the ledger has a kind that it does not know.
+// RecordKey is where ledger 0 keeps the [Record]. The key reuses the grain kind of commit.HistoryKey, because an earlier release
+// refuses to erase anything while the ledger has a kind that it does not know.
 var RecordKey = commit.StateKey{Grain: wire.NewID(commit.HistoryKey.Grain.Kind(), "region"), State: wire.PlaceState}
 
 // Record is what a region stores about its own data. The zero Record describes a region that serves and lacks nothing. So a
@@ -46,8 +46,8 @@ func (rec Record) Encode() []byte {
 // Facts are the inputs of [Record.Review]. Read Links and Stores before Region.
 type Facts struct {
 	Links []Status
-	// Stores are the cluster's stores, sorted. Keepers are the stores on which variables are currently placed. HandedOver reports
-	// whether a store that is down or has left gave its variables to other stores.
+	// Stores are the ids of the cluster's stores (the silos' data directories), sorted. Keepers are the stores on which variables
+	// are currently placed. HandedOver reports whether a store that is down or has left gave its variables to other stores.
 	Stores     []string
 	Keepers    []string
 	HandedOver func(store string) bool

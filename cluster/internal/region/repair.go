@@ -16,9 +16,10 @@ import (
 // repair begins when the bound reaches zero.
 //
 // A loss can spread. A region that awaits a repair may have to send its states first, and its vector then hides from the receiver
-// what those states lack. So each piece carries the sender's Repair.Lost. A receiver that lacks any of those entries stores them
-// in its record before it accepts the last piece, and then repairs itself too. It uses the sender's Lost vector instead of its
-// own vector, so two regions cannot keep triggering each other's repairs.
+// what those states lack. So each piece carries the sender's Repair.Lost. Entries that received states may lack are called
+// doubtful. A receiver that lacks any of those entries lists them in its record before it accepts the last piece, and then
+// repairs itself too. It uses the sender's Lost vector instead of its own vector, so two regions cannot keep triggering each
+// other's repairs.
 
 // repairDelay is how long a link goes back to carrying entries after a repair has made no progress.
 const repairDelay = time.Minute
@@ -59,7 +60,8 @@ func lostOf(batch commit.Import) (lost commit.Vector) {
 
 // Repair is what a region knows of lost replicas.
 type Repair struct {
-	// Stores are the stores that kept variables at the last review. Each global variable is complete on at least Copies of them.
+	// Stores are the stores that kept variables at the last [Record.Review]. Each global variable is complete on at least Copies
+	// of them.
 	Stores []string `json:"stores,omitempty"`
 	Copies int      `json:"copies,omitempty"`
 	// Losses counts the times that the region may have lost data. Lost has the entries that may have been missing since then.
@@ -69,7 +71,8 @@ type Repair struct {
 	From []string `json:"from,omitempty"`
 	// Deferred names the regions that would be in From, but are removed. Such a region moves back to From if it is linked again.
 	Deferred []string `json:"deferred,omitempty"`
-	// Doubtful has the entries that the states of each other region may lack. Once the ledger counts them, they are a loss.
+	// Doubtful has the entries that the states of each other region may lack. Once the ledger's vector includes them, they are a
+	// loss.
 	Doubtful map[string]commit.Vector `json:"doubtful,omitempty"`
 	// Outage reports whether all replicas of a variable may be on silos that are down, while others have taken their place. The
 	// variable then reads as empty. Outages counts how often such an outage has begun.
@@ -128,7 +131,8 @@ func (p Repair) fetchingFrom(r *commit.Region, names []string) Repair {
 	return p
 }
 
-// review is called while the ledger is not joining states. So a transfer that a link has completed has taken effect.
+// review returns the Repair that follows from the facts. It is called while the ledger is not joining states. So a transfer that
+// a link has completed has taken effect.
 func (p Repair) review(f *Facts) Repair {
 	unfetched := slices.DeleteFunc(slices.Concat(p.From, p.Deferred), func(name string) bool { return f.link(name).Repaired == p.Losses })
 	p = p.fetchingFrom(&f.Region, unfetched)
@@ -207,7 +211,7 @@ func (f *Facts) ShowOutage() bool {
 	return len(unavailable) >= f.Replicas
 }
 
-// incidents changes whenever the states that the region has just sent may lack something.
+// incidents counts the losses and outages. If the count changes during a transfer, the states that were sent may be incomplete.
 func (p Repair) incidents() uint64 { return p.Losses + p.Outages }
 
 // Overlooks reports whether the facts show a loss or an outage that the leader has yet to record. Variables may already read as
@@ -256,7 +260,8 @@ func (l *link) wantsRepair() bool {
 		l.gotAnyFrame && l.lag.newest.has.Covers(m.repair.Lost)
 }
 
-// doubtful returns the entries that a batch would count without having their data, if it ends a transfer.
+// doubtful returns the entries that a batch would add to the ledger's vector although their data may be missing, if it ends a
+// transfer.
 func (l *link) doubtful(batch commit.Import) commit.Vector {
 	if batch.Piece == nil || !batch.Piece.Last {
 		return nil

@@ -140,7 +140,7 @@ func (a *outgoingStream) serve(b []byte) (err error) {
 
 // export is like Ledger.Export, but holds entries back while the ledger joins the states of a transfer. The join logs their
 // deletions before the ledger's vector covers the states. A receiver would get such a deletion without learning that it lacks the
-// writes before it, such as the time of a login's erasure.
+// writes before it, such as the write that records when a user's login was erased.
 func (a *outgoingStream) export(has commit.Vector) (_ commit.Import, next commit.Vector, _ error) {
 	batch, next, err := a.Ledger.Export(a.from, has, a.FrameBytes)
 	if err != nil || len(batch.Entries) == 0 {

@@ -16,7 +16,8 @@ type Status struct {
 	Pause *commit.LinkError
 	// PausedFor is how long the link has been paused, for whatever reasons.
 	PausedFor time.Duration
-	// Heard reports whether a frame has arrived from the region since the machine started. Has is the vector in the last frame.
+	// Heard reports whether a frame has arrived from the region since this [Links] was created. Has is the vector in the last
+	// frame.
 	Heard bool
 	Has   commit.Vector
 	// Answered is like Heard, but a refusal or the announcement of a frame counts too.
@@ -34,12 +35,13 @@ type Status struct {
 	// Behind counts the entries that the other region has and this one lacks, and Ahead the reverse. Both are based on the other
 	// region's last frame.
 	Behind, Ahead uint64
-	// CaughtUp reports whether, since the machine started, this region has at some point had everything that some frame reported.
+	// CaughtUp reports whether, since this [Links] was created, this region has at some point had everything that some frame
+	// reported.
 	CaughtUp bool
-	// Lag is how long ago the other region last had nothing that this one lacks now. It is 0 while a link works and is not behind.
-	// It grows during a partition, and counts from the start of the machine at most.
+	// Lag is how long ago the other region last had nothing that this one lacks now. It is 0 while a link works and is not
+	// behind. It grows during a partition, and counts from the creation of this [Links] at most.
 	Lag time.Duration
-	// Silence is the time since its last frame.
+	// Silence is the time since the other region's last frame.
 	Silence time.Duration
 }
 

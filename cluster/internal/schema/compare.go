@@ -23,7 +23,7 @@ import (
 //
 // Kind.Types describes the types that are made of others, such as structs. A name that it lacks is a basic type. Kind.Lineage is
 // not 0 if the grain's interface is declared in another package. Its methods then have no Was, and their numbers keep their
-// meaning as long as the lineage is unchanged.
+// meaning as long as the lineage (the fingerprint that the interface had when it was first numbered) is unchanged.
 
 // Class classifies a difference by its effect on stored values.
 type Class int
@@ -82,7 +82,7 @@ func Compare(stored, current Kind) []Difference {
 	return c.differences
 }
 
-// Regrouped returns the difference between two groupings of a kind; none if they are the same.
+// Regrouped returns the difference between two groupings (settings of //grain:group) of a kind; none if they are the same.
 func Regrouped(kind string, previous, current wire.Grouping) []Difference {
 	if previous == current {
 		return nil

@@ -1,5 +1,6 @@
-// Package schema reports whether one build of an application can read what another has stored. It compares the schemas that
-// grainc writes, kind by kind, and does no I/O. Package builds decides from the differences whether a build may start.
+// Package schema reports whether one build of an application can read what another has stored. It compares the schemas that the
+// code generator grainc writes, kind by kind, and does no I/O. A kind is a declared grain type, variable, view or the like.
+// Package builds decides from the differences whether a build may start.
 //
 // A part (wire.PartSchema) is what a kind stores under one name or number: a state, the arguments of a method, the value of a
 // variable. It has a type for each of its versions, and each migration adds a version.
@@ -22,14 +23,15 @@ import (
 type Kind struct {
 	wire.KindSchema
 	Types map[string]wire.TypeSchema `json:"types,omitempty"`
-	// Lineage is the lineage of a grain's interface, if that is declared in another package. The names of its methods then have
-	// no history, and the methods keep their meaning as long as the lineage is unchanged.
+	// Lineage is set if a grain's interface is declared in another package. It is the fingerprint that the interface had when its
+	// methods were first numbered. The earlier names of those methods are then unknown, and their numbers keep their meaning as
+	// long as the lineage is unchanged.
 	Lineage uint64 `json:"lineage,omitempty"`
 	// Replicas is a variable's replica count, as in wire.VariableKind.
 	Replicas int `json:"replicas,omitempty"`
 	// Global reports whether a variable is global.
 	Global bool `json:"global,omitempty"`
-	// Group is a grain's grouping, as in wire.KindOptions.
+	// Group is a grain's setting of //grain:group, as in wire.KindOptions.
 	Group wire.Grouping `json:"group,omitempty"`
 }
 
@@ -75,7 +77,8 @@ func (k *Kind) include(name string, types map[string]wire.TypeSchema) {
 	}
 }
 
-// addForeignMethods adds the methods of an interface that another package's lock file has numbered.
+// addForeignMethods adds the methods of an interface that is declared in another package. That package's lock file, in which
+// grainc records numbers, has numbered them.
 func (k *Kind) addForeignMethods(g *wire.GrainKind) {
 	k.Lineage, k.Parts = g.Of.Lineage, slices.Clone(k.Parts)
 	for _, m := range g.Methods {

@@ -28,7 +28,8 @@ const (
 	maxBacklog  = 3 * MaxRecord // a digest, a first batch, and what accumulates behind them
 )
 
-// epoch identifies one end of a channel. A later epoch is greater. The zero epoch means "not known".
+// epoch identifies one end of a channel until its next reset. Each new epoch of a node is greater than its previous one. The zero
+// epoch means "not known".
 type epoch struct {
 	incarnation machine.Incarnation
 	number      uint64
@@ -134,7 +135,8 @@ func (c *channel) WriteLarge(kind byte, body []byte, entries int) error {
 	return nil
 }
 
-// Write queues a record. entries is used only for statistics.
+// Write queues a record. entries is the number of data items in the record, as the caller counts them, and is used only for
+// statistics.
 func (c *channel) Write(kind byte, body []byte, entries int) {
 	var head [binary.MaxVarintLen64 + 1]byte
 	c.put(append(binary.AppendUvarint(head[:0], uint64(len(body)+1)), kind))

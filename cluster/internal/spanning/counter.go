@@ -22,7 +22,7 @@ type Row struct {
 	From  machine.NodeID
 }
 
-// The message GCounter of crdt.proto is counterHead, and then rows with these tags.
+// The message GCounter of crdt.proto is counterHead, and then rows with these protobuf tags.
 const rowTag, actorTag, countTag = 2<<3 | byte(protowire.BytesType), 1 << 3, 2 << 3
 
 var counterHead = crdt.NewGCounter().Append(nil)

@@ -38,7 +38,8 @@ func (l *Link[S]) Backlog() int { return l.backlog }
 
 // Net holds the links of one node. Set its fields before the first call. Its callbacks are called synchronously from its methods.
 type Net[S any] struct {
-	// Name is the node's name as a root, and the smallest name wins. It may change. With 0 the node builds no tree.
+	// Name ranks the node in the election of the root: the node with the smallest name becomes the root. It may change. With 0
+	// the node builds no tree.
 	Name machine.NodeID
 	// Incarnation must be greater at each start of the node.
 	Incarnation machine.Incarnation

@@ -14,13 +14,13 @@ import (
 
 const (
 	// maxDepth bounds how long advertisements of a dead root can circulate (count to infinity). Nodes that are further from the
-	// root form another tree, and the links between the two trees carry batches.
+	// root form another tree, and the links between the two trees carry the users' changes.
 	maxDepth = 1024
 	// holdTicks is the hold-down time: how long a node distrusts long paths to a root that it has lost.
 	holdTicks = 3
 	maxLost   = 32
-	// The depth of a node with a toll is rounded up to a multiple of tollStep first. So such nodes seem equally near, and those
-	// next to the root do not get all the children.
+	// The depth of a node with a toll (see Net.Toll) is rounded up to a multiple of tollStep first. So such nodes seem equally
+	// near, and those next to the root do not get all the children.
 	tollStep = 4
 )
 

@@ -17,7 +17,7 @@ const chunkBytes = 16 << 20
 type copier struct {
 	progress func(bytes int64)
 	bytes    int64
-	tables   map[string]copiedTable // by name. Snapshots share tables by hard links, and so do their copies
+	tables   map[string]copiedTable // Pebble's .sst files, by name. Snapshots share them by hard links, and so do their copies
 }
 
 type copiedTable struct {

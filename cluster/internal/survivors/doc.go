@@ -7,7 +7,7 @@
 // Replaying a log requires the types of the application's variables. So the silo that starts with the new directory does the
 // second half (cluster/silo/internal/recovery): it turns the copies into a backup, and restores that.
 //
-// Everything is below the directory of a pending backup:
+// Everything is below the directory of a pending backup (backup.Pending), where a starting silo looks for a backup to restore:
 //
 //	restore/survivors/ledger-N      the chosen replica of ledger N
 //	restore/survivors/variables-ID  the variables of the store ID

@@ -2,7 +2,7 @@ package trouble
 
 import "strings"
 
-// AreaNetwork is the area of warnings about a silo that gets no answers from another silo.
+// AreaNetwork is the [Trouble.Area] of warnings about a silo that gets no answers from another silo.
 const AreaNetwork = "network"
 
 // ElectionName is the Name of the warning about a ledger that elects no leader.

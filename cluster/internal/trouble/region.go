@@ -1,6 +1,6 @@
 package trouble
 
-// AreaRegion is the area of the warnings about linked regions.
+// AreaRegion is the [Trouble.Area] of the warnings about linked regions.
 const AreaRegion = "region"
 
 // Region is what a silo reports about its region. It travels as JSON, and cluster.RegionReport describes the fields.

@@ -9,7 +9,9 @@ import (
 	"time"
 )
 
-// Trouble is a health warning. It has the fields of wire.Trouble. It travels as JSON, so fields may be added but never renamed.
+// Trouble is a health warning. It has the fields of wire.Trouble: Area is the part of the system, Name the thing in it that
+// fails, What the failure, and Next the next step for an administrator. It travels as JSON, so fields may be added but never
+// renamed.
 type Trouble struct {
 	Area  string `json:"area"`
 	Name  string `json:"name"`

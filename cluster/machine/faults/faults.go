@@ -42,10 +42,10 @@ const TakeBack Fault = "take-back"
 // Simulated lists the faults for which the simulator has a checker, and the chaos tests have none.
 var Simulated = []Fault{ProcessInputs, ProcessViews, ProcessWrites, Cause, OwnCommit, StepDown, Permits, TakeBack}
 
-// The faults that break a rule of the programming model. The search over programs finds them.
+// The faults that break a rule of the programming model. The tests that generate and check programs find them.
 const (
-	Location   Fault = "location"   // a local call is not made like a remote one, although the lock file asks for that
-	Reference  Fault = "reference"  // a reference travels without its kind
+	Location   Fault = "location"   // a local call is not made like a remote one, although grainc's lock file asks for that
+	Reference  Fault = "reference"  // a reference to a grain is sent without its kind
 	Hook       Fault = "hook"       // OnActivate runs in the transaction of its first caller
 	Lifetime   Fault = "lifetime"   // a call may join a transaction that has finished
 	Unfinished Fault = "unfinished" // a transaction commits while one of its calls is still running
@@ -60,7 +60,7 @@ const (
 	Marks      Fault = "marks"       // a silo keeps a committed delta only if it is a replica in its own version of the membership
 	Handover   Fault = "handover"    // a silo leaves before it has handed its variables over
 	AskKeepers Fault = "ask-keepers" // a new replica without an earlier replica does not ask the other silos that keep variables
-	Frozen     Fault = "frozen"      // a frozen silo accepts handovers
+	Frozen     Fault = "frozen"      // a leaving silo in its last (frozen) phase accepts the variables of other silos
 )
 
 // Moves lists the faults that lose or hide variables when silos join or leave.

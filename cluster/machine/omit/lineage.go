@@ -71,8 +71,8 @@ func (r *Run[M]) causalPast() Set {
 		past[o.node] = max(past[o.node], at.past)
 	}
 
-	// If an arrival is in the causal past, so are the sender's events before the message was sent. Those events are earlier in
-	// the history, so one backward pass suffices.
+	// If the arrival of a message is in the causal past, so are the sender's events before the message was sent. Those events are
+	// earlier in the history, so one backward pass suffices.
 	for i, e := range slices.Backward(h.Events) {
 		if e.Message != sim.None && i < past[e.Node] {
 			m := h.Messages[e.Message]

@@ -19,7 +19,8 @@ import (
 // ErrNotExact means that [Build] has built a working binary, but with Go's own runtime.
 var ErrNotExact = errors.New("exact replay and slow disks are not available")
 
-// The wrapper's source is embedded, because a vendor directory has only the packages that are imported.
+// The wrapper is the program internal/toolexec, which wraps the compiler and the linker. Its source is embedded, because a vendor
+// directory has only the packages that are imported.
 //
 //go:embed internal/toolexec/main.go
 var wrapperSource []byte

@@ -15,8 +15,8 @@ const heapFileSize = 1536 << 20
 
 // HeapPool passes the memory of one [Command] on to the next. It does not change what a seed does. The zero value is ready for use.
 //
-// A seed collects no garbage, so it touches up to several gigabytes once. A virtual machine may return freed memory to its host
-// within seconds, and getting it back then costs up to a quarter of the seed's time.
+// The process that runs a seed collects no garbage, so it touches up to several gigabytes once. A virtual machine may return
+// freed memory to its host within seconds, and getting it back then costs up to a quarter of the seed's time.
 //
 // The pool does nothing except on Linux. The process must not call debug.FreeOSMemory.
 type HeapPool struct {

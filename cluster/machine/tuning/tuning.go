@@ -5,7 +5,8 @@ import "time"
 // Variable is the environment variable whose value is given to [Set] when a process starts.
 const Variable = "MARTINELLI_TUNINGS"
 
-// Values are the tunings. Each field's comment explains what the tuning gains, and then why any value is safe.
+// Values are the tunings. Each field's comment explains what the tuning gains, and then why any value is safe. A save is a write
+// of a grain's state outside any transaction. The age of a transaction is its priority in conflicts.
 //
 // The struct tag "try" lists the extremes that tests use. A bool, or a field whose first extreme is 0, controls an optimization:
 // its zero value turns it off. The others are timeouts and limits.
@@ -15,8 +16,9 @@ type Values struct {
 	// PassStreak is how many consecutive attempts must succeed at a busy grain before attempts release its lock early, so that
 	// the next attempt need not wait. If an attempt fails, the attempts that have read its version fail too.
 	PassStreak uint32 `try:"0 1 1000"`
-	// WorthStreak is how many early lock releases make up for one failure. A failure after fewer releases doubles the streak that
-	// a grain requires, and a failure after more halves it again. It affects only when locks are released.
+	// WorthStreak is how many early lock releases make up for one failure. A failure after fewer releases doubles the number of
+	// consecutive successes that a grain requires (see PassStreak), and a failure after more halves it again. It affects only
+	// when locks are released.
 	WorthStreak uint32 `try:"1 100000"`
 	// MaxPassed limits the attempts that have released one lock early and are not submitted yet. Further attempts keep the lock.
 	MaxPassed int `try:"1 100000"`
@@ -81,8 +83,8 @@ type Values struct {
 	// GatherTime is how long entries wait while a request to the leader is unanswered, so that they are batched in the next
 	// request. Each entry has its own outcome.
 	GatherTime time.Duration `try:"0 1us 50ms"`
-	// OrderTime is how long the leader holds back a decision that has read the version of another decision, until that other
-	// decision arrives. A decision that overtakes its dependency is refused.
+	// OrderTime is how long the leader delays (holds back) a decision that has read the version of another decision, until that
+	// other decision arrives. A decision that overtakes its dependency is refused.
 	OrderTime time.Duration `try:"0 100us 600ms"`
 	// RingTime is how often the leader releases decisions that wait for each other in a cycle. The ledger refuses those too.
 	RingTime time.Duration `try:"500us 300ms"`
@@ -129,8 +131,8 @@ type Values struct {
 	// FollowTime is how often a ledger compares its clients with those of ledger 0, to free memory. The changes are made by log
 	// entries.
 	FollowTime time.Duration `try:"100ms 1m"`
-	// QuietTime is how long a client must be idle before its excess outcomes may be dropped. A query for such an outcome is told
-	// that it has been forgotten.
+	// QuietTime is how long a client must be idle before a ledger may drop those outcomes of its transactions that exceed the
+	// limit. A query for such an outcome is told that it has been forgotten.
 	QuietTime time.Duration `try:"1s 5m"`
 	// FollowPause is the mean interval at which an index polls a ledger, so that the answers are full batches. Each poll resumes
 	// from a position.
@@ -173,7 +175,8 @@ type Values struct {
 	// MostOverlooked is how many unjoined deltas an addition to a set may ignore. Each of them can at worst leave a redundant
 	// dot.
 	MostOverlooked int `try:"1 100000"`
-	// SendLate sends deltas only to a replica that has not received them from the ledger in time. Joining twice changes nothing.
+	// SendLate sends the deltas of transactions only to a replica that has not received them from the ledger in time. Joining
+	// twice changes nothing.
 	SendLate bool
 	// SpareTime is how long deltas that a replica probably has already wait to be batched into one message. They stay queued
 	// until they are acknowledged.
@@ -181,8 +184,8 @@ type Values struct {
 
 	// Load balancing, which silo.Config.BalanceEvery turns on.
 
-	// BalanceCalls is how many calls a silo counts before a round ends, so that random variation matters little. Any placement is
-	// safe.
+	// BalanceCalls is how many calls a silo counts before a round of load measurement ends, so that random variation matters
+	// little. Any placement is safe.
 	BalanceCalls int `try:"50 1000000"`
 	// BalanceGain is the percentage by which moves must reduce the load of the busiest silo. It affects only when to move.
 	BalanceGain int `try:"1 50"`
@@ -221,8 +224,8 @@ type Values struct {
 
 	// Processes.
 
-	// BulkCatchUp is the number of jobs that catch up individually with their variables of a family before their silo lists the
-	// whole family instead. A job reads the same value either way.
+	// BulkCatchUp is the number of jobs (a job is one key of a process) that catch up individually with their variables of a
+	// family before their silo lists the whole family instead. A job reads the same value either way.
 	BulkCatchUp int `try:"1 2"`
 
 	// Long timeouts. A short simulation would never see them expire.
@@ -236,10 +239,11 @@ type Values struct {
 	// AntiEntropy is the default of replica.Config.AntiEntropy. It affects only how often the replicas of variables compare their
 	// states.
 	AntiEntropy time.Duration `try:"2s"`
-	// TrailTime is how long a replica keeps the latest changes of a variable after a watcher's last request. A watcher that
-	// comes later reads the whole state.
+	// TrailTime is how long a replica keeps the latest changes of a variable after a watcher's last request. A watcher that asks
+	// after that time reads the whole state.
 	TrailTime time.Duration `try:"6s"`
-	// DeletionTime is the minimum time for which the feed of an index keeps a deletion. A follower that comes later starts over.
+	// DeletionTime is the minimum time for which a ledger's leader keeps a deletion in the feed of changes that an index reads. A
+	// reader that comes later starts over.
 	DeletionTime time.Duration `try:"1s"`
 
 	// Turns. A new field comes last, so that a seed of "random" keeps the values of the others.

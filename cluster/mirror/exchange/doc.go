@@ -19,6 +19,7 @@
 // # Terms
 //
 //   - An element's name is a hash of its encoding, under the silo's [Seed]. A [Whole] is a hash of all elements.
-//   - A [Cell] is the XOR of some names. The difference of two sets is decoded from the first cells of their tables.
+//   - A [Cell] is the XOR of some names. The difference of two sets is decoded from the first cells of their tables, which are
+//     invertible Bloom lookup tables (table.go).
 //   - A batch is a list of encoded elements, each with a weight: +1 adds the element, and -1 removes it.
 package exchange

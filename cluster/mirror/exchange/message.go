@@ -42,10 +42,11 @@ type Message struct {
 	View string `pb:"12,max=maxView"`
 	// Subscription is chosen by the guest. It grows with each Open.
 	Subscription uint64 `pb:"2"`
-	// Fingerprint and Code are the guest's wire.Build.
+	// Fingerprint and Code are the guest's wire.Build: hashes of the code that computes the view.
 	Fingerprint uint64 `pb:"3"`
 	Code        uint64 `pb:"22"`
-	// Builds is set if the guest heeds a wire.ErrIncompatible even while it has a copy. Older releases do not.
+	// Builds is set if the guest heeds a wire.ErrIncompatible even while it has a copy. The error means that the silo's build
+	// differs. Guests of older releases ignore it.
 	Builds bool `pb:"23"`
 	Seed   Seed `pb:"4"`
 

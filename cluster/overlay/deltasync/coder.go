@@ -5,8 +5,8 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// Coder encodes or decodes the batches of one direction of one link. A decoder gets each batch of its encoder once
-// and in order, so both may keep tables. A coder that has returned an error is not used again.
+// Coder encodes or decodes the batches of one direction of one link. A decoder gets each batch of its encoder once and in order,
+// so both may keep lookup tables that refer to earlier batches. A coder that has returned an error is not used again.
 type Coder[L any] interface {
 	// Append appends the join of the deltas, any of which may be nil, and returns the number of entries in the join. It does not
 	// change or keep the deltas.

@@ -17,8 +17,8 @@ import (
 // a new coder. Each later tick sends the novelties as a recordBatch. recordStop ends the batches, and the sender confirms with
 // recordEnd: the receiver keeps its decoder until then, for the batches that are in flight.
 //
-// Novelties are dropped after each tick. A neighbour that was not served gets them with its next first batch. If a link
-// fails, both ends forget its State, and so begin again with digests.
+// Novelties are dropped after each tick. A neighbour that was not receiving batches then gets those changes with the next
+// recordFirst. If a link fails, both ends forget its Link.State, and so begin again with digests.
 
 const (
 	// MaxRecord is the maximum size of a batch or a digest, in bytes.

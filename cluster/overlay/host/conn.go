@@ -22,7 +22,7 @@ import (
 // peer is unreachable.
 
 // After the hellos a connection carries packets, each prefixed with its length as a varint. Packets that do not fit into the
-// queue are dropped, as the machine expects of a network.
+// queue are dropped, which is safe because the machine tolerates packet loss.
 const (
 	maxConnQueue  = 8 << 20   // the bytes queued for one connection
 	maxNodeQueue  = 256 << 20 // the bytes queued for all connections
@@ -79,7 +79,7 @@ func (n *Node) transmit(to overlay.Peer, packet []byte) {
 		n.running.Go(func() { n.connect(c) })
 	}
 
-	// quarters is the share of the queue limits that this packet may use, in quarters.
+	// quarters is how much of each queue limit this packet may use, in quarters of that limit.
 	quarters := 4
 	if len(packet) <= smallPacket {
 		quarters = 5

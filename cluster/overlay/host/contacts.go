@@ -23,8 +23,8 @@ type contact struct {
 	err    error        // the error of the last attempt; guarded by Node.mu
 }
 
-// joinAddr joins the node that answers at an address. While the node has no neighbour it asks again, because the address may lead
-// to another node by then. The caller holds mu.
+// joinAddr joins the node that answers at an address. While this node has no neighbour, it dials the address again, because the
+// address may lead to another node by then. The caller holds mu.
 func (n *Node) joinAddr(addr string) {
 	if n.contacts[addr] != nil {
 		return

@@ -19,4 +19,5 @@ package host
 //   - A hello is the first message of each end of a connection, which identifies the node (hello.go).
 //   - A contact is an address that the node was told to join (contacts.go).
 //   - A route is the connection over which the node sends to a peer. A peer is any other node.
-//   - A link belongs to the machine: two neighbours that exchange heartbeats. Connections also carry packets to other nodes.
+//   - A link is the overlay.Machine's relation between two neighbours, which exchange heartbeats. It is not a TCP connection.
+//     Connections also carry packets to other nodes.

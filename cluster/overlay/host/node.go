@@ -148,7 +148,7 @@ func nextIncarnation(start time.Time) machine.Incarnation {
 	return machine.Incarnation(start.UnixMilli())
 }
 
-// now is monotonic, and near to the time since 1970.
+// now returns the machine's time. It is monotonic, and close to the time since 1970.
 func (n *Node) now() time.Duration {
 	return time.Duration(n.started.UnixNano()) + time.Since(n.started)
 }

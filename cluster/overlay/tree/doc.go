@@ -16,7 +16,7 @@
 //	a lost neighbour   Forest.Forget, Missing.Forget
 //
 // A Forest has one tree for each root, the node where a payload originates. Such trees are shallow, and remain stable when many
-// nodes send at once. The first payload of each root floods.
+// nodes send at once. The first payload of each root floods: it is sent over every link.
 //
 // All roots may also share one Tree, as in the paper. Its links work in both directions, so the user calls neither Arrived nor
 // Adopt. It calls Prune for the sender of a duplicate, and Graft for the sender of a new payload and for each neighbour that it

@@ -101,7 +101,7 @@ type Status uint8
 
 // The statuses besides 0, which is plain success or an Error.
 const (
-	MethodError Status = 1 // Body is the error of a method, encoded by the table of its interface
+	MethodError Status = 1 // Body is the error of a method, encoded by the wire.ErrorTable of its grain interface
 	State       Status = 2 // Body is the state of a variable
 	Answer      Status = 3 // Body is the answer to the question
 	Choose      Status = 4 // Texts are the replicas for Request.Only

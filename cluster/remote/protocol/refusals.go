@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// refusals are the errors of variables that keep their type in a reply.
+// refusals lists the errors of reads and writes of variables that keep their Go type when a reply is encoded and decoded.
 //
 //pb:message NoRights crdt.NoRights decode=*decodeNoRights 1=Actor 2=Have 3=Want
 //pb:message NotEverywhere wire.NotEverywhere decode=*decodeNotEverywhere 1=Variable 2=Silos,omitempty,counted

@@ -7,5 +7,6 @@
 // which variables a silo has refused it, and does not request those from peers.
 //
 // All tickets of a principal are revoked together. Its devices share their secrets, including devices with earlier releases, so a
-// lost device can pose as any other. The ledger keeps a random epoch for each principal whose tickets were revoked.
+// lost device can pose as any other. The ledger keeps a random value, called its epoch, for each principal whose tickets were
+// revoked.
 package peering

@@ -15,9 +15,9 @@ type Kind uint8
 // The kinds.
 const (
 	Hello     Kind = 1 // the sender looks for peers
-	Offer     Kind = 2 // the body is a session description
+	Offer     Kind = 2 // the body is a WebRTC session description (SDP)
 	Answer    Kind = 3 // the body is the session description that answers an offer
-	Candidate Kind = 4 // the body is an ICE candidate
+	Candidate Kind = 4 // the body is an ICE candidate: a network address at which the sender may be reached
 )
 
 // MaxSignal is the size of the largest encoded signal, in bytes. A session description has about 500 bytes.

@@ -27,7 +27,7 @@ type Backup struct {
 	states []variablehost.Delta
 }
 
-// NewBackup captures a ledger, with the deltas that it keeps for silos.
+// NewBackup captures a ledger, with the deltas that it keeps until the silos have stored them.
 func NewBackup(cluster string, ledger *commit.Ledger) (*Backup, error) {
 	snapshot := ledger.Snapshot()
 	defer snapshot.Release()
@@ -60,7 +60,8 @@ func (b *Backup) Capture(ctx context.Context, s *Silo) error {
 	return errors.Join(stored.Each(b.add), stored.Release())
 }
 
-// Ledger returns the ledger with which a new cluster begins. The views of that cluster have greater numbers than firstView.
+// Ledger returns the ledger with which a new cluster begins. The membership versions (views) of that cluster have greater numbers
+// than firstView.
 func (b *Backup) Ledger(kinds map[string]wire.Kind, cluster string, firstView uint64) (*commit.Ledger, error) {
 	ledger := NewLedger(kinds, nil)
 	err := ledger.Restore(bytes.NewReader(b.ledger.Bytes()))

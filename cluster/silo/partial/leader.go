@@ -90,7 +90,8 @@ func (s *Silo) appendEntry(ctx context.Context, entry []byte) *link.LeaderReply 
 	return reply
 }
 
-// beginEpoch begins the epoch of this incarnation if necessary, and reports whether the epoch has begun.
+// beginEpoch begins the epoch of this incarnation if necessary, and reports whether the epoch has begun. An epoch is a period in
+// the ledger's history, and each leader begins one before it appends anything.
 func (s *Silo) beginEpoch() bool {
 	s.leader.epochMu.Lock()
 	defer s.leader.epochMu.Unlock()

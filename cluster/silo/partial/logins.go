@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// LoginsKind is the global family in which Silo.Logins is stored.
+// LoginsKind is the name of the global family (one that all regions share) in which Silo.Logins is stored.
 const LoginsKind = builtin.Logins
 
 // Directory gives a person the same principal in all regions.

@@ -1,9 +1,10 @@
-// Package partial, which is internal, assembles the parts of a silo that serve global variables, for simulations. Go does not let
-// packages outside cluster/silo import those parts. It is an engine, and not for applications: see docs/stability.md.
+// Package partial, which is internal, assembles the parts of a silo that serve global variables (those that linked regions
+// share), for simulations. Go does not let packages outside cluster/silo import those parts. It is an engine, and not for
+// applications: see docs/stability.md.
 //
 // A [Silo] has the real replica of ledger 0, variable host, transaction coordinator, and links between regions. It has no Raft,
-// membership, network port or grains. The caller models those: it sets the views, applies the entries of the log, and delivers
-// messages. Each function names the code in a full silo that it mirrors. Change both together.
+// membership, network port or grains. The caller models those: it sets the views (the versions of the membership), applies the
+// entries of the log, and delivers messages. Each function names the code in a full silo that it mirrors. Change both together.
 package partial
 
 import (
@@ -61,8 +62,8 @@ type Config struct {
 	Retired   func(view.Member) bool // as in variablehost.Config
 	Now       func() time.Time       // the clock for timestamps
 
-	// FrameBytes is the approximate size of a frame sent to another region, and Page is how many variables a transfer reads at
-	// once. Zero selects the default.
+	// FrameBytes is the approximate size of a frame sent to another region, and Page is how many variables a state transfer to
+	// another region reads at once. Zero selects the default.
 	FrameBytes, Page int
 
 	Logger *slog.Logger
@@ -223,7 +224,7 @@ func (s *Silo) catchUp(ctx context.Context) (uint64, error) {
 	return pos, s.Log.WaitApplied(ctx, pos)
 }
 
-// Serve starts the work of an active member.
+// Serve starts the background work of a silo that has become an active member of the cluster.
 func (s *Silo) Serve() {
 	s.serving.Store(true)
 	s.Regions.Start()

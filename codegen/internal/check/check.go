@@ -11,11 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file contains Check, the first pass over a package, which grainc calls once for each target. Check reads interfaces first,
-// then implementations, lattices and package-level variables, and finally inspects function bodies for warnings. Grain
-// interfaces, their methods and keys, and the package's errors are read here; the other features have their own files. A checker
-// method that finds a problem reports it and continues. Many methods compare len(c.problems) before and after a step to see
-// whether the step failed.
+// This file contains Check, the first pass over a package, which grainc calls once for each package that it generates code for.
+// Check reads interfaces first, then implementations, lattices and package-level variables, and finally inspects function bodies
+// for warnings. Grain interfaces, their methods and keys, and the package's errors are read here; the other features have their
+// own files. A checker method that finds a problem reports it and continues. Many methods compare len(c.problems) before and
+// after a step to see whether the step failed.
 
 const (
 	grainsPath   = load.Module + "/grains"
@@ -146,8 +146,8 @@ func (c *checker) explainTypeError(e load.Problem) load.Problem {
 	return e
 }
 
-// isPrivateGeneratedName reports whether the generated file declares name, but the stub with which package load type-checks does
-// not.
+// isPrivateGeneratedName reports whether the generated file declares name, but its in-memory stand-in, the stub of package load,
+// does not.
 func (c *checker) isPrivateGeneratedName(name string) bool {
 	for _, i := range c.m.Interfaces {
 		if name == load.Lower(i.Name)+"Ref" || name == i.Name+"Methods" {
@@ -324,8 +324,8 @@ func (c *checker) readMethod(i *Interface, f *types.Func) *Method {
 	}
 
 	element := c.iteratorElement(pos, fullName, results)
-	// An iterator with an invalid form has already been reported. Treat it as a stream, so that its results are not reported
-	// again.
+	// An iterator with an invalid form has already been reported. Give the method the trait Stream, so that its results are not
+	// reported again.
 	if element != nil || len(c.problems) > problemsBefore && returnsIterator(results) {
 		traits.Stream = true
 	} else if results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {

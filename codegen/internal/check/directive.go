@@ -318,8 +318,8 @@ func (d *directives) above(name token.Pos) []*directive {
 	return lines[p.Line]
 }
 
-// directivesIn parses a file of another package, and returns its directives by the line of the name below them. Export data has
-// no comments, and its positions have no columns.
+// directivesIn parses a file of another package, and returns its directives by the line of the name below them. The compiler's
+// export data, from which other modules are imported, has no comments, and its positions have no columns.
 func directivesIn(file string) map[int][]*directive {
 	fset := token.NewFileSet()
 	f, _ := parser.ParseFile(fset, file, nil, parser.ParseComments|parser.SkipObjectResolution)

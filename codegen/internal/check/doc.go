@@ -37,13 +37,19 @@
 //   - A feature describes each declaration as an entrySpec, and passes the specs to assignNumbers. That method calls Take,
 //     applies renames and migrations, and reports changes. Its argument prefix only affects the text of error messages.
 //
-// A file of format 1 (n.f.Format < lock.Format) has no kinds, widths, earlier names, variables, streams or subscriptions.
+// A lock file in the older format 1 (n.f.Format < lock.Format) has no kinds, widths, earlier names, variables, streams or
+// subscriptions.
 //
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - directive: a comment such as //grain:readonly. The directives of a method determine its traits.
+//   - directive: a comment such as //grain:readonly. The directives of a method determine its traits ([Traits]).
+//   - target: a package for which grainc generates code.
 //   - kind: the name under which a cluster knows the grains of one interface, such as "wine.User".
+//   - stub: the generated struct that implements a grain interface by making calls. "The stub of package load" is something else:
+//     the in-memory stand-in for the generated file, with which a package is type-checked.
+//   - Grains and Shared: the generated functions that list what silos host of a package, and the part of it that clients need.
+//   - schema table: the description, as data, of all that a package stores and sends (schema.go).
 //   - implementation (Impl): a struct that embeds grains.Implements. A state is a field of that struct that silos store.
 //   - declared name: the string in the declaration of a variable, a stream or a saga, as opposed to the name of its Go variable.
 //   - handle: the type through which code reads and writes a variable, such as variable.SetHandle. It determines the variable's
@@ -52,7 +58,12 @@
 //   - build: one compiled version of the application. Several builds run at once during an upgrade, and devices may keep an old
 //     one.
 //   - node: a flow.Node, which is an operator of a dataflow graph and its view.
-//   - Rule: a dataflow.Rule, which is a process, an invariant, a trigger, a bind or a move. It is not a permission rule.
+//   - Rule: a dataflow.Rule, which is a process, an invariant, a trigger, a dataflow.Bind or a dataflow.Move. It is not a
+//     permission rule.
+//   - source: an input of a dataflow graph, such as a variable or an index. "The source" of a package or a function is its Go
+//     code.
+//   - file store: a files.Store, which holds one file for each key.
+//   - signal: a value that is sent to a run of a saga, and that a step of the kind Await waits for.
 //   - lattice: a CRDT type. A dot store is what an ORMap holds under each key.
 //   - room: a presence.Room, in which clients show each other values that are not stored.
 //   - observer: an interface that embeds grains.Observer. Its methods are one-way callbacks.

@@ -97,7 +97,7 @@ func (n *numberer) reportOrphans() {
 		n.f.Remove(s) // a view can be computed again
 	}
 
-	// Each of these has one section, whose title is also its name in //grain:dropped.
+	// Each declaration of these categories has one section, whose title is also its name in //grain:dropped.
 	for _, category := range []string{"variable", "stream", "process", "saga", "signal", "files"} {
 		unused := n.f.Unused(category + " ")
 		for _, title := range n.f.Titles(category + " ") {
@@ -148,13 +148,13 @@ func (n *numberer) reportOrphans() {
 }
 
 // hasStoredEntries reports whether a section of a kind represents stored data, that is, whether it has an entry that is not
-// retired. In the section of an interface, only stored calls count.
+// retired. In the section of an interface, only the methods whose calls are stored count.
 func hasStoredEntries(s *lock.Section) bool {
 	isInterface := strings.HasPrefix(s.Title, "interface ")
 	return slices.ContainsFunc(s.Entries, func(e *lock.Entry) bool { return !e.Retired && (!isInterface || isStoredCall(e)) })
 }
 
-// lockKind locks the kind of the interface i, whose section is s. All data of its grains is stored under that name. So a changed
+// lockKind locks the kind of the interface i, whose section is s. All data of its grains is stored under the kind. So a changed
 // kind is an error if the grains store anything, and a warning otherwise.
 func (n *numberer) lockKind(s *lock.Section, i *Interface) {
 	for _, title := range n.f.Titles("interface ") {

@@ -9,8 +9,9 @@ import (
 
 // This file warns of a trap in dataflow graphs. Views are sets, so a sum, a count or a fold sees equal elements only once. An
 // upstream Map, FlatMap or Union, or a list or a text as a source, can produce equal elements, and then contributions are lost.
-// The application states its intent by marking an input with flow.All (count each contribution) or flow.Once. checker.readNode
-// calls warnOfDuplicates for each node. It searches upstream for such an operator with no mark in between.
+// The application states its intent by wrapping an input in a mark: flow.All (count each contribution) or flow.Once (count equal
+// elements once). checker.readNode calls warnOfDuplicates for each node. It searches upstream for such an operator with no mark
+// in between.
 
 // flowCall returns e and the name of the called function if e is a call to package flow. Otherwise it returns nil and "".
 func flowCall(info *types.Info, e ast.Expr) (*ast.CallExpr, string) {
@@ -67,8 +68,8 @@ type duplicateSearch struct {
 	seen map[searchState]bool
 }
 
-// consumer is the nearest downstream operator that counts equal elements of its input once. name is its Go variable. The zero
-// consumer represents flow.All, which counts every duplicate.
+// consumer is the nearest downstream operator that counts equal elements of its input once. name is the Go variable that declares
+// it, and op is its function in package flow. The zero consumer represents flow.All, which counts every duplicate.
 type consumer struct {
 	name, op string
 	input    ast.Expr

@@ -9,9 +9,10 @@ import (
 )
 
 // This file decides which types variables and views can hold. Elements of sets and keys are compared by ==, so they must be
-// plain: without floats, pointers, times, or anything else for which == does not compare the value (see elementTypeProblem).
-// Values, and the elements of views, are compared by their encodings, so all builds must encode them identically. The methods
-// that read variables and nodes call elementType and valueType, which return nil after reporting an error.
+// plain: without floats, pointers, times, or anything else for which == does not compare the value (see elementTypeProblem). The
+// values of maps and registers, and the elements of views, are compared by their encodings, so all builds must encode them
+// identically. The methods that read variables and nodes call elementType and valueType, which return nil after reporting an
+// error.
 
 // elementType is typeOf for the elements of sets, and for keys.
 func (c *checker) elementType(pos token.Pos, subject string, t types.Type) *Type {
@@ -68,8 +69,8 @@ func (c *checker) valueType(pos token.Pos, subject string, t types.Type) *Type {
 	return typ
 }
 
-// viewElementType is valueType for the elements of a view. If they are of type flow.Entry, their key must be plain too: rows are
-// grouped by it.
+// viewElementType is valueType for the elements of a view. If they are of type flow.Entry, their key must also satisfy isPlain:
+// rows are grouped by it.
 func (c *checker) viewElementType(pos token.Pos, view string, t types.Type) *Type {
 	if args, isEntry := load.Is(types.Unalias(t), flowPath, "Entry"); isEntry && !c.isPlain(pos, "a key of "+view, args[0]) {
 		return nil
@@ -86,7 +87,7 @@ func (c *checker) encodedType(pos token.Pos, subject string, t types.Type) *Type
 	return c.checkReplicable(pos, subject, typ)
 }
 
-// HasFloats reports whether a value could have a NaN.
+// HasFloats reports whether t contains a float, so that a value of t could hold a NaN.
 func (t *Type) HasFloats() bool { return t.containsClass(Float32, Float64) }
 
 // containsClass reports whether the type, or a part of it, is of one of two classes.

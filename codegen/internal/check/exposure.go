@@ -16,13 +16,14 @@ import (
 // omitted, two builds that compute different results would get the same hash. So the rules here err on the side of including too
 // much, at the cost that a harmless change may change the hash.
 //
-// While the normalizer walks the code, noteCall and noteReference record which types reach other modules. Where the type is not
-// known, all types count as exposed. writeExposed then adds the methods and names of those types to the normal form. Those
-// methods may expose more, so normalizer.finish repeats both steps until nothing new is found.
+// While the normalizer walks the code, noteCall and noteReference record which types are exposed, that is, passed to code of
+// other Go modules. Where the type is not known, all types count as exposed. writeExposed then adds the methods and names of
+// those types to the normal form. Those methods may expose more, so normalizer.finish repeats both steps until nothing new is
+// found.
 //
-// n.includes reports whether a package's source is part of the normal form. The framework counts as another module. n.named holds
-// the named types of included packages that have been encountered so far. n.put writes text, and n.writeObject writes a reference
-// to a function and queues its body.
+// n.includes reports whether a package's source is part of the normal form. Martinelli's own packages count as another module.
+// n.named holds the named types of included packages that have been encountered so far. n.put writes text, and n.writeObject
+// writes a reference to a function and queues its body.
 
 // exposure is what code depends on without naming it. A call through an interface runs a method of whichever type the interface
 // holds. A function of another module that gets a value in an interface may call its exported methods, as fmt calls String, and
@@ -35,7 +36,7 @@ type exposure struct {
 	written       map[exposedPart]bool
 }
 
-// visibility is how much of a type other modules may see.
+// visibility is how much of a type the code of other Go modules may observe at run time.
 type visibility int
 
 const (

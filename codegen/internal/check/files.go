@@ -56,8 +56,8 @@ func (n *numberer) lockFileStores() {
 	}
 }
 
-// addFileStore describes a file store as a grain whose only state is a seam.Record, so that the tools that inspect stored values
-// can show the records.
+// addFileStore adds a file store to the schema table, as a grain whose only state is the description of one file (Record in
+// package grains/files/seam). The tools that inspect stored values can then show those descriptions.
 func (d describer) addFileStore(f *FileStore) {
 	const record = "files.Record"
 	d.table.Types[record] = wire.TypeSchema{Class: "struct", Fields: fieldsOf(

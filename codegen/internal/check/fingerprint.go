@@ -10,16 +10,17 @@ import (
 )
 
 // This file computes the fingerprint of a grain interface: a hash of its key, of its methods, and of how their arguments and
-// results are encoded. Model.Number calls it once everything has its number. The first fingerprint of an interface is kept in the
-// lock file as its lineage, and builds with different lineages reject each other's calls.
+// results are encoded. Model.Number calls it once all methods and fields have their numbers from the lock file. The first
+// fingerprint of an interface is kept in the lock file as its lineage, and builds with different lineages reject each other's
+// calls.
 
 // hashRounds is the number of nesting levels of a type that a fingerprint covers. A deeper type is assumed to be recursive, so
 // that its further levels repeat.
 const hashRounds = 128
 
 // shapeHashes hashes types by how they are encoded: by their class and, in structs, by the numbers of fields. The names of Go
-// types and fields are not part of it, since they are not encoded. Each round looks one level deeper, so that recursive types
-// need no other treatment.
+// types and fields are not part of it, since they are not encoded. Each round of hashShapes looks one level deeper, so that
+// recursive types need no other treatment.
 type shapeHashes struct {
 	types []*Type
 	index map[*Type]int

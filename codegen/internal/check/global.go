@@ -10,10 +10,10 @@ import (
 )
 
 // This file rejects invalid uses of global variables, which are declared with variable.Global and shared by the clusters of
-// several regions. The checker rejects types that cannot be global, and dataflow rules whose effect would happen once in each
-// region. The numberer rejects a variable that becomes global or stops being global. The checks detect variable.Global in a
-// declaration, and in the package-level variables that the declaration refers to. Silos reject the remaining cases, either at
-// startup or at the time of the write.
+// several regions. The checker rejects types that cannot be global, and dataflow rules (dataflow.Rule, such as a trigger) whose
+// effect would happen once in each region. The numberer rejects a variable that becomes global or stops being global. The checks
+// detect variable.Global in a declaration, and in the package-level variables that the declaration refers to. Silos reject the
+// remaining cases, either at startup or at the time of the write.
 
 // isGlobal reports whether the expression e of package p is variable.Global, has it among its options, or refers to a variable
 // whose initializer does.
@@ -71,8 +71,8 @@ func initOf(program *load.Program, p *load.Package, v *types.Var) (*load.Package
 	return nil, nil
 }
 
-// checkGlobalType rejects a global variable whose type the ledgers of several regions cannot change: one with a bounded counter,
-// or a handwritten lattice without the method Effect.
+// checkGlobalType rejects a global variable whose type cannot be global: a type with a bounded counter, or a handwritten lattice
+// without the method Effect (crdt.Operation), through which the ledger makes all changes of a global variable.
 func (c *checker) checkGlobalType(v *Variable) {
 	if hasBoundedCounter(v.Value(), map[*LatticeStruct]bool{}) {
 		c.report(v.Pos, "%s has a bounded counter, which cannot be global, since a region that is cut off could not borrow rights: "+
@@ -156,7 +156,7 @@ func (c *checker) writesGlobal(e ast.Expr) bool {
 	return false
 }
 
-// lockGlobal locks whether a variable is global.
+// lockGlobal records in the lock file whether a variable is global, and reports an error if that has changed.
 func (n *numberer) lockGlobal(v *Variable, s *lock.Section) {
 	switch {
 	case len(s.Entries) == 0 || s.Global == v.Global:

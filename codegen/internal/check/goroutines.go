@@ -11,9 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file warns of goroutines that make calls in a reentrant turn. The first such call gives up the turn while the method's
-// own code is still running. The search follows the turn's context through variables, function literals and the package's
-// functions. It does not see a context that is kept in a struct, or a function value whose origin is unknown.
+// This file warns of goroutines that call grains during a reentrant turn, which is the execution of a reentrant method or timer
+// callback. While such a turn waits for a call, it gives up the turn: other calls of the grain may run. If a goroutine makes the
+// call, that happens while the method's own code is still running. The search follows the turn's context.Context through
+// variables, function literals and the package's functions. It does not see a context that is kept in a struct, or a function
+// value whose origin is unknown.
 
 // checkGoroutines inspects each reentrant method, and the callback of each reentrant timer.
 func (c *checker) checkGoroutines() {
@@ -304,7 +306,7 @@ func (s *turnSearch) mayGiveUpTurn(call *ast.CallExpr) bool {
 		return !s.c.directives.has(fn.Pos(), "//grain:", "oneway") && !s.c.directives.has(fn.Pos(), "//grain:", "ordered")
 	}
 
-	// In the rest of the framework, only sagas and streams call grains. Transactions and variables keep the turn.
+	// In the rest of Martinelli, only sagas and streams call grains. Transactions and variables do not give up the turn.
 	if fn != nil && fn.Pkg() != nil {
 		path := fn.Pkg().Path()
 		if path == txnPath || path == grainsPath || strings.HasPrefix(path, grainsPath+"/") {

@@ -48,8 +48,8 @@ func (c *checker) readGroup(t *types.TypeName, m *Impl) {
 	}
 }
 
-// lockGrouping rejects a change of a kind's //grain:group. It must be called before Number has added the kind's other sections to
-// the lock file: see wasPlaced.
+// lockGrouping rejects a change of a kind's //grain:group. It must be called before Model.Number has added the kind's other
+// sections to the lock file: see wasPlaced.
 func (n *numberer) lockGrouping(i *Impl) {
 	title := "group " + i.ClusterKind
 	locked := wire.Ungrouped

@@ -8,12 +8,13 @@ import (
 )
 
 // This file reads grain interfaces that embed the server interface of a gRPC service, as protoc-gen-go-grpc writes it. Unary
-// methods already have the form of grain methods. A server-streaming method becomes an iterator. The unexported method that the
-// generator adds is not a method of the grain: the stub gets it from the Unimplemented struct, as the implementation does.
+// methods already have the form of grain methods. A server-streaming method becomes a method that returns an iterator. The
+// unexported method mustEmbedUnimplementedXServer, which protoc-gen-go-grpc adds, is not a method of the grain. The generated
+// stub gets it by embedding the struct UnimplementedXServer, as the implementation does.
 
-// isGRPC reports whether the errors of a grain interface keep their gRPC status. Earlier releases rejected a service with the
-// unexported method or with streams, so either of those enables the behavior. A service with neither was accepted, so its
-// behavior changes only if it has //grain:grpc.
+// isGRPC reports whether the errors of a grain interface keep their gRPC status. That is so if the interface has the unexported
+// method or a streaming method, because earlier releases rejected such interfaces, so no existing program is affected. They
+// accepted an interface with neither, so its errors keep their status only if it has //grain:grpc.
 func isGRPC(c *checker, i *Interface) bool {
 	streams := slices.ContainsFunc(i.Methods, func(m *Method) bool { return m.ServerStream != nil })
 	return hasGRPCDirective(c, i.Type) || streams || len(i.Unimplemented()) > 0

@@ -136,7 +136,7 @@ func (c *checker) isGenerated(pos token.Pos) bool {
 	return load.IsGenerated(c.program.Fset.Position(pos).Filename)
 }
 
-// readStates reads the fields of transactional and of durable state.
+// readStates reads the fields of the struct s that are a txn.State, a grains.State or a grains.Journal.
 func (c *checker) readStates(m *Impl, s *types.Struct) {
 	for f := range s.Fields() {
 		kind, valueType, event := stateOf(f.Type())
@@ -171,8 +171,8 @@ const (
 	journal            = "grains.Journal"
 )
 
-// stateOf returns the kind of state that t is, and the type of its value. value is nil if t is not a state. event is set only for
-// a journal.
+// stateOf returns which of the three state types above t is, and the type of its value. Here kind is that type's name, not the
+// kind of a grain. value is nil if t is not a state. event is set only for a journal.
 func stateOf(t types.Type) (kind string, value, event types.Type) {
 	if args, ok := load.Is(t, txnPath, "State"); ok {
 		return transactionalState, args[0], nil
@@ -187,7 +187,7 @@ func stateOf(t types.Type) (kind string, value, event types.Type) {
 	return "", nil, nil
 }
 
-// nestedStateKind returns the kind of a state that is nested anywhere inside t, or "" if there is none.
+// nestedStateKind returns the type name, as in stateOf, of a state that is nested anywhere inside t, or "" if there is none.
 func nestedStateKind(t types.Type, seen map[types.Type]bool) string {
 	t = types.Unalias(t)
 	if kind, value, _ := stateOf(t); value != nil {

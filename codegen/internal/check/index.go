@@ -8,17 +8,17 @@ import (
 )
 
 // This file checks //grain:indexed. An index is a dataflow source with one row for each grain, made of the marked fields of one
-// state. Package load finds the marked fields, and its stub declares the type of the rows. checker.readImpl calls readIndexes,
-// which adds each index to the model as a node.
+// state. Package load finds the marked fields, and its stand-in for the generated file declares the type of the rows.
+// checker.readImpl calls readIndexes, which adds each index to the model as a node.
 
-// Index is a dataflow source that one state of an implementation feeds.
+// Index is a dataflow source whose rows come from one state of an implementation, with one row for each grain.
 type Index struct {
 	load.Index
 	Impl         *Impl
 	IndexedState *State
 }
 
-// readIndexes reads the indexes of an implementation. Each is a node.
+// readIndexes reads the indexes of an implementation. It adds a Node to the model for each.
 func (c *checker) readIndexes(t *types.TypeName, m *Impl) {
 	for _, index := range load.Indexes(c.p, t) {
 		stateIndex := slices.IndexFunc(m.States, func(s *State) bool { return s.Pos == index.State.Pos() })

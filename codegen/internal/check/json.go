@@ -16,10 +16,10 @@ import (
 // their numbers. A JSON object passes arguments by name, but arrays, gRPC and other builds pass them by position. So parameters
 // that change positions get a warning.
 //
-// An entry of the lock file holds the locked names (Entry.JSON). A field has none as long as its JSON name is the default, which
-// transcode.DefaultName derives from the field's original Go name. A method also has Params, the latest Go names of its
-// parameters, if those differ from the JSON names. A field with the tag "-" (transcode.Hidden) is omitted from JSON, but keeps
-// its locked name. A declaration whose rename was rejected has no entry, and is skipped.
+// An entry of the lock file holds the locked names (Entry.JSON). A field has no locked name as long as its JSON name is the
+// default, which transcode.DefaultName derives from the field's original Go name. A method also has Params, the latest Go names
+// of its parameters, if those differ from the JSON names. A field with the tag "-" (transcode.Hidden) is omitted from JSON, but
+// keeps its locked name. A declaration whose rename was rejected has no entry, and is skipped.
 
 // jsonTag returns the JSON name in a field's tag, or "" if there is none.
 func jsonTag(tag string) string {
@@ -87,7 +87,8 @@ func (n *numberer) assignJSONParams(s *lock.Section, methods []*Method) {
 			names = append(names, uniqueName(transcode.LowerCamel(p.Name), names))
 		}
 
-		// The counts differ if no names are locked yet, or if the signature has changed, which assignNumbers has reported.
+		// The numbers of locked and of declared names differ if no names are locked yet, or if the signature has changed, which
+		// assignNumbers has reported.
 		m.JSON = names
 		if len(e.JSON) == len(names) {
 			positions := earlierPositions(e, names)

@@ -12,8 +12,9 @@ import (
 
 // This file checks lattices (CRDT types), and works out how generated code creates their codecs. A lattice is one of three
 // things: a type of package crdt, a struct marked //crdt:lattice whose methods grainc generates, or a handwritten type that has
-// all methods and a decoder. Check calls readLatticeStructs for the marked structs. checker.readVariable calls readLattice and
-// readDotStore for the type arguments of variables. Functions that return a *Lattice return nil after reporting an error.
+// all methods of crdt.Lattice and a decoder. Check calls readLatticeStructs for the marked structs. checker.readVariable calls
+// readLattice and readDotStore for the type arguments of variables. Functions that return a *Lattice return nil after reporting
+// an error.
 
 const crdtPath = load.Module + "/crdt"
 
@@ -134,9 +135,9 @@ func (c *checker) readLatticeFields(m *LatticeStruct, s *types.Struct) {
 	}
 }
 
-// readNestedLattice is readLattice for a lattice inside another one. The nested lattice must also have the method Effect, because
-// its changes are made on behalf of whoever changes the outer lattice. A lattice that is a variable by itself needs no Effect,
-// because it is changed directly.
+// readNestedLattice is readLattice for a lattice inside another one. The nested lattice must also have the method Effect
+// (crdt.Operation), which makes a change take effect under another replica's id, because its changes are made on behalf of
+// whoever changes the outer lattice. A lattice that is a variable by itself needs no Effect, because it is changed directly.
 func (c *checker) readNestedLattice(pos token.Pos, subject string, t types.Type) *Lattice {
 	l := c.readLattice(pos, subject, t)
 	if l == nil || l.Struct != nil || hasEffect(types.Unalias(t)) {
@@ -207,7 +208,7 @@ func (m *LatticeStruct) pathTo(target *LatticeStruct, seen map[*LatticeStruct]bo
 	return ""
 }
 
-// appendStructs appends the marked structs in a lattice.
+// appendStructs appends to all the structs marked //crdt:lattice that l is or has as type arguments.
 func (l *Lattice) appendStructs(all []*LatticeStruct) []*LatticeStruct {
 	if l.Struct != nil {
 		all = append(all, l.Struct)
@@ -350,7 +351,7 @@ func (c *checker) readCRDTLattice(pos token.Pos, subject string, t types.Type, n
 }
 
 // LatticeShape returns the text that the lock file records for a lattice, as Shape does for a type. renamedTypes is usually nil.
-// Otherwise, a framework lattice whose name is a key of that map gets the new name: see entrySpec.misrenamedShape.
+// Otherwise, a lattice of Martinelli's own whose name is a key of that map gets the new name: see entrySpec.misrenamedShape.
 func (ts *Types) LatticeShape(l *Lattice, renamedTypes map[string]string) string {
 	name := l.name
 	if newName, renamed := renamedTypes[name]; renamed && !l.isUserDefined() {

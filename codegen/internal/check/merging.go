@@ -6,12 +6,13 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file rejects invalid uses of variable.MergeFields. Such a map is a Map to all generators, but has a class of its own in
-// the lock file and in the schema, so that builds without the option reject its data.
+// This file rejects invalid uses of variable.MergeFields, the option with which a map of structs merges its values field by
+// field. The packages that generate code treat such a map as a Map. But it has a class of its own, mergingMap, in the lock file
+// and in the schema table, so that builds without the option reject its data.
 
 const mergingMap = "MergingMap"
 
-// checkMergingType rejects the option for anything but a map of structs.
+// checkMergingType rejects variable.MergeFields for anything but a map of structs.
 func checkMergingType(c *checker, v *Variable) {
 	if v.Class() != "Map" {
 		c.report(v.Pos, "%s is not a Map, so it cannot merge by field: remove variable.MergeFields", v.Name)
@@ -21,7 +22,8 @@ func checkMergingType(c *checker, v *Variable) {
 	}
 }
 
-// switchesMerging reports whether a map gains or loses the option, which it also reports as an error.
+// switchesMerging reports whether a map has gained or lost variable.MergeFields since the lock file was written. If so, it also
+// adds an error.
 func (n *numberer) switchesMerging(v *Variable, s *lock.Section) bool {
 	locked := s.Entry("value")
 	if locked == nil || v.Class() != "Map" {

@@ -10,12 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file handles //grain:migrate. Check reads the functions (readMigrations). A function names no state or variable, so
-// Model.Number works out where it applies (migrate). The result is a History, from which package emit generates the codec.
+// This file handles //grain:migrate. Check reads the functions (readMigrations). A migration function names no state or variable,
+// so Model.Number works out where it applies (migrate). The result is a History, from which package emit generates the codec.
 //
-// The entry of a stored value has the shape of its current version. A section "versions of TITLE NUMBER" has the shapes of the
-// earlier ones, numbered from 1. Stored values name their version by that number, so all builds must number them identically.
-// migrate does this:
+// In the lock file, the entry of a stored value has the shape of its current version. A section "versions of TITLE NUMBER" has
+// the shapes of the earlier ones, numbered from 1. Stored values name their version by that number, so all builds must number
+// them identically. migrate does this:
 //
 //  1. If the declared shape differs from the locked one, it looks for a chain of functions from the locked shape to the current
 //     type. The argument of each function becomes one more earlier version, and the entry gets the new shape.
@@ -115,8 +115,8 @@ func (c *checker) readMigration(f *types.Func) *Migration {
 type versionedValue struct {
 	typ     *Type
 	history *History
-	// shapePrefix and shapeSuffix surround the type in the locked shape. A journal's suffix names its folded state, which may
-	// change.
+	// shapePrefix and shapeSuffix surround the type in the locked shape. A journal's suffix names the state that its method Fold
+	// computes, which may change.
 	shapePrefix, shapeSuffix string
 	dropName                 string // its name in "//grain:dropped version N of NAME"
 	bitsBefore               int    // the number of integers in the shape before the type, which are those of a map's key
@@ -128,7 +128,7 @@ func (v *versionedValue) shape(ts *Types, t *Type) string {
 }
 
 // migrate finds the migrations of spec, an entry of s, and fills in its History. If they explain a changed shape, it updates the
-// entry, so that Take accepts the new shape. Earlier shapes are in a section of their own, numbered by version.
+// entry, so that lock.Section.Take accepts the new shape. Earlier shapes are in a section of their own, numbered by version.
 func (n *numberer) migrate(s *lock.Section, spec entrySpec) {
 	v := spec.versioned
 	e := s.Entry(spec.name)
@@ -160,9 +160,9 @@ func (n *numberer) migrate(s *lock.Section, spec entrySpec) {
 		versionEntry := &lock.Entry{Number: count + uint32(k) + 1, Shape: n.m.Types.Shape(step.From)}
 		versionEntry.Name = fmt.Sprint("version", versionEntry.Number)
 
-		// The first step begins at the version that e has locked. That version inherits e's widths, so that assignNumber
-		// below notices a narrower integer in it. Integers before the type, such as a map's key, are not migrated, and stay
-		// in e.
+		// The first step begins at the version that e has locked. That version inherits the integer widths that e has locked, so
+		// that assignNumber below notices a narrower integer in it. Integers before the type, such as a map's key, are not
+		// migrated, and stay in e.
 		versionEntry.SetBits(bitsOf(step.From))
 		if k == 0 {
 			locked := e.Widths(v.bitsBefore + len(bitsOf(step.From)))
@@ -206,7 +206,7 @@ func (n *numberer) migrate(s *lock.Section, spec entrySpec) {
 		})
 	}
 
-	// Versions that no function reads any more must have been dropped.
+	// Versions that no function reads any more must have a //grain:dropped.
 	for _, missing := range earlier.Missing() {
 		if name := fmt.Sprintf("version %d of %s", missing.Number, v.dropName); v.neverRewritten {
 			n.reportBreaksData(spec.pos, "the migration from %s is gone, and a variable's values are never rewritten, "+

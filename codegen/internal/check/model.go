@@ -11,14 +11,15 @@ import (
 )
 
 // This file declares the model: what grainc has read of one package, as plain data. Check fills it. Model.Number adds the
-// numbers, the JSON names, the histories and the fingerprints of interfaces. Packages emit and client read it. In all these
-// types, Name is the name in Go, Was is the former name from //grain:was, and Number is the number from the lock file. Types that
-// belong to one feature, such as Saga and Stream, are declared in that feature's file.
+// numbers, the JSON names, the migration histories (History) and the fingerprints of interfaces. Packages emit and client read
+// it. In all these types, Name is the name in Go, Was is the former name from //grain:was, and Number is the number from the lock
+// file. Types that belong to one feature, such as Saga and Stream, are declared in that feature's file.
 
 // Model is what grainc knows of one package.
 type Model struct {
 	// Accepted names the methods whose changed signatures the user has accepted, like "shop.Cart.Add". HasProto is true if the
-	// package is described for gRPC, in which case such changes cannot be accepted. Set both before calling Number.
+	// package has a generated .proto file for gRPC clients, in which case such changes cannot be accepted. Set both before
+	// calling Number.
 	Accepted []string
 	HasProto bool
 
@@ -53,13 +54,13 @@ func (m *Model) Empty() bool {
 	return len(m.Interfaces) == 0 && len(m.Observers) == 0 && len(m.Impls) == 0 && len(m.Lattices) == 0 && !m.Lists()
 }
 
-// Lists reports whether the package has the functions Grains and Shared.
+// Lists reports whether the package has the generated functions Grains and Shared.
 func (m *Model) Lists() bool {
 	return len(m.Impls) > 0 || len(m.Variables) > 0 || len(m.Streams) > 0 || len(m.Rooms) > 0 || len(m.Nodes) > 0 || len(m.Rules) > 0 || len(m.Sagas) > 0 ||
 		len(m.FileStores) > 0
 }
 
-// Described reports whether the package has the function GrainSchema.
+// Described reports whether the package has the generated function GrainSchema, which returns its schema table.
 func (m *Model) Described() bool { return m.Lists() || len(m.Interfaces) > 0 || len(m.Observers) > 0 }
 
 // Interface is a grain interface.
@@ -124,7 +125,7 @@ type Impl struct {
 	States         []*State
 	Receives       []*Receiver
 	IdleAfter      time.Duration
-	Workers        int    // see AsManyAsCPUs
+	Workers        int    // the number in //grain:worker, or AsManyAsCPUs; 0 if it is not a worker
 	Label          string // the label that a silo needs to host the grains; "" for none
 	PreferLocal    bool
 	LeastLoadedOf  int
@@ -211,7 +212,7 @@ type Rule struct {
 // Class is how a type is encoded.
 type Class int
 
-// The classes.
+// The classes. Most are named after the Go types that they encode. Proto is a pointer to a protobuf message.
 const (
 	Bool Class = iota + 1
 	Int
@@ -251,7 +252,8 @@ type Type struct {
 	Ref       types.Type // for a reference to a grain, the type of its key
 	Len       int64
 	Fields    []*Field
-	// Unknown is the field of a struct that keeps unknown fields, "" for none.
+	// Unknown is the name of the struct's field of type grains.Unknown, which keeps the fields that this build does not know. It
+	// is "" if there is none.
 	Unknown   string
 	Mutable   bool // a plain copy would share memory with the original
 	Recursive bool // the type contains itself

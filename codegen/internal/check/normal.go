@@ -20,11 +20,11 @@ import (
 // reachable from the roots.
 
 // normalizer writes code in a form without the names that the module has chosen. Functions, types and variables are numbered in
-// the order in which they are encountered, fields are identified by their position and their number, and constants by their
-// value. Declarations of other modules keep their names. Where the code can observe names at run time, those names are added: see
-// exposure.
+// the order in which they are encountered, fields are identified by their position and their number in the lock file, and
+// constants by their value. Declarations of other modules keep their names. Where the code can observe names at run time, those
+// names are added: see exposure.
 //
-// Devices compare hashes of this form with those of silos that are generated years later. Do not change it without need.
+// Devices compare hashes of this form with those of silos whose code is generated years later. Do not change it without need.
 type normalizer struct {
 	c    *checker
 	text strings.Builder
@@ -59,8 +59,8 @@ func (n *normalizer) finish() string {
 	return n.text.String()
 }
 
-// includes reports whether the source of a package is part of the normal form. The framework's source is not, even for code in
-// the framework's own module.
+// includes reports whether the source of a package is part of the normal form. The source of Martinelli's own API packages is
+// not, even for an application in Martinelli's module.
 func (n *normalizer) includes(p *types.Package) bool {
 	if p == nil || n.c.program.Source[p.Path()] == nil {
 		return false
@@ -441,7 +441,8 @@ func (n *normalizer) writeNamedType(t *types.Named) {
 	}
 }
 
-// isFlowType reports whether package flow declares a type. Whether such a type has numbers depends on what else is sent.
+// isFlowType reports whether package flow declares a type. Whether the fields of such a type have numbers in the lock file
+// depends on which other types the package sends.
 func isFlowType(t *types.Named) bool { return t.Obj().Pkg().Path() == flowPath }
 
 // writeStruct writes a struct. known has the numbers of its fields, if it is stored or sent.

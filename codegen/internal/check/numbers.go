@@ -24,7 +24,8 @@ func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 
 	// The order matters. lockGrouping and lockPlacement must see which sections the file had, before other sections are created.
 	// Renames come before any lookup by name. Methods come before types, because the types of a stored call count as stored.
-	// Orphans can be detected only after all sections are marked, and the hashes need all numbers.
+	// Orphans, the sections whose declaration was removed, can be detected only after all sections are marked, and the hashes
+	// need all numbers.
 	if f.Format < lock.Format {
 		n.upgradeLockFile(previous)
 	}
@@ -95,7 +96,8 @@ type numberer struct {
 	problems []load.Problem
 	// likelyRenames maps old names to new names for the structs and interfaces that were most likely renamed without //grain:was.
 	likelyRenames map[string]string
-	// stored are the types that are part of something stored, sent those that are part of a call. All others are derived.
+	// stored are the types that are part of something stored, and sent are the types that are part of a call. All others are
+	// derived.
 	stored, sent map[*Type]bool
 	// migrated are the stored types that a migration can change. inVariables are those that variables hold.
 	migrated, inVariables map[*Type]bool
@@ -286,8 +288,8 @@ func (n *numberer) numberNamedType(t *Type) {
 	n.assignJSONNames(s, fields)
 }
 
-// otherFixes returns advice on how a stored value that contains t can change its type: by a migration, or by a move to another
-// variable.
+// otherFixes returns advice on how a stored value that contains t can change its type: by a migration, or by a dataflow.Move to
+// another variable.
 func (n *numberer) otherFixes(t *Type) (otherFixes string) {
 	if n.migrated[t] {
 		otherFixes += orMigrateEnclosing
@@ -331,7 +333,7 @@ func (n *numberer) numberErrors() {
 // fields rather than lose their contents.
 func (n *numberer) numberLattice(l *LatticeStruct) {
 	s := n.f.Section("lattice " + l.Name)
-	s.First = 2 // 1 is the version
+	s.First = 2 // the number 1 is taken by the version in the encoding of a lattice
 	var specs []entrySpec
 	var fields []jsonField
 	for _, field := range l.Fields {
@@ -405,7 +407,8 @@ func (n *numberer) assignNumber(s *lock.Section, prefix string, spec entrySpec) 
 	switch {
 	case locked == nil: // a new name
 	case spec.method != "" && !isStoredCall(locked) && n.f.Format == lock.Format: // older files do not record which calls were stored
-		// gRPC finds a method by its name, so a new number would not stop old callers from reaching it.
+		// gRPC finds a method by its name, so a new number would not stop callers with the old signature from reaching it. A
+		// package with a .proto file therefore cannot accept the change.
 		spec.onlySent = true
 		if !n.m.HasProto && !n.changeSignature(prefix, spec, locked) {
 			_, _ = s.Take(spec.name, spec.shape) // so that it does not count as removed
@@ -415,7 +418,7 @@ func (n *numberer) assignNumber(s *lock.Section, prefix string, spec entrySpec) 
 		locked.Shape = spec.shape
 		locked.Bits = spec.bits
 	case spec.derived:
-		// The field gets another number: a dropped variable may still hold the struct, and may be declared again.
+		// The field gets another number: a variable with //grain:dropped may still hold the struct, and may be declared again.
 		if _, _, narrows := locked.Narrowed(spec.bits); locked.Shape != spec.shape || narrows && n.f.Format == lock.Format {
 			locked.Retired = true
 			locked = nil

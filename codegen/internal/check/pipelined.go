@@ -8,9 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file finds the methods during which a silo may run other calls of the grain while the method's transaction waits. The
-// grain must have only transactional state, and the method must use the cluster only in "return txn.Atomic(ctx, …)". The analysis
-// is conservative: it omits any method for which it cannot prove this. checker.readImpl runs it for each implementation.
+// This file finds the methods that can be pipelined: those during which a silo may run other calls of the grain while the
+// method's transaction waits. The grain must have only transactional state, and the method must use the cluster only in "return
+// txn.Atomic(ctx, …)". The analysis is conservative: it omits any method for which it cannot prove this. checker.readImpl runs it
+// for each implementation.
 
 // findPipelinedMethods adds each qualifying method to m.Pipelined if it has //grain:pipelined, and to m.OneTransaction otherwise.
 // It reports an error for the directive above a method that does not qualify.

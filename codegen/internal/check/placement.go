@@ -10,8 +10,8 @@ import (
 )
 
 // This file handles //grain:place, which specifies on which silos the grains of an implementation are activated. Usually a hash
-// of a grain's key determines its slot. With "local" and "least-loaded", the first call chooses the slot instead. The checker
-// reads the directive. The numberer locks which of these two strategies a kind uses.
+// of a grain's key determines its slot. With "local" and "least-loaded", the first call to the grain chooses the slot instead.
+// The checker reads the directive. The numberer locks which of these two strategies a kind uses.
 
 // maxLabelBytes is the maximum length of the label in //grain:place. Silos tell each other which labels they lack.
 const maxLabelBytes = 100
@@ -63,12 +63,13 @@ func (c *checker) readLabel(directive *directive, label string, m *Impl) {
 }
 
 // lockPlacement rejects a change between slots that a hash determines and slots that the first call chooses. Silos of the two
-// builds would each activate the same grain. It must be called before Number has added the kind's other sections to the lock
-// file: see wasPlaced.
+// builds would each activate the same grain. It must be called before Model.Number has added the kind's other sections to the
+// lock file: see wasPlaced.
 func (n *numberer) lockPlacement(i *Impl) {
 	title := "place " + i.ClusterKind
 
-	// Only a kind whose first call chooses the slot has the section. Labels and "ledger" are not locked.
+	// Only a kind whose first call chooses the slot has the section. The other arguments of //grain:place, label=… and ledger,
+	// are not locked.
 	isChosen, wasChosen := i.PreferLocal || i.LeastLoadedOf > 0, n.f.Has(title)
 	if (wasChosen || n.wasPlaced(i)) && isChosen != wasChosen {
 		descriptions := map[bool]string{false: "by a hash", true: "by their first call"}

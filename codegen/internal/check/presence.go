@@ -51,8 +51,8 @@ func (c *checker) readRoom(v *types.Var, call *ast.CallExpr) string {
 	return name
 }
 
-// lockRooms locks keys and values, because clients of two builds may meet in a room. Nothing is stored, so a room may be removed
-// freely.
+// lockRooms locks the key type and the value type of each room, because clients of two builds may meet in a room. Nothing is
+// stored, so a room may be removed freely.
 func (n *numberer) lockRooms() {
 	for _, r := range n.m.Rooms {
 		s := n.f.Section("room " + r.DeclaredName)
@@ -96,7 +96,7 @@ func (d describer) addRoom(r *Room) {
 	d.table.Interfaces = append(d.table.Interfaces, s)
 }
 
-// fieldsOf numbers fields from 1.
+// fieldsOf returns the fields for alternating names and types, numbered from 1.
 func fieldsOf(namesAndTypes ...string) (all []wire.FieldSchema) {
 	for i := 0; i < len(namesAndTypes); i += 2 {
 		all = append(all, wire.FieldSchema{Number: uint32(len(all) + 1), Name: namesAndTypes[i], Type: namesAndTypes[i+1]})

@@ -97,7 +97,7 @@ func (m *Model) RecordMessages(f *lock.File) {
 		return
 	}
 
-	// A message that is no longer used keeps its entry, because dropped sections may refer to it.
+	// A message that is no longer used keeps its entry, because sections with //grain:dropped may refer to it.
 	s := f.Section(messagesTitle)
 	for _, e := range s.Entries {
 		if e.Retired {
@@ -105,17 +105,18 @@ func (m *Model) RecordMessages(f *lock.File) {
 		}
 
 		e.Shape = cmp.Or(declared[e.Name], e.Shape)
-		_, _ = s.Take(e.Name, e.Shape) // The shapes are equal.
+		_, _ = s.Take(e.Name, e.Shape) // Take cannot fail, because the shape is the entry's own.
 	}
 
 	for _, goType := range slices.Sorted(maps.Keys(declared)) {
-		_, _ = s.Take(goType, declared[goType]) // The shapes are equal here too.
+		_, _ = s.Take(goType, declared[goType]) // The entry is new or has this shape, so Take cannot fail.
 	}
 }
 
 var messageInShape = regexp.MustCompile(`proto:([^\s,\])]+)`)
 
-// guessMoves adds to likelyRenames the messages of a changed shape that may have moved before the lock file had their names.
+// guessMoves adds to likelyRenames the messages of a changed shape that may have moved before the lock file recorded their
+// protobuf names.
 func (n *numberer) guessMoves(changed *lock.Changed) {
 	locked := messageInShape.FindAllStringSubmatch(changed.Locked, -1)
 	declared := messageInShape.FindAllStringSubmatch(changed.Declared, -1)

@@ -12,8 +12,9 @@ import (
 )
 
 // This file handles references to grains, which are values of grain interfaces. A reference is encoded as its key, with its kind
-// if that is not the declared one. Calls through it are made on behalf of whoever received it. So it may be in arguments, results
-// and a grain's own states, but not in anything that is shared.
+// if that differs from the kind of the interface type that holds it. Calls through it are made on behalf of whoever received it.
+// So it may be in arguments, results and a grain's own states, but not in values that no single grain owns, such as variables,
+// events and the data of sagas.
 
 // grainInterface returns the declared type of a grain interface, nil for any other type.
 func grainInterface(t types.Type) *types.Named {

@@ -9,13 +9,14 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// The ledger stores a transaction's value with its commit, and answers txn.Retry with it. That is right only if the method then
-// returns that value. This file finds the methods that visibly do something else, and their names go into
-// wire.KindOptions.NoReplies. It follows calls within the module. Cases that it cannot see, such as a transaction on another
-// goroutine, are left to the silo, which compares each stored reply with the actual one.
+// After a call has ended in doubt, its caller may repeat it with txn.Retry. If the call's transaction has committed, the retry
+// gets the transaction's result as its reply, which the ledger has stored with the commit. That is right only if the method
+// returns that result unchanged. This file finds the methods that visibly do something else, and their names go into
+// wire.KindOptions.NoReplies, so that no reply is stored for them. It follows calls within the module. Cases that it cannot see,
+// such as a transaction on another goroutine, are left to the silo, which compares each stored reply with the actual one.
 
 // analyzeReplies lists in m.NoReplies the methods that do not return the result of their only writing transaction. Those that are
-// idempotent, and use the cluster again after such a transaction, are also in m.MultiStep.
+// idempotent, and use the cluster again (see mayHaveEffects) after such a transaction, are also in m.MultiStep.
 func (c *checker) analyzeReplies(m *Impl, iface *types.Named) {
 	if c.p.Info == nil {
 		return
@@ -149,7 +150,8 @@ func (a replyAnalysis) summarizeCall(call *ast.CallExpr) replySummary {
 		summary.writes = summary.writes || passed.writes
 	}
 
-	// Unknown code can begin a transaction if it is given the grain. Another grain gets only a reference.
+	// A function without available source can begin a transaction if it is given the grain. That excludes a method of another
+	// grain, which gets only a reference.
 	if !known && !a.callsGrain(call) && mayHaveEffects(a.pkg.Info, call) && slices.ContainsFunc(call.Args, a.isCaller) {
 		summary.writes = true
 	}

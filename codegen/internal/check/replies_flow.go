@@ -7,7 +7,9 @@ import (
 	"slices"
 )
 
-// This file follows the code that runs after a transaction has succeeded, up to the return statements of its function.
+// This file is part of the analysis in replies.go, which finds out whether a method returns the result of its transaction
+// unchanged. It follows the code that runs after a transaction has succeeded, up to the return statements of the function. Code
+// "uses the cluster" if it makes a call that satisfies mayHaveEffects, or begins a transaction that may write.
 
 // afterSuccess reports whether a function may return something other than the result of a call that has succeeded, and whether it
 // may use the cluster again. parents are the nodes around the call, from the function's body inwards, and results are the
@@ -94,7 +96,8 @@ func (f *successFlow) scanAfter(statement ast.Node, list []ast.Stmt) bool {
 	return slices.ContainsFunc(list[at+1:], f.scanStatement)
 }
 
-// scanStatement looks for anything that makes the function's result differ. It reports whether the statement definitely returns.
+// scanStatement looks for anything that makes the function's result differ from that of f.call. It reports whether the statement
+// definitely returns.
 func (f *successFlow) scanStatement(statement ast.Stmt) bool {
 	switch s := statement.(type) {
 	case nil:
@@ -118,7 +121,7 @@ func (f *successFlow) scanStatement(statement ast.Stmt) bool {
 	return false
 }
 
-// scanBranch scans the branches of a conditional that can run after a success.
+// scanBranch scans the branches of a conditional that can run after f.call has succeeded.
 func (f *successFlow) scanBranch(condition ast.Expr, then []ast.Stmt, otherwise func() bool) bool {
 	f.scanNode(condition)
 	holds, known := f.evaluate(condition)
@@ -201,6 +204,7 @@ func (f *successFlow) scanNode(root ast.Node) {
 	})
 }
 
+// returnsResult reports whether a return statement passes on the results of f.call.
 func (f *successFlow) returnsResult(s *ast.ReturnStmt) bool {
 	if len(s.Results) == 0 { // The results are named.
 		return !f.hasValue || f.results.Len() < 2 || f.value == types.Object(f.results.At(0))

@@ -22,7 +22,7 @@ type Saga struct {
 	Pos          token.Pos
 	Data         *Type
 	History      History
-	// Versions are those whose steps can be read in the declaration.
+	// Versions are the versions of the saga whose steps grainc can determine from the source.
 	Versions []SagaVersion
 }
 
@@ -32,7 +32,8 @@ type SagaVersion struct {
 	Steps  string
 	Pos    token.Pos
 	// OnlyCompared is true if the version is compared with the lock file but not added to it. Earlier releases did not read a
-	// step such as payStep.Pivot(), and their lock files must stay as they are.
+	// step that adds options to a package-level variable, such as payStep.Pivot(), and the lock files that they wrote must stay
+	// as they are.
 	OnlyCompared bool
 }
 

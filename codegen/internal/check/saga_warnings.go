@@ -7,7 +7,8 @@ import (
 
 // This file warns of the options and calls in a saga that do not do what they seem to.
 
-// warnOfIgnoredTimeouts warns of each Await after a pivot whose Timeout would fail the run, which is no longer possible there.
+// warnOfIgnoredTimeouts warns of each Await step after a pivot whose Timeout would fail the run. The pivot is the step marked
+// with Pivot. It is the point of no return, after which a run can no longer fail.
 func (sr sagaReader) warnOfIgnoredTimeouts(steps []sagaStep) {
 	pivot := slices.IndexFunc(steps, func(s sagaStep) bool { return s.options["Pivot"] != nil })
 	if pivot < 0 {
@@ -27,7 +28,7 @@ func (sr sagaReader) warnOfIgnoredTimeouts(steps []sagaStep) {
 	}
 }
 
-// warnOfTimeoutsOfChildren warns of each Timeout on a step of Children.
+// warnOfTimeoutsOfChildren warns of each Timeout on a step created by txn.Children, which runs child sagas.
 func (sr sagaReader) warnOfTimeoutsOfChildren(steps []sagaStep) {
 	for _, s := range steps {
 		timeout := s.options["Timeout"]
@@ -40,8 +41,8 @@ func (sr sagaReader) warnOfTimeoutsOfChildren(steps []sagaStep) {
 	}
 }
 
-// warnOfForeignRounds warns where a step asks for the round of a signal that no step of its version awaits. It stays silent
-// unless it can read all steps.
+// warnOfForeignRounds warns where a step calls the method Round of a signal that no step of the same version of the saga awaits.
+// A round is one iteration of a loop of steps. It warns only if it can determine all steps from the source.
 func (sr sagaReader) warnOfForeignRounds(saga *Saga, steps []sagaStep) {
 	var awaited []string
 	for _, s := range steps {

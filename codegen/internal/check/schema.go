@@ -230,7 +230,7 @@ func (d describer) variablePart(v *Variable) wire.PartSchema {
 	return p
 }
 
-// withVersions returns p with the types of all its versions, oldest first. A dropped version has the type "".
+// withVersions returns p with the types of all its versions, oldest first. A version with //grain:dropped has the type "".
 func (d describer) withVersions(p wire.PartSchema, t *Type, h History) wire.PartSchema {
 	p.Types = make([]string, h.Oldest-1)
 	p.Back = h.Back()

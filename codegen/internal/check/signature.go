@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file handles a changed signature of a method whose calls are not stored. That affects only callers of other builds, so
-// the user may accept it. The method then gets a new number. Go callers send the number, so no build decodes the arguments of
-// one signature as those of the other.
+// This file handles a changed signature of a method whose calls are not stored. That affects only callers of other builds, so the
+// user may accept it, with grainc's flag -accept. The method then gets a new number. Go callers send the number, so no build
+// decodes the arguments of one signature as those of the other.
 
 // methodSpecs returns the methods of an interface or an observer for assignNumbers.
 func (n *numberer) methodSpecs(i *Interface) (specs []entrySpec) {
@@ -25,8 +25,9 @@ func (n *numberer) methodSpecs(i *Interface) (specs []entrySpec) {
 	return specs
 }
 
-// changeSignature handles a method whose entry, locked, is not that of a stored call. If the signature has changed, it retires
-// the entry when the user has accepted the change, and reports an error otherwise. It returns false after reporting an error.
+// changeSignature checks a method whose calls are not stored. locked is its entry in the lock file. If the signature has changed,
+// it retires the entry when the user has accepted the change, and reports an error otherwise. It returns false after reporting an
+// error.
 func (n *numberer) changeSignature(prefix string, spec entrySpec, locked *lock.Entry) bool {
 	change := fmt.Sprintf("was %s and is now %s", locked.Shape, spec.shape)
 	if locked.Shape == spec.shape {

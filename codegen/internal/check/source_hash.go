@@ -20,8 +20,8 @@ import (
 // renames. Package emit asks for it through Model.Code. At run time the code hashes are compared if both sides have one, and the
 // fingerprints otherwise: see wire.Build.
 
-// sourceCollector gathers the text of a function of a graph, and of all functions that it calls in the module, without comments
-// and layout. On the way it reports the variables that they must not use: see checkCaptures.
+// sourceCollector gathers the text of a function that is passed to a dataflow operator, and of all functions that it calls in the
+// module, without comments and layout. On the way it reports the variables that they must not use: see checkCaptures.
 type sourceCollector struct {
 	c         *checker
 	node      string    // the Go name of the node, for error messages

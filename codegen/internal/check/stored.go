@@ -110,7 +110,7 @@ func reachableTypes(roots []*Type) map[*Type]bool {
 	return all
 }
 
-// Stored returns the type that a state stores. A journal stores its events: its state is folded from them.
+// Stored returns the type that a state stores. A journal stores its events: its method Fold computes its state from them.
 func (s *State) Stored() *Type {
 	if s.Event != nil {
 		return s.Event
@@ -215,7 +215,7 @@ func (n *numberer) numberStates(i *Impl) {
 		switch {
 		case state.Event != nil:
 			v.shapePrefix, v.shapeSuffix = "journal of ", " to "+n.m.Types.Shape(state.Type)
-		case state.Durable: // stored in another form
+		case state.Durable: // a grains.State is not stored like a txn.State
 			v.shapePrefix = "saved "
 		}
 
@@ -239,7 +239,8 @@ func (n *numberer) versionedSpec(v *versionedValue, pos token.Pos, name, fix str
 
 func (i *Impl) interfaceName() string { return types.Unalias(i.Iface).(*types.Named).Obj().Name() }
 
-// lockSubscriptions locks the methods that receive events. A method's position in its stream is stored under its original name.
+// lockSubscriptions locks the methods that receive events. How far a method has read its stream is stored under the method's
+// original name.
 func (n *numberer) lockSubscriptions(i *Impl) {
 	if len(i.Receives) == 0 && !n.f.Has("subscriptions "+i.ClusterKind) {
 		return
@@ -311,7 +312,7 @@ func (n *numberer) lockShared() {
 }
 
 // lockVariable locks the key and the type of a variable, and whether it is global. The values of a map, a register or a list may
-// be migrated, but only with a reverse migration, and not if they merge by field.
+// be migrated, but only with a reverse migration, and not if the map has variable.MergeFields.
 func (n *numberer) lockVariable(v *Variable) {
 	s := n.f.Section("variable " + v.DeclaredName)
 	value := v.Value()
@@ -411,7 +412,7 @@ func (n *numberer) lockKeyFields(pos token.Pos, owner string, s *lock.Section, k
 	s.KeyFields = fields
 }
 
-// lockKeyFields returns the names of the fields of a struct key, in order; nil for any other key.
+// keyFields returns the names of the fields of a struct key, in order; nil for any other key.
 func keyFields(key types.Type) (names []string) {
 	if key == nil {
 		return nil
@@ -475,7 +476,7 @@ func renamedStepsAdvice(locked, declared string) (advice string) {
 		kind, oldName, _ := strings.Cut(oldStep, " ")
 		i := slices.IndexFunc(added, func(step string) bool { return strings.HasPrefix(step, kind+" ") })
 
-		// An Await has the name of its signal, and "back to pay" is not a step.
+		// An Await step is named after its signal, and "back to pay" is not a step.
 		if i < 0 || kind == "await" || kind == "back" || slices.Contains(newSteps, oldStep) {
 			continue
 		}

@@ -32,7 +32,7 @@ type Stream struct {
 type Receiver struct {
 	Method, Was string
 	Pos         token.Pos
-	// First is the original name of the method. Its position in the stream is stored under that name.
+	// First is the original name of the method. How far it has read the stream is stored under that name.
 	First        string
 	Stream       *types.Var
 	DeclaredName string // the stream's declared name, or the name of its Go variable if it belongs to another module
@@ -48,7 +48,7 @@ func (c *checker) readStream(v *types.Var, call *ast.CallExpr) string {
 	}
 
 	elem := c.storedType(v.Pos(), "an event of "+v.Name(), eventType)
-	if elem != nil && elem.Class.Marshaled() { // The schema would describe it like a string, which is stored without a message.
+	if elem != nil && elem.Class.Marshaled() { // The schema table would call it a string, which streams store unwrapped.
 		c.report(v.Pos(), "an event of %s (%s) encodes itself: make it a field of a struct", v.Name(), c.typeString(eventType))
 	} else if elem != nil {
 		c.m.Streams = append(c.m.Streams, &Stream{Name: v.Name(), DeclaredName: name, Pos: v.Pos(), Elem: elem, Key: key})
@@ -99,7 +99,7 @@ func (c *checker) readReceivers(m *Impl, named *types.Named) {
 			continue
 		}
 
-		// A subscribed method is a handler, so it may limit its duration and its number of attempts.
+		// A subscribed method is called by the silos themselves, so directives may limit its duration and its number of attempts.
 		limits := c.readLimits(f.Pos(), true)
 		v := c.lookupStream(f, directive.arg)
 		if v == nil {

@@ -14,8 +14,8 @@ import (
 
 // This file decides how each Go type is encoded, or why it cannot be. The checker calls Types.Of for every type that is sent or
 // stored. Of classifies the type and, recursively, its parts, and keeps one *Type for each, so pointers can be compared. Check
-// calls finish at the end, which marks the recursive and the mutable types. The file also gives each type a unique name, from
-// which package emit derives names such as appendSliceOfOrder.
+// calls finish at the end, which marks the recursive and the mutable types (see Type.Mutable). The file also gives each type a
+// unique name, from which package emit derives names such as appendSliceOfOrder.
 
 // Types is the set of types that need codecs.
 type Types struct {
@@ -24,7 +24,7 @@ type Types struct {
 	names      map[string]string // the generated names that are taken, each mapped to what it identifies
 	All        []*Type
 	formerName func(token.Pos) string // returns the old name of the declaration at a position
-	// entries are the elements of graphs, which package flow encodes.
+	// entries are the flow.Entry and flow.Pair types among the elements of views, which package flow encodes.
 	entries map[string]*Type
 }
 
@@ -322,7 +322,8 @@ func isProto(t types.Type) bool {
 	return ok
 }
 
-// Element returns the type of an element of a graph: pairs and entries are encoded by package flow.
+// Element returns the type of an element of a set or a view. It is like Of, except that package flow encodes a flow.Pair or a
+// flow.Entry.
 func (ts *Types) Element(t types.Type) (*Type, *encodingError) {
 	t = types.Unalias(t)
 	args, isEntry := load.Is(t, flowPath, "Entry")

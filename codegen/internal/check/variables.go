@@ -18,7 +18,8 @@ import (
 // does not run it. Functions that are passed to a node must be pure: sourceCollector (source_hash.go) follows their calls, and reports
 // the variables that they use.
 
-// readVariables reads the package-level variables, nodes and rules, in source order.
+// readVariables reads the package-level Go variables that declare replicated variables, nodes, dataflow rules and the like, in
+// source order.
 func (c *checker) readVariables() {
 	scope := c.p.Types.Scope()
 	var vars []*types.Var
@@ -368,9 +369,9 @@ func (c *checker) checkNodeArg(v *types.Var, n *Node, arg ast.Expr) {
 	n.functions = append(n.functions, s.collectPending()...)
 }
 
-// checkCaptures walks body, which belongs to p. It reports the outer variables that body uses, queues the functions that it
-// refers to, and records the values of its constants. reportPos is where to report errors if p is another package; it is NoPos
-// for a function literal.
+// checkCaptures walks body, which belongs to p. It reports the Go variables that body uses but does not declare, queues the
+// functions that it refers to, and records the values of its constants. reportPos is where to report errors if p is another
+// package; it is NoPos for a function literal.
 func (s *sourceCollector) checkCaptures(p *load.Package, body ast.Node, reportPos token.Pos) {
 	ast.Inspect(body, func(x ast.Node) bool {
 		id, ok := x.(*ast.Ident)
@@ -393,8 +394,8 @@ func (s *sourceCollector) checkCaptures(p *load.Package, body ast.Node, reportPo
 	})
 }
 
-// checkVariable reports id, a use of the variable o inside body, unless o is a field, is local to body, or belongs to another
-// module. Each silo and device computes a view by itself, and a variable could have a different value on each. s.node and
+// checkVariable reports id, a use of the Go variable o inside body, unless o is a field, is local to body, or belongs to another
+// module. Each silo and device computes a view by itself, and a Go variable could have a different value on each. s.node and
 // s.within name the node and the called function in the error message.
 func (s *sourceCollector) checkVariable(p *load.Package, o *types.Var, id *ast.Ident, body ast.Node, reportPos token.Pos) {
 	if o.IsField() || o.Pkg() == nil {

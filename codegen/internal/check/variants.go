@@ -106,9 +106,9 @@ func (m *Model) without(fails func(constraint.Expr) bool) *Model {
 	return &v
 }
 
-// warnOfMissingMigration warns if some build has a variable, but not one of its migration functions. The generated code does not
-// compile there. Leaving the variable out instead would make devices discard their pending changes to it. This is not an error,
-// because the application may never compile that build.
+// warnOfMissingMigration warns if some build includes a variable, but excludes one of its migration functions by a build
+// constraint. The generated code does not compile there. Leaving the variable out instead would make devices discard their
+// pending changes to it. This is not an error, because the application may never compile that build.
 func (n *numberer) warnOfMissingMigration(v *Variable) {
 	constraints := n.m.Package.Constraints
 	for _, step := range v.History.Steps {

@@ -14,7 +14,7 @@ import (
 )
 
 // This file contains the code that the TypeScript and OpenAPI generators share. New copies the models, omitting the declarations
-// that the patterns of -serve exclude. The functions at the end describe how a Go type appears in JSON.
+// that the patterns of grainc's flag -serve exclude. The functions at the end describe how a Go type appears in JSON.
 
 // App describes a set of packages as clients see them.
 type App struct {
@@ -157,7 +157,7 @@ func members(t *check.Type) []*check.Field {
 	return filterSlice(t.Fields, func(f *check.Field) bool { return f.JSON != transcode.Hidden })
 }
 
-// errorStruct returns the struct of an error, or nil for a sentinel.
+// errorStruct returns the struct of an error, or nil for a sentinel error, which is a package-level variable.
 func errorStruct(e *check.ErrorDef) *check.Type {
 	if e.Type != nil && e.Type.Class == check.Pointer {
 		return e.Type.Elem

@@ -25,6 +25,9 @@
 //   - model: a check.Model, which holds the declarations that grainc has read from one Go package.
 //   - kind: the name under which the API serves a grain interface, a variable, a view, a stream or a saga.
 //   - runtime: the TypeScript package @martinelli/client. Generated code imports its schema functions as $.
+//   - output: the TypeScript module or the OpenAPI document.
+//   - lock file: a package's grain_gen.lock, which keeps its numbers and JSON names the same in all builds. A model is numbered
+//     once check.Model.Number has read these.
 //   - codec: in TypeScript, an object of the runtime that converts one type from and to JSON.
 //   - lattice: a CRDT type. It is writable if the API has a JSON form for its changes (writable.go).
 //   - node: an operator of a dataflow graph. Clients read its view.

@@ -47,8 +47,8 @@ type exporter struct {
 
 func (a *App) newExporter(kept exports) exporter { return exporter{a.module, kept, exports{}} }
 
-// newScope returns a new scope, in which the reserved and the kept names are taken. It stops keeping a name that a later release
-// has reserved.
+// newScope returns a new scope, in which the reserved and the kept names are taken. It stops keeping a name of the previous
+// output that is now reserved.
 func (e exporter) newScope(reserved ...string) nameSet {
 	maps.DeleteFunc(e.kept, func(_, name string) bool { return slices.Contains(reserved, name) })
 	taken := nameSet{}
@@ -106,11 +106,11 @@ func candidates(pkg, name string) []string {
 }
 
 // namesToKeep returns the names that an output inherits from its previous version. listed holds the names that the previous
-// version lists. The names of removed declarations become free, so that a package can move. assignNames returns the names of an
-// output that is generated from scratch.
+// version lists. The names of removed declarations become free, so that a package that moves to another path gets its names back.
+// assignNames returns the names of an output that is generated from scratch.
 //
-// Earlier releases wrote no list. In that case the names are assigned again, but only to the declarations whose API names the
-// previous version mentions.
+// The outputs of earlier releases of Martinelli have no such list. In that case the names are assigned again, but only to the
+// declarations whose API names the previous version mentions.
 func (a *App) namesToKeep(listed exports, mentions func(name string) bool, assignNames func(*App) exports) exports {
 	if len(listed) == 0 {
 		listed = assignNames(a.restrictedTo(mentions))

@@ -290,7 +290,8 @@ func (r resource) addSagaRoutes(s *check.Saga, signals []*check.Signal) {
 			operation{doc: r.app.docs[signal.Pos], body: r.schema(signal.Value)})
 	}
 
-	// A round has its own route, because an additional parameter would change the signatures in generated clients.
+	// A signal for one round (iteration) of a saga's loop has its own route, because an additional parameter would change the
+	// signatures in generated clients.
 	round := object{"name": "round", "in": "path", "required": true, "schema": object{"type": "integer", "minimum": 1}}
 	for _, signal := range signals {
 		r.post("/signals/"+url.PathEscape(signal.DeclaredName)+"/{round}", "Signal"+load.Upper(signal.Name)+"InRound", operation{
@@ -319,7 +320,8 @@ func (r resource) post(path, name string, o operation) {
 	r.addRoute("post", path, name, o)
 }
 
-// sessionHeader returns the header for session tokens, if the application has a global variable. File routes do not accept it.
+// sessionHeader returns the header for session tokens, if the application has a variable that is shared between regions
+// (variable.Global). File routes do not accept it.
 func (r resource) sessionHeader() []object {
 	isGlobal := func(v *check.Variable) bool { return v.Global }
 	if strings.HasPrefix(r.path, "/files/") || !slices.ContainsFunc(r.app.packages, func(m *check.Model) bool {

@@ -16,7 +16,7 @@ func (r resource) addVariableQuery(v *check.Variable) {
 		return
 	}
 
-	switch v.Class() { // not the class of l, because a query cannot read a variable.Of
+	switch v.Class() { // not the class of l, because a query cannot read a variable that variable.Of declares
 	case "Set", "RWSet", "GSet", "Map":
 		rows, _ := r.latticeSchemas(l)
 		r.path = "/queries/" + url.PathEscape(v.DeclaredName)

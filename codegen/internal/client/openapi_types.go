@@ -124,7 +124,7 @@ func (d *document) variableSchemas(v *check.Variable) (value, change object) {
 	return value, change
 }
 
-// updatesSchema returns the schema of the updates of a map that merges by field.
+// updatesSchema returns the schema of the updates of a map with variable.MergeFields, whose values merge field by field.
 func (d *document) updatesSchema(key, value *check.Type) object {
 	fields := d.objectSchema(value)
 	delete(fields, "required")

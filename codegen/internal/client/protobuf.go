@@ -129,7 +129,8 @@ func upperCamel(name, separator string) (joined string) {
 	return joined
 }
 
-// exportProto is export for a message or an enum. Its declaration is the protobuf name, so a move in Go changes nothing.
+// exportProto is export for a message or an enum. The list of names identifies it by its protobuf name, so it keeps its name if
+// its Go package moves.
 func (e exporter) exportProto(taken nameSet, fullName string, t load.ProtoType) string {
 	return e.export(taken, protoIdentity(fullName), candidates(upperCamel(t.Package, "."), upperCamel(t.Name, "."))...)
 }
@@ -173,7 +174,7 @@ func (s *tsFile) protoDefinition(t load.ProtoType) string {
 		for _, name := range enumNames(t.Enum) {
 			b.WriteString(quote(name) + " | ")
 		}
-		return b.String() + "number" // a value that only a later build has
+		return b.String() + "number" // for an enum value that was added after this code was generated
 	}
 
 	for _, f := range s.protoFields(t.Message) {

@@ -27,7 +27,7 @@ const pure = "/* @__PURE__ */ "
 var keywords = strings.Fields(`arguments await catch class debugger delete do enum eval export extends false finally function implements in
 	instanceof let new null private protected public static super this throw true try typeof void while with yield`)
 
-// newTSFile is a TypeScript file that is being written.
+// tsFile is a TypeScript file that is being written.
 type tsFile struct {
 	*App
 	exporter   exporter
@@ -35,7 +35,7 @@ type tsFile struct {
 	interfaces map[types.Type]string // the names of grain and observer interfaces
 	declared   map[string]string     // the names of types, by their identity
 	hasUnions  bool
-	// The types come first in the file, because references use their codecs as soon as the module is loaded.
+	// The types come first in the file, because the constants in references use their codecs as soon as the module is loaded.
 	types, references strings.Builder
 }
 
@@ -64,8 +64,9 @@ func (a *App) TypeScript(previous string) []byte {
 	return []byte(emit.Header + "/* eslint-disable */\n\nimport * as $ from \"@martinelli/client/schema\";\n" + s.types.String() + s.references.String() + list)
 }
 
-// newTSFile writes the declarations of all packages. A first pass without unions assigns all other names. So a union never takes
-// a name that an earlier release has given to something else, even if the previous module is missing.
+// newTSFile writes the declarations of all packages. A first pass without union types (typescript_unions.go) assigns all other
+// names. So a union never takes a name that an earlier release has given to something else, even if the previous module is
+// missing.
 func (a *App) newTSFile(kept exports) *tsFile {
 	first := a.tsPass(kept, false).exporter
 	maps.Copy(first.assigned, first.kept)

@@ -11,7 +11,7 @@ import (
 )
 
 // This file maps Go types to TypeScript. For each type it produces a tsForm: the TypeScript type, and an expression for the
-// runtime's codec that converts it from and to JSON. typescript.go calls newTSFile.formOf. A struct or a recursive type X is
+// runtime's codec that converts it from and to JSON. typescript.go calls tsFile.formOf. A struct or a recursive type X is
 // declared on first use, with its codec in the constant $X. typescript_unions.go declares string types with constants. All other
 // types are written inline where they are used.
 

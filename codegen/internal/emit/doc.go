@@ -4,11 +4,11 @@
 // buffer, so that only the result is allocated. Package roundtrip tests this by sending random values through the code that is
 // generated for random interfaces.
 //
-// The generated function GrainSchema returns the contents of the lock file as a table for silos. Shared does not call it, so the
-// linker leaves it out of browser applications that are written in Go. Grains calls it, and so does the worker of a TypeScript
-// browser application. Moving it to a file with //go:build !js would make Grains unavailable to programs that use it in a
-// browser. The exception is a package that imports grains/query: its Shared includes the table, because queries use the table to
-// read fields.
+// The generated function GrainSchema returns the contents of the lock file as a table for silos. The generated function Shared
+// does not call it, so the linker leaves it out of browser applications that are written in Go. Grains calls it, and so does the
+// edge node of a TypeScript browser application. Moving it to a file with //go:build !js would make Grains unavailable to
+// programs that use it in a browser. The exception is a package that imports grains/query: its Shared includes the table, because
+// queries use the table to read fields.
 //
 // This package is the last stage of the code generator grainc. Its input is a check.Model that package check has validated and
 // numbered. [File] generates grain_gen.go, and [Proto] generates the .proto file of the flag -proto. Both return text, and grainc
@@ -37,6 +37,9 @@
 //
 // # Terms
 //
+//   - Grains and Shared: the generated functions that list the kinds that silos host, and the subset of them that clients need.
+//   - variant: the part of a package that exists under one combination of build constraints. Each has its own generated file.
+//   - location transparency: a setting of the lock file, with which local calls behave like remote calls.
 //   - stub: the generated struct that implements a grain interface by making calls. A reference to a grain is a stub.
 //   - kind: a wire.Kind, the run-time description of a grain type, a variable, a view or a stream.
 //   - codec: a wire.Codec, with the functions that encode, decode and copy one type. The encoding is that of protobuf.
@@ -47,7 +50,9 @@
 //   - to bind: to attach the references in a received value to the receiver's wire.Engine, so that their calls are made on behalf
 //     of the receiver.
 //   - node: an operator of a dataflow graph, with its view. An index is a node whose rows come from the states of grains.
-//   - lattice: a CRDT type.
+//   - lattice: a CRDT type. A dot store is what an ORMap holds under each key.
+//   - observer: an interface that embeds grains.Observer. Its methods are one-way callbacks.
+//   - room: a presence.Room, in which clients show each other values that are not stored.
 //   - history: the migrations of a stored type (check.History). Oldest is the first version that is still read. Each of Steps
 //     converts to the next version, and may have a function Back for the opposite direction.
 //   - fingerprint, code hash: hashes by which two builds tell whether they agree. For a node, the fingerprint covers the text of

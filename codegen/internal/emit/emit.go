@@ -68,8 +68,8 @@ type emitter struct {
 	sizeQueue []*check.Type
 }
 
-// File returns the generated file of a variant, formatted, and the package-level names that it declares. transparent is
-// the lock file's setting.
+// File returns the generated file of a variant, formatted, and the package-level names that it declares. transparent is true if
+// the lock file turns on location transparency.
 func File(v check.Variant, schema *wire.Schema, transparent bool) (text []byte, names []string, err error) {
 	m := v.Model
 	e := &emitter{
@@ -88,7 +88,7 @@ func File(v check.Variant, schema *wire.Schema, transparent bool) (text []byte, 
 		e.use(grainsPath, "grains")
 	}
 
-	// This fails to compile with a module that is too old for the generated code.
+	// This fails to compile with a version of Martinelli that is too old for the generated code.
 	e.p("const _ = %s.GeneratedCodeAndModuleDisagree_RunGoGenerate_4\n", e.wire())
 	e.writeAssertions()
 

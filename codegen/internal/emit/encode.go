@@ -19,9 +19,9 @@ import (
 // standalone value, and is written even if that message is empty. Lists of numbers are packed, lists of strings repeat the field,
 // and other lists repeat a message for each element.
 //
-// A nested message is appended after its tag and one spare byte. wire.Sealed then puts the length there, and moves the content if
-// the length needs more bytes. In readT, r is a wire.Reader, which keeps the first error. r.Next returns the next tag, or 0 at
-// the end.
+// A nested message is appended after its tag and one placeholder byte. wire.Sealed then puts the length there, and moves the
+// content if the length needs more bytes. In readT, r is a wire.Reader, which keeps the first error. r.Next returns the next tag,
+// or 0 at the end.
 //
 // Functions of recursive types count their depth, so that a cycle or hostile input cannot overflow the stack. Beyond the limit,
 // wire.Nest panics in encoders and clone functions, and wire.Deeper returns an error in decoders.
@@ -122,7 +122,7 @@ func (e *emitter) writeStructFunctions(t *check.Type, typ string, isArgs bool) s
 	return fmt.Sprintf("%s.Codec[%s]{Append: encode%s, Decode: decode%s%s}", e.wire(), typ, t.Name, t.Name, clone)
 }
 
-// writeAllEntryPoints writes the functions that encode and decode values for codecs and maps.
+// writeAllEntryPoints writes encodeT and decodeT for all types that need them. Codecs and maps use these functions.
 func (e *emitter) writeAllEntryPoints() {
 	for _, t := range e.m.Types.All {
 		if e.needsEncode[t] || e.needsDecode[t] {
@@ -131,7 +131,7 @@ func (e *emitter) writeAllEntryPoints() {
 	}
 }
 
-// writeEntryPoints writes encodeT and decodeT.
+// writeEntryPoints writes encodeT if encode is set, and decodeT if decode is set.
 func (e *emitter) writeEntryPoints(t *check.Type, typ string, encode, decode bool) {
 	if encode {
 		v := "v"
@@ -632,7 +632,7 @@ func converted(t *check.Type, typ, v string) string {
 
 // cloneFunc returns the function that copies a mutable t.
 func (e *emitter) cloneFunc(t *check.Type) string {
-	if t.Class == check.Time { // mutable only with location transparency, as errors are
+	if t.Class == check.Time { // times and errors count as mutable only with location transparency
 		return e.wire() + ".CloneTime"
 	}
 	if t.Class == check.Error {

@@ -12,8 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file prints the code for grains whose interface is a gRPC service, and the converters of //grain:protojson. Only such code
-// imports the packages grpcgrain and messagejson, so other programs link neither gRPC nor protobuf's JSON.
+// This file prints the code for grains whose interface is a gRPC service, and the code that converts protobuf messages to and
+// from JSON for //grain:protojson. Only such code imports the packages grpcgrain and messagejson, so other programs link neither
+// gRPC nor protobuf's JSON.
 
 const statusTable = "grpcErrorTable"
 

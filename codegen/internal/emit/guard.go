@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// writeGuard writes code that no longer compiles when a struct gains a field. The stale encoders would leave that field out, and
-// its values would be lost. The code is a struct literal without keys, which must list every field. Structs of other modules get
-// no guard: their next version must not break a package whose users cannot regenerate it.
+// writeGuard writes a guard: code that no longer compiles when a struct gains a field. The stale encoders would leave that field
+// out, and its values would be lost. The code is a struct literal without keys, which must list every field. Structs of other
+// modules get no guard: their next version must not break a package whose users cannot regenerate it.
 func (e *emitter) writeGuard(t types.Type) {
 	named, ok := types.Unalias(t).(*types.Named)
 	if !ok || !e.m.InModule(named.Obj().Pkg()) {

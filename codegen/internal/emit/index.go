@@ -11,7 +11,7 @@ import (
 // This file prints the code for //grain:indexed. An index is a dataflow source with one row for each grain. File calls
 // writeIndexes for its declarations, XRow and XIndex. The list of Shared gets its kind from writeIndexKind.
 
-// writeIndexes writes the sources that states of grains feed, and the types of their rows.
+// writeIndexes writes, for each index, the variable XIndex that dataflow graphs read, and the type XRow of its rows.
 func (e *emitter) writeIndexes() {
 	for _, n := range e.m.Nodes {
 		index := n.Index
@@ -50,7 +50,8 @@ func (e *emitter) writeIndexKind(n *check.Node) {
 		methods = fmt.Sprintf(", %s.%sMethods()...", e.use(iface.Pkg().Path(), iface.Pkg().Name()), iface.Name())
 	}
 
-	// The fingerprint does not cover migrations of the state, which may change the rows. So the number of migrations is added.
+	// The fingerprint does not cover migrations of the state, which may change the rows. So the number of migrations is added to
+	// it.
 	e.p("%s.NewIndex(%s, %s, %#016x, %[1]s.Index{Grain: %[5]q, State: %d, Durable: %t}, %s,",
 		e.wire(), n.Name, e.codec(n.Elem), n.Fingerprint+index.Migrations(), index.Impl.Kind, index.IndexedState.Number,
 		index.IndexedState.Durable, e.storedCodec(index.IndexedState.Type, index.IndexedState.History))

@@ -51,7 +51,7 @@ func (e *emitter) methodErrorTableName() string {
 }
 
 // writeMethodErrorTable writes the error table for methods with location transparency. Sagas store their errors, so they keep
-// using writeErrorTable.
+// using errorTable, which writeErrors writes.
 func (e *emitter) writeMethodErrorTable() {
 	if !e.transparent || len(e.m.Interfaces) == 0 {
 		return
@@ -65,8 +65,8 @@ func (e *emitter) writeMethodErrorTable() {
 }
 
 // writeErrorStructMethods writes the method GrainErrorTable for each error struct, which lets the error keep its type when a
-// grain of another package returns it. The setting of that package decides whether the method is used, so it is written
-// regardless of the setting here.
+// grain of another package returns it. The method is used if that other package has location transparency, so it is written even
+// if this package does not.
 func (e *emitter) writeErrorStructMethods() {
 	written := map[*check.Type]bool{}
 	for _, d := range e.m.Errors {
@@ -98,7 +98,7 @@ type operand struct {
 // writeSizeFields writes the fields of a wire.Method or a wire.StreamMethod that bound the sizes of m's arguments and results.
 // argsType is the Go type of the arguments, and resultField is "Result" or "Element".
 func (e *emitter) writeSizeFields(m *check.Method, argsType, resultField string) {
-	if !e.transparent || m.Durable { // A durable call is always encoded, and has a lower limit.
+	if !e.transparent || m.Durable { // A durable call is always encoded, and has a lower size limit than other calls.
 		return
 	}
 

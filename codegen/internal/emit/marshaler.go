@@ -2,8 +2,8 @@ package emit
 
 import "github.com/martinelli-go/martinelli/codegen/internal/check"
 
-// This file prints the wire.Marshaler of each type that encodes itself. Encoders treat its text like a string, and its binary
-// form like a byte slice.
+// This file prints the wire.Marshaler of each type that is encoded by its own MarshalText or MarshalBinary method. Encoders treat
+// its text like a string, and its binary form like a byte slice.
 
 // marshaler returns the name of the variable that holds the wire.Marshaler of t, and records that it is needed.
 func (e *emitter) marshaler(t *check.Type) string {

@@ -8,7 +8,7 @@ import (
 )
 
 // writeSagas writes a call of txn.SagaKinds for each saga, as arguments of the slices.Concat in Shared. Each saga gets the codecs
-// of all signals of the package, and the package's table of errors.
+// of all signals (txn.Signal) of the package, and the package's table of errors.
 func (e *emitter) writeSagas() {
 	table := "nil"
 	if len(e.m.Errors) > 0 {
@@ -24,8 +24,8 @@ func (e *emitter) writeSagas() {
 	}
 }
 
-// sharedWithDependencies returns the call of Shared in Grains, with the values for txn.Dependency if there are any. Shared
-// compiles the sagas again on each call, so each result of Grains has its own values. names are from depNames.
+// sharedWithDependencies returns the call of Shared in Grains, with the values for txn.Dependency if there are any. Shared builds
+// the kinds of the sagas again on each call, so each result of Grains has its own values. names are from depNames.
 func (e *emitter) sharedWithDependencies(names []string) string {
 	var values []string
 	for n, d := range e.m.Deps {

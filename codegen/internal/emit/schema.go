@@ -160,7 +160,8 @@ func listField(name, typ string, literals []string) string {
 }
 
 // storedCodec returns an expression for the codec of a stored type, which reads its earlier versions too. If the oldest
-// migrations were dropped, wire.Since specifies at which version the chain begins. Equal chains share one variable.
+// migrations were removed with //grain:dropped, wire.Since specifies at which version the chain begins. Equal chains share one
+// variable.
 func (e *emitter) storedCodec(t *check.Type, h check.History) string {
 	if len(h.Steps) == 0 && h.Oldest <= 1 {
 		return e.codec(t)

@@ -38,7 +38,7 @@ var scalars = map[string]struct {
 	"message": {read: "Bytes"},
 }
 
-// codecs returns the Go file, or nil if all messages are only described.
+// codecs returns the Go file, or nil if no message has a Go type, so that the package has only a .proto file.
 func (s *schema) codecs() []byte {
 	for _, m := range s.messages {
 		if m.typ != nil {
@@ -205,7 +205,7 @@ func (s *schema) writeFieldEncoder(f *field) {
 		address = x
 	}
 
-	// Nested bytes follow their tag and one spare byte, into which wire.Sealed puts their length.
+	// Nested bytes follow their tag and one placeholder byte, into which wire.Sealed puts their length.
 	nested := "b = append(b, %s, 0)\nb = wire.Sealed(%s, len(b))"
 	if headerSize := protowire.SizeTag(protowire.Number(f.number)) + 1; f.has("omitempty") {
 		nested = fmt.Sprintf("b = append(b, %%s, 0)\nb = wire.SealedUnlessEmpty(%%s, len(b)-%d, %[1]d)", headerSize)

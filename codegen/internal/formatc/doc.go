@@ -1,5 +1,6 @@
-// Formatc writes the codecs and the descriptions of what the engine stores and sends. It reads field tags and directives,
-// and writes format_gen.go and format_gen.proto into each package that has any. Run it from the root of the module:
+// Formatc writes the codecs and the .proto descriptions of the messages that Martinelli itself stores and sends. It reads field
+// tags and directives, and writes format_gen.go and format_gen.proto into each package that has any. Run it from the root of the
+// module:
 //
 //	go run ./codegen/internal/formatc [-check] [directory ...]
 //

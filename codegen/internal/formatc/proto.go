@@ -11,8 +11,8 @@ import (
 )
 
 // This file prints format_gen.proto, which describes a package's messages with their Go comments. run calls description once for
-// each package. The codecs do not depend on it. It documents the formats, and golden_test.go uses it to decode the golden bytes
-// with the protobuf library.
+// each package. The codecs do not depend on it. It documents the formats, and golden_test.go uses it to decode the recorded
+// sample encodings with the protobuf library.
 
 // description returns the .proto file, or nil. It is proto2, where a zero may be written and a string may hold any bytes.
 func (s *schema) description() []byte {

@@ -46,7 +46,7 @@ type message struct {
 	options
 	name, doc string
 	pos       token.Pos
-	typ       types.Type // nil if it is only described
+	typ       types.Type // nil if the message appears only in the .proto file
 	words     []string   // the words of its tags and directives
 	fields    []*field   // in the order in which they are written
 }

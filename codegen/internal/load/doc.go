@@ -15,6 +15,9 @@
 //   - stub: the stand-in for the generated file (stub.go). It exists only in memory, and its functions only panic.
 //   - first pass: the first type-check. It skips function bodies, and its errors are ignored.
 //   - lattice: a CRDT type. A struct with //crdt:lattice gets generated methods that make it one.
+//   - kind: something that a cluster knows by name, such as a grain interface, a variable or a view.
+//   - lock file: a package's grain_gen.lock, which records how its types are encoded, so that incompatible changes are refused.
+//   - schema table: the generated description, as data, of all that a package stores and sends.
 //   - observer: an interface that embeds grains.Observer. Its methods are one-way callbacks.
 //   - index: a dataflow source with one row for each grain, built from the states and fields that are marked with
 //     //grain:indexed.

@@ -45,12 +45,12 @@ type Problem struct {
 	Text string
 	// Warning is set if code can be generated despite the problem.
 	Warning bool
-	// Lenient marks a warning about code that release 0.5 accepted with -strict. It fails -strict only in a package with location
-	// transparency.
+	// Lenient marks a warning about code that release 0.5 accepted with -strict. With grainc's flag -strict, it is an error only
+	// in a package with location transparency (see lock.TransparentLine).
 	Lenient bool
 	// Breaks is what the change would break, if the problem is that a lock file refuses a change.
 	Breaks Breaks
-	// Accept is the name by which the user can accept the change, if there is one.
+	// Accept is the name by which the user can accept the change with grainc's flag -accept, if there is one.
 	Accept string
 }
 

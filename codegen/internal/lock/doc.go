@@ -36,6 +36,8 @@
 //   - title: the first line of a section, such as "interface User".
 //   - shape: text that describes how a value, or the arguments and the result of a method, are encoded.
 //   - kind: the name under which a cluster knows and stores the grains of an interface.
+//   - fingerprint: a hash of an interface's key and methods, and of how their arguments and results are encoded.
+//   - locked: recorded in the lock file, as opposed to declared in the source.
 //   - directives, traits: the properties of a method that comments such as //grain:readonly declare.
 //   - stored call: a call of a durable or a reminder method. It waits in storage, so later builds must be able to read it.
 //   - taken: Take was called for the entry since Parse, so the source still declares it.

@@ -16,6 +16,9 @@
 //   - to bind: to attach the references in a decoded or copied value to an engine, through which they make calls.
 //   - engine: the component that carries calls to grains. Here it is a small fake in place of a silo.
 //   - stream: the iterator that a method returns.
+//   - kind: a wire.Kind, the run-time description of a grain type. As a string, it is the name of that type.
+//   - location transparency: a setting of a package, with which local calls behave like remote calls.
+//   - schema table: the generated description of a package's types (wire.Schema).
 //   - sentinel: an error variable of the package, which errors.Is must still recognise after a call.
 //   - [Detour]: an external program in another language, such as generated TypeScript, through which a value's JSON makes a round
 //     trip.

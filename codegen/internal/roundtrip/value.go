@@ -33,7 +33,7 @@ func idOf(ref reflect.Value) wire.ID { return ref.Interface().(wire.Referrer).Gr
 func isRef(t reflect.Type) bool { return t.Kind() == reflect.Interface && t.Implements(refType) }
 
 // needsClone reports whether a plain copy of a value differs from a decoded one: it shares memory, or holds a time or an error.
-// The random packages are new, so they have location transparency.
+// Times and errors count because the random test packages have location transparency, as all new packages do.
 func needsClone(t reflect.Type) bool {
 	return containsType(t, nil, func(t reflect.Type) bool {
 		return t.Kind() == reflect.Slice || t.Kind() == reflect.Map || t.Kind() == reflect.Pointer || t == timeType || t == errorType
@@ -246,7 +246,8 @@ type transfer struct {
 	text string
 	// encoded is set if the value was encoded, so its times must be in UTC, and the fields of its errors are compared.
 	encoded bool
-	// isArgument is set if the value was an argument. Its references are then the receiver's, so only their IDs must be equal.
+	// isArgument is set if the value was an argument. Its references are then bound to the receiver, so only their IDs must be
+	// equal.
 	isArgument bool
 }
 
@@ -343,8 +344,8 @@ func (t *tester) diff(want, got reflect.Value, inError bool) string {
 }
 
 // diffErrors compares an error with the error that has arrived, and returns the difference or "". returned is set if a method
-// returned the error. An error inside a value is decoded with a smaller table, and keeps only its text if its struct holds errors
-// itself.
+// returned the error. An error inside a value is decoded with an error table that lacks the error structs that hold errors, so
+// such a struct keeps only its text.
 func (t *tester) diffErrors(want, got error, returned bool) string {
 	if want == nil || got == nil {
 		if (want == nil) != (got == nil) {

@@ -21,8 +21,8 @@ func KindOf(kinds map[string]wire.Kind, node string) (*wire.NodeKind, error) {
 	return nil, fmt.Errorf("view %s: %w: add what its package's Grains() or Shared() returns to this node's Config.Grains", node, wire.ErrNoSuchKind)
 }
 
-// GraphOf returns the graph of a node and of all nodes that it is computed from. It returns nil if kinds lacks any of those
-// nodes.
+// GraphOf returns the graph of a node (a source or an operator) and of all nodes that it is computed from. It returns nil if
+// kinds lacks any of those nodes.
 func GraphOf(kinds map[string]wire.Kind, node string) *flow.Graph {
 	var nodes []flow.Bound
 	seen := map[string]bool{}
@@ -68,7 +68,7 @@ func BuildOf(kinds map[string]wire.Kind, node string) wire.Build {
 	return wire.Build{Fingerprint: info.Fingerprint, Code: info.Code}
 }
 
-// OpaqueKind returns the kind for a view of another build, whose elements are kept in encoded form.
+// OpaqueKind returns the kind for a view that another build of the application defines. Its elements are kept in encoded form.
 func OpaqueKind(node string) *wire.NodeKind {
 	return wire.BindNode(flow.Input[string](node), Opaque, 0)
 }

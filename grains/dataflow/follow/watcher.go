@@ -16,7 +16,7 @@ import (
 // and removed (died), each as a slice of the view's element type in an any. Reset reports that an operator has restarted, so Died
 // may have elements that nobody has removed. A frontier records which updates of its sources a copy contains.
 
-// Tapped is a copy from which another copy can be made, with exact frontiers.
+// Tapped is a copy of a view from which a second copy can be kept up to date, with the exact frontier of each state.
 type Tapped interface {
 	// Tap returns the whole copy, as a slice of the element type, and a watcher of the changes after that.
 	Tap() (all any, w *Watcher)

@@ -32,8 +32,8 @@ const (
 	rememberedRuns = 16
 )
 
-// takeovers tracks which fencing tokens are recent. A token is the number of the membership version that moved the slot. The
-// scheduler's lock guards it.
+// takeovers tracks which slots have moved to this silo recently, by their fencing tokens. A token is the number of the membership
+// version that moved the slot. The scheduler's lock guards it.
 type takeovers struct {
 	settled uint64 // tokens up to and including this value are older than takeoverTime
 	recent  []takeover

@@ -23,7 +23,7 @@ func NewCopies(stopped <-chan struct{}) *Copies {
 	return &Copies{stopped: stopped, all: map[string]*outputCopy{}}
 }
 
-// adoptCopies makes f the feeder of all copies.
+// adoptCopies makes f the Follower that keeps all copies up to date, and opens a link for each existing copy.
 func (f *Follower) adoptCopies() {
 	f.copies.mu.Lock()
 	defer f.copies.mu.Unlock()

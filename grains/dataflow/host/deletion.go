@@ -54,7 +54,7 @@ func (s *operatorInstance) dropKey(key string) (batch []byte) {
 }
 
 // RecordsOf returns the records that the processes of a variable's key delete when they retire: the IDs of variables, and the IDs
-// of the owners of stored states.
+// under which the durable states of actions are stored (see turn.owner).
 func (h *Host) RecordsOf(id wire.ID) (variables, owners []wire.ID) {
 	for _, p := range h.scheduler.processesOf[id.Kind()] {
 		variables = append(variables, p.records(id.Key())...)
@@ -79,8 +79,8 @@ func (h *Host) Unretired(family string) (records []wire.ID) {
 	return records
 }
 
-// records returns the variables in which the process keeps records for a key: first the progress of a move, if the process is a
-// move, and then the record of its outputs.
+// records returns the variables in which the process keeps records for a key: first the progress of a dataflow.MoveEach, if the
+// process is one, and then the record of its outputs.
 func (p *process) records(key string) (ids []wire.ID) {
 	for _, name := range []string{p.kind.Progress, p.name} {
 		if name != "" {

@@ -10,11 +10,16 @@
 //
 //   - A node of the graph is a source or an operator. Elsewhere a node is a silo or a client.
 //   - An operator instance, or instance, is one node of the graph as it runs on one silo. The exported names of [Survey] call it
-//     a station. Each start of an instance has a unique number, its incarnation.
+//     a station. Each start of an instance has a unique number, its incarnation. The incarnation of a silo (view.Run) is that
+//     silo from one start until it stops or is removed.
+//   - A family is split if variable.Split spreads its keys over several instances, called parts.
 //   - A site identifies an instance: its node and, for a split node, the part.
 //   - A build (wire.Build) here identifies the code of one node and of all nodes upstream. A target is a site of one build.
-//   - An ingress is the instance of a source. It turns the changes of variables, or of indexed states, into batches.
-//   - A novelty is the part of a delta that was new to this silo's replica.
+//   - An index (//grain:indexed) is a source with one element, a row, for each grain that has stored a certain state.
+//   - An ingress is the instance of a source. It turns the changes of variables, or of an index's states, into batches.
+//   - A novelty is the part of a delta that was new to this silo's replica. To join a delta is to merge it into a state.
+//   - To follow a variable or an output is to keep an up-to-date copy of it. A share (view.Share) is the subset of a family's
+//     variables that a silo follows for one purpose.
 //   - A batch is a list of encoded elements with weights, which are positive for added elements and negative for removed ones.
 //   - A frontier records which updates of each source an output contains.
 //   - A link is the subscriber's end of one subscription to an instance. It feeds a sink: an input (port) of another instance, or
@@ -26,13 +31,15 @@
 //   - An output is partial if its source started while some variables were unreachable. Otherwise it is complete ("whole" in
 //     exported names).
 //   - A job is one key of a process. A run is one call of the process's function for a job, and a turn is the wire.Engine that
-//     the run uses.
+//     the run uses. An action is the application's function that an invariant or a trigger calls.
+//   - A job catches up when it makes sure that it reads everything that it has read or written on other silos (catchup.go). A
+//     refresh does the same for the copy of a view (refresh.go).
 //   - The record of a job lists the elements that the job has assigned to sets (package record). An invariant or a trigger has a
 //     second kind of record, a durable state that tracks what its action has done (turn_fenced.go).
-//   - A view.Standing lists the slots that this silo may currently serve. A grant is a slot with its fencing token. A slot is
-//     sealed before it moves, which means that no new run starts in it.
-//   - Package view and Config.Views are about the cluster membership, not about dataflow views. Views.Lull suspends periodic work
-//     during an idle period.
+//   - A view.Standing lists the slots that this silo may currently serve. A grant is a slot with its fencing token, the number of
+//     the membership version that moved the slot. A slot is sealed before it moves, which means that no new run starts in it.
+//   - Package view and Config.Views are about the cluster membership, not about dataflow views. In tests, Views.Lull suspends
+//     periodic work during an idle period.
 //
 // # Instances
 //

@@ -153,7 +153,7 @@ func (s fallbackSink) change(c *change) error {
 func (s fallbackSink) wanted() bool { return false }
 
 func (s fallbackSink) failed(err error) {
-	if !s.local || err != nil { // only the placed instance can show that the build is available again
+	if !s.local || err != nil { // only a success of the placed link may clear the copy's wire.BuildError
 		s.copy.failed(err)
 	}
 }

@@ -238,8 +238,8 @@ func (f *Follower) await(ctx context.Context, c *outputCopy) (wire.Followed, err
 	}
 }
 
-// dropDenied discards the copy of an output that this silo or client is not allowed to follow, and returns the reason. The next
-// Follow asks again, and may be allowed.
+// dropDenied discards the copy of an output that this silo or client has no permission to follow, and returns the reason. The
+// next Follow asks again, and may be allowed.
 func (f *Follower) dropDenied(c *outputCopy) error {
 	c.closeLink()
 	f.copies.mu.Lock()

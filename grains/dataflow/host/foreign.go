@@ -12,9 +12,10 @@ import (
 )
 
 // This file serves foreign readers: readers whose build differs from this silo's build, and that cannot contact a silo with their
-// own build. A reader with a session, such as a device, is connected to only one silo. A reader of an older release asks only the
-// owner of the slot. The silo that they ask therefore follows the instance on their behalf, and forwards its elements as bytes:
-// through a private copy for a session (followForeign), and through a relay for an older reader (answerOlderRelease).
+// own build. A reader with a session, such as a device, is connected to only one silo. A reader of an older release, one whose
+// requests carry no role (placement.go), asks only the owner of the instance's slot. The silo that they ask therefore follows the
+// instance on their behalf, and forwards its elements as bytes: through a copy that no other reader shares for a session
+// (followForeign), and through a relay for an older reader (answerOlderRelease).
 
 // followForeign is Follow for a reader of another build. The copy is private to the caller, and ends with ctx.
 func (f *Follower) followForeign(ctx context.Context, t target) (wire.Followed, error) {

@@ -23,10 +23,10 @@ type frontier struct {
 	// Ingress is the incarnation of the source's instance, and Number counts the updates that it has ingested.
 	Ingress, Number uint64
 	// Hash is the hash of the source's state. It is valid if Exact is set, which means that all paths from the source have made
-	// the same progress. Older builds send no hash.
+	// the same progress. Builds that predate this field send no hash.
 	Hash  uint64
 	Exact bool
-	// Partial is set if the source may lack variables that are unreachable. Older builds do not set it.
+	// Partial is set if the source may lack variables that are unreachable. Builds that predate this field do not set it.
 	Partial bool
 }
 
@@ -34,8 +34,9 @@ type frontier struct {
 // under this key.
 const positionKey = ""
 
-// position returns the position of an output in a monotonic history, which Ingress identifies. With one input, this is the
-// history of the source. The frontiers of several inputs have no common order, so their operator starts its own history.
+// position returns the position of an output in its history: a sequence of outputs, identified by Ingress, in which each contains
+// all updates of the earlier ones. With one input, this is the history of the source. The frontiers of several inputs have no
+// common order, so their operator starts its own history.
 func (f frontiers) position() wire.Frontier {
 	if len(f) == 1 {
 		for _, at := range f {
@@ -47,7 +48,7 @@ func (f frontiers) position() wire.Frontier {
 		return wire.Frontier{Ingress: at.Ingress, Number: at.Number}
 	}
 
-	return f.combined() // the frontiers come from an older build
+	return f.combined() // the frontiers come from a build that does not send positionKey
 }
 
 // covers reports whether a equals b, or comes after b in the same history.

@@ -77,7 +77,7 @@ func (h *Host) shouldReport(name string, b brokenNode) bool {
 	return h.placedHere(name) != 0
 }
 
-// recordBroken records a failure until the node works again. The caller holds instancesMu.
+// recordBroken records a failure in h.broken, where it stays until the instance works again. The caller holds instancesMu.
 func (h *Host) recordBroken(name string, cause error, delay time.Duration) {
 	b, known := h.broken[name]
 	if !known {

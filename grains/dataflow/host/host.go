@@ -30,7 +30,8 @@ type Variables interface {
 	Watch(match func(wire.ID) bool, f func(id wire.ID, novelty []byte)) (cancel func())
 	// Follow keeps all variables of the kind on this silo from now on.
 	Follow(kind string) error
-	// FollowShare keeps a part of a family on this silo. It replaces any earlier share with the same name.
+	// FollowShare keeps a share, a subset of a family's variables, on this silo. It replaces any earlier share with the same
+	// name.
 	FollowShare(name string, s view.Share) error
 	// ReadCopy calls use with this silo's copy of a variable.
 	ReadCopy(id wire.ID, use func(wire.Object)) error
@@ -55,8 +56,8 @@ type Config struct {
 	// Incarnation is the silo's incarnation. It is higher than all its earlier incarnations.
 	Incarnation uint64
 	Views       *view.Holder
-	// Standing returns the slots that this silo may serve, and Now reads the clock on which leases are measured. Processes run
-	// only as far as these allow. Neither may be nil.
+	// Standing returns the slots that this silo may serve, and Now reads the clock on which leases are measured. A process runs
+	// only for these slots, and only while the lease lasts. Neither may be nil.
 	Standing  func() *view.Standing
 	Now       func() time.Duration
 	Kinds     map[string]wire.Kind
@@ -492,7 +493,7 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 		defer cancel()
 
 		if t := (target{m.Node, m.Build}); !h.serves(t, h.peers.isSilo(from.addr)) {
-			// A request without a role is from an older release, which cannot look for another silo (foreign.go). Any other
+			// A request without a role is from a release whose readers ask only the owner of the slot (foreign.go). Any other
 			// reader asks the next silo when it sees Lacks (placement.go).
 			if at := siteOf(t.name); m.Role == 0 && !at.local && at.name() == t.name {
 				return h.answerOlderRelease(ctx, from, t, m)

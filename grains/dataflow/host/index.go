@@ -35,7 +35,7 @@ type LaggingIndexes interface {
 	CatchUp(ctx context.Context, x *wire.Index) error
 }
 
-// indexOrigin is the origin of an index.
+// indexOrigin implements origin (ingress.go) for an index: it supplies the stored states and their changes.
 type indexOrigin struct {
 	Indexes
 	*indexFeed
@@ -54,8 +54,8 @@ func (s indexOrigin) expectedKeys(ctx context.Context) (keys map[string]struct{}
 func (indexOrigin) fetchMissing(context.Context) bool  { return true }
 func (indexOrigin) awaitComplete(context.Context) bool { return true }
 
-// all joins every stored state, and removes the rows of states that no longer exist. A disk scan takes a long time, so this
-// method also drains q before it overflows, because each overflow would start another scan. A state from q is newer than the
+// all calls join with every stored state, and removes the rows of states that no longer exist. A disk scan takes a long time, so
+// this method also drains q before it overflows, because each overflow would start another scan. A state from q is newer than the
 // scanned state, and takes precedence.
 func (s indexOrigin) all(ctx context.Context, q *changeQueue, join func(string, []byte)) error {
 	unseen := maps.Clone(s.rows)

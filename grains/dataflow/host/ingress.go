@@ -133,8 +133,8 @@ type origin interface {
 	fetchMissing(ctx context.Context) bool
 	// awaitComplete waits until this silo has data for every existing key. It returns false if ctx has ended.
 	awaitComplete(ctx context.Context) bool
-	// catchUp is like fetchMissing, but for a refresh. It fails if the result may lack data that another silo has already
-	// exposed.
+	// catchUp is like fetchMissing, but for a refresh (refresh.go). It fails if the result may lack data that another silo has
+	// already shown to readers.
 	catchUp(ctx context.Context) error
 	// all calls join with the state of every key on this silo.
 	all(ctx context.Context, q *changeQueue, join func(key string, state []byte)) error

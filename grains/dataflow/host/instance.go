@@ -40,7 +40,7 @@ type operatorInstance struct {
 	// busySince is when a tick began to wait for mu; nil if none waits.
 	busySince      atomic.Pointer[time.Time]
 	unreadable     unreadableKeys
-	partialFailing wire.Failing // failing while the source is partial
+	partialFailing wire.Failing // records since when the source has been partial, for health warnings
 
 	refresher refresher
 	origin    origin             // set for a source
@@ -153,7 +153,7 @@ func (s *operatorInstance) frontier() frontiers {
 	return merged
 }
 
-// advance sets the frontier of a port.
+// advance sets the frontier of a port. It counts a regression if the new position may lack something that the old one had.
 func (s *operatorInstance) advance(p *port, next frontiers) {
 	if !covers(next.position(), p.frontier.position()) {
 		s.regressions++

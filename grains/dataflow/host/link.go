@@ -25,7 +25,7 @@ import (
 // sink is the consumer that a link feeds: an input of an operator, or a copy for readers. The link holds its lock while it calls
 // replace, change and setUpstreamFailure.
 type sink interface {
-	// replace replaces the sink's content with a snapshot. The bool is true if the instance has restarted, so elements may be
+	// replace replaces the sink's content with a snapshot. began is true if the instance has restarted, so elements may be
 	// missing although they were never removed.
 	replace(batches [][]byte, f frontiers, began bool) error
 	// change applies a change. After an error the link fetches a snapshot.
@@ -58,7 +58,7 @@ type link struct {
 
 	reachability reachability
 	counts       linkCounts
-	failing      wire.Failing // failing while the attempts to subscribe fail
+	failing      wire.Failing // records since when the attempts to subscribe have failed, for health warnings
 
 	gap atomic.Bool // a snapshot is needed
 
@@ -77,7 +77,7 @@ func (l *link) wake() {
 }
 
 // resubscribeIfMoved makes the link subscribe again if its instance is now elsewhere. It is called at each membership change, and
-// after a failed probe.
+// after a failed reachability check (link.probe).
 func (l *link) resubscribeIfMoved() {
 	owner, err := l.upstream()
 	l.upstreamMu.Lock()

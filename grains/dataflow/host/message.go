@@ -62,8 +62,8 @@ type message struct {
 	Lacks bool `pb:"21"`
 }
 
-// A decoded frontier may have fewSources sources, plus one per sourceBytes bytes of its message. A real source takes more bytes
-// than that.
+// A decoded frontier may have fewSources sources, plus one per sourceBytes bytes of its message. The encoding of a real source
+// takes more than sourceBytes bytes, so the limit affects only forged messages.
 const fewSources, sourceBytes = 4096, 24
 
 // decodeMessage reads a message, whose batch aliases b.

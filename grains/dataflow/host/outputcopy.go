@@ -20,7 +20,7 @@ var ErrStopped = errors.New("the node has stopped, and follows no views")
 // outputCopy is the copy of an operator's output on this silo or client. It is a wire.Followed, and the sink of its link.
 type outputCopy struct {
 	node      string
-	code      uint64        // see wire.Build
+	code      uint64        // the Code hash of the view's wire.Build
 	ready     chan struct{} // closed at the first snapshot
 	stopped   <-chan struct{}
 	denied    chan struct{} // closed if this silo or client is not allowed to follow the operator

@@ -42,7 +42,7 @@ const (
 // doubtfulEntries is a job's in-memory state about the doubtful entries of its record.
 type doubtfulEntries struct {
 	// since maps a record.Output to the time at which the element became doubtful. The zero time means that the job has seen the
-	// write, and has removed the element.
+	// element in the set, and has removed it (see TookBack).
 	since       map[string]time.Time
 	lastChecked time.Time // when Ripe last returned elements; zero once Forget has followed
 }
@@ -96,7 +96,7 @@ func (t *turn) TookBack(variable wire.ID, elems []string) {
 // exceeds threshold.
 func (t *turn) Ripe(variable wire.ID, threshold int) (elems []string) {
 	d := &t.job.doubtful
-	// d.asked stays set if no Forget has followed, as when a replica did not answer.
+	// d.lastChecked stays set if no Forget has followed, as when a replica did not answer.
 	if len(d.since) <= threshold || time.Since(d.lastChecked) < recheckInterval {
 		return nil
 	}

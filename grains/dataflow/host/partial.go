@@ -102,8 +102,8 @@ func (h *Host) reachable(kind string, unanswered int) bool {
 		}
 	}
 
-	// A negative number of copies means all silos, of which at least one is up. MostReplicas returns the maximum number of
-	// replicas of one variable that can be on the silos that are down.
+	// copies is the number of replicas of each variable. A negative number means all silos, of which at least one is up.
+	// MostReplicas returns the maximum number of replicas of one variable that can be on the silos that are down.
 	return copies < 0 || v.MostReplicas(copies, down)+unanswered < copies
 }
 

@@ -32,8 +32,8 @@ type target struct {
 	build wire.Build
 }
 
-// role is the reason why a request is sent to this silo. Readers of older releases send none: they know only the owner of the
-// slot.
+// role is the reason why a request is sent to this silo. Readers of releases that predate stand-ins send none: they ask only the
+// owner of the slot.
 type role uint64
 
 const (
@@ -200,7 +200,7 @@ func (f *Follower) target(name string) target {
 	return target{name, b}
 }
 
-// noCode is the placeholder for the Code of a source that older generated code has bound.
+// noCode is the placeholder for the Code hash (see wire.Build) of a source whose generated code has none.
 const noCode = 1
 
 // serves reports whether this silo's build has a target. fromSilo is true if the request comes from a silo. Silos may request the

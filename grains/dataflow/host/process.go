@@ -13,9 +13,9 @@ import (
 )
 
 // This file contains the scheduler's data (a process, and a job for each of its keys on this silo), the execution of one run, and
-// rounds. A change of a variable queues a job immediately. A change of a view only marks the job as dirty, and a round later
-// queues all dirty jobs of the process. scheduler.go contains the queue and the workers. All methods of scheduler in this file,
-// except run, are called with the scheduler's lock held.
+// rounds. A change of a variable queues a job immediately. A change of a view only marks the job as dirty, and all dirty jobs of
+// the process are later queued together, which is called a round. scheduler.go contains the queue and the workers. All methods of
+// scheduler in this file, except run, are called with the scheduler's lock held.
 
 // process is one process on this silo. The scheduler's lock guards it.
 type process struct {
@@ -49,19 +49,19 @@ type job struct {
 	checkOnly       bool // queued to compare its record with outputs, and to run if they differ
 	rerun           bool // a dependency changed during the run
 	recordChanged   bool // the job's record changed during the run
-	replaced        bool // another worker has replaced the worker that runs the job
+	replaced        bool // a new worker has taken the place of the one that runs this job; see replaceWorker
 	removed         bool // the silo no longer owns the job
 	cancel          context.CancelFunc
 	onRunEnd        func() // called once when the current run ends; nil unless something waits for that
 	retry           *time.Timer
 	failures        int
 	failure         wire.Failing
-	lacksReplica    atomic.Bool // see turn.Align
+	lacksReplica    atomic.Bool // a replica of a trigger's variable may be down; see turn.Align
 
 	// Only the goroutine that runs the job uses these three fields, and it does so without the lock.
 	outputs  map[string]struct{} // the entries of the job's record, as the last run left them
 	doubtful doubtfulEntries     // the state of the doubtful entries of that record
-	unsaved  []byte              // see wire.Fenced.Finish
+	unsaved  []byte              // an action's record that turn.Finish has not managed to save yet
 
 	deps    dependencies // what the last successful run read, and everything that was read since
 	runDeps dependencies // what the current run has read so far
@@ -73,7 +73,7 @@ type job struct {
 // dependencies lists the data that a run depends on.
 type dependencies struct {
 	variables map[wire.ID]struct{}
-	concerns  map[wire.ID]wire.Concern // variables of which only some changes matter
+	concerns  map[wire.ID]wire.Concern // variables of which only the changes that a filter (wire.Concern) accepts matter
 	families  map[string]struct{}      // families whose keys were listed
 	views     map[string]struct{}
 	outputs   map[wire.ID]struct{} // variables that appear in the job's record; only their deletion matters

@@ -51,8 +51,8 @@ type snapshot struct {
 }
 
 const (
-	// maxParts bounds the messages of one change. A larger change is not sent: it is cheaper to let each subscriber fetch at
-	// its own speed than to push it to all at once.
+	// maxParts is the maximum number of messages into which one change is split. A larger change is not sent: it is cheaper to
+	// let each subscriber fetch at its own speed than to push it to all at once.
 	maxParts = 32
 	// maxSnapshots is how many snapshots are kept at a time. A subscriber that is still fetching an older one starts over.
 	maxSnapshots = 4

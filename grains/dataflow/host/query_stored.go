@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// StoredPages answers the queries of some nodes without their instances.
+// StoredPages answers the queries of the nodes whose pages silos keep on disk (flow.StoreBy), without an operator instance.
 type StoredPages interface {
 	Has(node string) bool
 	// Answer puts entries into q, up to about the given number of bytes. The reader retries after any error except ErrStart and a

@@ -22,7 +22,7 @@ import (
 // A refresh is a barrier through the graph. The copy sends a request to its instance, each operator sends requests to its inputs,
 // and each ingress fetches the data of the other silos. Each instance answers with its position once it has reached the positions
 // that its inputs returned. The copy then includes everything that the silos had when the refresh began, and therefore everything
-// that any copy had exposed by then.
+// that any copy had shown to readers by then.
 
 // errRestarted ends a refresh during which an instance upstream has moved or restarted. The next attempt follows the new
 // instance.
@@ -258,8 +258,8 @@ func awaitProgress(ctx context.Context, t timing, progress func() (reached, rest
 }
 
 // refresh makes the link's instance catch up with its sources, and returns the position that the instance has reached. It gives
-// up when the link moves, or when abandoned reports true. A silo of an earlier release cannot refresh, so the result is then the
-// zero position.
+// up when the link moves, or when abandoned reports true. A silo whose format is older than view.CausalFormat cannot refresh, so
+// the result is then the zero position.
 func (l *link) refresh(ctx context.Context, abandoned func() bool) (wire.Frontier, error) {
 	at := l.location()
 	if at.ID == "" {
@@ -406,8 +406,8 @@ func (s *operatorInstance) refreshInputs(ctx context.Context) error {
 }
 
 // catchUp fetches the data of the other silos. So that a broken connection does not stop processes, it ignores silos that do not
-// answer in two cases: if the other silos are certainly a majority of each variable's replicas, or if this ingress has run for
-// takeoverTime. By then, replication has delivered everything that an earlier ingress had exposed.
+// answer in two cases: if the silos that have answered are certainly a majority of each variable's replicas, or if this ingress
+// has run for takeoverTime. By then, replication has delivered everything that an earlier ingress had shown to readers.
 func (r variableOrigin) catchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.host.timing.request)
 	defer cancel()

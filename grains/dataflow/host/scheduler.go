@@ -452,8 +452,9 @@ func (s *scheduler) failed(j *job, err error) {
 	})
 }
 
-// noveltyState returns a state that holds only the novelty, which the wire.Concern of each job inspects. It returns nil if no job
-// has a concern for the variable, or if anything may have changed.
+// noveltyState returns a state that holds only the novelty, for the jobs that have a concern: a function (wire.Concern) that
+// tests whether a change matters to the job. It returns nil if no job has a concern for the variable, or if anything may have
+// changed.
 func (s *scheduler) noveltyState(id wire.ID, novelty []byte) wire.Object {
 	s.mu.Lock()
 	hasConcerns := len(s.byConcern[id]) > 0

@@ -15,10 +15,10 @@ const sealTime = 2 * time.Second
 // actionTime replaces sealTime for triggers and invariants, because repeating their actions would duplicate side effects.
 const actionTime = 30 * time.Second
 
-// Seal gives up the keys of processes in the given rows of the slot table, before the silo hands those slots over to other silos.
-// No new run starts in them. Runs in progress may finish, but are cancelled after 2 seconds, or after 30 seconds for actions.
-// Runs that are waiting to catch up are cancelled immediately. Operators are not sealed, because two instances of one operator
-// are harmless.
+// Seal gives up the keys of processes in the given slots, before the silo hands them over to other silos. A row (view.Row) is the
+// membership's entry for one slot. No new run starts in them. Runs in progress may finish, but are cancelled after 2 seconds, or
+// after 30 seconds for actions. Runs that are waiting to catch up with other silos (catchup.go) are cancelled immediately.
+// Operators are not sealed, because two instances of one operator are harmless.
 //
 // Seal returns immediately. It calls drained with the rows that have no run left, starting with the rows that had no run to begin
 // with. These calls are made one at a time, on another goroutine. Each row is reported once, unless the host stops in the
@@ -29,8 +29,8 @@ func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) {
 	h.SealWithin(rows, h.config.CutOff, drained)
 }
 
-// SealWithin is like Seal, for rows whose actions have already used some of their time. It cancels the actions when cutOff is
-// closed.
+// SealWithin is like Seal, for rows whose actions have already used some of their grace period (actionTime). It cancels the
+// actions when cutOff is closed.
 func (h *Host) SealWithin(rows []view.Row, cutOff <-chan struct{}, drained func([]view.Row)) {
 	hasJobs := h.Progress().Keys > 0
 	remaining, ended := h.scheduler.seal(rows, h.config.Standing().Table(), cutOff) // Config.Views may still have an older membership

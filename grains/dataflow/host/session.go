@@ -23,7 +23,7 @@ import (
 // sessionWaitTimeout is how long a read waits for a copy that is behind its session.
 const sessionWaitTimeout = 2 * time.Second
 
-// maxEarlierPositions bounds outputCopy.earlier.
+// maxEarlierPositions bounds outputCopy.earlierPositions.
 const maxEarlierPositions = 8
 
 // continueAt gives the copy the frontiers of another instance, if their hash shows that the two outputs are equal.
@@ -81,8 +81,9 @@ func (f *outputCopy) tryUseIn(s *wire.Session, use func(any)) error {
 			slices.ContainsFunc(f.earlierPositions, coversSeen) || seen.Hash != 0 && seen.Hash == current.Hash
 	}
 
-	// During an upgrade, each build of a view has its own history, and a change of builds is not a reset. Each Code therefore has
-	// its own stamp. The stamp under the plain node name is checked too, for builds that share a history.
+	// During an upgrade, each build of a view has its own history, and a change of builds is not a reset. Each Code (see
+	// wire.Build) therefore has its own stamp. The stamp under the plain node name is checked too, for builds that share a
+	// history.
 	stampName := f.node
 	if f.code != 0 {
 		stampName += "\x00" + strconv.FormatUint(f.code, 36)

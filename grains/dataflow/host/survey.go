@@ -26,8 +26,8 @@ type Site struct {
 // SurveyedStation describes an operator instance that is running, or that has failed and has not restarted.
 type SurveyedStation struct {
 	Site
-	Kind     string // the operator, "source" or "gather"
-	Code     uint64 // equal for the instances of a node that silos can share
+	Kind     string // the operator's type, "source", or "gather" for the instance that merges the parts of a split node
+	Code     uint64 // a hash of the node's code; silos can share instances whose Code is equal
 	Ready    bool   // the instance has an output
 	Counted  bool   // Elements is known
 	Elements int64

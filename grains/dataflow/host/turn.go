@@ -67,14 +67,14 @@ func (t *turn) checkGrant() error {
 // Read implements wire.Engine.
 func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) (err error) {
 	consistency := wire.ConsistencyOf(ctx)
-	// A read with a Tail waits for the variable's next change.
+	// A read with a wire.Tail is a long poll: it waits for the variable's next change.
 	if consistency.Tail != nil {
 		return t.unsupported("waits for variable " + variable.String())
 	}
 
 	t.scheduler.mu.Lock()
 
-	// With a concern, the job runs again only for the changes that this function accepts.
+	// A concern is a filter of changes. With one, the job runs again only for the changes that it accepts.
 	if c := wire.ConcernOf(ctx); c != nil {
 		addDependency(t.scheduler, t.job, variable, c, t.job.deps.concerns, t.job.runDeps.concerns, t.scheduler.byConcern)
 	} else {
@@ -93,7 +93,7 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 		return fmt.Errorf("variable %s, for process %s: %w", variable, t.job.process.name, err)
 	}
 
-	// A process with an action reads the silo's own copy, unless it asks for a level.
+	// A process with an action reads the silo's own copy, unless it asks for a higher consistency level than One.
 	if t.job.process.kind.Acts && consistency.Level == wire.One {
 		return t.scheduler.host.variables.ReadCopy(variable, use)
 	}

@@ -13,10 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file implements wire.Fenced on a turn, for the processes that do more than derive variables: invariants, triggers, binds
-// and moves. It gives a run a durable record for its key, and an engine that can call grains and begin transactions. The record
-// is saved like the state of a grain, under the fencing token of the key's slot. The engine calls turn.checkGrant, so that a silo
-// that has lost the key causes no more side effects.
+// This file implements wire.Fenced on a turn, for the processes that do more than derive variables: those that Invariant,
+// Trigger, Bind and Move of package dataflow declare. It gives a run a durable record for its key, and an engine that can call
+// grains and begin transactions. The record is saved like the state of a grain, under the fencing token of the key's slot. The
+// engine calls turn.checkGrant, so that a silo that has lost the key causes no more side effects.
 //
 // A run calls Load first, because each Save is a compare-and-swap on the version in turn.version. An invariant calls Save before
 // its action. Finish is called after an action has succeeded. If Finish fails, the job keeps the record in job.unsaved, and the
@@ -120,7 +120,8 @@ func (f fenced) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 	return f.turn.Mutate(ctx, variable, op)
 }
 
-// Follow implements wire.Engine. A bind is a process like any other, but an action reads views as a grain does.
+// Follow implements wire.Engine. A long-running process, such as a Bind, waits for a refresh of the copy (refresh.go), as other
+// processes do. An action does not wait: it reads views as a grain does.
 func (f fenced) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if job := f.turn.job; job.process.kind.Stays {
 		return f.turn.scheduler.host.followFresh(ctx, node, job.grant.Token)

@@ -1,12 +1,13 @@
-// Package record, which is internal, defines the format of the hidden family in which silos record what each process has written
-// for each of its keys. After a move or a restart, or on a device, a process writes only the difference to its record. Both silos
-// and devices use this package.
-// It is an engine, and not for applications: see docs/stability.md.
+// Package record, which is internal, defines the format of the hidden family of variables, one that the application does not
+// declare, in which silos record what each process has written for each of its keys. After it has moved to another silo or
+// restarted, or on a device, a process writes only the difference to its record. Both silos and devices use this package. It is
+// an engine, and not for applications: see docs/stability.md.
 //
 // A record is a set of entries. An entry has a mark (written or doubtful), the id of the run of the process that created it, a
-// variable, and an element that was written there. The record is a set, and not one value, so that the records of two silos that
-// ran the process one after the other merge in either order. Entries identify their runs, so that a run removes only the entries
-// that it has seen, and never one that another run is just adding.
+// variable, and an element that was written there. Doubtful means that the variable may or may not hold the element. The record
+// is a set, and not one value, so that the records of two silos that ran the process one after the other merge in either order.
+// Entries identify their runs, so that a run removes only the entries that it has seen, and never one that another run is just
+// adding.
 //
 // A process records an element before it writes it, because record and output are two variables, which may arrive in either order
 // after a failure. The cost is one entry per element. A set's Assign drops an entry when it has removed the element again, and no

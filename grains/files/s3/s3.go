@@ -10,8 +10,9 @@
 // Without it, such a file is sent in one request, which is not retried.
 //
 // Without s3:ListBucket, S3 answers a request for a missing object as if access were denied. An upload holds up to 8 MiB of
-// memory. An erasure cannot see or reach what a soft delete retains. Google Cloud Storage enables soft delete by default, for
-// seven days. Several clusters can share a bucket: the names of a cluster's objects begin with its id.
+// memory. An erasure (the permanent removal of a user's data) cannot see or reach the deleted objects that a bucket with soft
+// delete retains. Google Cloud Storage enables soft delete by default, for seven days. Several clusters can share a bucket: the
+// names of a cluster's objects begin with its id.
 package s3
 
 import (
@@ -51,7 +52,8 @@ type Config struct {
 }
 
 const (
-	// partSize is large enough for the largest file to fit in the 10,000 parts that S3 allows.
+	// partSize is the size of one part of a multipart upload. It is large enough for the largest file to fit in the 10,000 parts
+	// that S3 allows.
 	partSize = 8 << 20
 	// maxAttempts is the maximum number of attempts per request. With more, an outage would be reported late.
 	maxAttempts = 3

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// uploadIdleTime is how long the request for one object or part may make no progress. It is half of what a silo allows the whole
-// upload, which leaves time to retry the request.
+// uploadIdleTime is how long the request for one object or part may make no progress. It is half of the time for which a silo
+// lets the whole upload make no progress, which leaves time to retry the request.
 const uploadIdleTime = 30 * time.Second
 
 var errStalled = errors.New("the server has stopped responding")

@@ -13,7 +13,8 @@ import (
 // file. Package files/internal/host writes them, as its package comment describes. They are defined here because silos also read
 // them, for example for backups.
 
-// State is the number of the ledger state that holds a Record, or any other value that a Host stores.
+// State is the state number under which the ledger keeps a Record, or any other value that a Host stores. The ledger identifies
+// each value by an ID and such a number.
 const State = 1
 
 // NotesKind and AccountsKind are the kinds of notes and of the owners' quota accounts. Their keys and values contain only hashes

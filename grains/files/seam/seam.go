@@ -1,6 +1,6 @@
 // Package seam, which is internal, defines the interfaces between package files and a silo. A silo reaches the code that serves
-// files only through a declared store, so a program without one does not link that code. It is an engine, and not for
-// applications: see docs/stability.md.
+// files only through a declared store (a named collection of files, files.Store), so a program without one does not link that
+// code. It is an engine, and not for applications: see docs/stability.md.
 package seam
 
 import (
@@ -129,7 +129,7 @@ type Request struct {
 	Pace func(bytes int)
 }
 
-// Hosting is implemented by the engines of silos, grains and actions.
+// Hosting is implemented by the engines (wire.Engine) of silos, of grains, and of the actions of invariants and triggers.
 type Hosting interface {
 	// FileHost returns nil if the node has no store.
 	FileHost() (Host, error)

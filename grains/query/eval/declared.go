@@ -12,13 +12,15 @@ import (
 // consists of the keys of the query's own fields, the encoded row, and the length of that row. Two keys compare by the bytes of
 // the fields, and then by the function. A cursor is a key as usual, so it still works after its row has left the view.
 
-// declaredOrder is the order of an OrderBy or a StoreBy. Nil stands for a query that does not keep one.
+// declaredOrder is the order of a view that flow.OrderBy or flow.StoreBy has declared. Nil stands for a query that does not use
+// that order.
 type declaredOrder struct {
 	rows    func(x, y string) (int, error) // see flow.Bound.Order
 	grouped bool                           // the query's rows are the values of the view's entries
 }
 
-// setDeclared reads the member declaredOrder. In a query of a whole view, it adds the key of the group to the order's fields.
+// setDeclared reads the member "declaredOrder" of the query's JSON. In a query of a whole view, it adds the key of the group to
+// the order's fields.
 func (q *Query) setDeclared(hosted wire.Kind, grouped bool, json []byte) error {
 	const loc = "declaredOrder"
 	if keeps, err := boolean(loc, json); !keeps {
@@ -49,7 +51,7 @@ func (q *Query) InDeclaredOrder() bool { return q.declared != nil }
 
 const lengthBytes = 4
 
-// appendRow completes a key that has the query's fields.
+// appendRow completes a sort key: it appends the row and its length to the keys of the query's own fields.
 func (d *declaredOrder) appendRow(key, row []byte) []byte {
 	if !d.grouped {
 		_, row = lastField(row, 2)

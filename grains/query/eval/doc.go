@@ -27,7 +27,11 @@
 //   - The source is the set, the map or the view that is queried. A row is one of its elements, in its protobuf encoding.
 //   - A weight is positive for a row that enters the source, and negative for one that leaves.
 //   - An operator is the operator of a condition, such as "eq".
-//   - A page is a part of a result.
+//   - A page is a part of a result. A match is a row that meets the query's condition.
+//   - A copy is an in-memory copy of the rows of a set or a map, which package copies keeps up to date, and the queries on a node
+//     share. A copies.Form is the representation of such a copy.
+//   - A declared order is the order that flow.OrderBy or flow.StoreBy gives a view.
+//   - A hidden field is a field with the tag json:"-", which JSON leaves out.
 //   - A parameter named loc is the location in the query's JSON, such as "where.and[1]", for errors.
 //
 // # Types and encodings

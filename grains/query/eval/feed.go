@@ -14,7 +14,7 @@ type Feed struct {
 	family bool
 }
 
-// NewFeed returns the feed of the variable that has a key. The kind must be one that [Compile] accepts.
+// NewFeed returns the feed of the variable with the given key. The kind must be one that [Compile] accepts.
 func NewFeed(k *wire.VariableKind, key string) Feed { return Feed{k.NewFeed(), key, k.Family} }
 
 // Join merges a delta or a state, and returns the resulting change.

@@ -7,9 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable/copies"
 )
 
-// A query over a shared copy keeps only the matches of its page and some that follow, and counts the others. When removals have
-// used up the spare matches, it scans the copy again, and keeps twice as many. So it scans at most log n times, unless it falls
-// behind the copy's changes.
+// A Live runs a query over the copy of a variable's rows that the queries on a node share (rows.go). It keeps only the matching
+// rows of its page and some spare matches that follow, and counts the others. When removals have used up the spare matches, it
+// scans the copy again, and keeps twice as many. So it scans at most log n times, unless it falls behind the copy's changes.
 
 const (
 	// spareRows is how many matches beyond its page a query keeps at first.
@@ -80,7 +80,7 @@ func (l *Live) Update(ctx context.Context, r *copies.Reader) (affected bool, err
 	}
 }
 
-// Scan evaluates the query over a form that is not a part of a shared copy.
+// Scan evaluates the query over rows that are not a part of a shared copy.
 func (l *Live) Scan(ctx context.Context, f copies.Form) error { return l.scan(ctx, f.(*rows).all) }
 
 func (l *Live) scan(ctx context.Context, all []string) error {

@@ -8,10 +8,11 @@ import (
 
 // Phrases is a search for parts of texts, as the dashboard uses it. Texts are normalized as for the operator "words". But a
 // search is split only at spaces, and each part may begin inside a word. So the words of an e-mail address must follow each
-// other, and the end of an id finds it.
+// other, and a search for the end of an id finds that id.
 type Phrases []phrase
 
-// phrase has two forms that differ only if it has an optional boundary.
+// phrase is one part of a search, normalized in two ways: as one word across each optional boundary (see isOptionalBoundary), and
+// split there. The two differ only if it has such a boundary.
 type phrase struct{ joined, split []byte }
 
 // NewPhrases splits a search into phrases. It leaves out the parts that have only punctuation.

@@ -43,7 +43,7 @@ type Query struct {
 	after cursor
 	// declared is the view's own order, if the query keeps it. It then breaks ties: see declared.go.
 	declared *declaredOrder
-	// signature is a hash of how sort keys are built. A cursor has it too.
+	// signature is a hash of how sort keys are built. A cursor includes it, so that a cursor of another order is refused.
 	signature uint32
 }
 
@@ -215,7 +215,7 @@ func (q *Query) finishOrder() {
 			text = fmt.Appendf(text, "%d.", f.Number)
 		}
 
-		text, _ = s.typ.ToJSON(fmt.Appendf(text, "%t %d ", s.descending, s.typ.Class), nil) // The zero value shows the fields.
+		text, _ = s.typ.ToJSON(fmt.Appendf(text, "%t %d ", s.descending, s.typ.Class), nil) // The JSON of the zero value lists the type's fields.
 		if s.alphabetical || s.nullIsGreatest {
 			text = fmt.Appendf(text, "%t %t ", s.alphabetical, s.nullIsGreatest)
 		}

@@ -44,7 +44,8 @@ func (q *Query) NewResult() *Result {
 	return &Result{query: q, matches: sortedMatches{declared: q.declared}}
 }
 
-// NewJSONResult is NewResult for a reader of JSON. Rows that differ only in what JSON leaves out count as one, as in a read.
+// NewJSONResult is NewResult for a reader of JSON. Rows that differ only in what JSON leaves out count as one, as they do when
+// the whole source is read as JSON.
 func (q *Query) NewJSONResult() *Result {
 	r := q.NewResult()
 	r.mergesEqualKeys = !q.byKey
@@ -137,7 +138,7 @@ func (r *Result) addToWindow(key []byte, row Row) {
 	}
 }
 
-// hasPage reports whether the window has the whole page, and shows whether another follows.
+// hasPage reports whether the window has the whole page, and is large enough to show whether another follows.
 func (r *Result) hasPage() bool {
 	return r.after == 0 || r.matches.len > r.query.size+int(r.query.after.rows) || r.Page().Next != ""
 }
@@ -254,8 +255,8 @@ func (r *Result) JSON() (json []byte, err error) {
 	return append(transcode.AppendText(append(json, `,"next":`...), page.Next), '}'), nil
 }
 
-// appendJSON appends the JSON of a row. The value of a map may have the layers of a migration, which ToJSON removes only from the
-// outermost type.
+// appendJSON appends the JSON of a row. The value of a map may be wrapped with its version for migrations, a layer, which ToJSON
+// removes only from the outermost type.
 func (q *Query) appendJSON(json, row []byte) ([]byte, error) {
 	t := q.filter.row
 	if !q.isMap {

@@ -9,7 +9,8 @@ import (
 
 // This file is the copy of a set or a map that all queries of a node share. live.go runs a query over it.
 
-// rows is a copies.Form. It has each distinct row once, so its changes are []Row with the weights +1 and -1.
+// rows holds the encoded rows of a set or a map, and implements copies.Form. It has each distinct row once, so its changes are
+// []Row with the weights +1 and -1.
 type rows struct {
 	feed    Feed
 	lattice string
@@ -25,7 +26,7 @@ type rows struct {
 	removed copies.Tombstones
 
 	flushed bool
-	change  []Row // since the last flush, if there was one
+	change  []Row // the changes since the last Flush; none are recorded before the first
 }
 
 type indexEntry struct{ position, weight int32 }
@@ -33,7 +34,8 @@ type indexEntry struct{ position, weight int32 }
 // indexOverhead is the approximate memory, in bytes, that a row takes in rows.all and rows.index.
 const indexOverhead = 64
 
-// Copy returns the request for the copy of a variable that a query of it runs over. asJSON is as in NewJSONResult.
+// Copy returns the request with which package copies opens the shared copy of a variable's rows for this query. If asJSON is set,
+// rows that differ only in what JSON leaves out count as one, as in [Query.NewJSONResult].
 func (q *Query) Copy(k *wire.VariableKind, id wire.ID, asJSON bool) copies.Request {
 	name := "rows"
 	lattice := q.lattice

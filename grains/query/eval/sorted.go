@@ -32,7 +32,8 @@ func (s *sortedMatches) compare(m, other *match) int {
 	return strings.Compare(m.tie, other.tie)
 }
 
-// blockSize bounds a block. A change moves half a block in memory.
+// blockSize bounds the number of matches in a block, which is one slice of sortedMatches.blocks. An insertion or a removal moves
+// half a block in memory, on average.
 const blockSize = 256
 
 // sortedMatches keeps matches in order, in blocks that are never empty. A generic tree would make each WebAssembly bundle with

@@ -9,8 +9,9 @@ import (
 	"unicode/utf8"
 )
 
-// This file normalizes texts and searches to the same form, in which a space comes before each word. A word of a search then
-// begins a word of a text if the text contains it. doc.go has the rules.
+// This file normalizes texts and searches to the same form (the variables named form hold it), in which a space comes before each
+// word. A word of a search then begins a word of a text if the text contains it. To fold a character is to replace it by the
+// characters that a search compares, such as its lower case. doc.go has the rules.
 
 // foldLines has a line for each character that lower case alone does not fold: the character, and its replacement.
 //

@@ -9,8 +9,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// This file implements group commit. Save adds its record to the open batch under Store.mu, and waits. One goroutine, which runs
-// only while batches wait, writes them in order with one sync each. Saves that arrive during a sync share the next one.
+// This file implements group commit. Save adds its record to the newest batch that is not being written yet, under Store.mu, and
+// waits. One goroutine, which runs only while batches wait, writes them in order with one sync each. Saves that arrive during a
+// sync share the next one.
 
 // saveBatch is a group of saves that share one pebble batch and one sync.
 type saveBatch struct {

@@ -354,7 +354,7 @@ func (s *Store) Save(_ context.Context, owner state.Owner, f state.Field, r stat
 	return save.version, nil
 }
 
-// forget removes a field from s.recent, if written, which is on disk, is still the field's last save.
+// forget removes a field from s.recent, if the given save, which is on disk, is still the field's last one.
 func (s *Store) forget(name field, written lastSave) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,8 +16,8 @@ import (
 )
 
 // This file is the provider that silos call. It opens the bucket on first use, and again after its connection has closed
-// permanently. It checks that a grain's name fits a NATS subject, and passes each operation to the provider of that connection
-// (natskv.go, list.go).
+// permanently. It checks that a grain's name fits a NATS subject, and passes each operation to the value of type provider that
+// belongs to that connection (natskv.go, list.go).
 
 // Config configures the bucket that stores the states.
 type Config struct {
@@ -39,7 +39,7 @@ func New(kv jetstream.KeyValue) state.Provider {
 	return Open(Config{Bucket: func(context.Context) (jetstream.KeyValue, error) { return kv, nil }})
 }
 
-// bucket is the state.Provider that Open returns. It holds the provider of the connection that is open now.
+// bucket is the state.Provider that Open returns. It delegates to current, which uses the connection that is open now.
 type bucket struct {
 	Config
 	opening chan struct{} // a mutex (capacity one), held while Bucket runs
@@ -153,7 +153,7 @@ const (
 	// unusedKey is a key that no record has.
 	unusedKey = "ping"
 	// lineOverhead is the maximum length of a protocol line, not counting the grain's kind and key and two copies of the bucket's
-	// name. It covers prefixes, the field number, an inbox and sizes.
+	// name. It covers prefixes, the field number, the reply subject (a NATS inbox) and sizes.
 	lineOverhead = 256
 )
 

@@ -14,11 +14,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file fences fields that have no record. In a bucket whose markers expire, a record without a value is purged, so that no
-// key of the grain remains. Its fencing token is first copied to the record of the grain's slot. A first save then takes three
-// steps: it creates an empty record, checks the slot's token, and replaces the empty record by a compare-and-swap on its
-// revision. So either a later owner has changed that revision, or the save finds that owner's token in the slot. No write with a
-// value is conditional on a missing key, because a key can become missing again while such a write is in flight.
+// This file fences fields that have no record. In a bucket whose markers (the tombstones of purged keys) expire, a record without
+// a value is purged, so that no key of the grain remains. Its fencing token is first copied to the record of the grain's slot. A
+// first save then takes three steps: it creates an empty record, checks the slot's token, and replaces the empty record by a
+// compare-and-swap on its revision. So either a later owner has changed that revision, or the save finds that owner's token in
+// the slot. No write with a value is conditional on a missing key, because a key can become missing again while such a write is
+// in flight.
 //
 // Release 0.2 does not check slots, and a suspended 0.2 process may wake at any time. It saves only grains that it has loaded as
 // their owner, but that includes new segments of their journals. So a slot keeps all its records once a load has found a record
@@ -92,7 +93,7 @@ func (p provider) claim(q requests, owner state.Owner, after uint64) (keepsEmpty
 // reserve performs the first two steps of a first save. emptyRevision is the revision of the empty record at recordKey, or 0 if
 // there is none. It returns the revision to replace, and false if another writer has created the record.
 func (p provider) reserve(q requests, owner state.Owner, recordKey string, emptyRevision uint64) (_ uint64, ok bool, _ error) {
-	// With Forget another silo may purge records, even if this silo opened the bucket before marker expiry was enabled.
+	// With owner.Forget, another silo may purge records, even if this silo opened the bucket before marker expiry was enabled.
 	ttl, err := p.markerTTL(&q)
 	if err != nil || ttl == 0 && !owner.Forget {
 		return emptyRevision, true, err

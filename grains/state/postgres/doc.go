@@ -20,9 +20,9 @@ package postgres
 
 // For maintainers
 //
-// postgres.go implements loads, saves and lists. slots.go fences fields that have no row, long_keys.go stores keys that do not fit the
-// index, and pooled.go sends batches through a pooler. All rows are in one table. Rows with a negative field, or whose kind ends
-// with slotSuffix, are bookkeeping.
+// postgres.go implements loads, saves and lists. slots.go fences fields that have no row, long_keys.go stores keys that do not
+// fit the index, and pooled.go sends batches through a connection pooler such as PgBouncer. All rows are in one table. Rows with
+// a negative field, or whose kind ends with slotSuffix, are bookkeeping.
 //
 // Terms
 //

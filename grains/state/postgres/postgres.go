@@ -45,7 +45,8 @@ CREATE TABLE IF NOT EXISTS martinelli_state (
 const (
 	// mayCreateSQL reports whether the role may create tables. The privilege is NULL if no schema of the search path exists.
 	mayCreateSQL = `SELECT has_schema_privilege(current_schema(), 'CREATE') IS TRUE`
-	// hiddenTableSQL finds the table that a new table would hide, and reports whether another role has granted its use.
+	// hiddenTableSQL finds a table martinelli_state in a later schema of the search path, which a new table would hide, and
+	// reports whether another role has granted its use.
 	hiddenTableSQL = `
 SELECT nspname::text, current_schema()::text, NOT pg_has_role(relowner, 'USAGE') AND has_table_privilege(c.oid, 'INSERT')
 FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass('martinelli_state') AND nspname <> current_schema()`
@@ -60,7 +61,8 @@ FROM to_regclass('martinelli_state') t, to_regclass('martinelli_version') s`
 	ownSQL = `
 INSERT INTO martinelli_state AS s (kind, key, field, token) VALUES ($1, $2, $3, $4::numeric)
 ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token WHERE s.token < excluded.token`
-	// readSQL returns whether the row has a later owner, the epoch of its token, its version and its value.
+	// readSQL returns whether the row belongs to a later owner than the caller (one with a greater token), the epoch of its
+	// token, its version and its value.
 	readSQL = `
 SELECT floor(token) > $4::numeric, (token % 1 * 1e18)::bigint, version, value FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3`
 	// saveSQL writes the value $6 if the row still has the version $5 and no greater token. Otherwise it returns no row.
@@ -241,9 +243,9 @@ func (p provider) addressOf(ctx context.Context, owner state.Owner, f state.Fiel
 	return address{kind, key, int64(f.Number), token}, err
 }
 
-// Load implements state.Provider. It fences earlier owners, and then reads, in one transaction. Without Forget, each field gets a
-// row with the owner's token (ownSQL). With Forget, the slot's row gets the token, existing rows are raised to it, and empty rows
-// are removed. markLegacySQL and insertLegacySQL exempt the grains that release 0.2 has written: see slots.go.
+// Load implements state.Provider. It fences earlier owners, and then reads, in one transaction. Without owner.Forget, each field
+// gets a row with the owner's token (ownSQL). With Forget, the slot's row gets the token, existing rows are raised to it, and
+// empty rows are removed. markLegacySQL and insertLegacySQL exempt the grains that release 0.2 has written: see slots.go.
 func (p provider) Load(ctx context.Context, owner state.Owner, fields []state.Field) (_ []state.Record, err error) {
 	if len(fields) == 0 {
 		return nil, nil

@@ -32,8 +32,8 @@ ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token WHERE s.toke
 	// raiseSQL is like ownSQL, but creates no row.
 	raiseSQL = `
 UPDATE martinelli_state SET token = $4::numeric WHERE kind = $1 AND key = $2 AND field = $3 AND token < $4::numeric`
-	// holdsSlotSQL is the condition that the slot has no later owner. It takes a shared lock on the slot's row, which $5 and $6
-	// identify.
+	// holdsSlotSQL is the condition that the slot has no later owner than the caller (none with a greater token). It takes a
+	// shared lock on the slot's row, which $5 and $6 identify.
 	holdsSlotSQL = `EXISTS (SELECT FROM martinelli_state WHERE kind = $5 AND key = $6 AND field = 0 AND token <= $4::numeric FOR SHARE)`
 	// saveFirstSQL stores the value $7 if the slot has no later owner, and the field has no row, or an empty row that does not
 	// belong to a later owner.

@@ -18,11 +18,12 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// This file adds the states and events to a backup of the cluster. The silo that takes the backup briefly holds the ledger, which
-// pauses all changes to it. The backup must have the states and events as of that moment. A NATS snapshot is not sufficient: it
-// omits the keys that are written while it is taken. So there are three steps. Prepare copies the states to a spool file.
-// capture, while the ledger is held, adds their last changes and records where each stream of events ends. write then sends the
-// spool file, and the events up to those ends. copier.go copies messages, and restore.go defines the format.
+// This file adds the states of grains and the events to a backup of the cluster. The silo that takes the backup briefly holds the
+// ledger, which means that it pauses all changes to the ledger. The backup must have the states and events as of that moment. A
+// NATS snapshot is not sufficient: it omits the keys that are written while it is taken. So there are three steps. Prepare copies
+// the states to a temporary file, the spool file. capture, while the ledger is held, adds their last changes and records where
+// each stream of events ends. write then sends the spool file, and the events up to those ends. copier.go copies messages, and
+// restore.go defines the format.
 
 const (
 	bucketStream      = "KV_" + bucketName
@@ -34,7 +35,7 @@ const (
 type streamHeader struct {
 	Config server.StreamConfig `json:"config"`
 	First  uint64              `json:"first"`
-	Last   uint64              `json:"last"` // the messages of the bucket may go beyond it
+	Last   uint64              `json:"last"` // the last sequence. The copied messages of the bucket may go beyond it
 }
 
 func headerOf(info *server.StreamInfo) streamHeader {
@@ -141,9 +142,9 @@ func (b *backup) info(ctx context.Context, name string) (*server.StreamInfo, err
 	return resp.StreamInfo, nil
 }
 
-// copyStates extends the copy of the bucket until it is a consistent snapshot. A record that is written moves to the bucket's
-// end, and leaves a gap at its old sequence. So copyStates asks for the last sequence, copies up to it, and repeats that until a
-// round finds no gap. The copy then has the value that each key had at the start of that round.
+// copyStates extends the copy of the bucket until it is a consistent snapshot. When a key is written, its message moves to the
+// end of the bucket's stream, and leaves a gap at its old sequence. So copyStates asks for the last sequence, copies up to it,
+// and repeats that until a round finds no gap. The copy then has the value that each key had at the start of that round.
 func (b *backup) copyStates(ctx context.Context) error {
 	for gap := true; gap; {
 		info, err := b.info(ctx, bucketStream)
@@ -176,7 +177,7 @@ func (b *backup) copyStates(ctx context.Context) error {
 }
 
 // capture completes the copy of the states, and then records where the streams end. In this order, no state in the backup refers
-// to a position that the backup lacks.
+// to the position of an event that the backup lacks.
 func (b *backup) capture(ctx context.Context) (headers []streamHeader, _ error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

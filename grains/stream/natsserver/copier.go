@@ -17,8 +17,8 @@ import (
 
 // This file reads one stream through a consumer and writes its messages into a backup (backup.go), while others publish and
 // delete. Sequences may be missing. That is harmless at the stream's beginning, and where events were deleted. But if events
-// expire faster than they are copied, the backup would have a hole in its middle that is not reported to any reader. checkHoles
-// distinguishes the two causes.
+// expire faster than they are copied, the backup would have a hole (missing sequences after a copied one) that is not reported to
+// any reader. checkHoles distinguishes the two causes.
 
 // holeCheckInterval is the minimum time between two requests of checkHoles during a copy. It matters for a stream that has many
 // holes.
@@ -86,8 +86,9 @@ func (t *copier) skip(upTo uint64) {
 	t.lastSeq = upTo
 }
 
-// copyEvents is copy for events. It fails if expiry overtakes the copy, because such a hole would not be reported to readers of
-// the restored stream. Events that are missing at a stream's beginning are reported to readers, so they only cause a warning.
+// copyEvents is copy for events. It fails if events expire before they are copied, because such a hole would not be reported to
+// readers of the restored stream. Events that are missing at a stream's beginning are reported to readers, so they only cause a
+// warning.
 func (t *copier) copyEvents(ctx context.Context, upTo uint64) error {
 	defer t.stop()
 
@@ -199,7 +200,7 @@ func (t *copier) start(ctx context.Context) error {
 const placementAttempts = 16
 
 // createConsumer creates a consumer. NATS picks its server at random, and a lagging server may still have deleted events. So
-// events are read from the stream's leader. A deleted state needs no such care: its marker follows it.
+// events are read from the stream's leader. A deleted state needs no such care: its marker (tombstone) comes later in the stream.
 func (t *copier) createConsumer(ctx context.Context) (jetstream.Consumer, error) {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout/3) // a server that has just died does not answer
 	defer cancel()

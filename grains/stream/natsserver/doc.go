@@ -18,10 +18,10 @@
 //
 // # Ports
 //
-// The server of a single silo uses no port. With several silos, the servers connect to each other on the silo's port
-// plus two; the port in between is used by the cluster's logs. They use the silos' TLS and Secret, and refuse the
-// servers of other clusters. Without TLS the servers send a password derived from the Secret, which anyone who
-// intercepts the network traffic can use.
+// The server of a single silo uses no port. With several silos, the servers connect to each other on the silo's port plus two;
+// the port in between is used by the cluster's Raft logs. They use the silos' TLS and Secret, and refuse the servers of other
+// clusters. Without TLS the servers send a password derived from the Secret, which anyone who intercepts the network traffic can
+// use.
 //
 // So leave three ports free for each silo of a machine. The servers name their cluster in the TLS handshake, even
 // without certificates. If another cluster gets a silo's address, the servers refuse each other and log a failed
@@ -44,15 +44,15 @@
 // for an election, up to ten seconds after a crash or after a restart of all silos. Loads and saves of states wait too,
 // until their context ends.
 //
-// In a scale-down, the servers that stay take over the copies and votes of the others. If they would otherwise be a
-// minority, of the servers or of the copies of a stream, the silos that stop wait for that. Otherwise it happens when a
-// silo has been away for five minutes after a graceful shutdown. A silo that returns afterwards publishes and reads at
-// once, and stores events again after at most six minutes.
+// In a scale-down, the servers that stay take over the copies (replicas of streams) and the Raft votes of the others. If they
+// would otherwise be a minority, of the servers or of the copies of a stream, the silos that stop wait for that. Otherwise it
+// happens when a silo has been away for five minutes after a graceful shutdown. A silo that returns afterwards publishes and
+// reads at once, and stores events again after at most six minutes.
 //
-// A silo that runs out of time for this handover logs a warning, and is not removed after silo.Config.Forget. Start it again if
-// streams have stopped. With many events, drain one silo at a time, because a drain may take ten minutes for this. Nothing is
-// handed over if fewer than three servers stay, or while the cluster has silos of release 0.5. Then drain and remove one silo at
-// a time.
+// A silo that runs out of time for this handover logs a warning, and is not removed automatically when the time
+// silo.Config.Forget has passed. Start it again if streams have stopped. With many events, drain one silo at a time, because a
+// drain may take ten minutes for this. Nothing is handed over if fewer than three servers stay, or while the cluster has silos of
+// release 0.5. Then drain and remove one silo at a time.
 //
 // After siloctl remove, the silo's server leaves the Raft group, and another silo gets copies of its streams. If half of the
 // servers or more are removed, the remaining servers resume once all of them are running. Other silos join after that. siloctl
@@ -114,9 +114,13 @@ package natsserver
 //
 // Terms
 //
+//   - node: the type that runs one silo's server. It is not a node of the cluster.
+//   - the log: the wire.EventLog through which a silo publishes and reads, unless a comment names a Raft log or the logger.
 //   - server: the embedded NATS server of one silo. Its name is the silo's store id.
+//   - standalone: describes a server that runs alone, without a NATS cluster.
 //   - store: that id. It identifies the silo's data directory, and does not change when the silo restarts.
 //   - members: the addresses of the cluster's silos by store id, including silos that are down.
+//   - staying: describes a silo that is running and is not leaving the cluster.
 //   - gone: describes a silo that was removed from the cluster, as opposed to one that is only down.
 //   - departed: describes a silo that has shut down gracefully, and has been down for longer than a restart takes.
 //   - to retire: to take the copies and the vote away from a server whose silo is still a member.
@@ -126,7 +130,9 @@ package natsserver
 //   - epoch: a generation of the servers' directories. A standalone server and a NATS cluster use different directories, so the
 //     events move to a new epoch when the set grows from one server or shrinks to one (move.go).
 //   - spare: a server outside the set. It runs without JetStream, and forwards its silo's requests.
-//   - copy: a replica of a stream on one server.
+//   - copy: a replica of a stream on one server. In backup.go and copier.go it is the data that a backup has read so far.
+//   - current: describes a server or a copy that NATS reports as caught up with the leader of its Raft group.
+//   - to admit: to add a server to the meta group. Only the meta leader can do that.
 //   - route: a connection between two servers.
 //   - bucket: the key-value bucket with the states of grains. NATS stores it as a stream.
 //   - zone: a set of silos that may fail together.

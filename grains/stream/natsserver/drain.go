@@ -9,8 +9,8 @@ import (
 )
 
 // This file prevents siloctl drain and remove from removing the last copy of events. An administrator can replace silos faster
-// than the servers adapt. So the silo calls KeepsAlone first. A silo is drained only when the servers have adapted, and the last
-// silo with events is not removed.
+// than the servers adapt, which means moving their copies and votes. So the silo calls KeepsAlone first. A silo is drained only
+// when the servers have adapted, and the last silo with events is not removed.
 
 // KeepsAlone implements wire.EventKeeper. It reports whether only the silo with that store id has the events. If store is this
 // silo's id, it also returns an error while the other servers still need this one.
@@ -22,7 +22,7 @@ func (s *node) KeepsAlone(store string) (bool, error) {
 
 	members := s.site.Members()
 
-	// The further checks are only for this silo itself, and only if it stores events.
+	// The remaining checks are only for this silo itself, and only if it stores events.
 	if alone := g.dependsOn(store, members); alone || store != s.site.Store || !slices.Contains(g.Servers, store) {
 		return alone, nil
 	}

@@ -27,7 +27,7 @@ import (
 // both are gone, it was not NATS that removed the file, and the server does not start.
 
 const (
-	streamDirs = "jetstream/$G/streams/[^.]*" // a dot marks a stream that is being deleted
+	streamDirs = "jetstream/$G/streams/[^.]*" // a leading "." marks a stream that is being deleted
 	// listInterval is how often the file list of a running server is updated.
 	listInterval = 500 * time.Millisecond
 	// maxListLag is the maximum time by which a file of a crashed server can be newer than the list.
@@ -114,8 +114,9 @@ func (s *node) trackFiles(dir string) (stopped func()) {
 	}
 }
 
-// awaitList waits until the list no longer contains the files that NATS has removed so far. A purge removes a file that it has
-// emptied, and records that nowhere. So after a crash the file would be restored, with its events.
+// awaitList waits until the list no longer contains the files that NATS has removed so far. A purge (the deletion of a key's
+// events) removes a file that it has emptied, and records that nowhere. So after a crash the file would be restored, with its
+// events.
 func awaitList(ctx context.Context, dir string) error {
 	listed := func() (names []string) {
 		b, _ := os.ReadFile(listPath(dir))

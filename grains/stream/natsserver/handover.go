@@ -84,7 +84,7 @@ func (s *node) requestRetirement(ctx context.Context) (needed bool, err error) {
 		return true, replace(g)
 	}
 
-	// A copy on a remaining server may still be catching up, as after an earlier retirement. A stream without a leader is not
+	// A copy on a server that stays may still be catching up, as after an earlier retirement. A stream without a leader is not
 	// listed, and may have a copy here.
 	isFilling := func(p peers) bool { return slices.Contains(p.all, self) && !p.isCompleteOn(remaining) }
 

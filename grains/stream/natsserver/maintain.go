@@ -15,8 +15,8 @@ import (
 // changes the number of copies of streams, completes a join, or moves copies and leaders between zones (zones.go). electAmongRest
 // and countEmptyLogs are for the time without a leader: seekLeader calls them on any silo of the set.
 
-// maintain removes the servers of removed silos, and ensures that each stream is stored on the right number of servers, in
-// different zones. Only the leader's silo calls it. settled reports that nothing is left to do.
+// maintain removes the servers of removed silos, and ensures that each stream is stored on as many servers as replicasFor
+// requires, in different zones. Only the leader's silo calls it. settled reports that nothing is left to do.
 //
 // A server that is gone is removed from the set in the ledger last, after NATS has dropped it and has adapted the numbers of
 // copies. So after a failure or a change of leader, the ledger still shows what is to be done. maintain returns when it has
@@ -146,15 +146,15 @@ func (s *node) electAmongRest(remaining int) error {
 }
 
 // countEmptyLogs makes the vote of a new server count, if that server was admitted but has none of the meta group's Raft log yet.
-// NATS treats such a server as one that has lost its disk, and counts its vote only after a rescue request. The majority stays
-// the same.
+// NATS treats such a server as one that has lost its disk, and counts its vote only after a rescue request (see rescue). The
+// majority stays the same.
 func (s *node) countEmptyLogs(majority int) error {
 	if time.Since(s.local.lastCountRequest) < 2*apiTimeout { // each request postpones the election
 		return nil
 	}
 
 	s.local.lastCountRequest = time.Now()
-	if err := s.rescue(majority); !server.IsNatsErr(err, server.JSClusterRescueErr) { // the new server itself refuses
+	if err := s.rescue(majority); !server.IsNatsErr(err, server.JSClusterRescueErr) { // the new server itself refuses the request, which is expected
 		return err
 	}
 
@@ -224,7 +224,7 @@ func (s *node) removeServers(keep []string) error {
 		}
 	}
 
-	// The names of servers that have been down since this one started are not known.
+	// The names of servers that have been down since this server started are not known.
 	if known < len(keep) {
 		return fmt.Errorf("servers of removed silos stay until those of all others have answered: %d of %d have", known, len(keep))
 	}

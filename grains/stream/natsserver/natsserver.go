@@ -42,13 +42,13 @@ type Config struct {
 	MaxBytes int64
 }
 
-// New returns a Config.Streams.
+// New returns a provider for silo.Config.Streams.
 func New(c Config) *Server { return &Server{config: c} }
 
-// Server runs a NATS server in the silo that has it as its Config.Streams.
+// Server runs a NATS server in the silo that has it as its silo.Config.Streams.
 type Server struct {
 	config Config
-	newest atomic.Pointer[node] // the latest node. A silo opens a new one when it rejoins
+	newest atomic.Pointer[node] // the node that Open returned last. A silo opens a new one when it rejoins the cluster
 }
 
 var _ grains.EventProvider = (*Server)(nil)
@@ -113,7 +113,7 @@ type node struct {
 	adaptFailure wire.Failing
 	dataLoss     atomic.Pointer[dataLoss]
 	servers      atomic.Pointer[[]string]       // the store ids of the server set
-	zoneRisks    atomic.Pointer[[]wire.Trouble] // the risks that this silo found when its server was last the leader
+	zoneRisks    atomic.Pointer[[]wire.Trouble] // what layout.zoneRisks returned when this silo's server was last the leader
 
 	siloStates atomic.Pointer[func() (staying, departed []string)] // see FollowSilos
 	stopping   atomic.Bool                                         // HandOver has been called
@@ -320,7 +320,7 @@ func (s *node) connectOptions(dialer nats.InProcessConnProvider) []nats.Option {
 	return []nats.Option{nats.InProcessServer(dialer), nats.UserInfo(siloUser, s.password)}
 }
 
-// initialReplicas returns on how many servers a new stream is stored. Servers that are down get it later.
+// initialReplicas returns on how many servers a new stream is stored. Servers that are down get their copies later (see scale).
 func (s *node) initialReplicas() int {
 	if srv := s.serving.Load(); srv != nil {
 		return replicasFor(s.countActive(srv))

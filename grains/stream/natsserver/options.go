@@ -189,7 +189,7 @@ func (s *node) routes(servers []string) (urls []*url.URL) {
 // expectedMessages has substrings of the server's warnings and errors that are expected, or that the silo reports itself. They
 // are logged at debug level.
 var expectedMessages = []string{
-	"TLS certificate chain and hostname of solicited routes", // BetweenSilos verifies them
+	"TLS certificate chain and hostname of solicited routes", // actor.TLS.BetweenSilos verifies them
 	"Plaintext passwords detected",                           // generated for this process
 	"Waiting for routing to be established",
 	"our server was removed from the cluster",                                // it has become a spare

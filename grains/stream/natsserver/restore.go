@@ -22,9 +22,9 @@ import (
 )
 
 // This file defines the format of the streams in a backup, and loads a backup. When a silo bootstraps a cluster from a backup,
-// start (servers.go) calls load before the first server runs. load starts a private server on a staging directory, and feeds it
-// each stream in the format of a NATS snapshot. It then syncs the staging directory and renames it, so a crash never leaves a
-// partial directory.
+// start (servers.go) calls load before the first server runs. load starts a server that only this process can reach on a staging
+// directory, and feeds it each stream in the format of a NATS snapshot. It then syncs the staging directory and renames it, so a
+// crash never leaves a partial directory.
 
 // magic is the beginning of the data that natsserver writes into a backup. Entries follow: for each stream a streamHeader, and
 // then its messages.
@@ -229,7 +229,7 @@ func (s *node) writeSnapshot(dest io.Writer, h streamHeader, r *bufio.Reader) (n
 	w := archive.NewWriter(compressed)
 	put := func(e *entry) error {
 		if h.Config.Name == bucketStream && bytes.Contains(e.header, []byte(server.JSMessageTTL+":")) {
-			e.time = time.Now().UnixNano() // NATS would skip a marker that has expired, and keep the value before it
+			e.time = time.Now().UnixNano() // NATS would skip a tombstone that has expired, and keep the value before it
 		}
 
 		err := w.WriteHeader(&archive.Header{

@@ -132,8 +132,9 @@ func (s *node) retire(g serverSet, replace func(serverSet) error, members map[st
 }
 
 // isCompleteOn reports whether the given servers can continue a stream by themselves. They must have a majority of its copies,
-// one of them with every acknowledged event. The other copies may be nearly current, unless a move is in progress and they may be
-// new: while events keep coming, NATS reports only the fastest follower as current.
+// one of them with every acknowledged event. The other copies need only be nearly current (peers.near), because while events keep
+// coming, NATS reports only the fastest follower as current. That is not enough while a copy is moving between servers, because a
+// nearly current copy may then be new.
 func (p peers) isCompleteOn(servers []string) bool {
 	current := len(intersect(p.ready, servers))
 	usable := current
@@ -213,8 +214,8 @@ func (s *node) followRetirement(g serverSet) (proceed bool) {
 	return true
 }
 
-// Needs is for silos, which call it before they automatically remove an unresponsive store. It returns an error while the server
-// of that store has not finished retiring, because it may have the only copies of events.
+// Needs is for silos, which call it before they automatically remove the store id of an unresponsive silo from the cluster. It
+// returns an error while the server of that store has not finished retiring, because it may have the only copies of events.
 func (s *node) Needs(store string) error {
 	g, _, err := s.readSet()
 	if err != nil {

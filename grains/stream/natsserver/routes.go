@@ -73,7 +73,8 @@ func anonymousTLS() (*tls.Config, error) {
 	}, nil
 }
 
-// knowsMembers reports whether the silo is serving. Before that, its members and zones may be out of date.
+// knowsMembers reports whether the silo has finished starting and serves calls. Before that, its lists of members and zones may
+// be out of date.
 func (s *node) knowsMembers() bool {
 	if s.site.Upgraded == nil {
 		return true
@@ -82,7 +83,8 @@ func (s *node) knowsMembers() bool {
 	return known
 }
 
-// redial makes a spare's server dial the servers that have joined or moved since it started. Those servers do not dial spares.
+// redial makes a spare's server dial the servers that have joined or changed their address since it started. Those servers do not
+// dial spares.
 func (s *node) redial(g serverSet) {
 	if routes := s.routes(g.Servers); slices.ContainsFunc(routes, s.local.lacksRoute) {
 		s.reroute(g, routes)

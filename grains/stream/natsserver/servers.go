@@ -38,7 +38,7 @@ type serverSet struct {
 	Servers []string `json:"servers"` // the store ids of their silos. A single server runs without a NATS cluster
 	// From is the silo that has the events in its directory of the previous epoch, while they move.
 	From string `json:"from,omitempty"`
-	// Moved is the last epoch whose events are all in a later one.
+	// Moved is the last epoch whose events have all been copied to a newer epoch.
 	Moved int `json:"moved,omitempty"`
 	// Joining is the server that has begun to join. Only one joins at a time: two without data could elect each other.
 	Joining string `json:"joining,omitempty"`
@@ -60,8 +60,8 @@ const (
 	// gracePeriod is how long something may fail or lag before the node warns or acts, because silos that start at the same time
 	// interfere with each other.
 	gracePeriod = 10 * time.Second
-	// removalDelay is how long a silo must be missing from the members before its server is removed. It may be a new silo that
-	// other silos have learned of earlier than this one.
+	// removalDelay is how long a silo must be missing from the members before its server is removed. The missing silo may be new,
+	// and other silos may have learned of it before this silo has.
 	removalDelay = 3 * time.Second
 	// joinTimeout is how long the other servers wait for a joining server.
 	joinTimeout = 30 * time.Second
@@ -161,7 +161,7 @@ type localServer struct {
 	stopTracking     func()    // see trackFiles; nil for a spare
 	spare            bool      // whether the server stores nothing, and only forwards requests
 
-	watcher      *nats.Conn // see watch
+	watcher      *nats.Conn // the subscription that counts elections; see node.watch
 	elections    atomic.Int64
 	lastTransfer map[string]time.Time // when the leadership of each stream was last transferred
 	laggingSince map[string]time.Time // since when each stream has had a copy that is not ready
@@ -292,7 +292,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	s.servers.Store(&g.Servers)
 
 	// Restart the server for a new epoch, when it becomes or ceases to be a spare, or if its JetStream does not fit that role.
-	// NATS turns JetStream off in a server that was a spare, if it finds its own removal in the log.
+	// NATS turns JetStream off in a server that was a spare, if it finds its own removal in the meta group's Raft log.
 	if s.local != nil && (s.local.Epoch != g.Epoch || s.local.spare != spare || len(g.Servers) > 1 && s.local.JetStreamEnabled() == spare) {
 		s.stop()
 	}
@@ -382,7 +382,7 @@ func (s *node) seekLeader(g serverSet, replace func(serverSet) error, gone []str
 		g.Servers = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return id == self })
 		g.Joining = ""
 		return replace(g)
-	case !s.local.spare && slices.ContainsFunc(s.routes(g.Servers), s.local.lacksRoute): // silos have moved since it started
+	case !s.local.spare && slices.ContainsFunc(s.routes(g.Servers), s.local.lacksRoute): // silos have new addresses since it started
 		s.stop()
 	case stranded && !s.local.spare:
 		return s.electAmongRest(len(remaining))

@@ -19,8 +19,8 @@ import (
 // This file keeps the states of grains in the embedded servers. Each operation waits until the silo's server is ready, opens
 // or creates the key-value bucket if needed, and passes the work to package natskv.
 
-// States returns a Config.States that keeps the durable state of grains in the key-value bucket "grains" of the silos' own
-// servers. A save is as durable as an event. Create one Server for each silo, and give it to the silo twice:
+// States returns a provider for silo.Config.States that keeps the durable state of grains in the key-value bucket "grains" of the
+// silos' own servers. A save is as durable as an event. Create one Server for each silo, and give it to the silo twice:
 //
 //	server := natsserver.New(natsserver.Config{})
 //	silo.Run(ctx, silo.Config{Streams: server, States: server.States(), …})
@@ -28,7 +28,8 @@ func (p *Server) States() state.Provider { return states{p} }
 
 const (
 	bucketName = "grains"
-	// markerTTL is how long the key of a field without a value is kept. A backup learns of deletions from these markers.
+	// markerTTL is how long the bucket keeps a marker, the tombstone of a grain's field that has no value any more. A backup
+	// learns of deletions from these markers.
 	markerTTL = time.Hour
 )
 
@@ -123,8 +124,8 @@ func (p states) provider(ctx context.Context) (state.Fencer, error) {
 // openTimeout limits the first attempt to open the bucket. Servers without a leader do not answer.
 const openTimeout = time.Second
 
-// bucket is a silo's connection to the bucket. It is opened on first use, and again if it has closed permanently. It follows the
-// silo from server to server.
+// bucket is a silo's connection to the bucket. It is opened on first use, and again if it has closed permanently. It reconnects
+// when the silo replaces its server.
 type bucket struct {
 	mu       sync.Mutex // not held during requests to a server
 	conn     *nats.Conn

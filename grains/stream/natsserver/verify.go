@@ -46,7 +46,7 @@ func checkAllOpened(srv *server.Server) error {
 
 	opened := streamStatesOf(info)
 	dir := filepath.Join(srv.StoreDir(), server.DEFAULT_GLOBAL_ACCOUNT, "streams")
-	blocks, err := fs.Glob(os.DirFS(dir), "[^.]*/msgs/*.blk") // a dot marks a stream that is being deleted
+	blocks, err := fs.Glob(os.DirFS(dir), "[^.]*/msgs/*.blk") // a leading "." marks a stream that is being deleted
 	for _, block := range blocks {
 		name, _, _ := strings.Cut(block, "/")
 		if _, ok := opened[name]; ok {
@@ -62,8 +62,9 @@ func checkAllOpened(srv *server.Server) error {
 }
 
 // awaitCopies waits until each stream of the source server is complete on as many servers of the set as wantCopies specifies. The
-// reply to a restore is not enough: a server sends it before the others have copies, and deletes the stream again if another
-// server is the leader by then. awaitCopies fails if the copies make no progress for stallTimeout.
+// reply to JetStream's restore request (see copyStream) is not enough: a server sends it before the others have copies, and
+// deletes the stream again if another server is the leader by then. awaitCopies fails if the copies make no progress for
+// stallTimeout.
 func (s *node) awaitCopies(source *server.Server, wantCopies map[string]int) error {
 	var c *nats.Conn
 	if len(s.local.Servers) > 1 {

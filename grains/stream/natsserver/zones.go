@@ -115,7 +115,7 @@ type peers struct {
 	lags   bool // whether some servers have not been ready for a while, so that they may lack events
 }
 
-// A copy is nearly current (peers.near) if it has answered within nearSilence, and lacks at most nearLag entries.
+// A copy is nearly current (peers.near) if it has answered within nearSilence, and lacks at most nearLag entries of its Raft log.
 const (
 	nearSilence = 2 * time.Second
 	nearLag     = 1000

@@ -17,11 +17,11 @@ import (
 )
 
 // This file publishes an event, on the caller's goroutine. Append resends it until NATS acknowledges it, refuses it permanently,
-// or ctx ends. NATS drops a duplicate by the event's name, but only within its window of two minutes or less. So a late attempt
-// first looks for the event in the stream (findDuplicate in dedup.go). An error reports whether the event may have been stored: it
-// wraps wire.ErrUnknown or wire.ErrNotExecuted.
+// or ctx ends. NATS drops a duplicate by the event's name, but only within its window of two minutes or less. So an attempt that
+// may come after that window first looks for the event in the stream (findDuplicate in dedup.go). An error reports whether the
+// event may have been stored: it wraps wire.ErrUnknown or wire.ErrNotExecuted.
 
-// headerBytes is the size of the headers, not counting the name and the key.
+// headerBytes is the size of the headers, not counting the event's name and key.
 const headerBytes = 50
 
 // originHeader identifies who published an event.
@@ -45,7 +45,7 @@ func originIn(h nats.Header) wire.Origin {
 	return wire.Origin{Client: true, Session: true, Direct: true}
 }
 
-// valuesHeader has the request values of an event's publisher.
+// valuesHeader has the request values (grains.Value) of an event's publisher.
 const valuesHeader = "Martinelli-Values"
 
 // valuesText returns the text of valuesHeader, which is "" for no values.
@@ -121,7 +121,7 @@ func (l *log) Append(ctx context.Context, name string, e wire.Event) (uint64, er
 
 	a := appendOp{log: l, streamName: name, Event: e}
 
-	// An earlier Append, perhaps on another silo, may have stored the event up to Age ago.
+	// An earlier Append, perhaps on another silo, may have stored the event up to e.Age ago.
 	if e.Age != 0 {
 		a.since = time.Now().Add(-e.Age.Abs())
 	}
@@ -194,7 +194,7 @@ func (a *appendOp) attempt(ctx context.Context) (uint64, error) {
 	return a.attemptNamed(ctx, s.window)
 }
 
-// attemptNamed makes an attempt for an event that the application has named. As long as a silo of an earlier release may have
+// attemptNamed makes an attempt for an event that the application has named. As long as a silo of release 0.3 or earlier may have
 // stored the event under its plain name within the window, attemptNamed looks for that copy first.
 func (a *appendOp) attemptNamed(ctx context.Context, window time.Duration) (uint64, error) {
 	if until, now := a.plainUntil(), time.Now(); now.Sub(until) < window {

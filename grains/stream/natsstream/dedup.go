@@ -19,10 +19,12 @@ import (
 
 // This file prevents an event from being stored twice. The server drops an event whose name it has seen, but it remembers names
 // only for a short window, and ignores keys. So names include the key, and Append calls findDuplicate when the server may have
-// forgotten a name. findDuplicate reads the names of the key's recent events into a scan, which later calls share.
+// forgotten a name. findDuplicate reads the names of the key's recent events into a cache (the type scan), which later calls
+// share.
 //
 // An event has two names. The keyed name consists of its ID and its key. The plain name is the ID alone, which other events can
-// have too. Releases before 0.3 store events under the plain name, and so does 0.3 until it has replaced them on all silos.
+// have too. Releases before 0.3 store events under the plain name, and so does 0.3 until it has replaced those releases on all
+// silos.
 
 const (
 	// clockSlack is how far the clocks of silos may differ. The age of a transaction's event may have been measured with two
@@ -38,7 +40,7 @@ const (
 	fewEvents = 4
 )
 
-// plainName is the ID as earlier releases write it in a header. "a b" and "a%20b" have the same plain name.
+// plainName is the ID as releases before 0.3 write it in a header. "a b" and "a%20b" have the same plain name.
 func plainName(e wire.Event) string {
 	if strings.ContainsFunc(e.ID, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return stream.KeyToken(e.ID)
@@ -59,12 +61,12 @@ func plainHeader(e wire.Event) nats.Header {
 	return h
 }
 
-// nameIn returns the most exact name that a stored event has.
+// nameIn returns the keyed name of a stored event if its headers have one, and otherwise its plain name.
 func nameIn(h nats.Header) string { return cmp.Or(h.Get(keyedHeader), h.Get(nats.MsgIdHdr)) }
 
 // plainUntil returns the time after which no silo has stored an application's event under its plain name. A silo serves only once
 // no silo of the cluster runs a release that uses plain names. So that time is switchDelay after this silo was first seen
-// serving. Until then, it keeps advancing.
+// serving. Until the silo serves, the result keeps advancing.
 func (l *log) plainUntil() time.Time {
 	isServing := true
 	if l.site.Upgraded != nil {

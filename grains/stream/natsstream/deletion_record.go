@@ -23,7 +23,7 @@ type deletionRecord struct {
 	Pending []uint64 `json:"pending,omitempty"`
 	// Holes has the deleted events that follow a kept one.
 	Holes holes `json:"holes,omitempty"`
-	// Unlisted is the sequence up to which Holes may be incomplete.
+	// Unlisted is the sequence up to which Holes may be incomplete, because of the limits in holes.go.
 	Unlisted uint64 `json:"unlisted,omitempty"`
 }
 
@@ -40,7 +40,7 @@ func (h deletionRecord) expired(s jetstream.StreamState) uint64 {
 }
 
 // expired is deletionRecord.expired for a reader. If the reader's copy of the deletion record suggests that it has missed events,
-// it reads the deletion record again, so that the deletion record is not older than s.
+// it reads the deletion record again, so that the record is not older than the stream state s.
 func (r *reader) expired(ctx context.Context, s jetstream.StreamState) (uint64, error) {
 	if r.timelineCache != nil && r.After != 0 && r.deleted.expired(s) > r.After {
 		t, _, err := r.readTimeline(ctx, r.Stream)

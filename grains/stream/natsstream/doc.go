@@ -23,15 +23,15 @@
 // the key. Read with a consumer, of streams.sales.*.KEY for example. The sequence number of a message is its position,
 // until the cluster or the stream is restored. Positions then skip far ahead, so that none is used twice.
 //
-// For a session, PublishOnce writes a hash of the principal and the name. Silos also write the header
-// Martinelli-Origin, which identifies the client or device that began the request, if any. The header Martinelli-Values
-// has the publisher's request values, if any: a protobuf message in unpadded base64url, whose repeated field 1 holds a
+// If its caller is a client's session, PublishOnce writes a hash of the principal and the name. Silos also write the header
+// Martinelli-Origin, which identifies the client or device that began the request, if any. The header Martinelli-Values has the
+// publisher's request values (grains.Value), if any: a protobuf message in unpadded base64url, whose repeated field 1 holds a
 // name (1) and a text (2).
 //
 // # Several clusters
 //
-// Clusters with the same [Config.Prefix] share their events. siloctl status of the later cluster reports that for an
-// hour. Silos refuse a stream of another cluster that replaces their own, as when other servers get the address.
+// Clusters with the same [Config.Prefix] share their events. siloctl status of the cluster that did not create a stream reports
+// that for an hour. Silos refuse a stream of another cluster that replaces their own, as when other servers get the address.
 //
 // # Restores and lost events
 //
@@ -69,7 +69,11 @@ package natsstream
 //
 // Terms
 //
+//   - log: the type that implements wire.EventLog, the interface through which a silo publishes and reads.
 //   - sequence: the number that NATS assigns to a message of a stream.
+//   - rolled back: describes a stream that lacks its newest events, because it was restored or its server has lost them.
+//   - timeline: the ledger's record of a stream, with its shifts, its deletion record and a checkpoint.
+//   - checkpoint: a sequence that a stream is known to have reached, and the time by which it had.
 //   - position: the number that grains see. It is the sequence plus a shift.
 //   - shift: an offset for all sequences from a given one on. It is added when a stream has been rolled back, so that no position
 //     repeats.
@@ -82,7 +86,9 @@ package natsstream
 //     MarkExpired means that the events up to that position expired while the reader was behind, and MarkExpiredBefore that they
 //     had expired before the reader began.
 //   - deletion record: the part of a timeline that records which missing events were deleted, as opposed to expired.
-//   - consumer: a cursor on the server, through which a reader gets messages.
+//   - purge: the NATS request that deletes the messages of a subject.
+//   - consumer: a cursor on the server, through which a reader gets messages. A pull is one request to it for a batch of
+//     messages.
 //   - plain name, keyed name: an event's ID alone, and its ID with its key (dedup.go).
 //   - part: a partition, one of the 16 sets into which a hash divides the keys of a stream.
 //   - wire.Failing: tracks how long some work has been failing, for a health warning.

@@ -59,7 +59,7 @@ const (
 	maxReplicas       = 5
 )
 
-// New returns a Config.Streams. Silos start whether or not a server answers; publishing waits for one.
+// New returns a provider for silo.Config.Streams. Silos start whether or not a server answers; publishing waits for one.
 func New(c Config) grains.EventProvider {
 	c.Prefix = cmp.Or(c.Prefix, "streams")
 	c.MaxAge = max(cmp.Or(c.MaxAge, 7*24*time.Hour), 0)
@@ -159,7 +159,7 @@ type log struct {
 	timelines      map[string]*timelineCache // by stream
 	failingReaders map[*reader]bool          // readers that have failed, and are retrying
 	scans          map[string]*scan          // by subject
-	servingSince   time.Time                 // since when the silo is known to serve
+	servingSince   time.Time                 // since when the silo is known to have finished starting; see plainUntil
 	lastSweep      time.Time                 // when sweep last checked the scans
 }
 
@@ -229,9 +229,9 @@ func (l *log) explain(err error) error {
 
 func (l *log) name(stream string) string { return l.Prefix + "_" + stream }
 
-// destination returns the subject transform by which the server adds the part to an event's subject. Both spellings mean the
-// same to the server. Earlier releases refuse a stream with the fenced spelling, as if another program had made it: see
-// fence.
+// destination returns the subject transform by which the server adds the part to an event's subject. With fenced, the function in
+// it is spelled "Partition" instead of "partition", which means the same to the server. Release 0.2 refuses a stream with that
+// spelling, as if another program had made it: see fence.
 func (l *log) destination(stream string, fenced bool) string {
 	function := "partition"
 	if fenced {

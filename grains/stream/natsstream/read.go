@@ -32,8 +32,8 @@ const (
 	// pullTimeout is how long a pull waits for events. Meanwhile the server sends heartbeats.
 	pullTimeout, heartbeat = 10 * time.Second, 2 * time.Second
 	heartbeatTimeout       = 5 * heartbeat / 2
-	// busyLimit is less than the minimum MaxAge. So no event can expire unread while a reader that has caught up is busy for this
-	// long.
+	// busyLimit is less than the minimum MaxAge. So no event can expire unread while a reader that has caught up spends this long
+	// in the body of its caller's loop.
 	busyLimit = 50 * time.Millisecond
 	// abandonedAfter is the inactivity after which the server removes the consumer of a reader that has died, or is busy.
 	abandonedAfter = 30 * time.Second
@@ -63,7 +63,7 @@ type reader struct {
 	// namesSince, if set, makes the reader read only the headers of events, starting at that time on the server's clock.
 	namesSince time.Time
 
-	timelineCache *timelineCache // nil for a reader of names, which yields sequences
+	timelineCache *timelineCache // nil if namesSince is set: such a reader yields sequences, and not positions
 	generation    int
 	shifts        shifts
 	deleted       deletionRecord
@@ -74,7 +74,7 @@ type reader struct {
 	failing  wire.Failing
 }
 
-// run reads until ctx ends, the loop is left or the log is closed. It returns earlier if it cannot begin.
+// run reads until ctx ends, the caller leaves its loop over Read, or the log is closed. It returns earlier if it cannot begin.
 func (r *reader) run(ctx context.Context) error {
 	defer r.recordResult(nil)
 
@@ -137,7 +137,7 @@ func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if r.After != wire.NoEvent {
 		after = r.shifts.position(r.After)
 	}
-	if r.Part != 0 { // a part's position comes from the stream, which must still have it. Other readers may be given any position
+	if r.Part != 0 { // a part's reader got After from the stream, which must still have it. Other readers may be given any position
 		delivered = after
 	}
 
@@ -176,14 +176,14 @@ func (r *reader) open(ctx context.Context) (string, error) {
 	expired, err := r.expired(ctx, info.State)
 	switch {
 	case err != nil:
-	// From now on: begin after the stream's last sequence.
+		// The query asks only for future events: begin after the stream's last sequence.
 	case r.After == wire.NoEvent:
 		r.started = true
 		err = r.mark(wire.MarkPassed, info.State.LastSeq)
 	case r.After == 0 && config.HeadersOnly:
 		config.DeliverPolicy = jetstream.DeliverByStartTimePolicy
 		config.OptStartTime = &r.namesSince
-	// From the start: begin at the oldest event that is kept, without a mark.
+		// The query asks for all events: begin at the oldest event that is kept, without a mark.
 	case r.After == 0:
 		r.After = expired
 	case r.After < expired && r.started:

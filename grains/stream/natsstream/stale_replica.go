@@ -43,7 +43,8 @@ func (r *reader) confirmationFor(stream *jetstream.StreamInfo, consumer *jetstre
 	return d
 }
 
-// confirm returns an error if the leader lacks an event. The next consumer finds out whether the event has expired.
+// confirm returns an error if the leader lacks an event. The reader then creates a new consumer, and finds out whether the event
+// has expired.
 func (r *reader) confirm(ctx context.Context, subject string, sequence uint64) error {
 	d := &r.confirmation
 	if sequence > d.upTo || d.confirmed[subject] || !d.until.IsZero() && time.Now().After(d.until) {

@@ -23,8 +23,8 @@ import (
 //
 // The ledger has a timeline for each stream, with its shifts and a checkpoint: a recent sequence and time. reconcile compares the
 // timeline with the server: before a reader creates a consumer, before a silo's first publish, before a deletion, and every
-// checkpointInterval. If the stream lacks that sequence, or has a later event there, all events that were stored since get a new
-// shift. A restored cluster adds a shift too.
+// checkpointInterval. If the stream lacks that sequence, or has an event there that was stored after that time, all events that
+// were stored since get a new shift. A restored cluster adds a shift too.
 
 const (
 	// checkpointInterval is how often a silo records the last sequences of its streams.
@@ -147,7 +147,7 @@ func (l *log) usedStreams() []string {
 	return slices.Collect(maps.Keys(l.timelines))
 }
 
-// cacheTimeline caches a stream's timeline, unless a later generation is already cached.
+// cacheTimeline caches a stream's timeline, unless the cached timeline has a greater generation than t.
 func (l *log) cacheTimeline(stream string, t timeline) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -213,8 +213,8 @@ type reconciled struct {
 	replace func(timeline) error
 }
 
-// reconcile queries the server about a stream, and shifts its positions if it has been rolled back. known lists further positions
-// that the caller knows the stream to have had, those with a time first.
+// reconcile queries the server about a stream, and shifts its positions if it has been rolled back. known lists further
+// checkpoints that the caller knows the stream to have reached. Their Seq is a position, and those with a time come first.
 //
 // It collects the checkpoints that the stream is known to have reached: from this silo's readers, from the ledger, and from
 // known. It does so before it queries the server. So if the stream lacks any of them, it has really been rolled back, or the
@@ -355,7 +355,7 @@ func (l *log) nextTimeline(ctx context.Context, stream string, c reconciled, mis
 	next = c.timeline
 	start := c.State.LastSeq + 1
 
-	// The original of a restored cluster kept running after the backup, and others may remember its positions.
+	// The original of a restored cluster kept running after the backup, and other programs may remember its positions.
 	restored := next.Cluster != l.site.Cluster && (next.Cluster != "" || c.Config.Metadata[restoredKey] != "")
 
 	// The stream was recreated. Its first sequence is its creation time (see streamInfo), so it needs no shift.
@@ -438,7 +438,7 @@ func (l *log) checkpointLoop(ctx context.Context) {
 }
 
 // writeCheckpoint raises Reached to the stream's last sequence, unless that has not grown or was recorded a moment ago. It also
-// drops the holes that the stream's beginning has passed.
+// drops the holes that end before the stream's first sequence.
 func (l *log) writeCheckpoint(ctx context.Context, stream string) error {
 	c, err := l.reconcile(ctx, stream)
 	if err != nil || c.State.LastSeq <= c.Reached.Seq || c.TimeStamp.Sub(c.Reached.Time) < checkpointInterval/2 {

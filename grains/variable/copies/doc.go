@@ -1,13 +1,13 @@
 // Package copies, which is internal, keeps one decoded copy of a variable for all its readers on a node.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// Package front uses it for reads, watches and queries as JSON, and package query for queries in Go. It is also linked into
-// programs for the browser.
+// Package cluster/internal/front uses it for reads, watches and queries as JSON, and package query for queries in Go. It is also
+// linked into programs for the browser.
 //
 // A [Set] holds the copies of a node. A copy keeps its variable in a [Form], a representation such as JSON or the rows of
-// queries. One goroutine per copy long-polls a replica, joins each delta into the form, and appends the resulting change to a
-// log. A [Reader] is a position in that log. The goroutine never waits for a reader: a reader that is too far behind starts again
-// from the whole form.
+// queries. One goroutine per copy long-polls a replica, joins each delta into the form, and appends the resulting change to its
+// log, an in-memory list of recent changes. A [Reader] is a position in that log. The goroutine never waits for a reader: a
+// reader that is too far behind starts again from the whole form.
 //
 // # Freshness
 //
@@ -25,8 +25,9 @@
 // charged again as a copy grows, whether they read or not, and a copy ends when no payer can pay for it. One payer gets at most
 // half of a set's capacity, so that it cannot starve the other payers.
 //
-// A copy without readers is idle. It keeps following its variable for a few seconds, so that the next query of a search finds it,
-// and so that it ends when its variable is deleted. Idle copies are dropped first when memory is short.
+// A copy without readers is idle. It keeps following its variable for a few seconds, so that the next of a series of queries, as
+// in a search, can reuse it, and so that it ends when its variable is deleted. Idle copies are dropped first when memory is
+// short.
 //
 // # Locks
 //

@@ -7,15 +7,15 @@ import (
 )
 
 // This file counts the entries of sets and maps in their encoding (crdt/crdt.proto), so that forms can estimate their memory
-// without decoding. The parameter lattice is the type's name in the schema. Types other than sets and maps count as having no
-// entries.
+// without decoding. The parameter lattice is the name of the variable's CRDT type in its schema, such as "Set" or "Map". Types
+// other than sets and maps count as having no entries.
 
 // EntryBytes is the approximate memory that an element, an entry or a removed key takes in a decoded state, in addition to its
 // encoding.
 const EntryBytes = 128
 
-// Count returns how many entries of a state are live, and how many are tombstones. An element that several replicas have added
-// counts once for each.
+// Count returns how many entries of a state are live, and how many are tombstones of removed keys. An element that several
+// replicas have added counts once for each.
 func Count(lattice string, state []byte) (live, removed int) {
 	eachEntry(lattice, state, func(_ []byte, isRemoved bool) {
 		if isRemoved {

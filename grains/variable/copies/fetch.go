@@ -20,7 +20,7 @@ const (
 	RetryPause = 500 * time.Millisecond
 )
 
-// Answer is the result of a read. It has a state, novelties, both or neither.
+// Answer is the result of a read. It has a whole state, novelties (the new parts of deltas, in At.Novelties), both or neither.
 type Answer struct {
 	At    wire.Tail
 	State []byte
@@ -29,8 +29,8 @@ type Answer struct {
 	Err      error
 }
 
-// Ask reads a variable once. If after is set, it reads the changes after that position. The engine may withhold a state that is
-// larger than maxBytes, unless maxBytes is zero.
+// Ask reads a variable once. If after is set, it reads the changes after that position. The wire.Engine behind read may withhold
+// a state that is larger than maxBytes, unless maxBytes is zero.
 func Ask(ctx context.Context, read ReadFunc, id wire.ID, after *wire.Tail, maxBytes int) (a Answer) {
 	raw := wire.RawRead{Max: maxBytes}
 	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) {
@@ -45,7 +45,7 @@ func Ask(ctx context.Context, read ReadFunc, id wire.ID, after *wire.Tail, maxBy
 	return a
 }
 
-// Ask calls the function [Ask], without a position, on the replicas that the copies of the set follow.
+// Ask calls the function [Ask], without a position, on the replicas that the copies of the Set follow.
 func (s *Set) Ask(ctx context.Context, id wire.ID, maxBytes int) Answer {
 	return Ask(ctx, s.read, id, nil, maxBytes)
 }

@@ -25,7 +25,8 @@ type payer struct {
 	readers int
 	bytes   int // the amount that Request.Hold has granted, until release is called
 	release func()
-	// allotted is the payer's contribution to Set.used for this copy. It includes the log, which a stalled reader can fill.
+	// allotted is the payer's contribution to Set.used for this copy. It includes the copy's log of changes, which a stalled
+	// reader can fill.
 	allotted int
 }
 
@@ -46,8 +47,8 @@ func (c *sharedCopy) addReader(r *Reader, name string) {
 // isClose reports whether bytes is within 1/64 of charged.
 func isClose(charged, bytes int) bool { return max(bytes-charged, charged-bytes) <= charged/64 }
 
-// charge counts a form of the given size towards the payer's half of the set, and towards its quota. The caller holds the lock of
-// the copy.
+// charge counts a form of the given size towards the payer's limit in the Set, which is half of the Set's capacity, and towards
+// its memory quota (Request.Hold). The caller holds the lock of the copy.
 func (r *Reader) charge(bytes int) error {
 	if c := r.copy; r.hold != nil {
 		if err := c.set.allot(r.payer, c.key.Variable, bytes+c.chargedLog()); err != nil {

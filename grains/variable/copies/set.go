@@ -128,8 +128,8 @@ func (s *Set) Has(key Key) bool {
 }
 
 // Open returns a reader of a copy that is as fresh as a read at the replica. It returns the errors of such a read, of
-// Request.Hold and of the form, and a wire.ErrOverloaded if the set or the payer's half of it is full. fetched is the total size
-// of the states that Open has waited for. It is valid even if there is an error.
+// Request.Hold and of the form, and a wire.ErrOverloaded if the set is full, or the payer would exceed half of the set's
+// capacity. fetched is the total size of the states that Open has waited for. It is valid even if there is an error.
 func (s *Set) Open(ctx context.Context, req Request) (_ *Reader, fetched int, _ error) {
 	for mayRetire := true; ; {
 		if err := cmp.Or(ctx.Err(), context.Cause(s.ctx)); err != nil {
@@ -152,12 +152,12 @@ func (s *Set) Open(ctx context.Context, req Request) (_ *Reader, fetched int, _ 
 			return nil, fetched, err
 		}
 
-		mayRetire = mayRetire && !retired // Retry only once after a retired copy, because replicas may keep changing.
+		mayRetire = mayRetire && !retired // Retry only once after a retired copy (sharedCopy.retired), because replicas may keep changing.
 	}
 }
 
-// Follow is Open for a private set, without waiting. The reader is woken when the copy is loaded. While no replica answers,
-// the first read is retried like the later ones.
+// Follow is Open for a set that [Private] has returned, without waiting. The reader is woken when the copy is loaded. While no
+// replica answers, the first read is retried like the later ones.
 func (s *Set) Follow(req Request) *Reader { return s.attach(req, true) }
 
 // attach adds a reader to a copy, and starts the copy if there is none. For retryFirstRead, see sharedCopy.run.
@@ -278,8 +278,8 @@ func (s *Set) resize(c *sharedCopy, bytes int) error {
 	return nil
 }
 
-// allot sets the size with which a copy counts towards its payer's half of the set, unless the current size is within 1/64 of
-// bytes. The caller holds the lock of the copy.
+// allot sets the size with which a copy counts towards its payer's limit, which is half of the set's capacity, unless the current
+// size is within 1/64 of bytes. The caller holds the lock of the copy.
 func (s *Set) allot(p *payer, id wire.ID, bytes int) error {
 	if isClose(p.allotted, bytes) {
 		return nil

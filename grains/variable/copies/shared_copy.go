@@ -17,7 +17,7 @@ const (
 	maxLogBytes = 1 << 20
 	// logEntryOverhead is the approximate memory that a change takes in the log, in addition to its own size.
 	logEntryOverhead = 128
-	// uncheckedBytes is the size up to which the first state is fetched before any reader has paid for it.
+	// uncheckedBytes is the size up to which the first state is fetched before any reader has been charged for its memory.
 	uncheckedBytes = 16 << 20
 )
 
@@ -85,8 +85,8 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// run follows the variable until the copy is dropped or fails. With retryFirstRead, a poll loads the copy, and so retries
-// transient errors. Otherwise the first catch-up request loads it.
+// run follows the variable until the copy is dropped or fails. With retryFirstRead, a long poll (see poll) loads the copy, and so
+// retries transient errors. Otherwise the first catch-up request loads it.
 func (c *sharedCopy) run(retryFirstRead bool) {
 	var err error
 	defer func() { c.end(err) }()
@@ -181,8 +181,8 @@ func (c *sharedCopy) serveCatchUp() (err error) {
 	return c.applyAnswer(a)
 }
 
-// admit charges a state before it is decoded. Readers that cannot pay are refused. It returns an error if no reader is left. The
-// caller holds mu.
+// admit charges the readers for the memory of a state before it is decoded. Readers that cannot pay are refused. It returns an
+// error if no reader is left. The caller holds mu.
 func (c *sharedCopy) admit(size int, state []byte) error {
 	bytes, refusal := c.form.Weigh(size, state)
 	bytes = max(bytes, c.form.Bytes())

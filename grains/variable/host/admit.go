@@ -34,7 +34,8 @@ import (
 // ledgerActor is the actor in whose name transactions and the changes of devices take effect.
 const ledgerActor = commit.Actor
 
-// admittingObject and admittingLattice are implemented by the types of package variable.
+// admittingObject and admittingLattice are the optional methods by which a type takes part in admission. The types of package
+// variable implement them.
 type (
 	admittingObject interface {
 		Admit(op []byte, a *crdt.Admission) (prepared []byte, err error)
@@ -153,15 +154,15 @@ var errHopeless = &crdt.Inadmissible{Fault: crdt.Hopeless, Reason: "no replica a
 func (e hopelessError) Unwrap() []error { return []error{e.error, errHopeless} }
 
 // promises sums, per counter, the large amounts from untrusted users that this replica has admitted recently. An amount appears
-// in the state only later, so without these sums many concurrent writes could claim the same capacity. The sums are kept for the
-// current and the previous promisePeriod. Its lock is a leaf.
+// in the state only later, so without these sums many concurrent writes could claim the same part of the counter's remaining
+// range. The sums are kept for the current and the previous promisePeriod. Its lock is a leaf.
 type promises struct {
 	mu                sync.Mutex
 	periodStart       time.Time
 	current, previous map[wire.ID]uint64
 }
 
-// promisePeriod is the minimum time for which an admitted amount counts. It is longer than a transaction of a user's session
+// promisePeriod is the minimum time for which an admitted amount counts. It is longer than a transaction of an untrusted user
 // takes.
 const promisePeriod = time.Minute
 
@@ -332,7 +333,7 @@ func (h *Host) AdmitAfter(ctx context.Context, id wire.ID, now int64, inserted *
 }
 
 // stateDependentChanges returns the changes that only a replica can check. Those are the changes that the empty state refuses or
-// corrects, and the changes whose verdict depends on the state.
+// corrects, and the changes whose admission or refusal depends on the state.
 func (ad *admitter) stateDependentChanges(k *wire.VariableKind, now int64, changes []*commit.Change) []*commit.Change {
 	empty, ok := k.Lattice.New().(admittingObject)
 	return slices.DeleteFunc(slices.Clone(changes), func(c *commit.Change) bool {
@@ -475,7 +476,7 @@ func (h *Host) admitEach(t target, r request, minted uint64, caughtUp bool) (ans
 	return answer, nil
 }
 
-// applyVerdicts applies the reply to an opAdmit to the changes. An existing refusal is kept.
+// applyVerdicts copies the refusals and corrections in the reply to an opAdmit into the changes. An existing refusal is kept.
 func (r reply) applyVerdicts(changes []*commit.Change) error {
 	if r.more && r.at < uint64(len(changes)) {
 		changes[r.at].Refusal = commit.CauseLater

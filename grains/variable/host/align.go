@@ -20,8 +20,8 @@ import (
 
 // Align fetches a variable from all replicas that are up, and sends each of them the changes that it lacks. It returns the hash
 // of a state that all of them have logged. A later read therefore sees that state or a newer one, at any of these replicas and at
-// their successors. absent is a hash of the incarnations of the replicas that are down, or 0 if there are none. This silo must be
-// a replica or a follower of the variable.
+// the silos that later replace them. absent is a hash of the incarnations of the replicas that are down, or 0 if there are none.
+// This silo must be a replica or a follower of the variable.
 func (h *Host) Align(ctx context.Context, id wire.ID) (hash, absent uint64, err error) {
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 )
 
 // assemble creates a host and connects its parts. Open calls it, and then starts the goroutines. The last three arguments come
-// from the store: settled has the keepers with which this silo last caught up, past is its history, and seen has the states on
-// which its variables depend.
+// from the store: settled has the keepers with which this silo last caught up, past lists the earlier epochs that levels still
+// need (level_history.go), and seen has the states on which its variables depend.
 //
 // A part uses only parts that are created before it. Two callbacks lead back to the host: fail and readUnloaded.
 func assemble(config Config, store storeRef, settled *view.Table, past *history, seen Seen) *Host {

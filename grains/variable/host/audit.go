@@ -14,9 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Earlier releases drop the fields of an element that their build does not know. The hash of a set covers only its dots, so a
-// replica that has lost fields appears equal to the others. An audit therefore compares checksums of the whole states. After it
-// starts, a silo runs one audit with every other silo, on the auditor's goroutine. opAudit finds the variables whose checksums
+// Silos of earlier releases drop the fields of an element that their build does not know. The hash of a set covers only its dots,
+// so a replica that has lost fields appears equal to the others. An audit therefore compares checksums of the whole states. After
+// it starts, a silo runs one audit with every other silo, on the auditor's goroutine. opAudit finds the variables whose checksums
 // differ. opAuditOne rules out differences that are caused by writes in flight. Then both silos send their whole state to all
 // silos that share the variable (opRepair), and the join keeps the more complete encoding.
 
@@ -97,7 +97,7 @@ func (a *auditor) auditAll(ctx context.Context, silo view.SiloID, kinds []string
 	return true
 }
 
-// audit compares the variables of a kind with another silo's.
+// audit compares the checksums of the variables of one kind with those at another silo.
 func (a *auditor) audit(ctx context.Context, silo view.SiloID, kind string) error {
 	// l lists, page by page, the written variables that both silos hold. r.key is the last key of the previous page.
 	k := a.cfg.Kinds[kind].Variable()

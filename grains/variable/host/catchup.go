@@ -25,12 +25,12 @@ import (
 //  3. Once the deltas are durable, noteFetched removes the variables from behind. Only then do they count as fetched.
 //
 // A variable that a caller is waiting for is fetched immediately (fetchOne). If step 1 has not ended yet, fetchState.early
-// records that. A state that several silos have is fetched from only one of them, because each silo is asked in a different
+// records the fetch. A state that several silos have is fetched from only one of them, because each silo is asked in a different
 // order, and variables that have become equal meanwhile are skipped.
 //
-// The first request carries the numbers of the two views (before and after) and the requester's ledger position (applied). The
-// other silo answers only once it has reached them (checkReached). Its answer therefore includes every write that it has accepted
-// under the old view.
+// The first request carries the numbers of the two views (request.before and request.after) and the requester's ledger position
+// (request.applied). The other silo answers only once it has reached them (checkReached). Its answer therefore includes every
+// write that it has accepted under the old view.
 
 const (
 	// catchUpInterval is the delay between two rounds of requests to the silos that have not answered.
@@ -118,7 +118,7 @@ func (cu *catchUp) run(ctx context.Context) {
 	}
 }
 
-// catchUpWith fetches everything that a silo can send at present.
+// catchUpWith makes one attempt to fetch from a silo the variables that a change of the keepers has placed here.
 func (cu *catchUp) catchUpWith(ctx context.Context, kc *keeperChange, silo view.SiloID) {
 	delay, err := cu.fetchFrom(ctx, kc, silo)
 	if err != nil {

@@ -20,7 +20,8 @@ import (
 // each kind has the kind's name as its digest. If there is another page, the next request omits the completed kinds, and sets
 // resumed and key for the first remaining kind.
 //
-// A silo whose format is below view.CausalFormat is asked with opAll instead, which lists all variables of one kind.
+// A silo whose format (the numbered version of what it stores and sends) is below view.CausalFormat is asked with opAll instead,
+// which lists all variables of one kind.
 
 // listHashes calls each with a silo's hashes of the variables of which this silo is a replica after a change. It may list other
 // variables too.

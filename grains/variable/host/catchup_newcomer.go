@@ -20,11 +20,11 @@ import (
 // Until then it refuses reads and writes, and other replicas serve them. It serves each variable as soon as that variable is
 // fetched, and gives priority to the variables that callers are waiting for. catchup.go does the fetching. Writes that only a
 // former replica has arrive later, through that replica's handover. This suffices for the level One, which proceeds without silos
-// that are down. level_history.go covers the other levels, and ledger_committed.go covers transactions.
+// that are down. level_history.go describes the other levels, and ledger_committed.go describes transactions.
 //
 // If no earlier replica is up, they may have left and handed the variable to any remaining silo. The new replica then asks every
-// silo that is up, and gives up on a silo that does not answer within keeperTimeout. It can therefore lack a write at All only
-// after a crash, a partition or a failed handover. Two rules maintain this guarantee:
+// silo that is up, and gives up on a silo that does not answer within keeperTimeout. It can therefore lack a write that was made
+// at the level All only after a crash, a partition or a failed handover. Two rules maintain this guarantee:
 //
 //   - The new replica does not give up on a keeper that merely lags. After keeperTimeout it asks for that keeper's current state,
 //     however far behind the keeper is.
@@ -69,7 +69,8 @@ type keeperChange struct {
 	from  *view.Table // the last view before the change
 	to    *view.Table // the first view after the change
 	start time.Time
-	// earlier is the attempt that this one replaces, or nil. The variables that it has fetched from earlier replicas still count.
+	// earlier is the previous attempt to catch up with this change (see restart), or nil. The variables that it has fetched from
+	// earlier replicas still count.
 	earlier *keeperChange
 	// hidesKeepers is set if the views between from and to were skipped, and may have had keepers that neither of them has.
 	hidesKeepers bool
@@ -78,7 +79,8 @@ type keeperChange struct {
 	states map[view.SiloID]*fetchState
 	// awaited records since when callers have been waiting for each keeper without any answer from it. See waitsForKeeper.
 	awaited map[view.SiloID]time.Time
-	// unaware has the silos that have answered, but may have skipped the view from.
+	// unaware has the silos that have answered, but may have skipped the view kc.from, and so may not know that they were
+	// replicas.
 	unaware map[view.SiloID]bool
 
 	asked sync.Map // a set of view.SiloID: the silos that were asked at least once, successfully or not; see replicator.isFetching
@@ -175,7 +177,7 @@ func (kc *keeperChange) gains(k *wire.VariableKind, id wire.ID, silo view.SiloID
 
 // sources returns the silos from which a variable can still be fetched, and the number of its earlier replicas from which it has
 // been fetched. The sources are the remaining earlier replicas that are up. If none remains and none was fetched from, orphaned
-// is set, and the sources are all keepers that are up. After skipped views that also happens once the earlier replicas have
+// is set, and the sources are all keepers that are up. After skipped views, orphaned is also set once the earlier replicas have
 // answered, or if this silo was one of them.
 func (kc *keeperChange) sources(at *placement, replicas []view.Member, id wire.ID) (sources []view.SiloID, fetched int, orphaned bool) {
 	for _, m := range replicas {

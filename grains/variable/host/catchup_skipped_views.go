@@ -11,8 +11,8 @@ import (
 // That affects catching up (catchup_newcomer.go) in two ways:
 //
 //   - The silo itself may have been a replica in a skipped view, without ever fetching the variable. Each reply to a new replica
-//     therefore states since which view the silo has seen every view (placement.consecutiveFrom). If that view is later than the
-//     start of the requester's change, the requester accepts the data, but otherwise treats the silo as if it were down.
+//     therefore states since which view the replying silo has seen every view (placement.consecutiveFrom). If that view is later
+//     than the start of the requester's change, the requester accepts the data, but otherwise treats the silo as if it were down.
 //   - Another silo may have joined, accepted writes and left again within the skipped views. It may have handed those writes to
 //     any silo that was up. The silo that skipped the views therefore fetches all its variables from all silos that are up.
 

@@ -148,7 +148,8 @@ func (c *Client) prepare(ctx context.Context, id wire.ID, op []byte, self view.S
 
 // sendToReplica sends a request about a variable to the first replica that is up and serves it. It moves on to the next replica
 // if one has certainly not executed the request. If the request is idempotent, it also moves on when no reply arrives. self is
-// the calling silo, or "". Replicas in firstZone come first. A request that is pinned to a silo goes only to that silo.
+// the calling silo, or "". Replicas in firstZone come first. A request that is pinned to a silo (see demands.pinned) goes only to
+// that silo.
 func (c *Client) sendToReplica(ctx context.Context, r request, self view.SiloID, idempotent bool) (reply, error) {
 	id := wire.NewID(r.kind, r.key)
 	k, err := kindOf(c.kinds, r.kind)
@@ -247,7 +248,8 @@ func (c *Client) sendToReplica(ctx context.Context, r request, self view.SiloID,
 	return reply{}, err
 }
 
-// payloadFor returns the encoding of r for one replica. That is defaultPayload, unless the replica must catch up for a process.
+// payloadFor returns the encoding of r for one replica. That is defaultPayload, unless the replica may lack the last write of a
+// process and must catch up first: see demands.forReplica.
 func (r request) payloadFor(silo view.SiloID, defaultPayload []byte) []byte {
 	d := r.demands.forReplica(silo)
 	if d.catchUp == r.catchUp {

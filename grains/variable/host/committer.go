@@ -17,10 +17,11 @@ import (
 // machine has received are already joined, and are only logged here. If the store cannot be written, the host stops.
 
 const (
-	// maxBulkBytes and minBulkBytes bound the size of the bulk entries in a batch that has few other entries. This limits how
-	// much bulk data a writer waits for. See nextBulkLimit.
+	// maxBulkBytes and minBulkBytes bound the size of the bulk entries (the deltas from other replicas) in a batch that has few
+	// other entries. This limits how much bulk data a writer waits for. See nextBulkLimit.
 	maxBulkBytes, minBulkBytes = 32 << 10, 1 << 10
-	// bulkJoinTime is how long joining the bulk entries may take, however fast the disk is.
+	// bulkJoinTime is the time for joining the bulk entries of a batch that is always acceptable, even if the disk write is
+	// faster.
 	bulkJoinTime = 200 * time.Microsecond
 	// minLogBytes is the size to which a variable's log may grow, whatever the size of its base.
 	minLogBytes = 4 << 10
@@ -286,7 +287,8 @@ func (c *committer) compact(batch []*entry) error {
 			c.table.written.add(v)
 		}
 
-		// closeGaps may queue a delta that makes the state smaller. The rewrite is then postponed until that delta is joined.
+		// closeGaps (variable_gaps.go) may queue a delta that makes the state smaller. The rewrite is then postponed until that
+		// delta is joined.
 		if v.log <= v.base+minLogBytes || v.closeGaps(c.cfg, c.queue) {
 			continue
 		}

@@ -84,22 +84,24 @@ type Config struct {
 	// Leased reports whether this silo holds its lease, which proves that the other silos have not replaced it. If it is nil, the
 	// silo is assumed to hold its lease.
 	Leased func() bool
-	// FirstView returns the number of the view with which a restored cluster began, or zero if the cluster was not restored. It
-	// may be nil.
+	// FirstView returns the number of the view with which a cluster that was restored from a backup began, or zero if the cluster
+	// was not restored. It may be nil.
 	FirstView func() uint64
 	// Logger receives the errors that cannot be returned to a caller. The default is slog.Default.
 	Logger *slog.Logger
 	// Fatal, if set, is called once, from any goroutine, when the store cannot be written any more. The
 	// host refuses everything from then on; the silo should stop.
 	Fatal func(error)
-	// Zoned, if set, receives whether a build without zones must refuse the silo's directory, because that build would serve
-	// variables that were never stored here. It is called for each view, and must not call the host.
+	// Zoned, if set, is told whether the silo's directory depends on placement by zones. A build that is not aware of zones must
+	// then refuse the directory, because it would serve variables that were never stored here. It is called for each view, and
+	// must not call the host.
 	Zoned func(bool)
 	// OnTrial marks the directory as unverified: it may be an outdated copy. The host then exchanges nothing with other silos
 	// until Trust is called.
 	OnTrial bool
-	// Misfit, if set, returns the error for Fatal when a message from witness proves that one of the directories is an outdated
-	// copy. If older is true, this store has lost a write of its own. Otherwise it has a write that another store has lost.
+	// Misfit, if set, returns the error for Fatal when a message from the silo witness proves that the directory of some silo is
+	// an outdated copy. If older is true, this store has lost a write of its own. Otherwise it has a write that another store has
+	// lost.
 	Misfit func(witness view.SiloID, older bool) error
 
 	hooks hooks

@@ -15,9 +15,9 @@ import (
 )
 
 // The ledger decides that a variable is deleted, and then calls Drop or DropTagged on every silo. A tag (commit.Tag) is a hash of
-// the variable's name, and serves as its tombstone. Every host keeps the tags permanently, and drops any data that arrives for
-// those variables. The committer stores a tag in the batch that removes the variable, so after a restart the tag takes effect
-// before the ledger's log is replayed. Purge goes further, and rewrites the files that still contain deleted bytes.
+// the variable's name, and records that the variable is deleted. Every host keeps the tags permanently, and drops any data that
+// arrives for those variables. The committer stores a tag in the batch that removes the variable, so after a restart the tag
+// takes effect before the ledger's log is replayed. Purge goes further, and rewrites the files that still contain deleted bytes.
 
 var deletedFrom, deletedTo = []byte{0, 'd'}, []byte{0, 'e'}
 
@@ -28,8 +28,8 @@ type deletedTags struct {
 	all      map[commit.Tag]struct{}
 }
 
-// has reports whether a variable is deleted. It also checks the tag that is scoped to the kind, for a variable that another
-// region has deleted before its name was known here.
+// has reports whether a variable is deleted. It also checks the variant of the tag that is combined with the kind
+// (commit.Tag.In). That variant is stored for a variable that another region has deleted before its name was known here.
 func (d *deletedTags) has(id wire.ID) bool {
 	if !d.nonEmpty.Load() {
 		return false
@@ -248,9 +248,9 @@ func (h *Host) Purge(ctx context.Context, ids []wire.ID, kind string, families .
 		return err
 	}
 
-	// The spans in Gone must have no records left. All tables that overlap the spans in Replaced are rewritten, which drops old
-	// values.
-	for _, k := range append([]string{kind}, families...) { // not Purge.Mixed: a family in use always has new tombstones
+	// The key ranges in Gone must have no records left. All of Pebble's table files that overlap the ranges in Replaced are
+	// rewritten, which drops old values.
+	for _, k := range append([]string{kind}, families...) { // not Purge.Mixed: a family in use always has new Pebble tombstones
 		p.Replaced = append(p.Replaced, pebble.KeyRange{Start: kindPrefix(k), End: kindEnd(k)})
 	}
 

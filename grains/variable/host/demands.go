@@ -23,10 +23,12 @@ type demands struct {
 	once    string       // the idempotency id of a write that may be retried
 	again   bool         // this attempt is a retry
 
-	// validated is set if a transaction relies on the ledger position that the read reports. Earlier releases ignore it.
+	// validated is set if a transaction relies on the ledger position that the read reports, so the state must include every
+	// commit up to that position (ledger_committed.go). Earlier releases ignore it.
 	validated bool
 
-	// These fields come from a wire.ProcessAccess. Earlier releases ignore them.
+	// grant is the grant under which a process makes the request. catchUp is the level at which the replica first fetches the
+	// variable for that process. Both come from a wire.ProcessAccess. Earlier releases ignore them.
 	grant   view.Grant
 	catchUp wire.Level
 
@@ -46,7 +48,7 @@ type demands struct {
 
 func (d demands) any() bool { return d.level != wire.One || d.session || d.once != "" }
 
-// withFreshness returns the demands for one attempt.
+// withFreshness returns the demands for one attempt, with the ledger position and the replica that f requires.
 func (d demands) withFreshness(f freshness) demands {
 	d.required = f.position
 	d.replica = f.replica
@@ -265,7 +267,7 @@ func (h *Host) satisfy(ctx context.Context, t target, d demands) (equal []view.S
 	}
 
 	for _, s := range d.stamps {
-		if s.OfRegion() { // a stamp of global writes, for which awaitRegion has waited
+		if s.OfRegion() { // it identifies a state of a region, for which awaitRegion has waited
 			continue
 		}
 		if err := h.sessions.ensureIncludes(ctx, t, s); err != nil {

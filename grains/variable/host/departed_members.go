@@ -34,8 +34,9 @@ func (ss *sessions) forgetDeparted() {
 	maps.DeleteFunc(ss.vouchedByPeer, func(node machine.NodeID, _ []vouched) bool { return !remembered(node) })
 }
 
-// forgetFollowers drops the follow lists of the stores that are in the view before, but not in this placement's view. A store
-// that is in neither view is kept, because it may have joined since, and it announces what it follows only once.
+// forgetFollowers drops the records of what a silo follows (placement.peerFollows) for the stores that are in the previous view,
+// before, but not in this placement's view. A store that is in neither view is kept, because it may have joined since, and it
+// announces what it follows only once.
 func (p *placement) forgetFollowers(before *view.Table) {
 	maps.DeleteFunc(p.peerFollows, func(silo view.SiloID, _ following) bool {
 		_, wasListed := memberOf(before, silo)

@@ -189,8 +189,9 @@ func (d *departure) sendRest(ctx context.Context) error {
 	return d.flush(ctx)
 }
 
-// awaitLedger waits until the ledger has delivered every delta that possibly no active silo keeps. That is the case after the
-// mark of a view in which this silo is not active. In a cluster without marks, it can only wait for the commits so far.
+// awaitLedger waits until the ledger has delivered every delta that this silo may be the only one to keep, because no active silo
+// does. That is the case after the mark of a view in which this silo is not active. In a cluster without marks, it can only wait
+// for the commits so far.
 func (d *departure) awaitLedger(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -250,7 +251,7 @@ func (d *departure) hasLostReceiver() bool {
 	return false
 }
 
-// flush repeats rounds until nothing is pending, for as long as they make progress.
+// flush calls transfer.round until no variable is pending. It gives up after stallTimeout without progress.
 func (d *departure) flush(ctx context.Context) error {
 	t := d.transfer
 	t.timeout = shareOf(ctx, 3, firstTransferTimeout) // leaves time to switch to another receiver

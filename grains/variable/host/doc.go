@@ -11,39 +11,57 @@
 // The [glossary] defines the common terms. This package also uses the following ones.
 //
 // Membership and placement:
-//   - A view is one version of the membership.
+//   - A view (view.Table) is one numbered version of the membership. The output of an operator is always called a dataflow view
+//     here. A voter is a silo that votes in the membership's Raft group.
 //   - An incarnation is one run of a silo. In a view it is Joining, Active, Leaving or Dead. "Up" means not Dead. Fields named
 //     Run hold an incarnation.
 //   - A keeper is a silo on which the membership places variables, because it serves or still votes. A dead voter counts because
 //     it may come back with its data. A dead silo that is not a keeper still has data until it is retired, which means that it
 //     has handed its variables over or that its store was removed.
 //   - An epoch is a sequence of consecutive views with the same keepers.
-//   - The replicas of a variable are the keepers that the view ranks highest for it, whether they are up or down: first the best
-//     of each zone, then the second best of each. A follower keeps an additional copy, for which no write waits.
+//   - The ranking of a variable is the order of the keepers that a view computes for it: first the best of each zone, then the
+//     second best of each. The replicas of the variable are the first keepers in its ranking, whether they are up or down. A
+//     follower keeps an additional copy, for which no write waits.
+//   - To catch up is to fetch the changes that this silo lacks, above all when it has become a replica of a variable. To hand a
+//     variable over is to send it to the silos that keep it from now on. A leaving silo is frozen during its last handover, and
+//     then refuses reads and writes (departure.go).
+//   - The history lists the epochs whose replicas may have writes that this silo lacks. It is settled when only the current epoch
+//     is left (level_history.go).
+//   - A mark is a ledger entry that holds the number of a view. It orders the two logs against each other (ledger_marks.go).
 //   - A region is one of several linked clusters. Regions share the variables that are declared global.
 //
 // States and deltas:
-//   - A kind is one declaration: a single variable, or a family. An object (wire.Object) is a decoded state.
+//   - A kind is one declaration: a single variable, or a family. It is undeclared if this build lacks that declaration. An object
+//     (wire.Object) is a decoded state. An operation is an encoded write. It is first prepared, which means completed with the
+//     state that it observes, and then turned into a delta.
 //   - A dot identifies one change. It consists of an actor and a number from that actor's counter. To mint a dot is to allocate
 //     the next number. A state's context is the set of dots that it has seen.
 //   - To join a delta is to merge it into a state. A novelty is the part of a delta that was new to the state.
 //   - A digest is a compact description of a state, from which another replica computes the delta that the state lacks.
+//   - A piece is one of several deltas whose join is a state, or a larger delta.
 //   - Rights are the amount that an actor may subtract from a bounded counter. A gift transfers rights to another actor. The
 //     rights of a store that has left the cluster go to its successor, which [Config.Heir] returns.
 //
 // Storage:
-//   - A store is a silo's database of variables. Its actor mints the dots of the writes that the silo makes. The ledger has a
-//     separate actor, for transactions and for the changes that devices push through a silo's gateway.
-//   - The own record of a variable is the data that is private to one store, such as its dot counter or its row of a counter.
+//   - A store is a silo's database of variables, which is a Pebble database. Its id is the silo's view.SiloID, so "store" also
+//     stands for a silo across all its incarnations. Its actor mints the dots of the writes that the silo makes. The ledger has a
+//     separate actor, for transactions and for the changes that devices push through a silo's gateway, which is the part of a
+//     silo that serves devices.
+//   - The own record of a variable is the data that is private to one store, such as its dot counter or its row of a counter (the
+//     totals that this store has contributed).
 //   - A variable is stored as a base state and a log of deltas. To log a delta is to write it to the store. An unlogged delta
 //     came from the ledger, and is not in the store yet.
-//   - A packed variable is in memory, but encoded. An unloaded variable is only in the store, and has a stub in memory.
-//   - A position is an index in the ledger's log. In a [Progress], it is a count of fsyncs.
+//   - A packed variable is in memory, but encoded. An unloaded variable is only in the store, and has a stub in memory, which
+//     holds its hash and whether it is empty. A variable is large if its stored size exceeds largeBytes.
+//   - A position is an index in the ledger's log. A silo omits a delta of the ledger if it skips the delta because it does not
+//     hold the variable. In a [Progress], a position is a count of fsyncs.
 //   - A host is unverified ([Config.OnTrial]) from its start until its silo has checked that the directory is not an outdated
-//     copy.
+//     copy, such as an old snapshot of the disk. A [Seen] is the record that this check uses.
 //
 // Replication, reads and writes:
-//   - The machine is the replica.Machine: the protocol, without I/O, that keeps replicas equal.
+//   - The machine is the replica.Machine: the protocol, without I/O, that keeps replicas equal. A peer is another silo that is
+//     up, not a device as in the glossary.
+//   - To consult a silo is to compare the hashes of one variable with it, and to fetch the changes that are missing here.
 //   - The demands of a read or a write are its level (wire.One, wire.Majority or wire.All), its session token and its idempotency
 //     id. A receipt records that the write with a given id was made.
 //   - A stamp identifies a state that a replica has served. Session tokens consist of stamps. A replica vouches for its stamps by
@@ -51,6 +69,9 @@
 //   - A trail is a buffer of the latest novelties of one variable, for callers of Watch. Their wire.Tail is a cursor into it.
 //   - An interest is a silo's subscription to one variable, on behalf of its devices. Its source is the replica that serves it.
 //   - The writes of untrusted users (Stranger in crdt.Admission) are checked more strictly than others.
+//   - A process is a dataflow process, as in the glossary, and a job is that process for one key. A grant (view.Grant) is a
+//     silo's right to run the jobs of one slot. It carries a fencing token, by which replicas recognise an outdated grant.
+//   - A cause (wire.Cause) is the transaction that has started some background work. That work must see the transaction's writes.
 //   - Views.Lull suspends periodic work while a test skips idle time. It is nil except for in-memory nodes.
 //
 // # A write

@@ -14,8 +14,9 @@ import (
 
 // This file has the steps by which two silos synchronise one variable while a caller waits. To pull, consult compares hashes,
 // sends a digest, and logs the delta that comes back. To push, sendMissing asks for the other silo's digest, and sends the
-// missing changes in pieces, which the receiver passes to logDelta. Levels, sessions, the handover, audits and borrowing are
-// built on these steps. They run on the caller's goroutine. When they return, the transferred delta is durable at its receiver.
+// missing changes in pieces, which the receiver passes to logDelta. Levels, sessions, the handover, audits and the borrowing of
+// rights are built on these steps. They run on the caller's goroutine. When they return, the transferred delta is durable at its
+// receiver.
 
 // exchange compares single variables with another silo and transfers the difference, using requests. Its callers wait for the
 // result. The replicator does the same for all variables in the background, where no caller can wait for it.
@@ -30,7 +31,7 @@ type exchange struct {
 
 	epoch   viewRange  // set only in the copy of the exchange that sends the requests for a level
 	applied uint64     // set only in the copy that fetchCommitted uses: a consulted silo first applies the ledger up to here
-	grant   view.Grant // set only in the copy that catchUpForProcess uses: a consulted silo raises its fence to this token
+	grant   view.Grant // set only in the copy that catchUpForProcess uses: a consulted silo then refuses older fencing tokens
 }
 
 // consult fetches and logs the changes to a variable that another silo has and this silo lacks. hash is the hash of the local
@@ -71,8 +72,8 @@ func (x *exchange) consultForReply(ctx context.Context, t target, silo view.Silo
 	return answer, x.logDelta(ctx, silo, t.kind, t.id, delta.body)
 }
 
-// maxRelayBytes is the size up to which a delta from another replica is relayed. The delta may be a write whose sender is about
-// to crash.
+// maxRelayBytes is the size up to which a delta from another replica is relayed to the remaining replicas. The delta may be a
+// write whose sender is about to crash.
 const maxRelayBytes = 4 << 10
 
 // logDelta logs a delta from another silo, and waits for the disk. The delta is then sent to the other replicas as if it were

@@ -10,9 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A write of a process carries the grant of its job. The request may be delayed until another silo runs that job. A replica would
-// then give it a later timestamp than the new silo's writes, and the outdated value would win permanently. A replica therefore
-// admits such a write only if both of these hold:
+// A write of a process carries the grant of its job. A job is the process for one key, and the grant (view.Grant) is a silo's
+// right to run the jobs of that key's slot, with a fencing token. The request may be delayed until another silo runs that job. A
+// replica would then give it a later timestamp than the new silo's writes, and the outdated value would win permanently. A
+// replica therefore admits such a write only if both of these hold:
 //
 //   - It has seen no newer fencing token for the slot, in the membership or in a request. Before the new silo first uses the
 //     variable, it sends its token to the replicas that are up (process.go).

@@ -28,7 +28,7 @@ type following struct {
 	incarnation, version uint64
 	kinds                map[string]bool        // the kinds that are followed entirely
 	shares               map[string]*view.Share // by an arbitrary name
-	everShared           map[string]bool        // the kinds of which this silo has ever followed a share
+	everShared           map[string]bool        // the kinds of which this silo has ever followed a share: see request
 }
 
 // isFollowing reports whether a silo follows a variable.
@@ -127,7 +127,8 @@ func (complete *slotsRead) decode(b []byte) (slots view.SlotSet, _ error) {
 }
 
 // Follow keeps a copy of all variables of a kind on this silo until the host is closed, whether or not the view places them here.
-// The copies do not count towards the level of any write. The first copies arrive with the next comparison.
+// The copies do not count towards the level of any write. The first copies arrive when the machine next compares hashes with the
+// replicas.
 func (h *Host) Follow(kind string) error {
 	if _, err := kindOf(h.cfg.Kinds, kind); err != nil || h.placement.Load().follows.kinds[kind] {
 		return err

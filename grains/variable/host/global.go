@@ -20,8 +20,9 @@ import (
 
 // Region is the interface that a host needs from its silo for global variables. Its methods are called from any goroutine.
 type Region interface {
-	// Await returns once variables of a kind can be used, and the region has the writes of all region stamps in seen. A replica
-	// reflects those writes once it has applied the ledger up to pos. The error is a wire.ErrNotExecuted.
+	// Await returns once variables of a kind can be used, and the region has the writes that the stamps in seen identify. Only
+	// the stamps of regions count (wire.Stamp.OfRegion). A replica reflects those writes once it has applied the ledger up to
+	// pos. The error is a wire.ErrNotExecuted.
 	Await(ctx context.Context, kind string, seen []wire.Stamp) (pos uint64, err error)
 	// CatchUp returns a position of the ledger that includes everything that was committed before the call. The error is a
 	// wire.ErrNotExecuted.
@@ -102,7 +103,7 @@ func (h *Host) writeGlobal(ctx context.Context, t target, d demands, op []byte) 
 	pos, err := h.region.Write(ctx, d.once, func() (commit.Operation, error) {
 		// The position is 0 because awaitRegion has already waited for the ledger. The write is not part of a transaction.
 		prepared, at, err := h.prepareForLedger(ctx, t.kind, t.id, op, 0, false)
-		if err == nil { // A plain addition skips admission, and has therefore not been checked against the fence.
+		if err == nil { // An addition that needs no preparation skips admission, so its fencing token has not been checked.
 			err = h.fence.admit(d.grant)
 		}
 		if limit := h.cfg.Limit - messageOverhead; len(prepared) > limit {

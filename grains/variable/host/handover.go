@@ -34,7 +34,7 @@ type handover struct {
 	transfer  *transfer
 
 	handoverDue signal                     // raised when a scan of all variables is needed
-	handedOver  atomic.Pointer[view.Table] // the view as of which everything was handed over, or nil before the first; used by listings
+	handedOver  atomic.Pointer[view.Table] // the latest view as of which everything was handed over, or nil; used by listings
 	failing     wire.Failing               // see Host.Examine
 
 	postponed bool // since the last scan, a variable had replicas that were up, but no active one

@@ -67,12 +67,12 @@ type transfer struct {
 	skipRefused bool
 	timeout     time.Duration // applies to each request
 	maxTimeout  time.Duration
-	pieces      atomic.Int64 // counts the large messages that were answered
+	pieces      atomic.Int64 // counts the pieces of large variables that receivers have accepted
 
 	mu        sync.Mutex // guards the rest during a round
 	pending   idSet
 	confirmed map[wire.ID]uint64   // the hashes that receivers have confirmed
-	receivers map[view.SiloID]bool // the silos that have confirmed some
+	receivers map[view.SiloID]bool // the silos that have confirmed any variable
 	failures  map[destination]int  // counted since the last round that succeeded
 	lacksKind map[destination]bool // the failed receivers whose build does not declare the kind
 }
@@ -108,7 +108,8 @@ func (p transferTransport) Request(ctx context.Context, dest view.SiloID, payloa
 	return answer, err
 }
 
-// round makes one attempt for each pending variable, sole copies first. It returns nil if none is left pending.
+// round makes one attempt for each pending variable, starting with those that have no other replica (route.sole). It returns nil
+// if none is left pending.
 func (t *transfer) round(ctx context.Context, at *placement, routeOf router) error {
 	sole, others, err := t.plan(at, routeOf)
 
@@ -235,7 +236,7 @@ func (t *transfer) batchesOf(ids []wire.ID) (batches [][]wire.ID) {
 	return batches
 }
 
-// send hands one batch over.
+// send hands one batch of variables to a receiver, in the three steps that the top of this file describes.
 func (t *transfer) send(ctx context.Context, receiver view.Member, batch []wire.ID) error {
 	kind := batch[0].Kind()
 	hashes := make([]item, len(batch))

@@ -57,14 +57,14 @@ type interest struct {
 	id     wire.ID
 	source *source
 	serial uint64
-	served atomic.Bool // the source has answered a comparison, so devices rely on it
+	served atomic.Bool // the source has answered a call of Lacks, so devices rely on this interest
 }
 
 // Key implements keymap.Keyed.
 func (i *interest) Key() wire.ID { return i.id }
 
-// source is this silo's subscription at one replica, which carries all interests there. After a failure it is replaced, and
-// never resumed.
+// source represents a source: it is this silo's subscription at one replica, which carries all interests there. After a failure
+// it is replaced, and never resumed.
 type source struct {
 	silo   view.SiloID
 	id     uint64
@@ -73,7 +73,7 @@ type source struct {
 	ended  []news // the ended interests, with their serials, that the replica has not been told about yet
 }
 
-// ErrLarge means that a variable differs, and is too large to compare without Comparison.Large.
+// ErrLarge means that a variable differs from the device's state, and is too large to compare without Comparison.Large.
 var ErrLarge = errors.New("the variable is large")
 
 // errLagging means that a replica has not applied the ledger up to Comparison.After.
@@ -386,7 +386,8 @@ func (in *Interests) watchReplicas() {
 			backoff.Align(t, time.Second)
 		}
 
-		// placement.since changes whenever the keepers do. A new keeper knows none of the prefixes.
+		// placement.since changes whenever the keepers do. A new keeper knows none of the interests in prefixes
+		// (interest_prefix.go).
 		if at := in.host.placement.Load(); at.since != since {
 			since = at.since
 			in.reportMissed()

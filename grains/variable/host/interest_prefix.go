@@ -89,8 +89,9 @@ func (p *Prefixes[T]) covers(id wire.ID) bool {
 	return false
 }
 
-// OnPrefixes sets two callbacks. named is called with each variable that changes under a prefix of KeysUnder. missed is called
-// when changes may go unreported until KeysUnder is called again. Both must return quickly. Call OnPrefixes before the first use.
+// OnPrefixes sets two callbacks. named is called with each variable that changes under a prefix that was passed to KeysUnder.
+// missed is called when changes may go unreported until KeysUnder is called again. Both must return quickly. Call OnPrefixes
+// before the first use.
 func (in *Interests) OnPrefixes(named func(wire.ID), missed func()) {
 	unwatch := in.host.Watch(func(id wire.ID) bool {
 		in.mu.Lock()

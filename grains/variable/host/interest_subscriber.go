@@ -26,7 +26,7 @@ const (
 	// maxNewsBytes limits the novelties that are queued for one subscriber. A novelty that does not fit ends the interest in its
 	// variable.
 	maxNewsBytes = 8 << 20
-	// pieceBytes is the size of the pieces in which a device gets a large state.
+	// pieceBytes is the size of the deltas into which a large state is split for a device.
 	pieceBytes = 256 << 10
 )
 
@@ -126,8 +126,8 @@ func (subs *subscribers) get(id uint64) (*subscriber, error) {
 }
 
 // checkLiveMember returns an error unless the silo is a live member, and so may receive changes for its devices. Only live
-// members learn in time which families a device's group changes. A silo that was removed, and has not noticed yet, would forward
-// only part of the group's changes.
+// members learn in time which families are changed by a group (a device's changes that take effect atomically). A silo that was
+// removed, and has not noticed yet, would forward only part of the group's changes.
 func (c *Config) checkLiveMember(silo view.SiloID) error {
 	if v := c.Views.Current(); v != nil {
 		if m, known := v.Member(silo); known && m.Alive() {

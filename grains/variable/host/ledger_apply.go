@@ -11,9 +11,10 @@ import (
 // The ledger's goroutine passes the host the deltas that transactions and devices have produced. They are already durable in the
 // ledger, so no caller waits for the local store. Position 0 marks deltas that are not from the ledger.
 //
-// ApplyAt first lets unlogged.deferDeltas take as many deltas as may stay unjoined, and queues the others. It omits the deltas of
-// variables that this silo does not hold, and reports that to the machine (unlogged.omit), so that other replicas do not assume
-// that they were applied here. In some cases it keeps such a delta anyway, and hands it over later: see keepsForOthers.
+// ApplyAt first lets unlogged.deferDeltas take the deltas whose join can be postponed (ledger_unlogged.go), and queues the
+// others. It omits the deltas of variables that this silo does not hold, and reports that to the machine (unlogged.omit), so that
+// other replicas do not assume that they were applied here. In some cases it keeps such a delta anyway, and hands it over later:
+// see keepsForOthers.
 
 // Apply accepts deltas that were created elsewhere and are durable there. The deltas of variables that this silo holds are joined
 // in order, and then sent to other replicas as if they had been written here. Apply returns once they are queued. Call Durable to
@@ -28,8 +29,9 @@ func (h *Host) Apply(deltas []Delta) error { return h.apply(0, 0, deltas) }
 // the bytes of the deltas, but not the slice.
 func (h *Host) ApplyAt(pos uint64, deltas []Delta) error { return h.apply(pos, h.Mark(), deltas) }
 
-// ApplyOwed is like [Host.ApplyAt], for the deltas in a snapshot of a ledger that has a mark (see ledger_marks.go). The marks of the
-// individual deltas are unknown, so the silo keeps all of them. Call [Host.ApplyMark] with the snapshot's mark afterwards.
+// ApplyOwed is like [Host.ApplyAt], for the deltas that a snapshot of the ledger still retains for the silos, if that ledger has
+// a mark (see ledger_marks.go). The marks of the individual deltas are unknown, so the silo keeps all of them. Call
+// [Host.ApplyMark] with the snapshot's mark afterwards.
 func (h *Host) ApplyOwed(pos uint64, deltas []Delta) error { return h.apply(pos, unknownMark, deltas) }
 
 // unknownMark is higher than the number of every view.

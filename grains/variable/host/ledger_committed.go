@@ -11,9 +11,10 @@ import (
 )
 
 // A replica's ledger position does not prove that a variable includes all commits up to that position. The silo has omitted the
-// deltas from before it became a replica, and it serves the level One even if all earlier replicas are down (catchup_newcomer.go). Every
-// operation that relies on the position therefore calls fetchCommitted first. Those are validated reads, a transaction's writes
-// that replace or remove something, and accesses to a global variable with a session or a level.
+// deltas from before it became a replica, and it serves the level One even if all earlier replicas are down
+// (catchup_newcomer.go). Every operation that relies on the position therefore calls fetchCommitted first. Those are the reads on
+// which a transaction relies (demands.validated), a transaction's writes that replace or remove something, and accesses to a
+// global variable with a session or a level.
 //
 // Each replica of an epoch applies all commits of that epoch, even after a crash, so it suffices to consult one replica of each
 // epoch in the history. Usually this silo is such a replica, or its collector has fetched from one, and then no other silo is
@@ -48,7 +49,8 @@ func (h *Host) fetchCommitted(ctx context.Context, t target) error {
 	}
 }
 
-// hasCommits is the earlierCheck for commits. stores lists all members that may have data.
+// hasCommits reports whether this silo has all commits to the variable, once it has consulted the given silos. It is an
+// earlierCheck, which describes consulted and base. stores lists all members that may have data.
 func (t target) hasCommits(consulted []view.SiloID, base uint64, stores []view.Member) bool {
 	h := t.at.history
 	base = max(base, h.upgradedAt) // An earlier release kept no record of the commits that it could not fetch.
@@ -73,8 +75,9 @@ func (t target) hasCommits(consulted []view.SiloID, base uint64, stores []view.M
 }
 
 // hasCommitsOf reports whether this silo has fetched from a store that has all commits to a variable of an earlier epoch, which
-// is given by its index in the history. If the replicas that it has fetched from may have been released, it must also have
-// fetched from the first active silo of that time (ledger_marks.go). That silo can be any keeper.
+// is given by its index in the history. If the replicas that it has fetched from may have been released by the ledger (see
+// mayBeReleased), it must also have fetched from the first active silo of that time (ledger_marks.go). That silo can be any
+// keeper.
 func (t target) hasCommitsOf(index int, consulted []view.SiloID) bool {
 	h := t.at.history
 	last := h.epochs[index].last

@@ -15,11 +15,11 @@ import (
 
 // A read or a write may have to observe a commit that its nearest replica has not applied yet. There are three such commits:
 //
-//   - The latest commit by which this node has changed the variable (ledger_position.go). If no replica that has it is reachable, the
-//     caller gets an older state, so that variables stay available during a partition.
+//   - The latest commit by which this node has changed the variable (ledger_position.go). If no replica that has it is reachable,
+//     the caller gets an older state, so that variables stay available during a partition.
 //   - The commit that has caused the caller's background work (wire.Cause). The caller waits for it, and eventually fails.
-//   - The last commit before the caller's transaction, if the transaction updates a record (ReadAtLeast). The caller waits for it
-//     too.
+//   - The last commit before the caller's transaction, if the transaction updates a record in a variable (ReadAtLeast). The
+//     caller waits for it too.
 //
 // All three cases work the same way. The request carries the position that it requires. A replica that does not reach it within
 // lagTimeout refuses with errStaleReplica, and the caller then looks for another replica.
@@ -42,7 +42,8 @@ type freshness struct {
 }
 
 // observe calls attempt until it is served by a replica that has this node's latest commit to the variable. If there is no such
-// replica, it requires only the position cause, which may be 0. self is the calling silo, or "".
+// replica, it requires only cause, which is the ledger position of the caller's wire.Cause, or 0. self is the calling silo, or
+// "".
 func (c *Client) observe(ctx context.Context, id wire.ID, self view.SiloID, cause uint64, attempt func(freshness) error) error {
 	own := c.recent.positionOf(id)
 	if own > cause {
@@ -122,8 +123,8 @@ func (c *Client) findReplica(ctx context.Context, id wire.ID, self view.SiloID, 
 	ctx, cancel := withHalfTheTime(ctx, searchTimeout)
 	defer cancel()
 
-	// The probe is a read, because clients may send reads and all releases answer them. Its amount makes earlier releases
-	// withhold the state.
+	// The probe is a read, because clients may send reads and all releases answer them. Its amount, which limits the size of the
+	// state in the reply to one byte, makes earlier releases withhold the state.
 	probe := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: position, amount: 1, positionOnly: true}.append(nil)
 
 	var (

@@ -16,13 +16,14 @@ import (
 // the marked view therefore always keeps the delta. That silo applies a later mark before its last handover, and the delta
 // precedes that mark.
 
-// maxStages bounds the stages that a placement remembers. A silo whose ledger lags by more keeps all deltas until it catches up.
+// maxStages bounds the stages that a placement remembers. A silo whose ledger lags by more stages keeps all deltas until it
+// catches up.
 const maxStages = 16
 
 // stage is a run of consecutive views with the same keepers, in the same states. It is immutable.
 type stage struct {
-	view *view.Table // the first of the run
-	// afterGap is set if this silo has not seen the view before the first, which may have had any keepers.
+	view *view.Table // the first view of the stage
+	// afterGap is set if this silo has not seen the view that precedes the stage, which may have had any keepers.
 	afterGap bool
 	// keepers and active count the keepers, and those of them that are active.
 	keepers, active int

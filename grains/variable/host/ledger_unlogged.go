@@ -17,16 +17,17 @@ import (
 // are joined at the next call of variable.lock, or when they are written. variable.unlogged is the list, and variable.unjoined is
 // the number of its newest deltas that the state lacks.
 //
-// The thresholds in package tuning only choose when to write: at UnloggedBytes, after UnloggedTime, or, for WritersTime after a
-// write outside of transactions, at BesideWriters variables.
+// The thresholds in package tuning only affect when the deltas are written. That happens once they have UnloggedBytes bytes, or
+// are as old as UnloggedTime. Within WritersTime of a write outside of transactions, it also happens once BesideWriters variables
+// have unlogged deltas.
 
 // unloggedOverhead is the number of bytes that an unlogged delta counts in addition to its length.
 const unloggedOverhead = 64
 
-// minLinksPerAlloc is the minimum number of links that are allocated together.
+// minLinksPerAlloc is the minimum number of list nodes (unloggedDelta) that are allocated together.
 const minLinksPerAlloc = 12
 
-// unloggedDelta is a link in a variable's list of unlogged deltas, which begins with the newest.
+// unloggedDelta is a link, that is, a node in a variable's linked list of unlogged deltas. The list begins with the newest.
 type unloggedDelta struct {
 	variable *variable
 	delta    []byte
@@ -260,8 +261,8 @@ func (u *unlogged) takeApplied() (applied []replica.Delta, omitted map[string]ui
 	return applied, omitted, due
 }
 
-// prependTo puts entries for all unlogged deltas before a batch, if the batch is synced or flushes, or if too much is
-// unlogged. Otherwise the batch has only deltas of the ledger, and prependTo marks them to stay unlogged too. Only the
+// prependTo puts entries for all unlogged deltas before a batch, if the batch is synced or has an entry with flush set, or if too
+// much is unlogged. Otherwise the batch has only deltas of the ledger, and prependTo marks them to stay unlogged too. Only the
 // committer calls it.
 func (u *unlogged) prependTo(batch []*entry, sync bool) []*entry {
 	u.mu.Lock()
@@ -324,7 +325,8 @@ func (v *variable) lock() {
 }
 
 // isPlain reports whether a transaction's operation needs no preparation, and so does not need the unjoined deltas either. An
-// addition to a set may ignore up to MostOverlooked of those deltas, because each can only leave a redundant dot.
+// addition to a set may ignore up to MostOverlooked (package tuning) of those deltas, because each can only leave a redundant
+// dot.
 func (v *variable) isPlain(op []byte) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -16,10 +16,10 @@ import (
 )
 
 // The nearest replica coordinates a read or a write whose level is above One. Before either, fetchForLevel fetches from enough
-// other replicas the changes that this replica lacks. After a write, spread waits until enough of them have logged this replica's
-// state. Any two majorities share a replica, so a read at Majority sees every write that has succeeded at Majority. demands.go
-// calls both functions on the request's goroutine. exchange.go does the transfers: consult fetches from one silo, and equalise
-// sends to one silo.
+// other replicas the changes that this replica lacks. After a write, spread sends this replica's state to them, and waits until
+// enough of them have logged it. Any two majorities share a replica, so a read at Majority sees every write that has succeeded at
+// Majority. demands.go calls both functions on the request's goroutine. exchange.go does the transfers: consult fetches from one
+// silo, and equalise sends to one silo.
 //
 // Majorities intersect only while the replicas stay the same. All silos of a quorum must therefore be in the coordinator's epoch,
 // and the coordinator starts again if that epoch ends. It also consults the replicas of earlier epochs, as far as its history
@@ -224,7 +224,7 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 }
 
 // earlierCheck reports whether this silo has the earlier writes that a caller needs, once it has consulted the given silos.
-// consulted includes this silo, and base is the highest of their baseViews.
+// consulted includes this silo, and base is the highest view number that target.baseView returns at any of them.
 type earlierCheck func(consulted []view.SiloID, base uint64) bool
 
 // fetchEarlierWrites consults more silos if the ones that were already consulted may lack a write of an earlier epoch.
@@ -246,7 +246,7 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted [
 	}
 
 	// callUntil also asks whether the silos that have not answered yet could be enough, so a silo is assumed to have the highest
-	// possible base until it answers.
+	// possible baseView until it answers.
 	var bases sync.Map // of view.SiloID to uint64
 	bases.Store(x.cfg.Self, uint64(0))
 

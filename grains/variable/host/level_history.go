@@ -66,8 +66,8 @@ func (h *history) with(v *view.Table) *history {
 	return &next
 }
 
-// hasBase reports whether this silo has the variable's base: all its writes at Majority that the epochs of the history do not
-// account for.
+// hasBase reports whether this silo has the variable's base. In this file, the base is not the stored base state. It consists of
+// the variable's writes at Majority from epochs that the history does not list.
 func (t target) hasBase() bool {
 	h := t.at.history
 	first := h.epochs[0]
@@ -87,7 +87,8 @@ func (t target) baseView() uint64 {
 	return t.at.history.epochs[0].last.Number
 }
 
-// isBase reports whether a silo with the given baseView has all writes that the epochs of this history do not account for.
+// isBase reports whether a silo with the given baseView has the base, that is, the writes from epochs that this history does not
+// list.
 func (h *history) isBase(baseView uint64) bool { return h.complete && baseView >= h.epochs[0].first }
 
 // hasCollected reports whether this silo has fetched the state of the variable that a store had when the view with the given
@@ -125,9 +126,9 @@ func (t target) hasEarlierWrites(level wire.Level, consulted []view.SiloID, base
 		return true
 	}
 
-	// The replicas of the other epochs are unknown, and any store may have the only copy, because it was the only silo or
-	// received the other copy in a handover. Retired stores count too, because they may have handed over to a store after the
-	// collector fetched from it.
+	// The replicas of the epochs that the history does not list are unknown. Any store may have the only copy of a write, because
+	// it was the only silo, or because the other silo with a copy has handed over to it. Retired stores count too, because they
+	// may have handed over to a store after the collector fetched from it.
 	return t.countUnconsulted(t.at.view.Members, consulted, epochs[0].first) == 0
 }
 

@@ -9,9 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Listings of keys or hashes are used by Family.Keys, catching up, the handover and audits. A listing merges two sorted sources,
-// the variables in memory and the stubs of unloaded ones (table_stubs.go), so it reads nothing from the store. Other nodes receive a
-// listing in pages, and each request carries the last key that was received.
+// A listing enumerates the keys or hashes of the variables of one kind. Listings are used by Family.Keys, catching up, the
+// handover and audits. A listing merges two sorted sources, the variables in memory and the stubs of unloaded ones
+// (table_stubs.go), so it reads nothing from the store. Other nodes receive a listing in pages, and each request carries the last
+// key that was received.
 
 // list selects the variables of a kind that a listing includes, and whether it has only their keys or also their hashes.
 type list struct {

@@ -36,21 +36,21 @@ const (
 	opReadWith   = 13
 
 	opConsult = 14 // whether another replica has a different state: see level.go
-	opDiffer  = 15 // which of the given variables have different hashes: see session.go
+	opDiffer  = 15 // which of the given variables have different hashes: see exchange.go
 	opVouch   = 16 // confirms that the receiver has the states of a range of stamps: see session.go
-	opBorrow  = 17 // see rights.go
-	opTail    = 18 // see watch_trail.go
-	opLacks   = 19 // see interest_subscriber.go: version is the subscriber, from is the interest's serial, and pages allows a large reply
-	opNews    = 20 // see interest_subscriber.go
+	opBorrow  = 17 // asks for rights to a bounded counter: see rights.go
+	opTail    = 18 // the novelties after a position on a trail: see watch_trail.go
+	opLacks   = 19 // the changes that a device's state lacks: see subscribers.serveLacks for the fields
+	opNews    = 20 // opens a subscription to novelties, or polls it: see interest_subscriber.go
 
 	opAudit    = 21 // which of the given variables have different checksums: see audit.go
-	opAuditOne = 22 // see audit.go
-	opRepair   = 23 // see audit.go
+	opAuditOne = 22 // the delta that a digest lacks, and the Summary of the state: see audit.go
+	opRepair   = 23 // makes a silo send its whole state to the other silos: see audit.go
 
 	opLost  = 24 // whether the store has lost the state of a stamp: see rollback_progress.go
 	opAdmit = 25 // validates the changes of a device, given as items; amount is the timestamp: see admit.go
 
-	opPrefix = 26 // up to amount keys with the prefix key, starting at body; version and from as in opLacks, or 0: see interest_prefix.go
+	opPrefix = 26 // the keys that begin with a prefix: see interest_prefix.go for the fields
 
 	opReadNow = 27 // opRead that does not wait for the region: see global.go
 	opApplied = 28 // answered once the variables reflect the ledger up to applied: see global.go
@@ -77,7 +77,7 @@ type request struct {
 	pages       bool     `pb:"11"` // for opRead: the reply may be one page of the state
 	version     uint64   `pb:"12"` // for opRead: the version of the state of which the reader already has the first from bytes
 	from        uint64   `pb:"13"`
-	question    []byte   `pb:"14"`       // for opRead: a question to answer instead of sending the state
+	question    []byte   `pb:"14"`       // for opRead: a wire.Question (a partial read) to answer instead of sending the state
 	items       []item   `pb:"15,roomy"` // for opSinceMany: keys and digests
 	applied     uint64   `pb:"10"`       // for opMutate, opPrepare, opRead, opKeys and opConsult: the ledger position that the replica waits for first
 
@@ -87,7 +87,7 @@ type request struct {
 	amount  uint64       `pb:"23"`                 // for opBorrow: how many rights it lacks
 	shares  []view.Share `pb:"24,dec=decodeShare"` // for opFollowing: only these shares of their kinds are followed
 
-	summarise bool `pb:"25"` // for opLacks
+	summarise bool `pb:"25"` // for opLacks: the reply must have a Summary of the state
 	stranger  bool `pb:"26"` // for opMutate, opPrepare and opTail: the caller is an untrusted user
 	emptied   bool `pb:"27"` // for opPrefix: also list the variables that were written but are empty
 

@@ -312,7 +312,8 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 	return at, nil
 }
 
-// encodedState is the object that is passed to a reader with a wire.RawRead. Only its State method may be called.
+// encodedState is the object that is passed to a reader that needs only the encoded state (wire.RawRead). Only its State method
+// may be called.
 type encodedState struct {
 	wire.Object
 	state []byte

@@ -20,13 +20,13 @@ type placement struct {
 	follows     following                 // what this silo follows
 	peerFollows map[view.SiloID]following // what the other silos follow
 
-	// consecutiveFrom is the number of the view since which this process has not skipped any view. See catchup_skipped_views.go.
+	// consecutiveFrom is the number of the view since which this host has not skipped any view. See catchup_skipped_views.go.
 	consecutiveFrom uint64
 
 	keeperChanges []*keeperChange // the changes with which this silo has yet to catch up: see catchup_newcomer.go
 	formerViews   []formerView    // oldest first
 	stages        stages          // for the marks of the ledger: see ledger_marks.go
-	history       *history        // for levels; ahead of view while the membership log is replayed
+	history       *history        // the epochs that levels still need; ahead of view while the membership log is replayed
 }
 
 // inEpoch reports whether e is the current epoch of the history.

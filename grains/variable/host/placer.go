@@ -102,8 +102,8 @@ func (pl *placer) onView(v *view.Table) {
 // keeperChangesAt returns the changes with which this silo has yet to catch up, as of a newer view.
 func (pl *placer) keeperChangesAt(old *placement, v *view.Table) []*keeperChange {
 	before := old.view
-	// After a start, the views may be older than the stored keepers, because the membership log is replayed. Only changes
-	// since the stored keepers count. A change with nothing left to fetch from silos that are up is dropped.
+	// After a start, the views may be older than the stored keepers (pl.settled), because the membership log is replayed. Only
+	// changes since the stored keepers count. A change with nothing left to fetch from silos that are up is dropped.
 	if before == nil || before.Number < pl.settled.Number {
 		before = pl.settled
 	}
@@ -224,7 +224,7 @@ func (pl *placer) want(id wire.ID) {
 	}
 }
 
-// runAtChosen is like runAtNearest, but always calls remote if the caller has chosen another replica.
+// runAtChosen is like runAtNearest, but always calls remote if the caller has chosen another replica in f.replica.
 func (pl *placer) runAtChosen(ctx context.Context, k *wire.VariableKind, id wire.ID, f freshness, local func(*placement) error, remote func() error) error {
 	if f.replica != "" {
 		return remote()

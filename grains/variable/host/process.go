@@ -14,8 +14,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file makes the reads of a process monotonic: no run sees an older state than an earlier run, on any silo. Three steps work
-// together.
+// This file makes the reads of a dataflow process monotonic. A job is the process for one key, and a run is one call of its
+// function. No run of a job sees an older state than an earlier run, on any silo. Three steps work together.
 //
 //  1. Every state that a process reads exists on a replica, because the read is served there (see also followedStamp).
 //  2. When a job first uses a variable on a silo, the serving replica fetches the changes of the other replicas
@@ -65,7 +65,7 @@ var errRestarting = errors.New("most silos are still starting")
 
 // fetchFromAll consults every silo that is up and may have changes that a process has read or written.
 func (x *exchange) fetchFromAll(ctx context.Context, t target) error {
-	if t.at.view.IsRestarting() { // The first silo to serve gets all processes, and may be the one that has missed the most.
+	if t.at.view.IsRestarting() { // The first silo to serve after a restart gets all processes, and may lack the most changes.
 		return errRestarting
 	}
 

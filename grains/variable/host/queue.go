@@ -52,7 +52,7 @@ type entry struct {
 	packed      summary    // the summary of delta as a state, if it may stay encoded: see variable_packed.go
 	own         []byte     // the variable's new own record, or nil if it is unchanged
 	receipt     string     // the idempotency id of the write, or ""
-	ticket      uint64     // identifies a novelty that the machine has already joined; if it is 0, the delta is joined once it is durable
+	ticket      uint64     // the machine's number for a novelty that it has already joined; if 0, the delta is joined once it is durable
 	noRelay     bool       // other replicas are assumed to have the delta, so it is not sent to them; comparisons repair any that do not
 	original    bool       // the write originates here, so no other replica and no ledger has it
 	fromLedger  bool       // the delta is from the ledger, which the other replicas apply too

@@ -37,8 +37,8 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 }
 
 // ReadAtLeast is like ReadAt, but reads at a replica that has reached the position. It looks for such a replica until ctx ends.
-// The position must be one that the leader has reported since the caller's work began, so that it includes the cause of that
-// work.
+// The position must be one that the ledger's leader has reported since the caller's work began, so that it includes the cause of
+// that work.
 func (h *Host) ReadAtLeast(ctx context.Context, id wire.ID, position uint64, use func(wire.Object)) (at uint64, err error) {
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
 	if err != nil {
@@ -76,8 +76,8 @@ func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, a
 			return err
 		}
 
-		// A Tail turns the read into a wait for the next novelties. advance calls read only if the trail lacks the Tail's
-		// position.
+		// A wire.Tail (watch_trail.go) turns the read into a wait for the next novelties. advanceTail calls read only if the
+		// trail lacks the Tail's position.
 		if consistency.Tail == nil {
 			return read()
 		}

@@ -22,8 +22,9 @@ import (
 // time (acquire). It logs a receipt for the id in the same batch as the write, so a crash keeps both or neither. It skips any
 // write whose receipt is already queued or stored.
 //
-// Receipts are stored by generation, and the last two generations are kept. A generation ends after the silo has run for
-// generationLength, so neither a restart nor a wrong clock shortens it. Each receipt has that running time as its value.
+// Receipts are stored by generation, which is a numbered period of time, and the last two generations are kept. A generation ends
+// after the silo has run for generationLength, so neither a restart nor a wrong clock shortens it. Each receipt has that running
+// time as its value.
 //
 // If a retry lacks rights to a bounded counter, its refusal gets a receipt too. Otherwise an earlier attempt that is still in
 // flight could subtract from the counter after the caller was told that nothing was subtracted.
@@ -33,8 +34,9 @@ const (
 	generationLength = wire.OnceTime + 10*time.Minute
 	// maxReceipt is the maximum length of an id, in bytes.
 	maxReceipt = 32
-	// renewable is the prefix of the ids of callers that switch to a new id when a refusal contains the text refusedForGood.
-	// Callers of earlier releases keep their id, and continue to retry. Package variable has the same two strings.
+	// renewable is the prefix of the ids of callers that switch to a new id when a refusal contains the text refusedForGood,
+	// which marks the refusal as final. Callers of earlier releases keep their id, and continue to retry. Package variable has
+	// the same two strings.
 	renewable, refusedForGood = ".", "no earlier try will take anything"
 )
 

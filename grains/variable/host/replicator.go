@@ -16,9 +16,10 @@ import (
 )
 
 // The replication protocol is replica.Machine, which does no I/O. The replicator drives it, and runs every step under mu. The
-// steps come from the committer (onBatch), the transport (receive), Host.runTicker (tick) and the placer (onView). Effects must
-// not block, so messages go into a buffer per peer, from which a goroutine (deliver) sends them. A full buffer drops messages,
-// and the machine resends them. During a step, the machine calls back open, shares and isFetching.
+// steps come from the committer (onBatch), the transport (receive), Host.runTicker (tick) and the placer (onView). A step returns
+// effects, which are the actions that the machine asks for. They must not block, so messages go into a buffer per peer, from
+// which a goroutine (deliver) sends them. A full buffer drops messages, and the machine resends them. During a step, the machine
+// calls back open, shares and isFetching.
 
 const (
 	// outboxSize is how many messages may wait for a silo's transport. The machine resends those that are dropped.
@@ -48,7 +49,7 @@ type replicator struct {
 	machine  *replica.Machine
 	effects  []replica.Effect
 	changed  []change      // announced by the machine since the last batch
-	logging  []replica.Log // the novelties that the machine has joined, and that are not durable yet; in the order of their tickets
+	logging  []replica.Log // the novelties that the machine has joined but are not durable yet, in the order of their tickets (sequence numbers)
 	peers    map[machine.NodeID]*peer
 	reported map[report]bool
 }
@@ -92,7 +93,7 @@ type report struct {
 	peer     machine.NodeID
 }
 
-// step drives the machine. The caller holds mu.
+// step passes one input to the machine, and carries out the effects that it returns. The caller holds mu.
 func (rep *replicator) step(in replica.Input) {
 	rep.effects = rep.machine.Step(rep.age(), in, rep.effects[:0])
 	for _, e := range rep.effects {
@@ -237,7 +238,7 @@ func (rep *replicator) removePeer(node machine.NodeID) {
 // deliver passes the messages for a silo to the transport, in their order, until the peer is removed. It ignores failures,
 // because the machine resends messages that do not arrive.
 func (rep *replicator) deliver(p *peer) {
-	var sentVersion uint64     // the version of the Seen that was last sent to the silo over Config.Replicas
+	var sentVersion uint64     // the version of the Seen (rollback_seen.go) that was last sent to the silo over Config.Replicas
 	var lastFullSend time.Time // when the complete Seen was last sent
 
 	for {

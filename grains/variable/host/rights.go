@@ -17,9 +17,10 @@ import (
 
 // A replica may subtract from a bounded counter only as much as it has rights to. If a write lacks rights, the lender asks the
 // other silos in rounds (opBorrow), on the writer's goroutine. Each silo gives half of its own rights, or the missing amount if
-// that is more. A gift is an ordinary write. It is logged before any other silo learns of it, and it arrives even if its reply is
-// lost. Both the request and the reply carry the state. If a round changes nothing, therefore, no reachable silo has rights or is
-// about to receive any. The last resort is the rights of departed stores: see rights_reclaim.go.
+// that is more. Such a transfer of rights, a gift, is an ordinary write. It is logged before any other silo learns of it, and it
+// arrives even if its reply is lost. Both the request and the reply carry the state. If a round changes nothing, therefore, no
+// reachable silo has rights or is about to receive any. The last resort is the rights of stores that have left the cluster: see
+// rights_reclaim.go.
 
 const (
 	// maxBorrowTime limits how long one write keeps borrowing. Other writes may use or borrow the rights that it was given.
@@ -28,7 +29,8 @@ const (
 	maxBorrowDelay = 200 * time.Millisecond
 	// borrowRoundTimeout bounds a round.
 	borrowRoundTimeout = time.Second
-	// refreshTimeout limits the check whether more was added at other replicas. Each refusal may be delayed by that long.
+	// refreshTimeout limits the check whether the counter was increased at other replicas. Each refusal may be delayed by that
+	// long.
 	refreshTimeout = 250 * time.Millisecond
 )
 
@@ -114,7 +116,7 @@ func (e *shortageError) Error() string {
 
 func (e *shortageError) Unwrap() error { return e.lack }
 
-// refresh fetches the counter from the reachable replicas, in case more was added there.
+// refresh fetches the counter from the reachable replicas, in case it was increased there.
 func (ln *lender) refresh(ctx context.Context, t target) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()

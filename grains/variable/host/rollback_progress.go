@@ -15,15 +15,16 @@ import (
 
 // A store is rolled back if its silo starts from an outdated copy of the directory. Writes outside of transactions leave no trace
 // in the ledger, so the ledger cannot detect that. A store therefore counts its fsyncs, writes the count in the same batch, and
-// keeps the last count of each incarnation. An incarnation and a count form a Progress, which permanently identifies one state of
-// the store. Session tokens (as stamps) and devices carry such identifiers. When one is presented again, hasLost reports whether
-// the store no longer has that state.
+// keeps the last count of each incarnation. In this file, that count is called a position. An incarnation and a position form a
+// Progress, which permanently identifies one state of the store. Session tokens (as stamps) and devices carry such identifiers.
+// When one is presented again, hasLost reports whether the store no longer has that state.
 
 // Progress identifies a state of a store. Run is an incarnation, and Position the count of its fsyncs.
 type Progress struct{ Store, Run, Position uint64 }
 
 const (
-	// stampBits is the number of low bits of a stamp's number that hold a counter. The remaining bits hold a position.
+	// stampBits is the number of low bits of a stamp's number that count the stamps issued at one position. The remaining bits
+	// hold a position.
 	stampBits = 24
 	// firstPosition is the position of a new incarnation. The stamps of earlier releases have smaller numbers.
 	firstPosition = 1 << 24
@@ -172,7 +173,7 @@ func (h *Host) Lost(ctx context.Context, p Progress) (bool, error) {
 	return false, nil
 }
 
-// noteProgress records the Progress that a source has reported in a reply.
+// noteProgress records the Progress that a source (the replica that serves an interest: see interest.go) has reported in a reply.
 func (in *Interests) noteProgress(r reply) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -24,8 +24,8 @@ import (
 // states, so a power failure causes no false alarm.
 //
 // A Seen grows with the number of stores, so only messages that can carry a delta include all of it. Comparisons include the
-// entries of their sender and their receiver (withPair), so two silos detect that one of them is a copy even if all their hashes
-// are equal. Acknowledgements have no Seen.
+// entries of their sender and their receiver (withPair), so two silos detect that one of them runs on an outdated copy even if
+// all their hashes are equal. Acknowledgements have no Seen.
 //
 // mergeSeen compares a message's Seen with this host's, and stops the host in three cases:
 //
@@ -102,7 +102,8 @@ const (
 	seenResendInterval = time.Second
 )
 
-// dependencies keeps the Seen of a host, and compares it with those of other silos. It does not change before the host is trusted.
+// dependencies keeps the Seen of a host, and compares it with those of other silos. It does not change before the directory is
+// verified (Host.Trust).
 type dependencies struct {
 	cfg      *Config
 	progress *progress

@@ -10,8 +10,8 @@ import (
 const (
 	// scanBatch bounds the keys that Scan copies at a time, in bytes.
 	scanBatch = 16 << 10
-	// maxScanUnsorted is the number of new variables up to which Scan sorts them itself. Merging them into the table's list takes
-	// a pass over all other variables.
+	// maxScanUnsorted is the number of unsorted variables (family.unsorted) up to which Scan sorts them itself. Merging them into
+	// the table's list takes a pass over all other variables.
 	maxScanUnsorted = 256
 )
 

@@ -21,8 +21,9 @@ import (
 //
 // The next replica calls ensureIncludes, and serves the session only once it has the stamped state. That is the case if it has
 // the same hash, if the first replica has vouched for the stamp, or after it has fetched from the first replica. To vouch, a
-// goroutine per peer (vouchTo) sends the peer the stamped states. It then sends an opVouch, which covers the numbers above
-// request.before and up to request.after. Vouching lets a session continue after the replica that issued its stamp has failed.
+// goroutine per peer (vouchTo) sends the peer the stamped states. It then sends an opVouch, which confirms that the peer has the
+// states of the stamps with numbers above request.before and up to request.after. Vouching lets a session continue after the
+// replica that issued its stamp has failed.
 //
 // The high bits of a Number are the store's count of fsyncs. A store that has started from an outdated copy of its directory can
 // therefore detect that it has lost a stamped state (progress.hasLost).
@@ -34,7 +35,8 @@ const (
 	// maxUnvouched limits the variables that are pending for one silo. If it is exceeded, their stamps are never vouched for to
 	// that silo.
 	maxUnvouched = 1 << 16
-	// maxVouchAttempts is how many consecutive rounds may go unanswered before their stamps are abandoned.
+	// maxVouchAttempts is how many consecutive rounds may go unanswered before this silo abandons their stamps, and never vouches
+	// for them.
 	maxVouchAttempts = 30
 	// maxVouched limits the ranges of stamps that are remembered per silo. A new range begins when that silo restarts or abandons
 	// stamps.
@@ -65,7 +67,7 @@ type sessions struct {
 // unvouched holds the variables that were stamped since the last round for a silo began.
 type unvouched struct {
 	ids     map[wire.ID]struct{}
-	after   uint64 // stamps up to this number were abandoned
+	after   uint64 // this silo has given up vouching for the stamps up to this number
 	running bool
 }
 
@@ -86,7 +88,7 @@ func (ss *sessions) stamp(ctx context.Context, t target, d demands) ([]wire.Stam
 	}
 
 	if ss.isLowOnStamps() {
-		ss.committer.requireSync() // the next position has fresh stamp numbers
+		ss.committer.requireSync() // the next fsync starts a new range of stamp numbers
 	}
 
 	if !ss.committer.allDurable() {
@@ -97,11 +99,11 @@ func (ss *sessions) stamp(ctx context.Context, t target, d demands) ([]wire.Stam
 		}
 	}
 
-	return []wire.Stamp{ss.nextStamp(t, v)}, nil // issued after the wait, so that its position covers everything that the session has seen
+	return []wire.Stamp{ss.nextStamp(t, v)}, nil // issued after the wait, so that its count of fsyncs covers all that the session has seen
 }
 
-// isLowOnStamps reports whether half of the stamp numbers of the current position are used. A stamp's number is the store's count
-// of fsyncs, followed by a counter of stampBits bits.
+// isLowOnStamps reports whether half of the stamp numbers that are available until the next fsync are used. A stamp's number is
+// the store's count of fsyncs, followed by a counter of stampBits bits.
 func (ss *sessions) isLowOnStamps() bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()

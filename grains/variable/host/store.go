@@ -29,7 +29,7 @@ var (
 	metaKey       = []byte{0, 'a'}
 	keepersKey    = []byte{0, 'k'}
 	historyKey    = []byte{0, 'h'} // see level_history.go
-	unloadedKey   = []byte{0, 'r'} // set once any variable was unloaded: all builds of the cluster compare by kind
+	unloadedKey   = []byte{0, 'r'} // set once any variable was unloaded; Open then leaves all variables unloaded
 	variablesFrom = []byte{1}
 	variablesTo   = []byte{2}
 	receiptsFrom  = variablesTo
@@ -94,9 +94,9 @@ func parseKey(b []byte) (id wire.ID, recordType byte, seq uint64, err error) {
 // a directory, so the format is raised one release after the first release that can read the newer format.
 const storeFormat = pebble.FormatValueSeparation
 
-// memTableBytes is how much data pebble buffers in memory before it writes a table. Once that much has been written, pebble
-// retains the memory of two memtables. With large memtables, a silo's memory keeps growing for a long time, even if only the same
-// few variables change.
+// memTableBytes is how much data pebble buffers in memory before it writes an SSTable file. Once that much has been written,
+// pebble retains the memory of two memtables. With large memtables, a silo's memory keeps growing for a long time, even if only
+// the same few variables change.
 const memTableBytes = 512 << 10
 
 // store is the database. One goroutine writes; any may read.
@@ -160,16 +160,16 @@ func openStore(cfg Config) (*store, error) {
 		FS: s.files, Cache: cache, Logger: pebbleLogger{s},
 		MemTableSize:        memTableBytes,
 		FormatMajorVersion:  storeFormat,
-		MaxManifestFileSize: 256 << 10, // a purge fills two
-		// Allow more tables to accumulate, in memory and on disk, because they are small.
+		MaxManifestFileSize: 256 << 10, // a purge (Host.Purge) fills two manifest files
+		// Allow more memtables and SSTable files to accumulate, in memory and on disk, because they are small.
 		MemTableStopWritesThreshold: 32,
 		L0CompactionThreshold:       32,
 		L0StopWritesThreshold:       128,
-		// Corruption may also be found in the background, when tables are read for a compaction.
+		// Corruption may also be found in the background, when SSTable files are read for a compaction.
 		EventListener: &pebble.EventListener{DataCorruption: func(i pebble.DataCorruptionInfo) { s.fail(pebblefs.Damage(i)) }},
 	}
 
-	// The usual scheduler wakes ten times a second to see whether more compactions may run at once. Here only one may.
+	// Pebble's default scheduler wakes ten times a second to see whether more compactions may run at once. Here only one may.
 	options.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	db, err := pebble.Open(cfg.Dir, options)
 	if err != nil {

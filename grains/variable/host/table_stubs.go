@@ -20,7 +20,7 @@ import (
 // load and unload, so a reader that has released table.mu can detect that one has happened.
 type stub struct {
 	summary
-	serial int // differs each time that the variable is unloaded
+	serial int // family.moves at the time of unloading, so it differs each time
 }
 
 func (s stub) encode() []byte {

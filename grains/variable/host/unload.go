@@ -135,8 +135,8 @@ func (u *unloader) unloadIdle() error {
 		for _, v := range l.take(u.idleTime(l)) {
 			switch {
 			case v.unloaded.Load() || l == &t.emptied && !v.empty(): // it does not belong in this list any more
-				// The variable goes back into the list if it was used, if closeGaps has queued a last delta, or if it cannot be
-				// unloaded now.
+				// The variable goes back into the list if it was used, if closeGaps (variable_gaps.go) has queued a last delta,
+				// or if it cannot be unloaded now.
 			case v.used.Load()&l.bit != 0 || v.empty() && v.closeGaps(u.cfg, u.queue) || !u.replicator.unload(v):
 				l.add(v)
 			default:

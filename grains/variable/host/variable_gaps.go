@@ -5,9 +5,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The parts of a composed CRDT draw their dots from one counter of this store. Each part's context therefore has a gap for every
-// dot that went to another part, and the gaps take up space. Only this store knows that no dot will ever fill them. It publishes
-// that fact in an ordinary delta, which the committer queues before it rewrites a variable's log or unloads an empty variable.
+// The parts of a composed CRDT (a CRDT that contains other CRDTs) draw their dots from one counter of this store. Each part's
+// context, the set of dots that it has seen, therefore has a gap for every dot that went to another part, and the gaps take up
+// space. Only this store knows that no dot will ever fill them. It publishes that fact in an ordinary delta, which the committer
+// queues before it rewrites a variable's log or unloads an empty variable.
 
 // gapCloser is an object that may have such gaps.
 type gapCloser interface {

@@ -12,11 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the replica's side of a handle's Watch. For each watched variable, the replica keeps a trail: a numbered buffer of
-// the latest novelties. The committer adds to it through notify. The replica keeps no state per watcher. A watcher sends its
-// position (opTail), which is a wire.Tail with the trail's id and a number. It gets the novelties after that position, or waits
-// for the next one. If the position is not on the trail, it reads the whole state instead. advanceTail is the watcher's side of
-// one such step.
+// This file is the replica's side of the Watch method of the handles in package variable. For each watched variable, the replica
+// keeps a trail: a numbered buffer of the latest novelties. The committer adds to it through notify. The replica keeps no state
+// per watcher. A watcher sends its position (opTail), which is a wire.Tail with the trail's id and a number. It gets the
+// novelties after that position, or waits for the next one. If the position is not on the trail, it reads the whole state
+// instead. advanceTail is the watcher's side of one such step.
 
 const (
 	// tailTimeout is how long a request waits for a novelty.
@@ -109,8 +109,9 @@ func (ts *trails) expire(now time.Time) {
 	}
 }
 
-// isCurrent is the body of a reply that reaches the end of the trail. It is sent only to a request with resumed (wire.Tail.Now).
-// Earlier releases ignore that flag and send no body, so the reader then reads the state.
+// isCurrent is the body of a reply that reaches the end of the trail. It is sent only to a request with resumed set, which stands
+// for wire.Tail.Now here: the reader does not wait for a change, and must end up as current as after a normal read. Earlier
+// releases ignore that flag and send no body, so the reader then reads the state.
 var isCurrent = []byte{1}
 
 // after returns the novelties of a variable starting at number, up to limit bytes. trailID is the id of the trail that the
@@ -254,7 +255,8 @@ func (h *Host) tailAt(ctx context.Context, t target, r request, serve func() (re
 	return answer, err
 }
 
-// advanceTail advances a tail by asking one replica. read reads the state at the same replica.
+// advanceTail moves a watcher's position t forward by asking one replica, and stores the novelties in t. read reads the whole
+// state at the same replica, if the novelties do not suffice.
 func advanceTail(t *wire.Tail, id wire.ID, ask func(request) (reply, error), read func() error) error {
 	r := request{op: opTail, kind: id.Kind(), key: id.Key(), version: t.Trail, from: t.Number, pages: t.Now, resumed: t.Now}
 	answer, err := ask(r)

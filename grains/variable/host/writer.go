@@ -9,10 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This is the last step of a write at its replica, after demands.go and the lender (rights.go). It runs on the writer's
-// goroutine. The writer does not change the state. It queues the delta with the variable's new own record (this store's dot
-// counter, or its row of a counter), and waits. The committer makes both durable, and only then joins the delta. The state that
-// admits a write may therefore lack earlier writes, but variable.own is always up to date.
+// This is the last step of a write at its replica, after demands.go and the lender (rights.go). It runs on the caller's
+// goroutine. The type writer does not change the state. It queues the delta with the variable's new own record (this store's dot
+// counter, or its row of a counter, which holds the totals that it has contributed), and waits. The committer makes both durable,
+// and only then joins the delta. The state that admits a write may therefore lack earlier writes, but variable.own is always up
+// to date.
 
 // writer performs writes at this replica. It passes an operation to the admitter, turns it into a delta with this store's dots,
 // and queues the delta. It applies a write with an idempotency id only once: see receipts.go.

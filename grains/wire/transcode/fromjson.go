@@ -45,7 +45,8 @@ func (t *Type) FromJSON(dst, json []byte, o Options) ([]byte, error) {
 		return dst, tooLarge("JSON", maxSize).inField(o.Path)
 	}
 
-	// The value identifies an element or a key of a variable. Without its hidden field it would identify a different one.
+	// The value identifies an element or a key of a variable, and has a field that JSON omits (json:"-"). Without that field it
+	// would identify a different element or key.
 	if t.ambiguous {
 		return dst, e.fail(t.Name + ` has a field with json:"-", so JSON cannot tell its values apart. Remove the tag, or call a grain`).inField(o.Path)
 	}
@@ -85,7 +86,7 @@ type encoder struct {
 	observer       func(*Kind, string) (wire.ObserverRef, error)
 }
 
-// span is a part of an encoding.
+// span is the byte range of one field in an encoding. present is false if the field has not been seen.
 type span struct {
 	start, end int
 	present    bool

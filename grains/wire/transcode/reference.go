@@ -2,9 +2,9 @@ package transcode
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// ReferenceWithKind is a class that an administrator's tool assigns to the references in a schema, in place of "reference". It is
-// never stored. A reference to a grain whose kind differs from the declared one is then {"kind": …, "key": …} in JSON, so that an
-// export loses nothing. Clients must not have that form, because it would let them choose the kind.
+// ReferenceWithKind is a value of wire.TypeSchema.Class that an administration tool assigns to the references in a schema, in
+// place of "reference". It is never stored. A reference to a grain whose kind differs from the declared one is then {"kind": …,
+// "key": …} in JSON, so that an export loses nothing. Clients must not have that form, because it would let them choose the kind.
 const ReferenceWithKind = "reference with kind"
 
 func (d *decoder) referenceWithKind(message []byte) *Error {

@@ -6,11 +6,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A variable keeps each value in the version that its writer had. Only the application's codec can convert it, and only that
-// codec refuses a NaN. This file lets a type call that codec.
+// A variable keeps each value in the version of its type that the writer's build had. Only the application's codec can migrate
+// the value to another version, and only that codec refuses a NaN. This file lets a Type call that codec. A plain encoding is the
+// encoding of one version, without the layer that records the version.
 
-// Through returns the type of a variable whose values pass through the application's codec, in both directions. The type of the
-// values is the last element of its Of. values may be nil.
+// Through takes the type of a variable, and returns a type that passes the variable's values through the application's codec
+// (values.Recode), in both directions. The type of those values is the last element of t.Of. The argument may be nil.
 func (t *Type) Through(values *wire.VariableValues) *Type {
 	if values == nil || !values.Floats && t.version <= 1 {
 		return t
@@ -53,7 +54,7 @@ func (t *Type) IsEarlier(stored []byte) bool {
 	return t.version > 1 && wire.VersionOf(wire.UpTo(stored, t.version)) < t.version
 }
 
-// Stored reverses Present.
+// Stored is the inverse of Present: it turns a plain encoding into the form in which the value is stored.
 func (t *Type) Stored(plain []byte) ([]byte, error) {
 	switch {
 	case t.recode != nil && t.version > 1:

@@ -31,7 +31,7 @@ type Kind struct {
 	Methods   []*Method
 	// Value is a variable's lattice, a view's element, a stream's event or a saga's data.
 	Value *Type
-	// Paged reports whether a view is ordered. Its elements are entries of a group and a row.
+	// Paged reports whether a view is ordered. The elements of such a view are entries, each of a group's key and a row.
 	Paged   bool
 	Signals []Field
 	// Errors lists the errors of the kind's package. A sentinel has no type.
@@ -58,7 +58,8 @@ func New(schemas ...*wire.Schema) *Table {
 	return t
 }
 
-// Of returns the table of the packages of some kinds. It leaves out generated code that has no JSON names.
+// Of returns the table of the packages of some kinds. It leaves out packages whose generated code describes only what is stored,
+// and so has no JSON names.
 func Of(kinds []wire.Kind) *Table { return tableOf(kinds, false) }
 
 // Base64Of is like Of, but represents all protobuf messages as base64. Unlike their standard JSON, that preserves unknown fields.

@@ -46,7 +46,8 @@ const (
 type Type struct {
 	Name  string // in the schema of its package
 	Class Class
-	// Lattice is the class that the schema gives a lattice: "Set", "lattice", "own".
+	// Lattice is the wire.TypeSchema.Class of a lattice: the name of a type of package crdt, such as "Set", or "lattice" for a
+	// struct of lattices, or "own" for a lattice with an encoding of its own.
 	Lattice string
 	// MergesFields reports whether a lattice "Map" has variable.MergeFields. The schema gives it the class "MergingMap".
 	MergesFields bool
@@ -250,8 +251,8 @@ func (r resolver) typ(name string) *Type {
 		t.Class = Lattice
 		t.Lattice = s.Class
 
-		// Elements and keys of these lattices come back as JSON to be removed or inserted again. With a hidden field they
-		// would come back as other values. So the lattice gets a copy of their type that FromJSON refuses.
+		// Elements and keys of these lattices are sent back by clients as JSON to be removed or inserted again. With a field that
+		// JSON omits they would come back as other values. So the lattice gets a copy of their type that FromJSON refuses.
 		canRemove := slices.Contains([]string{"Set", "RWSet", "SetStore", "Map", "RegisterMap", "ORMap", "MapStore"}, s.Class)
 		canRestore := s.Class == "List" || s.Class == "MovableList" // An undo inserts the JSON of an element again.
 		if (canRemove || canRestore) && t.Of[0].HidesFields() {

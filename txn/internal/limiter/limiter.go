@@ -1,10 +1,11 @@
 // Package limiter is internal to the framework: it decides when the runs of a saga may attempt a call that has a rate limit or a
-// concurrency limit. A [State] belongs to one step and one key. Its methods do no I/O and read no clock.
+// concurrency limit. A [State] belongs to one step of the saga and one key, under which runs share the limits. Its methods do no
+// I/O and read no clock. The host is the code that stores the State and calls its methods.
 //
-// A run asks for a permit just before each attempt. If there is no capacity, the run joins a queue and sleeps on disk. When there
-// is capacity, [State.Admit] reserves it for the first runs of the queue, and the host wakes them to ask again. Only a permit has
-// a start time, and that time is at most a few seconds ahead. So reservations that an outage has delayed cannot all start at
-// once.
+// A run asks for a [Permit] just before each attempt. Under a concurrency limit, the permit comes with a [Lease], which the run
+// releases after the attempt. If there is no capacity, the run joins a queue and waits in storage, not in memory. When there is
+// capacity, [State.Admit] reserves it for the first runs of the queue, and the host wakes them to ask again. Only a permit has a
+// start time, and that time is at most a few seconds ahead. So reservations that an outage has delayed cannot all start at once.
 //
 // A release can be lost, and a run can end or be deleted without one. So while the queue waits for a lease, [State.Check] makes
 // the host ask the runs that hold leases whether they still need them.
@@ -219,7 +220,7 @@ func (s *State) Admit(l Limits, now time.Time) (runs []string) {
 	}
 
 	for ; len(s.Head) > 0 && s.hasCapacity(l, now); s.Head = s.Head[1:] {
-		// A run can be in the queue twice, for example after Resume.
+		// A run can be in the queue twice, for example after txn.Run.Resume.
 		if run := s.Head[0]; !slices.ContainsFunc(s.Reservations, func(r Reservation) bool { return r.Run == run }) {
 			runs = append(runs, run)
 			s.Reservations = append(s.Reservations, Reservation{run, now.Add(ReservationTime)})

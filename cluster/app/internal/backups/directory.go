@@ -164,8 +164,8 @@ func (d Directory) checkSpace() error {
 	return nil
 }
 
-// list returns the backups of one kind and one cluster up to a time, the newest first. Backups of other clusters are left out: a
-// silo that has started on an empty disk must not delete the backups of the lost cluster.
+// list returns the backups of one kind (scheduled, partial or manual) and one cluster up to a time, the newest first. Backups of
+// other clusters are left out: a silo that has started on an empty disk must not delete the backups of the lost cluster.
 func (d Directory) list(kind, clusterID string, until time.Time) ([]finishedBackup, error) {
 	entries, err := os.ReadDir(d.Path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -188,8 +188,8 @@ func (d Directory) list(kind, clusterID string, until time.Time) ([]finishedBack
 	return all, nil
 }
 
-// prune deletes the backups of a kind up to newest, except the last keep of them, the bases of incremental backups, and the last
-// copies of files that newest lacks. The caller holds the directory's lock.
+// prune deletes the backups of a kind up to newest, except the last keep of them, the bases of incremental backups, and the
+// backups with the last copies of stored files (package grains/files) that newest lacks. The caller holds the directory's lock.
 func (d Directory) prune(kind, clusterID string, newest finishedBackup, keep int) error {
 	all, err := d.list(kind, clusterID, newest.taken)
 	if err != nil || len(all) <= keep {
@@ -242,7 +242,7 @@ func lastCopies(all []finishedBackup, latest backup.Stored) map[string]bool {
 	return paths
 }
 
-// remove renames a backup before it deletes the files, so that a crash leaves no partial backup under a final name.
+// remove renames a backup before it deletes the files, so that a crash leaves no half-deleted backup under a final name.
 func (d Directory) remove(path string) error {
 	if err := os.Rename(path, d.unfinished()); err != nil {
 		return err

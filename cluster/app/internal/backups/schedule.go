@@ -17,9 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Package app runs Schedule.Run as a service on each silo that has BACKUPS. At least once a minute it checks whether this silo is
-// the one that backs up, and whether a backup is due. It then takes one, and deletes old ones. The silo calls Examine from other
-// goroutines, to report health warnings in its status and metrics.
+// Package app runs Schedule.Run as a service on each silo that has the setting BACKUPS. At least once a minute it checks whether
+// this silo is the one that backs up, and whether a backup is due. It then takes one, and deletes old ones. The silo calls
+// Examine from other goroutines, to report health warnings in its status and metrics.
 
 // Label marks the silos that have a schedule. It is also the name of their service, and of its health warnings.
 const Label = "backups"
@@ -42,7 +42,7 @@ type Schedule struct {
 	Log     *slog.Logger
 
 	backupFailure, pruneFailure wire.Failing // whether the last backup, and the last deletion of old ones, have failed
-	othersDownSince             time.Time    // the time since which all silos that precede this one have been down; only Run uses it
+	othersDownSince             time.Time    // since when all silos with a schedule and a lower address have been down; only Run uses it
 
 	mu   sync.Mutex
 	last finishedBackup // zero while there is no backup, or another silo backs up
@@ -136,8 +136,9 @@ func (s *Schedule) backUpIfDue(ctx context.Context, addr string) (time.Duration,
 // errPartial means that the newest backup lacks the data of a silo, or the bytes of all files.
 var errPartial = errors.New("only a partial backup was taken")
 
-// takePartial takes a partial backup after a complete one was refused, at most once in each interval. It deletes only earlier
-// partial backups. It always returns an error, so that the complete backup stays due. The caller holds the directory's lock.
+// takePartial takes a partial backup (cluster.BackupOptions.Partial) after a complete one was refused, at most once in each
+// interval. It deletes only earlier partial backups. It always returns an error, so that the complete backup stays due. The
+// caller holds the directory's lock.
 func (s *Schedule) takePartial(ctx context.Context, admin Operator, clusterID string, refusal error) error {
 	earlier, err := s.list(partial, clusterID, time.Now())
 	if err != nil {

@@ -42,9 +42,9 @@ type Node struct {
 // Driver does the I/O for device.Friends, the state machine that exchanges changes with friends. Methods that device.Friends also
 // has are documented there. A grant.Scope is a variable or a range of variables that may be shared.
 type Driver interface {
-	// These methods are called under the node's lock. Act carries out the effects of device.Friends, and is called after each
-	// Take of the node's machine. Attach registers a session with a silo, and Meet a session with a peer, before the session
-	// starts. The caller of leave must not hold the lock.
+	// These methods are called under the node's lock. Act carries out the effects of device.Friends, and is called each time the
+	// node has collected its machine's effects with Take. Attach registers a session with a silo, and Meet a session with a peer
+	// (another device of the same principal), before the session starts. The caller of leave must not hold the lock.
 	Start()
 	Act()
 	Attach(*session.Session)

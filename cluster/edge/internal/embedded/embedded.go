@@ -21,10 +21,11 @@ type Node interface {
 	// Overtake waits until the node's copy of a variable includes everything that any replica has now. If a replica is
 	// unreachable, it reads from a majority, and without a majority from the nearest replica.
 	Overtake(ctx context.Context, id wire.ID) error
-	// Pull reads a variable as a read with a wire.Tail does, but does not wait for a change. It returns the encoded state, or nil
-	// if the changes since the last read were stored in the Tail instead.
+	// Pull advances a watcher's position in a variable's changes (a wire.Tail) to the present, and does not wait for a change. It
+	// returns the encoded state, or nil if the changes since the last read were stored in the Tail instead.
 	Pull(id wire.ID, at *wire.Tail) (state []byte, err error)
-	// Partial reports whether the node has requested an input of a local view, but has no copy of it.
+	// Partial reports whether the node has requested an input of a view that it computes itself (edge.Node.Local), but has no
+	// copy of it.
 	Partial(view string) bool
 	// AwaitPartial waits until Partial returns want. It fails when ctx ends or the node is closed.
 	AwaitPartial(ctx context.Context, view string, want bool) error
@@ -46,8 +47,8 @@ type Range interface {
 type Receipt struct {
 	// Record is stored atomically with the change.
 	Record device.Record
-	// BeforeSilo is called before the change is sent, if a silo has to apply it. Record is not stored then. If BeforeSilo fails,
-	// the change is not sent.
+	// BeforeSilo is called before the change is sent, if the change cannot be kept pending on the device and goes straight to a
+	// silo. Record is not stored then. If BeforeSilo fails, the change is not sent.
 	BeforeSilo func() error
 }
 

@@ -2,11 +2,12 @@
 // encrypted, and need no silo once they are established. [Config.Serve] determines what is sent over them.
 //
 // A silo gives the node a ticket that is valid for seven days. Without a valid one the node has no peers. When a login of the
-// principal has ended, silos issue tickets with a different Group, and a node that gets such a ticket closes its connections.
+// principal has ended, silos issue tickets whose field Group is different, and a node that gets such a ticket closes its
+// connections.
 //
 // Outside browsers, nodes dial addresses that are configured manually. They speak TLS 1.3, and both sides prove that they have
-// the key of one day of the ticket. In browsers, nodes speak WebRTC. Silos relay the offers and answers, which contain the
-// fingerprints of both certificates, and only between sessions of one principal.
+// the key that the ticket holds for one particular day. In browsers, nodes speak WebRTC. Silos relay the offers and answers,
+// which contain the fingerprints of both certificates, and only between sessions of one principal.
 //
 // Friends are devices of other principals. Each signs a value that is unique to the connection, with a key that a silo has
 // certified. Browsers that have no silo, and friends' browsers, connect by an invitation: the users transfer the offer and the
@@ -21,8 +22,9 @@
 // then sends an HMAC of both fingerprints, under a key from its ticket, and a friend signs both. So a proof cannot be replayed on
 // another connection. Two devices of one principal always need valid tickets.
 //
-// Any principal of the cluster can connect as a friend, and gets only what it has a grant for. A device with friends reveals its
-// principal to whoever answers when it dials or invites. A listening device reveals it only after checking the dialler's proof.
+// Any principal of the cluster can connect as a friend, and gets only the variables for which a silo has signed it a permission
+// (a grant). A device with friends reveals its principal to whoever answers when it dials or invites. A listening device reveals
+// it only after checking the dialler's proof.
 //
 // # How the parts fit
 //

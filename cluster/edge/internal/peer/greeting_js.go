@@ -33,7 +33,7 @@ func (m *meeting) authenticate(ctx context.Context, other Invitation) (*link, er
 		return nil, err
 	}
 
-	remote.keepExisting = false // users create an invitation because an earlier connection does not work
+	remote.keepExisting = false // users create an invitation when the existing connection does not work
 	l, refusal := m.admit(remote)
 	verdict, err := m.exchangeFrame(ctx, []byte{byte(slices.Index(verdicts, refusal))})
 	switch {

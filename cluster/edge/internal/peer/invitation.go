@@ -41,7 +41,8 @@ type Invitation struct {
 //pb:options append=Append decode=DecodeGreeting
 type Greeting struct {
 	Node []byte `pb:"1"`
-	// Days has a MAC of the connection under each valid seed of the ticket, for a device of the same principal.
+	// Days is the proof that a device of the same principal checks: for each remaining day of the ticket, an HMAC of the
+	// connection's binding (see bindingOf) under that day's seed.
 	Days [][]byte `pb:"2,limit=32"`
 	// Proof is the signature that a friend checks.
 	Proof []byte `pb:"3"`

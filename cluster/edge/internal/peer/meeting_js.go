@@ -156,7 +156,7 @@ func (m *meeting) receiveText(other Invitation) error {
 	return nil
 }
 
-// awaitOwnText waits for the text of this side.
+// awaitOwnText waits until this side's invitation or reply has been created, and returns a Meeting with its text.
 func (m *meeting) awaitOwnText(ctx context.Context) (Meeting, error) {
 	select {
 	case <-m.localReady:
@@ -275,7 +275,8 @@ func (m *meeting) exchangeDescriptions(ctx context.Context) (other Invitation, e
 	return other, err
 }
 
-// describeSelf creates the text of this side. It waits for the ICE candidates first, because none can be sent after the text.
+// describeSelf creates this side's invitation or reply. It waits for the ICE candidates first, because none can be sent once the
+// user has passed it on.
 func (m *meeting) describeSelf(ctx context.Context) error {
 	gathered := make(chan struct{})
 	complete := sync.OnceFunc(func() { close(gathered) })

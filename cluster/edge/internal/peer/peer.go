@@ -64,7 +64,7 @@ const MaxPeers = 16
 var (
 	// ErrNoTicket means that the node has no ticket, or one that has expired.
 	ErrNoTicket = errors.New("this node has no valid ticket for peers: connect it to a silo")
-	// ErrStranger means that the other node has not proved that it is a peer.
+	// ErrStranger means that the other node has not proved that it belongs to the same principal and cluster.
 	ErrStranger = errors.New("the other node has no valid ticket of the same principal and cluster: connect both to a silo, as the same principal")
 	// ErrTooMany means that the node has MaxPeers connections.
 	ErrTooMany = errors.New("this node has as many peers as it allows: stop some of them")

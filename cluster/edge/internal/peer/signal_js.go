@@ -17,8 +17,9 @@ import (
 // This file finds the other browsers of the principal, by signals that a silo relays. Each session with a silo has one signaller,
 // whose goroutine starts a call (call_js.go) for each peer and routes the peer's signals to that call.
 
-// A node broadcasts a hello when it gets a session, and when it has lost a peer. It repeats the hello at growing intervals,
-// because signals may be lost. When two nodes discover each other, the one that leads makes the offer.
+// A node broadcasts a hello, the signal that announces it to the others, when it gets a session, and when it has lost a peer. It
+// repeats the hello at growing intervals, because signals may be lost. When two nodes discover each other, the one that leads
+// makes the offer.
 const minHelloInterval, maxHelloInterval = 500 * time.Millisecond, 30 * time.Second
 
 // maxSignals limits the queued signals, both for the node and for each attempt. Further signals are dropped.

@@ -1,6 +1,10 @@
 // Package accounts has the grains of package login. A Subject maps a person at a provider to a principal. A User has what is
 // stored about that principal, and refers back to the Subject. Both are in the ledger, regardless of Config.States, so backups
 // have them.
+//
+// An erasure deletes a person's principal and claims. In linked regions, the directory (logins.Directory) is the global data that
+// gives a person the same principal in all regions. An offer is the principal that the directory proposes for a person. An
+// erasure is unshared if the other regions could not be told of it.
 package accounts
 
 import (
@@ -104,9 +108,11 @@ type subject struct {
 	// unshared is the time of the last erasure of which linked regions could not be told. It stays, because the directory would
 	// offer the erased principal again.
 	unshared txn.State[int64]
-	// estimated equals erased if another region's erasure has arrived before its time, so that erased is the time of the arrival.
+	// estimated equals erased if another region's erasure became known before the time at which it happened was known. erased is
+	// then only the time at which this region learned of it.
 	estimated txn.State[int64] //grain:expire 720h
-	// unsharedErasures is used to tell when the directory has caught up with those erasures. Release 0.5 does not write it.
+	// unsharedErasures lists the unshared erasures, to tell when the directory has learned of all of them. Release 0.5 does not
+	// write it.
 	unsharedErasures txn.State[UnsharedErasures]
 }
 

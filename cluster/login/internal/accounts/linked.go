@@ -15,7 +15,7 @@ import (
 // This file has what the grains do in linked regions, where a logins.Directory chooses the principals. Release 0.4 lacks
 // these methods, so they are called only when all silos of the region have the directory.
 
-// Offer is what the directory has for a person.
+// Offer is the principal that the directory proposes for a person, with what it knows of the person's erasures.
 type Offer struct {
 	Principal string
 	// Erased is when any region has last erased the person, in seconds since 1970, or 0.
@@ -44,7 +44,7 @@ func (s *subject) Adopt(ctx context.Context, t Token, o Offer) (string, error) {
 }
 
 // acceptOffer stores the offered principal. If the directory has missed an erasure of this region, the offer may be the erased
-// principal, so take creates a random principal instead.
+// principal, so acceptOffer creates a random principal instead.
 func (s *subject) acceptOffer(ctx context.Context, t Token, o Offer) (string, error) {
 	if o.Erased != 0 && t.SignedIn <= o.Erased {
 		return "", ErrErased

@@ -16,7 +16,8 @@ import (
 
 // UnsharedErasures lists the principals of a person that this region has erased without the directory. Times are in seconds since 1970.
 type UnsharedErasures struct {
-	// Tags are the hashes of the principals' variables. The names themselves must not stay.
+	// Tags identify the principals by hashes of the names of their variables in the directory. The names themselves must not be
+	// kept after an erasure.
 	Tags [][]byte
 	// Last is the time of the last of these erasures.
 	Last int64
@@ -24,7 +25,7 @@ type UnsharedErasures struct {
 	Unlisted int64
 }
 
-// knownUpTo returns the time up to which the directory that has made an offer knows the person's erasures.
+// knownUpTo returns the time up to which the directory, when it made the offer o, knew the person's erasures.
 func (u UnsharedErasures) knownUpTo(o Offer) int64 {
 	if o.CaughtUp != u.Last || u.Unlisted > o.Erased {
 		return o.Erased

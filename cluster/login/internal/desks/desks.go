@@ -14,13 +14,13 @@ import (
 
 //go:generate go tool grainc .
 
-// Tally is what rules guard.
+// Tally is a family of counters that the tests protect with rules.
 var Tally = variable.By[string](variable.GCounter("tally"))
 
 // News has events for the Desk of the same key.
 var News = stream.By[string](stream.Of[string]("news"))
 
-// Errand leaves a note at the Desk that its data names.
+// Errand is a saga that leaves a note at the Desk whose key is the saga's data.
 var Errand = txn.Saga("errand", txn.Call(runErrand, nil))
 
 func runErrand(ctx context.Context, c grains.Caller, desk *string) error {

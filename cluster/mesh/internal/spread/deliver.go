@@ -120,7 +120,7 @@ func (m *Machine) Leave() {
 // Leaving reports whether Leave was called.
 func (m *Machine) Leaving() bool { return m.leaving }
 
-// Stop prepares the node to stop. It strands the forwarded variables that have no receipt.
+// Stop prepares the node to stop. It strands the forwarded variables that have no receipt: it asks the host to store them.
 func (m *Machine) Stop() {
 	m.HandOver()
 	for _, p := range m.pendingDeliveries() {

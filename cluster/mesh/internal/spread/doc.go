@@ -6,9 +6,9 @@
 // # The tree
 //
 // Changes travel over one spanning tree of the overlay's links (package spanning), in one batch per link and period. The root is
-// a node that holds the most kinds completely. A path through a node that holds fewer counts as longer, so such nodes are leaves
-// where the links allow it. Otherwise they tell their neighbours how many children they have, and children move to the parent
-// with the fewest.
+// a node that holds the most kinds completely, with all their keys. A path through a node that holds fewer counts as longer, so
+// such nodes are leaves where the links allow it. Otherwise they tell their neighbours how many children they have, and children
+// move to the parent with the fewest.
 //
 // # Interest
 //
@@ -65,17 +65,19 @@
 // # Terms
 //
 //   - A kind is a declared variable or family. A node's width is the number of kinds that it holds completely, with all keys.
-//   - A scope is a set of variables, made of regions: keys or prefixes of keys (scope.go).
+//   - A scope is a set of variables, made of regions: keys or prefixes of keys (scope.go). A node's interest is the scope that it
+//     wants for itself.
 //   - A novelty is the new part of a delta. A digest summarizes a state, so that another node can send what the state lacks.
 //   - A row is one replica's count in a grow-only counter.
 //   - A record is one message on a link's ordered channel (message.go). Frames carry the records.
-//   - A node that is narrower than the root adds a penalty, in hops, to the paths through it (spanning.Net.Toll). Its load is the
-//     number of its children.
+//   - A node whose width is less than the root's adds a penalty, in hops, to the paths through it (spanning.Net.Toll). Its load
+//     is the number of its children.
 //   - A piece is a size-limited chunk of a state, encoded as a delta. A part is a record of a delivery, with at most one piece.
 //   - A barrier is a request to catch up with the neighbours. An echo is the record that is sent back and forth for it
 //     (route.go).
 //   - A bucket holds the variables whose ids hash to one index. Its sum adds up a hash of the id and the state of each variable.
 //   - A replica id (crdt.Actor) identifies a writer. A dot is that id and a count, and identifies one write.
-//   - A forwarded variable is one that the node keeps only because the node lies between nodes that want it.
+//   - A forwarded variable is one that the node keeps only because the node lies between nodes that want it. A handover is the
+//     delivery of such a variable.
 //   - A faults.Switch is on only in tests, which show that a mechanism is needed.
 package spread

@@ -75,7 +75,7 @@ type Stranded struct {
 	State wire.Object
 }
 
-// Change reports that a variable of the node's interest has grown.
+// Change reports that a variable of the node's interest has changed. Novelty is the part of the delta that was new.
 type Change struct {
 	ID      wire.ID
 	Novelty []byte

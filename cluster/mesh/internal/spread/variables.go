@@ -21,7 +21,7 @@ type variable struct {
 	id          wire.ID
 	state       wire.Object
 	novelties   []novelty // the novelties that wait for the next tick
-	relayed     bool      // whether it has grown outside the interest, and no delivery includes that growth yet
+	relayed     bool      // whether it has changed while outside the interest, and no delivery includes that change yet
 	responsible bool      // whether this node has written to it, or has accepted a delivery of it
 
 	actor      crdt.Actor // the replica id of this node's writes; 0 before the first write

@@ -12,6 +12,7 @@
 //   - A decision is a commit.Decision: the commit record of a transaction, with its reads, writes and operations on variables.
 //   - A session is the WebSocket connection of a device or a client. Its actor.Peer has no address.
 //   - A group of a view is the view's rows with one key.
+//   - The hooks are Authorize and AuthorizeRead of silo.Config. Config.Operators and Config.Authorize also refer to silo.Config.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package access

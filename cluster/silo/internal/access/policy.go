@@ -65,7 +65,7 @@ func (s *Policy) mayAccess(ctx context.Context, a wire.Access) error {
 	return guard.ClosedVariable(a.Variable)
 }
 
-// Asked reports whether Config.Authorize must be asked about what from sends.
+// Asked reports whether Config.Authorize must be called for the requests of the sender from.
 func (s *Policy) Asked(from actor.Peer) bool { return !from.Silo && s.Authorize != nil }
 
 // ForGrains returns the hook for the grain host, or nil without Config.Authorize.
@@ -140,8 +140,8 @@ func (s *Policy) CheckDecision(d commit.Decision) error {
 	return variablehost.AdmitBlock(s.Kinds, d.Ops)
 }
 
-// checkSiloRecords refuses a client's transaction that writes the peer key or another record of the silos, whatever
-// Config.Authorize allows.
+// checkSiloRecords refuses a client's transaction that writes the key from which devices' peer tickets are derived
+// (ledgers.PeerKeyRecord), or another record that only silos write, whatever Config.Authorize allows.
 func checkSiloRecords(d commit.Decision) error {
 	for _, w := range d.Writes {
 		if w.Key.Grain.Kind() == ledgers.PeerKeyRecord.Grain.Kind() || ledgers.IsOwnRecord(w.Key) {

@@ -45,7 +45,7 @@ func (s *Policy) VariableUnreadable(ctx context.Context, from actor.Peer, b []by
 		return nil
 	}
 	if prepares && s.Denied(ctx, from, wire.Access{Variable: id}, &wire.Asked{InBlock: true, Op: variablehost.Operation(b)}) == nil {
-		return nil // a client that may write a variable may also learn what a write observes
+		return nil // b prepares a write, and a client that may write a variable may also see the state that the write reads
 	}
 
 	return s.Unreadable(ctx, from, wire.Reading{Variable: id, Keys: keys})

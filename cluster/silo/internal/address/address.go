@@ -71,8 +71,9 @@ func sameEndpoint(a, b string) (sameLoopback, maybeSame bool) {
 	return false, false
 }
 
-// Spelled returns the address own as the list spells it, or unchanged. candidate is an address of the list that may also refer to
-// own, but cannot be relied on: its name may stand for several silos, of which one is up.
+// Spelled returns the silo's address own as the list spells it, or unchanged if the list has no certain match. candidate is an
+// address of the list that may also refer to own, but cannot be relied on: its name may stand for several silos, of which only
+// one is up.
 func Spelled(own string, list []string) (spelling, candidate string) {
 	if slices.Contains(list, own) {
 		return own, ""

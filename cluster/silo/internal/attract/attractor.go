@@ -23,8 +23,9 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Each silo takes a sample at each tick. If its load could justify a move, it tells the leader of the membership log. That
-// leader then asks all silos for their samples, and steps the controller. So silos with little load send nothing.
+// Each silo takes a sample at each tick. If its load could justify a move, it tells the leader of the membership log. That leader
+// then asks all silos for their samples, and passes them to the controller, which decides. So silos with little load send
+// nothing.
 
 const (
 	// tickEvery is the period of a sample.
@@ -150,7 +151,8 @@ func (s *Attractor) takeRates(period time.Duration) map[string]usage {
 	return rates
 }
 
-// wantsRound reports whether a move could gain enough if all silos had this load, or attracted kinds may be filling this silo's memory.
+// wantsRound reports whether a move could save controller.minGain if all silos had this silo's load, or attracted kinds may be
+// filling this silo's memory.
 func (s *Attractor) wantsRound(rates map[string]usage, silos int, hasAttracted bool) bool {
 	var all usage
 	for _, kind := range slices.Sorted(maps.Keys(rates)) {

@@ -18,7 +18,7 @@ import (
 //
 // Every silo passes the views to its controller, so a new leader of the membership log knows the recent moves.
 type controller struct {
-	minGain  time.Duration // per second
+	minGain  time.Duration // the time per second that a move must save the busiest silo
 	maxPools int
 
 	kinds     map[string]*history
@@ -28,7 +28,7 @@ type controller struct {
 
 // history is what the controller remembers of one kind.
 type history struct {
-	since uint64          // view.Relocation.Since
+	since uint64          // view.Relocation.Since of its last known move
 	moves []time.Duration // the times of its recent moves, the oldest first
 
 	prefers preference // in the last round

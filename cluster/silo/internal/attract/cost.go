@@ -13,7 +13,8 @@ const (
 	commitCost = 20 * time.Microsecond
 	// forwardCost is what the leader spends in addition if the commit comes from another silo.
 	forwardCost = 5 * time.Microsecond
-	// remoteCost is what both silos together spend on a grain that is not on the transaction's silo, with its notices.
+	// remoteCost is what both silos together spend on a grain that is not on the transaction's silo, including the messages about
+	// its attempt.
 	remoteCost = 170 * time.Microsecond
 	// conflictCost is how long a conflict across silos holds up the transactions behind it: a few round trips and a backoff
 	// delay. More silos do not shorten that.
@@ -69,8 +70,8 @@ const (
 	prefersSpread
 )
 
-// A move must save the busiest silo the fraction minSaving of its time. Attraction must save savingPerSilo more for each silo
-// beyond three whose grains it takes, up to maxSaving: the larger a cluster is, the more of it a wrong prediction leaves idle.
+// A move must save the busiest silo the fraction minSaving of its time. Attraction must save savingPerSilo more for each unit by
+// which costs.concentration exceeds 3, up to maxSaving: the larger a cluster is, the more of it a wrong prediction leaves idle.
 const (
 	minSaving     = 0.1
 	savingPerSilo = 0.15

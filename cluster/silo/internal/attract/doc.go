@@ -16,7 +16,10 @@
 //   - A kind is attracted while a view.Relocate places it with its ledgers, and is spread otherwise.
 //   - A sample is what one silo has measured between two of its ticks. A round is the latest sample of each silo.
 //   - Two kinds are partners if one transaction has used both. Partners, and their partners, form a set that moves together.
-//   - An obstacle is a reason for which a kind cannot be attracted.
+//   - An obstacle is a reason for which a kind cannot be attracted. A blocker is the reason why a transaction would span silos
+//     even if all kinds that may move were attracted.
+//   - A kind is pinned if one of its grains has had a timer, an observer or an open iterator, which a move could end.
+//   - A pool is one table of slots in the membership, which some kinds share. A view is one numbered version of the membership.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package attract

@@ -22,7 +22,7 @@ type usage struct {
 	Conflicts    float64  `json:"conflicts,omitempty"` // see counter.Observe
 	Partners     []string `json:"partners,omitempty"`
 
-	Requests float64       `json:"requests,omitempty"` // calls by callers that do not move, also outside of the counted transactions
+	Requests float64       `json:"requests,omitempty"` // calls by callers that never move with the kind, also outside of transactions
 	Work     time.Duration `json:"work,omitempty"`     // time spent in methods, also outside of transactions
 	Bytes    int64         `json:"bytes,omitempty"`    // memory of the activations
 	Pinned   bool          `json:"pinned,omitempty"`   // a move could end timers, observers or streams

@@ -58,8 +58,8 @@ func newCounter(views *view.Holder, ledgers view.Ledgers, meter *grainhost.Meter
 // Observe counts an attempt for the first of its kinds that may move.
 //
 // A conflict is a retry that was wounded again (aborted by an older transaction, as in wound-wait). Single wounds are common and
-// cheap, and say little about hot grains. Once a kind is attracted, serial execution prevents such wounds, so an attempt that has
-// waited for serial execution is a conflict too.
+// cheap, and say little about hot grains. Once a kind is attracted, serial execution (running conflicting transactions one at a
+// time) prevents such wounds, so an attempt that has waited for serial execution is a conflict too.
 func (c *counter) Observe(a txnhost.Attempt) {
 	if !c.enabled.Load() {
 		return

@@ -11,7 +11,7 @@ import (
 
 // This file adds the events of streams to a backup, if the silos run the event servers themselves. Preparing them may take
 // minutes, so it happens on a goroutine before any ledger is held. The administrator's side repeats link.BackupPrepare until the
-// reply has End. captureAt later adds the events to the capture.
+// reply's field End is set. captureAt later adds the events to the capture.
 
 // archiver is an event log that the silos store themselves. One silo writes it into a backup.
 type archiver interface {

@@ -15,8 +15,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file backs up a cluster with several ledgers consistently. Only its leader answers for a ledger, so the leaders are
-// captured:
+// This file backs up a cluster with several ledgers consistently. Only a ledger's leader answers requests for it, so the leaders
+// are captured:
 //
 //  1. Each leader records its Raft term, and stops applying (holdLedgers).
 //  2. When all leaders have stopped, each takes a snapshot (captureLedgers).
@@ -25,8 +25,8 @@ import (
 // So there was a moment at which no ledger answered anything new. If one capture contains an effect, the other captures contain
 // its causes.
 //
-// The silo from which the ledger is pulled fetches the captures of all leaders, and merges them into a single ledger. So a
-// backup does not depend on the number of ledgers. A restore divides it again.
+// The silo from which the part link.BackupLedger is pulled fetches the captures of all leaders, and merges them into a single
+// ledger. So a backup does not depend on the number of ledgers. A restore divides it again.
 
 // heldLedger is a ledger that this silo led when a backup began.
 type heldLedger struct {

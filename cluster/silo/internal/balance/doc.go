@@ -9,6 +9,8 @@
 // The [glossary] defines the common terms. This package also uses these:
 //   - A round is the time over which calls are counted. It ends when the leader takes the counts.
 //   - A plan is the moves that the planner decides at the end of a round.
+//   - The holder of a slot is the silo that serves it. Sealing a slot keeps new turns from starting in it, because it is moving.
+//   - A view is one numbered version of the membership.
 //   - A slot is paused (it "rests", in exported names) while its holder makes new calls wait, so that the slot can move at once.
 //     It is busy if its turns do not end in time.
 //   - A view.Place names a slot within its pool. A pool is the table of slots of the kinds that the same silos host.

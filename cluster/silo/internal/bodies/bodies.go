@@ -27,7 +27,8 @@ func InTime(h http.Handler, limit time.Duration) http.Handler {
 	})
 }
 
-// timedBody is a request body with a time budget. Only the time for which its reader waits counts against the budget.
+// timedBody is a request body with a time budget. Only the time for which its reader waits counts against the budget, and each
+// KiB that arrives adds one second to it.
 type timedBody struct {
 	io.ReadCloser
 	controller *http.ResponseController

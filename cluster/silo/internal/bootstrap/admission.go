@@ -88,7 +88,8 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 		return nil, actor.Refuse(unsharedFilesMessage)
 	}
 
-	// The applicant's build must be from the previous release or later, and must know the format that the cluster writes.
+	// The applicant's build must be from the release before this silo's, or from a newer one, and must know the format that the
+	// cluster writes.
 	if a.Format < view.Oldest || s.Self.IsOldApplicant(a.ID) {
 		err := &view.TooOld{Addr: from.Addr}
 		if s.lastTooOld.Swap(a.ID) != a.ID { // the applicant keeps retrying, so log only once

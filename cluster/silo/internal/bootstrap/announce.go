@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 )
 
-// Announce publishes this silo's address at the source of Config.Join, if that source accepts addresses. It withdraws the address
-// when the incarnation ends. A failure is only logged and retried: something else may maintain the list, and this silo may have
-// only read access.
+// Announce publishes this silo's address at the discovery.Source of Config.Join, if that source accepts addresses. It withdraws
+// the address when the incarnation ends. A failure is only logged and retried: something else may maintain the list, and this
+// silo may have only read access.
 func (s *Joiner) Announce() {
 	announcer, ok := s.Source.(discovery.Announcer)
 	if !ok || s.announced {

@@ -44,7 +44,7 @@ type Config struct {
 	Awaited    *atomic.Pointer[string]          // receives a description of what the startup is waiting for
 	Spell      func(addrs []string) []string    // returns addresses in their canonical form
 	CheckPorts func(addrs []string) error       // refuses addresses that leave no port for the logs
-	WasRemoved func() bool                      // reports whether an earlier directory was set aside
+	WasRemoved func() bool                      // reports whether a directory that the cluster had removed was set aside
 	Unresolved func(last, cause error) error    // creates a *silo.NotResolved
 	Invalid    func(field, reason string) error // creates a *silo.ConfigError
 
@@ -364,7 +364,7 @@ func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store
 		}
 
 		// A build that would misread the cluster's data is refused before it becomes a member. Two seeds are asked for the
-		// schemas.
+		// cluster's schemas, which describe the stored types.
 		if err == nil && group == ledgers.MembershipGroup {
 			if err := s.Exchange.JudgeByOthers(ctx, seeds[:min(len(seeds), 2)]); err != nil {
 				return "", err

@@ -119,10 +119,10 @@ func (s *Joiner) askSeed(ctx context.Context, addr string) (consensus.Answer, er
 // its store has acknowledged. A silo that does not know that would accept the copy's vote, and could be elected without those
 // entries.
 //
-// The check itself is part of each connection's handshake (package identity): a silo that knows of a later state of this store
-// refuses, and the store then has an OldCopy. So any request will do. It goes to the silos that the store knows, and to the
-// address of its last incarnation, from where it may have been copied a moment ago. Those silos also report whether the schemas
-// have changed meanwhile.
+// The check itself is part of each connection's handshake (package identity): a silo that knows of a newer state of this store
+// than the directory has refuses, and Store.OldCopy then returns an error. So any request will do. It goes to the silos that the
+// store knows, and to the address of its last incarnation, from where it may have been copied a moment ago. Those silos also
+// report whether the schemas have changed meanwhile.
 func (s *Joiner) CheckForOldCopy(ctx context.Context) error {
 	addrs := append(s.Self.Store.Places(identity.AskedAtOnce), s.Self.Before.Addr)
 	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return addr == "" || addr == s.Self.Addr })
@@ -133,7 +133,7 @@ func (s *Joiner) CheckForOldCopy(ctx context.Context) error {
 
 	var wg sync.WaitGroup
 	for _, addr := range addrs {
-		wg.Go(func() { _, _ = s.askSeed(ctx, addr) }) // a silo that knows a later state refuses, and then the store has an OldCopy
+		wg.Go(func() { _, _ = s.askSeed(ctx, addr) }) // if a silo refuses, Store.OldCopy reports that below
 	}
 	schemaErr := s.Exchange.JudgeByOthers(ctx, addrs)
 	wg.Wait()

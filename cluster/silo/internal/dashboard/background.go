@@ -20,7 +20,7 @@ import (
 // This file serves reminders, durable calls and dead letters.
 
 // reminders serves GET /reminders, which lists the groups, and GET /reminders?kind=KIND&list=LIST&after=NEXT, which returns a
-// page of one group.
+// page of one group. A group (reminder.Group) is the grains of one kind that have reminders or durable calls of one method.
 func (q *request) reminders() (any, error) {
 	if err := q.admin.Hosts.Leaders.CatchUp(q.ctx); err != nil {
 		return nil, err
@@ -84,8 +84,8 @@ func (q *request) attemptsOf(p records.Pending, failures []records.Failure, unkn
 	f := failures[i]
 	result := &attempts{Failed: f.Attempts, What: f.What, Next: f.Next}
 
-	// The same error is the cause of a health warning, which requires Keys, and later the cause of a dead letter, which requires
-	// Changes.
+	// The same error is the cause of a health warning, which Config.Keys makes visible, and later the cause of a dead letter,
+	// which Config.Changes makes visible. So either setting allows it here.
 	if q.Keys || q.Changes {
 		result.Error = f.Error
 	} else {

@@ -60,14 +60,15 @@ func (q *request) remove() (any, error) {
 	return records.Done{Outcome: records.Replaced}, withStatus(err)
 }
 
-// auditRow is audit for a row. It names the state, the key of a map's entry, or the element of a set.
+// auditRow logs a change of a row, as audit does. The log line names the state, the key of a map's entry, or the element of a
+// set.
 func (q *request) auditRow(action string, r records.Record) actor.Peer {
 	if r.Is != records.IsEntry {
 		return q.audit(action, r.Kind, r.Key, "state", r.State, "was", r.Tag)
 	}
 
 	var entry map[string]json.RawMessage
-	_ = json.Unmarshal(r.Value, &entry) // The change reports a malformed entry.
+	_ = json.Unmarshal(r.Value, &entry) // Put or RemoveEntry reports a malformed entry.
 	name := entry["key"]
 	if h := records.HostedAt(q.Engine, r.Kind); h != nil && hasEntries(h.Kind) && h.Value().Type().Lattice != "Map" {
 		name = entry["value"]

@@ -11,6 +11,17 @@
 //	422  the method has returned an error
 //	503  the request has had no effect, and may succeed later
 //	504  the change may or may not have been made
+//
+// # Terms
+//
+//   - The live page is the dashboard that runs in a browser. The viewer is its user.
+//   - A record (records.Record) is one stored value, and a row is a record that the page shows in a table. An entry is one
+//     element of a map or a set.
+//   - A tag is a hash of a stored value, like an ETag. A change sends the tag that was read, and fails if the value has changed
+//     since. The tag "none" (records.Absent) means that nothing is stored.
+//   - A form (records.Form) describes a type, so that the page can build table columns and input fields for it.
+//   - A repair replaces the data or the signals of a saga run that has paused after a failure. A signal is a value that is sent
+//     to a run. A round is one iteration of a saga's step inside a loop.
 package dashboard
 
 import (

@@ -107,7 +107,7 @@ func (q *request) writeEntries(ctx context.Context, dest *boundedBuffer, h *reco
 		record.Value, err = h.Rows(ctx, follow.BuildOf(q.Kinds, record.Kind), key, nil)
 	} else {
 		table.State.Is = records.IsVariable
-		table.Entries, _ = h.EntryColumns() // The caller has checked it.
+		table.Entries, _ = h.EntryColumns() // csv has checked that the kind has entries.
 		err = q.loadRecord(ctx, &record)
 	}
 

@@ -9,11 +9,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file finds the kinds that store something under a key, so that an id can link to its records.
+// This file finds the kinds that store something under a key. So the page can turn an id, such as a user's, into a link to all
+// records whose keys are that id or begin with it.
 
 const (
-	// keySeparators are the characters that may follow an id in keys that are made of several parts: those of files, structs and
-	// others.
+	// keySeparators are the characters that may follow an id in a composite key, such as the path of a file or a key that is a
+	// struct.
 	keySeparators = "/,:"
 	keysPerKind   = 10
 	// maxCandidates limits the keys that are examined per kind. Many keys may begin with a short id.
@@ -63,7 +64,8 @@ func (q *request) key() (any, error) {
 	return all, nil
 }
 
-// keysOf lists keys instead of loading the id. A load at a provider would leave a record of a grain that does not exist.
+// keysOf returns the keys of one kind that match an id. It lists keys instead of loading the id. A load at a provider would leave
+// a record of a grain that does not exist.
 func (q *request) keysOf(reader records.Reader, k *records.Kind, id string) keysOfKind {
 	found := keysOfKind{Kind: k.Schema.Name, Keys: []rawString{}}
 	if k.Schema.Is == wire.IsVariable && k.Schema.Key == "" {

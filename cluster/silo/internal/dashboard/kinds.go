@@ -18,8 +18,8 @@ import (
 type kind struct {
 	Name string `json:"name"`
 	Is   string `json:"is"` // "grain", "variable", "view", "saga" or "files"
-	// Key is the form of the keys: "string", or "(string int64)" for a struct. It is empty for a single variable. For a view it is
-	// "group" if the rows of one key can be selected.
+	// Key is the type of the keys: "string", or "(string int64)" for a struct. It is empty for a single variable. For a view it
+	// is "group" if the rows of one key can be selected.
 	Key string `json:"key,omitempty"`
 	// Lattice is the type of a variable, such as "Map". HasEntries reports whether GET /entries shows it.
 	Lattice    string `json:"lattice,omitempty"`
@@ -27,7 +27,7 @@ type kind struct {
 	// States are the tables of GET /rows. A variable without entries has one unnamed table.
 	States  []state  `json:"states,omitempty"`
 	Methods []method `json:"methods,omitempty"`
-	// Data and Signals are those of a saga.
+	// Data and Signals describe the types of a saga's data and of its signals.
 	Data    *records.Form           `json:"data,omitempty"`
 	Signals map[string]records.Form `json:"signals,omitempty"`
 }

@@ -89,7 +89,7 @@ func (q *request) requests() (any, error) {
 	}{activity.Merge(all), gaps}, nil
 }
 
-// node is a source or an operator that this silo's build declares.
+// node is an input or an operator of the dataflow graph that this silo's build declares.
 type node struct {
 	Name   string   `json:"name"`
 	Inputs []string `json:"inputs"`

@@ -24,7 +24,8 @@ const (
 	// settleTime is the minimum time that an account waits, so that its user's last calls have ended. They could store data
 	// again.
 	settleTime = time.Minute
-	// takeOverTime is how long the silo that stored a request has to end the login itself.
+	// takeOverTime is how long the silo that stored a deletion request may take to end the login itself. After that, the silo in
+	// charge ends it.
 	takeOverTime = 2 * time.Second
 	// maxObstacleLength limits the text of a stored error, in characters.
 	maxObstacleLength = 300
@@ -169,7 +170,7 @@ func (e *erasure) erase(ctx context.Context, due []account) error {
 	batch := slices.Clone(due)
 	due = slices.DeleteFunc(due, func(a account) bool { return !e.succeeded(ctx, a, e.checkAliases(ctx, a, batch)) })
 
-	// All silos get the keys of one round in a single message.
+	// The accounts are erased in rounds, because the keys of one round must fit into a single message to each silo.
 	perRound := max(1, min(records.MostOfAccounts, e.hosts.MaxMessage/(4*maxPrincipalBytes))/(1+len(e.plan.Keyed)))
 	for round := range slices.Chunk(due, perRound) {
 		deleted, err := e.deleteKeys(ctx, round)
@@ -210,7 +211,7 @@ func (e *erasure) check(ctx context.Context, a account) error {
 	return nil
 }
 
-// checkAliases refuses an account whose person has a principal outside of the batch. The search for the keys would refuse the
+// checkAliases refuses an account whose person has a principal outside of the batch. Otherwise records.StepFind would refuse the
 // whole batch. Such a principal is from a later sign-in, if the other regions could not be told when the login ended.
 func (e *erasure) checkAliases(ctx context.Context, a account, batch []account) error {
 	found, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepAliases, Principal: a.Principal})
@@ -286,7 +287,8 @@ func (e *erasure) deleteKeys(ctx context.Context, accounts []account) (deleted [
 }
 
 // purge removes the bytes of deleted accounts from all silos, and then takes the accounts out of the queue. Other users notice
-// these steps, so it first records the time from which the next batch waits.
+// these steps, because they drop the stored replies of all principals. So it first records the time from which the next batch
+// waits.
 func (e *erasure) purge(ctx context.Context, accounts []account) error {
 	now := time.Now().UTC()
 	if err := e.queue.updateBatch(ctx, e.last.Began, func(b *batch) { *b = batch{Began: now, Includes: e.includes} }); err != nil {
@@ -305,7 +307,8 @@ func (e *erasure) purge(ctx context.Context, accounts []account) error {
 		return err
 	}
 
-	// A silo that has replaced its files may have received old files from a silo that had not.
+	// A silo that has replaced its files may have received old files from a silo that had not. Its stamp, which changes when it
+	// restarts or receives a replica or a snapshot, reveals that.
 	if surveyed, err := e.steps.StepAtAll(ctx, records.Erase{Step: records.StepSurvey}); err != nil || !records.SameStamps(purged, surveyed) {
 		return cmp.Or(err, errors.New("a silo has started or fetched a ledger during the last batch"))
 	}

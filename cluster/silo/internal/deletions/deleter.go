@@ -33,7 +33,8 @@ func (p Plan) IsZero() bool { return p.Every == 0 }
 
 const versionName = "accounts"
 
-// Version tells other silos that this one deletes accounts, and whether it would erase the same kinds.
+// Version returns an entry for the membership table. It tells other silos that this one deletes accounts, and whether it would
+// erase the same kinds.
 func (p Plan) Version() view.Pair {
 	kinds := strings.Join(slices.Concat(p.Keyed, p.Stores), "\n")
 	return view.Pair{Name: versionName, Value: fmt.Sprintf("%08x", uint32(xxh3.HashString(kinds)))}
@@ -201,7 +202,7 @@ func (d *Deleter) checkBuilds() error {
 // isInCharge reports whether this silo reports on the queue, and works on it if it has a plan.
 func (d *Deleter) isInCharge() bool {
 	all := d.deletingSilos()
-	if len(all) == 0 { // after a rollback
+	if len(all) == 0 { // the cluster was rolled back to a build without silo.Accounts
 		all = d.hosts.Self.Views.Current().Living()
 	}
 	return len(all) > 0 && all[0].ID == d.hosts.Self.ID

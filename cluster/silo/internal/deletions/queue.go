@@ -16,15 +16,15 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The queue is spread over a fixed number of records, because the ledger never deletes a record of the silos. If the
-// principal were the key, it would stay permanently.
+// The queue is spread over a fixed number of records (shards), because the ledger never deletes a record that silos keep for
+// their own use. If the principal were the key, it would stay permanently.
 const shardCount, maxPerShard = 64, 500
 
 // account is a deleted account that awaits its erasure.
 type account struct {
 	Principal string    `json:"principal"`
 	Deleted   time.Time `json:"deleted"`
-	// LoginEnded reports whether the first part of the deletion is done.
+	// LoginEnded reports whether the account's login and sessions have been ended.
 	LoginEnded bool `json:"loginEnded,omitempty"`
 	// Urgent reports whether an administrator waits for the next attempt, which then begins without delay.
 	Urgent bool `json:"urgent,omitempty"`
@@ -34,7 +34,7 @@ type account struct {
 
 // batch describes the latest batch.
 type batch struct {
-	// Began is when a batch last reached the steps that other users notice.
+	// Began is when a batch last reached the steps that other users notice: see erasure.purge.
 	Began time.Time `json:"began,omitzero"`
 	// Includes is set while that batch runs. The accounts that were deleted up to that time are in it, and so are urgent ones.
 	Includes time.Time `json:"includes,omitzero"`

@@ -16,9 +16,9 @@ import (
 
 // A silo whose disk does not respond still answers heartbeats and probes, so the other silos do not replace it (hashicorp/raft
 // issue 503). It has to detect the stall itself. Nothing can interrupt the blocked operation, and any lock may be held by a
-// goroutine that waits for that operation. So the silo cuts itself off, as if it had been killed, and leaves the closing of its
-// files to a goroutine that nothing waits for. The directory stays locked until that goroutine has ended, so that no late write
-// can interfere with another incarnation.
+// goroutine that waits for that operation. So the silo disconnects from the cluster, as if it had been killed, and leaves the
+// closing of its files to a goroutine that nothing waits for. The directory stays locked until that goroutine has ended, so that
+// no late write can interfere with another incarnation.
 //
 // The silo checks its disk 30 times within Config.DiskTimeout. It counts checks, not time, so a pause of the process does not
 // count.
@@ -162,7 +162,8 @@ func (d *Disks) UnlessStalled(f func() error) error {
 	}
 }
 
-// Try is UnlessStalled for work that is skipped after a stall. Everything that Stop waits for must go through one of the two.
+// Try is UnlessStalled for work that is skipped after a stall. Everything that silo.Silo.Stop waits for must go through one of
+// the two.
 func (d *Disks) Try(f func()) {
 	if d.Stall() == nil {
 		_ = d.UnlessStalled(func() error {

@@ -22,6 +22,10 @@
 //   - A restore epoch is a period in the history of ledger 0, and a mark is a restore epoch with a position: see package epochs.
 //     A lineage is a mark, followed by the end positions of the earlier restore epochs.
 //   - An order is a command that all live silos must execute: see revoke.go.
+//   - To revoke a principal is to end its sessions, tickets and grants. A recheck asks the rules and hooks again about the
+//     sessions that read a variable. A hook is silo.Config.Authorize or AuthorizeRead.
+//   - A global variable is one that all linked regions share. The origin of a revocation is the region that has created it.
+//   - Staff are the people who sign in to the dashboard with the application's login: see silo.Staff.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package edges

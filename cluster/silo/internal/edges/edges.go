@@ -110,8 +110,8 @@ func (s *Edges) Host() *gateway.Host {
 	return s.host
 }
 
-// hostForOrder is like Present, for a revocation or a recheck. If there is no host yet, it records that a later host has missed
-// an order.
+// hostForOrder is like Present, for a revocation or a recheck. If there is no host yet, it records that the host, once it is
+// created, has missed an order.
 func (s *Edges) hostForOrder() *gateway.Host {
 	s.mu.Lock()
 	defer s.mu.Unlock()

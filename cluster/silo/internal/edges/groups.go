@@ -18,8 +18,8 @@ import (
 // groupedRecord is where the ledger keeps the device.Kinds that groups change. A cluster without groups has none.
 var groupedRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "grouped"), State: wire.PlaceState}
 
-// cutsConfig returns what package gateway needs to send groups atomically. Feed notifies the gateway of the record, and of the
-// entries that the ledger applies.
+// cutsConfig returns what package gateway needs to send groups atomically, which it does in consistent snapshots that it calls
+// cuts. Feed notifies the gateway of the record, and of the entries that the ledger applies.
 func (s *Edges) cutsConfig() gateway.CutsConfig {
 	return gateway.CutsConfig{
 		Feed:    func(notify func(commit.Fed)) func() { return s.Ledger.Feed(groupedRecord, notify) },

@@ -8,11 +8,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 )
 
-// A device may hold or change a variable that this silo's build lacks. Package gateway then asks presence what that means:
-// another silo has the variable, the cluster has dropped it, or it has yet to be deployed.
+// A device may hold or change a variable that this silo's build lacks. Package gateway then asks variablePresence what that
+// means: another silo has the variable, the cluster has dropped it, or it has yet to be deployed.
 
-// variablePresence reports whether other silos have a variable that this build lacks. A silo that is down counts while it has a
-// vote.
+// variablePresence reports whether other silos have a variable that this build lacks. A silo that is down counts while it is a
+// Raft voter.
 func (s *Edges) variablePresence(kind string) gateway.Presence {
 	ownKindsHash := versions.KindsHash(versions.KindNames(s.Kinds))
 	for _, m := range s.Self.Views.Current().Members {

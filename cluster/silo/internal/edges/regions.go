@@ -43,14 +43,14 @@ const maxRevocations = 1024
 
 var (
 	revocationsID = wire.NewID(builtin.Revocations, "")
-	// Both records are sequences of encoded revocations. They have a kind that release 0.4 knows, because its erasures would fail
-	// otherwise.
+	// Both records are sequences of encoded revocations. Their keys use a kind that release 0.4 knows, because its erasures would
+	// fail otherwise.
 	unsentRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "unsent revocations"), State: wire.PlaceState}
 	doneRecord   = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "done revocations"), State: wire.PlaceState}
 )
 
-// revocation is an order for other regions. Its fields are stored in this order and big-endian, so the encodings of one origin
-// sort by time.
+// revocation is an order for other regions: a recheck, or the end of a principal's sessions. Its fields are stored in this order
+// and big-endian, so the encodings of one origin sort by time.
 type revocation struct {
 	Origin uint64
 	Time   int64 // in nanoseconds since 1970
@@ -58,7 +58,7 @@ type revocation struct {
 	Order byte
 	// Kind and Key are the gateway.HashOf of the parts of an ID. A principal is a key.
 	Kind, Key uint64
-	Written   wire.Written      // of a variable or a view
+	Written   wire.Written      // a Bloom filter that holds the rechecked variable or view
 	Subject   grant.Subject     // of the grants that end
 	Epoch     [sha256.Size]byte // identifies the epochRecord of a principal
 }
@@ -137,8 +137,8 @@ func (s *Edges) TellRegions(ctx context.Context, order byte, subject wire.ID) er
 	return nil
 }
 
-// errNotShared means that this region is not ready, that no other region has answered yet, or that a silo's build lacks the
-// variable.
+// errNotShared means that this region is not ready to share builtin.Revocations, that no other region has answered yet, or that a
+// silo's build lacks the variable.
 var errNotShared = errors.New("revocations cannot be sent yet")
 
 // sendUntilDone repeats send until it succeeds or ctx ends. It returns errNotShared at once.

@@ -15,8 +15,8 @@ import (
 
 // A silo that is cut off from the ledger's leader applies no revocations of other regions, but its sessions still get changes
 // from replicas on other silos. So each silo relays the revocations that it applies to all other silos. A silo that is behind
-// executes them early. It then allows none of the reads that they affect until its ledger has caught up, because its hooks may
-// not see the write that has removed the permission.
+// executes them early, that is, before its own ledger has applied them. It then allows none of the reads that they affect until
+// its ledger has caught up, because its hooks may not see the write that has removed the permission.
 //
 // The ledger does not wait for the relay, because otherwise one slow silo would delay all transactions. So a change that arrives
 // in the region together with a revocation can still reach such a session first.

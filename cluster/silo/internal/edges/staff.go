@@ -45,7 +45,7 @@ func epochRecordsOf(principal string) []commit.StateKey {
 
 // RevokedAt implements staff.Revocations.
 func (a Addresses) RevokedAt(ctx context.Context, principal string) (revoked time.Time, _ error) {
-	// Once there is a key, silos store epochs even if they lack the setting for staff.
+	// Once the cluster has a peer key, silos store epochs even if they lack the setting for staff.
 	if _, err := a.PeerKey(ctx); err != nil {
 		return revoked, err
 	}

@@ -6,13 +6,13 @@
 // # Ids after a restore or a copy
 //
 // A restore skips some client numbers, which are the first part of transaction ids, and numbers the versions of the membership
-// starting from the current time. So a stamp in a session token with a lower version belongs to the old cluster.
+// starting from the current time. So a session token that names a lower version of the membership comes from the old cluster.
 //
 // A start from copies of the directories is indistinguishable from a restart. So ids change once a silo that has run before
 // begins an epoch: the sequences of new client numbers then begin with the leader's time, and the ids of new crossings of
-// invariants end with the epoch. Sequences stay small while a member runs an earlier release. Client numbers are not skipped
-// here, because replicas of earlier releases could not apply a skip, and each other ledger would have to admit the numbers in
-// between.
+// invariants (see Terms) end with the epoch. Sequences stay small while a member runs an earlier release. Client numbers are not
+// skipped here, because replicas of earlier releases could not apply a skip, and each other ledger would have to admit the
+// numbers in between.
 //
 // # Marks
 //

@@ -110,7 +110,7 @@ func (s *Eras) TellOfEra(entry []byte, reply *link.LeaderReply) {
 }
 
 // firstSequence returns the sequence after which the ids of a new client number begin. It is 0 while the cluster has silos of
-// earlier releases. Their ledgers hang if a number has a small sequence and then a large one, as it may after a start from
+// earlier releases. Their ledgers hang if a client number has a small sequence and then a large one, as it may after a start from
 // copies.
 func (s *Eras) firstSequence() uint64 {
 	if t := s.Self.Views.Current(); t != nil && versions.HasEarlierRelease(t) { // a leader may not be serving yet
@@ -157,7 +157,7 @@ func (s *Eras) begin(group *consensus.Group) error {
 	if s.begun.Load() {
 		return nil
 	}
-	if err := group.Barrier(context.Background()); err != nil { // it also settles the entry of an earlier attempt
+	if err := group.Barrier(context.Background()); err != nil { // afterwards, the outcome of an earlier attempt's entry is known
 		return err
 	}
 

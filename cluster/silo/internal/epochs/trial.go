@@ -44,8 +44,8 @@ type TrialConfig struct {
 // inconsistent with each other, a silo that already serves continues. If both are starting, the silo that has lost its own writes
 // fails to start, unless it has written since.
 //
-// If the two silos did not reach each other when they started, the first one that gets the proof in a message stops. Messages
-// between replicas carry such proofs too, because changes also arrive by way of third silos.
+// If the two silos did not reach each other when they started, the first one that gets proof of the inconsistency in a message
+// stops. Messages between replicas carry such proofs too, because changes also arrive by way of third silos.
 type Trial struct {
 	TrialConfig
 	mu      sync.Mutex // held while the variables become trusted

@@ -13,7 +13,8 @@
 //   - A step is what an entry has done for one transaction. A transaction within one ledger has a single step
 //     (commit.StageAlone). Any other transaction has steps in several ledgers, which the reader matches by the transaction's hash
 //     (Sum).
-//   - A copy is a state in which a ledger duplicates an indexed value that another provider keeps. Readers get no copies.
+//   - A copy is a state in which a ledger duplicates a grains.State that another provider keeps, so that a dataflow index can
+//     read it (see package indexes). Readers get no copies.
 //   - The home of a kind is a record that says which provider has its saved states, if that is not the ledger.
 //   - A prepare is the part of a cross-ledger transaction that waits in one of its ledgers for the transaction's outcome.
 //

@@ -26,7 +26,8 @@ const (
 	retentionMinutes = 15
 	// notifyEvery is how often the other silos are notified that there is a reader.
 	notifyEvery = time.Second
-	// waitTimeout is how long a request waits for the ledger. It outlasts the recovery of a prepare.
+	// waitTimeout is how long a request waits for the ledger. It is longer than the ledgers take to finish a prepare whose
+	// transaction was interrupted.
 	waitTimeout = 5 * time.Second
 )
 
@@ -95,7 +96,8 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 }
 
 // readTrail answers records.FeedRead with a page of the entries after q.After. It first waits for the position q.Until. If that
-// is 0, it catches up, and tells the reader which position that was. The reply has Lost if the trail does not contain q.After.
+// is 0, it catches up, and tells the reader which position that was. The reply has Lost set if the trail does not contain
+// q.After.
 func (s *Feeds) readTrail(ctx context.Context, r *ledgers.Replica, t *trail, q records.FeedRequest, reply *records.FeedReply) (err error) {
 	reply.Until = q.Until
 	if q.Until == 0 {

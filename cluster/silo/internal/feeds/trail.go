@@ -48,7 +48,8 @@ func (t *trail) Add(point commit.Point, steps []commit.TrailStep) {
 				step.Writes = append(step.Writes, records.StoredOf(w))
 			}
 
-			// A new home or a new record of builds may change the answer to FeedSchemas, so the reader is told.
+			// A new home or a new record of the silos' builds and their schemas may change the answer to FeedSchemas, so the
+			// reader is told.
 			_, isHome := txnhost.HomeOf(commit.Write{Key: w.Key})
 			e.Schemas = e.Schemas || isHome || w.Key == builds.Key
 		}

@@ -23,7 +23,8 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Version is the pair that silos with a file store publish in the membership.
+// Version is the name and value that silos with a file store publish in the membership table, so that other silos know that they
+// have one.
 var Version = view.Pair{Name: "files", Value: "1"}
 
 const (

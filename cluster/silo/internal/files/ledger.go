@@ -22,7 +22,7 @@ import (
 // versions that it reads, and commits only if they are unchanged.
 
 // Retries after a conflict use exponential backoff with jitter, between these bounds. Conflicts arise because all uploads of one
-// owner change that owner's account.
+// owner change the record of that owner's used bytes.
 const minConflictDelay, maxConflictDelay = time.Millisecond, 250 * time.Millisecond
 
 // change is seam.Silo.Change. It calls f, commits what f has set, and repeats both after a conflict. If f fails, its error is

@@ -82,8 +82,8 @@ func (w *watchdog) explain(err error) error {
 	return fmt.Errorf("%w (last error: %v)", errStalled, err)
 }
 
-// run calls f under a watchdog. If f still runs a wire.Grace after that context has ended, run abandons it and returns
-// errBlocked. A panic of f becomes an error, because f has a goroutine of its own.
+// run calls f under a watchdog. If f still runs when the time wire.Grace has passed after that context has ended, run abandons it
+// and returns errBlocked. A panic of f becomes an error, because f has a goroutine of its own.
 func (t *timeouts) run(ctx context.Context, limit time.Duration, f func(*watchdog) error) error {
 	if t.blocked.Load() >= maxBlocked {
 		return fmt.Errorf("%w, in %d calls. Repair the storage, or restart the silo", errBlocked, maxBlocked)

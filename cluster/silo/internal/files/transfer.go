@@ -20,7 +20,7 @@ import (
 const (
 	// A transfer fails after idleTimeout without progress, or after maxAttempts failures without progress.
 	idleTimeout, maxAttempts = time.Minute, 5
-	// backupIdleTimeout replaces both for a backup, which has more work to lose and no waiting user.
+	// backupIdleTimeout replaces idleTimeout and maxAttempts for a backup, which has more work to lose and no waiting user.
 	backupIdleTimeout = 2 * time.Minute
 	// requestIdleTimeout is the time without progress after which a read abandons one request and makes the next.
 	requestIdleTimeout = 20 * time.Second
@@ -95,7 +95,7 @@ func (s *Storage) Put(ctx context.Context, name string, content io.Reader, size 
 // upload is the content that the attempts of one upload share.
 type upload struct {
 	// lock guards the other fields, because the HTTP client of a provider may still read after Put has returned. It is a channel,
-	// because simulated time would stand still while a goroutine waits for a mutex.
+	// because the simulated time of tests would stand still while a goroutine waits for a mutex.
 	lock      chan struct{}
 	content   io.Reader
 	begun     bool

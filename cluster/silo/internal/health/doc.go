@@ -5,9 +5,9 @@
 // explicitly. Checks that need a round trip are polled in the background: providers, the lists of each saga, and the clocks of
 // other silos.
 //
-// Health warnings change neither the result of a probe nor, without --strict, the exit code of siloctl status. An upgrade that
-// waits for a healthy cluster may be what fixes them. The exception is a broken link between silos, which makes the status
-// unhealthy.
+// Health warnings change neither the result of /healthz or /readyz nor, without --strict, the exit code of siloctl status. An
+// upgrade that waits for a healthy cluster may be what fixes them. The exception is a broken link between silos, which makes the
+// status unhealthy.
 //
 // Package silo creates one [Health] for each incarnation. The other parts register with Watch, Chore or Poll, and package reports
 // calls [Health.Examine].

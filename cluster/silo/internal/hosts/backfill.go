@@ -65,9 +65,9 @@ type olderBuilds struct {
 	known   builds.Known
 }
 
-// find implements backfill.Config.Builds. It returns the silos whose builds have an older version of a part of a kind. It checks
-// the live silos, and all stores that the ledger knows, because those may come back. builds.Known is the ledger's record of the
-// versions that each store has.
+// find implements backfill.Config.Builds. It returns the silos whose builds have an older version of a part of a kind, such as
+// one of its states, than this build has. It checks the live silos, and all stores (data directories) that the ledger knows,
+// because those may come back. builds.Known is the ledger's record of the versions that each store has.
 //
 // round counts the kind's setbacks, that is, the starts of builds that may write an older version than an earlier build had. Such
 // a build may undo conversions, so a backfill is valid only for the round in which it ran.

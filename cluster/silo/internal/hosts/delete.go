@@ -27,7 +27,7 @@ func (s *Hosts) CheckDeletion(id wire.ID) error {
 		return fmt.Errorf("%s is a variable without keys, and could never be used again. Remove its elements: %w", id.Kind(), wire.ErrUnsupported)
 	case !s.Blocks.Deletes():
 		return fmt.Errorf("a silo has a release that cannot delete variables. Finish the upgrade, or remove that silo: %w", wire.ErrUnsupported)
-	case id.Kind() == record.Name: // a record's name is longer than its variable's, which may already be at the limit
+	case id.Kind() == record.Name: // a process's record has a longer name than its variable, which may be at the limit
 		return nil
 	}
 

@@ -22,8 +22,13 @@
 //   - A process may run once per key of a family. The process's field Of names that family.
 //   - The states of a kind are stored in the ledger or in an external provider. txnhost.Ends returns the current provider, and the
 //     provider to which the states are moving, or nil. txnhost.Outside returns whichever of the two are not the ledger.
-//   - A process acts (its field Acts) if it has side effects, as invariants and triggers do. Such a process keeps a record for
-//     each key, and retires the key by deleting that record.
+//   - A process acts (its field Acts) if it has side effects, as invariants and triggers do. An action is one run of such a
+//     process. The process keeps a record for each key, and retires the key by deleting that record.
+//   - In delete.go, a move is a dataflow.Move: a process that carries the changes of an old variable over to a new one. Elsewhere
+//     it is the move of a slot to another silo, or of states to another provider.
+//   - The holder of a slot is the silo that serves it. The grace period is the time that background work in a moving slot gets
+//     before it is cancelled.
+//   - A copy of an indexed state is a duplicate in the ledger of a value that an external provider stores: see package indexes.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package hosts

@@ -71,7 +71,7 @@ func (s *Hosts) pollProviders() {
 func samePinger(a, b wire.Pinger) bool { return reflect.ValueOf(a).Comparable() && a == b }
 
 // pollSagas looks for saga runs that are stuck. Each saga is checked by the silo that holds the slot of its empty key. Every silo
-// reports on its own limiters.
+// reports on its own limiters, which bound the concurrent runs of a saga.
 func (s *Hosts) pollSagas() {
 	for _, runs := range s.sagas {
 		warning := wire.Trouble{

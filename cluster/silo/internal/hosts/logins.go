@@ -8,7 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Directory returns the principals that linked regions share, or nil if the application has no global variable.
+// Directory returns the logins.Directory, which gives a person the same principal in all linked regions. It is nil if the
+// application has no global variable, that is, no variable that regions share.
 func (s *Hosts) Directory() *logins.Directory {
 	if s.Kinds[builtin.Logins].Variable() == nil {
 		return nil

@@ -52,9 +52,9 @@ func (s *Hosts) stopReminders(ctx context.Context) (err error) {
 // pingTimeout is how long a silo has to show that it is still running.
 const pingTimeout = 2 * time.Second
 
-// lostSilo reports whether a grain has no silo, has a different silo than in the membership table before, or has a silo that does
-// not answer. The last case covers the seconds until the membership notices a crash. The zero ID stands for any grain, and so
-// does an ID without a slot, such as the ID of a variable or a stream.
+// lostSilo reports whether a grain has no silo, has a different silo than in the earlier membership table (before), or has a silo
+// that does not answer. The last case covers the seconds until the membership notices a crash. The zero ID stands for any grain,
+// and so does an ID without a slot, such as the ID of a variable or a stream.
 func (s *Hosts) lostSilo(ctx context.Context, id wire.ID, before *view.Table) bool {
 	current := s.Self.Views.Current()
 	suspects := before.Living()
@@ -100,8 +100,8 @@ type checkpointer struct {
 	reminders *reminder.Service
 	graceCtx  context.Context
 
-	// failedAt holds the time at which a wait last timed out. The channel also serves as a lock, because simulated time would
-	// stand still while a goroutine waits for a mutex.
+	// failedAt holds the time at which a wait last timed out. The channel also serves as a lock, because the simulated time of
+	// tests would stand still while a goroutine waits for a mutex.
 	failedAt chan time.Time
 }
 

@@ -27,11 +27,11 @@ const (
 	rollbackWarningDuration = time.Hour
 )
 
-// stamp is a timestamped record in a store. The ledger keeps a copy of it.
+// stamp is a timestamped record in a store. The ledger keeps a duplicate of it.
 type stamp struct {
 	Store string    `json:"store"` // a random name
 	Time  time.Time `json:"time"`
-	// The ledger's copy also records when the store was last found to be older, and by how much.
+	// The ledger's stamp also records when the store was last found to be older, and by how much.
 	Found time.Time `json:"found,omitzero"`
 	Cause string    `json:"cause,omitempty"`
 }
@@ -41,8 +41,8 @@ type stamper struct {
 	notes       wire.EventNotes
 	store       states.Pinger
 	id          wire.ID
-	ledgerStamp stamp     // the ledger's copy, as it was last read
-	next        time.Time // when to stamp again, according to the idle clock (Lull)
+	ledgerStamp stamp     // the ledger's stamp, as it was last read
+	next        time.Time // when to stamp again, by the clock that skips the idle time of tests (Lull)
 
 	onRollback func(context.Context) error // called when the store is older than the ledger
 	onMismatch func(context.Context) error // called when the store is either older or newer than the ledger
@@ -85,7 +85,7 @@ func (s *Hosts) PollStores() {
 				return nil
 			}
 
-			// Errors are ignored here: the pings report them, and the next poll retries.
+			// Errors are ignored here: pollProviders reports them, and the next poll retries.
 			if now := s.Self.Views.Lull.Now(); now.After(p.next) && p.stamp(ctx, target != nil) == nil {
 				p.next = now.Add(stampInterval - time.Second)
 			}

@@ -10,7 +10,8 @@ import (
 // This file detects that a store can never be a member again. Package silo waits on Dismissed, during startup and afterwards, and
 // then ends the silo with the error that Dismissal returns.
 
-// Dismissed returns a channel that is closed when the store has been permanently removed from the log, or is an old copy.
+// Dismissed returns a channel that is closed when the store has been permanently removed from the membership log, or is an old
+// copy.
 func (s *Self) Dismissed() <-chan struct{} { return s.dismissed }
 
 // Dismissal returns the reason why Dismissed is closed.

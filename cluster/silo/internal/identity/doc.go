@@ -14,6 +14,7 @@
 //   - A store is dismissed when it can never be a member again: the cluster has removed it, or it is an old copy.
 //   - An incarnation has outlived its predecessor if it can prove that the predecessor's process is dead.
 //   - A group is a Raft group. A voter is a store with a vote in the membership log.
+//   - An old copy is a data directory that was copied, or restored from a disk snapshot, before its store's latest progress.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package identity

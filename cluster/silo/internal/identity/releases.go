@@ -105,7 +105,7 @@ func (c *releaseCheck) refuse(err error) error {
 // silos met so far run this release or a later one. That is the case after all silos were stopped. Silos of the previous release
 // are then refused too, until no such member is left.
 //
-// Call it after the logs have been replayed. hasCopy reports whether a store has a copy of ledger 0.
+// Call it after the logs have been replayed. hasCopy reports whether a store has a replica of ledger 0.
 func (s *Self) CheckUpgrade(hasCopy func(view.SiloID) bool) error {
 	return s.releases.checkMembers(func() string { return findOldMember(s.Views.Current(), s.ID, hasCopy) })
 }

@@ -74,7 +74,8 @@ func (c *Copies) sweep() (failures error) {
 	return failures
 }
 
-// forEachOwned calls do for each copy in the list whose slot this silo holds.
+// forEachOwned calls do for each copy of a field whose slot this silo holds. list selects the copies: ledgers.AllCopies or
+// ledgers.CopiesInDoubt.
 func (c *Copies) forEachOwned(f field, list string, do func(context.Context, *record) error) error {
 	if !c.Providers.Blocks.Deletes() { // earlier releases have no lists
 		return nil

@@ -81,7 +81,7 @@ type source struct {
 	ledgers flowhost.Indexes
 }
 
-// watch is an index that runs in memory.
+// watch is the subscription of one in-memory index to the changes of its states.
 type watch struct {
 	index   *wire.Index
 	changed func(iter.Seq2[string, []byte])

@@ -4,11 +4,11 @@
 // # Stored pages
 //
 // A replica never calls the application's functions while it applies its log. Instead, it queues each write of an indexed state
-// next to its lists (txn/commit/index_derived.go). An indexer turns the queue into sorted rows, and always processes whole log entries.
-// A checkpoint contains the states, the queue and the rows as of one moment. The rows are named by a hash of the code that
-// computes them, and a silo drops rows that were computed by other code. A query asks each ledger's leader for its position, and
-// then reads from a replica whose indexer has reached that position. An erasure waits for the indexers before it rewrites the
-// database's tables.
+// in the ledger's database (txn/commit/index_derived.go). An indexer turns the queue into sorted rows, and always processes whole
+// log entries. A checkpoint contains the states, the queue and the rows as of one moment. The rows are named by a hash of the
+// code that computes them, and a silo drops rows that were computed by other code. A query asks each ledger's leader for its
+// position, and then reads from a replica whose indexer has reached that position. An erasure waits for the indexers before it
+// rewrites the database's files.
 //
 // # Copies
 //
@@ -46,6 +46,8 @@
 //   - The registry is the record in ledger 0 of all fields that have had copies. Each incarnation registers itself there.
 //   - The round of a field is a counter in the registry. It is incremented whenever the copies may have become stale.
 //   - The backfill is the background work that visits every stored value of a field: see package backfill.
+//   - The stored pages of a view are its rows on disk, from which queries read one page at a time.
+//   - A checkpoint is a snapshot of a ledger's database. A list is a sorted list of states that a ledger maintains.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package indexes

@@ -34,7 +34,7 @@ const (
 type indexer struct {
 	*storedView
 	ledger *commit.Ledger
-	// onScanned is called when a long scan has ended.
+	// onScanned is called when a scan of more than one batch has ended.
 	onScanned    func()
 	syncRequests chan chan<- error // each reply channel has capacity for its answer
 
@@ -162,7 +162,7 @@ func (k *indexer) scan(ctx context.Context, d *commit.Derived) error {
 }
 
 // retry recomputes the rows of the grains that have one type of failure, given by its row prefix. The failure may have been
-// recorded by another build with the same id.
+// recorded by another build with the same storedView.id.
 func (k *indexer) retry(ctx context.Context, d *commit.Derived, failurePrefix string) error {
 	for from, more := "", true; more; {
 		b := newBatch()

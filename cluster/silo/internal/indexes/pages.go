@@ -130,7 +130,7 @@ func (p *Pages) startIndexers(r *ledgers.Replica) *replicaIndexers {
 }
 
 // dropObsoleteRows removes the rows that other builds have computed: this silo's previous build, or the build of a leader that
-// has sent its files.
+// has sent this replica a snapshot of its database.
 func (r *replicaIndexers) dropObsoleteRows(ctx context.Context) error {
 	for _, name := range r.Ledger.DerivedNames() {
 		if r.indexers[name] == nil {

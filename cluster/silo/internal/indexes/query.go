@@ -62,8 +62,8 @@ func unpack(b []byte, head any, rows *[]byte) error {
 	return json.Unmarshal(text, head)
 }
 
-// hint names the silo to ask first. That is the leader or, for a limited time, the replica that has answered in the leader's
-// place.
+// hint names the silo to ask first for one ledger's part of a page. That is the leader or, for a limited time, the replica that
+// has answered in the leader's place.
 type hint struct {
 	silo  view.SiloID
 	until time.Time

@@ -14,9 +14,9 @@
 //     fills a generation creates no file.
 //   - The region log does not wait for a full generation. After each MiB of it, the rows of the newest generation are written on
 //     their own. So a partition between regions uses little memory, and evicts no state from the cache.
-//   - A snapshot is due after [Stores.LogLimit] bytes of log, or later if its state.bin is larger. It seals the newest
-//     generation, and takes a checkpoint of pebble right after that generation is written. The rows of lists go through the same
-//     generations, so a checkpoint contains states and lists as of one moment.
+//   - A snapshot is due after [Stores.LogLimit] bytes of log, or later if the snapshot's file state.bin is larger than that. It
+//     seals the newest generation, and takes a checkpoint of pebble right after that generation is written. The rows of lists go
+//     through the same generations, so a checkpoint contains states and lists as of one moment.
 //   - Startup deletes DataDir/states, links the files of the newest snapshot there, and applies the log entries after the
 //     snapshot.
 //   - Until the cluster has format 6, a snapshot is flat: one sequence of all states, which is read into pebble at startup. The
@@ -53,7 +53,10 @@
 //     a state that was removed or does not exist. An absent entry or row hides older values.
 //   - A goroutine calls beginUse before it uses pebble, and endUse afterwards. The store does not close pebble in between. The
 //     first failure (store.fail) closes the store permanently, and beginUse returns false from then on.
-//   - The region log consists of the rows with the writes that other regions may still lack.
+//   - The region log consists of the rows with the writes that other regions may still lack. Those writes are to global
+//     variables, which all linked regions share.
+//   - An erasure removes deleted data from the files on disk, as siloctl erase does. A tombstone is pebble's marker of a deleted
+//     key.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package ledgerdb

@@ -18,7 +18,8 @@ import (
 )
 
 // This file contains a store's pebble operations: opening it, writing a sealed generation, and taking checkpoints. Only the
-// goroutine of writeSealed calls write. Nothing here has to be synced, because the database is only a working copy.
+// goroutine of writeSealed calls write. Nothing here has to be synced, because the database is only a working copy. In this file,
+// a table is one of pebble's files (an sstable), except in changesByTable.
 
 // tableFormat is part of the stored format, and silos send each other tables. A newer one requires a new view.Format.
 const tableFormat = pebble.FormatValueSeparation
@@ -132,7 +133,8 @@ func (s *store) awaitCompaction(db *pebble.DB) {
 // diskReserve is how many bytes of the disk a scratch store leaves free for the logs.
 const diskReserve = 512 << 20
 
-// changesByTable returns the changes of a sealed generation in the order of their keys in pebble.
+// changesByTable returns the changes of a sealed generation in the order of their keys in pebble: first the key prefix
+// reminderTable, and then stateTable.
 func (g *generation) changesByTable() []change {
 	all := make([]change, 0, g.dirty.Len())
 	for _, table := range []byte{reminderTable, stateTable} {

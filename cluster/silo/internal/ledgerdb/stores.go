@@ -19,7 +19,7 @@ import (
 )
 
 // Stores creates the store of each ledger, divides the cache among the stores, and closes them when the incarnation ends. If it
-// finds damage, it leaves a marker file for the next start, which then checks all tables.
+// finds damage, it leaves a marker file for the next start, which then checks all of pebble's files (tables).
 
 // Config is what [Stores] depends on.
 type Config struct {

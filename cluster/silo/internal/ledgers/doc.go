@@ -41,7 +41,8 @@
 //   - A decision is the commit record of a transaction. A prepare is a ledger's part of a transaction that spans several ledgers,
 //     while it waits for the outcome.
 //   - Cut, in the API, means a snapshot read: the values as of one moment, for a read-only transaction.
-//   - A ticket lets a proposer ask later for the outcomes of entries that the leader has held back.
+//   - An entry is held back while the leader delays appending it, because it builds on a decision that has not arrived yet. A
+//     ticket lets a proposer ask later for the outcomes of such entries.
 //   - A list is a sorted list of states that a ledger maintains, such as the reminders. A commit.Mark puts a state on a list.
 //   - A feed contains the changes of one indexed field. The reminder log (News in the API) names the grains whose reminders have
 //     changed. Other silos poll both at the leader.
@@ -56,6 +57,12 @@
 //   - The members of a group are its replicas. Their version (consensus.Members.Version) increases whenever they change.
 //   - The placement lists the silos that should have each ledger, starting with the intended leader. Each silo computes it from
 //     its membership table.
+//   - The outbox of ledger 0 holds the deltas that transactions have produced for variables, until each store has confirmed that
+//     they are durable.
+//   - A silo hands its variables over by passing them to the other replicas before it leaves. It has departed if it has done so
+//     and is gone.
+//   - An erasure removes deleted data from the files on disk, as siloctl erase does.
+//   - An index (wire.Index) is a dataflow source that contains one field of all grains of a kind. That field is indexed.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package ledgers

@@ -34,7 +34,7 @@ type FSM struct {
 	stores     *ledgerdb.Stores
 	localStore *consensus.Store // knows the cluster's format
 	// Only ledger 0 sets apply and the following fields. No other ledger changes variables.
-	applyOutbox func(pos uint64, deltas []variablehost.Delta) error // like apply, for the outbox of a snapshot that has a mark
+	applyOutbox func(pos uint64, deltas []variablehost.Delta) error // like apply, for the outbox of a snapshot with a commit.MarkView
 	applyMark   func(version uint64)
 	variables   *variablehost.Host // is notified of deletions
 	checkBuild  func() error       // returns an error if this build must not apply further entries
@@ -121,7 +121,8 @@ func (f *FSM) Apply(pos uint64, entry []byte) []byte {
 	return result
 }
 
-// forwardMark passes the ledger's mark to the local variables. They must already have received all deltas before the mark.
+// forwardMark passes the ledger's latest mark (commit.MarkView) to the local variables. They must already have received all
+// deltas before the mark.
 func (f *FSM) forwardMark() {
 	if f.applyMark != nil && f.Drained() == f.ledger.Pos() {
 		f.applyMark(f.ledger.MarkedView())
@@ -205,8 +206,8 @@ func (f *FSM) drain(snapshot bool) {
 // outboxBatchBytes is roughly how much of a snapshot's outbox is delivered to the local replicas at a time.
 const outboxBatchBytes = 4 << 20
 
-// drainOutbox is the variant of drain for a snapshot that has a mark. The snapshot's outbox may not fit into memory, so the
-// replicas receive it in parts.
+// drainOutbox is the variant of drain for a snapshot of a ledger that has applied a commit.MarkView. The snapshot's outbox may
+// not fit into memory, so the replicas receive it in parts.
 func (f *FSM) drainOutbox() error {
 	var part []variablehost.Delta
 	var last uint64 // the position of the last delta in part

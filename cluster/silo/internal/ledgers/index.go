@@ -28,8 +28,8 @@ import (
 // The dataflow calls Watch, then Await, and then Snapshot. Await returns once each ledger has sent all its states. Watchers are
 // not notified of changes before that, because the Snapshot includes those changes.
 //
-// An index is Durable if its field is a grains.State, and not a txn.State. Older clusters keep such states in ledger 0, of which
-// this silo has its own replica. The record of such a state wraps its value, and txnhost.Held unwraps it.
+// An index is Durable if its field is a grains.State, and not a txn.State. Clusters without view.Ledgers.Whole keep such states
+// in ledger 0, of which this silo has its own replica. The record of such a state wraps its value, and txnhost.Held unwraps it.
 
 // Indexes returns the source that feeds this silo's indexes.
 func (s *Leaders) Indexes() flowhost.Indexes {
@@ -224,8 +224,8 @@ func (g *remoteIndexes) follow(ctx context.Context, x *wire.Index, ledger int, c
 	var cursor link.Cursor
 	changes := map[string][]byte{}
 
-	// changes accumulates the pages until one has More unset. isSnapshot reports that they contain every state of the ledger, and
-	// not only the changed ones.
+	// changes accumulates the pages until a reply's field More is false. isSnapshot reports that they contain every state of the
+	// ledger, and not only the changed ones.
 	for isSnapshot := true; ctx.Err() == nil; {
 		delay := tuning.Get().FollowPause
 		reply, err := g.ask(ctx, ledger, &link.LeaderRequest{Op: link.OpFollow, Key: key, Follow: cursor})

@@ -40,7 +40,8 @@ type KeeperConfig struct {
 	Ledgers    *Set
 	Variables  *variablehost.Host
 	Blocks     *txnhost.Coordinator
-	// HandedOver reports whether a member is dead, and has handed its variables over after a mark in which it leaves.
+	// HandedOver reports whether a member is dead, and has handed its variables over after ledger 0 logged a mark whose
+	// membership table shows it as leaving.
 	HandedOver func(view.Member) bool
 }
 
@@ -84,7 +85,7 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 				return nil
 			}
 
-			s.Ledgers.arrivals.Add(r.Group.Restores()) // Arrivals itself only counts the restores of open replicas
+			s.Ledgers.arrivals.Add(r.Group.Restores()) // Arrivals itself only counts the snapshots that open replicas have received
 			holder.open.Store(nil)
 			faults.Pause("ledgers/replica-closed")
 

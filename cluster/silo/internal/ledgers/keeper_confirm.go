@@ -67,15 +67,16 @@ func (s *Keeper) ConfirmLogged() {
 }
 
 // releaseDeparted lets ledger 0 drop the changes up to pos that it keeps for stores which no longer need them. Only the leader
-// does this. It does not use commit.Left, because that would give the rights of a silo that is only restarting to another silo.
+// does this. It does not use commit.Left, because that would give a silo's rights to bounded counters (its part of the amount
+// that may be spent) to another silo, even if it is only restarting.
 func (s *Keeper) releaseDeparted(pos uint64) {
 	ledger := s.Ledgers.Ledger
 	if !s.Ledgers.LedgerLog.IsLeader() || !ledger.Owes(0) {
 		return
 	}
 
-	// A membership table that is older than the mark may not show that a store has returned, and that changes were assigned to
-	// it.
+	// A membership table that is older than the ledger's mark may not show that a store has returned, and that changes were
+	// assigned to it to store.
 	mark := ledger.MarkedView()
 	table := s.Self.Views.Current()
 	if mark == 0 || table.Number < mark {

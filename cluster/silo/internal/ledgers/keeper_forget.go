@@ -10,8 +10,8 @@ import (
 )
 
 // ForgetClients bounds the number of transaction outcomes that ledger 0 remembers, until ctx ends. While this silo leads, it
-// periodically makes the ledger forget the outcomes of the clients that have been idle the longest, and of the principals that
-// use too much.
+// periodically makes the ledger forget the outcomes of the clients that have been idle the longest, and of the principals whose
+// remembered outcomes exceed their limit (commit.KeptForOwner).
 func (s *Keeper) ForgetClients(ctx context.Context) {
 	tick := time.NewTicker(tuning.Get().QuietTime)
 	defer tick.Stop()

@@ -67,7 +67,7 @@ func (s *Keeper) manageReplicas(ctx context.Context, r *Replica) {
 
 		members, _ := r.Group.Members()
 
-		// awaitsZone means that a voter is in a lost zone, and that no other voter has to move.
+		// awaitsZone means that a voter is in a zone whose silos are all down, and that no other voter has to move.
 		awaitsZone := s.roster(members, wanted).AwaitsZone()
 		if !awaitsZone || zonesOKAt.IsZero() {
 			zonesOKAt = time.Now()

@@ -16,12 +16,13 @@ import (
 )
 
 // Each ledger keeps some states in sorted lists, so that they can be read in pages without a scan. Lister determines which state
-// is on which list: for a key, it returns the function that finds the marks in the state's value, or nil. A mark has the name of
-// a list, the order within it, and a brief text that pages show. The rest of this file reads a page from the leaders of all
-// ledgers, and answers such a request on a leader. A page also has the names and lengths of all lists.
+// is on which list: for a key, it returns the function that finds the marks in the state's value, or nil. In this file, a mark is
+// a commit.Mark, which puts a state on a list. It has the name of a list, the order within it, and a brief text that pages show.
+// The rest of this file reads a page from the leaders of all ledgers, and answers such a request on a leader. A page also has the
+// names and lengths of all lists.
 
-// Lister lists reminders, copies and saga runs. It does not depend on the application's build. Increment its version when any
-// mark changes. Stored pages are then rebuilt too.
+// Lister lists reminders, the copies of indexed states (copies.go), and saga runs. It does not depend on the application's build.
+// Increment its version when any mark changes. The stored views of package indexes are then rebuilt too.
 var Lister = commit.Lister{Version: "6", Of: func(k commit.StateKey) func([]byte) []commit.Mark {
 	switch {
 	case k.State == wire.ReminderState:
@@ -112,7 +113,7 @@ func (s *Leaders) list(r *Replica, request []byte) *link.LeaderReply {
 		return &link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}
 	}
 
-	r.feeds.dropIdle(field{q.Kind, q.State}) // an index used this feed until the upgrade was complete
+	r.feeds.dropIdle(field{q.Kind, q.State}) // an index followed this feed until all silos supported lists
 	page, err := r.Ledger.List(q)
 	if err != nil {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}

@@ -57,8 +57,8 @@ func (s *Leaders) proposeAll(ctx context.Context, group *consensus.Group, ledger
 		epochErr = s.Ledgers.Eras.Begin(ctx, s.Ledgers.LedgerLog)
 	}
 
-	// In an exact entry, an amount that is added to a counter either applies in full or is refused. Only ledger 0 changes
-	// variables.
+	// In an exact entry (see commit.Exactly), an amount that is added to a counter either applies in full or is refused. Only
+	// ledger 0 changes variables.
 	exact := group == s.Ledgers.LedgerLog && s.Format() >= commit.ExactFormat
 	bundle := group.Bundle(len(all))
 	isLeader := group.IsLeader()
@@ -202,7 +202,7 @@ func outcomeOf(result []byte, err error) link.Outcome {
 	o := link.Outcome{Status: link.LeaderRefused, Detail: err.Error()}
 	switch denied := (notAdmitted{}); {
 	case errors.As(err, &denied):
-		// With ErrNotExecuted the entry is only refused, and not denied.
+		// With ErrNotExecuted the status stays LeaderRefused. Any other error means that the entry is not allowed (LeaderDenied).
 		if !errors.Is(denied.error, wire.ErrNotExecuted) {
 			o.Status = link.LeaderDenied
 		}

@@ -92,8 +92,8 @@ func listPage(l *commit.Ledger, query []byte, maxBytes int) ([]byte, error) {
 	return page.Append(nil), err
 }
 
-// isOfField reports whether link.Scan.Field asks for the state with the number record. Field 0 asks for all but the reminders.
-// A journal keeps its events in further states, its segments, which count as part of its field.
+// isOfField reports whether a scan for field (link.Scan.Field) includes the state whose number is record. Field 0 asks for all
+// but the reminders. A journal keeps its events in further states, its segments, which count as part of its field.
 func isOfField(record, field uint32) bool {
 	journal, isSegment := wire.JournalOf(record)
 	return record != wire.ReminderState && (field == 0 || record == field || isSegment && journal == field)

@@ -183,7 +183,8 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 			reply.Since = ledger.Since(r.Checks, 0)
 		}
 
-		// A check has failed. Send the deltas that the caller's copies of variables lack, unless the ledger has forgotten them.
+		// A check has failed. Send the deltas that the caller's cached values of variables (r.Copies) lack, unless the ledger has
+		// forgotten them.
 		if reply.Since.Changed && !reply.Since.Missed && len(r.Copies) > 0 {
 			reply.Since = ledger.Since(r.Copies, s.MaxMessage/2)
 			reply.Since.Changed = true

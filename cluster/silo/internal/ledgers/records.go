@@ -20,6 +20,6 @@ func IsOwnRecord(key commit.StateKey) bool {
 	return key.State == wire.PlaceState && strings.HasPrefix(key.Grain.Kind(), internalKindPrefix)
 }
 
-// PeerKeyRecord is where the ledger keeps the key from which the tickets of edge nodes are derived. No grain has its
-// kind, and only silos may load records.
+// PeerKeyRecord is where the ledger keeps the key from which peer tickets are derived. Those let the devices of one principal
+// trust each other, and are unrelated to the tickets of proposers. No grain has its kind, and only silos may load records.
 var PeerKeyRecord = commit.StateKey{Grain: wire.NewID("martinelli.peers", ""), State: wire.PlaceState}

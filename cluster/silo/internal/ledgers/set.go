@@ -60,7 +60,7 @@ type Config struct {
 type Set struct {
 	Config
 	holders []replicaHolder // indexed by ledger number, from 1
-	// arrivals counts the replicas that were opened, and the restores of those that are closed.
+	// arrivals counts the replicas that were opened, and the snapshots that the closed ones had received. See Arrivals.
 	arrivals atomic.Uint64
 }
 

@@ -20,9 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Several ledgers may have started from copies of different ages, for example when data directories were restored from disk
-// snapshots. A transaction across two ledgers may then be committed in one and missing in the other. Tallies reveal that: one
-// ledger counts the transactions that it has committed, and the other counts those that it has finished or still has prepared.
+// Several ledgers may have started from copies of data directories of different ages, for example when the directories were
+// restored from disk snapshots. A transaction across two ledgers may then be committed in one and missing in the other. Tallies
+// reveal that: one ledger counts the transactions that it has committed, and the other counts those that it has finished or still
+// has prepared.
 //
 // So a silo that has run before answers requests for a ledger only after it has compared that ledger's tallies with those of all
 // other ledgers that have a leader. A ledger that gets its leader later is compared by that leader. Transactions continue in the

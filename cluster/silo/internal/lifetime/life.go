@@ -128,9 +128,9 @@ const (
 	totalGrace = time.Second
 )
 
-// closePart closes one part, and returns how much of its grace it has used after the deadline. A silo that has left may have
-// spent all its time on handing over. Each part then gets some grace beyond the deadline. With an expired context, even an idle
-// part would report that its work was cut off.
+// closePart closes one part, and returns how much of its extra time (grace) it has used after the deadline. A silo that has left
+// may have spent all its time on handing its work over to other silos. Each part then gets some grace beyond the deadline. With
+// an expired context, even an idle part would report that its work was cut off.
 func (s *Life) closePart(ctx context.Context, part func(context.Context) error, grace time.Duration, hasLeft bool) (time.Duration, error) {
 	deadline, ok := ctx.Deadline()
 	// No grace is needed if there is enough time. None is given if the caller has cancelled, or if the silo has not left

@@ -14,8 +14,8 @@ import (
 //     servers of streams stop waiting for it. This can be undone, because the store stays a replica.
 //   - After Config.Forget, any store is gone, and is removed permanently.
 //
-// The leader records the silences in the log (view.Absent), and its successor continues from there. Before view.CausalFormat
-// nothing is recorded, so no silo departs, and each leader counts from zero.
+// The leader records the silences in the log (view.Absent), and its successor continues from there. Until the cluster writes the
+// format view.CausalFormat, nothing is recorded, so no silo departs, and each leader counts from zero.
 
 const (
 	// departAfter is longer than an ordinary restart takes, including a reboot or the rescheduling of a pod.

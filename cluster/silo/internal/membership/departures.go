@@ -59,8 +59,9 @@ func (m *Membership) isSettled() bool {
 	return time.Since(m.lastLoss.at) > settleTime
 }
 
-// MayExit implements view.Electorate.MayExit. A silo that has left after the last loss has seen that loss, because the log is
-// ordered. A silo that left earlier may have decided to exit, unless it is still answering well after the loss.
+// MayExit implements view.Electorate.MayExit: it reports whether the process of a silo that has left may exit at any moment, and
+// take its Raft vote with it. A silo that has left after the last loss has seen that loss, because the log is ordered. A silo
+// that left earlier may have decided to exit, unless it is still answering well after the loss.
 func (m *Membership) MayExit(id view.SiloID, members consensus.Members) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

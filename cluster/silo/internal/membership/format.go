@@ -10,7 +10,7 @@ import (
 )
 
 // The cluster may write a format only when all silos that would read it have a build that knows it. That includes each store with
-// a copy of ledger 0, even one that is down. This file caches the result, because every grain call reads it.
+// a copy (a replica) of ledger 0, even one that is down. This file caches the result, because every grain call reads it.
 
 // formatCache holds the newest format that this silo may currently write; see [view.Table.FormatOf]. CountFormat computes it for
 // each new view, and also periodically, because the members of ledger 0 may change.
@@ -46,7 +46,7 @@ func (d *Driver) MarkFormat() {
 	}
 }
 
-// HasCopy reports whether a store has a copy of the ledger.
+// HasCopy reports whether a store has a replica of ledger 0.
 func (m *Membership) HasCopy(id view.SiloID) bool {
 	copies := m.format.copies.Load()
 	return copies == nil || (*copies)[id]

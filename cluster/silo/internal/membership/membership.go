@@ -118,8 +118,8 @@ func (m *Membership) Serving() <-chan struct{} { return m.serving }
 // Removed is closed when the others have removed this incarnation.
 func (m *Membership) Removed() <-chan struct{} { return m.removed }
 
-// IsServing reports whether the other silos have admitted this incarnation. If so, its directory is not an old copy, which they
-// would have refused. Such a copy would reuse sequence numbers for its changes to variables.
+// IsServing reports whether the other silos have admitted this incarnation. If so, its directory is not an old copy of a data
+// directory, which they would have refused. Such a copy would reuse sequence numbers for its changes to variables.
 func (m *Membership) IsServing() bool { return lifetime.IsClosed(m.serving) }
 
 // Standing returns what the silo may serve.
@@ -142,7 +142,7 @@ func (m *Membership) apply(entry []byte) ([]byte, error) {
 		return nil, err
 	}
 
-	// The standing was stored first, because hosts read it when they are told of a view.
+	// The standing was stored first, because the hosts of grains and dataflow read it when they are told of a view.
 	m.views.Set(a.Table)
 	return a.Result(), nil
 }

@@ -132,7 +132,7 @@ func voteReports(table *view.Table, members consensus.Members) (reports []view.C
 }
 
 // recordDepartures tells ledger 0 to stop keeping changes for stores that have left it. Departed returns no stores before this
-// incarnation has begun an epoch.
+// incarnation has begun a restore epoch (see package epochs).
 func (d *Driver) recordDepartures(members consensus.Members) {
 	for _, id := range d.Departed() {
 		if _, member := members.Find(id); !member {

@@ -34,8 +34,8 @@ const (
 	minSilenceTimeout = 2 * GovernEvery
 )
 
-// silentVoters records the time since the last message from each watched voter. It counts rounds and reads no clock, so that
-// neither a pause of this process nor a test's idle period adds to it. The zero value is ready.
+// silentVoters records the time since the last message from each watched voter. It counts the calls of checkReachability (rounds)
+// and reads no clock, so that neither a pause of this process nor a test's idle period adds to it. The zero value is ready.
 type silentVoters struct {
 	mu      sync.Mutex
 	silence map[string]time.Duration // by store

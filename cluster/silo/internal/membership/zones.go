@@ -11,9 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file contains two timers of the goroutine that reconfigures the logs (reconfigure.go). The first gives a lost zone time to come
-// back before its voters are replaced: the view.Electorate, which decides the changes to a group, calls isAwaited for each dead
-// voter. The second keeps the leadership from being transferred too eagerly, because transactions wait during each transfer.
+// This file contains two timers of the goroutine that reconfigures the logs (reconfigure.go). The first gives a lost zone, whose
+// silos are all down, time to come back before its voters are replaced: the view.Electorate, which decides the changes to a
+// group, calls isAwaited for each dead voter. The second keeps the leadership from being transferred too eagerly, because
+// transactions wait during each transfer.
 
 // HandOverAgain is how long a leader waits after a failed leadership transfer. Transactions wait during each attempt.
 const HandOverAgain = 5 * time.Second

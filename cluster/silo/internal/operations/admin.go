@@ -117,7 +117,7 @@ func (s *Admin) drain(from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 }
 
 // isOnlyPossibleVoter reports whether other silos are active, and none of them may vote. They would stop without this silo. If
-// this silo is the only one with a disk, the others get the votes when it leaves.
+// this silo is the only one with a disk, the others become Raft voters when it leaves.
 func isOnlyPossibleVoter(table *view.Table, own view.Member) bool {
 	others := slices.DeleteFunc(table.Living(), func(o view.Member) bool { return o.ID == own.ID || o.State != view.Active })
 	mayVote := func(o view.Member) bool { return table.MayVote(o.ID) }
@@ -138,7 +138,7 @@ func exclusivelyHostedKinds(table *view.Table, own view.Member) (kinds []string)
 
 // removeStore takes a store out of the cluster permanently. Only the leader of the membership log does that, so other silos
 // forward the request. The leader only marks the store as expelled, and then removes it step by step, which the caller can follow
-// in reports. A new leader does not know of the mark, so the caller asks again.
+// in reports. A new leader does not know that the store was expelled, so the caller asks again.
 func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 	if !s.Ledgers.MembershipLog.IsLeader() {
 		return s.forwardToLeader(ctx, r)

@@ -43,6 +43,14 @@
 //   - To catch up (the CatchUp methods) is to wait until this silo has everything that was committed before the call.
 //   - The backfill converts stored values to a new version in the background. Its Service also knows each kind's provider
 //     (Backfill.States).
+//   - A subject identifies a person at a login provider, and is the key of a grain of package login that stores the person's
+//     principal. An alias is another principal of the same person, which another region has assigned.
+//   - The directory (logins.Directory) is a global family that gives a person the same principal in all linked regions. To
+//     publish is to write to it. An erasure is unshared if the other regions could not be told of it. To drop a login is to
+//     delete this region's grains of it.
+//   - The holder of a slot is the silo that serves it.
+//   - A visit is the time for which a silo has temporary replicas of ledgers that have moved away from it, so that a purge can
+//     replace their old files (ledgers.Set.Visit).
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package operations

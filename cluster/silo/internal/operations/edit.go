@@ -12,7 +12,8 @@ import (
 
 // This file applies the dashboard's edits of single records, with the same steps as the puts of siloctl.
 
-// Put stores a record if its tag matches the stored value. It forwards a grains.State to the silo that hosts the grain.
+// Put stores a record if its tag, a hash of the value that the user has read, matches the stored value. It forwards a
+// grains.State to the silo that hosts the grain.
 func (s *Admin) Put(ctx context.Context, from actor.Peer, r records.Record) records.Done {
 	request := records.Put{Rule: records.Rule{Strict: true}, Records: []records.Record{r}}
 	results, err := putRequest{Admin: s, Rule: request.Rule, from: from}.putAll(ctx, request.Records)

@@ -121,7 +121,7 @@ func (e *erasure) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 	}
 
 	k, err := e.kindOf(ctx, id)
-	// Nothing is deleted for a stateless worker.
+	// Nothing is deleted for a stateless worker, a grain type that has several activations and stores nothing.
 	if err != nil || e.Hosts.Kinds[id.Kind()].Grain().Workers > 0 {
 		return err
 	}
@@ -238,9 +238,10 @@ func (e *erasure) checkNoPendingWork(ctx context.Context, k *records.Kind, id wi
 	return nil
 }
 
-// hasPendingCalls reports whether the reminders of a grain may have a durable call that is still to be made. Such a call is a
-// reminder with Post, and its To is zero if the grain calls itself. A saga run's calls to itself only drive the run, and do not
-// count. Nor do delayed calls, which are erased like reminders: they call the erased grain, perhaps years from now.
+// hasPendingCalls reports whether the reminders of a grain may have a durable call that is still to be made. Such a call is
+// stored as a wire.Reminder whose field Post is set. Its field To is zero if the grain calls itself. A saga run's calls to itself
+// only drive the run, and do not count. Nor do delayed calls, which are erased like reminders: they call the erased grain,
+// perhaps years from now.
 func (e *erasure) hasPendingCalls(k *records.Kind, id wire.ID, reminders []byte) bool {
 	all, err := wire.ReminderCodec.Decode(reminders)
 	return err != nil || slices.ContainsFunc(all, func(r wire.Reminder) bool {

@@ -11,7 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// catalogName returns the name by which a records.Catalog finds exactly this kind. A stream needs a prefix for that.
+// catalogName returns the name by which a records.Catalog finds exactly this kind. A stream's name needs records.StreamPrefix for
+// that.
 func (e *erasure) catalogName(kind string) string {
 	if e.Hosts.Kinds[kind].Events() != nil {
 		return records.StreamPrefix + kind

@@ -103,13 +103,13 @@ func (e *erasure) eraseLogin(ctx context.Context, principal string) error {
 
 // eraseLoginLocally ends a login in this region only, and reports why.
 //
-// The leader of a ledger publishes the times of such erasures, but its pass may already be running, or may begin before the login
-// is dropped. So this method also publishes the time, both before and after the drop. After the drop, a repeated erasure would no
-// longer find the subject.
+// The leader of a ledger publishes the times of such erasures, but its pass over the subjects (logins.go) may already be running,
+// or may begin before the login is dropped. So this method also publishes the time, both before and after the drop. After the
+// drop, a repeated erasure would no longer find the subject.
 func (e *erasure) eraseLoginLocally(ctx context.Context, a account, now int64, reason error) error {
 	e.Remains = append(e.Remains,
 		fmt.Sprintf("the login is erased only in this region, because %v: erase the person in the others too, and here again once that has passed", reason))
-	if e.Hosts.Policy.Builds.Everywhere(builtin.Logins) != nil { // A build without that variable cannot drop a login. Unlink does the rest.
+	if e.Hosts.Policy.Builds.Everywhere(builtin.Logins) != nil { // Without that variable, only unlink can end the login.
 		return nil
 	}
 

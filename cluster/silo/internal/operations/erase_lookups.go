@@ -11,8 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A wire.Lookup is a secondary kind whose grains point to the grains of a primary kind, and whose keys may be personal data.
-// Erasing a grain deletes those pointers too.
+// A wire.Lookup is a secondary kind whose grains point to the grains of a primary kind, and whose keys may be personal data. For
+// example, the subject of a login points to its principal. Erasing a grain deletes those pointers too.
 
 // unlink deletes the states of other grains that point to a grain, if its kind has a wire.Lookup.
 func (e *erasure) unlink(ctx context.Context, id wire.ID) error {

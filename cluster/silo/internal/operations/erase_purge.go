@@ -26,13 +26,14 @@ import (
 //  2. It waits until no write of a dead letter can still arrive, either from this silo (Settle) or from a removed silo (Fence).
 //  3. It checks that nothing has been stored for the keys since their deletion.
 //  4. It rewrites the files of the variables.
-//  5. It waits until the stored pages of indexes contain no deleted state, and rewrites the ledgers' databases.
+//  5. It waits until the stored views of package indexes contain no deleted state, and rewrites the ledgers' databases.
 //  6. It replaces each ledger's log and snapshots. This must come last, because a snapshot contains the database's files.
 //  7. It checks again, because a grain may have been called in the meantime.
 //
 // The stamp is taken before step 5. siloctl compares it with the stamp from a later survey, and repeats the purge if they differ.
 
-// survey lists all stores of the cluster. It precedes the purges, and so waits for the logins that may store an erased principal.
+// survey lists all stores of the cluster. It precedes the purges, and so waits for the first sign-ins that are in progress, which
+// may still store an erased principal.
 func (e *erasure) survey(ctx context.Context) error {
 	if err := e.Hosts.Leaders.CatchUpWithMembers(ctx); err != nil {
 		return err

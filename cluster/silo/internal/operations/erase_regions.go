@@ -33,7 +33,7 @@ import (
 const (
 	// erasurePollInterval is how often the leader looks for erasures of other regions.
 	erasurePollInterval = time.Second
-	// scrubTimeout bounds the wait until the log of the region has no deleted delta.
+	// scrubTimeout bounds the wait until the log of the region has no delta of a deleted variable.
 	scrubTimeout = time.Minute
 	// purgeTimeout bounds the purge of one silo. After a failed purge, the leader uses exponential backoff, up to
 	// maxPurgeBackoff.
@@ -196,7 +196,8 @@ func (s *Admin) confirmErasures(ctx context.Context) (purgeStarted bool, _ error
 	return purgeStarted, err
 }
 
-// sweepAll drops the erased logins, and runs the sweep step. Each sweep is visible to callers, so a retry does not sweep again.
+// sweepAll drops the erased logins, and runs the sweep step. Each sweep drops the replies that the ledgers keep for all callers,
+// so a retry does not sweep again.
 func (s *Admin) sweepAll(ctx context.Context, erasures commit.Vector) error {
 	if s.swept.Covers(erasures) {
 		return nil

@@ -68,8 +68,8 @@ func (e *erasure) sweepLetters(ctx context.Context) error {
 	return err
 }
 
-// sweepSlots rekeys the record of each grain's chosen slot by a hash of the grain's name. If the record were deleted instead, a
-// lagging silo could serve the grain at the same time as another silo.
+// sweepSlots rekeys the record of the slot that a grain with //grain:place has chosen, by a hash of the grain's name. If the
+// record were deleted instead, a lagging silo could serve the grain at the same time as another silo.
 func (e *erasure) sweepSlots(ctx context.Context) error {
 	for _, id := range e.grains {
 		if _, err := e.propose(ctx, 0, commit.Erase{Grain: id}); err != nil {
@@ -91,8 +91,9 @@ func (e *erasure) sweepReplies(ctx context.Context) error {
 	return nil
 }
 
-// sweepReceipts removes the reason texts from the receipts of denied changes, because nobody knows whom they name. Each log entry
-// processes a batch of receipts. Its reply, if it has one, tells where the next entry continues.
+// sweepReceipts removes the reason texts from the receipts of denied changes, because nobody knows whom they name. A receipt is
+// the ledger's record of which changes of a device it has applied or refused. Each log entry processes a batch of receipts. Its
+// reply, if it has one, tells where the next entry continues.
 func (e *erasure) sweepReceipts(ctx context.Context) error {
 	if e.Membership.Format() < commit.ReasonsFormat {
 		e.Remains = append(e.Remains, "the reasons of changes that were denied may name the person: finish the upgrade, and erase again")

@@ -85,7 +85,7 @@ func (e *erasure) awaitWriters(ctx context.Context, erased []wire.ID) {
 
 	isClean := func(id wire.ID) bool {
 		var named []wire.ID
-		err := e.Hosts.Variables.ReadCopy(id, func(o wire.Object) { named, _ = record.Variables(o.State()) }) // the record of a move names no variables
+		err := e.Hosts.Variables.ReadCopy(id, func(o wire.Object) { named, _ = record.Variables(o.State()) }) // a dataflow.Move's record names none
 		return err == nil && !slices.ContainsFunc(named, func(v wire.ID) bool { return slices.Contains(erased, v) })
 	}
 

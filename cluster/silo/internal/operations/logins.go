@@ -22,9 +22,9 @@ import (
 )
 
 // This file keeps the logins of this region in sync with the logins.Directory. The leader of each ledger makes a pass over the
-// subjects in that ledger. It publishes the principals that other regions could not derive, drops the principals that another
-// region has erased, and reports the people who have several principals. It does so when it becomes the leader, when another
-// region has published or erased something, and once a day.
+// subjects in that ledger. It publishes the principals that other regions could not derive from the subject, drops the principals
+// that another region has erased, and reports the people who have several principals. It does so when it becomes the leader, when
+// another region has published or erased something, and once a day.
 
 const (
 	// loginPageSize is how many subjects one scan reads, and maxConcurrentLogins how many are handled in parallel.

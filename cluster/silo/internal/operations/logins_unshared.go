@@ -15,7 +15,7 @@ import (
 const unsharedState = 3
 
 // publishErasures publishes the times of unshared erasures for the subjects of one ledger. Call it after their principals are
-// published, so that a concurrent erasure is seen by at least one of the two steps.
+// published, so that a concurrent erasure is seen by at least one of publish and publishErasures.
 func (s *loginSharing) publishErasures(ctx context.Context, shared logins.Shared, number int) error {
 	ledger, err := s.upToDateLedger(ctx, number)
 	if err != nil {

@@ -376,8 +376,8 @@ func (s *Admin) load(ctx context.Context, l records.Load) (values [][]byte, err 
 		key := commit.StateKey{Grain: id, State: l.Numbers[i]}
 		ledger := 0
 
-		// A txn.State is in the ledger of its grain's slot. Durable states and reminders are there only if the layout is
-		// Whole, and else in ledger 0.
+		// A txn.State is in the ledger of its grain's slot. Durable states and reminders are there only if view.Ledgers.Whole is
+		// set, and else in ledger 0.
 		if s.Ledgers.Layout.Whole && commit.OfApplication(key.State) || !l.Durable && key.State < wire.ReminderState {
 			ledger = s.Ledgers.Layout.OfSlot(view.SlotIn(id, l.Group))
 		}

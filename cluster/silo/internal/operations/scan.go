@@ -144,8 +144,8 @@ func (s *Admin) scanOwnVariables(l records.List) (*records.Scanned, error) {
 	return &page.Scanned, err
 }
 
-// scanVariables asks each silo for its own variables. It returns nil if one has an earlier release, or does not accept such
-// requests.
+// scanVariables asks each silo for its own variables. It returns nil if one of the silos runs a release without scans, or does
+// not accept such requests.
 func (s *Admin) scanVariables(ctx context.Context, l records.List) (*records.Scanned, error) {
 	kind := s.Hosts.Kinds[l.Kind].Variable()
 	if kind == nil {

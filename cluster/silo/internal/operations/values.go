@@ -40,8 +40,8 @@ func (s *Admin) Reader() (records.Reader, error) {
 	return records.Reader{Catalog: records.NewCatalog(known), Ledgers: s.Ledgers.Layout.Count, Ask: s.askSilos}, err
 }
 
-// CatalogWithConstants returns the kinds that the cluster has now. Stored schemas lack constants, so this build's schemas replace
-// the stored schemas with the same id.
+// CatalogWithConstants returns the kinds that the cluster has now. Stored schemas lack the named constants of types, so this
+// build's schemas replace the stored schemas with the same id.
 func (s *Admin) CatalogWithConstants() (*records.Catalog, error) {
 	known, err := builds.Read(s.Ledgers.Ledger.Get)
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 )
 
 // The survivors' logs of several ledgers end at different moments. So one ledger may have its part of a transaction that another
-// knows nothing of. Such a ledger is ahead, and is rolled back to the entry before that part. This may put a third ledger ahead,
-// so the step is repeated. The result is the latest consistent cut, as in rollback recovery (Elnozahy et al., ACM Computing
-// Surveys 2002).
+// ledger knows nothing of. Such a ledger is ahead, and is rolled back to the entry before that part. This may put a third ledger
+// ahead, so the step is repeated. The result is the latest consistent cut, as in rollback recovery (Elnozahy et al., ACM
+// Computing Surveys 2002).
 //
 // A ledger is also ahead if it has committed a transaction that a participant has aborted, or that another ledger has never heard
 // of. The hashes in the tallies show that from format 8 on. For earlier transactions, see parts.go.

@@ -23,7 +23,8 @@ type part struct {
 	isHome   bool // this ledger is the home (the coordinating ledger), and the other is a participant
 }
 
-// isMissingIn reports whether the other ledger certainly lacks its part of the transaction.
+// isMissingIn reports whether the other ledger certainly lacks its part of the transaction. As a result of commit.Recall, Done
+// means that the ledger has never seen the attempt.
 func (p part) isMissingIn(other *commit.Ledger) bool {
 	outcome := commit.Recall(other, p.attempt)
 	if p.isHome {

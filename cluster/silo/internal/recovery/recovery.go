@@ -106,7 +106,8 @@ func hasCopies(dataDir string) bool {
 }
 
 // WithholdRights implements restore.Config.Amend. If the backup comes from a recovery, it withholds the lost silos' rights to
-// bounded counters, because nobody knows how much of them those silos have used. cluster is the id of the new cluster.
+// bounded counters, because nobody knows how much of them those silos have used. A right is the part of a counter's amount that
+// one silo may spend. cluster is the id of the new cluster.
 func WithholdRights(dataDir string, ledger *commit.Ledger, cluster string) error {
 	plan, err := survivors.ReadPlan(dataDir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -185,7 +186,8 @@ func (r *recovery) write(ctx context.Context, ledger *commit.Ledger) error {
 	return w.Finish(manifest)
 }
 
-// writeVariables writes the pieces of all variables. A restore joins them, so their order and repetitions do not matter.
+// writeVariables writes the pieces (states and deltas) of all variables. A restore merges them, so their order and repetitions do
+// not matter.
 func (r *recovery) writeVariables(ctx context.Context, ledger *commit.Ledger, dest io.Writer) error {
 	var pieces int
 	keep := func(id wire.ID, piece []byte) error {
@@ -239,7 +241,8 @@ func (r *recovery) eachDelta(each func(id wire.ID, delta []byte) error) error {
 	}
 }
 
-// checkSeen refuses variables that may depend on an entry which the ledger lacks.
+// checkSeen refuses variables that may depend on an entry which the ledger lacks. seen names the newest entry of ledger 0 on
+// which the survivor's variables depend.
 func (r *recovery) checkSeen(ledger *commit.Ledger, survivor survivors.Survivor, seen variablehost.Seen) error {
 	_, value, _ := ledger.Get(history.Key)
 	past, err := history.Decode(value)

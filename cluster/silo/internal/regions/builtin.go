@@ -14,10 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file determines when the variables of package builtin may be used. Release 0.4 reports any family in the ledger that its
-// build lacks, and a family is never removed. So the ledger registers a built-in variable as global only when it is needed: the
-// logins variable if the application has logins, the revocations variable at the first revocation, and either one if a linked
-// region has registered it.
+// This file determines when the variables of package builtin may be used. Release 0.4 reports any global kind in the ledger
+// (commit.Region.Families) that its build lacks, and a kind is never removed from that list. So the ledger registers a built-in
+// variable as global only when it is needed: the logins variable if the application has logins, the revocations variable at the
+// first revocation, and either one if a linked region has registered it.
 
 // isWanted reports whether the ledger should register a kind as global without an explicit request.
 func (s *Regions) isWanted(r *commit.Region, kind string) bool {
@@ -153,7 +153,8 @@ func (s *Regions) Uses(kind string) bool {
 	return s.Builds.Everywhere(kind) == nil && !st.IsDropped(kind) && (st.IsGlobal(kind) || len(s.Linked()) > 0 && len(s.olderRegions(&st.Region, kind)) == 0)
 }
 
-// Writes counts the global writes of each region that has answered. It is empty while one of them lacks a built-in variable.
+// Writes returns the number of global writes that each region which has answered has made, by region name. The result is empty
+// while one of those regions lacks the built-in variable.
 func (s *Regions) Writes(kind string) map[string]uint64 {
 	st := s.state.Load()
 	writes := map[string]uint64{}

@@ -63,7 +63,7 @@ func (w *controlWriter) due(s *Regions, now time.Duration, frame []byte) (messag
 		status := senderStatus{Clock: time.Now().UTC(), Linked: linked}
 		if linked {
 			status.Fetches, status.Has, status.InTransfer = other.ID.Cluster, r.Has(), r.Stage.Sender != ""
-			s.recordComplaints(w.caller) // the complaints stay valid for as long as the stream lasts
+			s.recordComplaints(w.caller) // the caller's complaints (watch.go) stay valid for as long as the stream lasts
 		}
 
 		encoded, err := json.Marshal(status)
@@ -75,7 +75,7 @@ func (w *controlWriter) due(s *Regions, now time.Duration, frame []byte) (messag
 		w.statusAt = now + statusInterval
 	}
 
-	if !linked { // the frame is a refusal
+	if !linked { // the frame tells the caller that its link is refused
 		return messages, nil
 	}
 

@@ -41,6 +41,12 @@
 //   - An origin identifies the writes that one region makes between two restores. They are numbered from 1. A vector covers
 //     another vector if it includes all of that vector's writes.
 //   - A kind is the declared name of a variable. A position is the index of an entry in ledger 0.
+//   - A region has answered once this region's ledger has recorded the id of its cluster.
+//   - The record is the region.Record in ledger 0. To review it is to recompute it from the links and the membership. A repair
+//     fetches states from other regions after this region may have lost replicas.
+//   - A built-in variable is a variable that Martinelli itself declares, in package builtin.
+//   - A profile (versions.Profile) describes the global variables of a region's builds, with their schemas.
+//   - A complaint is a problem that the receiver of a stream finds with the sender: see watch.go.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package regions

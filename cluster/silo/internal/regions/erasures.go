@@ -28,7 +28,8 @@ func Command(ctx context.Context, leader *link.Leader, c commit.Command) error {
 	return err
 }
 
-// AskRegions makes an erasure due in all regions. Each region confirms it only once it has the earlier writes of this region.
+// AskRegions makes an erasure due in all regions: each must purge deleted data from its storage, and then confirm that it has. A
+// region confirms only once it has the earlier writes of this region.
 func (s *Regions) AskRegions(ctx context.Context) error {
 	return Command(ctx, s.Blocks.Leader, commit.Purge{Ask: true})
 }
@@ -37,7 +38,7 @@ func (s *Regions) AskRegions(ctx context.Context) error {
 type ErasureStep func(ctx context.Context, due commit.Vector) error
 
 // ConfirmErasures carries out the erasures that are due, and then confirms them. An erasure that arrives in the meantime stays
-// due. ConfirmErasures does nothing unless this silo leads.
+// due. ConfirmErasures does nothing unless this silo leads ledger 0.
 //
 // The prepare step may call AskRegions. The confirmation then includes that request, so that no region mistakes the confirmation
 // for the end of the erasure.
@@ -45,8 +46,8 @@ func (s *Regions) ConfirmErasures(ctx context.Context, prepare, purge ErasureSte
 	r := s.Ledger.Region()
 	due := r.Erasures()
 
-	// Founded is false in a restored cluster that is not a region yet. A purge during scrubbing would leave deleted deltas
-	// behind.
+	// Founded is false in a restored cluster that is not a region yet. Scrubbing means that the log still contains keys or deltas
+	// of deleted variables, which a purge would leave behind.
 	if !s.Log.IsLeader() || !r.Founded || r.Scrubbing() || r.Purged.Covers(due) {
 		return nil
 	}

@@ -20,17 +20,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/region"
 )
 
-// A stream is one POST. Neither end sends a secret, and neither relies on the proxies between them.
+// A stream is one POST. The caller is the region that makes the request, and the sender is the region that answers with frames.
+// Neither end sends a secret, and neither relies on the proxies between them.
 //
-// The request's header has the form of a URL's query: from (the caller's region), time (seconds since 1970), nonce, sum (the
-// SHA-256 of the body), and a proof for each secret of the caller. A proof is an HMAC-SHA256 of the other values. So the sender
-// refuses an unauthenticated caller before it reads the body. Sums and proofs are hexadecimal. The nonce is followed by the
-// caller's options, each after a dot. Release 0.4 treats them as part of the nonce, so the proofs cover them in all releases.
+// The request's HTTP header Martinelli-Region has the form of a URL's query: from (the caller's region), time (seconds since
+// 1970), nonce, sum (the SHA-256 of the body), and a proof for each secret of the caller. A proof is an HMAC-SHA256 of the other
+// values. So the sender refuses an unauthenticated caller before it reads the body. Sums and proofs are hexadecimal. The nonce is
+// followed by the caller's options, each after a dot. Release 0.4 treats them as part of the nonce, so the proofs cover them in
+// all releases.
 //
-// The response's header has secret (the index of the proof that matched, from 0) and nonce. The body consists of frames. Each
-// frame is prefixed with its length in four bytes, big-endian, and is encrypted with AES-256-GCM, with its sequence number as the
-// nonce. The key is an HMAC of the values of both headers. So only a sender with the secret can create frames, and no frame can
-// be changed, reordered or dropped unnoticed. An attacker who replays a request cannot read the frames.
+// The same header in the response has the values secret (the index of the proof that matched, from 0) and nonce. The body
+// consists of frames. Each frame is prefixed with its length in four bytes, big-endian, and is encrypted with AES-256-GCM, with
+// its sequence number as the nonce. The key is an HMAC of the values of both headers. So only a sender with the secret can create
+// frames, and no frame can be changed, reordered or dropped unnoticed. An attacker who replays a request cannot read the frames.
 
 const (
 	header = "Martinelli-Region"

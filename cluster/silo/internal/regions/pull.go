@@ -165,8 +165,8 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 			return ctx.Err()
 		}
 
-		// Only a request carries complaints. A transfer is not interrupted for them, because it would then have to resend a
-		// variable.
+		// Complaints (watch.go) are sent only in a request, so the stream must be reopened when they change. A transfer is not
+		// interrupted for that, because it would then have to resend a variable.
 		if !slices.Equal(complaints, p.complaintsAbout(e.Region)) && p.state.Load().Stage.Sender != e.Region {
 			return commit.LinkGap.Errorf("the stream is opened again with other options")
 		}

@@ -32,8 +32,8 @@ const (
 	reviewTimeout = 15 * time.Second
 )
 
-// beginJoining records that the region is new or restored, if a command is about to set it up. A cluster without global writes
-// that gets its first links is new too.
+// beginJoining records that the region is new or restored, if the command c is about to set it up. A cluster without global
+// writes that gets its first links is new too.
 func (s *Regions) beginJoining(r *commit.Region, c commit.SetRegion) error {
 	begins := !r.Founded || len(r.Others)+len(r.Has()) == 0
 	if !begins || len(r.Others)+len(c.Others) == 0 {
@@ -66,7 +66,8 @@ func (s *Regions) writeRecord(rec region.Record, version commit.Attempt) error {
 // maintainRecord reviews the record while this silo runs the links, until the incarnation ends.
 //
 // A leader whose build has no global variables serves without a review, and would leave the other silos waiting for as long as it
-// leads. They notice that by the epoch in the record, and then serve too.
+// leads. Each leader begins a new epoch of the ledger, and a review stores that epoch in the record. So the other silos notice
+// the missing review, and then serve too.
 func (s *Regions) maintainRecord() {
 	failing := s.Health.Chore("region-record", "the ledger does not take the record of the region, so a new region stays unready and lost data is not fetched",
 		"See the cause, and whether the ledger has a leader")

@@ -131,7 +131,7 @@ func Check(r commit.Region, kinds map[string]wire.Kind, settings *Settings, inva
 	}
 
 	for _, kind := range r.Families {
-		if k := kinds[kind].Variable(); k != nil && !k.Global { // Config.AcceptSchemas has let it pass
+		if k := kinds[kind].Variable(); k != nil && !k.Global { // the schema check has allowed this because of Config.AcceptSchemas
 			return invalid("Grains", fmt.Sprintf("has the global variable %q without variable.Global. Put that back", kind))
 		}
 	}
@@ -240,7 +240,8 @@ func (s *Regions) propose(ctx context.Context, entry []byte) ([]byte, error) {
 	return reply.Result, nil
 }
 
-// CatchUp implements variablehost.Region. It appends nothing.
+// CatchUp implements variablehost.Region. It waits until this silo's replica of ledger 0 is up to date, without appending an
+// entry, and returns the position.
 func (s *Regions) CatchUp(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderRequestTimeout)
 	defer cancel()

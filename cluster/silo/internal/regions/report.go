@@ -26,8 +26,8 @@ import (
 // logNearlyFull is the fraction of its size limit at which the log causes a health warning.
 const logNearlyFull = 0.8
 
-// linkCondition describes the state of a link. Unless the link works or is removed, the field what describes the problem, and the
-// field next gives advice.
+// linkCondition describes the state of a link. Unless the link works or is removed, the field "what" describes the problem, and
+// the field "next" gives advice.
 type linkCondition struct {
 	region.Status
 	state, what, next string

@@ -19,7 +19,8 @@ import (
 
 // Each use of a global variable first calls Await, on its own goroutine. Await waits while a new or restored region has not
 // caught up, while the ledger merges the states of a transfer, and while the region lacks writes that the caller's session token
-// has seen. It reads a state: an immutable copy of the region's data in ledger 0, which followLedger replaces after each change.
+// has seen. It reads a [state]: an immutable copy of the region's data in ledger 0, which followLedger replaces after each
+// change.
 
 const (
 	// defaultWait bounds the wait of a caller without a deadline.
@@ -50,7 +51,8 @@ type state struct {
 // isOpen reports whether global variables may be used.
 func (st *state) isOpen() bool { return st.Serves() && !st.record.Waits(&st.Region) }
 
-// readState reads the ledger. The record is written before a region is set up, so it is read after the region.
+// readState returns a new snapshot of the ledger. The record is written before the commit.Region is set up, so it must be read
+// after the commit.Region.
 func (s *Regions) readState() *state {
 	st := &state{Region: s.Ledger.Region(), replaced: make(chan struct{})}
 	st.record, _ = region.ReadRecord(s.Ledger)
@@ -157,7 +159,7 @@ func (s *Regions) AwaitEverywhere(ctx context.Context, seen []wire.Stamp) error 
 		if known := s.visible.Load(); known != nil && known.view == v.Number && known.has.Covers(wanted) {
 			return nil
 		}
-		if f := s.facts(nil, v); f.ShowOutage() { // The leader records it a moment later.
+		if f := s.facts(nil, v); f.ShowOutage() { // The leader adds the outage to the record a moment later.
 			return errOutage
 		}
 

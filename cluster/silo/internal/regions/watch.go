@@ -36,7 +36,8 @@ const (
 // stallTimeout is how long a region may fetch nothing although it lacks writes. The largest frame takes minutes on the slowest link.
 var stallTimeout = switchTimeout + region.TimeFor(region.MaxFrame)
 
-// senderWatch is what a receiver has learned from the statuses of one region. Its times are read from the idle clock (Lull).
+// senderWatch is what a receiver has learned from the statuses of one region. Its times are read from Views.Lull, the clock by
+// which tests skip idle time.
 type senderWatch struct {
 	heardAt time.Time
 	// awaited is a vector that this region had at some point, and lacking is how many of its entries the sender's region lacks.

@@ -19,9 +19,10 @@ import (
 )
 
 // The id of a write (variable.Once) is committed together with the write, so two attempts never both take effect. The ids are
-// spread over records of ledger 0 by their hashes. For each id, a record has eight bytes of the hash, and four bytes for the
-// minute since 1970 in which the id expires. Both are big-endian. A write drops the expired ids of its record. All silos use the
-// clock of the ledger's leader, so a silo with a wrong clock cannot expire ids early.
+// spread by their hashes over id records, which are values in ledger 0 and unrelated to the region.Record. For each id, a record
+// has eight bytes of the hash, and four bytes for the minute since 1970 in which the id expires. Both are big-endian. A write
+// drops the expired ids of its record. All silos use the clock of the ledger's leader, so a silo with a wrong clock cannot expire
+// ids early.
 
 const (
 	idsKind   = "martinelli.global-writes"

@@ -57,7 +57,7 @@ func (s *Reporter) warningsToSend() []trouble.Trouble {
 	return s.limitWarnings(current)
 }
 
-// limitWarnings truncates a list of health warnings to its share of one message.
+// limitWarnings truncates a list of health warnings to about a quarter of the maximum size of a message.
 func (s *Reporter) limitWarnings(all []trouble.Trouble) []trouble.Trouble {
 	return trouble.Fit(all, s.MaxMessage/4+link.Overhead/16)
 }

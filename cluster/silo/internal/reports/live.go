@@ -135,8 +135,8 @@ func (s *Reporter) outputs() []live.Output {
 
 	for _, x := range survey.Stations {
 		update(x.Node, func(o *live.Output) {
-			// An output may have several stations. A "gather" station supplies the operator's name only if there is no other
-			// station.
+			// An output may have several stations. The Kind of a "gather" station is used as the operator's name only if there is
+			// no other station.
 			if o.Operator == "" || x.Kind != "gather" {
 				o.Operator = x.Kind
 			}

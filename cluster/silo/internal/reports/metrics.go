@@ -172,7 +172,7 @@ func (s *Reporter) measureSilos(out Sink) {
 	v := s.Self.Views.Current()
 	stores, ledger := s.Ledgers.Members()
 
-	down := map[string]bool{} // by address, which a dead store may share with its successor
+	down := map[string]bool{} // by address, because a new store may have the address of a dead one
 	for _, store := range slices.Concat(stores.List, ledger.List) {
 		m, known := v.Member(view.SiloID(store.ID))
 		addr := m.Addr
@@ -219,7 +219,7 @@ func (s *Reporter) measureLedgers(out Sink) {
 }
 
 func (s *Reporter) measureLinks(out Sink) {
-	reported := map[string]bool{s.Self.Addr: true} // a dead store and its successor may have the same address
+	reported := map[string]bool{s.Self.Addr: true} // a new store may have the address of a dead one
 	for _, m := range s.Self.Views.Current().Members {
 		if !m.Alive() || reported[m.Addr] {
 			continue

@@ -24,7 +24,8 @@ import (
 //
 // The Raft logs have their own port, which only their leaders need to reach. On that port, the heartbeats serve as pings.
 //
-// Silence is counted in rounds, so that neither a pause of this process nor a test's idle period adds to it.
+// Silence is counted in rounds (calls of checkLinks), so that neither a pause of this process nor a test's idle period adds to
+// it.
 
 const (
 	// linkRound is the time between two rounds. A silo that does not answer is pinged in every round, so a repair is noticed
@@ -145,8 +146,9 @@ func (s *Reporter) logContacts() map[view.SiloID]time.Time {
 	return contacts
 }
 
-// ping tests both channels that calls depend on, since each has its own connections. The echo services have no handlers, so a
-// silo of any release refuses them at once, even while it starts or is overloaded. That refusal counts as a successful ping.
+// ping tests both channels that calls depend on, the control channel and the channel for calls, since each has its own
+// connections. The echo services have no handlers, so a silo of any release refuses them at once, even while it starts or is
+// overloaded. That refusal counts as a successful ping.
 func (s *Reporter) ping(dest view.SiloID) error {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), pingTimeout)
 	defer cancel()

@@ -17,7 +17,8 @@ const leaderTimeout = time.Second
 // catchUpTimeout is how long a report waits for the leader of ledger 0 to confirm that its ledger is current.
 const catchUpTimeout = leaderTimeout / 2
 
-// measureRegion writes the metrics of the links from other regions. All silos report the same values.
+// measureRegion writes the metrics of the links from other regions, which fetch those regions' writes to shared (global)
+// variables. All silos report the same values.
 func (s *Reporter) measureRegion(out Sink) {
 	r := s.Hosts.Regions.Report()
 	if r == nil {

@@ -177,7 +177,7 @@ func (s *Reporter) countUndeclared(t *view.Table) (all []link.ReportUndeclared) 
 func (s *Reporter) countVariables(t *view.Table, counts map[string]link.ReportUndeclared) {
 	var last wire.ID
 	_ = s.Variables.Undeclared(func(id wire.ID, _ []byte) error { // it fails only if the silo stops
-		if id == last { // Undeclared yields each piece of a variable
+		if id == last { // Undeclared calls this function once for each stored record of a variable
 			return nil
 		}
 

@@ -1,5 +1,5 @@
-// Package requests handles the messages that other nodes send to the hosts and the ledgers of an incarnation. It uses package
-// access to authorize everything that comes from a client.
+// Package requests handles the messages that other nodes send to the ledgers of an incarnation, and to its hosts (the engines
+// that run grains, variables and dataflow). It uses package access to authorize everything that comes from a client.
 //
 // Package silo calls [Server.Handle] once the engines are open. Each handler gets the authenticated sender as an actor.Peer.
 // Silos trust each other, so a request with from.Silo is not checked again. The sessions of devices come through package

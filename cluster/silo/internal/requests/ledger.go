@@ -58,7 +58,8 @@ func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byt
 			return reply.Append(nil), nil
 		}
 
-		// Each entry is admitted separately. A request with a ticket appends nothing, and only asks for outcomes.
+		// Each entry is admitted separately. A request with a Ticket appends nothing, and only asks for the outcomes of entries
+		// that were proposed earlier.
 		if r.Op == link.OpProposeAll && r.Ticket == 0 {
 			admit := func(entry []byte) ([]byte, error) { return s.admitEntry(ctx, from, entry) }
 			return s.Leaders.ProposeForClient(ctx, r.Proposals, admit).Append(nil), nil

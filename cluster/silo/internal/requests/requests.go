@@ -97,9 +97,9 @@ func servePrincipal(_ context.Context, from actor.Peer, _ []byte) ([]byte, error
 	return []byte(from.Principal), nil
 }
 
-// serveVariables is the handler of link.ServiceVariables. variablehost.Written returns the variable that a request writes, or zero
-// for a read. No write is accepted before the silo is serving, because its data directory may still turn out to be an old copy. A
-// client's writes and reads must be allowed by the Policy.
+// serveVariables is the handler of link.ServiceVariables. variablehost.Written returns the variable that a request writes, or
+// zero for a read. No write is accepted before the silo is serving, because its data directory may still turn out to be an
+// outdated copy of the real one. A client's writes and reads must be allowed by the Policy.
 func (s *Server) serveVariables(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
 	if !s.Membership.IsServing() && !variablehost.Written(b).IsZero() {
 		return nil, identity.ErrStarting

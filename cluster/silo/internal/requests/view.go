@@ -10,8 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// maxViewWaiters bounds the requests that wait for the next view. They count towards actor.Config.InFlight of the control
-// channel, and must leave capacity for other requests there. Further clients are answered at once, and poll.
+// maxViewWaiters bounds the requests that wait for the next view, which in this file is a numbered version of the membership.
+// They count towards actor.Config.InFlight of the control channel (the connections for control traffic), and must leave capacity
+// for other requests there. Further clients are answered at once, and poll.
 const maxViewWaiters = 4096
 
 // serveView is the handler of link.ServiceView. It answers with the newest view, or with nothing if the request has the

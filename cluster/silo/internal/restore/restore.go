@@ -82,7 +82,8 @@ func (s *Restore) Pending() bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// RemoveRest removes the remains of the backup after a crash during Finish. An erasure would not find those files.
+// RemoveRest removes the remains of the backup after a crash during Finish. An erasure of personal data would not find those
+// files.
 func (s *Restore) RemoveRest() error {
 	if s.Dir.Path == "" || s.Pending() {
 		return nil
@@ -90,7 +91,7 @@ func (s *Restore) RemoveRest() error {
 	return s.Dir.FS.RemoveAll(backup.Pending(s.Dir.Path))
 }
 
-// Ledger reads the silos' own records in the backup that is to be restored.
+// Ledger returns a ledger with only the system records of the pending backup, such as its schemas.
 func (s *Restore) Ledger() (*commit.Ledger, error) {
 	dir := backup.Pending(s.Dir.Path)
 	if _, err := backup.Verify(dir); err != nil {
@@ -151,7 +152,8 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 		return nil, err
 	}
 
-	// The number must not be random or depend on the time: an interrupted start may have seeded some ledgers with it.
+	// The number of skipped clients must not be random or depend on the time: an interrupted start may have seeded some ledgers
+	// with it.
 	ledger.SkipClients(SkippedClients + xxh3.HashString(cluster)%clientSpread)
 	pos := max(manifest.Position, ledger.Pos())
 	now := time.Now()
@@ -171,12 +173,13 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 	return ledger, s.Amend(ledger, cluster)
 }
 
-// IsPartial reports whether a backup may lack variables, so that a restored region must fetch them from the others. ledger and
-// past are the backup's ledger and history.
+// IsPartial reports whether a backup may lack variables, so that a restored region must fetch them from the other regions. ledger
+// and past are the backup's ledger and history.
 func IsPartial(m *backup.Manifest, ledger *commit.Ledger, past history.History) bool {
 	record, _ := region.ReadRecord(ledger)
 
-	// A restored region records its data loss when it is set up, and the backup may have been taken before that.
+	// The backed-up cluster may itself come from a partial backup. It records that data loss only when it is set up as a region,
+	// and the backup may have been taken before that.
 	inherited := past.Founding().Partial && ledger.Region().ID.Cluster != m.Cluster
 
 	return len(m.Missing) > 0 || inherited || record.Repair.MayLackData(len(m.Silos))

@@ -9,7 +9,8 @@
 //   - A bounded counter never falls below its bound. To guarantee that, each replica has rights to a share of the counter, and
 //     decrements only within that share. A replica that lacks rights borrows some from other replicas.
 //   - An actor is the name of a replica within a CRDT. Each store has one: see [ActorOf].
-//   - The successor of a departed store is the store that receives its rights. The ledger's record calls it Heir.
+//   - A departed store is one that has left the cluster or was removed from it. Its successor is the store that receives its
+//     rights. The ledger's record calls it Heir.
 //   - The rights of a removed store are withheld while its silo may still be running and decrementing counters. Otherwise they
 //     are free.
 //   - An incarnation has handed over once it has stopped decrementing counters, and has replicated all its writes to other

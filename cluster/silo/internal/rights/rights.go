@@ -306,7 +306,7 @@ func (s *Rights) SuccessorOf(ctx context.Context, owner crdt.Actor) (crdt.Actor,
 	return rec.Heir, nil
 }
 
-// Examine warns about withheld rights, once a write on this silo has needed them, and about stranded stores.
+// Examine warns about withheld rights, once a write on this silo has needed them, and about stranded stores (see stranded.go).
 func (s *Rights) Examine(f *wire.Findings) {
 	s.examineStranded(f)
 

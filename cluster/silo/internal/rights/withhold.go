@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Withhold makes a recovered cluster withhold the rights of the stores that were lost, and the rights that the old cluster was
-// withholding. A restore alone would free them. lost maps each lost store to its address. The ledger must not be applying a log
-// yet.
+// Withhold makes a cluster that is recovered after the loss of stores withhold the rights of the stores that were lost, and the
+// rights that the old cluster was withholding. A restore alone would free them. lost maps each lost store to its address. The
+// ledger must not be applying a log yet.
 func Withhold(ledger *commit.Ledger, oldCluster, newCluster string, lost map[view.SiloID]string) error {
 	holds, err := withheldBy(ledger, oldCluster)
 	if err != nil {

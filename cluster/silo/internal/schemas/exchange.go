@@ -36,7 +36,7 @@ func NewExchange(c ExchangeConfig) *Exchange {
 	return &Exchange{ExchangeConfig: c}
 }
 
-// copyRequest asks for a page of a silo's copy. It travels as JSON, like the answer.
+// copyRequest asks for a page (a chunk of bytes) of a silo's copy of the schemas. It travels as JSON, like the answer.
 type copyRequest struct {
 	Serial uint64 `json:"serial"` // the serial number of the requester's own copy
 	Sum    uint64 `json:"sum"`    // the hash of that copy
@@ -144,7 +144,7 @@ func (s *Exchange) JudgeByOthers(ctx context.Context, addrs []string) error {
 		}
 	}
 
-	// This silo has no view yet, so the table is empty.
+	// This silo does not know the membership yet, so it passes an empty table.
 	return s.Judge.checkAlongside(s.Self.Store, known, &view.Table{}, serving)
 }
 

@@ -219,10 +219,10 @@ func (s *Judge) saveCopy(known builds.Known) error {
 	return nil
 }
 
-// NoteWrites is called with the writes of each decision of ledger 0, and with nil after a restore. The ledger is locked during
-// the call, so NoteWrites only sets signals: recordWritten for ByLedger, and changed for Record.Tend. Tend decodes all schemas
-// each time it wakes, so changed is signalled only for data that is part of the copy: the record of builds, and the progress of
-// the backfills.
+// NoteWrites is called with the writes of each transaction that ledger 0 commits, and with nil after the ledger has restored a
+// snapshot. The ledger is locked during the call, so NoteWrites only sets signals: recordWritten for ByLedger, and changed for
+// Record.Tend. Tend decodes all schemas each time it wakes, so changed is signalled only for data that is part of the copy: the
+// record of builds, and the progress of the backfills.
 func (s *Judge) NoteWrites(writes []commit.Write) {
 	for i := range writes {
 		switch key := &writes[i].Key; {

@@ -135,7 +135,7 @@ func (s *Record) tryToEnter(ctx context.Context, pastDeadline bool) error {
 	}
 
 	version, known, err := s.readKnown()
-	// The view must be current only if the result may depend on which silos run.
+	// The membership must be current only if the result may depend on which silos run.
 	if err == nil && (known.MayClash(s.Judge.Build) || s.Judge.Build.HasGroups()) {
 		err = s.Leaders.CatchUpWithMembers(ctx)
 	}
@@ -161,9 +161,9 @@ func (s *Record) tryToEnter(ctx context.Context, pastDeadline bool) error {
 		m, _ := t.Member(id)
 		registered := known.Stores[id].Incarnation
 
-		// registered is the store's incarnation in the record, and m is its incarnation in the view. If the record is ahead, that
-		// silo is about to join. An incarnation that has joined but not registered does not count: it serves nothing yet, and it
-		// will be checked against a record that includes this build.
+		// registered is the store's incarnation in the record, and m is its incarnation in the membership. If the record is
+		// ahead, that silo is about to join. An incarnation that has joined but not registered does not count: it serves nothing
+		// yet, and it will be checked against a record that includes this build.
 		isJoining, isServing := m.Incarnation < registered && !pastDeadline, m.Incarnation == registered && m.Alive()
 		if id != s.Self.ID && slices.Contains(stores, string(id)) && (isJoining || isServing) {
 			running = append(running, id)
@@ -202,7 +202,7 @@ func withConverted(k builds.Known, ledger *commit.Ledger) builds.Known {
 	for kind, history := range k.Kinds {
 		for _, kindSchema := range k.Ran(kind) {
 			for _, p := range kindSchema.Parts {
-				if p.Version() == 1 || p.Number != 0 && !schema.IsState(p) { // stored calls have no backfill
+				if p.Version() == 1 || p.Number != 0 && !schema.IsState(p) { // the arguments of durable calls have no backfill
 					continue
 				}
 

@@ -33,9 +33,9 @@ type Login interface {
 
 // Revocations tells the gate about Silo.Revoke. A principal that was never revoked has the zero time.
 type Revocations interface {
-	// RevokedAt returns when the principal was last revoked. It requires a majority.
+	// RevokedAt returns when the principal was last revoked. It requires a majority of the silos.
 	RevokedAt(ctx context.Context, principal string) (time.Time, error)
-	// LastKnownRevocation reads this silo's replica, which may be behind.
+	// LastKnownRevocation reads this silo's replica of the ledger, which may be behind.
 	LastKnownRevocation(principal string) time.Time
 	// OnRevoke calls end when the principal is revoked, until stop is called.
 	OnRevoke(principal string, end func()) (stop func())
@@ -64,7 +64,7 @@ func New(c Config) http.Handler {
 	return paths
 }
 
-// ReadOnly is the answer to a reader who asks for what only editors get.
+// ReadOnly is the answer to a reader (a person with read-only access) who makes a request that only editors may make.
 const ReadOnly = "Your account may only read. Ask an administrator to add you to the dashboard's editors"
 
 const (

@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 )
 
-// Roster names the staff. Its fields are those of silo.Staff.
+// Roster lists the people who may use the dashboard. Its fields are those of silo.Staff.
 type Roster struct {
 	Readers, Editors, Domains []string
 }

@@ -7,7 +7,8 @@ import (
 	"net/http"
 )
 
-// revocableWriter writes nothing more once its request has been revoked, even if the route ignores the request's context.
+// revocableWriter writes nothing more once the sign-in of its request has been revoked, even if the route (the dashboard's
+// handler) ignores the request's context.
 type revocableWriter struct {
 	http.ResponseWriter
 	ctx context.Context

@@ -1,6 +1,6 @@
-// Package stamps gives all last-writer-wins writes that a transaction makes to global variables one timestamp. Of two concurrent
-// transactions in linked regions, one then wins all registers and map keys that both wrote. If the timestamps are equal, the
-// regions' actors decide, with the same result everywhere.
+// Package stamps gives all last-writer-wins writes that a transaction makes to global variables (those that linked regions share)
+// one timestamp. Of two concurrent transactions in linked regions, one then wins all registers and map keys that both wrote. If
+// the timestamps are equal, the regions' CRDT replica ids (actors) decide, with the same result everywhere.
 //
 // Replicas prepare the writes of a transaction one by one, each with its own clock. When the ledger applies them, it raises the
 // timestamp of a write that would lose against an earlier entry, or against an earlier write of the same transaction. The ledger

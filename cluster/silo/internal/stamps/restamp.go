@@ -10,7 +10,7 @@ import (
 // This file rewrites the operations of one transaction on one variable. A draft is such an operation, as a replica has prepared
 // it.
 
-// restamping and admitting are implemented by the types of package variable. Only registers and maps implement restamping.
+// restamper and admitter are implemented by the CRDT types of package variable. Only registers and maps implement restamper.
 type (
 	restamper interface {
 		Restamp(ops [][]byte, at int64) error

@@ -10,7 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Amend returns the consensus.Config.Amend of ledger 0. It is nil for a build without global variables.
+// Amend returns the consensus.Config.Amend of ledger 0: the hook that rewrites entries just before the leader appends them. It is
+// nil for a build without global variables.
 func Amend(kinds map[string]wire.Kind, ledger *commit.Ledger) func(entries [][]byte, first int) bool {
 	global := map[string]wire.Lattice{}
 	for name, k := range kinds {
@@ -42,7 +43,7 @@ type batch struct {
 
 // unapplied is what the entries that were visited so far will do to one variable.
 type unapplied struct {
-	newest   int64       // an upper bound on the timestamps of the writes in their decisions
+	newest   int64       // an upper bound on the timestamps of the writes in their transactions
 	imported [][]byte    // deltas of other regions that are not joined into state yet
 	state    wire.Object // nil until a transaction needs it
 }
@@ -102,7 +103,7 @@ func (b *batch) noteImport(in commit.Import) {
 
 var errPanicked = errors.New("an operation makes its type panic")
 
-// stamp records which timestamps the operations of one decision can get. If rewrite is set and the operations contain several
+// stamp records which timestamps the operations of one transaction can get. If rewrite is set and the operations contain several
 // last-writer-wins writes, it also gives those writes one timestamp, and returns true. After an error, the operations are
 // unchanged.
 func (b *batch) stamp(ops []commit.Operation, rewrite bool) (done bool, err error) {
@@ -179,7 +180,7 @@ func (u *unapplied) joinImported(lattice wire.Lattice) bool {
 		if u.state == nil {
 			u.state = lattice.New()
 		}
-		_, _ = u.state.Join(delta) // the link has checked the delta
+		_, _ = u.state.Join(delta) // the link from the other region has checked the delta
 	}
 
 	u.imported = nil

@@ -286,7 +286,7 @@ func (d *Deletions) WatchDeletions(q wire.EventQuery, f watcher) (cancel func())
 // possible.
 func (d *Deletions) DeletedLately(key string) bool {
 	deletedAt := d.lastDeletion(key).Load()
-	return deletedAt != nil && time.Since(*deletedAt) < time.Minute // a delivery attempt looks for a silo for half as long
+	return deletedAt != nil && time.Since(*deletedAt) < time.Minute // a delivery attempt searches for a silo for at most half a minute
 }
 
 var keySeed = maphash.MakeSeed()

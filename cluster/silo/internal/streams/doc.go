@@ -14,6 +14,8 @@
 //   - A position is the number of an event in its stream. A mark is an element of a read that is not an event: wire.MarkPassed
 //     means that the query has no more events up to its position.
 //   - A series is a batch of events with the same key that travels to a grain in one call.
+//   - A view is, in this package, one version of the membership.
+//   - An embedded log runs a server inside each silo. A silo that stops hands its events over to the other silos.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package streams

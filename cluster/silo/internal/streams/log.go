@@ -82,7 +82,8 @@ func (s *Streams) newEventService(d *Deletions) *eventService {
 	return e
 }
 
-// PinPart delays the move of a part's slot until release is called. leave is called when the slot is sealed for a move.
+// PinPart delays the move of a part's slot to another silo until release is called. leave is called when the slot is sealed for a
+// move.
 func (s *eventService) PinPart(part wire.ID, leave func(), busy func() bool) (release func()) {
 	g, _ := s.owner.Membership.Standing().Holds(part)
 	return s.owner.Pin(g, leave, busy)

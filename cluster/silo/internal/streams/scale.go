@@ -31,7 +31,7 @@ func (s *Streams) followSilos() {
 }
 
 // siloStates returns the stores whose silos are running and are not leaving, and those that have departed. It returns none before
-// view.CausalFormat, because silos of release 0.5 do not understand retired servers.
+// view.CausalFormat, because silos of release 0.5 do not understand the retirement of a departed silo's server.
 func (s *Streams) siloStates() (staying, departed []string) {
 	if !s.Membership.IsServing() || s.Membership.Format() < view.CausalFormat {
 		return nil, nil

@@ -35,7 +35,7 @@ type Config struct {
 	Provider   wire.EventProvider               // nil if the silo keeps no events
 	// Pin delays the move of a slot until release is called. Package hosts sets it.
 	Pin func(g view.Grant, leave func(), busy func() bool) (release func())
-	// LostSilo reports whether a grain has lost the silo that hosted it in the view before. Package hosts sets it.
+	// LostSilo reports whether a grain has lost the silo that hosted it in the earlier view "before". Package hosts sets it.
 	LostSilo func(ctx context.Context, id wire.ID, before *view.Table) bool
 
 	// As in silo.Config.

@@ -13,9 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// HandOver transfers each undeclared variable of a leaving silo to the first active silo in the variable's replica order, since
-// all of its replicas may be leaving too. It does the same for the variables that only this silo's build still declares. It
-// retries until ctx ends.
+// HandOver transfers each undeclared variable of a leaving silo to the first active silo in the variable's order of preferred
+// replicas (view.Table.Replicas), since all of its replicas may be leaving too. It does the same for the variables that only this
+// silo's build still declares. It retries until ctx ends.
 func (s *Offers) HandOver(ctx context.Context) error {
 	for delay := minBackoff; ; delay = backoff.Next(delay, maxBackoff) {
 		err := s.offerToActiveSilos(ctx)

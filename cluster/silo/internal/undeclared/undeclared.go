@@ -57,8 +57,8 @@ type Config struct {
 type Offers struct {
 	Config
 
-	mu      sync.Mutex        // held during a pass
-	table   *view.Table       // the view that offered is valid for
+	mu      sync.Mutex        // held while offerAll runs
+	table   *view.Table       // the version of the membership for which the map "offered" is valid
 	offered map[view.Run]bool // the incarnations that have been offered everything
 	failing wire.Failing
 }
@@ -77,7 +77,7 @@ func (s *Offers) Spread() {
 		})
 	})
 
-	viewChanged := make(chan struct{}, 1) // capacity 1: only the newest view matters
+	viewChanged := make(chan struct{}, 1) // capacity 1: only the newest membership matters
 	defer s.Self.Views.Subscribe(func(*view.Table) { lifetime.Signal(viewChanged) })()
 
 	for {

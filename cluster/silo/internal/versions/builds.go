@@ -28,7 +28,7 @@ const (
 	// hashesInPair is how many name hashes fit into one pair.
 	hashesInPair = 32
 	// maxVariablePairs leaves capacity for other pairs. A member with more variables lists none of them, and is compared by the
-	// hash of all its kinds, like a member of the first release.
+	// hash of all its kinds, like a member of release 0.1.
 	maxVariablePairs = 48
 )
 
@@ -69,7 +69,7 @@ type Builds struct {
 	Config
 
 	mu         sync.Mutex
-	viewNumber uint64              // the number of the view that lacking is valid for
+	viewNumber uint64              // the number of the membership version for which the map "lacking" is valid
 	lacking    map[string][]string // by kind, the addresses of the silos that lack it; nil for a kind that all silos have
 
 	schemaWrites atomic.Uint64 // counts the ledger's writes of schemas and profiles

@@ -17,6 +17,7 @@
 //   - A member counts in comparisons while it is live or its store votes. A dead voter is expected to return with the build that
 //     it had.
 //   - A global variable is one that several linked clusters, the regions, share. Ledger 0 lists which kinds are global.
+//   - A view is one numbered version of the membership (view.Table), except where views are listed beside variables as kinds.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package versions

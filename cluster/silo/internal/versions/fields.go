@@ -148,7 +148,7 @@ func (s *Builds) MayApply(variable wire.ID, op []byte) error {
 	return s.checkRegions(variable, changed)
 }
 
-// MayJoin is like [Builds.MayApply], for a delta from another region. The builds of further regions do not matter.
+// MayJoin is like [Builds.MayApply], for a delta from another region. It does not check the builds of other regions.
 func (s *Builds) MayJoin(variable wire.ID, delta []byte) error {
 	l, ok := buildLattice(s.Kinds[variable.Kind()])
 	if !ok {
@@ -160,7 +160,8 @@ func (s *Builds) MayJoin(variable wire.ID, delta []byte) error {
 // checkMembers refuses a change of a field that the build of a member lacks.
 func (s *Builds) checkMembers(variable wire.ID, l wire.BuildLattice, changed []string) error {
 	for _, path := range changed {
-		// The ledger would refuse it now, and a silo that replays the entry after its upgrade would apply it.
+		// This silo's own build lacks the field. The ledger would refuse the change now, but a silo that replays the entry after
+		// its upgrade would apply it.
 		if !slices.Contains(l.Fields(), path) {
 			return &wire.NotEverywhere{Variable: fieldName(variable, path), Silos: []string{s.Self.Addr}}
 		}
@@ -187,7 +188,7 @@ func fieldName(variable wire.ID, path string) string {
 	return fmt.Sprintf("%s (field %s)", variable.Kind(), path[1:])
 }
 
-// hasField reports whether a struct of lattices in a schema has the number that a path ends with.
+// hasField reports whether a struct of lattices in a schema has a field with the number that the path ends with.
 func hasField(k schema.Kind, path string) bool {
 	for _, t := range k.Types {
 		endsPath := func(f wire.FieldSchema) bool { return strings.HasSuffix(path, fmt.Sprint("/", f.Number)) }

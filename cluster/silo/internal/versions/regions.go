@@ -18,7 +18,8 @@ import (
 // profiles, and writes those records. A region that has been removed does not count. Nothing is known about a region that runs
 // release 0.4.
 
-// regionCache is what Builds has derived from one state of the records and one view. It is immutable.
+// regionCache is what Builds has derived from one state of the ledger's records (schemas and profiles) and one version of the
+// membership. It is immutable.
 type regionCache struct {
 	writes uint64 // the value of Builds.schemaWrites before the records were read
 	view   *view.Table
@@ -35,7 +36,8 @@ type storedProfile struct {
 	encoded []byte
 }
 
-// countSchemaWrites is called with the writes of each decision of ledger 0, and with nil after a restore.
+// countSchemaWrites is called with the writes of each transaction that ledger 0 commits, and with nil after the ledger has
+// restored a snapshot.
 func (s *Builds) countSchemaWrites(writes []commit.Write) {
 	if writes == nil || slices.ContainsFunc(writes, func(w commit.Write) bool { return w.Key.Grain.Kind() == builds.Key.Grain.Kind() }) {
 		s.schemaWrites.Add(1)

@@ -29,13 +29,15 @@ func Setting(m view.Member, name string) string {
 	return ""
 }
 
-// FormatOfOwners is the view.Format from which the ledger knows which principal owns each client number.
+// FormatOfOwners is the view.Format from which the ledger knows which principal owns each client number, which is the first part
+// of the ids of a client's calls and transactions.
 const FormatOfOwners = 3
 
 // FormatOfDevices is the format from which the ledger accepts changes from devices.
 const FormatOfDevices = 4
 
-// FormatOfChecks is the first format of entries with checks and patches.
+// FormatOfChecks is the first format of entries with checks (which validate reads of variables) and patches (large states written
+// as diffs).
 const FormatOfChecks = 5
 
 // FormatOfGroups is the format of device pushes that contain a group of changes.

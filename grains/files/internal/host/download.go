@@ -63,9 +63,9 @@ func (h *Host) open(ctx context.Context, id wire.ID) (*reader, seam.Info, error)
 	return r, infoOf(record), nil
 }
 
-// recheck reads and rewinds a file that this silo has found to be corrupt, and fails unless the file was repaired. This is needed
-// because clients resume a failed download with a range request, whose hash cannot be checked. They would otherwise get the rest
-// of the corrupt bytes.
+// recheck verifies the hash of a file that this silo has found to be corrupt before: it reads the whole file, and rewinds it. It
+// fails unless the file was repaired. This is needed because clients resume a failed download with a range request, whose hash
+// cannot be checked. They would otherwise get the rest of the corrupt bytes.
 func (r *reader) recheck(pace func(bytes int)) error {
 	if _, found := r.corrupt.Load(r.record.Name); !found {
 		return nil

@@ -175,7 +175,7 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	b.idleTimer.Reset(idleTimeout)
 	n, err := b.source.Read(p)
 	b.idleTimer.Stop()
-	b.Pace(n) // may wait, if other principals need the silo
+	b.Pace(n) // throttles the upload, and may wait if other principals need the silo
 
 	switch {
 	case err == io.EOF:

@@ -16,9 +16,9 @@ import (
 // This file serves GET and HEAD of a file, for ServeFile. http.ServeContent handles ranges and conditions. The uploader has
 // chosen the bytes and their media type, so headerOf makes sure that a browser does not execute them.
 
-// dispositions lists the media types that no browser executes as a page, a script or a style sheet. All other types are sent as
-// application/octet-stream. A security header would not be enough, because a page can create a blob: URL from a download, which
-// has the download's type and the page's origin.
+// dispositions lists the media types that no browser executes as a page, a script or a style sheet, each with its
+// Content-Disposition. All other types are sent as application/octet-stream. A security header would not be enough, because a
+// page can create a blob: URL from a download, which has the download's type and the page's origin.
 var dispositions = map[string]string{
 	"image/png": "inline", "image/jpeg": "inline", "image/gif": "inline", "image/webp": "inline", "image/avif": "inline",
 

@@ -26,7 +26,8 @@ const (
 	inUseBatchSize, removeConcurrency = 256, 8
 	// removeTimeout is the timeout for the removal of one name.
 	removeTimeout = 30 * time.Second
-	// refundTime is how long a deletion or a replacement waits for the old bytes to be removed.
+	// refundTime is how long a deletion or a replacement waits for the old bytes to be removed, which frees their part of the
+	// owner's quota.
 	refundTime = 2 * time.Second
 	// lateWriteWindow is how long sweeps keep removing the bytes of an abandoned upload. The provider may finish a request after
 	// its sender has crashed or given up.

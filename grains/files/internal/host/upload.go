@@ -46,7 +46,7 @@ type upload struct {
 	store   *seam.Store
 	allows  condition
 	name    string
-	account string // empty unless it is Counted
+	account string // the key of the owner's account; empty unless the upload counts towards a quota
 	isCheck bool   // a dry run: reserve only reports whether the upload would fit
 }
 
