@@ -39,7 +39,6 @@ func (j *janitor) Sweep(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-
 	for id, item := range items {
 		if item.Done {
 			if err := Photos.At(j, id).Delete(ctx); err != nil {
@@ -48,10 +47,8 @@ func (j *janitor) Sweep(ctx context.Context) (string, error) {
 			if err := Items.On(j).Remove(ctx, id); err != nil {
 				return "", err
 			}
-
 			j.swept.Value++
 		}
 	}
-
 	return fmt.Sprintf("Swept so far: %d", j.swept.Value), j.swept.Save(ctx)
 }

@@ -16,12 +16,10 @@ func TestAnItemFromOfflineIsSwept(t *testing.T) {
 		ada.Disconnect()
 		require.NoError(t, Items.On(ada).Set(ctx, "1-ada", Item{Text: "milk", Author: "ada"}))
 		require.NoError(t, Items.On(ada).Set(ctx, "2-bob", Item{Text: "not hers", Author: "ada"}))
-
 		ada.Connect()
 		require.NoError(t, Items.On(ada).Update(ctx, "1-ada", func(item *Item) { item.Done = true }))
 		require.NoError(t, ada.Flush(ctx))
 		require.Equal(t, 1, ada.Status().Refused)
-
 		report, err := GetJanitor(cluster.Silo(0), "main").Sweep(ctx)
 		require.NoError(t, err)
 		require.Contains(t, report, ": 1")
