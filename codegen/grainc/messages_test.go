@@ -23,8 +23,10 @@ var prose = map[string]string{
 	"\nnames %d %s.%s":       "part of what is hashed",
 	"\nmethod %d %s %v":      "part of what is hashed",
 	"(delta L) (novelty L)":  "part of a signature", "(o L) bool": "part of a signature", "(digest []byte) (L, error)": "part of a signature",
-	"%s is a variable of a kind that grainc does not know (%s): " +
-		"declare it by a function of package variable, and run the grainc of the module's version": "a module newer than grainc",
+
+	"%s is a variable of a kind that grainc does not know (%s): declare it by a function of package variable, ": "a module newer than grainc",
+	"and run the grainc of the module's version":                                                                "the rest of the previous message",
+
 	"this uses a type that cannot be resolved: run go build to see the error": "an error in another module",
 }
 

@@ -118,7 +118,9 @@ func (l *lister) command(name string, n ast.Node) {
 			}
 		}
 	case *ast.ValueSpec:
-		prefix, ok := map[string]string{"commands": "", "orders": "", "localCommands": "", "sagaVerbs": "sagas "}[n.Names[0].Name]
+		// Release 0.5 and earlier ones call adminCommands orders.
+		prefixes := map[string]string{"commands": "", "adminCommands": "", "orders": "", "localCommands": "", "sagaVerbs": "sagas "}
+		prefix, ok := prefixes[n.Names[0].Name]
 		if !ok || len(n.Values) != 1 {
 			return
 		}

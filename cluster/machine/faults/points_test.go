@@ -27,9 +27,9 @@ func TestOnlyABuildWithTheTagContainsPoints(t *testing.T) {
 	program, err := os.ReadFile(path)
 	require.NoError(t, err)
 
-	// These are in upper case, so that the test itself does not bring the names into the program.
-	for _, name := range []string{"TEST/ONLY-COUNTS", "TEST/MAY-DELAY", "MACHINE/FAULTS.REACH"} {
-		require.Equal(t, faults.Compiled, bytes.Contains(program, []byte(strings.ToLower(name))), name)
+	// The bars keep the test itself from bringing the names into the program.
+	for _, name := range []string{"test/|only-counts", "test/|may-delay", "machine/faults.|notifyPoint"} {
+		require.Equal(t, faults.Compiled, bytes.Contains(program, []byte(strings.ReplaceAll(name, "|", ""))), name)
 	}
 }
 
