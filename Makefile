@@ -348,10 +348,11 @@ RACE_HOSTS = ./cluster/edge/... ./cluster/mesh $(filter %/host,$(TESTED))
 # Runs vet and staticcheck in other modules.
 lint-in = check=$$($(GO) tool -n staticcheck) && for module in $(1); do (cd $$module && $(GO) vet -tags faults,nomsgpack ./... && "$$check" -tags faults,nomsgpack ./...) || exit 1; done
 
+# The gate runs it at the lowest priority, where a short test can wait for many minutes.
 .PHONY: lint
 lint: ## check formatting, layout, vet, staticcheck, and that generated code is fresh
 	@fmt=$$(gofmt -l $$(git ls-files '*.go' | grep -v '^codegen/.*testdata/')) && if [ -n "$$fmt" ]; then echo "not formatted (run gofmt -w):"; echo "$$fmt"; exit 1; fi
-	$(GO) test -vet=off -count=1 integration/layout_test.go
+	$(GO) test -vet=off -count=1 -timeout 0 integration/layout_test.go
 	$(GO) vet ./...
 	$(GO) tool staticcheck -tags faults ./...
 	$(call inside,$(GO) vet)
