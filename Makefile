@@ -201,7 +201,7 @@ test-web: web-tools ## test the npm package under Node.js, against silos of whic
 	cd cluster/web && npm test
 
 .PHONY: test-offline
-test-offline: web-tools ## build two Vite applications with the offline node, and test them with several tabs in Chromium
+test-offline: web-tools ## build two Vite applications with the edge node, and test them with several tabs in Chromium
 	@.ci/$${TEST_BROWSER:-chromium}
 	$(GO) build -o bin/web-server ./integration/internal/web/server
 	cd cluster/web && npm run test:browser
@@ -237,7 +237,7 @@ demo-chat: chat-page ## serve the chat with its React page at http://127.0.0.1:8
 	CHAT_SECRET=$${CHAT_SECRET:-$$(node -p 'crypto.randomUUID()')} $(GO) run ./samples/chat/cmd/chat serve --react samples/chat/web/dist $(ARGS)
 
 .PHONY: board-page
-board-page: web-tools ## build the page of samples/board, with its offline node
+board-page: web-tools ## build the page of samples/board, with its edge node
 	cd samples/board/web && node_modules/.bin/vite build
 
 .PHONY: demo-board
@@ -461,7 +461,7 @@ test-protoc: ## check that protoc accepts the output of grainc -proto; apt-get i
 
 # What other generators write, by protoc say, changes with their versions alone, and is made by hand.
 .PHONY: generate
-generate: ## write all generated code anew
+generate: ## regenerate all generated code
 	$(GO) run ./codegen/internal/formatc
 	$(GO) generate -run grainc ./samples/... ./integration/... ./codegen/grainc/testdata/ok/... ./codegen/martinelli/...
 	cd samples/wallet && $(GO) generate -run grainc .
@@ -508,7 +508,7 @@ chaos: ## inject faults into a cluster under load and check the results, with SE
 	$(GO) run -tags faults ./integration/search/chaos --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) $(ARGS)
 
 .PHONY: chaos-ledgers
-chaos-ledgers: ## inject faults into 20 clusters with six ledgers for three minutes each, TOGETHER at once (default 1), and count their blocks (70 minutes of two idle cores; requires root)
+chaos-ledgers: ## inject faults into 20 six-ledger clusters, 3 min each, TOGETHER at once (default 1); count transactions (70 min, 2 idle cores; requires root)
 	$(GO) run -tags faults ./integration/search/chaos --only seeds --ledgers 6 --paced --duration 3m --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) --together $(or $(TOGETHER),1) $(ARGS)
 
 .PHONY: experiments

@@ -48,11 +48,11 @@ func (r *Refusal) Error() string {
 	reason := strings.TrimPrefix(r.change.Reason, device.GroupDenial(r.Variable))
 	switch r.change.Refusal {
 	case commit.CauseForgotten:
-		reason = "they do not remember whether this database, or a copy of it, has handed it in. Look at the variable before you make it again"
+		reason = "they do not remember whether this database, or a copy of it, has pushed it. Check the variable before you repeat the change"
 	case commit.CauseForked:
-		reason = "this device was cloned while it ran, and its clone has used the change's name. Look at the variable before you make it again"
+		reason = "this device was cloned while running, and the clone has used the same change id. Check the variable before you repeat the change"
 	case commit.CauseWithdrawn:
-		reason = "the node has started over before they answered. Look at the variable before you make it again"
+		reason = "the node has started over before they answered. Check the variable before you repeat the change"
 	case commit.CauseTooOld:
 		reason += ". Make it again"
 	}
@@ -102,7 +102,8 @@ func (n *Node) Refused() (refusals []*Refusal) {
 // A removal from a Set, an RWSet or a Map removes the elements as the node shows them now. In other types, a change removes or
 // replaces only what it had seen. After a StartOver for another cluster, such a change may fail with ErrOtherCluster.
 //
-// A map with variable.MergeFields must be held, or the node online. A Set keeps the updates that were made to its record meanwhile.
+// To redo a change to a map with variable.MergeFields, the node must hold the map or be online. Redoing a call of that map's Set
+// method keeps the updates that were made to the record in the meantime.
 func (n *Node) Redo(ctx context.Context, refusals ...*Refusal) error {
 	refusals = slices.Clone(refusals)
 	sort.Slice(refusals, func(i, j int) bool { return refusals[i].change.Place < refusals[j].change.Place })
@@ -150,7 +151,8 @@ func (n *Node) redo(ctx context.Context, r *Refusal) error {
 		}
 	}
 
-	if errors.Is(err, wire.ErrDenied) { // A user who may not read a map can still set its records.
+	// The silos may refuse to send a copy of a map to a user who is still allowed to set its records. So retry without fetching.
+	if errors.Is(err, wire.ErrDenied) {
 		err = n.ifHeld(ctx, r.Variable, remake)
 	}
 

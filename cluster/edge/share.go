@@ -49,7 +49,7 @@ func (n *Node) Share(ctx context.Context, handles ...Holdable) (err error) {
 
 	for _, h := range handles {
 		if id := h.ID(); n.kinds[id.Kind()].Variable() == nil {
-			return fmt.Errorf("%.300v is no variable of Config.Grains. To share a view, share its sources", id)
+			return fmt.Errorf("%.300v is not a variable of Config.Grains. To share a view, share its sources", id)
 		}
 
 		n.step(func(*device.Machine) { err = n.friends.Share(scopeOf(h)) })

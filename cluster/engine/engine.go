@@ -230,7 +230,7 @@ func (e *Engine) readAndApply(ctx context.Context, read readFunc, variable wire.
 		use(o)
 	})
 	if err == nil && applyErr != nil {
-		err = fmt.Errorf("variable %s, as the block has changed it: %w", variable, applyErr)
+		err = fmt.Errorf("variable %s: applying the transaction's own changes: %w", variable, applyErr)
 	}
 
 	return position, err

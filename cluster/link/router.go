@@ -236,7 +236,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 			return rc.fail(wire.ErrNotExecuted, fmt.Sprintf("gave up when the context ended (%v); the last refusal: %s", context.Cause(searchCtx), refused))
 		}
 		if c.In != nil && c.In.Err() != nil { // the grain may wait for a lock of this attempt, and ctx may never be cancelled
-			return rc.fail(wire.ErrAborted, "the atomic block's attempt is over")
+			return rc.fail(wire.ErrAborted, "the transaction's attempt is over")
 		}
 
 		delay = backoff.Next(delay, maxRetryDelay)

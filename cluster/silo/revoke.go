@@ -14,10 +14,11 @@ import (
 )
 
 // Revoke ends all sessions of a principal, on all silos, and invalidates its peer tickets. Its devices reconnect automatically.
-// The function who of [Silo.Edges] and the hooks then decide again about each login, and about everything that the device holds
-// and follows. So first end the login or remove the permission, and then call Revoke. Calls that are in flight in those sessions
-// end with grains.ErrUnknown. Clients with a port of their own have no sessions, and are not affected. The principal is the name
-// that hooks see, including its EdgeConfig.Prefix.
+// The silos then authenticate each device again, with the function that was passed to [Silo.Edges]. The hooks authorize again
+// everything that the device holds or watches. So invalidate the login or remove the permission before you call Revoke.
+//
+// Calls that are in flight in those sessions fail with grains.ErrUnknown. Clients that connect directly to the silos' port do not
+// use sessions, and are not affected. The principal is the name that hooks see, including its EdgeConfig.Prefix.
 //
 // Revoke returns when all silos have done that. It waits until ctx ends, or for 30 seconds if ctx has no deadline. After an error
 // some silos may not have done it, and you can call Revoke again. A grain calls [grains.Revoke].
@@ -79,8 +80,9 @@ func (s *server) warnOfPrefix(principal string) {
 // With Config.Friends it also ends all grants for the variable, which requires a majority. Devices get new grants at their next
 // contact.
 //
-// It covers the views over that variable too. It does not stop the page of a view that is being read, and does not affect clients
-// at the silos' port. Within an edge.Range it stops only the variable that it names: call Revoke for the whole range.
+// Recheck also applies to the views that are derived from the variable. It does not interrupt a read of one page of a view's rows
+// that is in progress, and does not affect clients that connect directly to the silos' port. If a device holds the variable as
+// part of an edge.Range, only that variable is checked again. To check the whole range again, call Revoke.
 func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
 	srv := serverOf(s)
 	return srv.withRun(ctx, fmt.Sprintf("recheck %v", variable), func(ctx context.Context, r *run) error {

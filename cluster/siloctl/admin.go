@@ -52,7 +52,7 @@ var adminCommands = []adminCommand{
 	{"init", "ADDR,ADDR,…", "bootstrap a cluster from silos that are waiting for this command", initHelp,
 		func(ctx context.Context, operator admin, o adminOptions, _ func(cluster.Progress)) (adminResult, error) {
 			id, err := operator.Init(ctx, o.addresses())
-			return adminResult{cluster: id, message: fmt.Sprintf("cluster %s is founded by %s", id, strings.Join(o.addresses(), ", "))}, err
+			return adminResult{cluster: id, message: fmt.Sprintf("cluster %s was bootstrapped by %s", id, strings.Join(o.addresses(), ", "))}, err
 		}},
 	{"backup", "DIR", "write a consistent copy of a running cluster into a new directory", backupHelp, backUp},
 	{"remove-region", "NAME", "unlink another region", removeRegionHelp, removeRegion},
@@ -210,7 +210,7 @@ func (p program) runAdminCommand(ctx context.Context, c adminCommand, args []str
 	case strings.TrimSpace(o.argument) == "":
 		return p.reportUsageError("%s what? It takes %s", c.name, c.argument)
 	case o.timeout <= 0:
-		return p.reportUsageError("--timeout %v is no time to wait", o.timeout)
+		return p.reportUsageError("--timeout %v is not a positive duration", o.timeout)
 	}
 
 	if c.name == "init" {

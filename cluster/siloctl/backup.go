@@ -131,7 +131,7 @@ var localCommands = []localCommand{
 
 			return adminResult{
 				cluster: b.Cluster,
-				message: fmt.Sprintf("%s is made from %s. Start one silo with it as Config.DataDir: it founds a new cluster. "+
+				message: fmt.Sprintf("%s is made from %s. Start one silo with it as Config.DataDir: it bootstraps a new cluster. "+
 					"Then start the others with empty directories", args[1], describeBackup(b)),
 			}, nil
 		}},

@@ -135,7 +135,7 @@ func (p program) runDataCommand(ctx context.Context, c dataCommand, args []strin
 	case len(r.args) < c.minArgs || len(r.args) > c.maxArgs:
 		return p.reportUsageError("%s takes %s, and was given %s", c.name, c.argument, pluralize(len(r.args), "argument"))
 	case r.timeout <= 0:
-		return p.reportUsageError("--timeout %v is no time to wait", r.timeout)
+		return p.reportUsageError("--timeout %v is not a positive duration", r.timeout)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)

@@ -118,7 +118,7 @@ func (o *letterOptions) parse(f *flag.FlagSet, args []string) error {
 	case o.limit < 1:
 		return fmt.Errorf("--limit %d lists nothing: give 1 or more", o.limit)
 	case o.timeout <= 0:
-		return fmt.Errorf("--timeout %v is no time to wait", o.timeout)
+		return fmt.Errorf("--timeout %v is not a positive duration", o.timeout)
 	}
 
 	// An unset shell variable, as in --kind "$KIND", must not widen what is dropped.
@@ -280,7 +280,7 @@ func resolveIDs(ctx context.Context, operator deadLetterAdmin, args []string) (i
 		case len(matches) == 0 && isPrefix:
 			problems = append(problems, fmt.Sprintf("%.64q: %v: it is mistyped, was dropped, or a retry has succeeded", arg, cluster.ErrNoDeadLetter))
 		case len(matches) == 0:
-			problems = append(problems, fmt.Sprintf("%.64q is no id: give at least the first four characters of one that siloctl dead-letters lists", arg))
+			problems = append(problems, fmt.Sprintf("%.64q is not an id: give at least the first four characters of one that siloctl dead-letters lists", arg))
 		case !slices.Contains(ids, matches[0]):
 			ids = append(ids, matches[0])
 		}

@@ -116,11 +116,11 @@ func TestDeadLetters(t *testing.T) {
 		bob := page.Letters[0].ID
 		require.Contains(t, printed(exitHealthy, "show "+bob), "really. The end")
 		require.Contains(t, printed(exitHealthy, "show "+bob[:12]), `arguments (9 bytes): {1: "hello\x1b\n"}`)
-		require.Contains(t, said(exitUnhealthy, "drop --yes "+bob[:3]), "is no id")
+		require.Contains(t, said(exitUnhealthy, "drop --yes "+bob[:3]), "is not an id")
 
 		out, errs := letters(exitUnhealthy, "retry "+bob[:12]+" nope "+bob)
 		require.Contains(t, out, "retries ordered: 1.")
-		require.Contains(t, errs, `"nope" is no id`)
+		require.Contains(t, errs, `"nope" is not an id`)
 
 		time.Sleep(time.Second)
 		require.NoError(t, json.Unmarshal([]byte(printed(exitHealthy, "show --json "+bob)), &page))

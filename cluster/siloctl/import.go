@@ -334,7 +334,7 @@ func (in *importer) rows() (iter.Seq2[files.Row, error], error) {
 	case files.IsLines(text):
 		return files.ReadLines(text), nil
 	case in.kind == "":
-		return nil, usageError("the file is no JSON Lines. For CSV give --kind")
+		return nil, usageError("the file is not in JSON Lines format. For CSV give --kind")
 	}
 
 	_, entriesErr := in.data.EntryColumns(in.kind)

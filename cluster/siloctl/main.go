@@ -183,7 +183,7 @@ func (p program) runReadCommand(ctx context.Context, c command, args []string) i
 	case f.NArg() > 0:
 		return p.reportUsageError("%s takes no argument %.50q", c.name, f.Arg(0))
 	case o.timeout <= 0:
-		return p.reportUsageError("--timeout %v is no time to wait", o.timeout)
+		return p.reportUsageError("--timeout %v is not a positive duration", o.timeout)
 	case c.inspection.Flow >= o.timeout:
 		return p.reportUsageError("--interval %v must be shorter than --timeout %v", c.inspection.Flow, o.timeout)
 	}
@@ -318,7 +318,7 @@ func unreachableMessage(err error) string {
 	}
 
 	if len(waiting) > 0 && len(silent) > 0 {
-		fmt.Fprintf(&b, "\nA cluster is founded once all silos of its list run. Start the others: %s", strings.Join(silent, ", "))
+		fmt.Fprintf(&b, "\nA cluster is bootstrapped once all silos in its list are running. Start the others: %s", strings.Join(silent, ", "))
 		return b.String()
 	}
 

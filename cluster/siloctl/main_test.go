@@ -206,7 +206,7 @@ func TestExitCodes(t *testing.T) {
 	}),
 		"status", "--silos", "a:1,b:1")
 	require.Equal(t, exitUnreachable, got.code)
-	require.Contains(t, got.stderr, "A cluster is founded once all silos of its list run. Start the others: b:1\n")
+	require.Contains(t, got.stderr, "A cluster is bootstrapped once all silos in its list are running. Start the others: b:1\n")
 
 	got = run(t, fails(&cluster.NoSilo{Reasons: map[string]string{"b:1": "refused", "a:1": "\x1btimeout"}, Cause: errors.New("each was asked once")}),
 		"grains", "--silos", "a:1,b:1", "--listen", "me:1")

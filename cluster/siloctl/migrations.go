@@ -60,7 +60,7 @@ func (p program) migrations(ctx context.Context, args []string) int {
 	case f.NArg() > 0:
 		return p.reportUsageError("migrations takes no argument %.50q", f.Arg(0))
 	case o.timeout <= 0:
-		return p.reportUsageError("--timeout %v is no time to wait", o.timeout)
+		return p.reportUsageError("--timeout %v is not a positive duration", o.timeout)
 	}
 
 	if code := p.resolveSilos(&o.options); code != exitHealthy {

@@ -127,7 +127,7 @@ func (o *sagaOptions) parse(f *flag.FlagSet, args []string) (err error) {
 	case o.limit < 1:
 		return fmt.Errorf("--limit %d lists nothing: give 1 or more", o.limit)
 	case o.timeout <= 0:
-		return fmt.Errorf("--timeout %v is no time to wait", o.timeout)
+		return fmt.Errorf("--timeout %v is not a positive duration", o.timeout)
 	}
 
 	return nil

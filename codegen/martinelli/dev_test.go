@@ -218,7 +218,7 @@ func TestDevRefuses(t *testing.T) {
 	}
 
 	refuses(taken.Addr().String(), "choose another with --http")
-	refuses(":no-port", "no loopback address")
+	refuses(":no-port", "not a loopback address")
 	w.dev()
 	refuses("127.0.0.1:0", "another martinelli dev runs")
 	w.write("main.go", "package shop\n")

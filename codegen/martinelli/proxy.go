@@ -40,7 +40,7 @@ type proxy struct {
 
 func openProxy(addr string, proj project) (_ *proxy, err error) {
 	if host, _, err := net.SplitHostPort(addr); err != nil || !isLoopback(host) {
-		return nil, fmt.Errorf("--http: %q is no loopback address with a port, and anybody can sign in to dev. Write it like 127.0.0.1:8080", addr)
+		return nil, fmt.Errorf("--http: %q is not a loopback address with a port, and anybody can sign in to dev. Write it like 127.0.0.1:8080", addr)
 	}
 
 	l, err := net.Listen("tcp", addr)

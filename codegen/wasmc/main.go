@@ -52,7 +52,7 @@ flags:
   -o DIR        the output directory (default: site)
   -quality N    the brotli compression level, from 0 to 11 (default: 11, which takes half a minute)
   -tags A,B     additional build tags
-  -worker       build the offline node of the TypeScript client, with the variables and views of the packages.
+  -worker       build the edge node of the TypeScript client, with the variables and views of the packages.
                 In place of the packages, "auto" takes those of the module that declare any, except a package main
   -friends      with -worker: the node also exchanges changes with other browsers over WebRTC
 

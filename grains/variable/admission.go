@@ -124,7 +124,7 @@ func (t *typedLattice[L, O]) Skip(actor crdt.Actor, own []byte, last uint64) ([]
 	return record.append(t.states), nil
 }
 
-var errRemovesUnmintedDots = errors.New("a change removes what its atomic block has not added: make it from what the block reads")
+var errRemovesUnmintedDots = errors.New("a change removes what its transaction has not added: base the change on what the transaction reads")
 
 // AdmitBlock checks the operations of one transaction. It refuses them if an operation has observed more dots of an earlier
 // operation than that operation has minted. The ledger would translate the excess into dots that it mints later, and the

@@ -114,7 +114,7 @@ type NotInBlock struct {
 
 // Error names the type and explains what to do.
 func (e *NotInBlock) Error() string {
-	return fmt.Sprintf("variable %s cannot be changed in an atomic block: %v, or change it after the block", e.Variable, &crdt.NoEffect{Type: e.Type})
+	return fmt.Sprintf("variable %s cannot be changed in a transaction: %v, or change it after the transaction", e.Variable, &crdt.NoEffect{Type: e.Type})
 }
 
 // NotEverywhere is the error of changing a variable in a transaction while the builds of some silos do not have it, as in the

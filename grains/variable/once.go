@@ -43,7 +43,7 @@ type Once struct {
 }
 
 // ErrTooLate means that a change was not retried, because its replica may have forgotten the id. The change may have been
-// applied.
+// applied. Its text reaches peers of other releases, so it must not change.
 var ErrTooLate = errors.New("the first try is more than an hour ago, and a repetition could count twice")
 
 // These two strings are carried in a write's id and in an error's text, so they pass through silos of earlier releases, which do

@@ -337,7 +337,7 @@ func TestOwnLatticesInBlocks(t *testing.T) {
 	require.ErrorAs(t, err, &refused)
 	require.Equal(t, &variable.NotInBlock{Variable: wire.NewID("own.highs", ""), Type: "*variable_test.Highs"}, refused)
 	require.ErrorContains(t, err, "give it the method Effect(m *crdt.Minter, own *variable_test.Highs) (*variable_test.Highs, error)")
-	require.ErrorContains(t, err, "or change it after the block")
+	require.ErrorContains(t, err, "or change it after the transaction")
 	require.NoError(t, highs.On(c).Mutate(ctx, score("ann", 3)), "outside of transactions the type needs no Effect method")
 
 	half := func(p *mutePair, _ *crdt.Minter) (*mutePair, error) {

@@ -180,7 +180,7 @@ func replaceCopy[L crdt.Lattice[L], V any](l watchable[L], c *Cursor, fullState 
 // nextDelta waits for the next novelty, or for the whole state.
 func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c *Cursor) (delta L, err error) {
 	if wire.BlockOf(ctx) != nil {
-		return delta, fmt.Errorf("variable %s: waiting in an atomic block: %w: wait before the block", h.id, wire.ErrUnsupported)
+		return delta, fmt.Errorf("variable %s: waiting in a transaction: %w: wait before the transaction", h.id, wire.ErrUnsupported)
 	}
 
 	for lastAnswer := time.Now(); ctx.Err() == nil; {

@@ -24,7 +24,7 @@ import (
 //  3. When the atomic block has returned the error, Undone makes it an ErrAborted.
 
 // Errors that describe what happened to a call, independent of the called method. errors.Is finds each of them in an error whose
-// text says what happened, to which grain, and what to do.
+// text says what happened, to which grain, and what to do. Their texts reach peers of other releases, so they must not change.
 var (
 	// ErrUnknown means that the call was sent and its outcome is unknown: it may have run. Ask txn.Outcome if the call begins a
 	// transaction. Otherwise call again only if that is harmless.
@@ -128,6 +128,7 @@ type NotEverywhere struct {
 }
 
 func (e *NotEverywhere) Error() string {
+	// Devices match "in an atomic block yet", so those words must not change.
 	return fmt.Sprintf("variable %s cannot be changed in an atomic block yet, because the builds of silos %s do not have it: upgrade them first: %v",
 		e.Variable, strings.Join(e.Silos, ", "), ErrNoSuchKind)
 }

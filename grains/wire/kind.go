@@ -290,6 +290,7 @@ type Past interface {
 }
 
 // ErrMissed is the error of an operation that has to be prepared again, at a replica that has the changes which it missed.
+// Its text can become part of a ledger's results, so it must not change.
 var ErrMissed = errors.New("another atomic block has changed the variable since the operation was prepared")
 
 // Object is the state of one variable. It is not safe for concurrent use.

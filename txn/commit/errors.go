@@ -7,6 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The texts of these errors reach peers of other releases, so they must not change. In them, "block" means transaction.
 var (
 	// ErrWounded reports that an older transaction needed a lock or turn that this attempt held. The transaction is retried.
 	ErrWounded = errors.New("wounded by an older block")

@@ -367,7 +367,7 @@ func (x *decideCall) abort(abortVote *Result, cause error) (Result, error) {
 		x.answerLost = false
 		r = *abortVote
 		if r.Code == AlreadyCommitted && r.Attempt == x.attempt {
-			r = invalid("another block has committed under the name of this one")
+			r = invalid("another transaction has committed with the same id")
 		}
 	}
 

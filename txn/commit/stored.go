@@ -41,7 +41,7 @@ const (
 	Swept
 )
 
-// The names of the record types that are Swept.
+// The names of the record types that are Swept. Their values are part of the API, so they must not change.
 const (
 	ChosenSlots, TickProgress, BackfillProgress = "chosen slots", "progress of reminders", "progress of backfills"
 	DeadLetters, Answers, Replies, Receipts     = "dead letters", "answers for idempotency keys", "outcomes of blocks", "receipts of devices"
@@ -67,7 +67,7 @@ var AllStored = []Stored{
 	{Name: Answers, Kind: "martinelli.idempotency", Number: wire.PlaceState, Backup: true, Erasure: Swept},
 	{Name: "the secret of pages", Kind: "martinelli.api", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
 	{Name: "schemas and builds", Kind: "martinelli.schemas", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
-	{Name: "eras", Kind: "martinelli.history", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "epochs", Kind: "martinelli.history", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
 	{Name: "the last mark of a view", Kind: "martinelli.marks", Number: wire.PlaceState, Erasure: Impersonal},
 	{Name: "heirs of rights", Kind: "martinelli.rights", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
 	{Name: "tickets, revocations and grouped families", Kind: "martinelli.peers", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
@@ -95,7 +95,7 @@ var AllStored = []Stored{
 	{Name: Receipts, Records: []int{recReceipt}, Backup: true, Erasure: Swept},
 	{Name: "the ledger's part and latest changes of variables", Records: []int{recOwn, recSegment, recPast}, Backup: true, Erasure: WithKey},
 	{Name: "changes that silos have yet to store", Records: []int{recLogged, recOwed}, Erasure: WithKey}, // already included in the variables of a backup
-	{Name: "prepared blocks", Records: []int{recPrepared}, Erasure: WithKey},                             // a backup finishes them
+	{Name: "prepared transactions", Records: []int{recPrepared}, Erasure: WithKey},                       // a backup finishes them
 	{Name: "decisions and tallies of several ledgers", Records: []int{recDecided, recTally}, Erasure: Impersonal},
 	{Name: "regions and their vectors", Records: []int{recRegion}, Backup: true, Erasure: Impersonal},
 	{Name: "names and logged changes of global variables", Records: []int{recRegionRow}, Backup: true, Erasure: WithKey},

@@ -46,6 +46,7 @@ func (b *decider) prepare(c Prepare) Result {
 	}
 
 	if p := b.spans.prepared[d.Attempt]; p != nil && p.Sum != c.Sum {
+		// Replicas of all releases must produce the same result, so this text must not change.
 		return invalid("another block is prepared under the name of this one")
 	} else if p == nil {
 		if r, ok := b.checkDecision(d, false); !ok {

@@ -116,6 +116,7 @@ func (v *variables) globalChanges(deltas ...Delta) (global []GlobalChange, _ err
 	}
 
 	if size := sizeOfChanges(global); size > MaxGlobalBytes {
+		// This text becomes a Result.Reason, which replicas of all releases must produce identically.
 		return nil, fmt.Errorf("the changes of global variables have %d bytes, and those of one block may have %d. Split the block: %w",
 			size, MaxGlobalBytes, wire.ErrTooLarge)
 	}

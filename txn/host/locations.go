@@ -43,8 +43,8 @@ const (
 	inLedger, atProvider, moving = "ledger", "provider", "moving"
 )
 
-// locationKeys returns the keys of a kind's location and of its enrolment. A backup leaves the enrolment out, as it does the
-// claims of slots.
+// locationKeys returns the keys of a kind's location and of its enrolment. The enrolment is not a claim of a slot, but it is
+// stored under commit.SlotState, because backups omit the records with that state number.
 func locationKeys(kind string) []commit.StateKey {
 	id := wire.NewID(locationsKind, kind)
 	return []commit.StateKey{{Grain: id, State: wire.PlaceState}, {Grain: id, State: commit.SlotState}}

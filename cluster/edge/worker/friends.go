@@ -92,7 +92,7 @@ func classifyMeetingError(err error) error {
 	case errors.Is(err, edge.ErrUnreachable):
 		return front.Refuse(unreachable, "%v", err)
 	case errors.As(err, new(*edge.ConfigError)):
-		return front.Refuse(front.Unsupported, "the offline node has no WebRTC. Allow that in the browser, and set the plugin's option friends")
+		return front.Refuse(front.Unsupported, "the edge node has no WebRTC. Allow that in the browser, and set the plugin's option friends")
 	}
 
 	return front.Refuse(noFriend, "%v", err)

@@ -107,7 +107,7 @@ func (s *service) serve(ctx context.Context, message []byte, changed func(value 
 		if device.PeersLinked && s.meetings != nil {
 			return s.serveFriends(ctx, r)
 		}
-		err = front.Refuse(front.Unsupported, "the offline node has no friends. Set the plugin's option friends, or give wasmc -friends")
+		err = front.Refuse(front.Unsupported, "the edge node has no friends. Set the plugin's option friends, or give wasmc -friends")
 	case "connect":
 		s.connect(ctx)
 	case "flush":
@@ -122,7 +122,7 @@ func (s *service) serve(ctx context.Context, message []byte, changed func(value 
 	case "close":
 		err = s.node.Close()
 	default:
-		err = front.Refuse(front.Unsupported, "the offline node has no operation %.40q. Reload all tabs", r.Op)
+		err = front.Refuse(front.Unsupported, "the edge node has no operation %.40q. Reload all tabs", r.Op)
 	}
 
 	return nil, err
@@ -134,7 +134,7 @@ func (s *service) connect(ctx context.Context) { _, _ = s.node.Online(ctx) }
 func (s *service) parse(message []byte) (*front.Request, error) {
 	r, err := front.ParseRequest(message)
 	if err == nil && r.Name != "" && !strings.HasPrefix(r.Name, "offline:") && s.data.Table.Kind(r.Name) == nil {
-		err = front.Refuse(front.NotFound, "the offline node has no %.100q. Build it with the Go package that declares that", r.Name)
+		err = front.Refuse(front.NotFound, "the edge node has no %.100q. Build it with the Go package that declares that", r.Name)
 	}
 	return r, err
 }

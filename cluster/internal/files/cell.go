@@ -164,8 +164,12 @@ var (
 // stripThousands returns a number without its thousands separators, and leaves any other cell for the caller to check. It refuses
 // an ambiguous number.
 func (s Spelling) stripThousands(cell string) (string, error) {
+	// Nordic spreadsheets write the minus sign as U+2212.
 	cell = strings.Replace(cell, "−", "-", 1)
-	if thousands.MatchString(cell) { // the replacement above is for Nordic spreadsheets, which write the minus sign as U+2212
+
+	// In a number such as 1.500, the separator may mark decimals or thousands. Keep the cell if it is known to mark decimals, and
+	// refuse the cell if its meaning is unknown.
+	if thousands.MatchString(cell) {
 		switch sign := cell[len(cell)-4 : len(cell)-3]; {
 		case sign == s.Decimal, s.Decimal == "" && sign == s.defaultDecimal && !s.strict:
 			return cell, nil

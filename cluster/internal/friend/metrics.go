@@ -50,7 +50,7 @@ func (t *Tally) Undecided(s grant.Scope) {
 func (t *Tally) Examine(f *wire.Findings) {
 	t.grants.report(f, "martinelli_friend_grants_total", "Grants that devices have asked for.")
 	t.statements.report(f, "martinelli_friend_states_total", "Signed states of shared variables that devices have asked for.")
-	t.units.report(f, "martinelli_friend_changes_total", "Changes and groups that devices have handed in for their friends.")
+	t.units.report(f, "martinelli_friend_changes_total", "Changes and groups that devices have pushed for their friends.")
 	f.Figure("martinelli_friend_bad_signatures_total", "Changes of friends that were refused for a wrong signature.", float64(t.forged.Load()))
 	t.serving.Report(f, wire.Trouble{
 		Area: wire.AreaSilo, Name: "friends", What: "devices get no grants, and cannot push the changes of friends",

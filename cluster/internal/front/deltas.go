@@ -192,7 +192,7 @@ func (w *write) signature() crdt.Signature {
 	case !ok || seed == 0:
 		w.fail(Wrong("seed", "give the seed that a watch of the deltas has sent"))
 	case owner != 0 && !isDevice:
-		w.fail(Wrong("seed", "only the offline node can save this edit, and it has failed. Make the edit again"))
+		w.fail(Wrong("seed", "only the edge node can save this edit, and it has failed. Make the edit again"))
 	}
 
 	return crdt.Signature{Owner: owner, Seed: seed}

@@ -31,7 +31,7 @@ export function isRelative(address: string): boolean {
 }
 
 export function noHost(): MartinelliError {
-  const message = "The url is relative, and this is no browser. Give it in full, as in http://127.0.0.1:7000/api";
+  const message = "The url is relative, and this is not a browser. Give it in full, as in http://127.0.0.1:7000/api";
   return new MartinelliError({ code: "NotSent", message, fate: "not-run" });
 }
 

@@ -1,4 +1,4 @@
-// Local views: views and queries that the offline node (the edge node in the browser, see offline/) computes in place of the silos.
+// Local views: views and queries that the edge node in the browser (see offline/) computes in place of the silos.
 // `local` sets a flag in the target of a reference, which the offline store passes to the node. The node answers `{ local: true, value
 // }`, and a silo answers the plain value. `withOrigin` decodes both, and notes which it was.
 
@@ -32,18 +32,18 @@ export interface LocalQueryRef<R> extends QueryRef<R> {
   all(): LiveRef<readonly R[] & Origin>;
 }
 
-/** Returns the value inside an answer that the offline node has computed, and undefined for any other answer. */
+/** Returns the value inside an answer that the edge node has computed, and undefined for any other answer. */
 export function computedOf(answer: Json): Json | undefined {
   const { local, value } = (answer ?? {}) as { local?: Json; value?: Json };
   return local === true ? value : undefined;
 }
 
-/** Reports whether the offline node has computed an answer before all its inputs had arrived. */
+/** Reports whether the edge node has computed an answer before all its inputs had arrived. */
 export function isPartial(answer: Json): boolean {
   return computedOf(answer) !== undefined && (answer as { partial?: Json }).partial === true;
 }
 
-/** Makes a decoder take the answers of the offline node and of the silos, and tell them apart. */
+/** Makes a decoder take the answers of the edge node and of the silos, and tell them apart. */
 export function withOrigin<T extends object>(decode: (whole: Json) => T): (answer: Json) => T & Origin {
   return (answer) => {
     const computed = computedOf(answer);
@@ -53,7 +53,7 @@ export function withOrigin<T extends object>(decode: (whole: Json) => T): (answe
 
 /**
  * Names a view, a query or a page as the device computes it: from the variables that it holds, with the changes that wait.
- * What the device does not hold counts as empty. A client without an offline node asks the silos as usual.
+ * What the device does not hold counts as empty. A client without an edge node asks the silos as usual.
  */
 export function local<R>(ref: QueryRef<R>): LocalQueryRef<R>;
 export function local<R>(ref: PagedRef<R>): LocalPagedRef<R>;

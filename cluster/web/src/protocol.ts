@@ -1,6 +1,6 @@
 // The messages between the client and Go's `Silo.API` (cluster/internal/front/doc.go describes them), and Link, the interface that
-// http.ts and socket.ts implement. A Target names what is read, watched or written, and `requestFor` makes a Request of it. "The
-// offline node" is the edge node in the browser (offline/). A "page" is a part of the ordered rows of a view or a query.
+// http.ts and socket.ts implement. A Target names what is read, watched or written, and `requestFor` makes a Request of it.
+// The edge node runs in the browser (offline/). A "page" is a part of the ordered rows of a view or a query.
 
 import type { Json } from "./codec.js";
 
@@ -81,9 +81,9 @@ export interface Target {
   page?: { limit: number; after?: string | undefined };
   /** The JSON of a query at run time. It has its own size and after. */
   query?: Json | undefined;
-  /** Asks the offline node for the deltas of a text or a list. */
+  /** Asks the edge node for the deltas of a text or a list. */
   deltas?: boolean;
-  /** Asks the offline node to compute a view or a query from what it holds. Silos are not told. */
+  /** Asks the edge node to compute a view or a query from what it holds. Silos are not told. */
   local?: boolean;
 }
 

@@ -1,4 +1,4 @@
-// Queries that a page builds at run time: `from(source).where(…).orderBy(…).page()`. Silos and the offline node evaluate them. This
+// Queries that a page builds at run time: `from(source).where(…).orderBy(…).page()`. Silos and the edge node evaluate them. This
 // file only builds their JSON and puts it into the target of a reference. Its first half is types: they derive the valid field paths
 // and comparisons from the type of a row, so that the compiler rejects a wrong condition.
 import { encodeUntyped, type Json } from "./codec.js";
@@ -56,7 +56,7 @@ type PathOfOrder<F> = F extends { path: infer Path; type: infer T } ? (false ext
 /** A field by which rows of the type `R` can be ordered: names joined by dots, or "" for the whole row. */
 export type OrderField<R> = PathOfOrder<Field<R>>;
 
-/** Options of one field of an order. Silos and offline nodes of a release without them refuse the query. */
+/** Options of one field of an order. Silos and edge nodes of a release without them refuse the query. */
 export interface OrderOptions {
   /** Orders a string as a dictionary does: adam, Émile, Zoe. By default strings compare by their bytes. */
   alphabetical?: boolean | undefined;
@@ -119,14 +119,14 @@ function separate(condition: Json): Json {
 function decodePage<R>(source: Rows<R>, answer: Json): Page<R> {
   // A release without queries ignores the method of the request, and answers with all rows.
   if (Array.isArray(answer)) {
-    const message = "The silo or the offline node is of a release without queries. Upgrade all silos, and reload all tabs";
+    const message = "The silo or the edge node runs a release without queries. Upgrade all silos, and reload all tabs";
     throw new MartinelliError({ code: "Unsupported", message, fate: "not-run" });
   }
   return pageOf(answer, source.row);
 }
 
 function queryOf<R>(source: Rows<R>, body: Body): Query<R> {
-  // The rows of a variable include the changes that wait in the offline node. So the node must compute them, as it does a local view.
+  // The rows of a variable include the changes that wait in the edge node. So the node must compute them, as it does a local view.
   const isVariable = source.target.kind === "variable";
   const target: Target = { ...source.target, ...(isVariable ? { local: true } : { kind: "view" }), query: body };
   const decode = (answer: Json) => decodePage(source, answer);

@@ -55,7 +55,7 @@ export function backoff(failures: number, error?: MartinelliError): number {
 
 /** These quotas limit requests in progress or per second, so each query gets its turn. Silos name the quota only in the message. */
 const temporaryQuota = /quota \((Rate|Calls|Bytes)\)/;
-/** The milliseconds for which refusals must last. The offline node may try again at once, so their number says too little. */
+/** The milliseconds for which refusals must last. The edge node may try again at once, so their number says too little. */
 const shortestRefusal = 2000;
 /** The milliseconds for which the subscriptions of a lost connection may still count in the quotas. */
 const lingerTime = 60_000;
@@ -120,7 +120,7 @@ function newKey(): string {
 }
 
 export function sessionChanged(): MartinelliError {
-  const message = "The client has connected as another user or to another cluster. Make the request anew";
+  const message = "The client has connected as another user or to another cluster. Make a new request";
   return new MartinelliError({ code: "SessionChanged", message, fate: "not-run" });
 }
 

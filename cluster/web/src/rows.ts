@@ -1,4 +1,4 @@
-// Watches the first rows of a query, for `usePages` (react.ts). Silos and the offline node cut a page at 1 MiB. So the rows may take
+// Watches the first rows of a query, for `usePages` (react.ts). Silos and the edge node cut a page at 1 MiB. So the rows may take
 // several pages, each of which begins at the `next` of the one before.
 //
 // A "pass" goes through the pages in order, and reports their rows together. It keeps each page as it has found it, and a later change

@@ -43,7 +43,7 @@ export interface RecordMapWriter<K, V> extends MapWriter<K, V> {
    * Writes the given fields of an existing record. A field that is absent or `undefined` keeps its value, while `null`, `""`, `0` and
    * `false` are written. An array or a nested object is replaced as a whole.
    *
-   * If the record does not exist, it fails with the code "NoRecord", or with "NotHeld" if the offline node reaches no silo.
+   * If the record does not exist, it fails with the code "NoRecord", or with "NotHeld" if the edge node reaches no silo.
    */
   update: (key: K, fields: Fields<V>) => Promise<void>;
 }
@@ -90,7 +90,7 @@ export interface PagedRef<R> {
 
 /** Names the rows of one key of an ordered view. */
 export interface QueryRef<R> extends PagedRef<R> {
-  /** All those rows, in no fixed order. The offline node can hold them. It has pages only of a `local` query. */
+  /** All those rows, in no fixed order. The edge node can hold them. It has pages only of a `local` query. */
   all(): LiveRef<readonly R[]>;
 }
 

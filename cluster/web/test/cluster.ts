@@ -26,7 +26,7 @@ export async function reserve(): Promise<string> {
   }
 }
 
-/** Starts three silos that found a cluster together. */
+/** Starts three silos that bootstrap a cluster together. */
 export async function startCluster(...flags: string[]): Promise<[Silo, Silo, Silo]> {
   const all = await Promise.all([reserve(), reserve(), reserve()]);
   const start = (address: string) => startSilo("-listen", address, "-join", all.join(), ...flags);

@@ -80,7 +80,7 @@ export function scripted<S extends Store | undefined = undefined>(
       await silo.say({ op: "welcome", principal, cluster, ...more });
       return hello;
     },
-    /** Breaks the connection, and waits for the client's next try. */
+    /** Breaks the connection, and waits for the client's next attempt. */
     async cut() {
       await emit("close");
       await pass(5000);

@@ -381,6 +381,7 @@ func (l *log) nextTimeline(ctx context.Context, stream string, c reconciled, mis
 		next.Loss = fmt.Sprintf("it lacks the events after position %d, up to %d at least", c.Shifts.position(start-1), c.Shifts.position(missing.Seq))
 		next.Found = time.Now()
 	case lost:
+		// This text is stored with the timeline, so it keeps its wording.
 		next.Loss = fmt.Sprintf("it was made anew, without the events up to position %d", c.Shifts.position(c.Reached.Seq))
 		next.Found = time.Now()
 	case !restored && next.Shared.Equal(c.Shared):

@@ -71,7 +71,7 @@ func (o *organisation) Invite(ctx context.Context, address string, role Role) (s
 	return path, o.mail(ctx, address, "Join "+name, path)
 }
 
-// isAddress checks the form of an e-mail address. Package net/mail would add package net to the page's offline node.
+// isAddress checks the form of an e-mail address. Package net/mail would add package net to the page's edge node.
 func isAddress(text string) bool {
 	user, host, _ := strings.Cut(text, "@")
 	isInvalid := func(r rune) bool { return r <= ' ' || strings.ContainsRune(`@<>,;"`, r) }

@@ -39,7 +39,7 @@ export class Routes {
     readonly tab: Tab | undefined,
   ) {}
 
-  /** The offline node, unless it cannot run. */
+  /** The edge node, unless it cannot run. */
   get node(): Tab | undefined {
     return this.isUnsupported || this.tab?.status.state === "unavailable" ? undefined : this.tab;
   }
@@ -63,7 +63,7 @@ export interface Reader {
 }
 
 /**
- * Brings the deltas of a variable: from the offline node, or else from a silo.
+ * Brings the deltas of a variable: from the edge node, or else from a silo.
  *
  * The page shows the silo's deltas while the node loads. It then joins the deltas of both, until the node has overtaken the silos.
  */

@@ -69,7 +69,7 @@ const orphanTime = 30_000;
 /**
  * Saves the changes of one variable. Repeating one is harmless, so they wait for a connection without a time limit.
  *
- * The offline node gets each at once, in order with the tab's other writes. A silo gets one request at a time, with all that waits.
+ * The edge node gets each at once, in order with the tab's other writes. A silo gets one request at a time, with all that waits.
  */
 export class Outbox {
   readonly #routes: Routes;

@@ -107,7 +107,7 @@ export abstract class Shared<V> {
     return this.document.replica.order.width;
   }
 
-  /** How many edits neither a silo nor the offline node has stored. They are lost if the page closes. */
+  /** How many edits neither a silo nor the edge node has stored. They are lost if the page closes. */
   get unsaved(): number {
     return this.document.outbox.writes.size;
   }

@@ -51,7 +51,7 @@ export function accept(store: OfflineStore, text: string): Promise<Meeting> {
 
 function tabOf(store: OfflineStore): Tab {
   if (store instanceof Tab) return store;
-  throw new TypeError("Friends require the offline node. Give createClient the option offline, and pass client.offline");
+  throw new TypeError("Friends require the edge node. Give createClient the option offline, and pass client.offline");
 }
 
 async function meet(store: OfflineStore, op: "invite" | "accept", pasted: string): Promise<Meeting> {

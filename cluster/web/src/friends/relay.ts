@@ -1,4 +1,4 @@
-// The tab's half of WebRTC for the offline node. The node runs in a worker, where there is no RTCPeerConnection. So it uses a stand-in
+// The tab's half of WebRTC for the edge node. The node runs in a worker, where there is no RTCPeerConnection. So it uses a stand-in
 // (offline/rtc.ts), which sends orders through a MessagePort. This code carries them out, and reports results and events.
 
 import type { Order, Relay, Report } from "../offline/rtc.js";

@@ -252,7 +252,7 @@ export class Host {
     const { storage, offline, pending } = this.status;
     clearTimeout(this.#rescue);
     if (storage?.name !== cleared || this.#life.signal.aborted) return;
-    // An offline node waits for a silo without a limit, unless the silos do not match its database and will take
+    // An edge node waits for a silo without a limit, unless the silos do not match its database and will take
     // nothing.
     const mayReconnect = offline && !["WentBack", "OtherCluster"].includes(offline.name);
     if (pending > 0 && mayReconnect) return;

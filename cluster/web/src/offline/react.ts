@@ -8,11 +8,11 @@ import { loading, type OfflineStatus, type OfflineStore } from "./types.js";
 /** Returns `client.offline` of the provider's client. */
 export function useOffline(): OfflineStore {
   const { offline } = useClient();
-  if (!offline) throw new Error("The client has no offline node. Give createClient the option offline");
+  if (!offline) throw new Error("The client has no edge node. Give createClient the option offline");
   return offline as OfflineStore;
 }
 
-/** Returns the status of the offline node, and renders again when it changes. */
+/** Returns the status of the edge node, and renders again when it changes. */
 export function useOfflineStatus(): OfflineStatus {
   const offline = useOffline();
   const subscribe = useCallback((changed: () => void) => offline.onStatus(changed), [offline]);

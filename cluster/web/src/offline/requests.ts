@@ -87,7 +87,7 @@ export async function bounded({ signal, timeout = defaultTimeout }: CallOptions,
       if (signal?.aborted) return;
       end = work(resolve, reject);
       if (timeout === Infinity) return;
-      void wait(timeout, over.signal).then(() => giveUp("Timeout", "The offline node did not answer in time. See client.offline.status"));
+      void wait(timeout, over.signal).then(() => giveUp("Timeout", "The edge node did not answer in time. See client.offline.status"));
     });
   } finally {
     over.abort();

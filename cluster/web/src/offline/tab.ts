@@ -348,7 +348,7 @@ export class Tab implements OfflineStore {
   async #write(changes: [Source, Change][], options: CallOptions = {}): Promise<void> {
     this.#checkOpen();
     if (typeof options.idempotencyKey === "string") {
-      const message = "The offline node takes no idempotency key. Leave it out";
+      const message = "The edge node takes no idempotency key. Leave it out";
       throw new MartinelliError({ code: "Unsupported", message, fate: "not-run" });
     }
     const edits = changes.map(([source, change]) => this.#editOf(source, change));

@@ -1,4 +1,4 @@
-// The value of a Topic (topic.ts). The offline node always sends whole values. This file compares each with the one before, and passes
+// The value of a Topic (topic.ts). The edge node always sends whole values. This file compares each with the one before, and passes
 // only the difference to an OptimisticValue (../optimistic.ts). A "layer" is an unconfirmed write that shows on top.
 
 import type { Json } from "../codec.js";

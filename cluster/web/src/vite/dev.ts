@@ -93,6 +93,7 @@ export class Follower {
         const isCertain = build === this.#status.build && !this.#status.edited;
         this.#node = { shared: isCertain ? shared : undefined, slot, dir };
         this.#hasNode?.();
+        // Scripts wait for this text, so it must not change.
         this.#viewers.log("the offline node is ready");
       } catch (error) {
         this.#nodeProblem = (error as Error).message;

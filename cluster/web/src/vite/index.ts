@@ -85,8 +85,8 @@ async function compile(source: PluginOptions | ModuleOptions, config: ResolvedCo
   } catch (cause) {
     const needs =
       source.go === undefined
-        ? 'The offline node needs Go, and the tool wasmc in go.mod. To leave out a package that is only for servers, set the option "go"'
-        : 'The offline node needs Go, the directories of the option "go", and the tool wasmc in their go.mod';
+        ? 'The edge node needs Go, and the tool wasmc in go.mod. To leave out a package that is only for servers, set the option "go"'
+        : 'The edge node needs Go, the directories of the option "go", and the tool wasmc in their go.mod';
     throw new Error(`${needs}. ${(cause as Error).message}`, { cause });
   }
   return out;
@@ -137,7 +137,7 @@ function followDev(file: string, options: PluginOptions | ModuleOptions, server:
   return follower;
 }
 
-/** Builds the offline node with the application, and a service worker that keeps both in the browser. */
+/** Builds the edge node with the application, and a service worker that keeps both in the browser. */
 export function martinelli(options: PluginOptions | ModuleOptions = {}): Plugin {
   const filesModule = sibling("../offline/files");
   let config: ResolvedConfig;

@@ -49,7 +49,7 @@ function ended(): MartinelliError {
  * So writers that merge at the same time lose nothing. When the small elements have half the size of the largest, all are
  * merged, and deleted content leaves the variable. Yjs keeps some bytes for each deleted range.
  *
- * With the offline node, the silos accept or refuse a write only later, and the provider cannot tell whether a refused write
+ * With the edge node, the silos accept or refuse a write only later, and the provider cannot tell whether a refused write
  * was a merge. As a precaution, it stops merging after any refusal, until you dismiss the refusal. It still writes edits
  * meanwhile.
  *
@@ -151,7 +151,7 @@ export class YjsProvider {
 
   /**
    * Sets `#inDoubt` whenever a successful write may have been lost: with its silo, by a restore, or because the silos refuse what the
-   * offline node had stored. It also ends the provider when the user or the cluster changes.
+   * edge node had stored. It also ends the provider when the user or the cluster changes.
    */
   #noticeLosses(client: Client): void {
     const socket = client[socketKey] as Socket;
@@ -201,7 +201,7 @@ export class YjsProvider {
           Y.applyUpdate(this.doc, update, this);
           all.set(piece, update);
         } catch (cause) {
-          const message = `The element that begins with ${piece.slice(0, 16)} is no update of Yjs, and is skipped. Remove it from the variable`;
+          const message = `The element that begins with ${piece.slice(0, 16)} is not a Yjs update, and is skipped. Remove it from the variable`;
           queueMicrotask(() => this.#onError(new MartinelliError({ code: "BadResponse", message, fate: "run", cause })));
         }
       }
@@ -229,7 +229,7 @@ export class YjsProvider {
   }
 
   async #drain(): Promise<void> {
-    let comparisons = 0; // They are bounded, because each refusal of the offline node brings new doubt.
+    let comparisons = 0; // They are bounded, because each refusal of the edge node brings new doubt.
     try {
       for (;;) {
         if (this.#unsaved.length === 0 && this.#inDoubt && this.#elements && !this.#life.signal.aborted && comparisons++ < 3) {

@@ -178,7 +178,7 @@ func parseSilo(args []string, stderr io.Writer) (*siloOptions, int) {
 	}
 
 	if u, err := url.Parse(o.payments); o.payments != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
-		fmt.Fprintf(stderr, "wine silo: --payments %q is no URL: give one such as http://127.0.0.1:8080\n", o.payments)
+		fmt.Fprintf(stderr, "wine silo: --payments %q is not a URL: give one such as http://127.0.0.1:8080\n", o.payments)
 		return nil, exitUsage
 	}
 

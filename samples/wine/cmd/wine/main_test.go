@@ -48,7 +48,7 @@ func TestWrongArgumentsAreExplained(t *testing.T) {
 		{[]string{"taste"}, []string{`unexpected argument "taste"`, "usage: wine [flags]"}},
 		{[]string{"--seed", "red"}, []string{`invalid value "red" for flag -seed`, "usage: wine [flags]"}},
 		{[]string{"--port", "70000"}, []string{"--port 70000 is out of range", "usage: wine [flags]"}},
-		{[]string{"silo", "--payments", "bank"}, []string{`--payments "bank" is no URL`}},
+		{[]string{"silo", "--payments", "bank"}, []string{`--payments "bank" is not a URL`}},
 		{[]string{"--buyers", "0"}, []string{"--buyers 0 is out of range"}},
 	} {
 		code, stdout, stderr := try(t, c.args...)

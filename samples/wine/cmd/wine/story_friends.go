@@ -210,7 +210,7 @@ func (p *friendsStory) bobOnline(ctx context.Context) string {
 
 	p.awaitPush(ctx, p.bob)
 	p.alice.awaitText(ctx, "#connection", "Offline")
-	return fmt.Sprintf("her silo is still stopped; he has handed in her changes: %d wines and %d toasts", len(p.shared), p.toasts)
+	return fmt.Sprintf("her silo is still stopped; he has pushed her changes: %d wines and %d toasts", len(p.shared), p.toasts)
 }
 
 func (p *friendsStory) aliceOnline(ctx context.Context) string {

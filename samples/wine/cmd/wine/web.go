@@ -31,7 +31,7 @@ func admitCustomers(c *silo.Config, o siloOptions, wines *catalogue.Catalogue) e
 	c.Secret = os.Getenv(secretVariable)
 	switch {
 	case !actor.Loopback(o.web):
-		return fmt.Errorf("--web %s is no loopback address, and the page's login has no passwords: give 127.0.0.1:PORT", o.web)
+		return fmt.Errorf("--web %s is not a loopback address, and the page's login has no passwords: give 127.0.0.1:PORT", o.web)
 	case o.site == "" || c.Secret == "":
 		return errors.New("--web requires --site, and " + secretVariable + " in the environment; wine edge --serve sets all three")
 	}

@@ -207,7 +207,7 @@ func (r Row) check() error {
 	case len(r.cells) < n && r.unterminated:
 		return r.fault(ErrTorn, r.describeColumns(), fetchAgain)
 	case len(r.cells) < n:
-		return r.fault(ErrColumns, r.describeColumns(), "add what is missing, or remove the line if it is no row of the table")
+		return r.fault(ErrColumns, r.describeColumns(), "add what is missing, or remove the line if it is not a row of the table")
 	case len(r.cells) > n && !allEmpty(r.cells[n:]...):
 		return r.fault(ErrColumns, r.describeColumns(), fmt.Sprintf("put texts that contain %q between quotes", r.t.comma))
 	}
