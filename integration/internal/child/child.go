@@ -27,16 +27,18 @@ const (
 )
 
 // Process is a second process: this program again, with other arguments. It ends when its standard input does,
-// hence with this process at the latest.
+// hence with this process at the latest. That does not hold for a tool: see [StartTool].
 type Process struct {
 	Ready  string // the line that it printed when it served
 	role   string
 	cmd    *exec.Cmd
-	stdin  io.WriteCloser
+	stdin  io.WriteCloser // nil for a tool
 	log    *tail
 	lines  chan string   // what it prints
 	exited chan struct{} // closed when err is set
 	err    error
+
+	drained chan struct{} // closed when its output has been read to the end
 }
 
 // Spawn starts a child and returns when it has printed a line. The first arguments name its role.
@@ -67,15 +69,17 @@ func SpawnCommand(ctx context.Context, command []string, args ...string) (*Proce
 
 // Options say how a child starts.
 type Options struct {
-	Command []string // default: this program
-	Env     []string // entries of the form "key=value", added to this process's environment
-	Log     *os.File // takes its standard error in place of [Process.Log]
+	Command []string   // default: this program
+	Dir     string     // default: this process's working directory
+	Env     []string   // entries of the form "key=value", added to this process's environment
+	Log     io.Writer  // takes its standard error in place of [Process.Log]
+	Files   []*os.File // it inherits them, from descriptor 3 on
 	// Take gets each line that the child prints, from one goroutine. [Process.Hear] gets those that it does not take.
 	Take func(line []byte) bool
 }
 
-// Start starts a child, and does not wait for it to serve.
-func Start(o Options, args ...string) (_ *Process, err error) {
+// command returns a command with the program, directory, environment and files of o. The end of ctx kills it.
+func (o Options) command(ctx context.Context, args []string) (*exec.Cmd, error) {
 	if o.Command == nil {
 		exe, err := os.Executable()
 		if err != nil {
@@ -84,13 +88,43 @@ func Start(o Options, args ...string) (_ *Process, err error) {
 		o.Command = []string{exe}
 	}
 
-	role := strings.Join(args[:min(2, len(args))], " ")
-	c := &Process{role: role, log: &tail{}, lines: make(chan string, 16), exited: make(chan struct{})} // more lines than any role prints
-	c.cmd = exec.Command(o.Command[0], slices.Concat(o.Command[1:], args)...)
-	c.cmd.Env = append(os.Environ(), o.Env...)
-	c.cmd.Stderr = c.log
+	cmd := exec.CommandContext(ctx, o.Command[0], slices.Concat(o.Command[1:], args)...)
+	cmd.Dir = o.Dir
+	cmd.Env = append(cmd.Environ(), o.Env...)
+	cmd.ExtraFiles = o.Files
+
+	return cmd, nil
+}
+
+// newProcess returns a child that has not started yet.
+func newProcess(ctx context.Context, o Options, args []string) (*Process, error) {
+	cmd, err := o.command(ctx, args)
+	if err != nil {
+		return nil, err
+	}
+
+	c := &Process{
+		role:    strings.Join(args[:min(2, len(args))], " "),
+		cmd:     cmd,
+		log:     &tail{},
+		lines:   make(chan string, 16), // more lines than any role prints
+		exited:  make(chan struct{}),
+		drained: make(chan struct{}),
+	}
+
+	cmd.Stderr = c.log
 	if o.Log != nil {
-		c.cmd.Stderr = o.Log
+		cmd.Stderr = o.Log
+	}
+
+	return c, nil
+}
+
+// Start starts a child, and does not wait for it to serve.
+func Start(o Options, args ...string) (*Process, error) {
+	c, err := newProcess(context.Background(), o, args)
+	if err != nil {
+		return nil, err
 	}
 
 	c.stdin, err = c.cmd.StdinPipe()
@@ -103,25 +137,42 @@ func Start(o Options, args ...string) (_ *Process, err error) {
 		return nil, err
 	}
 	if err := c.cmd.Start(); err != nil {
-		return nil, fmt.Errorf("start a process (%s): %w", role, err)
+		return nil, fmt.Errorf("start a process (%s): %w", c.role, err)
 	}
 
 	go func() {
-		lines := bufio.NewScanner(stdout)
-		lines.Buffer(nil, longestLine)
-
-		for lines.Scan() {
-			if o.Take == nil || !o.Take(lines.Bytes()) {
-				c.lines <- lines.Text()
-			}
-		}
-
-		_, _ = io.Copy(io.Discard, stdout) // its end is that of the process
-		c.err = c.cmd.Wait()
-		close(c.exited)
+		c.read(stdout, o.Take) // its end is that of the process
+		c.wait()
 	}()
 
 	return c, nil
+}
+
+// read passes each line of the output to take, or else to [Process.Hear], until the output ends.
+func (c *Process) read(output io.Reader, take func(line []byte) bool) {
+	defer close(c.drained)
+
+	lines := bufio.NewScanner(output)
+	lines.Buffer(nil, longestLine)
+
+	for lines.Scan() {
+		if take == nil || !take(lines.Bytes()) {
+			c.lines <- lines.Text()
+		}
+	}
+
+	_, _ = io.Copy(io.Discard, output)
+}
+
+func (c *Process) wait() {
+	c.err = c.cmd.Wait()
+	close(c.exited)
+}
+
+func (c *Process) closeInput() {
+	if c.stdin != nil {
+		c.stdin.Close()
+	}
 }
 
 // Tell writes a line to the child's standard input.
@@ -176,7 +227,7 @@ func (c *Process) AskJSON(ctx context.Context, request, answer any, within time.
 
 // Stop ends the child, by force if it takes too long.
 func (c *Process) Stop() error {
-	c.stdin.Close()
+	c.closeInput()
 	limit := time.NewTimer(StopWithin)
 	defer limit.Stop()
 
@@ -197,7 +248,7 @@ func (c *Process) Stop() error {
 func (c *Process) Kill() {
 	_ = c.cmd.Process.Kill() // it may have ended
 	<-c.exited
-	c.stdin.Close()
+	c.closeInput()
 }
 
 // Signal sends the child a signal.
@@ -211,6 +262,9 @@ func (c *Process) Err() error { return c.err }
 
 // Exited is closed when the child has ended.
 func (c *Process) Exited() <-chan struct{} { return c.exited }
+
+// Drained is closed when the child and its descendants have closed their output, and [Options.Take] has had its last line.
+func (c *Process) Drained() <-chan struct{} { return c.drained }
 
 // Log is what the child has written to its standard error, or the last 256 KiB of that.
 func (c *Process) Log() string { return c.log.last(keptSize) }

@@ -3,12 +3,11 @@
 package firsthour
 
 import (
-	"bufio"
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -16,6 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
 const (
@@ -42,19 +43,23 @@ func newShell(t *testing.T) *shell {
 	return &shell{t: t, dir: root, env: append(os.Environ(), "GOWORK=off")}
 }
 
-func (s *shell) command(name string, args ...string) *exec.Cmd {
+// options logs a command line, and returns the options that run its program in this shell.
+func (s *shell) options(name string, args []string) child.Options {
 	s.t.Log("$", name, strings.Join(args, " "))
-	cmd := exec.Command(name, args...)
-	cmd.Dir = s.dir
-	cmd.Env = s.env
-	return cmd
+	return child.Options{Command: []string{name}, Dir: s.dir, Env: s.env}
+}
+
+// try runs a program that may fail. The error includes its output.
+func (s *shell) try(name string, args ...string) (string, error) {
+	result, err := child.RunWith(context.Background(), s.options(name, args), args...)
+	return strings.TrimSpace(result.Output), err
 }
 
 func (s *shell) run(name string, args ...string) string {
 	s.t.Helper()
-	said, err := s.command(name, args...).CombinedOutput()
-	require.NoError(s.t, err, "%s", said)
-	return strings.TrimSpace(string(said))
+	output, err := s.try(name, args...)
+	require.NoError(s.t, err)
+	return output
 }
 
 func (s *shell) read(file string) string {
@@ -136,49 +141,45 @@ func (s *shell) release() published {
 
 // useOnly keeps the go command from asking the network for a module that is not published. The cache has all other modules.
 func (s *shell) useOnly(proxies ...string) {
-	_ = s.command("go", "mod", "tidy", "-diff").Run() // It downloads what the tidying of an application needs. Its verdict does not matter.
+	_, _ = s.try("go", "mod", "tidy", "-diff") // It downloads what the tidying of an application needs. Its verdict does not matter.
 	proxies = append(proxies, "file://"+s.run("go", "env", "GOMODCACHE")+"/cache/download")
 	s.env = append(s.env, "GOPROXY="+strings.Join(proxies, ","), "GOSUMDB=off")
 }
 
 // job is a program that keeps running.
 type job struct {
-	t     *testing.T
-	cmd   *exec.Cmd
-	lines chan string
+	t       *testing.T
+	process *child.Process
+	lines   chan string
 	// alive is a pipe that the program and all its descendants inherit.
 	alive *os.File
 }
 
 func (s *shell) start(name string, args ...string) *job {
-	cmd := s.command(name, args...)
-	output, stdout, err := os.Pipe()
-	require.NoError(s.t, err)
-	defer stdout.Close()
-
 	alive, inherited, err := os.Pipe()
 	require.NoError(s.t, err)
 	defer inherited.Close()
 
-	cmd.Stdout = stdout
-	cmd.Stderr = stdout
-	cmd.ExtraFiles = []*os.File{inherited}
-	require.NoError(s.t, cmd.Start())
-	j := &job{t: s.t, cmd: cmd, lines: make(chan string, 1<<16), alive: alive} // room for all that it prints
-	logged := make(chan struct{})
-	go func() {
-		defer close(logged)
-		defer close(j.lines)
+	j := &job{t: s.t, lines: make(chan string, 1<<16), alive: alive} // room for all that it prints
+	options := s.options(name, args)
+	options.Files = []*os.File{inherited}
+	options.Take = func(line []byte) bool {
+		s.t.Log(string(line))
+		j.lines <- string(line)
+		return true
+	}
 
-		for lines := bufio.NewScanner(output); lines.Scan(); {
-			s.t.Log(lines.Text())
-			j.lines <- lines.Text()
-		}
+	j.process, err = child.StartTool(context.Background(), options, args...)
+	require.NoError(s.t, err)
+
+	go func() {
+		<-j.process.Drained()
+		close(j.lines)
 	}()
 
 	s.t.Cleanup(func() {
 		_ = j.end(os.Kill)
-		<-logged
+		<-j.process.Drained()
 	})
 
 	return j
@@ -203,11 +204,13 @@ func (j *job) says(text string) (said string) {
 // end signals the program, and waits until all its processes have ended.
 func (j *job) end(signal os.Signal) error {
 	j.t.Helper()
-	_ = j.cmd.Process.Signal(signal)
+	_ = j.process.Signal(signal)
 	require.NoError(j.t, j.alive.SetDeadline(time.Now().Add(stepTime)))
 	_, err := io.ReadAll(j.alive)
 	require.NoError(j.t, err, "a process is left")
-	return j.cmd.Wait()
+
+	<-j.process.Exited()
+	return j.process.Err()
 }
 
 func eventually(t *testing.T, condition func() bool) {

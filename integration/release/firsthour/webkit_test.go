@@ -3,9 +3,8 @@
 package firsthour
 
 import (
-	"bufio"
 	"encoding/base64"
-	"io"
+	"math"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/porttest"
 	"github.com/martinelli-go/martinelli/cluster/login/logintest"
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
 // The users are in cluster/web/test/webkit/template.test.ts, because the driver of WebKit is there.
@@ -50,20 +50,23 @@ func TestInWebKit(t *testing.T) {
 	}
 	server := serve()
 
-	users := s.command("node", "--enable-source-maps", "--test-reporter=spec", "build/webkit/template.test.js")
-	users.Dir = web
-	users.Env = append(users.Environ(), "APPLICATION=http://"+addr, "PHOTO="+base64.StdEncoding.EncodeToString(newPhoto(t)))
-	users.Stderr = t.Output()
-	requests, err := users.StdoutPipe()
+	args := []string{"--enable-source-maps", "--test-reporter=spec", "build/webkit/template.test.js"}
+	options := s.options("node", args)
+	options.Dir = web
+	options.Env = append(options.Env, "APPLICATION=http://"+addr, "PHOTO="+base64.StdEncoding.EncodeToString(newPhoto(t)))
+	options.Log = t.Output()
+	users, err := child.Start(options, args...)
 	require.NoError(t, err)
-	answers, err := users.StdinPipe()
-	require.NoError(t, err)
-	require.NoError(t, users.Start())
-	defer func() { _ = users.Process.Kill() }() // It has ended, unless the server has failed.
+	defer func() { _ = users.Signal(os.Kill) }() // It has ended, unless the server has failed.
 
-	for lines := bufio.NewScanner(requests); lines.Scan(); {
-		t.Log(lines.Text())
-		switch strings.TrimSpace(lines.Text()) {
+	for {
+		request, err := users.Hear(t.Context(), math.MaxInt64) // only the test's timeout applies
+		if err != nil {
+			break // the users have ended
+		}
+
+		t.Log(request)
+		switch strings.TrimSpace(request) {
 		case "stop the server":
 			require.NoError(t, server.end(syscall.SIGTERM))
 		case "start the server":
@@ -71,8 +74,10 @@ func TestInWebKit(t *testing.T) {
 		default:
 			continue
 		}
-		_, err := io.WriteString(answers, "done\n")
-		require.NoError(t, err)
+
+		require.NoError(t, users.Tell("done"))
 	}
-	require.NoError(t, users.Wait())
+
+	<-users.Exited()
+	require.NoError(t, users.Err())
 }

@@ -1,17 +1,17 @@
 package dev
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
 // This file starts martinelli dev as a child process, and polls one method over HTTP. measure uses it to see when an edit
@@ -19,7 +19,7 @@ import (
 
 // dev is a running martinelli dev.
 type dev struct {
-	cmd        *exec.Cmd
+	process    *child.Process
 	url, token string
 }
 
@@ -27,26 +27,40 @@ var livePage = regexp.MustCompile(`(http://\S+)/_dev/live/`)
 
 // startDev returns when dev has built everything, the offline node too.
 func startDev(ctx context.Context, dir string, progress io.Writer) (*dev, error) {
-	d := &dev{cmd: exec.CommandContext(ctx, "go", "tool", "martinelli", "dev", "--http", "127.0.0.1:0")}
-	d.cmd.Dir = dir
-	d.cmd.Stderr = progress
-	output, err := d.cmd.StdoutPipe()
+	d := &dev{}
+	isBuilt := false
+	ready := make(chan struct{}) // closed when dev has built everything and d.url is set
+	take := func(line []byte) bool {
+		if isBuilt && d.url != "" {
+			return true
+		}
+
+		text := string(line)
+		fmt.Fprintln(progress, text)
+		if match := livePage.FindStringSubmatch(text); match != nil {
+			d.url = match[1]
+		}
+
+		isBuilt = isBuilt || strings.Contains(text, "the offline node is ready")
+		if isBuilt && d.url != "" {
+			close(ready)
+		}
+
+		return true
+	}
+
+	options := child.Options{Command: []string{"go", "tool"}, Dir: dir, Log: progress, Take: take}
+	process, err := child.StartTool(ctx, options, "martinelli", "dev", "--http", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
-	if err := d.cmd.Start(); err != nil {
-		return nil, err
+	d.process = process
+
+	select {
+	case <-ready:
+	case <-process.Drained(): // dev has ended, so the request below fails
 	}
 
-	isReady := false
-	for lines := bufio.NewScanner(io.TeeReader(output, progress)); !(isReady && d.url != "") && lines.Scan(); {
-		if match := livePage.FindStringSubmatch(lines.Text()); match != nil {
-			d.url = match[1]
-		}
-		isReady = isReady || strings.Contains(lines.Text(), "the offline node is ready")
-	}
-
-	go io.Copy(io.Discard, output)
 	d.token, err = d.ask(ctx, http.MethodGet, "/_dev/token?name=ada")
 	if err != nil {
 		d.stop()
@@ -57,8 +71,8 @@ func startDev(ctx context.Context, dir string, progress io.Writer) (*dev, error)
 }
 
 func (d *dev) stop() {
-	_ = d.cmd.Process.Signal(os.Interrupt)
-	_ = d.cmd.Wait()
+	_ = d.process.Signal(os.Interrupt)
+	<-d.process.Exited()
 }
 
 // await calls a method of the template's grain until it gives that answer.
