@@ -523,32 +523,40 @@ const least = 3
 	require.NotEqual(t, first, print(), "a function of another package of the module")
 }
 
-// A kind cannot change between slots by hash and slots by choice. It can change how it chooses.
+// A kind cannot change between slots by hash and slots by choice, nor begin or cease to have groups. It can change how it chooses.
 func TestLockPlacement(t *testing.T) {
 	t.Parallel()
 
-	e := evolve(t)
-	e.change("type account struct", "//grain:place local\ntype account struct")
-	require.Contains(t, e.refused(), "were placed by a hash and are now placed by their first call")
+	for _, test := range []struct {
+		name           string
+		first, second  string // directives; the lock accepts the change from the first to the second
+		added, removed string // the refusals of adding the first, and of removing the second
+	}{
+		{
+			name: "choice", first: "//grain:place local\n", second: "//grain:place least-loaded\n",
+			added:   "were placed by a hash and are now placed by their first call",
+			removed: "were placed by their first call and are now placed by a hash",
+		},
+		{
+			name: "groups", first: "//grain:group key\n", second: "//grain:group key\n",
+			added:   "were placed without groups and are now placed in groups by their whole key",
+			removed: "were placed in groups by their whole key and are now placed without groups",
+		},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
 
-	write(t, "", e.dir, "grain_gen.lock")
-	e.ok()
-	e.change("place local", "place least-loaded")
-	e.ok()
-	e.change("//grain:place least-loaded\n", "")
-	require.Contains(t, e.refused(), "were placed by their first call and are now placed by a hash")
-}
+			e := evolve(t)
+			e.change("type account struct", test.first+"type account struct")
+			require.Contains(t, e.refused(), test.added)
 
-func TestLockGroups(t *testing.T) {
-	t.Parallel()
+			write(t, "", e.dir, "grain_gen.lock")
+			e.ok()
+			e.change(test.first, test.second)
+			e.ok()
 
-	e := evolve(t)
-	e.change("type account struct", "//grain:group key\ntype account struct")
-	require.Contains(t, e.refused(), "were placed without groups and are now placed in groups by their whole key")
-
-	write(t, "", e.dir, "grain_gen.lock")
-	e.ok()
-	e.ok()
-	e.change("//grain:group key\n", "")
-	require.Contains(t, e.refused(), "were placed in groups by their whole key and are now placed without groups")
+			e.change(test.second, "")
+			require.Contains(t, e.refused(), test.removed)
+		})
+	}
 }
