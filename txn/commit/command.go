@@ -26,14 +26,14 @@ type Command interface {
 // An entry of a ledger's log is one byte, its format from 1 to 8, followed by this message. The commands are applied in the order
 // in which they are encoded. Format 2 adds late decisions, format 3 owners and calls, format 4 pushes, and format 5 checks,
 // patches and the commands from 10 on. Format 6 adds groups of changes, deletions and erasures. It also refuses an amount that a
-// counter variable cannot hold. Format 7 adds the commands 17 to 21, and format 8 view marks and the hashes of tallies. An entry
-// with a field that its format lacks is Invalid.
+// counter variable cannot hold. Format 7 adds the commands 17 to 21, and format 8 the commands 22 and 23, and the hashes of
+// tallies. An entry with a field that its format lacks is Invalid.
 //
 //pb:message Entry - 1=register,type=[]Register 2=decision,type=[]Decision 3=inquire,type=[]Inquire 4=confirm,type=[]Confirm
 //pb:fields 5=end,type=[]End 6=logged,type=[]Logged 7=left,type=[]Left 8=handIn,type=[]HandIn 10=prepare,type=[]Prepare
 //pb:fields 11=conclude,type=[]Conclude 12=finish,type=[]Finish 13=abort,type=[]Abort 14=peek,type=[]Peek 15=settled,type=[]Settled
 //pb:fields 16=erase,type=[]Erase 17=setRegion,type=[]SetRegion 18=setOther,type=[]SetOther 19=imports,type=[]Import 20=tidy,type=[]bytes
-//pb:fields 21=purge,type=[]Purge 22=markView,type=[]MarkView
+//pb:fields 21=purge,type=[]Purge 22=markView,type=[]MarkView 23=republish,type=[]Republish
 
 // Register requests a new client number. Its result is Done, with the number. A duplicate request wastes a number, but does no
 // other harm.
@@ -193,11 +193,7 @@ func formatOf(c Command) byte {
 		return c.format()
 	}
 
-	if isForRegions(c.tag()) { // checks the tag, so that browser builds do not link the region types
-		return RegionFormat
-	}
-
-	return formatV1
+	return max(formatV1, regionFormatOf(c.tag())) // checks the tag, so that browser builds do not link the region types
 }
 
 func (d Decision) format() byte {
@@ -314,7 +310,7 @@ func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 		}
 	}
 
-	if isForRegions(n) && format >= RegionFormat {
+	if first := regionFormatOf(n); first > 0 && format >= first {
 		return decodeRegionCommand(n, b)
 	}
 

@@ -350,6 +350,9 @@
 //     the vector. Global reads and writes wait only during this step ([Region.Serves]). The step needs no other region, so two
 //     regions never wait for each other.
 //
+// The states of a region that has lost replicas may lack writes that its vector counts. If a silo gets such a write back, it logs
+// the write again, as a new entry ([Republish]).
+//
 // A deletion is sent as the variable's tag. It removes the key and the deltas from the log, and is sent in place of each such
 // delta from then on. So a deletion wins over concurrent writes, and no region shows a transaction with that delta missing. The
 // price is that a region may show a deletion before entries that preceded it. [Purge] makes all regions replace their files and

@@ -1784,6 +1784,48 @@ func takePurge(b []byte, v *Purge) (err error) {
 }
 
 // body appends the encoding to b.
+func (v Republish) body(b []byte) []byte { return putRepublish(b, &v) }
+
+// decodeRepublish decodes the message Republish. Bytes alias b, unless their field is copied.
+func decodeRepublish(b []byte) (none Republish, _ error) {
+	var v Republish
+	if err := takeRepublish(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putRepublish(b []byte, v *Republish) []byte {
+	for i := range v.Changes {
+		b = append(b, 0x0a, 0)
+		b = wire.Sealed(putGlobalChange(b, &v.Changes[i]), len(b))
+	}
+	return b
+}
+
+func takeRepublish(b []byte, v *Republish) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			v.Changes = meter.Grow(b, v.Changes, 1)
+			_, raw := f.Raw()
+			var x GlobalChange
+			err = takeGlobalChange(raw, &x)
+			v.Changes = append(v.Changes, x)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
 func (v *loggedEntry) body(b []byte) []byte { return putLoggedEntry(b, v) }
 
 // decodeLoggedEntry decodes the message LoggedEntry. Bytes alias b, unless their field is copied.

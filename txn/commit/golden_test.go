@@ -78,6 +78,8 @@ func TestGoldenBytes(t *testing.T) {
 		func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV7}, b...)) })
 	decodetest.Golden(t, "Entry/mark", func(c MarkView) []byte { return EncodeEntry(c)[1:] },
 		func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV8}, b...)) })
+	decodetest.Golden(t, "Entry/republish", func(c Republish) []byte { return EncodeEntry(c)[1:] },
+		func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV8}, b...)) })
 	decodetest.Golden(t, "Region", (*Region).body, decodeRegion)
 	decodetest.Golden(t, "LoggedEntry", (*loggedEntry).body, decodeLoggedEntry)
 	decodetest.Golden(t, "GlobalName", globalName.body, decodeGlobalName)

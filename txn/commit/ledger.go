@@ -213,7 +213,7 @@ func (l *Ledger) applyCommand(c Command) Result {
 		return l.pushes.apply(c)
 	case Erase:
 		return l.regions.erase(c)
-	case SetRegion, SetOther, Import, Tidy, Purge:
+	case SetRegion, SetOther, Import, Tidy, Purge, Republish:
 		return l.regions.apply(c)
 	}
 

@@ -86,6 +86,8 @@ func (r *regions) apply(c Command) Result {
 		return r.setOther(c)
 	case Import:
 		return r.applyImport(c).result()
+	case Republish:
+		return r.republish(c)
 	case Tidy:
 		defer r.tidyDeleted()
 		return r.tidyStage().result()
@@ -101,6 +103,27 @@ func (r *regions) apply(c Command) Result {
 		if c.Ask {
 			r.logOwn(GlobalEntry{Erases: true})
 		}
+	}
+
+	return Result{Code: Done}
+}
+
+// republish applies a Republish. It is refused while the states of a transfer are being joined, because its deltas may include
+// some of those, which the vector does not count yet.
+func (r *regions) republish(c Republish) Result {
+	if !r.Serves() {
+		return invalid("the region is merging the states of another region. Try again in a moment")
+	}
+
+	changes, refusal := r.checkChanges(c.Changes)
+	if refusal != nil {
+		return invalid(refusal.Text)
+	}
+
+	changes = slices.DeleteFunc(changes, GlobalChange.IsDeletion)
+	if len(changes) > 0 {
+		r.logOwn(GlobalEntry{Changes: changes})
+		r.join(changes)
 	}
 
 	return Result{Code: Done}

@@ -15,6 +15,10 @@ const (
 	tagImport    = 19
 	tagTidy      = 20
 	tagPurge     = 21
+	tagRepublish = 23
+
+	// RepublishFormat is the first format with [Republish].
+	RepublishFormat = formatV8
 
 	// MaxGlobalBytes bounds the changes that one transaction makes to global variables, as [GlobalChange.Size] counts them. It is
 	// the same in all regions, regardless of their settings.
@@ -175,16 +179,37 @@ type Purge struct {
 	Done Vector `pb:"2,meter,limit=MaxOrigins"`
 }
 
+// Republish appends deltas of global variables to the region's log, as a new entry of this region, and joins them. It is for writes
+// that the region had lost with their replicas, and has got back. Other regions may count those writes without having them,
+// because they have received this region's states in the meantime. It requires [RepublishFormat].
+//
+//pb:options append=body decode=decodeRepublish
+type Republish struct {
+	// Changes must not be deletions. The changes of deleted variables and of dropped families are ignored.
+	Changes []GlobalChange `pb:"1,meter"`
+}
+
 func (SetRegion) tag() protowire.Number { return tagSetRegion }
 func (SetOther) tag() protowire.Number  { return tagSetOther }
 func (Import) tag() protowire.Number    { return tagImport }
 func (Tidy) tag() protowire.Number      { return tagTidy }
 func (Purge) tag() protowire.Number     { return tagPurge }
+func (Republish) tag() protowire.Number { return tagRepublish }
 
 func (c Import) body(b []byte) []byte { return c.Append(b) }
 func (Tidy) body(b []byte) []byte     { return b }
 
-func isForRegions(tag protowire.Number) bool { return tag >= tagSetRegion && tag <= tagPurge }
+// regionFormatOf returns the first format with a command about regions, or 0 for the tag of any other command.
+func regionFormatOf(tag protowire.Number) byte {
+	switch {
+	case tag >= tagSetRegion && tag <= tagPurge:
+		return RegionFormat
+	case tag == tagRepublish:
+		return RepublishFormat
+	}
+
+	return 0
+}
 
 func decodeRegionCommand(tag protowire.Number, b []byte) (Command, error) {
 	switch tag {
@@ -196,6 +221,8 @@ func decodeRegionCommand(tag protowire.Number, b []byte) (Command, error) {
 		return DecodeImport(b)
 	case tagPurge:
 		return decodePurge(b)
+	case tagRepublish:
+		return decodeRepublish(b)
 	}
 
 	return Tidy{}, eachField(b, unknownField)

@@ -112,6 +112,36 @@ func TestAForeignEntryLooksLikeALocalBlock(t *testing.T) {
 	require.Zero(t, set.Len())
 }
 
+func TestRepublishedDeltasAreANewEntry(t *testing.T) {
+	eu, us := twoRegions(t)
+	kept := wire.NewID("words", "kept")
+	deleted := wire.NewID("words", "deleted")
+	eu.add("one", kept, deleted)
+	made := eu.drained()
+	eu.one(Erase{Grain: deleted, Variable: true})
+	eu.drained()
+
+	batch, has := eu.exportTo(us, nil, 1<<20)
+	us.done(batch)
+	us.drained()
+
+	eu.done(Republish{Changes: []GlobalChange{{Variable: deleted, Delta: made[1].Bytes}}})
+	require.Empty(t, eu.drained(), "a deleted variable does not return")
+	require.True(t, has.Covers(eu.regions.Has()))
+
+	republish := Republish{Changes: []GlobalChange{{Variable: kept, Delta: made[0].Bytes}}}
+	require.EqualValues(t, RepublishFormat, Form(EncodeEntry(republish)))
+	eu.done(republish)
+	require.Equal(t, []Delta{{eu.Pos(), kept, made[0].Bytes}}, eu.drained())
+
+	batch, _ = eu.exportTo(us, has, 1<<20)
+	require.EqualValues(t, RegionFormat, Form(EncodeEntry(batch)), "a region of release 0.5 can apply it")
+	us.done(batch)
+	require.Equal(t, []Delta{{us.Pos(), kept, made[0].Bytes}}, us.drained())
+
+	eu.refuses(Republish{Changes: []GlobalChange{{Variable: wire.NewID("local", ""), Delta: made[0].Bytes}}}, "no global variable")
+}
+
 func TestAnEntryThatNobodyNeedsLeavesOnlyItsNames(t *testing.T) {
 	t.Parallel()
 

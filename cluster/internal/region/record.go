@@ -55,6 +55,7 @@ type Facts struct {
 	Replicas int
 	Region   commit.Region
 	Era      uint64 // the ledger's epoch
+	Pos      uint64 // the ledger's position
 }
 
 // Review returns the record that follows from some facts. It is for the silo that runs the links.

@@ -145,14 +145,14 @@ func TestTheRecordKeepsItsEncoding(t *testing.T) {
 	v := commit.Vector{{Origin: 7, Number: 8, Era: 9}}
 	rec := Record{
 		Joining: &Joining{Cluster: "c", WasRunning: true, Serves: true, Answers: []Answer{{Region: "us", Told: true, Has: v, Arrived: true}}, Era: 1},
-		Repair:  Repair{Stores: []string{"s"}, Copies: 2, Losses: 3, Lost: v, From: []string{"us"}, Deferred: []string{"asia"}, Outage: true, Outages: 5},
+		Repair:  Repair{Stores: []string{"s"}, Copies: 2, Losses: 3, Lost: v, LostAt: 6, From: []string{"us"}, Deferred: []string{"asia"}, Outage: true, Outages: 5},
 		Met:     []crdt.Actor{4},
 	}
 	require.JSONEq(t, `{
 		"joining": {"cluster": "c", "was_running": true, "serves": true, "era": 1,
 			"answers": [{"region": "us", "told": true, "has": [{"Origin": 7, "Number": 8, "Era": 9}], "arrived": true}]},
 		"repair": {"stores": ["s"], "copies": 2, "losses": 3, "lost": [{"Origin": 7, "Number": 8, "Era": 9}], "from": ["us"], "deferred": ["asia"],
-			"outage": true, "outages": 5},
+			"lost_at": 6, "outage": true, "outages": 5},
 		"met": [4]}`, string(rec.Encode()))
 }
 
@@ -513,6 +513,26 @@ func TestARepairBeginsWhenTheLastCopyMayBeGone(t *testing.T) {
 		p = p.review(&Facts{Stores: step.stores, HandedOver: func(store string) bool { return store == "drained" }, Replicas: 2, Region: eu.leader.Region()})
 		require.Equal(t, step.losses, p.Losses, step.stores)
 	}
+}
+
+func TestTheRecordHasThePositionOfTheLastLoss(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, _ := w.two()
+	eu.writeSome(1)
+
+	review := func(p Repair, pos uint64, stores ...string) Repair {
+		return p.review(&Facts{Stores: stores, Keepers: stores, HandedOver: func(string) bool { return false }, Replicas: 1, Region: eu.leader.Region(), Pos: pos})
+	}
+
+	p := review(Repair{}, 10, "a", "b")
+	require.EqualValues(t, 10, p.LostAt, "losses before the first review are unknown")
+	require.EqualValues(t, 10, review(p, 20, "a", "b", "c").LostAt)
+	require.EqualValues(t, 20, review(p, 20, "a").LostAt)
+
+	p.LostAt = 0 // as release 0.5 writes the record
+	require.Zero(t, review(p, 30, "a", "b").LostAt)
+	p.Losses = 1
+	require.EqualValues(t, 30, review(p, 30, "a", "b").LostAt)
 }
 
 // A region that has lost data must send its states to the others, because they have yet to get its own writes. Its vector also

@@ -67,6 +67,9 @@ type Repair struct {
 	// Losses counts the times that the region may have lost data. Lost has the entries that may have been missing since then.
 	Losses uint64        `json:"losses,omitempty"`
 	Lost   commit.Vector `json:"lost,omitempty"`
+	// LostAt is the position of the ledger at the last loss of a store that may have had the only copy of a write. A silo that
+	// applies an earlier entry again may get such a write back, and must then send it to the other regions: see commit.Republish.
+	LostAt uint64 `json:"lost_at,omitempty"`
 	// From names the regions whose states have not been fetched since the loss.
 	From []string `json:"from,omitempty"`
 	// Deferred names the regions that would be in From, but are removed. Such a region moves back to From if it is linked again.
@@ -149,6 +152,12 @@ func (p Repair) review(f *Facts) Repair {
 
 	if p.Copies <= 0 && len(p.Stores) > 0 {
 		p = p.recordLoss(&f.Region, f.Region.Has())
+		p.LostAt = f.Pos
+	}
+
+	// No position is known for a loss that an earlier release has recorded, or that happened before the cluster was linked.
+	if p.LostAt == 0 && (p.Losses > 0 || len(p.Stores) == 0) {
+		p.LostAt = f.Pos
 	}
 
 	// The bound does not rise when stores are added, because nobody reports when they have all their variables.

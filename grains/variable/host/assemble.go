@@ -6,12 +6,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// assemble creates a host and connects its parts. Open calls it, and then starts the goroutines. The last three arguments come
+// assemble creates a host and connects its parts. Open calls it, and then starts the goroutines. The last four arguments come
 // from the store: settled has the keepers with which this silo last caught up, past lists the earlier epochs that levels still
-// need (level_history.go), and seen has the states on which its variables depend.
+// need (level_history.go), seen has the states on which its variables depend, and oldestLate is explained in global_late.go.
 //
 // A part uses only parts that are created before it. Two callbacks lead back to the host: fail and readUnloaded.
-func assemble(config Config, store storeRef, settled *view.Table, past *history, seen Seen) *Host {
+func assemble(config Config, store storeRef, settled *view.Table, past *history, seen Seen, oldestLate uint64) *Host {
 	h := &Host{
 		cfg: config, store: store, lifetime: newLifetime(), placement: &placementPointer{},
 		queue: newQueue(config.Self), position: &position{}, receipts: &receipts{}, watchers: &watchers{},
@@ -21,6 +21,7 @@ func assemble(config Config, store storeRef, settled *view.Table, past *history,
 
 	// The in-memory state, and the progress of the store.
 	h.table = newTable(h.readUnloaded)
+	h.late = newLateDeltas(cfg, h.queue, h.table, oldestLate)
 	changed := &changedKeys{cfg: cfg, placement: h.placement, due: newSignal()}
 	h.progress = &progress{cfg: cfg, queue: h.queue}
 	h.dependencies = &dependencies{

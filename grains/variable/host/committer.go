@@ -157,6 +157,9 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 		if e.history != nil {
 			_ = b.Set(historyKey, e.history, nil)
 		}
+		if e.late != nil {
+			_ = b.Set(lateKey, e.late, nil)
+		}
 		if e.receipt != "" {
 			writeReceipt(b, c.receipts, e.receipt)
 		}

@@ -149,10 +149,7 @@ func (h *Host) Export(ctx context.Context, id wire.ID, pos uint64, limit int) (d
 	var splitErr error
 	split := func(o wire.Object) { deltas, splitErr = o.Pieces(nil, limit) }
 	err = h.placer.runAtNearest(ctx, k, id, func(*placement) error {
-		if err := h.awaitApplied(ctx, id, pos); err != nil {
-			return err
-		}
-		if err := h.placer.checkStillServes(k, id); err != nil {
+		if err := h.awaitExportable(ctx, k, id, pos); err != nil {
 			return err
 		}
 
@@ -163,4 +160,17 @@ func (h *Host) Export(ctx context.Context, id wire.ID, pos uint64, limit int) (d
 	})
 
 	return deltas, firstError(err, splitErr, h.table.err())
+}
+
+// awaitExportable waits briefly until the local replica of a variable has all commits up to pos that any store still has. A
+// region that received less would never ask for the rest.
+func (h *Host) awaitExportable(ctx context.Context, k *wire.VariableKind, id wire.ID, pos uint64) error {
+	if err := h.awaitApplied(ctx, id, pos); err != nil {
+		return err
+	}
+	if err := h.placer.checkStillServes(k, id); err != nil {
+		return err
+	}
+
+	return h.fetchCommitted(ctx, target{kind: k, id: id})
 }

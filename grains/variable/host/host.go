@@ -39,6 +39,7 @@ type Host struct {
 	progress     *progress
 	dependencies *dependencies
 	position     *position
+	late         *lateDeltas
 	receipts     *receipts
 	unlogged     *unlogged
 	watchers     *watchers
@@ -86,6 +87,7 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 
 	var seen Seen
 	var past *history
+	var oldestLate uint64
 	settled, err := s.keepers()
 	if err == nil {
 		seen, err = s.seen()
@@ -93,12 +95,15 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 	if err == nil {
 		past, err = s.history(settled)
 	}
+	if err == nil {
+		oldestLate, err = s.oldestLate()
+	}
 
 	if err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 
-	h := assemble(cfg, storeRef{s}, settled, past, seen)
+	h := assemble(cfg, storeRef{s}, settled, past, seen, oldestLate)
 	if !cfg.OnTrial {
 		h.Trust()
 	}

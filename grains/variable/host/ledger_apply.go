@@ -23,24 +23,28 @@ import (
 // A delta may have any size, because the other replicas get it from its origin. If it is too large for a message, replicas cannot
 // use it to repair each other, which is logged. A delta that no replica could store is logged and skipped, in the same way on
 // every silo, and the other deltas are still applied. An error means that the host no longer accepts any delta.
-func (h *Host) Apply(deltas []Delta) error { return h.apply(0, 0, deltas) }
+func (h *Host) Apply(deltas []Delta) error { return h.apply(0, 0, 0, deltas) }
 
 // ApplyAt is like Apply, for the deltas of the ledger entry at pos; see Applied. One goroutine calls it, in log order. It retains
 // the bytes of the deltas, but not the slice.
-func (h *Host) ApplyAt(pos uint64, deltas []Delta) error { return h.apply(pos, h.Mark(), deltas) }
+func (h *Host) ApplyAt(pos uint64, deltas []Delta) error { return h.apply(pos, pos, h.Mark(), deltas) }
 
 // ApplyOwed is like [Host.ApplyAt], for the deltas that a snapshot of the ledger still retains for the silos, if that ledger has
-// a mark (see ledger_marks.go). The marks of the individual deltas are unknown, so the silo keeps all of them. Call
-// [Host.ApplyMark] with the snapshot's mark afterwards.
-func (h *Host) ApplyOwed(pos uint64, deltas []Delta) error { return h.apply(pos, unknownMark, deltas) }
+// a mark (see ledger_marks.go). The marks of the individual deltas are unknown, so the silo keeps all of them. They are from the
+// entries between first and pos. Call [Host.ApplyMark] with the snapshot's mark afterwards.
+func (h *Host) ApplyOwed(first, pos uint64, deltas []Delta) error {
+	return h.apply(first, pos, unknownMark, deltas)
+}
 
 // unknownMark is higher than the number of every view.
 const unknownMark = math.MaxUint64
 
-// apply implements ApplyAt for deltas with the given mark, which is 0 if the ledger has none.
-func (h *Host) apply(pos, mark uint64, deltas []Delta) error {
+// apply implements ApplyAt for the deltas of the entries between first and pos. mark is 0 if the ledger has none.
+func (h *Host) apply(first, pos, mark uint64, deltas []Delta) error {
 	at := h.placement.Load()
 	if pos > 0 {
+		h.late.note(at, first, mark, deltas)
+
 		defer h.unlogged.noteApplied(at, pos, deltas) // deferred so that omissions are recorded first
 		deltas = deltas[h.unlogged.deferDeltas(at, deltas):]
 	}

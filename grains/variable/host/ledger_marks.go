@@ -110,8 +110,9 @@ func (h *Host) Mark() uint64 { return h.position.mark.Load() }
 
 // WantedMark returns the mark that this silo's view calls for: the number of the first view since which the keepers and their
 // states are known to be unchanged. It is 0 before the first view. The ledger needs a new mark while its latest mark is lower.
-func (h *Host) WantedMark() uint64 {
-	all := h.placement.Load().stages
+func (h *Host) WantedMark() uint64 { return h.placement.Load().stages.wantedMark() }
+
+func (all stages) wantedMark() uint64 {
 	if len(all) == 0 {
 		return 0
 	}

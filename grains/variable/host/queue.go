@@ -61,6 +61,7 @@ type entry struct {
 	wasUnlogged bool       // the delta was unlogged, so it is already visible and watchers were notified
 	keepers     []byte     // the record for keepersKey, or nil if it is unchanged
 	history     []byte     // the record for historyKey, or nil if it is unchanged
+	late        []byte     // the record for lateKey, or nil if it is unchanged
 	at          *placement // the placement under which this silo accepted the delta, or nil if none was consulted
 	handoverDue bool       // this silo does not hold the variable, whose replicas may lack the delta
 	done        chan error // receives the result once, and has capacity 1; nil if no caller waits

@@ -259,10 +259,7 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 			return err
 		})
 	case opReadNow:
-		if err := h.awaitApplied(ctx, t.id, r.applied); err != nil {
-			return reply{}, err
-		}
-		if err := h.placer.checkStillServes(t.kind, t.id); err != nil {
+		if err := h.awaitExportable(ctx, t.kind, t.id, r.applied); err != nil {
 			return reply{}, err
 		}
 

@@ -29,6 +29,7 @@ var (
 	metaKey       = []byte{0, 'a'}
 	keepersKey    = []byte{0, 'k'}
 	historyKey    = []byte{0, 'h'} // see level_history.go
+	lateKey       = []byte{0, 'l'} // see global_late.go
 	unloadedKey   = []byte{0, 'r'} // set once any variable was unloaded; Open then leaves all variables unloaded
 	variablesFrom = []byte{1}
 	variablesTo   = []byte{2}

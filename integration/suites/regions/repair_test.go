@@ -58,6 +58,46 @@ func TestLostReplicasAreFetchedFromOtherRegions(t *testing.T) {
 	})
 }
 
+// The other region has fetched the states without the lost writes, so its vector counts them already.
+func TestLostWritesThatASiloReplaysReachTheOtherRegions(t *testing.T) {
+	replays := map[string]func(eu *region) error{
+		"a silo restarts": func(eu *region) error { return eu.restart(0, func(*silo.Config) {}) },
+		"a silo is added": func(eu *region) error {
+			return eu.restart(2, func(c *silo.Config) { c.Memory = silo.NewMemory() })
+		},
+	}
+
+	for name, replay := range replays {
+		t.Run(name, func(t *testing.T) {
+			simulated(t, "eu us", func(t *testing.T, w *world) {
+				eu := w.start("eu", 3, shortLog)
+				us := w.start("us", 1)
+				w.time.Advance(settleTime)
+
+				w.cut("eu", "us")
+				eu.comment("wine", 40)
+				time.Sleep(5 * time.Second) // until the silos have confirmed the writes to the ledger
+				eu.kill(2)
+				time.Sleep(15 * time.Second)
+				require.NoError(t, eu.operator.Remove(w.ctx, "eu-2:7000", true, nil))
+
+				w.heal()
+				w.awaitTotal(40, us)
+				time.Sleep(settleTime)
+				left := eu.wines()
+				require.Less(t, left, 40)
+				require.Equal(t, left, us.wines())
+
+				require.NoError(t, replay(eu))
+				time.Sleep(30 * time.Second)
+				require.Greater(t, eu.wines(), left)
+				require.Equal(t, eu.wines(), us.wines())
+				w.awaitTotal(40, eu, us)
+			})
+		})
+	}
+}
+
 func TestADrainedSiloStartsNoRepair(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu, us := w.start("eu", 3), w.start("us", 1)

@@ -34,7 +34,7 @@ type FSM struct {
 	stores     *ledgerdb.Stores
 	localStore *consensus.Store // knows the cluster's format
 	// Only ledger 0 sets apply and the following fields. No other ledger changes variables.
-	applyOutbox func(pos uint64, deltas []variablehost.Delta) error // like apply, for the outbox of a snapshot with a commit.MarkView
+	applyOutbox func(first, pos uint64, deltas []variablehost.Delta) error // like apply, for the outbox of a snapshot with a commit.MarkView
 	applyMark   func(version uint64)
 	variables   *variablehost.Host // is notified of deletions
 	checkBuild  func() error       // returns an error if this build must not apply further entries
@@ -210,9 +210,11 @@ const outboxBatchBytes = 4 << 20
 // not fit into memory, so the replicas receive it in parts.
 func (f *FSM) drainOutbox() error {
 	var part []variablehost.Delta
-	var last uint64 // the position of the last delta in part
+	var first, last uint64 // the positions of the first and the last delta in part
 	var bytes int
 	var err error
+
+	applyPart := func(pos uint64, deltas []variablehost.Delta) error { return f.applyOutbox(first, pos, deltas) }
 
 	f.ledger.Drain(func(d commit.Delta) {
 		// The positions passed to the replicas must increase, so an entry is never delivered twice, or split across two parts.
@@ -220,9 +222,13 @@ func (f *FSM) drainOutbox() error {
 			return
 		}
 		if bytes >= outboxBatchBytes && d.Pos > last {
-			err = f.deliver(f.applyOutbox, last, part, true)
+			err = f.deliver(applyPart, last, part, true)
 			part = nil
 			bytes = 0
+		}
+
+		if len(part) == 0 {
+			first = d.Pos
 		}
 
 		part = append(part, variablehost.Delta{Variable: d.Variable, Bytes: d.Bytes})
@@ -234,7 +240,7 @@ func (f *FSM) drainOutbox() error {
 	}
 
 	pos := f.ledger.Pos()
-	if err := f.deliver(f.applyOutbox, pos, part, true); err != nil {
+	if err := f.deliver(applyPart, pos, part, true); err != nil {
 		return err
 	}
 

@@ -5,6 +5,7 @@
 //	regions.go            the type Regions; records the settings and global variables in the ledger, while this silo leads it
 //	state.go              this silo's cached copy of the region's state; makes reads, writes and session tokens wait
 //	record.go             maintains the region.Record: whether a new or restored region is ready, and whether it has lost data
+//	republish.go          sends the other regions the writes that this region had lost, and has got back from its ledger
 //	write.go              writes outside transactions, and their ids
 //	pull.go               runs region.Links while this silo leads ledger 0, and opens its streams
 //	report.go             describes the links, and produces their health warnings

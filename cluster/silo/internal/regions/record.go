@@ -119,6 +119,8 @@ func (s *Regions) facts(links []region.Status, members *view.Table) region.Facts
 	}
 
 	f.Region = ledger.Region()
+	f.Pos = ledger.Pos()
+
 	return f
 }
 

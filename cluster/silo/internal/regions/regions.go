@@ -153,6 +153,7 @@ func (s *Regions) Start() {
 	s.Life.Go(s.followLedger)
 	s.Life.Go(s.maintainRecord)
 	s.Life.Go(s.pullWhileLeading)
+	s.Life.Go(s.republishRegainedWrites)
 
 	s.Life.Go(func() {
 		s.Life.Repeat(region.TickEvery, func() {

@@ -95,7 +95,7 @@ func (p *process) restoreLedger() {
 
 	p.w.Note("%v restores the ledger at %d", p.Run, p.ledger.Pos())
 	p.w.Count("a silo restores a snapshot of the ledger")
-	p.drain(p.host.ApplyOwed)
+	p.drain(func(pos uint64, deltas []variablehost.Delta) error { return p.host.ApplyOwed(1, pos, deltas) })
 }
 
 // drain gives the host the new deltas and the mark of this process's ledger.

@@ -36,6 +36,13 @@ func describe(command commit.Command) string {
 		return describeDecision(command)
 	case commit.SetRegion:
 		return fmt.Sprintf("sets the region up, with the origin %s", originName(commit.Serial{Origin: commit.RegionID{Cluster: command.Cluster}.Origin()}))
+	case commit.Republish:
+		var variables []string
+		for _, change := range command.Changes {
+			variables = append(variables, change.Variable.String())
+		}
+
+		return "republishes " + strings.Join(variables, ", ")
 	case commit.SetOther, commit.Erase, commit.Purge, commit.Left, commit.Tidy:
 		return fmt.Sprintf("%T%+v", command, command)
 	}

@@ -107,13 +107,17 @@ func cutTime() time.Duration {
 }
 
 // cutRegion disconnects a region from all others.
-func (w *world) cutRegion(c *linked.Cluster) {
+func (w *world) cutRegion(c *linked.Cluster) { w.cutRegionBefore(c, func() {}) }
+
+// cutRegionBefore is like cutRegion, and calls last just before the region is connected again.
+func (w *world) cutRegionBefore(c *linked.Cluster, last func()) {
 	for _, other := range w.othersThan(c.Region) {
 		defer w.Cut(c.Region, other)()
 		defer w.Cut(other, c.Region)()
 	}
 
 	w.Hold(cutTime())
+	last()
 }
 
 // cutLink cuts one direction between two regions.
@@ -143,10 +147,20 @@ func (w *world) withSeveralSilos(c *linked.Cluster) *linked.Cluster {
 	return c
 }
 
+// loseDisk often disconnects the region first, so that the disk has writes which no other region has.
 func (w *world) loseDisk(c *linked.Cluster) {
-	silos := w.withSeveralSilos(c).Serving()
-	if len(silos) > 0 && model.Pick(silos...).LoseDisk() {
-		w.Count("a region loses a disk")
+	c = w.withSeveralSilos(c)
+	lose := func() {
+		silos := c.Serving()
+		if len(silos) > 0 && model.Pick(silos...).LoseDisk() {
+			w.Count("a region loses a disk")
+		}
+	}
+
+	if model.OneIn(2) {
+		w.cutRegionBefore(c, lose)
+	} else {
+		lose()
 	}
 }
 

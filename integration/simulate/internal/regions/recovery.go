@@ -51,12 +51,8 @@ func (w *world) checkRecovery() {
 		w.checkVariables(c, survivors)
 	}
 
-	for _, wr := range w.writes {
-		if wr.isPin {
-			readers := w.pickReaders()
-			w.eventually("repair", func(ctx context.Context) error { return w.checkPin(ctx, readers, wr) })
-		}
-	}
+	w.checkPins()
+	w.checkPinsAfterRestart()
 	w.checkForms(survivors)
 	w.checkTokens()
 
@@ -208,6 +204,30 @@ func (w *world) checkVariables(c *linked.Cluster, survivors []*write) {
 	for _, d := range w.diaryList {
 		w.eventually("deletion", atAnySilo(c, func(ctx context.Context, p *linked.Process) error { return w.checkFinalDiary(ctx, p, d, survivors) }))
 	}
+}
+
+func (w *world) checkPins() {
+	for _, wr := range w.writes {
+		if wr.isPin {
+			readers := w.pickReaders()
+			w.eventually("repair", func(ctx context.Context) error { return w.checkPin(ctx, readers, wr) })
+		}
+	}
+}
+
+// checkPinsAfterRestart restarts a silo of each cluster that has lost a disk. Its replay of the ledger may bring lost pins back.
+func (w *world) checkPinsAfterRestart() {
+	damaged := slices.DeleteFunc(w.current(), func(c *linked.Cluster) bool { return !c.Damaged() })
+	if len(damaged) == 0 || !w.Plan.On("pins") {
+		return
+	}
+
+	for _, c := range damaged {
+		model.Pick(c.Serving()...).Crash()
+	}
+
+	w.eventually("links", func(context.Context) error { return w.checkLinks() })
+	w.checkPins()
 }
 
 // checkPin checks that all regions show a pin if any does, or if any has taken it and has lost no replica.
