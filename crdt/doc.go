@@ -175,6 +175,9 @@ package crdt
 //	operation    a value of a type such as SetOp. The interface Operation is different: it marks lattices that accept drafts
 //	provisional  the dots that a draft or a transaction uses until Effect replaces them (draft_transaction.go)
 //	untrusted    a writer that may forge changes, such as a device or a user's session (draft_admit.go)
+//	admission    the check of a draft against a replica's state (Admission). Its Maker is the actor under which the draft will
+//	             take effect. Stranger means that the writer is untrusted, and Handed that a device is pushing the write
+//	naming       the settings with which a device's change takes effect under another actor, and has its dots translated (Naming)
 //	store        an in-memory container of live dots (DotStore, liveStore), never a data directory
 //	block        256 consecutive counters of one actor in a Set; a range of ids in a hashTree. In exported names, a transaction
 //	row          the numbers that one actor owns in a counter; in an encoding, the dots of one actor
@@ -265,7 +268,7 @@ package crdt
 //	spans        a sorted map from runs of ids to values (v). at finds the span of an id, and firstOverlap the first span
 //	             that overlaps a run. inside and outside visit the parts of a run that lie in spans, or in none
 //	sequence     three spans: places has the anchors, live has the elements in chunks, and dead has the deleted ids. They
-//	             may arrive separately, and place, fill and kill add to them. A delta is a sequence too
+//	             may arrive separately, and place, storeElements and markDead add to them. A delta is a sequence too
 //
 // A positionIndex has the ids of a sequence in reading order, as the leaves of a B-tree. Its method leaf returns the leaf of an
 // id, or nil if the id is not reachable. setVisible shows or hides ids. The field moved has the live moves of each element, and

@@ -207,8 +207,8 @@ func CheckDraft[L Lattice[L]](draft, state L) error {
 	return explainOverflow(err)
 }
 
-// failsEverywhere reports whether an error is one that CheckDraft looks for.
-func failsEverywhere(err error) bool {
+// isInvalidDraft reports whether an error is one that CheckDraft looks for, because every replica would return it.
+func isInvalidDraft(err error) bool {
 	var noEffect *NoEffect
 	var foreign *ForeignChange
 	return errors.As(err, &noEffect) || errors.As(err, &foreign) || errors.Is(err, ErrOverflow)
@@ -231,7 +231,7 @@ func effectPart[L Lattice[L]](draft L, m *Minter, own *L) (delta L, err error) {
 
 	ownCopy := (*own).Clone()
 	delta, err = Effect(draft, m, ownCopy)
-	if err != nil && m.rules.checkOnly && !failsEverywhere(err) {
+	if err != nil && m.rules.checkOnly && !isInvalidDraft(err) {
 		return delta, nil // any other error depends on the replica
 	}
 

@@ -233,10 +233,10 @@ func (a *Admission) checkAmount(n, headroom uint64) {
 	}
 }
 
-// checkCarried checks the number n in another replica's row, which the draft repeats (carries). current is that number in the
-// state, and headroom is how much it may grow. Only the first part of a LexPair may carry such numbers, because its deltas repeat
-// that part in full. Elsewhere Effect refuses them. A number above current is accepted only if its replica has left.
-func (a *Admission) checkCarried(actor Actor, n, current, headroom uint64) {
+// checkRepeated checks the number n in another replica's row, which the draft repeats. current is that number in the
+// state, and headroom is how much it may grow. Only the first part of a LexPair may contain such numbers, because its deltas
+// repeat that part in full. Elsewhere Effect refuses them. A number above current is accepted only if its replica has left.
+func (a *Admission) checkRepeated(actor Actor, n, current, headroom uint64) {
 	if !a.inLexFirst || !a.Stranger || n <= current || !a.checkMissing(actor) {
 		return
 	}

@@ -6,13 +6,14 @@ import (
 )
 
 // This file has the admit method of each type, which Admit calls. The receiver is a draft, and state is the replica's state,
-// which may be nil. a.Maker is the actor under which the draft will take effect. A refusal is recorded in the Admission. Some
-// methods correct the draft in place, and set Changed. They use these checks from draft_admit.go:
+// which may be nil. a.Maker is the actor under which the draft will take effect, and a.Stranger is set if the writer is
+// untrusted. A refusal is recorded in the Admission. Some methods correct the draft in place, and set Changed. They use these
+// checks from draft_admit.go:
 //
 //	checkObserved  An untrusted writer may remove only dots that are known to be minted
 //	Mints          Records Maker's last dot, so that new dots come after it
 //	checkAmount    An amount must fit into the headroom that a counter's number has left
-//	checkCarried   The first part of a LexPair repeats the rows of other actors. An untrusted writer must not raise them
+//	checkRepeated  The first part of a LexPair repeats the rows of other actors. An untrusted writer must not raise them
 //	checkStamp     A write must be able to win, and an untrusted timestamp must not be far ahead
 //	refuseUnseen   Refuses a write that refers to changes which this state lacks. Another replica may admit it
 //	shouldDrop     Calls refuseUnseen if the dots' actor may still write (a.Member). Otherwise it is true after a few runs
@@ -98,7 +99,7 @@ func (c *Counter) admit(state *Counter, a *Admission) {
 		if r.actor == draftActor {
 			a.checkRowAddition(r.CounterRow, state.Row(a.Maker), state.Value())
 		} else {
-			a.checkCarriedRow(r.actor, r.CounterRow, state.Row(r.actor))
+			a.checkRepeatedRow(r.actor, r.CounterRow, state.Row(r.actor))
 		}
 	}
 }
@@ -129,10 +130,10 @@ func rowOf(n int64) CounterRow {
 	return CounterRow{P: uint64(n)}
 }
 
-// checkCarriedRow calls checkCarried for both numbers of another actor's row. current is that row in the state.
-func (a *Admission) checkCarriedRow(actor Actor, row, current CounterRow) {
-	a.checkCarried(actor, row.P, current.P, math.MaxUint64-current.P)
-	a.checkCarried(actor, row.N, current.N, math.MaxUint64-current.N)
+// checkRepeatedRow calls checkRepeated for both numbers of another actor's row. current is that row in the state.
+func (a *Admission) checkRepeatedRow(actor Actor, row, current CounterRow) {
+	a.checkRepeated(actor, row.P, current.P, math.MaxUint64-current.P)
+	a.checkRepeated(actor, row.N, current.N, math.MaxUint64-current.N)
 }
 
 // Admit compares op with a state; see [Admission].
@@ -145,7 +146,7 @@ func (c *GCounter) admit(state *GCounter, a *Admission) {
 		if actor == draftActor {
 			GCounterOp{N: n}.Admit(state, a)
 		} else {
-			a.checkCarried(actor, n, state.Row(actor), math.MaxUint64-state.Value())
+			a.checkRepeated(actor, n, state.Row(actor), math.MaxUint64-state.Value())
 		}
 	}
 }
@@ -177,7 +178,7 @@ func (c *ResetCounter) admit(state *ResetCounter, a *Admission) {
 	c.rows.eachActor(func(actor Actor, t tally) bool {
 		total, observed := rowsOf(t)
 		if actor != draftActor {
-			a.checkCarriedRow(actor, total, state.Row(actor))
+			a.checkRepeatedRow(actor, total, state.Row(actor))
 			return true
 		}
 

@@ -14,7 +14,7 @@ import (
 //
 // A change mints the same number of dots under any actor, so all its dots shift by the same offset. A later change may have
 // observed the device's dots, and must remove the ledger's dots instead. The caller knows the offsets, and supplies them as
-// Naming.Became.
+// Naming.Became, the function that maps the device's dots to the ledger's.
 //
 // The Effect methods find the Naming through the minter, and record in Naming.Found what they encounter. Some changes cannot be
 // translated, such as the reset of a counter. Their Effect calls requiresSilo, and the caller refuses them.

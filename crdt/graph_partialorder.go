@@ -345,12 +345,12 @@ func (o *PartialOrder[E]) Join(delta *PartialOrder[E]) *PartialOrder[E] {
 		return nil
 	}
 
-	news := o.facts.join(&delta.facts)
-	for f := range news.entryMap().all {
+	newFacts := o.facts.join(&delta.facts)
+	for f := range newFacts.entryMap().all {
 		o.indexFact(f)
 	}
 
-	return orderOf(news)
+	return orderOf(newFacts)
 }
 
 // LessOrEqual implements Lattice.

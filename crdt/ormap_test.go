@@ -122,7 +122,7 @@ func TestNestedDeltasOutOfOrderLoseNothing(t *testing.T) {
 	require.True(t, a.Equal(c))
 }
 
-// A delta of one key says nothing of others: with the whole context it would kill what it leaves out.
+// A delta of one key says nothing of others: with the whole context it would remove what it leaves out.
 func TestDeltasOfKeysNameOnlyTheirDots(t *testing.T) {
 	t.Parallel()
 

@@ -113,8 +113,8 @@ func (s *sequence[E]) place(r Run, a anchor) {
 	s.places.insert(r, a)
 }
 
-// unplace removes the places of the ids r.
-func (s *sequence[E]) unplace(r Run) {
+// removePlaces removes the places of the ids r.
+func (s *sequence[E]) removePlaces(r Run) {
 	s.places.inside(r, func(part Run, in *span[anchor]) {
 		old := *in
 		s.places.remove(part.head())
@@ -127,8 +127,8 @@ func (s *sequence[E]) unplace(r Run) {
 	})
 }
 
-// fill stores copies of elements under consecutive ids, starting at d. The ids must be neither live nor dead.
-func (s *sequence[E]) fill(d Dot, elements []E) {
+// storeElements stores copies of elements under consecutive ids, starting at d. The ids must be neither live nor dead.
+func (s *sequence[E]) storeElements(d Dot, elements []E) {
 	if chunk := s.live.at(Dot{d.Actor, d.Counter - 1}); chunk != nil && len(chunk.v)+len(elements) <= chunkLength {
 		chunk.v, chunk.To = append(chunk.v, elements...), chunk.To+uint64(len(elements))
 		s.numLive += len(elements)
@@ -142,14 +142,14 @@ func (s *sequence[E]) fill(d Dot, elements []E) {
 	}
 }
 
-// adoptChunk is like fill for a single chunk, but takes ownership of the slice instead of copying it.
+// adoptChunk is like storeElements for a single chunk, but takes ownership of the slice instead of copying it.
 func (s *sequence[E]) adoptChunk(d Dot, chunk []E) {
 	s.live.insert(runOf(d, len(chunk)), chunk)
 	s.numLive += len(chunk)
 }
 
-// unfill erases the elements of the ids r.
-func (s *sequence[E]) unfill(r Run) {
+// eraseElements erases the elements of the ids r.
+func (s *sequence[E]) eraseElements(r Run) {
 	s.live.inside(r, func(part Run, chunk *span[[]E]) {
 		erased := elementsOf(chunk, part)
 		s.numLive -= len(erased)
@@ -173,9 +173,9 @@ func (s *sequence[E]) unfill(r Run) {
 	})
 }
 
-// kill deletes ids, and merges them with adjacent dead runs. Some may be dead already.
-func (s *sequence[E]) kill(r Run) {
-	s.unfill(r)
+// markDead deletes ids, and merges them with adjacent dead runs. Some may be dead already.
+func (s *sequence[E]) markDead(r Run) {
+	s.eraseElements(r)
 	s.dead.outside(r, func(part Run) {
 		before := s.dead.at(Dot{r.Actor, part.From - 1})
 		next := s.dead.at(Dot{r.Actor, part.To + 1})
@@ -224,20 +224,20 @@ func (s *sequence[E]) compareDelta(delta *sequence[E]) comparison[E] {
 	}
 
 	for theirs := range delta.dead.all {
-		s.dead.outside(theirs.Run, result.kill)
+		s.dead.outside(theirs.Run, result.markDead)
 	}
 
 	for theirs := range delta.live.all {
 		s.live.walk(theirs.Run, func(part Run, mine *span[[]E]) {
 			if mine == nil {
-				s.dead.outside(part, func(r Run) { result.fill(r.head(), elementsOf(theirs, r)) })
+				s.dead.outside(part, func(r Run) { result.storeElements(r.head(), elementsOf(theirs, r)) })
 				return
 			}
 
 			offered := elementsOf(theirs, part)
 			for i, e := range elementsOf(mine, part) {
 				if order := offered[i].compare(e); order != 0 && result.conflict(order > 0) {
-					result.fill(Dot{part.Actor, part.From + uint64(i)}, offered[i:i+1])
+					result.storeElements(Dot{part.Actor, part.From + uint64(i)}, offered[i:i+1])
 				}
 			}
 		})
@@ -279,11 +279,11 @@ func (s *sequence[E]) overwrite(novelty *sequence[E]) {
 	s.hashes.Store(nil)
 
 	for p := range novelty.places.all {
-		s.unplace(p.Run)
+		s.removePlaces(p.Run)
 	}
 
 	for chunk := range novelty.live.all {
-		s.unfill(chunk.Run)
+		s.eraseElements(chunk.Run)
 	}
 
 	s.apply(novelty)
@@ -306,11 +306,11 @@ func (s *sequence[E]) apply(novelty *sequence[E]) {
 		if o != nil {
 			s.updateVisibility(o, d.Run, false)
 		}
-		s.kill(d.Run)
+		s.markDead(d.Run)
 	}
 
 	for chunk := range novelty.live.all {
-		s.fill(chunk.head(), chunk.v)
+		s.storeElements(chunk.head(), chunk.v)
 		if o != nil {
 			kind.updateVisibility(o, &s.live, chunk.Run, chunk.v, true)
 		}
@@ -391,7 +391,7 @@ func (s *sequence[E]) clone() *sequence[E] {
 
 // copyElements fills the ids of r with the elements that another sequence has for them.
 func (s *sequence[E]) copyElements(src *sequence[E], r Run) {
-	src.live.inside(r, func(part Run, chunk *span[[]E]) { s.fill(part.head(), elementsOf(chunk, part)) })
+	src.live.inside(r, func(part Run, chunk *span[[]E]) { s.storeElements(part.head(), elementsOf(chunk, part)) })
 }
 
 // contents yields the live ids in ascending order, with their elements.

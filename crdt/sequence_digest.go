@@ -50,7 +50,7 @@ func (s *sequence[E]) since(digest []byte) (*sequence[E], error) {
 	}
 
 	for _, lacking := range s.dead.ids().minus(&dead).runs {
-		out.kill(lacking)
+		out.markDead(lacking)
 	}
 
 	for _, lacking := range s.live.ids().minus(&known).runs {
@@ -92,7 +92,7 @@ func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 		for chunk := range s.live.all {
 			for start, count := 0, 0; start < len(chunk.v); start += count {
 				count = min(remaining, len(chunk.v)-start)
-				piece.fill(Dot{chunk.Actor, chunk.From + uint64(start)}, chunk.v[start:start+count])
+				piece.storeElements(Dot{chunk.Actor, chunk.From + uint64(start)}, chunk.v[start:start+count])
 				if !consume(count) {
 					return
 				}
@@ -100,7 +100,7 @@ func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 		}
 
 		for d := range s.dead.all {
-			piece.kill(d.Run)
+			piece.markDead(d.Run)
 			if !consume(1) {
 				return
 			}
@@ -142,7 +142,7 @@ func (s *sequence[E]) parts(pieceSize int) iter.Seq[*sequence[E]] {
 	}
 
 	for dead := range s.dead.all {
-		each(dead.Run, func(part *sequence[E], d Dot) { part.kill(d.run()) })
+		each(dead.Run, func(part *sequence[E], d Dot) { part.markDead(d.run()) })
 	}
 
 	return slices.Values(all)

@@ -72,7 +72,7 @@ func (e *editBuilder[E]) splice(pos, remove int, insert []E) {
 
 	o := e.state.positionIndex()
 	o.each(pos, remove, func(r Run) bool {
-		e.delta.kill(r)
+		e.delta.markDead(r)
 		return true
 	})
 
@@ -109,7 +109,7 @@ func (e *editBuilder[E]) checkKnown(r Run) bool {
 
 func (e *editBuilder[E]) delete(r Run) {
 	if e.checkKnown(r) {
-		e.state.dead.outside(r, e.delta.kill)
+		e.state.dead.outside(r, e.delta.markDead)
 	}
 }
 
@@ -137,7 +137,7 @@ func (e *editBuilder[E]) finish(m *Minter) (*sequence[E], error) {
 		if len(in.elements) <= chunkLength {
 			e.delta.adoptChunk(d, in.elements)
 		} else {
-			e.delta.fill(d, in.elements)
+			e.delta.storeElements(d, in.elements)
 		}
 
 		d.Counter += uint64(len(in.elements))

@@ -109,7 +109,7 @@ func (s *sequence[E]) inverse(delta *sequence[E]) *sequence[E] {
 	}
 
 	for chunk := range delta.live.all {
-		step.kill(chunk.Run)
+		step.markDead(chunk.Run)
 	}
 
 	return step
@@ -123,7 +123,7 @@ func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], 
 	o := s.positionIndex()
 	for d := range step.dead.all {
 		s.live.inside(d.Run, func(r Run, _ *span[[]E]) {
-			e.delta.kill(r)
+			e.delta.markDead(r)
 			for id := r.head(); len(o.moved) > 0 && id.Counter <= r.To; id.Counter++ {
 				e.deleteMoves(id)
 			}
@@ -189,7 +189,7 @@ func (s *sequence[E]) followRenames(renamed *spans[Dot]) {
 	}
 
 	for _, dead := range s.dead.ids().runs {
-		renamed.inside(dead, func(r Run, old *span[Dot]) { s.kill(runOf(renamedID(old, r.head()), int(r.length()))) })
+		renamed.inside(dead, func(r Run, old *span[Dot]) { s.markDead(runOf(renamedID(old, r.head()), int(r.length()))) })
 	}
 }
 

@@ -192,7 +192,7 @@ func (x items) prepare(m *Minter, pos, remove int, insert []string, encodeErr er
 	// splice has deleted the visible ids. For a moved element, the visible id is a move, so delete the element's own id and its
 	// other moves too.
 	for i := range visibleItems(e.state, pos, remove) {
-		e.delta.kill(i.element.run())
+		e.delta.markDead(i.element.run())
 		e.deleteMoves(i.element)
 	}
 
@@ -249,7 +249,7 @@ func (x items) prepareEdits(m *Minter, edits []itemEdit) (items, error) {
 		e.insert(edit.At, inserted)
 		for _, id := range edit.Delete {
 			if detach(id) {
-				e.delta.kill(id.run())
+				e.delta.markDead(id.run())
 			}
 		}
 	}

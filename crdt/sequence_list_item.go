@@ -146,7 +146,7 @@ func (w *moveState) showAt(o *positionIndex, d Dot) {
 func (e *editBuilder[E]) deleteMoves(id Dot) {
 	if w := e.state.positionIndex().moved[id]; w != nil {
 		for p := range w.places.all {
-			e.delta.kill(p.Run)
+			e.delta.markDead(p.Run)
 		}
 	}
 }

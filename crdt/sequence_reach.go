@@ -24,6 +24,7 @@ func (l *List[T]) Reach(draft *List[T]) Reach { return l.core().reach(draft.core
 // Reach is like [List.Reach].
 func (l *MovableList[T]) Reach(draft *MovableList[T]) Reach { return l.asList().Reach(draft.asList()) }
 
+// reach summarises what draft does to s; see Reach. hidden reports whether this build cannot decode an element.
 func (s *sequence[E]) reach(draft *sequence[E], hidden func(E) bool) (r Reach) {
 	var moved []Dot
 	inspect := func(elements []E) {

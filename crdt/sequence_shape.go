@@ -121,14 +121,14 @@ func sequenceOf[V any, E element[E]](shape Shape[V], elementsOf func(Content[V])
 			return nil, badShape("content", c.ID)
 		}
 
-		s.fill(c.ID, elements)
+		s.storeElements(c.ID, elements)
 	}
 
 	for _, r := range shape.Deleted {
 		if !r.validIDs() {
 			return nil, badShape("deletion", r.head())
 		}
-		s.kill(r)
+		s.markDead(r)
 	}
 
 	return s, nil

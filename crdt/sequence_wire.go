@@ -309,7 +309,7 @@ func (r *sequenceReader[E]) undeleted(yield func(Run)) {
 // fills a chunk with the next elements.
 func (r *sequenceReader[E]) elements(n int, next func(chunk []E)) {
 	var buffer []E // short chunks share an allocation
-	fill := func(run Run) {
+	storeElements := func(run Run) {
 		if run.length() > uint64(n) {
 			r.fail("fewer elements than ids")
 		}
@@ -333,11 +333,11 @@ func (r *sequenceReader[E]) elements(n int, next func(chunk []E)) {
 		if r.s.dead.firstOverlap(run) != nil {
 			r.fail("a deleted id has an element")
 		}
-		fill(run)
+		storeElements(run)
 	}
 
 	if r.filled.IsEmpty() && n > 0 {
-		r.undeleted(fill)
+		r.undeleted(storeElements)
 	}
 
 	if n > 0 {

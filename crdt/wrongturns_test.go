@@ -46,7 +46,7 @@ func TestDeltasOutOfOrderLoseNothing(t *testing.T) {
 	require.Equal(t, []string{"x", "y", "z"}, sortedOf(c))
 }
 
-// A delta, an answer, a novelty names the dots that it speaks of: the whole context would kill what the
+// A delta, an answer, a novelty names the dots that it speaks of: the whole context would remove what the
 // receiver has alive and the message leaves out.
 func TestDeltasNameOnlyTheirDots(t *testing.T) {
 	t.Parallel()

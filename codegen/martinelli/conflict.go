@@ -18,8 +18,8 @@ import (
 
 // This file handles a change of the application that is incompatible with its stored data or its earlier builds. dev detects that
 // from the output of go generate (a lock file refuses the change) or from the server's exit code. It prints advice for the cause.
-// The user can then accept changed signatures, or make a fresh start, which moves the data and the refusing lock files aside. The
-// flag --fresh makes one too.
+// The user can then accept changed signatures, or make a fresh start, which moves the data and the conflicting lock files aside.
+// The flag --fresh makes one too.
 
 // conflict is the error for a change that a lock file or the server refuses.
 type conflict struct {
@@ -106,8 +106,8 @@ const (
 	sagasPage    = `"Change a saga" (docs/sagas.md)`
 )
 
-// remedies recognize the common refusals of grainc and the server by their messages.
-var remedies = []struct {
+// adviceByError has advice for the common refusals of grainc and the server, which it recognizes by their messages.
+var adviceByError = []struct {
 	refusal      *regexp.Regexp
 	advice, page string
 }{
@@ -130,7 +130,7 @@ func (c *conflict) howToKeepData() string {
 	}
 
 	var pages []string
-	for _, r := range remedies {
+	for _, r := range adviceByError {
 		if !r.refusal.MatchString(c.Error()) {
 			continue
 		}
@@ -178,7 +178,7 @@ func (s *session) startFresh(ctx context.Context) error {
 		return err
 	}
 
-	for _, lock := range s.refusingLocks() {
+	for _, lock := range s.conflictingLockFiles() {
 		backup := filepath.Join(old, lock)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(backup), 0o755), os.Rename(s.path(lock), backup)); err != nil {
 			return err
@@ -189,9 +189,9 @@ func (s *session) startFresh(ctx context.Context) error {
 	return s.rebuild(ctx)
 }
 
-// refusingLocks returns the lock files that refuse the latest change, relative to the module. It leaves out those outside
+// conflictingLockFiles returns the lock files that refuse the latest change, relative to the module. It leaves out those outside
 // the module. grainc names them relative to the directory of its go:generate line.
-func (s *session) refusingLocks() (paths []string) {
+func (s *session) conflictingLockFiles() (paths []string) {
 	if s.conflict == nil {
 		return nil
 	}

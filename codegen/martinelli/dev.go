@@ -221,7 +221,7 @@ func (s *session) rebuild(ctx context.Context) error {
 func (s *session) showGoodBuild() error {
 	s.failed = false
 	shared := s.generated.nodeHash()
-	if s.dependencyEdits > 0 { // nodeHash skips dependencies, so any edit there may affect the offline node.
+	if s.dependencyEdits > 0 { // nodeHash skips dependencies, so any edit there may affect the edge node.
 		shared = fmt.Append(shared, s.dependencyEdits)
 	}
 

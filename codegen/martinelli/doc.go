@@ -63,7 +63,7 @@
 // On systems other than Linux a restart takes three seconds longer, because the silo waits for the lease of the previous silo to
 // expire.
 //
-// The offline node, which is the page's edge node in WebAssembly, is rebuilt only after a change of go.mod, go.sum, or code that
+// The page's edge node, which runs in WebAssembly, is rebuilt only after a change of go.mod, go.sum, or code that
 // the node can run. That code consists of the package-level variables and init functions of the packages with generated code and
 // of those that they import, with all the types, functions and constants that these refer to. So adding or changing a grain's
 // method does not rebuild it. Under dev, the page has no service worker: it works offline while it is open, but does not load
@@ -115,7 +115,7 @@ package main
 // For maintainers: main.go parses the command line, and runs a subcommand: new.go, build.go, dev.go or vendor.go. All of them
 // work on a project (project.go), and the first three install its page with client.go. dev is one loop (session.serve) that waits
 // for changed files (watch.go, dependencies.go), builds, replaces the server (server.go) and notifies Vite (vite.go). Browsers
-// reach the server and Vite through proxy.go. offline_node.go decides when the offline node is rebuilt, data.go chooses the data
+// reach the server and Vite through proxy.go. offline_node.go decides when the edge node is rebuilt, data.go chooses the data
 // directory, seed.go fills a new one, and typecheck.go runs tsc. The subcommand test is in test.go and test_seeds.go, and is based on
 // cluster/machine/replay.
 //
@@ -124,7 +124,7 @@ package main
 //   - page: the application's web front end, a Vite project in the directory web. The live page is the silo's monitoring page.
 //   - server: the application's own program, which dev runs as a child process.
 //   - client: the npm package @martinelli/client.
-//   - offline node: the application's edge node in WebAssembly, which the Vite plugin builds.
+//   - edge node: the part of the application that runs in the browser, as WebAssembly. The Vite plugin builds it.
 //   - clone: a local checkout of Martinelli's repository.
 //   - last good build: the latest build whose server has started.
 //   - seed: for dev, the command of --seed, which fills a new data directory. For test, the random seed of one simulated run.

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/mod/modfile"
 )
 
-// This file tells dev whether an edit can change the behavior of the offline node, which is the page's edge node in WebAssembly.
+// This file tells dev whether an edit can change the behavior of the page's edge node, which runs in WebAssembly.
 // As a linker would, it starts at the code that the node runs, and follows names to their declarations. It has no type
 // information, so a name matches every declaration with that name in the package and in the packages that the file imports. That
 // can cause a needless rebuild of the node, but never a missed one.
@@ -26,7 +26,7 @@ import (
 // The node neither hosts nor calls grains: the TypeScript client sends calls to the silos itself. So the methods of grains are
 // left out, and so are their generated stubs and their entries in GrainSchema, the generated description of a package's types.
 
-// nodeHash changes whenever the offline node must be rebuilt.
+// nodeHash changes whenever the edge node must be rebuilt.
 func (in inputs) nodeHash() []byte {
 	all := maps.Clone(in.sources)
 	maps.Copy(all, in.generated)
@@ -54,7 +54,7 @@ func (in inputs) nodeHash() []byte {
 	return n.used.hash()
 }
 
-// nodeSources finds the parts of a module that the offline node uses.
+// nodeSources finds the parts of a module that the edge node uses.
 type nodeSources struct {
 	module   files
 	packages map[string]*goPackage // by import path

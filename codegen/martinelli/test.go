@@ -156,7 +156,7 @@ func (c *testCommand) findTests(ctx context.Context, p testPackage, out io.Write
 	cmd.Dir = p.dir
 	cmd.Env = append(cmd.Environ(), replay.SeedVariable+"="+replay.ListOnly)
 	output, err := cmd.CombinedOutput()
-	tests, rest := cutAnnouncements(string(output))
+	tests, rest := cutSeedRequests(string(output))
 	if err != nil {
 		fmt.Fprintln(out, rest)
 		return tests, fmt.Errorf("the tests of %s failed outside graintest.Explore: %w", p.path, err)
@@ -165,9 +165,9 @@ func (c *testCommand) findTests(ctx context.Context, p testPackage, out io.Write
 	return tests, nil
 }
 
-// cutAnnouncements splits a test binary's output into the largest number of seeds that each test has requested, and all other
+// cutSeedRequests splits a test binary's output into the largest number of seeds that each test has requested, and all other
 // lines.
-func cutAnnouncements(output string) (tests map[string]int, rest string) {
+func cutSeedRequests(output string) (tests map[string]int, rest string) {
 	tests = map[string]int{}
 	var others strings.Builder
 	for line := range strings.Lines(output) {

@@ -36,15 +36,15 @@ const progressInterval = 5 * time.Second
 
 func (s search) run(ctx context.Context, requestedSeeds int) error {
 	start := time.Now()
-	passed, faultless, failed := s.firstFailure(ctx, requestedSeeds)
+	passed, withoutFaults, failed := s.firstFailure(ctx, requestedSeeds)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 
 	if failed == nil {
 		fmt.Fprintf(s.out, "ok    %s: %d of %[2]d seeds passed in %v\n", s.test, passed, time.Since(start).Round(100*time.Millisecond))
-		if faultless > 0 {
-			fmt.Fprintf(s.out, "warning: with %d of these seeds, %s\n", faultless, replay.NoFaults)
+		if withoutFaults > 0 {
+			fmt.Fprintf(s.out, "warning: with %d of these seeds, %s\n", withoutFaults, replay.NoFaults)
 		}
 		return nil
 	}
@@ -66,8 +66,8 @@ func (s search) run(ctx context.Context, requestedSeeds int) error {
 }
 
 // firstFailure runs seeds in parallel, and prints the progress. It stops the other processes as soon as one fails. The result
-// faultless counts the seeds that have passed without any injected fault.
-func (s search) firstFailure(ctx context.Context, requestedSeeds int) (passed, faultless int, failed *outcome) {
+// withoutFaults counts the seeds that have passed without any injected fault.
+func (s search) firstFailure(ctx context.Context, requestedSeeds int) (passed, withoutFaults int, failed *outcome) {
 	var running sync.WaitGroup
 	defer running.Wait()
 
@@ -94,19 +94,19 @@ func (s search) firstFailure(ctx context.Context, requestedSeeds int) (passed, f
 			fmt.Fprintf(s.out, "      %s: %d of %d seeds passed\n", s.test, passed, total)
 		case o := <-outcomes:
 			if o.err != nil {
-				return passed, faultless, &o
+				return passed, withoutFaults, &o
 			}
 
 			passed++
 			if strings.Contains(o.output, replay.NoFaults) {
-				faultless++
+				withoutFaults++
 			}
 
 			total = cmp.Or(fixedCount, max(total, o.requestedSeeds)) // a later call of Explore may ask for more than the first
 		}
 	}
 
-	return passed, faultless, nil
+	return passed, withoutFaults, nil
 }
 
 func (s search) runSeed(ctx context.Context, seed int) outcome {
@@ -118,7 +118,7 @@ func (s search) runSeed(ctx context.Context, seed int) outcome {
 	temp := filepath.Dir(s.pkg.binary) // a process that crashes does not remove its files
 	cmd.Env = append(cmd.Env, fmt.Sprint(replay.SeedVariable, "=", seed), replay.MemoryLimit(s.options.memory), "TMPDIR="+temp, "TMP="+temp)
 	output, err := cmd.CombinedOutput()
-	tests, rest := cutAnnouncements(string(output))
+	tests, rest := cutSeedRequests(string(output))
 	requestedSeeds, explored := tests[s.test]
 	if err == nil && !explored {
 		err = fmt.Errorf("%s did not call graintest.Explore when it ran alone", s.test)

@@ -13,7 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// vendoring has a small stand-in for a clone, and an application that prints a constant of it. integration/release/firsthour has the real ones.
+// vendoring has a small substitute for a clone, and an application that prints a constant of it. integration/release/firsthour
+// has the real ones.
 type vendoring struct {
 	t          *testing.T
 	clone, app string

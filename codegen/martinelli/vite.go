@@ -12,7 +12,7 @@ import (
 )
 
 // This file runs Vite for dev, and tells Vite's plugin the result of each build by rewriting .martinelli/status.json. The plugin
-// then builds the offline node (the page's edge node) if necessary and reloads the browser's pages, or shows the problem in them.
+// then builds the page's edge node if necessary and reloads the browser's pages, or shows the problem in them.
 
 // vite is Vite's development server. Its plugin martinelli() watches a status file: see cluster/web/src/vite/dev.ts. A nil *vite
 // represents an application without a page.
@@ -26,9 +26,9 @@ type vite struct {
 type status struct {
 	// Build counts the builds whose server has started.
 	Build int `json:"build"`
-	// Shared changes when the offline node must be rebuilt.
+	// Shared changes when the edge node must be rebuilt.
 	Shared string `json:"shared"`
-	// Edited is set if the files have changed since that build. An offline node that was compiled meanwhile may not match Shared.
+	// Edited is set if the files have changed since that build. An edge node that was compiled meanwhile may not match Shared.
 	Edited bool `json:"edited"`
 	// Problem is the reason why the latest change does not run, or "".
 	Problem string `json:"problem"`
@@ -68,7 +68,7 @@ func (v *vite) ended() <-chan struct{} {
 	return v.Ended()
 }
 
-// showBuild reports a new running build, and clears the problem. shared is the hash of what the offline node depends on.
+// showBuild reports a new running build, and clears the problem. shared is the hash of what the edge node depends on.
 func (v *vite) showBuild(shared []byte) error {
 	if v == nil {
 		return nil

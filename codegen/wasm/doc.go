@@ -22,7 +22,7 @@ package wasm
 //   - immediate: an operand that is encoded in the instruction itself.
 //   - rule: a rules.Rule is a permission. A dataflow.Rule declares a process, a trigger or an invariant.
 //   - overlay: files that the go command reads in place of those on the disk (go build -overlay).
-//   - worker, offline node: the edge node that the TypeScript client runs in a web worker.
+//   - worker: the edge node that the TypeScript client runs in a web worker.
 //   - friends: other users' browsers, with which such a node exchanges changes directly.
 //   - grainc: the code generator. Of its functions, Grains returns all kinds of a package, and Shared its variables and
 //     operators.

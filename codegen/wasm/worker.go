@@ -19,7 +19,7 @@ import (
 )
 
 // This file builds the edge node that the TypeScript client runs in a web worker, for "wasmc -worker". It is also called the
-// offline node, or the worker. The application has no main package for it. So findApplication reads the generated code of its
+// worker. The application has no main package for it. So findApplication reads the generated code of its
 // packages, to learn which have a function Shared and which types of variables those use. buildWorker fills the template
 // workerMain with that information, and builds it through an overlay. Unused types are not linked.
 
@@ -27,7 +27,7 @@ import (
 // BuildWorker as the only package.
 const Auto = "auto"
 
-// BuildWorker is Build for the edge node (offline node) of the TypeScript client. It generates the main package, which hosts the
+// BuildWorker is Build for the edge node of the TypeScript client. It generates the main package, which hosts the
 // Shared() kinds of the given packages. They are named as for go build, and those for which grainc has generated nothing are left
 // out. The build tag martinelli_worker is set, which leaves out the code for peers.
 func BuildWorker(ctx context.Context, packages []string, dir string, tags ...string) error {

@@ -184,8 +184,8 @@ package flow
 //
 // Most operators keep their input in a value of type weights (weights.go), often called seen. Its map byKey holds the nonzero
 // weights, and positive counts the elements that are present. apply uses it in two steps. First, checkRange refuses the whole
-// batch if a weight would go out of range, so that an error changes nothing. Then cross adds each weight, and returns +1 if the
-// element has entered the collection, -1 if it has left, and 0 otherwise.
+// batch if a weight would go out of range, so that an error changes nothing. Then addDistinct adds each weight, and returns +1 if
+// the element has entered the collection, -1 if it has left, and 0 otherwise.
 //
 // An operator that groups calls the application's functions again when an element leaves. If the element is not in the group that
 // those functions return, the operator panics with notPureMessage. memo.go explains why.
@@ -203,7 +203,7 @@ package flow
 //     covers another if none of its numbers is lower. A node fires when it applies changes and passes its own change on.
 //   - A host is the code that runs operators and moves their batches. A port is one input of an operator, counted from 0.
 //   - A support is one reason for an element to be in a collection. It is born with a weight of +1, and dies with -1.
-//   - An element crosses when its weight becomes positive or ceases to be: it enters or leaves the collection.
+//   - An element enters a collection when its weight becomes positive, and leaves when the weight ceases to be positive.
 //   - A group is the elements with one key, as in SQL's GROUP BY. To join means to merge a delta into a state, except in the
 //     operator Join, which is SQL's join, and in FoldBy, where it means to combine two values.
 //   - A boxed element is held as an interface value (boxed.go). An item is a boxed element with a weight.

@@ -137,7 +137,7 @@ func (f *foldTrie) remove(root *trieNode, hash uint64, e any, steps *int64) (*tr
 	case root == nil:
 		return nil, false
 	case root.bit == leafBit:
-		return f.unchain(root, e, steps)
+		return f.removeFromChain(root, e, steps)
 	}
 
 	child := root.child(hash)
@@ -157,7 +157,7 @@ func (f *foldTrie) remove(root *trieNode, hash uint64, e any, steps *int64) (*tr
 	}
 }
 
-func (f *foldTrie) unchain(head *trieNode, e any, steps *int64) (*trieNode, bool) {
+func (f *foldTrie) removeFromChain(head *trieNode, e any, steps *int64) (*trieNode, bool) {
 	*steps++
 	switch {
 	case head == nil:
@@ -166,7 +166,7 @@ func (f *foldTrie) unchain(head *trieNode, e any, steps *int64) (*trieNode, bool
 		return head.next, true
 	}
 
-	next, found := f.unchain(head.next, e, steps)
+	next, found := f.removeFromChain(head.next, e, steps)
 	if !found {
 		return head, false
 	}

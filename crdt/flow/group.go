@@ -27,7 +27,7 @@ type groupFold struct {
 
 	seen   weights // the input, so that an element counts once whatever its weight
 	groups map[any]group
-	checks checklist // used only if indexed is false
+	checks purityCheck // used only if indexed is false
 }
 
 // touchedGroup is a group that a batch changes, with its value before the batch if it had one.
@@ -82,7 +82,7 @@ func (f *groupFold) apply(in []item, steps *int64) ([]item, error) {
 	touched := touchedGroups{all: make([]touchedGroup, 0, min(len(in), maxLinearGroups))}
 	for _, it := range in {
 		*steps++
-		if d := f.seen.cross(it.Elem, it.Weight); d != 0 {
+		if d := f.seen.addDistinct(it.Elem, it.Weight); d != 0 {
 			f.move(it.Elem, d > 0, &touched, steps)
 		}
 	}

@@ -56,7 +56,7 @@ func (j *join) apply(port int, in []item, steps *int64) (out []item, err error) 
 	}
 
 	for _, it := range in {
-		k, change := own.cross(it, steps)
+		k, change := own.addDistinct(it, steps)
 		if change == 0 {
 			continue
 		}
@@ -64,7 +64,7 @@ func (j *join) apply(port int, in []item, steps *int64) (out []item, err error) 
 		*steps++
 		partners := other.groups[k]
 		if j.needBoth.On() && change > 0 && len(partners) == 0 {
-			own.cross(item{it.Elem, -it.Weight}, steps)
+			own.addDistinct(item{it.Elem, -it.Weight}, steps)
 			continue
 		}
 
@@ -142,9 +142,9 @@ func (s *side) checkRange(in []item) error {
 
 func (s *side) weight(e any) int64 { return s.elems[keyOf(s.codec, e)].weight }
 
-// cross applies a change of weight. It returns the element's join key and +1 if the element enters the collection, the key and -1
-// if it leaves, and 0 otherwise.
-func (s *side) cross(it item, steps *int64) (k any, change int) {
+// addDistinct applies a change of weight. It returns the element's join key and +1 if the element enters the collection, the key
+// and -1 if it leaves, and 0 otherwise.
+func (s *side) addDistinct(it item, steps *int64) (k any, change int) {
 	*steps++
 	elemKey := keyOf(s.codec, it.Elem)
 	old := s.elems[elemKey]

@@ -310,7 +310,7 @@ func TestJoinFindsItsElementsAfterManyLeft(t *testing.T) {
 }
 
 // Supports as replicas of an add-wins set make them: concurrent adds give several dots to one element,
-// removes kill those that were seen, deltas arrive in any order, twice, and late.
+// removes delete those that were seen, deltas arrive in any order, twice, and late.
 func TestOperatorsOverReplicatedSets(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

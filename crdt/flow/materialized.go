@@ -98,13 +98,13 @@ func (m *materialized) apply(batch []byte) (born, died []any, err error) {
 	// Two items may decode to one element, for example if two values in an earlier version of the type migrate to the same value.
 	// Additions come first, so that such an element does not leave and enter in one change.
 	for _, it := range items {
-		if it.Weight > 0 && m.view.cross(it.Elem, it.Weight) > 0 {
+		if it.Weight > 0 && m.view.addDistinct(it.Elem, it.Weight) > 0 {
 			born = append(born, it.Elem)
 		}
 	}
 
 	for _, it := range items {
-		if it.Weight < 0 && m.view.cross(it.Elem, it.Weight) < 0 {
+		if it.Weight < 0 && m.view.addDistinct(it.Elem, it.Weight) < 0 {
 			died = append(died, it.Elem)
 		}
 	}

@@ -5,7 +5,7 @@ import "hash/maphash"
 // A function of the application may return a different result when an element leaves than when it entered: it may range over a Go
 // map, or read the time. This file has the two defenses. Map, FlatMap and Filter remember their results in a memo. Operators that
 // group detect the difference, and panic, so that their host recomputes them. Those that do not store the elements of each group,
-// such as CountBy and SumBy, detect it with a checklist.
+// such as CountBy and SumBy, detect it with a purityCheck.
 
 // digest identifies an element by a hash of its encoding. It has 128 bits, so collisions are negligible.
 type digest [2]uint64
@@ -98,15 +98,15 @@ func resultsOf(results []item) any {
 	return list
 }
 
-// checklist counts the elements that are in groups, by a hash of each element together with the results of its functions.
-type checklist struct {
+// purityCheck counts the elements that are in groups, by a hash of each element together with the results of its functions.
+type purityCheck struct {
 	digester
 	counts map[uint64]int64
 }
 
 // move records that an element enters or leaves, together with two comparable results of its functions. It returns false if an
 // element leaves that has not entered with the same results.
-func (c *checklist) move(e any, enters bool, first, second any) bool {
+func (c *purityCheck) move(e any, enters bool, first, second any) bool {
 	type checked struct {
 		element       digest
 		first, second any

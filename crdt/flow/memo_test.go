@@ -72,7 +72,7 @@ func TestAnElementLeavesWithTheResultsThatItHad(t *testing.T) {
 	}
 }
 
-// Both groups exist throughout, so only the checklist can notice the change.
+// Both groups exist throughout, so only the purityCheck can notice the change.
 func TestAChangedKeyOrAmountIsNoticed(t *testing.T) {
 	t.Parallel()
 

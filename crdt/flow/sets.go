@@ -25,7 +25,7 @@ func (d *distinct) apply(in []item, steps *int64) ([]item, error) {
 	var out []item
 	for _, it := range in {
 		*steps++
-		if c := d.seen.cross(it.Elem, it.Weight); c != 0 {
+		if c := d.seen.addDistinct(it.Elem, it.Weight); c != 0 {
 			out = append(out, item{it.Elem, int64(c)})
 		}
 	}
@@ -102,7 +102,7 @@ func (m *setOperation) apply(port int, in []item, steps *int64) (out []item, err
 
 	for _, it := range in {
 		*steps++
-		change := own.cross(it.Elem, it.Weight)
+		change := own.addDistinct(it.Elem, it.Weight)
 		if change == 0 {
 			continue
 		}

@@ -26,7 +26,7 @@ func CountTogether[G, I comparable, E any](name string, in Node[E], group func(E
 func buildTogether(group, item func(any) any, cmp func(a, b any) int, entry func(a, b any, n int64) any) builder {
 	return buildCore(func(in, out codec) core {
 		return &together{
-			group: group, item: item, cmp: cmp, entry: entry, codec: out, seen: weights{codec: in}, checks: checklist{digester: digester{codec: in}},
+			group: group, item: item, cmp: cmp, entry: entry, codec: out, seen: weights{codec: in}, checks: purityCheck{digester: digester{codec: in}},
 			numbers: make(map[any]uint32), groups: make(map[any][]member), counts: make(map[uint64]int64),
 		}
 	})
@@ -42,7 +42,7 @@ type together struct {
 	codec codec
 
 	seen       weights // the input, so that an element counts once whatever its weight
-	checks     checklist
+	checks     purityCheck
 	numbers    map[any]uint32
 	items      []numberedItem // by number
 	free       []uint32       // unused numbers
@@ -74,7 +74,7 @@ func (t *together) apply(in []item, steps *int64) ([]item, error) {
 	var unused []uint32              // items that left their last group, though the batch may add them again
 	for _, it := range in {
 		*steps++
-		switch t.seen.cross(it.Elem, it.Weight) {
+		switch t.seen.addDistinct(it.Elem, it.Weight) {
 		case +1:
 			t.enter(it.Elem, before, steps)
 		case -1:

@@ -54,15 +54,15 @@ func buildTop(op string, by func(any) any, n int, cmp func(a, b any) int, entry 
 // topBy is the core of TopBy, MaxBy and MinBy. With an unlimited n, it is also the core of OrderBy and StoreBy. Its output is the
 // top n elements of each group.
 type topBy struct {
-	op     string // the operator's name, for messages
-	by     func(any) any
-	n      int
-	cmp    func(a, b any) int
-	entry  twoParts
-	codec  codec
-	seen   weights // the input, so that an element counts once whatever its weight
-	groups map[any]*rankedGroup
-	tops   int // the total size of the top trees of all groups
+	op      string // the operator's name, for messages
+	by      func(any) any
+	n       int
+	cmp     func(a, b any) int
+	entry   twoParts
+	codec   codec
+	seen    weights // the input, so that an element counts once whatever its weight
+	groups  map[any]*rankedGroup
+	topSize int // the total size of the top trees of all groups
 
 	a, b []byte // buffers for the encodings of elements that cmp considers equal
 }
@@ -92,7 +92,7 @@ func (t *topBy) apply(in []item, steps *int64) ([]item, error) {
 	var out []item
 	for _, it := range in {
 		*steps++
-		switch t.seen.cross(it.Elem, it.Weight) {
+		switch t.seen.addDistinct(it.Elem, it.Weight) {
 		case +1:
 			out = t.enter(out, it.Elem, steps)
 		case -1:
@@ -122,12 +122,12 @@ func (t *topBy) enter(out []item, e any, steps *int64) []item {
 
 		t.remove(&g.top, last, steps)
 		g.rest.insert(last, t.order, steps)
-		t.tops--
+		t.topSize--
 		out = append(out, item{t.entry.combine(k, last), -1})
 	}
 
 	g.top.insert(e, t.order, steps)
-	t.tops++
+	t.topSize++
 	return append(out, item{t.entry.combine(k, e), +1})
 }
 
@@ -145,13 +145,13 @@ func (t *topBy) leave(out []item, e any, steps *int64) []item {
 	}
 
 	t.remove(&g.top, e, steps)
-	t.tops--
+	t.topSize--
 	out = append(out, item{t.entry.combine(k, e), -1})
 	if g.rest.n > 0 {
 		next := g.rest.max(steps)
 		t.remove(&g.rest, next, steps)
 		g.top.insert(next, t.order, steps)
-		t.tops++
+		t.topSize++
 		out = append(out, item{t.entry.combine(k, next), +1})
 	}
 
@@ -182,7 +182,7 @@ func (t *topBy) all() iter.Seq[item] {
 	}
 }
 
-func (t *topBy) len() int { return t.tops }
+func (t *topBy) len() int { return t.topSize }
 
 func (t *topBy) entries() int {
 	// Every distinct element is in exactly one tree.

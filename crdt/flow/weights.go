@@ -14,7 +14,7 @@ type weights struct {
 	positive int           // the number of elements that are in the collection
 	bound    weightBound
 
-	everySupport faults.Switch // in tests: cross reports every change, as if there were no distinct
+	everySupport faults.Switch // in tests: addDistinct reports every change, as if there were no distinct
 }
 
 // checkRange returns a *WeightError if the changes would take a weight out of range. In that case the caller must not apply them.
@@ -64,9 +64,9 @@ func (s *weights) addKey(key any, change int64) (oldWeight, newWeight int64) {
 	return oldWeight, newWeight
 }
 
-// cross is a variant of add for operators that count an element once, whatever its weight. It returns +1 when e enters the
+// addDistinct is a variant of add for operators that count an element once, whatever its weight. It returns +1 when e enters the
 // collection, -1 when e leaves it, and otherwise 0.
-func (s *weights) cross(e any, change int64) int {
+func (s *weights) addDistinct(e any, change int64) int {
 	oldWeight, newWeight := s.add(e, change)
 	switch {
 	case s.everySupport.On():

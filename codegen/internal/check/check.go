@@ -146,7 +146,7 @@ func (c *checker) explainTypeError(e load.Problem) load.Problem {
 	return e
 }
 
-// isPrivateGeneratedName reports whether the generated file declares name, but its in-memory stand-in, the stub of package load,
+// isPrivateGeneratedName reports whether the generated file declares name, but its in-memory substitute, the stub of package load,
 // does not.
 func (c *checker) isPrivateGeneratedName(name string) bool {
 	for _, i := range c.m.Interfaces {

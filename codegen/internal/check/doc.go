@@ -47,7 +47,7 @@
 //   - target: a package for which grainc generates code.
 //   - kind: the name under which a cluster knows the grains of one interface, such as "wine.User".
 //   - stub: the generated struct that implements a grain interface by making calls. "The stub of package load" is something else:
-//     the in-memory stand-in for the generated file, with which a package is type-checked.
+//     the in-memory substitute for the generated file, with which a package is type-checked.
 //   - Grains and Shared: the generated functions that list what silos host of a package, and the part of it that clients need.
 //   - schema table: the description, as data, of all that a package stores and sends (schema.go).
 //   - implementation (Impl): a struct that embeds grains.Implements. A state is a field of that struct that silos store.

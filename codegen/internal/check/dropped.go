@@ -17,8 +17,8 @@ import (
 // the source: single entries (reportRemoved), whole sections (reportOrphans), and the former kind of an interface (lockKind). The
 // file ends with upgradeLockFile, which prepares a lock file of format 1 for these checks.
 
-// droppable are the words that may follow //grain:dropped.
-var droppable = []string{"field", "state", "method", "subscription", "kind", "variable", "stream", "process", "saga", "signal", "files", "version"}
+// dropCategories are the words that may follow //grain:dropped.
+var dropCategories = []string{"field", "state", "method", "subscription", "kind", "variable", "stream", "process", "saga", "signal", "files", "version"}
 
 // readDrops reads the //grain:dropped comments, anywhere in the package.
 func (c *checker) readDrops() {
@@ -29,13 +29,13 @@ func (c *checker) readDrops() {
 		}
 
 		directive.used = true
-		if category, name, _ := strings.Cut(directive.arg, " "); name != "" && slices.Contains(droppable, category) {
+		if category, name, _ := strings.Cut(directive.arg, " "); name != "" && slices.Contains(dropCategories, category) {
 			c.m.Drops[category+" "+strings.TrimSpace(name)] = directive.pos
 			continue
 		}
 
 		c.report(directive.pos, "//grain:dropped %s: write what is dropped (%s), then its name: %s",
-			directive.arg, strings.Join(droppable, ", "), directive.spec.example())
+			directive.arg, strings.Join(dropCategories, ", "), directive.spec.example())
 	}
 }
 

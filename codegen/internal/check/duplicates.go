@@ -27,8 +27,8 @@ func flowCall(info *types.Info, e ast.Expr) (*ast.CallExpr, string) {
 // acceptsFlowAll reports whether the input of the operator op may be marked with flow.All.
 func acceptsFlowAll(op string) bool { return op == "CountBy" || op == "SumBy" || op == "AverageBy" }
 
-// stripMark returns an input of the operator op without the flow.All or flow.Once around it.
-func (c *checker) stripMark(op string, input ast.Expr) ast.Expr {
+// unwrapAllOrOnce returns an input of the operator op without the flow.All or flow.Once around it.
+func (c *checker) unwrapAllOrOnce(op string, input ast.Expr) ast.Expr {
 	call, mark := flowCall(c.p.Info, input)
 	if mark != "All" && mark != "Once" {
 		return input
@@ -81,24 +81,24 @@ type searchState struct {
 	viaAll bool
 }
 
-// loss is a place where duplicates are lost: producer describes the operator or the source that may pass equal elements to the
-// consumer.
-type loss struct {
+// duplicateLoss is a place where duplicates are lost: producer describes the operator or the source that may pass equal elements
+// to the consumer.
+type duplicateLoss struct {
 	consumer
 	producer string
 }
 
-// find looks for a loss between the sources and the consumer r, which reads the node e of package p.
+// find looks for a loss of duplicates between the sources and the consumer r, which reads the node e of package p.
 //
 // It walks upstream. An operator or a source that can produce equal elements is a loss, unless r is the zero consumer, because
 // flow.All counts those elements. An operator that itself deduplicates its inputs becomes the consumer of those inputs. So
 // flow.All does not cover the nodes upstream of a Join, for example.
-func (s duplicateSearch) find(p *load.Package, e ast.Expr, r consumer) (loss, bool) {
+func (s duplicateSearch) find(p *load.Package, e ast.Expr, r consumer) (duplicateLoss, bool) {
 	name := types.ExprString(e)
 	p, call, op := s.resolveDeclaration(p, e)
 	viaAll := r == consumer{}
 	if call == nil || s.seen[searchState{call, viaAll}] {
-		return loss{}, false
+		return duplicateLoss{}, false
 	}
 
 	s.seen[searchState{call, viaAll}] = true
@@ -109,10 +109,10 @@ func (s duplicateSearch) find(p *load.Package, e ast.Expr, r consumer) (loss, bo
 		return s.find(p, call.Args[0], consumer{})
 	case "From", "Each":
 		class := sequenceClass(p.Info.TypeOf(call.Args[0]))
-		return loss{r, "the " + class + " " + types.ExprString(call.Args[0])}, !viaAll && class != ""
+		return duplicateLoss{r, "the " + class + " " + types.ExprString(call.Args[0])}, !viaAll && class != ""
 	case "Map", "FlatMap", "Union":
 		if !viaAll {
-			return loss{r, "the " + op + " " + name}, true
+			return duplicateLoss{r, "the " + op + " " + name}, true
 		}
 	case "Filter": // it passes elements on unchanged, so the consumer stays the same
 	case "DifferenceNonMonotone": // only the elements of its first input reach the output
@@ -121,7 +121,7 @@ func (s duplicateSearch) find(p *load.Package, e ast.Expr, r consumer) (loss, bo
 	case "Join", "Product", "Intersection", "TopBy", "OrderBy":
 		deduplicates = true
 	default: // Once and Distinct state the intent, and the others produce one element per group
-		return loss{}, false
+		return duplicateLoss{}, false
 	}
 
 	for _, in := range inputs {
@@ -138,7 +138,7 @@ func (s duplicateSearch) find(p *load.Package, e ast.Expr, r consumer) (loss, bo
 		}
 	}
 
-	return loss{}, false
+	return duplicateLoss{}, false
 }
 
 // resolveDeclaration follows package-level variables from e to a call of package flow. The call is nil if there is none, or if

@@ -55,8 +55,8 @@ func newExposure() exposure {
 	return exposure{dispatched: map[string]bool{}, inKnownCall: map[*ast.Ident]bool{}, written: map[exposedPart]bool{}}
 }
 
-// namingVerb matches the verbs of package fmt that print names: %T, %+v and %#v.
-var namingVerb = regexp.MustCompile(`%[^a-zA-Z%]*(T|[+#][^a-zA-Z%]*v)`)
+// verbPrintingNames matches the verbs of package fmt that print names: %T, %+v and %#v.
+var verbPrintingNames = regexp.MustCompile(`%[^a-zA-Z%]*(T|[+#][^a-zA-Z%]*v)`)
 
 // visibilityOf returns how much f, a function of another module, may see of the values that it receives in interfaces. call is
 // nil if the call is not known.
@@ -72,7 +72,7 @@ func (n *normalizer) visibilityOf(f *types.Func, call *ast.CallExpr) visibility 
 		// The format is the parameter before the variadic one. Only a constant format is known to print no names.
 		if formatIndex := f.Signature().Params().Len() - 2; call != nil && 0 <= formatIndex && formatIndex < len(call.Args) {
 			format := n.info.Types[call.Args[formatIndex]].Value
-			if format != nil && format.Kind() == constant.String && !namingVerb.MatchString(constant.StringVal(format)) {
+			if format != nil && format.Kind() == constant.String && !verbPrintingNames.MatchString(constant.StringVal(format)) {
 				return seesMethods
 			}
 		}

@@ -86,7 +86,7 @@ func (s pointerSearch) find(p *load.Package, n ast.Node) (allocation ast.Expr) {
 		if e == nil {
 			continue
 		}
-		if makesPointer(p.Info, e) && s.wants(p.Info.TypeOf(e)) {
+		if makesPointer(p.Info, e) && s.isWanted(p.Info.TypeOf(e)) {
 			return e
 		}
 
@@ -108,7 +108,7 @@ func (s pointerSearch) find(p *load.Package, n ast.Node) (allocation ast.Expr) {
 	return nil
 }
 
-func (s pointerSearch) wants(t types.Type) bool {
+func (s pointerSearch) isWanted(t types.Type) bool {
 	return t != nil && slices.ContainsFunc(s.wanted, func(w types.Type) bool { return types.Identical(w, t.Underlying()) })
 }
 

@@ -93,7 +93,7 @@ func (n *numberer) assignJSONParams(s *lock.Section, methods []*Method) {
 		if len(e.JSON) == len(names) {
 			positions := earlierPositions(e, names)
 			n.checkPositions(s, m, positions)
-			m.JSON = keptNames(e.JSON, names, positions)
+			m.JSON = paramJSONNames(e.JSON, names, positions)
 		}
 
 		e.JSON = m.JSON
@@ -130,10 +130,10 @@ func anyMoved(positions []int) bool {
 	return false
 }
 
-// keptNames returns the parameters' JSON names. If no parameter has moved, all keep their locked names. Otherwise there is no way
-// to tell which old parameter a renamed one corresponds to. So it gets a name that no parameter had before, and old requests are
-// rejected.
-func keptNames(locked, names []string, positions []int) (kept []string) {
+// paramJSONNames returns the parameters' JSON names. If no parameter has moved, all keep their locked names. Otherwise there is
+// no way to tell which old parameter a renamed one corresponds to. So it gets a name that no parameter had before, and old
+// requests are rejected.
+func paramJSONNames(locked, names []string, positions []int) (kept []string) {
 	if !anyMoved(positions) {
 		return locked
 	}

@@ -223,7 +223,7 @@ func (n *numberer) migrate(s *lock.Section, spec entrySpec) {
 // there is none, and reports an error if there are several.
 func (n *numberer) findMigration(to *Type, matches func(*Type) bool) (found *Migration) {
 	for _, m := range n.m.Migrations {
-		if m.To != to || !matches(m.From) || n.m.isUndetectable(m) {
+		if m.To != to || !matches(m.From) || n.m.keepsShape(m) {
 			continue
 		}
 
@@ -251,7 +251,7 @@ func (n *numberer) findMigrationChain(to *Type, matches func(*Type) bool, seen [
 	}
 
 	for _, m := range n.m.Migrations {
-		if m.To == to && !n.m.isUndetectable(m) {
+		if m.To == to && !n.m.keepsShape(m) {
 			if chain := n.findMigrationChain(m.From, matches, append(seen, to)); chain != nil {
 				return append(chain, m)
 			}
@@ -261,9 +261,9 @@ func (n *numberer) findMigrationChain(to *Type, matches func(*Type) bool, seen [
 	return nil
 }
 
-// isUndetectable reports whether both types of a migration have the same shape. The lock file then cannot tell whether the
+// keepsShape reports whether both types of a migration have the same shape. The lock file then cannot tell whether the
 // migration still has to run.
-func (m *Model) isUndetectable(migration *Migration) bool {
+func (m *Model) keepsShape(migration *Migration) bool {
 	return m.Types.Shape(migration.From) == m.Types.Shape(migration.To)
 }
 
@@ -273,7 +273,7 @@ func (n *numberer) reportUnusedMigrations() {
 		from := n.m.Types.typeString(m.From.Go)
 		to := n.m.Types.typeString(m.To.Go)
 		switch {
-		case n.m.isUndetectable(m):
+		case n.m.keepsShape(m):
 			n.reportInvalid(m.Func.Pos(), "%s would never run: %s and %s are stored alike, so nothing could tell them apart: "+
 				"make the new type a struct with another name", m.Func.Name(), from, to)
 		case m.used:

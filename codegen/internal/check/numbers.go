@@ -63,7 +63,7 @@ func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 		n.lockSubscriptions(i)
 	}
 
-	n.lockShared()
+	n.lockSharedKinds()
 	n.lockRooms()
 	n.lockFileStores()
 	n.lockSagas()

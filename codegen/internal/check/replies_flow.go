@@ -169,14 +169,14 @@ func (f *successFlow) evaluate(condition ast.Expr) (holds, known bool) {
 			return f.isNil(e.Y) == (e.Op == token.EQL), f.isError(e.X)
 		}
 
-		deciding := e.Op == token.LOR // the operand value that short-circuits the operator
+		shortCircuit := e.Op == token.LOR // the operand value that short-circuits the operator
 		left, leftKnown := f.evaluate(e.X)
 		right, rightKnown := f.evaluate(e.Y)
-		if leftKnown && left == deciding || rightKnown && right == deciding {
-			return deciding, true
+		if leftKnown && left == shortCircuit || rightKnown && right == shortCircuit {
+			return shortCircuit, true
 		}
 
-		return !deciding, leftKnown && rightKnown
+		return !shortCircuit, leftKnown && rightKnown
 	}
 
 	return false, false

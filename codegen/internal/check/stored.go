@@ -285,8 +285,8 @@ func (n *numberer) lockSubscriptions(i *Impl) {
 	}
 }
 
-// lockShared locks variables, streams, views and processes.
-func (n *numberer) lockShared() {
+// lockSharedKinds locks variables, streams, views and processes.
+func (n *numberer) lockSharedKinds() {
 	for _, v := range n.m.Variables {
 		n.lockVariable(v)
 	}

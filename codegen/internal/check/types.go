@@ -408,7 +408,7 @@ func elementTypeProblem(t types.Type, seen []types.Type) (reason, fix string) {
 // finish marks the recursive types, and the types that are mutable through their parts.
 func (ts *Types) finish() {
 	for _, t := range ts.All {
-		t.Recursive = reaches(t, t, map[*Type]bool{})
+		t.Recursive = isReachable(t, t, map[*Type]bool{})
 	}
 
 	// A struct or an array is mutable if a part is. Types may contain each other, so this repeats until nothing changes.
@@ -436,7 +436,8 @@ func (ts *Types) finish() {
 	}
 }
 
-func reaches(from, to *Type, seen map[*Type]bool) bool {
+// isReachable reports whether to is a part of from, at any depth.
+func isReachable(from, to *Type, seen map[*Type]bool) bool {
 	for _, next := range parts(from) {
 		if next == to {
 			return true
@@ -444,7 +445,7 @@ func reaches(from, to *Type, seen map[*Type]bool) bool {
 
 		if !seen[next] {
 			seen[next] = true
-			if reaches(next, to, seen) {
+			if isReachable(next, to, seen) {
 				return true
 			}
 		}

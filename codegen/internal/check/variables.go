@@ -305,7 +305,7 @@ func (c *checker) readNode(v *types.Var, call *ast.CallExpr) string {
 	n.Elem = c.viewElementType(v.Pos(), v.Name(), args[0])
 
 	for _, arg := range call.Args[min(1, len(call.Args)):] {
-		c.checkNodeArg(v, n, c.stripMark(f.Name(), arg))
+		c.checkNodeArg(v, n, c.unwrapAllOrOnce(f.Name(), arg))
 	}
 
 	c.checkInnerKey(v.Name(), f.Name(), call)

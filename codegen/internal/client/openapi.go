@@ -149,8 +149,8 @@ func (d *document) addPackage(m *check.Model) {
 		r := d.newResource(m, s.Name, docs[s.Pos], "/streams/"+url.PathEscape(s.DeclaredName)).withKey(s.Key)
 		r.post("", "Publish", operation{body: d.schema(s.Elem)})
 		r.get("", "Events", operation{
-			params: []object{queryParam("after", typed("string"), `A position, "start" or "now". The default is "now".`)},
-			events: record(object{"at": typed("string"), "time": dateTime(), "value": d.schema(s.Elem)}, "at"),
+			params: []object{queryParam("after", ofType("string"), `A position, "start" or "now". The default is "now".`)},
+			events: record(object{"at": ofType("string"), "time": dateTime(), "value": d.schema(s.Elem)}, "at"),
 		})
 	}
 
@@ -212,7 +212,7 @@ func (d *document) taggedResource(tag, doc, path string) resource {
 // withPathParam adds a parameter to the path.
 func (r resource) withPathParam(name, doc string) resource {
 	r.path += "/{" + name + "}"
-	r.params = []object{{"name": name, "in": "path", "required": true, "schema": typed("string"), "description": doc}}
+	r.params = []object{{"name": name, "in": "path", "required": true, "schema": ofType("string"), "description": doc}}
 	return r
 }
 
@@ -235,7 +235,7 @@ const watchableDoc = "With `Accept: text/event-stream` the value and its changes
 
 func (r resource) addVariableRoutes(v *check.Variable) {
 	if v.Key != nil {
-		r.get("", "Keys", operation{result: array(typed("string"))})
+		r.get("", "Keys", operation{result: array(ofType("string"))})
 	}
 
 	value, change := r.variableSchemas(v)
@@ -255,13 +255,13 @@ func (r resource) addViewRoutes(n *check.Node) {
 	}
 
 	rows := array(r.schema(n.Elem.Elem))
-	read.params, read.result = []object{queryParam("group", typed("string"), groupDoc+" With it the result has only the values.")}, anyOf(read.result, rows)
+	read.params, read.result = []object{queryParam("group", ofType("string"), groupDoc+" With it the result has only the values.")}, anyOf(read.result, rows)
 	r.get("", "Read", read)
 
 	if n.Paged {
 		params := []object{
-			queryParam("group", typed("string"), groupDoc), queryParam("size", typed("integer"),
-				"The most rows."), queryParam("after", typed("string"), "The `next` of the page before."),
+			queryParam("group", ofType("string"), groupDoc), queryParam("size", ofType("integer"),
+				"The most rows."), queryParam("after", ofType("string"), "The `next` of the page before."),
 		}
 
 		params[0]["required"] = true
@@ -270,7 +270,7 @@ func (r resource) addViewRoutes(n *check.Node) {
 }
 
 func pageOf(rows object) object {
-	page := object{"items": rows, "total": typed("integer"), "next": described(typed("string"), "It is empty on the last page.")}
+	page := object{"items": rows, "total": ofType("integer"), "next": described(ofType("string"), "It is empty on the last page.")}
 	return record(page, "items", "total", "next")
 }
 
@@ -331,7 +331,7 @@ func (r resource) sessionHeader() []object {
 	}
 
 	return []object{{
-		"name": "Martinelli-Session", "in": "header", "schema": typed("string"),
+		"name": "Martinelli-Session", "in": "header", "schema": ofType("string"),
 		"description": "First `new`, and then this header of the last answer that had one. " +
 			"The request waits until its region has the global writes that the caller has made or seen.",
 	}}
@@ -345,7 +345,7 @@ func (r resource) addRoute(verb, path, name string, o operation) {
 	switch {
 	case o.events != nil:
 		// OpenAPI 3.1 has no keyword for the schema of one event.
-		response["content"] = object{"text/event-stream": object{"schema": typed("string"), "x-data-schema": o.events}}
+		response["content"] = object{"text/event-stream": object{"schema": ofType("string"), "x-data-schema": o.events}}
 		o.params = append(o.params, component("parameters", "LastEventID"))
 	case o.result != nil:
 		response["content"] = object{"application/json": object{"schema": o.result}}

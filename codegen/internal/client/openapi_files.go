@@ -10,7 +10,7 @@ import (
 func (d *document) addFileStoreRoutes(m *check.Model, f *check.FileStore) {
 	r := d.newResource(m, f.Name, d.app.docs[f.Pos], "/files/"+url.PathEscape(f.DeclaredName)).withKey(f.Key)
 	header := func(name, doc string) object {
-		return object{"name": name, "in": "header", "schema": typed("string"), "description": doc}
+		return object{"name": name, "in": "header", "schema": ofType("string"), "description": doc}
 	}
 	conditions := []object{
 		header("If-Match", "The ETag that the file must have."),
@@ -19,7 +19,7 @@ func (d *document) addFileStoreRoutes(m *check.Model, f *check.FileStore) {
 
 	bytes := object{"*/*": object{"schema": object{"type": "string", "format": "binary"}}}
 	stored := object{"application/json": object{"schema": record(
-		object{"size": typed("integer"), "type": typed("string"), "time": dateTime(), "tag": typed("string")}, "size", "type", "time", "tag")}}
+		object{"size": ofType("integer"), "type": ofType("string"), "time": dateTime(), "tag": ofType("string")}, "size", "type", "time", "tag")}}
 
 	r.addRoute("put", "", "Upload", operation{
 		doc: "Stores the body as the file of the key, with its Content-Type.", params: conditions, content: bytes,

@@ -32,7 +32,7 @@ func (r resource) addViewQuery(n *check.Node) {
 		return
 	}
 
-	r.addQueryRoute(anyOf(rows, array(r.schema(n.Elem.Elem))), queryParam("group", typed("string"), groupDoc+" With it the rows are the values."))
+	r.addQueryRoute(anyOf(rows, array(r.schema(n.Elem.Elem))), queryParam("group", ofType("string"), groupDoc+" With it the rows are the values."))
 }
 
 func (r resource) addQueryRoute(rows object, params ...object) {

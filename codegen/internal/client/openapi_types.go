@@ -33,13 +33,13 @@ func (d *document) declare(t *check.Type) string {
 func (d *document) inlineSchema(t *check.Type) object {
 	switch t.Class {
 	case check.Bool:
-		return typed("boolean")
+		return ofType("boolean")
 	case check.Int, check.Uint:
 		return integerSchema(t)
 	case check.Float32, check.Float64:
 		return component("schemas", "Float")
 	case check.String:
-		return typed("string")
+		return ofType("string")
 	case check.Bytes, check.ByteArray:
 		return base64()
 	case check.Proto:
@@ -48,7 +48,7 @@ func (d *document) inlineSchema(t *check.Type) object {
 		}
 		return described(orNull(base64()), "An encoded protobuf message.")
 	case check.Text:
-		return described(typed("string"), "The text of a "+t.Name+". An empty string is its zero value.")
+		return described(ofType("string"), "The text of a "+t.Name+". An empty string is its zero value.")
 	case check.Binary:
 		return described(base64(), "The binary form of a "+t.Name+".")
 	case check.Time:
@@ -56,7 +56,7 @@ func (d *document) inlineSchema(t *check.Type) object {
 	case check.Error:
 		return orNull(component("schemas", "ErrorValue"))
 	case check.Ref:
-		return described(orNull(typed("string")), "The key of a "+t.Name+".")
+		return described(orNull(ofType("string")), "The key of a "+t.Name+".")
 	case check.Pointer:
 		// null could stand for the pointer or for its target. So a target that may be null is wrapped in a one-element array.
 		if isNullable(t.Elem) {
@@ -75,7 +75,7 @@ func (d *document) inlineSchema(t *check.Type) object {
 	}
 
 	if isObserverRef(t) {
-		return described(typed("null"), "An observer can be passed only over the WebSocket.")
+		return described(ofType("null"), "An observer can be passed only over the WebSocket.")
 	}
 
 	return d.objectSchema(t)
@@ -142,7 +142,7 @@ func (d *document) latticeSchemas(l *check.Lattice) (value, change object) {
 	case "Set", "RWSet", "SetStore":
 		return array(firstArgSchema()), object{"add": array(firstArgSchema()), "remove": array(firstArgSchema())}
 	case "Text":
-		return typed("string"), object{"set": typed("string"), "splices": splicesSchema(typed("string"), "UTF-16 units")}
+		return ofType("string"), object{"set": ofType("string"), "splices": splicesSchema(ofType("string"), "UTF-16 units")}
 	case "List":
 		return array(firstArgSchema()), object{"splices": splicesSchema(array(firstArgSchema()), "elements")}
 	case "MovableList":
@@ -170,7 +170,7 @@ func (d *document) latticeSchemas(l *check.Lattice) (value, change object) {
 	case "MVRegister", "ValueStore":
 		return array(firstArgSchema()), object{"set": firstArgSchema()}
 	case "EWFlag", "DWFlag", "FlagStore":
-		return typed("boolean"), object{"set": typed("boolean")}
+		return ofType("boolean"), object{"set": ofType("boolean")}
 	}
 
 	values := object{}
@@ -195,12 +195,12 @@ func positionSchema(doc string) object {
 	return described(object{"type": "integer", "minimum": 0, "examples": []int{0}}, doc)
 }
 
-func typed(name string) object   { return object{"type": name} }
+func ofType(name string) object  { return object{"type": name} }
 func dateTime() object           { return object{"type": "string", "format": "date-time"} }
 func base64() object             { return object{"type": "string", "contentEncoding": "base64"} }
 func array(items object) object  { return object{"type": "array", "items": items} }
 func anyOf(all ...object) object { return object{"anyOf": all} }
-func orNull(s object) object     { return anyOf(s, typed("null")) }
+func orNull(s object) object     { return anyOf(s, ofType("null")) }
 
 func fixedArray(items object, length int64) object {
 	return object{"type": "array", "items": items, "minItems": length, "maxItems": length}
@@ -218,6 +218,7 @@ func record(properties object, required ...string) object {
 	return s
 }
 
+// described sets the description of o, unless doc is empty, and returns o.
 func described(o object, doc string) object {
 	if doc != "" {
 		o["description"] = doc

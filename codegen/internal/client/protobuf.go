@@ -38,8 +38,8 @@ type plainJSON struct {
 
 var (
 	anyJSON    = plainJSON{"$.Json", object{}}
-	boolJSON   = plainJSON{"boolean", typed("boolean")}
-	stringJSON = plainJSON{"string", typed("string")}
+	boolJSON   = plainJSON{"boolean", ofType("boolean")}
+	stringJSON = plainJSON{"string", ofType("string")}
 	bytesJSON  = plainJSON{"string", base64()}
 	int32JSON  = plainJSON{"number", object{"type": "integer", "format": "int32"}}
 	uint32JSON = plainJSON{"number", object{"type": "integer", "format": "int64", "minimum": 0}}
@@ -68,10 +68,10 @@ var plainTypes = map[string]plainJSON{
 	"google.protobuf.Timestamp":   {"string", dateTime()},
 	"google.protobuf.Duration":    {"string", object{"type": "string", "pattern": `^-?[0-9]+(\.[0-9]+)?s$`, "examples": []string{"1.5s"}}},
 	"google.protobuf.Empty":       {"Record<string, never>", record(object{})},
-	"google.protobuf.Struct":      {"Record<string, $.Json>", typed("object")},
+	"google.protobuf.Struct":      {"Record<string, $.Json>", ofType("object")},
 	"google.protobuf.ListValue":   {"$.Json[]", array(object{})},
-	"google.protobuf.NullValue":   {"null", typed("null")},
-	"google.protobuf.Any":         {"Record<string, $.Json>", record(object{"@type": typed("string")})},
+	"google.protobuf.NullValue":   {"null", ofType("null")},
+	"google.protobuf.Any":         {"Record<string, $.Json>", record(object{"@type": ofType("string")})},
 }
 
 // plainType returns the JSON of a type that needs no declaration. A type without a descriptor may be any JSON.

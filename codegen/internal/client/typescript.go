@@ -20,8 +20,8 @@ import (
 // which is imported as $, with codecs as its arguments. typescript_types.go provides the types and codecs, and declares a struct
 // when it is first used.
 
-// pure lets bundlers drop a declaration that a web page does not use.
-const pure = "/* @__PURE__ */ "
+// pureHint lets bundlers drop a declaration that a web page does not use.
+const pureHint = "/* @__PURE__ */ "
 
 // keywords are the words that cannot name a parameter in TypeScript, although Go allows them.
 var keywords = strings.Fields(`arguments await catch class debugger delete do enum eval export extends false finally function implements in
@@ -97,12 +97,13 @@ func (a *App) tsPass(kept exports, hasUnions bool) *tsFile {
 func (s *tsFile) declareInterfaces(m *check.Model) {
 	for _, i := range m.Interfaces {
 		name, key, methods := s.interfaces[i.Type], keyForm(i.Key), s.declareInterface(i)
-		fmt.Fprintf(&s.references, "export const %s: $.Grain<%s, %[1]s> = %[3]s$.grain(%s, %s, %s);\n", name, key.typ, pure, quote(i.Kind), key.codec, methods)
+		fmt.Fprintf(&s.references, "export const %s: $.Grain<%s, %[1]s> = %[3]s$.grain(%s, %s, %s);\n",
+			name, key.typ, pureHint, quote(i.Kind), key.codec, methods)
 	}
 
 	for _, o := range m.Observers {
 		name, methods := s.interfaces[o.Type], s.declareInterface(o)
-		fmt.Fprintf(&s.references, "export const %s: $.Observer<%[1]s> = %s$.observer(%s, %s);\n", name, pure, quote(o.Kind), methods)
+		fmt.Fprintf(&s.references, "export const %s: $.Observer<%[1]s> = %s$.observer(%s, %s);\n", name, pureHint, quote(o.Kind), methods)
 	}
 }
 
@@ -161,7 +162,7 @@ func (s *tsFile) declareData(m *check.Model) {
 		if key != nil {
 			value = runtimeCall("by", keyForm(key).codec, value)
 		}
-		fmt.Fprintf(&s.references, "\n%sexport const %s = %s(() => %s)();\n", s.comment("", pos), s.exporter.exportIn(s.taken, m, name), pure, value)
+		fmt.Fprintf(&s.references, "\n%sexport const %s = %s(() => %s)();\n", s.comment("", pos), s.exporter.exportIn(s.taken, m, name), pureHint, value)
 	}
 
 	for _, v := range m.Variables {
@@ -253,7 +254,7 @@ func (s *tsFile) declareErrors(m *check.Model) {
 			value = runtimeCall("error", quote(e.JSON))
 		}
 
-		fmt.Fprintf(&s.references, "\n%sexport const %s = %s%s;\n", s.comment("", e.Pos), name, pure, value)
+		fmt.Fprintf(&s.references, "\n%sexport const %s = %s%s;\n", s.comment("", e.Pos), name, pureHint, value)
 	}
 }
 

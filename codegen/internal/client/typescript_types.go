@@ -63,7 +63,7 @@ func (s *tsFile) declare(name string, t *check.Type) {
 		codec = runtimeCall("lazy<"+name+">", "() => "+f.codec)
 	}
 
-	fmt.Fprintf(&s.types, "\n%sexport %s\nconst $%s: $.Codec<%[3]s> = %s%s;\n", s.comment("", t.Pos), typ, name, pure, codec)
+	fmt.Fprintf(&s.types, "\n%sexport %s\nconst $%s: $.Codec<%[3]s> = %s%s;\n", s.comment("", t.Pos), typ, name, pureHint, codec)
 }
 
 // inlineForm returns the form of t written inline, without a declaration of its own.
@@ -151,7 +151,7 @@ func (s *tsFile) objectForm(t *check.Type) tsForm {
 func keyForm(key types.Type) tsForm {
 	f := keyPart(key)
 	if _, isStruct := key.Underlying().(*types.Struct); isStruct {
-		f.codec = pure + runtimeCall("structKey<"+f.typ+">", f.codec)
+		f.codec = pureHint + runtimeCall("structKey<"+f.typ+">", f.codec)
 	}
 	return f
 }

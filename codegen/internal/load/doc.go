@@ -12,7 +12,7 @@
 //
 //   - target: a package that the command line names. Other packages of the module are loaded too, but no files are generated for
 //     them.
-//   - stub: the stand-in for the generated file (stub.go). It exists only in memory, and its functions only panic.
+//   - stub: the substitute for the generated file (stub.go). It exists only in memory, and its functions only panic.
 //   - first pass: the first type-check. It skips function bodies, and its errors are ignored.
 //   - lattice: a CRDT type. A struct with //crdt:lattice gets generated methods that make it one.
 //   - kind: something that a cluster knows by name, such as a grain interface, a variable or a view.

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// This file builds the stub: a stand-in for grain_gen.go, in memory, with which a package type-checks before its code is
+// This file builds the stub: a substitute for grain_gen.go, in memory, with which a package type-checks before its code is
 // generated. loader.check calls stub between its two type-checks. stub looks for grain interfaces, implementations and the like
 // in the result of the first type-check, prints the declarations that application code may use, and parses that text. Their
 // signatures must match what package emit generates. Imports get names that end in "_", so they do not clash with the package's
