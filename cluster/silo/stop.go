@@ -168,7 +168,7 @@ func (s *run) awaitClients(ctx context.Context, requestCounts map[string]uint64)
 		switch {
 		case time.Since(start) > clientQuietTime: // a client was paused, and has yet to ask for the view
 			backoff.Sleep(ctx, lingerTime)
-		case sentMore(before, requestCounts):
+		case hasNewRequests(before, requestCounts):
 			backoff.Sleep(ctx, clientQuietTime)
 		default:
 			return
@@ -184,8 +184,8 @@ func withHalfTimeLeft(ctx context.Context, limit time.Duration) (context.Context
 	return context.WithTimeout(ctx, limit)
 }
 
-// sentMore reports whether a client has sent a request between two counts.
-func sentMore(before, now map[string]uint64) bool {
+// hasNewRequests reports whether a client has sent a request between two counts.
+func hasNewRequests(before, now map[string]uint64) bool {
 	for client, requests := range now {
 		if requests != before[client] {
 			return true

@@ -25,7 +25,7 @@ const (
 // nameShown is how many characters of a name its box shows. The tooltip shows the full name.
 const nameShown = 40
 
-const ink, grey, amber, red = "#1f2933", "#616e7c", "#b45309", "#c81e1e"
+const textColour, grey, amber, red = "#1f2933", "#616e7c", "#b45309", "#c81e1e"
 
 // picture is an SVG document that is being written.
 type picture struct{ bytes.Buffer }
@@ -116,7 +116,7 @@ func (p *picture) node(n cluster.FlowNode, c *cell) {
 	top, lines := c.y-c.height/2, nodeLines(n)
 	fmt.Fprintf(p, `<g><title>%s</title><rect x="%d" y="%d" width="%d" height="%d" rx="%d" fill="%s" stroke="%s"/>`+"\n",
 		escaped(n.Label()), c.x, top, c.width, c.height, corner, fill, colourOf(n.State))
-	p.lines(c.x+padding, top+padding, ink, "bold", lines[:1])
+	p.lines(c.x+padding, top+padding, textColour, "bold", lines[:1])
 	p.lines(c.x+padding, top+padding+lineHeight, colourOf(n.State), "normal", lines[1:])
 	p.WriteString("</g>\n")
 }

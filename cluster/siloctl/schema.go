@@ -20,7 +20,7 @@ func printSchema(w io.Writer, r *cluster.Report) {
 	} else {
 		t := newTable("kind", "is", "schemas", "declared by", "builds")
 		for _, k := range r.Kinds {
-			t.AppendRow(table.Row{printable(k.Name), printable(cmp.Or(k.Is, noValue)), k.Schemas, declaredBy(k), agreement(k)})
+			t.AppendRow(table.Row{printable(k.Name), printable(cmp.Or(k.Is, noValue)), k.Schemas, declaredBy(k), schemaAgreement(k)})
 		}
 		render(w, t)
 	}
@@ -49,9 +49,9 @@ func declaredBy(k cluster.KindReport) string {
 	return "all but " + printable(strings.Join(k.Lacking, ", "))
 }
 
-// agreement returns a table cell that shows whether the silos that declare a kind have the same schema and, if not, which silos
-// have which schema.
-func agreement(k cluster.KindReport) string {
+// schemaAgreement returns a table cell that shows whether the silos that declare a kind have the same schema and, if not, which
+// silos have which schema.
+func schemaAgreement(k cluster.KindReport) string {
 	switch {
 	case len(k.Running) == 0:
 		return noValue

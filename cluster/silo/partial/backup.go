@@ -70,21 +70,21 @@ func (b *Backup) Ledger(kinds map[string]wire.Kind, cluster string, firstView ui
 	}
 
 	version, value, _ := ledger.Get(history.Key)
-	past, err := history.Decode(value)
+	ledgerHistory, err := history.Decode(value)
 	if err != nil {
 		return nil, err
 	}
 
 	pos := ledger.Pos()
-	isPartial := restore.IsPartial(&b.Manifest, ledger, past)
-	past = past.Begin(pos, time.Now(), rand.Uint64())
-	past.Resumed = true
-	past.Origins = append(past.Origins, history.Restore{
+	isPartial := restore.IsPartial(&b.Manifest, ledger, ledgerHistory)
+	ledgerHistory = ledgerHistory.Begin(pos, time.Now(), rand.Uint64())
+	ledgerHistory.Resumed = true
+	ledgerHistory.Origins = append(ledgerHistory.Origins, history.Restore{
 		From: b.Cluster, Position: pos, At: time.Now().UTC(), Cluster: cluster, View: firstView, Partial: isPartial,
 	})
 
 	ledger.SkipClients(restore.SkippedClients)
-	ledger.Apply(pos+1, past.Entry(version, ledger.NextClient()))
+	ledger.Apply(pos+1, ledgerHistory.Entry(version, ledger.NextClient()))
 
 	return ledger, ledger.Halted()
 }

@@ -62,9 +62,9 @@ func (s *Backups) holdLedgers(backup uint64) (numbers []int) {
 	for _, r := range s.Ledgers.All() {
 		// Read the term first: a leader that is confirmed in that term has applied everything that earlier leaders have
 		// acknowledged.
-		if lead, _ := r.Group.Leadership(); lead.Self {
+		if leadership, _ := r.Group.Leadership(); leadership.Self {
 			if pos, ok := r.FSM.Gate.Hold(backup, holdTimeout); ok {
-				held = append(held, heldLedger{r, lead.Term, pos})
+				held = append(held, heldLedger{r, leadership.Term, pos})
 				numbers = append(numbers, r.Number)
 			}
 		}
@@ -123,7 +123,7 @@ func (s *Backups) releaseLedgers(ctx context.Context, backup uint64) error {
 
 			// Barrier succeeds only at the leader, so it confirms what Leadership reports.
 			err := h.Group.Barrier(ctx)
-			if lead, _ := h.Group.Leadership(); err != nil || !lead.Self || lead.Term != h.term {
+			if leadership, _ := h.Group.Leadership(); err != nil || !leadership.Self || leadership.Term != h.term {
 				faults.Probe("backups/leader-changed")
 				return fmt.Errorf("ledger %d has changed its leader during the backup", h.Number)
 			}

@@ -39,6 +39,7 @@
 //   - An invitation is an administrator's command to bootstrap with a list (siloctl init).
 //   - A foreign silo belongs to another cluster, or has a different secret or TLS: see actor.Foreign.
 //   - A rival is a silo of Config.Join that restores a backup too, or that belongs to an unrelated cluster.
+//   - Views.Lull is the clock by which in-memory tests skip idle periodic work: see package idle.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package bootstrap

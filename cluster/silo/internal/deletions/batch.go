@@ -105,7 +105,7 @@ func (d *Deleter) attempt(ctx context.Context, all []account, last batch) bool {
 	}
 
 	err := e.erase(ctx, due)
-	if errors.Is(err, errOvertaken) || ctx.Err() != nil {
+	if errors.Is(err, errSuperseded) || ctx.Err() != nil {
 		return false
 	}
 

@@ -139,9 +139,9 @@ func (q queue) remove(ctx context.Context, a account) error {
 	})
 }
 
-var errOvertaken = errors.New("another silo has begun a batch")
+var errSuperseded = errors.New("another silo has begun a batch")
 
-// updateBatch changes the record of the latest batch. It fails with errOvertaken unless the record's Began is still start.
+// updateBatch changes the record of the latest batch. It fails with errSuperseded unless the record's Began is still start.
 func (q queue) updateBatch(ctx context.Context, start time.Time, change func(*batch)) error {
 	return q.coordinator.Swap(ctx, batchKey, func(stored []byte) ([]byte, error) {
 		b, err := decodeBatch(stored)
@@ -149,7 +149,7 @@ func (q queue) updateBatch(ctx context.Context, start time.Time, change func(*ba
 			return nil, err
 		}
 		if !b.Began.Equal(start) {
-			return nil, errOvertaken
+			return nil, errSuperseded
 		}
 
 		change(&b)

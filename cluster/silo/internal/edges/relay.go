@@ -45,7 +45,7 @@ func (s *Edges) startRelay() {
 				wg.Go(func() {
 					ctx, cancel := link.Bounded(life.Context())
 					defer cancel()
-					_ = s.orderOthers(ctx, order) // A silo that does not answer gets no changes from this one either.
+					_ = s.sendOrderToOthers(ctx, order) // A silo that does not answer gets no changes from this one either.
 				})
 			case <-life.Done():
 				return

@@ -39,26 +39,26 @@ const orderRetryDelay = 100 * time.Millisecond
 func (s *Edges) OrderAll(ctx context.Context, order byte, subject wire.ID) error {
 	b := link.Revocation{Order: order, About: subject}.Append(nil)
 	others := make(chan error, 1)
-	go func() { others <- s.orderOthers(ctx, b) }()
+	go func() { others <- s.sendOrderToOthers(ctx, b) }()
 	_, err := s.ServeRevoke(ctx, b)
 	return errors.Join(err, <-others)
 }
 
-// orderOthers is OrderAll without this silo, for an encoded order.
-func (s *Edges) orderOthers(ctx context.Context, b []byte) error {
+// sendOrderToOthers is OrderAll without this silo, for an encoded order.
+func (s *Edges) sendOrderToOthers(ctx context.Context, b []byte) error {
 	members := slices.DeleteFunc(s.Self.Views.Current().Living(), func(m view.Member) bool { return m.ID == s.Self.ID })
 	failures := make([]error, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
-		wg.Go(func() { failures[i] = s.orderOne(ctx, m, b) })
+		wg.Go(func() { failures[i] = s.sendOrder(ctx, m, b) })
 	}
 
 	wg.Wait()
 	return errors.Join(failures...)
 }
 
-// orderOne repeats an order until the silo has answered or is dead, or ctx ends.
-func (s *Edges) orderOne(ctx context.Context, m view.Member, b []byte) error {
+// sendOrder repeats an order until the silo has answered or is dead, or ctx ends.
+func (s *Edges) sendOrder(ctx context.Context, m view.Member, b []byte) error {
 	for {
 		attemptCtx, cancel := context.WithTimeout(ctx, time.Second)
 		_, err := s.Self.Peers.With(link.ServiceRevoke).Request(attemptCtx, m.ID, b)

@@ -125,8 +125,8 @@ func Misfit(dir, witness string, older bool) error {
 	}
 }
 
-// trialRetryDelay is the time between two attempts at the comparison.
-const trialRetryDelay = 100 * time.Millisecond
+// compareRetryDelay is the time between two attempts at the comparison.
+const compareRetryDelay = 100 * time.Millisecond
 
 // Pass compares the variables with the ledger and with the other stores of a log, and then marks them as trusted. Call it when
 // the logs are replayed.
@@ -155,7 +155,7 @@ func (t *Trial) Pass(ctx context.Context, past *Past, stores consensus.Members) 
 			return t.trust()
 		case lifetime.IsClosed(t.Self.Dismissed()):
 			return t.Self.Dismissal()
-		case !backoff.Sleep(ctx, trialRetryDelay):
+		case !backoff.Sleep(ctx, compareRetryDelay):
 			return fmt.Errorf("comparing the directory with those of the other silos: %w (%w)", err, context.Cause(ctx))
 		}
 	}

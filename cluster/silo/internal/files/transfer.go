@@ -220,9 +220,9 @@ type watchedWriter struct {
 }
 
 func (w *watchedWriter) Write(p []byte) (n int, _ error) {
-	for _, dog := range w.watchdogs {
-		dog.pause()
-		defer dog.restart(0)
+	for _, wd := range w.watchdogs {
+		wd.pause()
+		defer wd.restart(0)
 	}
 
 	n, w.err = w.dest.Write(p)

@@ -69,8 +69,8 @@ type olderBuilds struct {
 // one of its states, than this build has. It checks the live silos, and all stores (data directories) that the ledger knows,
 // because those may come back. builds.Known is the ledger's record of the versions that each store has.
 //
-// round counts the kind's setbacks, that is, the starts of builds that may write an older version than an earlier build had. Such
-// a build may undo conversions, so a backfill is valid only for the round in which it ran.
+// round counts the kind's rollbacks, that is, the starts of builds that may write an older version than an earlier build had.
+// Such a build may undo conversions, so a backfill is valid only for the round in which it ran.
 func (b *olderBuilds) find(kind string, part wire.PartSchema) (round uint64, older []string, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -43,7 +43,7 @@ func sagasOf(kinds map[string]wire.Kind) map[string]saga {
 // sagaViews answers queries about sagas from the ledgers' lists, and passes all other requests to the dataflow host.
 type sagaViews struct{ *Hosts }
 
-// Follow implements engine.Flows.
+// Follow implements engine.Flows. It returns a copy of a dataflow operator's output that is kept up to date.
 func (s sagaViews) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	runs, q := s.sagas[node], wire.QueryOf(ctx)
 	if runs == nil || q == nil {

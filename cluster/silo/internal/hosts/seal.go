@@ -49,21 +49,21 @@ func drainedBy(n int, drained func([]view.Row)) func([]view.Row) {
 	}
 }
 
-// restChecks is how many times Rest looks for a moment without actions and pinned calls. restCheckInterval is the delay between
+// busyChecks is how many times Rest looks for a moment without actions and pinned calls. busyCheckInterval is the delay between
 // two checks.
-const restChecks, restCheckInterval = 20, 5 * time.Millisecond
+const busyChecks, busyCheckInterval = 20, 5 * time.Millisecond
 
 // Rest pauses the given slots until end is called, and returns the slots that stay busy. It extends the grain host's Rest: a slot
 // also counts as busy if actions or pinned calls are in progress in it at every check.
 func (s *Hosts) Rest(ctx context.Context, places []view.Place) (busy []view.Place, end func()) {
 	working := slices.Clone(places)
-	for range restChecks {
+	for range busyChecks {
 		acting := s.Flows.Acting()
 		pinned := s.pins.byPlace(s.Membership.Standing().Table())
 		working = slices.DeleteFunc(working, func(place view.Place) bool {
 			return !acting[place] && !slices.ContainsFunc(pinned[place], func(p *pin) bool { return p.busy == nil || p.busy() })
 		})
-		if len(working) == 0 || !backoff.Sleep(ctx, restCheckInterval) {
+		if len(working) == 0 || !backoff.Sleep(ctx, busyCheckInterval) {
 			break
 		}
 	}

@@ -42,7 +42,7 @@ type stamper struct {
 	store       states.Pinger
 	id          wire.ID
 	ledgerStamp stamp     // the ledger's stamp, as it was last read
-	next        time.Time // when to stamp again, by the clock that skips the idle time of tests (Lull)
+	next        time.Time // when to stamp again, by Views.Lull, the clock that skips idle time in tests
 
 	onRollback func(context.Context) error // called when the store is older than the ledger
 	onMismatch func(context.Context) error // called when the store is either older or newer than the ledger

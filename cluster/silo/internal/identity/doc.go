@@ -15,6 +15,7 @@
 //   - An incarnation has outlived its predecessor if it can prove that the predecessor's process is dead.
 //   - A group is a Raft group. A voter is a store with a vote in the membership log.
 //   - An old copy is a data directory that was copied, or restored from a disk snapshot, before its store's latest progress.
+//   - Views.Lull is the clock by which in-memory tests skip idle periodic work: see package idle.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package identity

@@ -33,7 +33,7 @@ type releaseCheck struct {
 
 	mu                 sync.Mutex
 	oldApplicants      map[string]bool // the stores without a cluster whose last handshake was too old
-	metPreviousRelease bool            // a connection with a silo of the previous release has been accepted
+	sawPreviousRelease bool            // a connection with a silo of the previous release has been accepted
 	// oldMember is set if startup has found a member that is too old. It returns the address of a member that is still too old,
 	// or "".
 	oldMember func() string
@@ -58,7 +58,7 @@ func (c *releaseCheck) checkPeer(other introduction) error {
 		}
 	}
 
-	c.metPreviousRelease = true
+	c.sawPreviousRelease = true
 	return nil
 }
 
@@ -120,7 +120,7 @@ func (c *releaseCheck) checkMembers(oldMember func() string) error {
 	defer c.mu.Unlock()
 
 	c.oldMember = oldMember
-	if c.metPreviousRelease {
+	if c.sawPreviousRelease {
 		return &view.TooOld{Addr: addr}
 	}
 	return nil

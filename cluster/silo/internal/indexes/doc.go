@@ -48,6 +48,7 @@
 //   - The backfill is the background work that visits every stored value of a field: see package backfill.
 //   - The stored pages of a view are its rows on disk, from which queries read one page at a time.
 //   - A checkpoint is a snapshot of a ledger's database. A list is a sorted list of states that a ledger maintains.
+//   - Views.Lull is the clock by which in-memory tests skip idle periodic work: see package idle.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package indexes

@@ -105,8 +105,8 @@ func (k *indexer) update(ctx context.Context) (err error) {
 	}
 
 	// The queue began before the scan. So its first writes may be older than the rows, but its last writes never are.
-	for goal := k.ledger.Pos(); err == nil && k.processedPos < goal; {
-		err = cmp.Or(k.consumeBatch(d, goal), ctx.Err())
+	for targetPos := k.ledger.Pos(); err == nil && k.processedPos < targetPos; {
+		err = cmp.Or(k.consumeBatch(d, targetPos), ctx.Err())
 	}
 
 	if err == nil {
@@ -194,16 +194,16 @@ func (k *indexer) retry(ctx context.Context, d *commit.Derived, failurePrefix st
 	return nil
 }
 
-// consumeBatch takes one batch from the queue, and advances k.processedPos, up to goal if the queue is then empty. A batch
+// consumeBatch takes one batch from the queue, and advances k.processedPos, up to targetPos if the queue is then empty. A batch
 // consists of whole log entries, so no page shows part of a transaction. The change that writes the rows also removes the batch's
 // writes from the queue.
-func (k *indexer) consumeBatch(d *commit.Derived, goal uint64) error {
+func (k *indexer) consumeBatch(d *commit.Derived, targetPos uint64) error {
 	b := newBatch()
 	last := k.processedPos
 	err := read(d, func(r *reader) {
 		r.recordErr(r.Queue(k.processedPos, func(q commit.Queued) bool {
 			if q.Pos > last && b.isFull() {
-				goal = last
+				targetPos = last
 				return false
 			}
 
@@ -215,7 +215,7 @@ func (k *indexer) consumeBatch(d *commit.Derived, goal uint64) error {
 		}))
 	})
 
-	k.processedPos = max(goal, last)
+	k.processedPos = max(targetPos, last)
 	if err != nil || len(b.writes) == 0 {
 		return err
 	}

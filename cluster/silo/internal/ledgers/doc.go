@@ -63,6 +63,7 @@
 //     and is gone.
 //   - An erasure removes deleted data from the files on disk, as siloctl erase does.
 //   - An index (wire.Index) is a dataflow source that contains one field of all grains of a kind. That field is indexed.
+//   - Views.Lull is the clock by which in-memory tests skip idle periodic work: see package idle.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package ledgers

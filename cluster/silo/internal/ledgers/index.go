@@ -166,13 +166,13 @@ func (g *remoteIndexes) CatchUp(ctx context.Context, x *wire.Index) error {
 		return nil
 	}
 
-	goals := make([]uint64, len(c.polls))
-	for i := range goals {
-		goals[i] = c.polls[i].Load() + 2 // The next poll to end may have begun before this call.
+	targets := make([]uint64, len(c.polls))
+	for i := range targets {
+		targets[i] = c.polls[i].Load() + 2 // The next poll to end may have begun before this call.
 	}
 
-	for i, goal := range goals {
-		for c.polls[i].Load() < goal {
+	for i, targetCount := range targets {
+		for c.polls[i].Load() < targetCount {
 			if !backoff.Sleep(ctx, tuning.Get().FollowPause) {
 				return fmt.Errorf("waiting for ledger %d: %w", i+1, context.Cause(ctx))
 			}

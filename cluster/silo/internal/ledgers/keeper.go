@@ -133,7 +133,7 @@ func (s *Keeper) runReplica(ctx context.Context, r *Replica) {
 	tasks.Go(func() { s.followElections(ctx, r.Number, r.Group) })
 
 	tasks.Go(func() {
-		if s.awaitStray(ctx, r) {
+		if s.awaitOrphaned(ctx, r) {
 			cancel()
 		}
 	})
@@ -141,15 +141,15 @@ func (s *Keeper) runReplica(ctx context.Context, r *Replica) {
 	identity.AwaitRemoval(ctx, r.Group)
 }
 
-// strayCheckInterval is how often a replica that is waiting to be added checks that it is still needed.
-const strayCheckInterval = 3 * time.Second
+// orphanCheckInterval is how often a replica that is waiting to be added checks that it is still needed.
+const orphanCheckInterval = 3 * time.Second
 
-// awaitStray reports whether the leader has removed a replica before the replica applied its own addition. Such a replica may
-// know no members, so nobody tells it of its removal. It counts as a stray if the placement does not include this silo, and it
+// awaitOrphaned reports whether the leader has removed a replica before the replica applied its own addition. Such a replica may
+// know no members, so nobody tells it of its removal. It counts as orphaned if the placement does not include this silo, and it
 // hears of no leader although the ledger answers. A false positive does no harm while the ledger has a leader, because the leader
 // recalls its silent members.
-func (s *Keeper) awaitStray(ctx context.Context, r *Replica) bool {
-	for backoff.Sleep(ctx, strayCheckInterval) {
+func (s *Keeper) awaitOrphaned(ctx context.Context, r *Replica) bool {
+	for backoff.Sleep(ctx, orphanCheckInterval) {
 		if members, _ := r.Group.Members(); members.Self != consensus.Waiting {
 			break
 		}
@@ -162,7 +162,7 @@ func (s *Keeper) awaitStray(ctx context.Context, r *Replica) bool {
 			continue
 		}
 
-		requestCtx, cancel := context.WithTimeout(ctx, strayCheckInterval)
+		requestCtx, cancel := context.WithTimeout(ctx, orphanCheckInterval)
 		_, err := s.Blocks.Position(requestCtx, r.Number)
 		cancel()
 

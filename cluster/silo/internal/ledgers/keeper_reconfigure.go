@@ -17,11 +17,11 @@ import (
 )
 
 // In this file, the leader of each ledger from 1 up moves the ledger's replicas and its leadership to match the placement.
-// manageReplicas runs for each open replica, and asks a view.Roster for one change at a time. A replica is replaced in four
-// changes: the new replica is added as a non-voter, and promoted once it has caught up. The old replica is then demoted, and
-// removed. So the responsive voters remain a majority. The leader waits until the placement is stable. If a whole zone is down,
-// it waits for membership.ZoneTime, so that a short outage does not cause ledgers to be copied. HandOver is the counterpart on a
-// leaving silo, which waits to be replaced.
+// manageReplicas runs for each open replica. It asks a view.Roster, which describes the current and the wanted replicas, for one
+// change at a time. A replica is replaced in four changes: the new replica is added as a non-voter, and promoted once it has
+// caught up. The old replica is then demoted, and removed. So the responsive voters remain a majority. The leader waits until the
+// placement is stable. If a whole zone is down, it waits for membership.ZoneTime, so that a short outage does not cause ledgers
+// to be copied. HandOver is the counterpart on a leaving silo, which waits to be replaced.
 
 // stabilizationDelay is how long a leader waits after the placement has changed. Silos often come and go together.
 const stabilizationDelay = 400 * time.Millisecond

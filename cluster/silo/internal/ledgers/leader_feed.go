@@ -258,7 +258,7 @@ const (
 	feedIdleTimeout = time.Minute
 )
 
-// follow answers link.OpFollow on the leader.
+// follow answers link.OpFollow, a long poll for the next changes in a feed, on the leader.
 func (s *Leaders) follow(ctx context.Context, r *Replica, q *link.LeaderRequest) *link.LeaderReply {
 	if r.Ledger.Pos() < q.Follow.Position {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: "silo " + s.Self.Addr + " is behind another replica"}

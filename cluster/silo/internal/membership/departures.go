@@ -10,8 +10,8 @@ import (
 
 // This file records how and when silos have left, which the view does not show. The leaders need that to decide which silos vote.
 
-// loss is the moment at which a silo died or began to leave.
-type loss struct {
+// memberLoss is the moment at which a silo died or began to leave.
+type memberLoss struct {
 	view uint64 // the first view that shows it
 	at   time.Time
 }
@@ -38,7 +38,7 @@ func (m *Membership) recordLeaving(t *view.Table) {
 	for _, before := range m.views.Current().Members {
 		after, _ := t.Member(before.ID)
 		if isStaying(before) && !isStaying(after) {
-			m.lastLoss = loss{view: t.Number, at: time.Now()}
+			m.lastLoss = memberLoss{view: t.Number, at: time.Now()}
 		}
 	}
 }

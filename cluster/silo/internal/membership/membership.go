@@ -57,7 +57,7 @@ type Membership struct {
 	lastHeard   map[view.SiloID]time.Time // when the silence of each store began, as this leader counts it
 	expelled    map[view.SiloID]bool      // the stores that an administrator has expelled, as far as this leader knows
 	leaving     map[view.Run]bool         // the incarnations in the view that have begun a graceful shutdown
-	lastLoss    loss                      // when a silo last died or began to leave
+	lastLoss    memberLoss                // when a silo last died or began to leave
 	effects     []view.Effect             // a reusable buffer for the next step
 	pending     []view.Effect             // effects that the Driver has yet to execute
 	wake        chan struct{}             // capacity 1: signals that effects are pending

@@ -51,14 +51,14 @@ func (s *Admin) StepAtAny(ctx context.Context, request records.Erase) (done reco
 		queue = append(queue, m.Addr)
 	}
 
-	for asked := map[string]bool{}; len(queue) > 0 && ctx.Err() == nil; {
+	for queried := map[string]bool{}; len(queue) > 0 && ctx.Err() == nil; {
 		addr := queue[0]
 		queue = queue[1:]
-		if asked[addr] {
+		if queried[addr] {
 			continue
 		}
 
-		asked[addr] = true
+		queried[addr] = true
 		var failure error
 		done, failure = s.stepAt(ctx, addr, records.Request{ForAccounts: &request})
 		if other, isElsewhere := errors.AsType[redirectError](failure); isElsewhere {

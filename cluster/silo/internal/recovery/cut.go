@@ -32,7 +32,7 @@ func (r *recovery) rollBackToConsistentCut(ctx context.Context) error {
 			return err
 		}
 		if !possible {
-			return r.giveUpCut(ctx, number)
+			return r.handleFailedRollback(ctx, number)
 		}
 	}
 }
@@ -74,8 +74,9 @@ func (r *recovery) rollBack(ctx context.Context, number int, others map[int]comm
 	return true, r.replay(ctx, number, last, func(l *commit.Ledger) bool { return l.Pos() >= last })
 }
 
-// giveUpCut handles a ledger that cannot be rolled back far enough. If the plan accepts that, all ledgers keep all their entries.
-func (r *recovery) giveUpCut(ctx context.Context, ahead int) error {
+// handleFailedRollback handles a ledger that cannot be rolled back far enough. If the plan accepts that, all ledgers keep all
+// their entries.
+func (r *recovery) handleFailedRollback(ctx context.Context, ahead int) error {
 	err := r.inconsistent(fmt.Sprintf("ledger %d has parts of transactions that another ledger lacks, and no snapshot from before them", ahead))
 	if err != nil {
 		return err

@@ -245,12 +245,12 @@ func (r *recovery) eachDelta(each func(id wire.ID, delta []byte) error) error {
 // which the survivor's variables depend.
 func (r *recovery) checkSeen(ledger *commit.Ledger, survivor survivors.Survivor, seen variablehost.Seen) error {
 	_, value, _ := ledger.Get(history.Key)
-	past, err := history.Decode(value)
+	ledgerHistory, err := history.Decode(value)
 	if err != nil {
 		return err
 	}
 
-	verdict := past.Judge(r.plan.Cluster, ledger.Pos(), r.plan.Cluster, history.Mark{Era: seen.Era, Position: seen.Position})
+	verdict := ledgerHistory.Judge(r.plan.Cluster, ledger.Pos(), r.plan.Cluster, history.Mark{Era: seen.Era, Position: seen.Position})
 	if verdict.Relation == history.Same {
 		return nil
 	}

@@ -63,7 +63,7 @@ func (w *controlWriter) due(s *Regions, now time.Duration, frame []byte) (messag
 		status := senderStatus{Clock: time.Now().UTC(), Linked: linked}
 		if linked {
 			status.Fetches, status.Has, status.InTransfer = other.ID.Cluster, r.Has(), r.Stage.Sender != ""
-			s.recordComplaints(w.caller) // the caller's complaints (watch.go) stay valid for as long as the stream lasts
+			s.recordProblems(w.caller) // the problems that the caller reports (watch.go) stay valid while the stream lasts
 		}
 
 		encoded, err := json.Marshal(status)

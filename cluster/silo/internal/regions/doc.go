@@ -47,7 +47,7 @@
 //     fetches states from other regions after this region may have lost replicas.
 //   - A built-in variable is a variable that Martinelli itself declares, in package builtin.
 //   - A profile (versions.Profile) describes the global variables of a region's builds, with their schemas.
-//   - A complaint is a problem that the receiver of a stream finds with the sender: see watch.go.
+//   - Views.Lull is the clock by which in-memory tests skip idle periodic work: see package idle.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package regions

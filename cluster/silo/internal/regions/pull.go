@@ -142,8 +142,8 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 		return err
 	}
 
-	complaints := p.complaintsAbout(e.Region)
-	g := newHandshake(p.Settings.Name, e.Request, append([]string{wantsControl}, complaints...)...)
+	problems := p.problemsWith(e.Region)
+	g := newHandshake(p.Settings.Name, e.Request, append([]string{wantsControl}, problems...)...)
 	request.Header = http.Header{header: {g.header(secrets)}, "Content-Type": {binaryType}, "Accept-Encoding": {"identity"}}
 	request.Close = true // the next attempt gets a new connection, and perhaps another silo
 	response, err := cmp.Or(p.Settings.Transport, http.DefaultTransport).RoundTrip(request)
@@ -165,9 +165,9 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 			return ctx.Err()
 		}
 
-		// Complaints (watch.go) are sent only in a request, so the stream must be reopened when they change. A transfer is not
+		// Problems (watch.go) are sent only in a request, so the stream must be reopened when they change. A transfer is not
 		// interrupted for that, because it would then have to resend a variable.
-		if !slices.Equal(complaints, p.complaintsAbout(e.Region)) && p.state.Load().Stage.Sender != e.Region {
+		if !slices.Equal(problems, p.problemsWith(e.Region)) && p.state.Load().Stage.Sender != e.Region {
 			return commit.LinkGap.Errorf("the stream is opened again with other options")
 		}
 

@@ -109,7 +109,7 @@ func Open(c Config) *Regions {
 	}
 
 	s.Settings = cmp.Or(c.Settings, &Settings{})
-	s.watches = watches{senders: map[string]senderWatch{}, received: map[complaint]time.Time{}}
+	s.watches = watches{senders: map[string]senderWatch{}, received: map[linkProblem]time.Time{}}
 	s.state.Store(&state{replaced: make(chan struct{})})
 	c.Variables.SetRegion(s)
 

@@ -13,11 +13,11 @@ import (
 )
 
 // A working link reveals nothing about the opposite direction, or about clocks. So the receiver compares each senderStatus
-// (control_messages.go) with its own ledger and clock. Each problem that it finds is called a complaint. The receiver reports a complaint as
-// a health warning, and reopens the stream with the complaint as an option. The silo that answers then reports it too. That silo
-// cannot detect the problem by itself: a copy of a region's disks makes the same requests as the original.
+// (control_messages.go) with its own ledger and clock. It reports each problem that it finds as a health warning, and reopens the
+// stream with the problem as an option of the request. The silo that answers then reports it too. That silo cannot detect the
+// problem by itself: a copy of a region's disks makes the same requests as the original.
 
-// The complaints.
+// The problems that a receiver can detect.
 const (
 	unfetched  = "unfetched"   // the sender's region does not fetch the caller's writes
 	clockAhead = "clock-ahead" // the sender's clock is ahead of the caller's
@@ -27,7 +27,7 @@ const (
 	// maxSkew is how far the clocks of two regions may differ. It is twice the skew that each cluster tolerates among its own
 	// silos.
 	maxSkew = 2 * trouble.ClockOff
-	// statusTTL is how long a status or a complaint stays valid after it has arrived.
+	// statusTTL is how long a status or a reported problem stays valid after it has arrived.
 	statusTTL = 3 * statusInterval
 	// switchTimeout is how long a region may take to fetch from a new or restored cluster that already fetches from it.
 	switchTimeout = time.Minute
@@ -84,7 +84,7 @@ func (w *senderWatch) update(now, clock time.Time, status senderStatus, own *com
 	w.heardAt, w.lacking, w.unfetched = now, lacking, now.Sub(w.fetchedAt) >= timeout
 }
 
-func (w *senderWatch) complaints(now time.Time) (all []string) {
+func (w *senderWatch) problems(now time.Time) (all []string) {
 	if w.unfetched && now.Sub(w.heardAt) <= statusTTL {
 		all = append(all, unfetched)
 	}
@@ -95,14 +95,14 @@ func (w *senderWatch) complaints(now time.Time) (all []string) {
 	return all
 }
 
-// watches holds this silo's complaints about other regions, and their complaints about this region.
+// watches holds the problems that this silo has found with other regions, and those that they have reported about this region.
 type watches struct {
 	mu       sync.Mutex
 	senders  map[string]senderWatch
-	received map[complaint]time.Time // when each complaint was last received
+	received map[linkProblem]time.Time // when each problem was last received
 }
 
-type complaint struct{ region, about string }
+type linkProblem struct{ region, problem string }
 
 // recordStatus records the status of a region that this silo fetches from.
 func (s *Regions) recordStatus(sender string, status senderStatus) {
@@ -115,27 +115,27 @@ func (s *Regions) recordStatus(sender string, status senderStatus) {
 	s.watches.senders[sender] = w
 }
 
-// complaintsAbout returns the options that a request to a region must have now.
-func (s *Regions) complaintsAbout(sender string) []string {
+// problemsWith returns the options that a request to a region must have now.
+func (s *Regions) problemsWith(sender string) []string {
 	s.watches.mu.Lock()
 	defer s.watches.mu.Unlock()
 	w := s.watches.senders[sender]
-	return w.complaints(s.Views.Lull.Now())
+	return w.problems(s.Views.Lull.Now())
 }
 
-// recordComplaints records the complaints in a request that this silo is answering.
-func (s *Regions) recordComplaints(g handshake) {
+// recordProblems records the problems that are reported in a request that this silo is answering.
+func (s *Regions) recordProblems(g handshake) {
 	s.watches.mu.Lock()
 	defer s.watches.mu.Unlock()
 
-	for _, about := range []string{unfetched, clockAhead} {
-		if g.has(about) {
-			s.watches.received[complaint{g.from, about}] = s.Views.Lull.Now()
+	for _, problem := range []string{unfetched, clockAhead} {
+		if g.has(problem) {
+			s.watches.received[linkProblem{g.from, problem}] = s.Views.Lull.Now()
 		}
 	}
 }
 
-// examineWatches reports the complaints that this silo makes or receives.
+// examineWatches reports the problems that this silo has found, or that other regions have reported to it.
 func (s *Regions) examineWatches(f *wire.Findings) {
 	const setClocks = "Set the clocks of both regions, and keep them right with NTP. Of two concurrent writes to a register, the one with the later time wins"
 	now := s.Views.Lull.Now()
@@ -153,8 +153,8 @@ func (s *Regions) examineWatches(f *wire.Findings) {
 		}
 
 		w := s.watches.senders[name]
-		made := w.complaints(now)
-		received := func(about string) bool { return now.Sub(s.watches.received[complaint{name, about}]) <= statusTTL }
+		made := w.problems(now)
+		received := func(problem string) bool { return now.Sub(s.watches.received[linkProblem{name, problem}]) <= statusTTL }
 		report(slices.Contains(made, unfetched), "it does not fetch the writes of this cluster",
 			"If this cluster is a copy, stop it, or start it without Config.Region. Otherwise see siloctl status in that region, "+
 				"and whether its address for this region leads here")

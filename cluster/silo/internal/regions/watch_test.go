@@ -18,9 +18,9 @@ func TestOnlyARegionThatStandsStillIsSaidNotToFetch(t *testing.T) {
 		return senderStatus{Linked: true, Fetches: id.Cluster, Has: commit.Vector{{Origin: id.Origin(), Number: writes}}}
 	}
 	for name, c := range map[string]struct {
-		every     time.Duration
-		status    func(step uint64) senderStatus
-		complains bool
+		every       time.Duration
+		status      func(step uint64) senderStatus
+		wantProblem bool
 	}{
 		"it stands still":          {statusInterval, func(uint64) senderStatus { return having(1) }, true},
 		"it falls further behind":  {statusInterval, having, false},
@@ -40,15 +40,15 @@ func TestOnlyARegionThatStandsStillIsSaidNotToFetch(t *testing.T) {
 		},
 	} {
 		var w senderWatch
-		complained := false
+		foundProblem := false
 		began := time.Unix(1e9, 0)
 		for step := uint64(1); time.Duration(step)*c.every < 20*time.Minute; step++ {
 			now := began.Add(time.Duration(step) * c.every)
 			own := commit.Region{ID: id, Origins: []commit.Origin{{ID: id.Origin(), Number: 100 * step}}}
 			w.update(now, now, c.status(step), &own)
-			complained = complained || len(w.complaints(now)) > 0
+			foundProblem = foundProblem || len(w.problems(now)) > 0
 		}
 
-		require.Equal(t, c.complains, complained, name)
+		require.Equal(t, c.wantProblem, foundProblem, name)
 	}
 }

@@ -174,13 +174,13 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 }
 
 // IsPartial reports whether a backup may lack variables, so that a restored region must fetch them from the other regions. ledger
-// and past are the backup's ledger and history.
-func IsPartial(m *backup.Manifest, ledger *commit.Ledger, past history.History) bool {
+// and hist are the backup's ledger and history.
+func IsPartial(m *backup.Manifest, ledger *commit.Ledger, hist history.History) bool {
 	record, _ := region.ReadRecord(ledger)
 
 	// The backed-up cluster may itself come from a partial backup. It records that data loss only when it is set up as a region,
 	// and the backup may have been taken before that.
-	inherited := past.Founding().Partial && ledger.Region().ID.Cluster != m.Cluster
+	inherited := hist.Founding().Partial && ledger.Region().ID.Cluster != m.Cluster
 
 	return len(m.Missing) > 0 || inherited || record.Repair.MayLackData(len(m.Silos))
 }

@@ -39,7 +39,7 @@ func TestABackupIsPartialIfItsRegionHadYetToRecordALoss(t *testing.T) {
 	for name, test := range map[string]struct {
 		manifest backup.Manifest
 		repair   region.Repair
-		past     history.History
+		hist     history.History
 		want     bool
 	}{
 		"all stores took part":     {manifest: backup.Manifest{Silos: three}, repair: region.Repair{Stores: three, Copies: 1}},
@@ -48,11 +48,11 @@ func TestABackupIsPartialIfItsRegionHadYetToRecordALoss(t *testing.T) {
 		"the only copy is removed": {manifest: backup.Manifest{Silos: two}, repair: region.Repair{Stores: three, Copies: 1}, want: true},
 		"one of two is removed":    {manifest: backup.Manifest{Silos: two}, repair: region.Repair{Stores: three, Copies: 2}},
 		"an outage is recorded":    {manifest: backup.Manifest{Silos: three}, repair: region.Repair{Stores: three, Copies: 1, Outage: true}, want: true},
-		"restored, and not set up": {manifest: backup.Manifest{Cluster: "eu-2", Silos: two}, past: fromPartial, want: true},
-		"restored, and set up":     {manifest: backup.Manifest{Cluster: "eu-1", Silos: two}, past: fromPartial},
+		"restored, and not set up": {manifest: backup.Manifest{Cluster: "eu-2", Silos: two}, hist: fromPartial, want: true},
+		"restored, and set up":     {manifest: backup.Manifest{Cluster: "eu-1", Silos: two}, hist: fromPartial},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.Equal(t, test.want, IsPartial(&test.manifest, regionLedger(t, test.repair), test.past))
+			require.Equal(t, test.want, IsPartial(&test.manifest, regionLedger(t, test.repair), test.hist))
 		})
 	}
 }

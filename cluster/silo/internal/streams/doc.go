@@ -16,6 +16,7 @@
 //   - A series is a batch of events with the same key that travels to a grain in one call.
 //   - A view is, in this package, one version of the membership.
 //   - An embedded log runs a server inside each silo. A silo that stops hands its events over to the other silos.
+//   - Views.Lull is the clock by which in-memory tests skip idle periodic work: see package idle.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package streams
