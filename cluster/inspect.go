@@ -185,7 +185,7 @@ func startAdminNode(ctx context.Context, c Config, secret string) (*actor.Node, 
 	}
 
 	if c.Listen == "" && c.Network == nil {
-		c.Listen = localAddrFacing(ctx, seeds)
+		c.Listen = localAddrWithRouteTo(ctx, seeds)
 	}
 
 	if err := c.TLS.Check(); err != nil {
@@ -228,9 +228,9 @@ func (c *Client) Inspect(ctx context.Context, options Inspection) (*Report, erro
 
 var errAskedOnce = errors.New("each was asked once")
 
-// localAddrFacing returns an address of this machine, with port 0, that has a route to one of addrs. Without any, it returns
-// a loopback address.
-func localAddrFacing(ctx context.Context, addrs []string) string {
+// localAddrWithRouteTo returns an address of this machine, with port 0, that has a route to one of addrs. Without any, it
+// returns a loopback address.
+func localAddrWithRouteTo(ctx context.Context, addrs []string) string {
 	for _, addr := range addrs {
 		conn, err := new(net.Dialer).DialContext(ctx, "udp", addr) // dialling UDP sends nothing
 		if err != nil {

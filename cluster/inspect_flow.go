@@ -66,7 +66,7 @@ func addFlow(r *Report, before, now *inspection) {
 		nodes.connect(e, complete)
 	}
 
-	r.Flow.arrange(nodes)
+	r.Flow.assignLayers(nodes)
 	codes.mark(r.Flow)
 	r.diagnoseFlow()
 }
@@ -194,8 +194,8 @@ func (all flowNodes) connect(e FlowEdge, complete map[string]bool) {
 	}
 }
 
-// arrange puts each node one layer after the last of its inputs, and sorts nodes and edges.
-func (f *Flow) arrange(nodes flowNodes) {
+// assignLayers puts each node one layer after the last of its inputs, and sorts nodes and edges.
+func (f *Flow) assignLayers(nodes flowNodes) {
 	inputs := map[FlowID][]FlowID{}
 	seen := map[FlowID]bool{}
 

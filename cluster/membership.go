@@ -128,7 +128,7 @@ func (c *clientState) watchViews() {
 	defer tick.Stop()
 
 	for {
-		c.views.Lull.Await(c.lifetime.Done())
+		c.views.Lull.Await(c.lifetime.Done()) // waits only while a test skips idle time
 		select {
 		case <-c.lifetime.Done():
 			return

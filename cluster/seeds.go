@@ -77,8 +77,8 @@ func (s *seeds) get(ctx context.Context) ([]string, error) {
 // maxConcurrentRequests is how many addresses are asked at the same time. An address that does not respond at all costs a second.
 const maxConcurrentRequests = 8
 
-// widenInterval is how often askAny doubles the number of addresses that it asks at the same time.
-const widenInterval = 100 * time.Millisecond
+// rampUpInterval is how often askAny doubles the number of addresses that it asks at the same time.
+const rampUpInterval = 100 * time.Millisecond
 
 // askAny calls ask for the addresses in random order. It begins with maxConcurrentRequests at a time, and asks more while they are
 // silent, so that many silent addresses cost little more time than one. It returns nil as soon as one call has succeeded and
@@ -87,8 +87,8 @@ func askAny(ctx context.Context, addrs []string, ask func(ctx context.Context, a
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	widen := time.NewTicker(widenInterval)
-	defer widen.Stop()
+	rampUp := time.NewTicker(rampUpInterval)
+	defer rampUp.Stop()
 
 	type answer struct {
 		addr string
@@ -113,7 +113,7 @@ func askAny(ctx context.Context, addrs []string, ask func(ctx context.Context, a
 		}
 
 		select {
-		case <-widen.C:
+		case <-rampUp.C:
 			limit = min(2*limit, len(addrs))
 		case a := <-answers:
 			running--

@@ -236,7 +236,7 @@ func (e *Engine) readAndApply(ctx context.Context, read readFunc, variable wire.
 	return position, err
 }
 
-// Follow implements wire.Engine.
+// Follow implements wire.Engine. It returns this node's up-to-date copy of an operator's output.
 func (e *Engine) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	return e.Flows.Follow(ctx, node)
 }
@@ -369,7 +369,7 @@ func (d *Door) Keys(ctx context.Context, family string) ([]string, error) {
 	return e.Keys(ctx, family)
 }
 
-// Follow implements wire.Engine.
+// Follow implements wire.Engine. It returns this node's up-to-date copy of an operator's output.
 func (d *Door) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	e, err := d.enter()
 	if err != nil {

@@ -267,8 +267,8 @@ func (s *Silo) trafficFrom(from *Silo) Traffic {
 }
 
 // addLinks adds the links between silos that answer. A silo that does not answer gets no links: its condition says enough. A
-// link is faulty if a probe has been unanswered for Patience. It is one-way if one side hears nothing and the other still
-// hears.
+// link is faulty if a probe has been unanswered for the timeout Patience. It is one-way if one side hears nothing and the other
+// still hears.
 func (s *Snapshot) addLinks() {
 	for i := range s.Silos {
 		for j := i + 1; j < len(s.Silos); j++ {

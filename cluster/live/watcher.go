@@ -58,8 +58,8 @@ const (
 
 // Watcher gathers the figures of all silos. It does nothing while nobody calls Look.
 type Watcher struct {
-	life    context.Context
-	cluster Cluster
+	lifetime context.Context
+	cluster  Cluster
 
 	roundMu sync.Mutex // held for a round; taken before mu
 	last    *Snapshot
@@ -80,9 +80,9 @@ type watchedSilo struct {
 	differsSince     map[string]time.Time // since when its variables have differed from each peer's
 }
 
-// NewWatcher returns a watcher whose requests end with the context life.
-func NewWatcher(life context.Context, c Cluster) *Watcher {
-	return &Watcher{life: life, cluster: c}
+// NewWatcher returns a watcher whose requests end with the context lifetime.
+func NewWatcher(lifetime context.Context, c Cluster) *Watcher {
+	return &Watcher{lifetime: lifetime, cluster: c}
 }
 
 // Look returns the state of the cluster. It takes half a second at most, even if silos do not answer. Callers share the
@@ -188,7 +188,7 @@ func (w *Watcher) chooseIntermediary(id string, candidates []*watchedSilo) strin
 }
 
 func (w *Watcher) ask(s *watchedSilo, id, via string) {
-	ctx, cancel := context.WithTimeout(w.life, Patience)
+	ctx, cancel := context.WithTimeout(w.lifetime, Patience)
 	defer cancel()
 
 	f, err := w.cluster.Ask(ctx, id, via)

@@ -9,12 +9,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// Reading and decoding a large body costs memory and time. So before a body of more than lightBody bytes is decoded, the
+// Reading and decoding a large body costs memory and time. So before a body of more than maxSmallBody bytes is decoded, the
 // rules are asked whether this principal may make such a request at all. The visitor authorizes the whole request later.
 
 const (
-	// lightBody is the size up to which decoding a body costs less than asking the rules a second time.
-	lightBody = 1 << 10
+	// maxSmallBody is the size up to which decoding a body costs less than asking the rules a second time.
+	maxSmallBody = 1 << 10
 	// valueBytes estimates the memory that a write needs per value of its JSON, while it is converted to an operation.
 	valueBytes = 96
 )
@@ -58,7 +58,7 @@ func (c *caller) mayBegin(ctx context.Context, r *front.Request) error {
 // admit is called before a body is decoded. For a large body it asks the rules, and counts the memory that decoding will take,
 // until release is called.
 func (c *caller) admit(ctx context.Context, r *front.Request) (release func(), err error) {
-	if len(r.Body) <= lightBody {
+	if len(r.Body) <= maxSmallBody {
 		return func() {}, nil
 	}
 	if err := c.mayBegin(ctx, r); err != nil {

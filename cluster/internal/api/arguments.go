@@ -7,10 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// blameArguments returns the error of a call, or status 400 if its arguments are at fault. A type that encodes itself may refuse
-// a string that fits the schema. The grain's silo cannot distinguish that from arguments of another build, but this silo can,
-// because it encoded the arguments with its own build.
-func (c *caller) blameArguments(err error, k wire.Kind, m *transcode.Method, args []byte) error {
+// classifyArgumentError returns the error of a call, or status 400 if its arguments are at fault. A type that encodes itself may
+// refuse a string that fits the schema. The grain's silo cannot distinguish that from arguments of another build, but this silo
+// can, because it encoded the arguments with its own build.
+func (c *caller) classifyArgumentError(err error, k wire.Kind, m *transcode.Method, args []byte) error {
 	if err == nil {
 		return nil
 	}

@@ -36,7 +36,7 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, rt *route) (rel
 		return nil, c.tooLarge()
 	}
 
-	if !rt.keyInBody && (r.ContentLength > lightBody || r.ContentLength < 0) {
+	if !rt.keyInBody && (r.ContentLength > maxSmallBody || r.ContentLength < 0) {
 		if err := c.mayBegin(r.Context(), &rt.Request); err != nil {
 			return nil, err
 		}
@@ -93,7 +93,7 @@ func (c *countedMemory) release() {
 func (c *countedMemory) read(r io.Reader, b []byte, expected, maxBytes int) ([]byte, error) {
 	for len(b) < maxBytes {
 		if len(b) == cap(b) {
-			capacity := min(max(2*cap(b), lightBody), maxBytes)
+			capacity := min(max(2*cap(b), maxSmallBody), maxBytes)
 
 			// One byte more lets the reader report the end without another step.
 			if expected >= len(b) {

@@ -81,7 +81,7 @@ func (c *caller) do(ctx context.Context, r *front.Request, emit front.Emit) ([]b
 	case "outcome":
 		return c.outcome(ctx, r)
 	case "observe":
-		return nil, c.observe(ctx, r, emit)
+		return nil, c.serveObserver(ctx, r, emit)
 	}
 
 	return nil, front.Wrong("op", "there is no operation %.40q", r.Op)
@@ -160,7 +160,7 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_
 	// and table encodes the application's errors.
 	hosted, _ := c.data.Engine.Hosted(k.Name)
 	generated := hosted.Grain().Method(m.Number)
-	defer func() { err = c.blameArguments(err, hosted, m, args) }()
+	defer func() { err = c.classifyArgumentError(err, hosted, m, args) }()
 
 	ref, of, table := wire.NewRef(wire.NewCaller(c.data.Engine), k.Name, r.Key), generated.Info().Of, generated.ErrorTable()
 	key := r.Once
@@ -273,7 +273,7 @@ func (c *caller) lookupObserver(kind *transcode.Kind, id string) (wire.ObserverR
 
 var errNoObserver = errors.New("this socket has no such observer. Observe again")
 
-func (c *caller) observe(ctx context.Context, r *front.Request, emit front.Emit) error {
+func (c *caller) serveObserver(ctx context.Context, r *front.Request, emit front.Emit) error {
 	k := c.table.Kind(r.Name)
 	if k == nil || k.Is != wire.IsObserver {
 		return front.Refuse(front.NotFound, "there is no observer %.100q. Check the name", r.Name)

@@ -84,7 +84,7 @@ func (s *Service) newCopying(c Copying) *job {
 
 		// Copies have no versions, so only the round counts.
 		goal := Goal{1, round}
-		return plan{goal: goal, source: copySource{primary, append(all, primary), c, func() progress { return j.progress().towards(goal) }}}, nil
+		return plan{goal: goal, source: copySource{primary, append(all, primary), c, func() progress { return j.progress().forGoal(goal) }}}, nil
 	}
 
 	return j

@@ -271,7 +271,7 @@ func (j *job) updateProgress(ctx context.Context, g Goal, change func(progress) 
 			return errOtherGoal
 		}
 
-		p = change(p.towards(g))
+		p = change(p.forGoal(g))
 		p.Changed = time.Now().Unix()
 		records[0] = p.encode()
 
@@ -307,7 +307,7 @@ func (j *job) work(ctx context.Context) {
 		j.attempted = view.SlotSet{}
 	}
 
-	progress := j.progress().towards(p.goal)
+	progress := j.progress().forGoal(p.goal)
 	if progress.Reached == p.goal {
 		j.recheck(ctx, p, time.Unix(progress.Changed, 0))
 		return
@@ -407,7 +407,7 @@ func (j *job) report() link.Migration {
 	p, passErr := j.current()
 	record := j.progress()
 	if p.source != nil {
-		record = record.towards(p.goal)
+		record = record.forGoal(p.goal)
 		m.Percent = 100 * countSlots(record.finished()) / view.Slots
 		m.Failed = record.failed()
 
@@ -457,7 +457,7 @@ func (j *job) examine(f *wire.Findings) {
 		return
 	}
 
-	record := j.progress().towards(p.goal)
+	record := j.progress().forGoal(p.goal)
 	standing := j.States.Host.Standing()
 	holds := func(slot int) bool {
 		_, holds := standing.HoldsSlot(j.title.Kind, slot)

@@ -95,7 +95,7 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 		require.Equal(t, goal, record.Reached)
 		require.Empty(t, j.failuresIn(record))
 		require.Zero(t, record.failed())
-		require.Zero(t, countSlots(record.towards(Goal{Version: 2, Round: 2}).finished()))
+		require.Zero(t, countSlots(record.forGoal(Goal{Version: 2, Round: 2}).finished()))
 	})
 }
 

@@ -63,8 +63,8 @@ func (p progress) encode() []byte {
 	return b
 }
 
-// towards returns the progress that counts for a goal.
-func (p progress) towards(g Goal) progress {
+// forGoal returns the progress that counts for a goal.
+func (p progress) forGoal(g Goal) progress {
 	if p.Goal != g {
 		return progress{Reached: p.Reached, Goal: g}
 	}

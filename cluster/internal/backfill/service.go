@@ -129,7 +129,7 @@ func (s *Service) pollJobs(ctx context.Context, jobs []*job, do func(*job, conte
 			do(j, ctx)
 		}
 
-		s.States.Host.Views.Lull.Await(ctx.Done())
+		s.States.Host.Views.Lull.Await(ctx.Done()) // waits only while a test skips idle time
 		select {
 		case <-tick.C:
 			backoff.Align(tick, pollInterval)

@@ -156,7 +156,7 @@ func (r *Retries) Settle(ctx context.Context, ledger Ledger, ids IDs, earlier Ea
 	}
 
 	mayArrive := earlier != None
-	if r.mayBeOvertaken(ctx, to, id, err) {
+	if r.earlierRetryMayCommit(ctx, to, id, err) {
 		mayArrive, err = abortLateRetries(ctx, ledger, to, inv, id, err)
 	}
 
@@ -172,8 +172,9 @@ func (r *Retries) Settle(ctx context.Context, ledger Ledger, ids IDs, earlier Ea
 	return err
 }
 
-// mayBeOvertaken reports whether the retry of ctx has ended with a definite failure, although an earlier retry may still commit.
-func (r *Retries) mayBeOvertaken(ctx context.Context, to wire.ID, id wire.BlockID, err error) bool {
+// earlierRetryMayCommit reports whether the retry of ctx has ended with a definite failure, although an earlier retry may
+// still commit.
+func (r *Retries) earlierRetryMayCommit(ctx context.Context, to wire.ID, id wire.BlockID, err error) bool {
 	retryID, retry := wire.RetryOf(ctx)
 	if err == nil || !retry || id.IsZero() {
 		return false

@@ -49,8 +49,8 @@ func idOf(l *wire.Letter) string {
 	return hex.EncodeToString(sum[:10])
 }
 
-// callKey returns the two parts of a durable call's key: a hash of the grain that stores the call, and the call's id in that
-// grain.
+// callKey returns the two parts of a durable call's key: a hash of its keeper, the grain that stores the call, and the call's id
+// in that grain.
 func callKey(ctx context.Context) (keeper, call string) {
 	keeper, call, _ = strings.Cut(wire.CallKeyOf(ctx), "-")
 	return keeper, call

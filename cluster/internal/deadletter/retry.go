@@ -27,7 +27,7 @@ var errGrainMoved = errors.New("another silo has the grain now")
 func (s *Store) run() {
 	for {
 		select {
-		case <-s.life.Done():
+		case <-s.lifetime.Done():
 			return
 		case <-s.changed:
 			s.startRetries()
@@ -74,8 +74,8 @@ func (s *Store) retry(l *letter) {
 	failure := s.deliver(l)
 	// The request stays if the grain has moved, this silo is stopping, or the call itself has failed before the grain accepted it
 	// (wire.Untaken). The exception is a grain that fails to activate, which counts as a failed attempt.
-	if failure == errGrainMoved || failure != nil && s.life.Err() != nil || wire.Untaken(failure) && !wire.Unactivated(failure) {
-		backoff.Sleep(s.life, retryDelay)
+	if failure == errGrainMoved || failure != nil && s.lifetime.Err() != nil || wire.Untaken(failure) && !wire.Unactivated(failure) {
+		backoff.Sleep(s.lifetime, retryDelay)
 		return
 	}
 
@@ -85,7 +85,7 @@ func (s *Store) retry(l *letter) {
 	}
 
 	for {
-		err := s.change(s.life, l.id, func(current letter) []byte {
+		err := s.change(s.lifetime, l.id, func(current letter) []byte {
 			switch {
 			case current.retry != l.retry: // the request was no longer current, so the method may not have run
 				return nil
@@ -98,15 +98,15 @@ func (s *Store) retry(l *letter) {
 		})
 
 		s.resultWrites.Note(err)
-		if err == nil || !backoff.Sleep(s.life, retryDelay) {
+		if err == nil || !backoff.Sleep(s.lifetime, retryDelay) {
 			return
 		}
 	}
 }
 
-// deliver calls the letter's method. The attempt carries the letter's record as its Keeper, and the retry id as its ID. When the
-// turn begins, the grain's silo uses both to check that the retry is still requested: see Wants. So a dropped letter does not
-// run.
+// deliver calls the letter's method. The attempt's Keeper, which names where its work is stored, is the letter's record, and its
+// ID is the retry id. When the turn begins, the grain's silo uses both to check that the retry is still requested: see Wants. So
+// a dropped letter does not run.
 func (s *Store) deliver(l *letter) error {
 	var h wire.Handler
 	if k := s.Kinds[l.Grain.Kind()].Grain(); k != nil {
@@ -118,7 +118,7 @@ func (s *Store) deliver(l *letter) error {
 	}
 
 	attempt := wire.Background{Timeout: cmp.Or(wire.LimitsOf(h).Timeout, l.Timeout), Keeper: keyOf(l.record).Grain, ID: l.retry}
-	return l.Deliver(s.life, wire.InBackground(s.Engine, attempt, func() error {
+	return l.Deliver(s.lifetime, wire.InBackground(s.Engine, attempt, func() error {
 		if !s.Holds(l.Grain) {
 			return errGrainMoved
 		}

@@ -72,13 +72,13 @@ var errNoLease = errors.New("this silo has no lease, so it keeps no dead letter.
 // Store manages the dead letters on one silo. It runs until Stop is called. Its methods may be called from any goroutine.
 type Store struct {
 	Config
-	life    context.Context
-	cancel  context.CancelFunc
-	unwatch []func()
-	running sync.WaitGroup
-	changed chan struct{}    // capacity one: a second signal would add nothing
-	writing chan struct{}    // capacity one: a lock that is held during requests to the ledger
-	inDoubt map[int]struct{} // the records whose last write has failed, but may still commit; guarded by writing
+	lifetime context.Context
+	cancel   context.CancelFunc
+	unwatch  []func()
+	running  sync.WaitGroup
+	changed  chan struct{}    // capacity one: a second signal would add nothing
+	writing  chan struct{}    // capacity one: a lock that is held during requests to the ledger
+	inDoubt  map[int]struct{} // the records whose last write has failed, but may still commit; guarded by writing
 
 	dirtyMu   sync.Mutex       // the ledger takes dirtyMu while it holds its own lock
 	dirty     map[int]struct{} // the records that were written since the last lockAndRefresh
@@ -120,7 +120,7 @@ func Open(c Config) *Store {
 		byID: map[string]*letter{}, methods: map[method]*Amount{}, ticks: map[reminder]int{}, toRetry: map[*letter]struct{}{}, retrying: map[wire.ID]bool{},
 	}
 
-	s.life, s.cancel = context.WithCancel(context.Background())
+	s.lifetime, s.cancel = context.WithCancel(context.Background())
 	s.unwatch = []func(){c.Ledger.WatchWrites(s.onWrites), c.Views.Subscribe(func(*view.Table) { s.wake() })}
 	s.running.Go(s.run)
 

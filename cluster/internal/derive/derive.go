@@ -79,7 +79,7 @@ type Host struct {
 	config    Config
 	sources   Sources
 	families  Families // nil on a device
-	life      context.Context
+	lifetime  context.Context
 	cancel    context.CancelFunc
 	scheduler *scheduler
 
@@ -109,7 +109,7 @@ func New(c Config) (*Host, error) {
 		return nil, fmt.Errorf("derive: processes need %s: %w: add record.Kind() to Config.Kinds", record.Name, wire.ErrNoSuchKind)
 	}
 
-	h.life, h.cancel = context.WithCancel(context.Background())
+	h.lifetime, h.cancel = context.WithCancel(context.Background())
 	h.scheduler.start()
 	return h, nil
 }
@@ -119,13 +119,14 @@ func New(c Config) (*Host, error) {
 func NewViews(families Families, kinds map[string]wire.Kind, errorFor func(view string) error) *Host {
 	h := &Host{sources: families, families: families, scheduler: &scheduler{}, views: map[string]*view{}, bySource: map[wire.ID][]*view{}}
 	h.config = Config{Kinds: kinds, Follow: func(_ context.Context, view string) (wire.Followed, error) { return nil, errorFor(view) }}
-	h.life, h.cancel = context.WithCancel(context.Background())
+	h.lifetime, h.cancel = context.WithCancel(context.Background())
 	return h
 }
 
-// Follow implements wire.Engine.Follow. A view that is computed here reflects all writes that have returned on this device.
+// Follow implements wire.Engine.Follow: it returns the node's copy of a view. A view that is computed here reflects all writes
+// that have returned on this device.
 func (h *Host) Follow(ctx context.Context, node string) (wire.Followed, error) {
-	if h.life.Err() != nil {
+	if h.lifetime.Err() != nil {
 		return nil, ErrClosed
 	}
 	if _, group := wire.SplitGroup(wire.Following(ctx, node)); group != nil && h.families == nil { // the device may not have the view's other groups

@@ -93,14 +93,14 @@ func whyNotLocal(kinds map[string]wire.Kind, node string) error {
 		return fmt.Errorf("view %s: %w: add the Shared() of all packages that it is computed from to Config.Grains", node, wire.ErrNoSuchKind)
 	}
 
-	obstacle := "a source that is not a variable"
+	unsupportedSource := "a source that is not a variable"
 	for _, n := range graph.Nodes() {
 		if k := kinds[n.Name].Node(); k != nil && k.Index != nil {
-			obstacle = n.Name + ", an index of grains"
+			unsupportedSource = n.Name + ", an index of grains"
 		}
 	}
 
-	return fmt.Errorf("view %s reads %s, so a device cannot compute it. Read it from the silos: %w", node, obstacle, wire.ErrUnsupported)
+	return fmt.Errorf("view %s reads %s, so a device cannot compute it. Read it from the silos: %w", node, unsupportedSource, wire.ErrUnsupported)
 }
 
 // catchUpTime is how long a local view without readers may lag. Catching up also frees the view's memory for the variables that
@@ -151,7 +151,7 @@ func (v *localView) refresh() error {
 
 // compute brings the copies up to date. The caller holds mu.
 func (v *localView) compute() error {
-	if v.host.life.Err() != nil {
+	if v.host.lifetime.Err() != nil {
 		return ErrClosed
 	}
 
@@ -325,5 +325,5 @@ func (r localRows) Watch(ctx context.Context, changed func(born, died any, reset
 	initial := r.copy().All()
 	w := r.watchers.Add()
 	r.mu.Unlock()
-	return w.Run(ctx, initial, r.host.life.Done(), r.refresh, changed)
+	return w.Run(ctx, initial, r.host.lifetime.Done(), r.refresh, changed)
 }

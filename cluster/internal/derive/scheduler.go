@@ -126,7 +126,7 @@ func (s *scheduler) serve() {
 		}
 	}
 
-	for s.host.life.Err() == nil {
+	for s.host.lifetime.Err() == nil {
 		s.mu.Lock()
 		keysToCheck := s.keysToCheck
 		s.keysToCheck = map[wire.ID]struct{}{}
@@ -152,7 +152,7 @@ func (s *scheduler) serve() {
 		}
 
 		select {
-		case <-s.host.life.Done():
+		case <-s.host.lifetime.Done():
 		case <-s.woken:
 		case <-timer:
 		}
@@ -408,11 +408,11 @@ func (s *scheduler) begin(j *job, dry bool) *turn {
 
 func (s *scheduler) run(t *turn) {
 	j := t.job
-	ctx, cancel := context.WithTimeout(s.host.life, runTimeout)
+	ctx, cancel := context.WithTimeout(s.host.lifetime, runTimeout)
 	err := catchPanic(func() error { return j.p.kind.Run(ctx, t, j.key) })
 	cancel()
 	err = s.finishRun(t, err)
-	if err != nil && s.host.life.Err() == nil {
+	if err != nil && s.host.lifetime.Err() == nil {
 		s.host.config.Failed(j.p.name, j.key, err)
 	}
 }

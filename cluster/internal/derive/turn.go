@@ -109,7 +109,8 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 	}
 
 	// A set's Assign method, which makes the set equal to a process's output, reads the record (package record). It also reads
-	// the set itself, with a wire.Concern. The silos' own runs keep changing both, which should not trigger a dry run.
+	// the set itself, with a wire.Concern, a filter for the changes that matter to the reader. The silos' own runs keep changing
+	// both, which should not trigger a dry run.
 	byAssign := variable.Kind() == record.Name || wire.ConcernOf(ctx) != nil
 	if err := t.depend(dependency{variable, onVariable}, !byAssign); err != nil {
 		return err

@@ -63,12 +63,12 @@ func (v *view) Watch(ctx context.Context, changed func(born, died any, reset boo
 	w := v.watchers.Add()
 	v.mu.Unlock()
 
-	return w.Run(ctx, all, v.host.life.Done(), func() error {
+	return w.Run(ctx, all, v.host.lifetime.Done(), func() error {
 		v.mu.Lock()
 		mirror := v.mirror
 		v.mu.Unlock()
 
-		if mirror == nil || v.host.life.Err() != nil {
+		if mirror == nil || v.host.lifetime.Err() != nil {
 			return v.refresh(ctx)
 		}
 
@@ -79,7 +79,7 @@ func (v *view) Watch(ctx context.Context, changed func(born, died any, reset boo
 
 // refresh brings the copy up to date, and returns the error that its readers get.
 func (v *view) refresh(ctx context.Context) error {
-	if v.host.life.Err() != nil {
+	if v.host.lifetime.Err() != nil {
 		return ErrClosed
 	}
 	if computed, err := v.update(nil); computed {
@@ -116,7 +116,7 @@ func (v *view) update(mirror follow.Tapped) (computed bool, err error) {
 	// changes.
 	whole, reset := v.mirror != mirror, false
 	if whole {
-		v.untap()
+		v.stopTap()
 		var all any
 		all, v.tap = mirror.Tap()
 		v.mirror, items = mirror, follow.Weigh(nil, v.kind, all, +1)
@@ -129,7 +129,7 @@ func (v *view) update(mirror follow.Tapped) (computed bool, err error) {
 	}
 
 	if err := v.apply(flow.AppendBatch(nil, items, follow.Opaque), whole, reset); err != nil {
-		v.untap()
+		v.stopTap()
 		return false, err
 	}
 
@@ -137,7 +137,7 @@ func (v *view) update(mirror follow.Tapped) (computed bool, err error) {
 	return false, failure
 }
 
-func (v *view) untap() {
+func (v *view) stopTap() {
 	if v.tap != nil {
 		v.tap.Stop()
 	}
@@ -159,7 +159,7 @@ func (v *view) compute() (computed bool, err error) {
 			return false, nil
 		}
 
-		v.untap()
+		v.stopTap()
 		v.setNetwork(n)
 	}
 

@@ -47,10 +47,10 @@ type Sessions interface {
 
 // Conn serves the messages of one client, after its hello. Its methods may be called from any goroutine.
 type Conn struct {
-	config  ConnConfig
-	life    context.Context
-	cancel  context.CancelCauseFunc
-	sending chan struct{} // capacity 1: a lock that is held during Send
+	config   ConnConfig
+	lifetime context.Context
+	cancel   context.CancelCauseFunc
+	sending  chan struct{} // capacity 1: a lock that is held during Send
 
 	mu            sync.Mutex
 	open          map[int64]*task
@@ -80,7 +80,7 @@ func (t *task) awaitSession() error {
 // NewConn returns a connection that lasts until ctx ends, or until Close.
 func NewConn(ctx context.Context, config ConnConfig) *Conn {
 	c := &Conn{config: config, open: map[int64]*task{}, queues: map[wire.ID]*variableQueue{}, lastWriteDone: make(chan struct{})}
-	c.life, c.cancel = context.WithCancelCause(ctx)
+	c.lifetime, c.cancel = context.WithCancelCause(ctx)
 	c.sending = make(chan struct{}, 1)
 	close(c.lastWriteDone)
 	return c
@@ -90,7 +90,7 @@ func NewConn(ctx context.Context, config ConnConfig) *Conn {
 func (c *Conn) Close() { c.cancel(nil) }
 
 // Context returns a context that ends with the connection. context.Cause returns the reason.
-func (c *Conn) Context() context.Context { return c.life }
+func (c *Conn) Context() context.Context { return c.lifetime }
 
 // Receive handles a message, and retains the slice. It blocks only in Send.
 func (c *Conn) Receive(message []byte) {
@@ -190,7 +190,7 @@ func (c *Conn) begin(r *Request, size int) (err error) {
 		return err
 	}
 
-	t.ctx, t.stop = context.WithCancel(c.life)
+	t.ctx, t.stop = context.WithCancel(c.lifetime)
 
 	// Start waiting now. Otherwise each write in a queue would wait for the same missing writes, one after another.
 	if r.Session != "" && c.config.Sessions != nil {
@@ -292,7 +292,7 @@ func (c *Conn) finish(t *task, result []byte, err error) {
 
 	var token string
 	if t.sessionResult != nil && !subscribes {
-		token = c.config.Sessions.Token(c.life, t.Request, err)
+		token = c.config.Sessions.Token(c.lifetime, t.Request, err)
 	}
 
 	t.stop()
@@ -342,7 +342,7 @@ func (c *Conn) send(o Object) error {
 		c.sending <- struct{}{}
 		defer func() { <-c.sending }()
 
-		err = c.life.Err()
+		err = c.lifetime.Err()
 		if err == nil {
 			err = c.config.Send(o.End())
 		}

@@ -135,13 +135,13 @@
 //	c7.1,Bu           characters that are not deleted, cut before each counter that 64 divides
 //	d7.3,1            deleted ids
 //
-// Numbers have 32 bits, and are big-endian. stir is the finalizer of MurmurHash3.
+// Numbers have 32 bits, and are big-endian. fmix32 is the finalizer of MurmurHash3.
 //
 //  1. The sketch is a random salt, and three rows of equally many cells. A cell is three numbers.
-//  2. A hash is high and low, which both begin as the salt. For each code point c of a fact, high = stir(high ^ c), and then
-//     low = stir(low + high).
-//  3. spread(n) is stir(high ^ stir(low + n)). In each row from 0 to 2, the cell spread(row) % width takes the XOR with high,
-//     low and spread(3).
+//  2. A hash is high and low, which both begin as the salt. For each code point c of a fact, high = fmix32(high ^ c), and then
+//     low = fmix32(low + high).
+//  3. derivedHash(n) is fmix32(high ^ fmix32(low + n)). In each row from 0 to 2, the cell derivedHash(row) % width takes
+//     the XOR with high, low and derivedHash(3).
 //
 // # Composed variables, and lattices without a JSON form
 //

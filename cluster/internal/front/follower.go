@@ -183,8 +183,8 @@ func (f *follower) wait(ctx context.Context, interrupt <-chan struct{}) error {
 }
 
 // check returns an error if the caller may no longer read. Call it between reading a change and sending it, so that no change is
-// sent that was made after the permission ended. If the rules cannot be evaluated, it retries for copies.Patience, as a shared
-// copy does.
+// sent that was made after the permission ended. If the rules cannot be evaluated, it retries until the timeout
+// copies.Patience has passed, as a shared copy does.
 func (f *follower) check(ctx context.Context) error {
 	if !f.hasChecked || f.variable.Guard == nil {
 		f.hasChecked = true

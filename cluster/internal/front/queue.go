@@ -68,7 +68,7 @@ func (q *variableQueue) next() (job func(*variableQueue)) {
 
 // listen runs while no other job is queued. It waits for a change of the variable, or until the queue is woken.
 func (q *variableQueue) listen() {
-	_ = q.notify(q.follower.wait(q.conn.life, q.woken), 0, nil) // The watchers have received the error.
+	_ = q.notify(q.follower.wait(q.conn.lifetime, q.woken), 0, nil) // The watchers have received the error.
 }
 
 // notify sends the changes to the watchers, or ends the watchers with err or with the error of their follower. ack is the id of a
@@ -77,10 +77,10 @@ func (q *variableQueue) notify(err error, ack int64, whole *Update) error {
 	var update Update
 	var changed bool
 	if err == nil {
-		update, changed, err = q.follower.next(q.conn.life, whole)
+		update, changed, err = q.follower.next(q.conn.lifetime, whole)
 	}
 	if err == nil && ack != 0 && !changed { // An update with the ack is sent even without a change.
-		err = q.follower.check(q.conn.life)
+		err = q.follower.check(q.conn.lifetime)
 	}
 
 	if err != nil {
@@ -129,7 +129,7 @@ func (q *variableQueue) watch(t *task) {
 	}()
 
 	if q.follower == nil {
-		q.follower, err = q.variable.newWatcher(q.conn.life)
+		q.follower, err = q.variable.newWatcher(q.conn.lifetime)
 		if err != nil {
 			return
 		}
@@ -161,6 +161,6 @@ func (q *variableQueue) write(t *task) {
 
 	err = q.variable.write(t.ctx, t.Request)
 	if err == nil && q.follower != nil {
-		_ = q.notify(q.follower.CatchUp(q.conn.life), t.ID, nil) // The watchers have received the error, and the write has succeeded.
+		_ = q.notify(q.follower.CatchUp(q.conn.lifetime), t.ID, nil) // The watchers have received the error, and the write has succeeded.
 	}
 }

@@ -12,8 +12,9 @@ import (
 )
 
 // This file implements the sequenceForm (sequence.go) of texts, and the sketch through which a reconnecting editor receives only
-// what it lacks. The server toggles the hash of each of its own facts in the editor's sketch. The facts that both sides have
-// cancel out, and peel recovers the rest.
+// what it lacks. A sketch is an invertible Bloom lookup table. Its items, called facts, are strings that each describe a run of
+// consecutive ids: their places, their characters, or their deletion. The server XORs the hash of each of its own facts into the
+// editor's sketch. The facts that both sides have cancel out, and peel recovers the rest.
 
 // textForm renders a text as a string. Positions are UTF-16 units.
 type textForm struct{}
@@ -113,7 +114,7 @@ const (
 // missingFacts returns the facts of a text that are not in the sketch, and the XOR of all the text's hashes. It overwrites the
 // sketch, and fails if the sketch has too few cells.
 func (s sketch) missingFacts(text crdt.Shape[string]) (missing crdt.Shape[string], sum uint64, ok bool) {
-	text.Contents = cutFacts(text.Contents)
+	text.Contents = splitRuns(text.Contents)
 	var hashes []uint64
 	add := func(fact string) {
 		hash := s.hash(fact)
@@ -160,8 +161,8 @@ func filterOut[E any](all []E, drop func() bool) (rest []E) {
 	return rest
 }
 
-// cutFacts splits runs of characters before each counter that is a multiple of factLength.
-func cutFacts(contents []crdt.Content[string]) (facts []crdt.Content[string]) {
+// splitRuns splits runs of characters before each counter that is a multiple of factLength.
+func splitRuns(contents []crdt.Content[string]) (facts []crdt.Content[string]) {
 	for _, c := range contents {
 		from := 0
 		next := c.ID
@@ -185,32 +186,34 @@ func (s sketch) hash(fact string) uint64 {
 	high := binary.BigEndian.Uint32(s)
 	low := high
 	for _, c := range fact {
-		high = stir(high ^ uint32(c))
-		low = stir(low + high)
+		high = fmix32(high ^ uint32(c))
+		low = fmix32(low + high)
 	}
 
 	return uint64(high)<<32 | uint64(low)
 }
 
-// stir is the finalizer of MurmurHash3.
-func stir(n uint32) uint32 {
+// fmix32 is the finalizer of MurmurHash3.
+func fmix32(n uint32) uint32 {
 	n = (n ^ n>>16) * 0x85ebca6b
 	n = (n ^ n>>13) * 0xc2b2ae35
 	return n ^ n>>16
 }
 
-// spread returns the n-th number that is derived from a hash. The first sketchRows numbers choose the hash's cells, and the next
-// is its checksum.
-func spread(hash uint64, n int) uint32 { return stir(uint32(hash>>32) ^ stir(uint32(hash)+uint32(n))) }
+// derivedHash returns the n-th number that is derived from a hash. The first sketchRows numbers choose the hash's cells, and the
+// next is its checksum.
+func derivedHash(hash uint64, n int) uint32 {
+	return fmix32(uint32(hash>>32) ^ fmix32(uint32(hash)+uint32(n)))
+}
 
 // toggle adds a hash to the sketch, or removes it. It returns the offsets of the hash's cells.
 func (s sketch) toggle(hash uint64) (cells [sketchRows]int) {
 	width := len(s) / (sketchRows * cellBytes)
 	for row := range cells {
-		cells[row] = saltBytes + cellBytes*(row*width+int(spread(hash, row)%uint32(width)))
+		cells[row] = saltBytes + cellBytes*(row*width+int(derivedHash(hash, row)%uint32(width)))
 		cell := s[cells[row]:]
 		binary.BigEndian.PutUint64(cell, binary.BigEndian.Uint64(cell)^hash)
-		binary.BigEndian.PutUint32(cell[8:], binary.BigEndian.Uint32(cell[8:])^spread(hash, sketchRows))
+		binary.BigEndian.PutUint32(cell[8:], binary.BigEndian.Uint32(cell[8:])^derivedHash(hash, sketchRows))
 	}
 
 	return cells
@@ -226,7 +229,7 @@ func (s sketch) peel() (found map[uint64]bool, ok bool) {
 
 	for found = map[uint64]bool{}; len(pending) > 0 && len(found) < len(s)/cellBytes; pending = pending[1:] {
 		cell := s[pending[0]:]
-		if hash := binary.BigEndian.Uint64(cell); hash != 0 && !found[hash] && binary.BigEndian.Uint32(cell[8:]) == spread(hash, sketchRows) {
+		if hash := binary.BigEndian.Uint64(cell); hash != 0 && !found[hash] && binary.BigEndian.Uint32(cell[8:]) == derivedHash(hash, sketchRows) {
 			found[hash] = true
 			cells := s.toggle(hash)
 			pending = append(pending, cells[:]...)

@@ -11,8 +11,9 @@
 // The [glossary] defines the common terms. This package also uses these:
 //   - The hooks are the application's functions Authorize and AuthorizeRead. Rules are evaluated before them.
 //   - A wire.Asked is the context of one decision. It holds the details of the request, and records what the decision has used.
-//   - A fresh read reflects everything that was committed. A decision is unsure if a fresh read was not possible. Its refusal
-//     then says "try again", and is not final.
+//     Its flag Doubt is set once the decision has read from a replica, which may be stale.
+//   - A fresh read reflects everything that was committed. If a fresh read was not possible, the decision may be stale. Its
+//     refusal then says "try again", and is not final.
 //   - A range is the keys of a family that begin with a prefix. A room is a presence room (package presence).
 //   - A session is the connection of one client or device to a silo. A group is a device's atomic group of changes.
 //   - A grant is the permission that a device presents to its friends. Friends are devices of other principals, with which it

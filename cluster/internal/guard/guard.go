@@ -196,14 +196,14 @@ func (g *Guard) Grant(ctx context.Context, principal string, hook func(context.C
 		}
 		return err
 	})
-	if errors.Is(err, errNoWrite) && !errors.Is(err, errUnsure) {
+	if errors.Is(err, errNoWrite) && !errors.Is(err, errMaybeStale) {
 		return false, nil
 	}
 
 	return err == nil, err
 }
 
-var errUnsure = fmt.Errorf("the silo cannot reach the ledger or a replica, so that may be out of date. Try again: %w", wire.ErrNotExecuted)
+var errMaybeStale = fmt.Errorf("the silo cannot reach the ledger or a replica, so that may be out of date. Try again: %w", wire.ErrNotExecuted)
 
 // decide calls evaluate with reads from the nearest replicas, which are cheap but may lag. A device permanently discards a
 // refused change. So a refusal that is based on such reads counts only if evaluate repeats it with fresh reads.
@@ -230,8 +230,8 @@ func (g *Guard) decide(ctx context.Context, principal string, evaluate func(cont
 	fresh.catchUp(ctx)
 	a.Place = fresh
 	err = evaluate(ctx, a)
-	if err != nil && fresh.unsure.Load() {
-		return fmt.Errorf("%w; %w", err, errUnsure)
+	if err != nil && fresh.maybeStale.Load() {
+		return fmt.Errorf("%w; %w", err, errMaybeStale)
 	}
 
 	return err
@@ -248,9 +248,9 @@ type hookEngine struct {
 	asked *wire.Asked
 	fresh bool // every read reflects everything that was committed
 
-	caughtUp sync.Once
-	pos      uint64
-	unsure   atomic.Bool // a fresh read has failed, and the nearest replica has answered instead
+	caughtUp   sync.Once
+	pos        uint64
+	maybeStale atomic.Bool // a fresh read has failed, and the nearest replica has answered instead
 }
 
 func (p *hookEngine) catchUp(ctx context.Context) {
@@ -265,7 +265,7 @@ func (p *hookEngine) catchUp(ctx context.Context) {
 		case <-ctx.Done():
 		}
 
-		p.unsure.Store(true)
+		p.maybeStale.Store(true)
 	})
 }
 
@@ -309,7 +309,7 @@ func (p *hookEngine) Read(ctx context.Context, id wire.ID, use func(wire.Object)
 // operations. Rules use it to see which elements an operation would remove or change.
 func (p *hookEngine) Peek(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	if p.fresh && p.guard.HighestLevel(id) != wire.All { // a device may have seen data that only an unavailable silo has
-		p.unsure.Store(true)
+		p.maybeStale.Store(true)
 	}
 	return p.read(ctx, id, p.fresh, use)
 }
@@ -343,7 +343,7 @@ func (p *hookEngine) read(ctx context.Context, id wire.ID, fresh bool, use func(
 }
 
 // readReplica reads a variable. A fresh read goes to all replicas, or to a majority if one is down, and requires the ledger's
-// changes up to pos. If that fails, it marks the decision as unsure, and reads from the nearest replica, as it does without
+// changes up to pos. If that fails, it sets maybeStale, and reads from the nearest replica, as it does without
 // fresh. So during an outage a request may still be allowed, and is never refused permanently.
 func (p *hookEngine) readReplica(ctx context.Context, id wire.ID, fresh bool, use func(wire.Object)) error {
 	p.asked.Doubt.Store(true)
@@ -352,7 +352,7 @@ func (p *hookEngine) readReplica(ctx context.Context, id wire.ID, fresh bool, us
 		all := wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = p.guard.HighestLevel(id) })
 		at, err := p.guard.ReadAt(all, id, p.pos, use)
 		if err != nil || at < p.pos {
-			p.unsure.Store(true)
+			p.maybeStale.Store(true)
 		}
 
 		if err == nil {

@@ -243,7 +243,7 @@ func (c *Claim) Leave() {
 }
 
 func (c *Claim) end(change func(*bucket, *entry)) error {
-	ctx, cancel := context.WithTimeout(c.store.life, settleTimeout)
+	ctx, cancel := context.WithTimeout(c.store.lifetime, settleTimeout)
 	defer cancel()
 
 	held := false

@@ -30,7 +30,7 @@ const (
 type Store struct {
 	ledger        txnhost.Directory
 	views         *view.Holder
-	life          context.Context
+	lifetime      context.Context
 	cancel        context.CancelFunc
 	startOnce     sync.Once
 	running       sync.WaitGroup
@@ -49,7 +49,7 @@ type Store struct {
 // New returns a store that does nothing until Start.
 func New(ledger txnhost.Directory, views *view.Holder) *Store {
 	s := &Store{ledger: ledger, views: views, dirty: map[int]struct{}{}, values: map[int][]byte{}, bytesByOwner: map[string]int64{}}
-	s.life, s.cancel = context.WithCancel(context.Background())
+	s.lifetime, s.cancel = context.WithCancel(context.Background())
 	return s
 }
 
@@ -61,8 +61,8 @@ func (s *Store) Start() {
 
 		s.running.Go(func() {
 			defer unwatch()
-			for backoff.Sleep(s.life, sweepInterval+rand.N(sweepInterval)) { // Silos sweep at different times.
-				s.views.Lull.Await(s.life.Done())
+			for backoff.Sleep(s.lifetime, sweepInterval+rand.N(sweepInterval)) { // Silos sweep at different times.
+				s.views.Lull.Await(s.lifetime.Done()) // waits only while a test skips idle time
 				s.sweepFailures.NoteFor(s.sweep(), 3*sweepInterval)
 			}
 		})
@@ -70,7 +70,7 @@ func (s *Store) Start() {
 }
 
 // Context returns a context that is cancelled by Close.
-func (s *Store) Context() context.Context { return s.life }
+func (s *Store) Context() context.Context { return s.lifetime }
 
 // Close ends the sweeps.
 func (s *Store) Close() {
@@ -169,7 +169,7 @@ func (s *Store) sweep() error {
 }
 
 func (s *Store) expire(keys []commit.StateKey) error {
-	ctx, cancel := link.Bounded(s.life)
+	ctx, cancel := link.Bounded(s.lifetime)
 	defer cancel()
 
 	return s.ledger.Change(ctx, keys, func(values [][]byte) error {

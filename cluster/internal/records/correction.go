@@ -127,7 +127,7 @@ func (h *Hosted) measure(varType *transcode.Type, c *change) error {
 
 // Correct applies the changes in order, as a client of the API would, and in one write if they fit. After an error, the changes
 // before index written have been applied, the changes from index tried on have not been attempted, and err is the error of the
-// write that carried the changes in between.
+// write that contained the changes in between.
 func (h *Hosted) Correct(ctx context.Context, key string, c Correction) (written, tried int, err error) {
 	maxBytes := wire.MaxChangeOf(h.data.Engine) + writeSlack
 	for written < len(c.changes) {

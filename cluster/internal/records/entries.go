@@ -62,7 +62,7 @@ func (k *Kind) EntryColumns() (all []EntryColumn, err error) {
 			}
 
 			column := EntryColumn{Column: c}
-			if target := pointedTo(fieldType); target != fieldType && target.Class != transcode.Struct {
+			if target := derefType(fieldType); target != fieldType && target.Class != transcode.Struct {
 				column.Type = columns(nil, target)[0].Type
 				column.Optional = column.Type != JSON
 			}

@@ -88,7 +88,7 @@ func formColumns(path []string, t *transcode.Type) []FormColumn {
 	}
 
 	c := FormColumn{EntryColumn: EntryColumn{Column: Column{path, JSON}}}
-	target := pointedTo(t)
+	target := derefType(t)
 	switch target.Class {
 	case transcode.Struct:
 		c.Example = zeroOf(target)

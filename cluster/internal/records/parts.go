@@ -44,8 +44,8 @@ func eachPart(t *transcode.Type, value []byte, visit func(name string, partType 
 	return true
 }
 
-// pointedTo returns the element type of a pointer, if a non-nil pointer has the same JSON as its element. Otherwise it returns t.
-func pointedTo(t *transcode.Type) *transcode.Type {
+// derefType returns the element type of a pointer, if a non-nil pointer has the same JSON as its element. Otherwise it returns t.
+func derefType(t *transcode.Type) *transcode.Type {
 	if t.Class == transcode.Pointer && !t.Of[0].Nullable() {
 		return t.Of[0]
 	}
@@ -56,7 +56,7 @@ func pointedTo(t *transcode.Type) *transcode.Type {
 // only this form is the same for equal values.
 func sorted(t *transcode.Type, value []byte) []byte {
 	var parts [][]byte
-	t = pointedTo(t)
+	t = derefType(t)
 	if !eachPart(t, value, func(name string, partType *transcode.Type, part []byte) {
 		var prefix []byte
 		if value[0] == '{' {
@@ -106,7 +106,7 @@ func eachMissing(t *transcode.Type, value []byte, valuePath string, found func(p
 		return
 	}
 
-	t = pointedTo(t)
+	t = derefType(t)
 	given := map[int]bool{}
 	n := 0
 	hasParts := eachPart(t, value, func(name string, partType *transcode.Type, part []byte) {

@@ -117,7 +117,7 @@ func (l *link) advance() {
 func (l *link) open() {
 	m := l.parent
 	l.isTransfer = (l.needsStates || l.wantsRepair()) && m.mayGetStates(l)
-	l.repair.asked = l.isTransfer && l.wantsRepair()
+	l.repair.requested = l.isTransfer && l.wantsRepair()
 	l.stream = m.newID()
 	l.streamGotFrame = false
 	r := request{from: m.region.ID, to: l.name, has: m.region.Has()}
@@ -126,10 +126,10 @@ func (l *link) open() {
 	}
 
 	// A repair cannot continue an ordinary transfer, whose pieces lack the repair marker (missingEntry).
-	if stage := &m.region.Stage; l.isTransfer && stage.Sender == l.name && (!l.repair.asked || isRepair(stage.Transfer.Start)) {
+	if stage := &m.region.Stage; l.isTransfer && stage.Sender == l.name && (!l.repair.requested || isRepair(stage.Transfer.Start)) {
 		r.staged = stage.Transfer
 	}
-	if l.repair.asked {
+	if l.repair.requested {
 		r.has, l.repair.startTag = commit.Vector{missingEntry}, r.staged.Done
 	}
 
@@ -191,7 +191,7 @@ func (l *link) receive(b []byte) {
 		l.answered = true
 		// LinkTrimmed falls through to enqueue: it comes with a batch, which has the sender's vector.
 	case f.refusal != nil && f.refusal.Cause != commit.LinkTrimmed:
-		if l.repair.asked && !l.streamGotFrame { // a sender that withholds its states still sends entries
+		if l.repair.requested && !l.streamGotFrame { // a sender that withholds its states still sends entries
 			l.repair.notBefore = l.parent.now + repairDelay
 		}
 		l.stop(f.refusal)
@@ -214,7 +214,7 @@ func (l *link) enqueue(f frame, size int) {
 		cost += commit.CostOf(e.Changes...)
 	}
 
-	if l.repair.asked {
+	if l.repair.requested {
 		l.receiveRepair(&f.batch)
 	}
 
@@ -370,7 +370,7 @@ func (l *link) handleApplied(refusal *commit.LinkError) {
 	l.ticket = 0
 	if refusal == nil {
 		l.repair.done = max(l.repair.done, l.repair.proposed)
-	} else if l.repair.asked && refusal.Cause == commit.LinkTrimmed { // the transfer would begin again
+	} else if l.repair.requested && refusal.Cause == commit.LinkTrimmed { // the transfer would begin again
 		l.repair.notBefore = l.parent.now + repairDelay
 	}
 

@@ -12,6 +12,8 @@ import (
 // again. The region therefore asks every other region for a state transfer, as soon as that region has all the writes that this
 // region had at the time of the loss. Joining states twice is harmless. While such a transfer runs, its link delivers no entries.
 //
+// A repair is reviewed against [Facts], the current state of the links, the stores and the ledger.
+//
 // Nobody can tell which variables were lost. So the record keeps a lower bound on the number of copies of each variable, and a
 // repair begins when the bound reaches zero.
 //
@@ -206,8 +208,8 @@ func (p Repair) hasJoinedDoubtful(r *commit.Region) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(p.Doubtful)), r.Has().Covers)
 }
 
-// lackedFor returns the entries that this region's states may lack, and that a region other than the receiver may have.
-func (p Repair) lackedFor(receiver string) commit.Vector {
+// lostEntriesFor returns the entries that this region's states may lack, and that a region other than the receiver may have.
+func (p Repair) lostEntriesFor(receiver string) commit.Vector {
 	if slices.ContainsFunc(p.From, func(name string) bool { return name != receiver }) {
 		return p.Lost
 	}
@@ -238,7 +240,7 @@ func (p Repair) checkMaySendStates(r *commit.Region, receiver string, forRepair 
 	if p.hasJoinedDoubtful(r) { // The next review records it.
 		return commit.LinkGap.Errorf("region %q has just received states that lack data", r.ID.Name)
 	}
-	if len(r.Purged)+len(p.lackedFor(receiver)) > commit.MaxOrigins {
+	if len(r.Purged)+len(p.lostEntriesFor(receiver)) > commit.MaxOrigins {
 		return commit.LinkUnreachable.Errorf("region %q sends no states until it has fetched its lost data. See siloctl status there", r.ID.Name)
 	}
 
@@ -254,7 +256,7 @@ func (p Repair) checkMaySendStates(r *commit.Region, receiver string, forRepair 
 
 // repairState is the part of a link's state that concerns repairs.
 type repairState struct {
-	asked     bool          // the latest stream was opened for a repair
+	requested bool          // the latest stream was opened for a repair
 	startTag  commit.Tag    // the tag that the transfer had reached when that stream was opened
 	notBefore time.Duration // no repair is requested before this time
 	// proposed is the value of Repair.Losses that the proposal in flight repairs, or 0. done is the same for the last such

@@ -313,7 +313,7 @@ func (a *outgoingStream) flush() error {
 
 func (a *outgoingStream) sendPiece(batch commit.Import) error {
 	batch.Piece.Stream, batch.Piece.Number, batch.Piece.Transfer = a.stream, a.pieces, a.transfer
-	batch.Purged = withLost(batch.Purged, a.record.Repair.lackedFor(a.from.Name))
+	batch.Purged = withLost(batch.Purged, a.record.Repair.lostEntriesFor(a.from.Name))
 	a.pieces, a.sentAt = a.pieces+1, a.Host.Now()
 	return a.send(batch)
 }

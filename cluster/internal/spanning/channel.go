@@ -119,11 +119,11 @@ type channel struct {
 	backlog    int    // bytes in queue
 	progressAt uint64 // the last tick at which the queue was empty or became shorter
 
-	received  uint64
-	early     map[uint64][]byte
-	partial   []byte // the start of a record
-	ackOwed   bool   // an acknowledgement has yet to be sent to the peer
-	ackUrgent bool   // that acknowledgement must not wait for the next tick
+	received   uint64
+	early      map[uint64][]byte
+	partial    []byte // the start of a record
+	ackPending bool   // an acknowledgement has yet to be sent to the peer
+	ackUrgent  bool   // that acknowledgement must not wait for the next tick
 }
 
 // WriteLarge is like Write, but returns ErrTooLarge if the body exceeds MaxRecord.
@@ -164,7 +164,7 @@ func (c *channel) put(b []byte) {
 // only when a later segment has arrived. If the peer acknowledges nothing, the last segment of the window is retransmitted as a
 // probe.
 func (c *channel) markDue(now uint64) {
-	c.ackUrgent = c.ackOwed
+	c.ackUrgent = c.ackPending
 	small := c.backlog <= maxSegment
 	silent := now-c.progressAt >= resendTicks
 	overtaken := false
@@ -203,14 +203,14 @@ func (c *channel) send(now uint64, emit func(frame []byte, entries int)) {
 			f.number = c.first + uint64(i)
 			f.segment = s.bytes
 			emit(f.encode(), s.entries)
-			c.ackOwed = false
+			c.ackPending = false
 			c.ackUrgent = false
 		}
 	}
 
 	if c.ackUrgent {
 		emit(f.encode(), 0)
-		c.ackOwed = false
+		c.ackPending = false
 		c.ackUrgent = false
 	}
 }
@@ -220,7 +220,7 @@ func (c *channel) send(now uint64, emit func(frame []byte, entries int)) {
 // the last acknowledgement may have been lost.
 func (c *channel) receive(f frame, now uint64) (records [][]byte, err error) {
 	if f.to != c.mine { // the next frame tells the peer of this epoch
-		c.ackOwed = true
+		c.ackPending = true
 		return nil, nil
 	}
 
@@ -228,7 +228,7 @@ func (c *channel) receive(f frame, now uint64) (records [][]byte, err error) {
 		return nil, err
 	}
 
-	c.ackOwed = true
+	c.ackPending = true
 	c.ackUrgent = c.ackUrgent || len(f.segment) == maxSegment // more segments may be waiting for space in the window
 	if f.number < c.received || f.number-c.received >= window {
 		return nil, nil

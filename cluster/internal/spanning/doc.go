@@ -14,5 +14,5 @@
 //     link.
 //   - A [Link] has the position that this node has last advertised to the neighbour, and the neighbour's own position.
 //   - A batch and a digest are records of the users: changes of state, and a summary by which two nodes compare their states.
-//   - A toll is a penalty: extra hops that a node adds to its depth, so that fewer nodes choose it as their parent.
+//   - A depth penalty (Net.Toll) is extra hops that a node adds to its depth, so that fewer nodes choose it as their parent.
 package spanning

@@ -43,7 +43,7 @@ type Net[S any] struct {
 	Name machine.NodeID
 	// Incarnation must be greater at each start of the node.
 	Incarnation machine.Incarnation
-	// Toll, which may be nil, returns a penalty: the extra hops that count for a path to a root if it leads through this node.
+	// Toll, which may be nil, returns the depth penalty: the extra hops that count for a path to a root through this node.
 	Toll func(root machine.NodeID) uint64
 
 	// Take receives each record, once and in order. Serve writes the records that are due at a tick. An error from either resets
@@ -166,7 +166,7 @@ func (n *Net[S]) Tick() {
 
 	for _, l := range n.links {
 		if !l.Open() {
-			l.ackOwed = true // send the initial frame again
+			l.ackPending = true // send the initial frame again
 		} else if err := n.Serve(l); err != nil {
 			n.beginEpoch(l)
 			n.Failed(l.Peer, err)

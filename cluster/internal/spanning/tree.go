@@ -19,9 +19,9 @@ const (
 	// holdTicks is the hold-down time: how long a node distrusts long paths to a root that it has lost.
 	holdTicks = 3
 	maxLost   = 32
-	// The depth of a node with a toll (see Net.Toll) is rounded up to a multiple of tollStep first. So such nodes seem equally
-	// near, and those next to the root do not get all the children.
-	tollStep = 4
+	// The depth of a node with a depth penalty (Net.Toll) is rounded up to a multiple of depthPenaltyStep first. So such nodes
+	// seem equally near, and those next to the root do not get all the children.
+	depthPenaltyStep = 4
 )
 
 // position is what a node advertises to a neighbour about where it is in the tree. The zero position means "not advertised yet".
@@ -147,7 +147,7 @@ func (n *Net[S]) chooseParent() {
 	}
 
 	if parent != 0 && n.Toll != nil && n.Toll(root) > 0 {
-		depth = min(((depth+tollStep-1)/tollStep)*tollStep+n.Toll(root), maxDepth)
+		depth = min(((depth+depthPenaltyStep-1)/depthPenaltyStep)*depthPenaltyStep+n.Toll(root), maxDepth)
 	}
 
 	// The smallest root wins, so a greater root means that the old root is lost.

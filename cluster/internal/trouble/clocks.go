@@ -20,12 +20,12 @@ func (c Clock) Wrong() bool { return c.Ahead.Abs()-c.Unsure > ClockOff }
 
 // ReadClock compares a silo's clock reading, in nanoseconds since 1970, with the caller's clock at the times of the request and
 // the reply. ok is false if the silo did not report a time.
-func ReadClock(now int64, asked, answered time.Time) (c Clock, ok bool) {
+func ReadClock(now int64, sentAt, receivedAt time.Time) (c Clock, ok bool) {
 	if now == 0 {
 		return c, false // a silo of release 0.1
 	}
-	roundTrip := answered.Sub(asked)
-	return Clock{time.Unix(0, now).Sub(asked.Add(roundTrip / 2)), roundTrip / 2}, true
+	roundTrip := receivedAt.Sub(sentAt)
+	return Clock{time.Unix(0, now).Sub(sentAt.Add(roundTrip / 2)), roundTrip / 2}, true
 }
 
 // CompareClocks returns how far the clock of each silo is ahead of the median of all clocks.

@@ -96,20 +96,20 @@ const maxSilosNamed = 3
 
 // Headline describes what fails, how much of it, for how long and where. It has no full stop.
 func (t Trouble) Headline() string {
-	var facts []string
+	var details []string
 	if t.Count > 0 {
-		facts = append(facts, fmt.Sprintf("%d affected", t.Count))
+		details = append(details, fmt.Sprintf("%d affected", t.Count))
 	}
 
-	facts = append(facts, "for "+t.Age().Round(time.Second).String())
+	details = append(details, "for "+t.Age().Round(time.Second).String())
 	switch n := len(t.Silos); {
 	case n > maxSilosNamed:
-		facts = append(facts, fmt.Sprintf("on %d silos", n))
+		details = append(details, fmt.Sprintf("on %d silos", n))
 	case n > 0:
-		facts = append(facts, "on "+strings.Join(t.Silos, " and "))
+		details = append(details, "on "+strings.Join(t.Silos, " and "))
 	}
 
-	return fmt.Sprintf("%s %s: %s (%s)", t.Area, t.Name, t.What, strings.Join(facts, ", "))
+	return fmt.Sprintf("%s %s: %s (%s)", t.Area, t.Name, t.What, strings.Join(details, ", "))
 }
 
 // Advice returns the next step, and the cause unless that is hidden.
