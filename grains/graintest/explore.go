@@ -124,8 +124,8 @@ type exploration struct {
 	invariant func(ctx context.Context, c *Cluster) error
 }
 
-// finding is a seed that has failed, with the faults that happened.
-type finding struct {
+// failedSeed is a seed that has failed, with the faults that happened.
+type failedSeed struct {
 	seed    uint64
 	err     error
 	history []string
@@ -133,14 +133,14 @@ type finding struct {
 }
 
 // fail prints the cluster's log, and fails the test. The cluster cannot print it, because it has stopped by now.
-func (f finding) fail(t *testing.T) {
+func (f failedSeed) fail(t *testing.T) {
 	t.Helper()
 
 	_, _ = io.WriteString(t.Output(), f.log)
 	t.Fatal(f.text(t))
 }
 
-func (f finding) text(t *testing.T) string {
+func (f failedSeed) text(t *testing.T) string {
 	text := fmt.Sprintf("with seed %d: %v\n%s", f.seed, f.err, strings.Join(f.history, "\n"))
 	if slices.ContainsFunc(f.history, func(line string) bool { return strings.Contains(line, repliesTo) }) {
 		text += "\nA call whose reply is lost has run, but returns grains.ErrUnknown. If the program repeats such calls, it must use txn.Retry."
@@ -159,7 +159,7 @@ func runPattern(name string) string {
 	return "^" + escape.Replace(regexp.QuoteMeta(name)) + "$"
 }
 
-func (e exploration) search(t *testing.T, seeds []uint64) (found *finding) {
+func (e exploration) search(t *testing.T, seeds []uint64) (found *failedSeed) {
 	for _, seed := range seeds {
 		// All goroutines of the run inherit the label. Stack traces show it if the process ends without a report.
 		label := pprof.Labels(seedVariable, strconv.FormatUint(seed, 10))
@@ -183,7 +183,7 @@ const programTimeout = 10 * time.Minute
 
 // runSeed runs one seed in the synctest bubble of t. The assertions of the program and the invariant use outer, the test that has
 // called Explore.
-func (e exploration) runSeed(t, outer *testing.T, seed uint64, disks *disks) *finding {
+func (e exploration) runSeed(t, outer *testing.T, seed uint64, disks *disks) *failedSeed {
 	failedBefore := outer.Failed()
 
 	e.config.Seed = seed
@@ -198,8 +198,8 @@ func (e exploration) runSeed(t, outer *testing.T, seed uint64, disks *disks) *fi
 	defer cancel()
 	d := &faultInjector{Cluster: c, r: rand.New(rand.NewPCG(seed, 1)), kinds: e.faults, start: time.Now()}
 
-	failure := func(err error) *finding {
-		return &finding{seed: seed, err: err, history: d.history, log: c.log.text()}
+	failure := func(err error) *failedSeed {
+		return &failedSeed{seed: seed, err: err, history: d.history, log: c.log.text()}
 	}
 
 	returned := false

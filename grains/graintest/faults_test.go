@@ -105,7 +105,7 @@ func TestSettleRefusesAMembershipFromBeforeARemoval(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		c.Heal()
 		c.Settle()
-		require.True(t, c.shareSlots(before), "it looks settled")
+		require.True(t, c.isStableMembership(before), "it looks settled")
 		require.False(t, c.settled(before))
 	})
 }

@@ -260,7 +260,7 @@ func (c *Cluster) awaitBootstrap() {
 	bootstrapped := func() bool {
 		table := c.View()
 		voters := slices.DeleteFunc(table.Living(), func(m view.Member) bool { return !m.Voter })
-		return c.shareSlots(table) && len(voters) >= want
+		return c.isStableMembership(table) && len(voters) >= want
 	}
 	require.Eventually(c.t, bootstrapped, timeout, 10*time.Millisecond, "waiting for %d silos to share the slots", len(c.silos))
 }
@@ -276,7 +276,7 @@ func (c *Cluster) Settle() {
 // if it is the newest version at every silo. An older version may list an incarnation that has ended, or a slot that was still
 // moving.
 func (c *Cluster) settled(table *view.Table) bool {
-	if !c.shareSlots(table) {
+	if !c.isStableMembership(table) {
 		return false
 	}
 
@@ -295,8 +295,8 @@ func (c *Cluster) settled(table *view.Table) bool {
 	return true
 }
 
-// shareSlots reports whether a membership lists exactly the silos that are up, and no slot is moving.
-func (c *Cluster) shareSlots(table *view.Table) bool {
+// isStableMembership reports whether a membership lists exactly the silos that are up, and no slot is moving.
+func (c *Cluster) isStableMembership(table *view.Table) bool {
 	live := table.Living()
 	up := 0
 	for _, m := range c.silos {
@@ -305,7 +305,7 @@ func (c *Cluster) shareSlots(table *view.Table) bool {
 		}
 
 		up++
-		if !slices.ContainsFunc(live, m.servesAs) {
+		if !slices.ContainsFunc(live, m.isActiveAs) {
 			return false
 		}
 	}
@@ -313,7 +313,7 @@ func (c *Cluster) shareSlots(table *view.Table) bool {
 	return len(live) == up && table.Settled()
 }
 
-func (m *member) servesAs(listed view.Member) bool {
+func (m *member) isActiveAs(listed view.Member) bool {
 	return listed.Addr == m.config.Advertise && listed.State == view.Active
 }
 

@@ -33,7 +33,7 @@ func (e exploration) runForCommand(t *testing.T, request string, seeds int) {
 		defer func() { fmt.Printf("\n%s%d\n", replay.StepsPrefix, replay.Steps()) }()
 	}
 
-	var found *finding
+	var found *failedSeed
 	replay.Test(t, seed, func(inner *testing.T) {
 		replay.Preempt(oneOf(0, 20, 200, 2000), 0)
 		found = e.runSeed(inner, t, seed, newDisks(inner))

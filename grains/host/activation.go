@@ -141,7 +141,7 @@ const (
 func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 	t := newTurn(ctx, a, r)
 	if p := a.host.paused.Load(); p != nil {
-		p.holdBack(ctx, a, r)
+		p.delayCall(ctx, a, r)
 	}
 
 	reentered, err := a.findReentry(t, r)

@@ -357,7 +357,7 @@ func (h *Host) Tell(n link.Notice) { h.attempts.handleNotice(n) }
 // handleNotice applies a notice. It updates the attempt's entry under p.mu. Then, without that lock, it passes the notice to each
 // activation that the attempt has visited, and removes a planned attempt from the plan queues.
 func (p *attemptTable) handleNotice(n link.Notice) {
-	defer p.settleObservers(n)
+	defer p.notifyObservers(n)
 
 	p.mu.Lock()
 	entry := p.attempts[n.Attempt]

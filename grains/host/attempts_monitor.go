@@ -75,7 +75,7 @@ func (m *attemptMonitor) queryCoordinator(a commit.Attempt, coordinator string) 
 	m.attempts.noteQueryResult(a, err == nil)
 
 	switch {
-	case m.faults.breakSilent.On():
+	case m.faults.lostIfSilent.On():
 		m.attempts.handleNotice(link.Notice{Kind: link.NoticeLost, Attempt: a})
 	case err == nil:
 		m.attempts.handleNotice(n)
@@ -112,7 +112,7 @@ func (m *attemptMonitor) markLostIfGone(a commit.Attempt, coordinator string) {
 		}
 	}
 
-	if gone || m.faults.breakUnheard.On() {
+	if gone || m.faults.lostIfNoAnswer.On() {
 		m.markLost(a, coordinator)
 	}
 }

@@ -75,7 +75,8 @@ func (h *Host) call(ctx context.Context, caller *activation, target wire.ID, inv
 	case !done:
 		err = h.callElsewhere(ctx, caller, target, inv, link.Calling{Root: root, Retry: retry})
 	case err != nil && link.Unproven(err, target) && link.Repeats(ctx, inv):
-		// The call may have run here, but its method is declared safe to repeat. The router retries it.
+		// The call may have run here (Unproven), but its method is declared safe to repeat (Repeats). The router retries it, and
+		// Unsure tells the router that it may have run already.
 		err = h.callElsewhere(ctx, caller, target, inv, link.Calling{Root: root, Retry: retry, Unsure: true})
 	}
 	if stale, ok := err.(*link.Stale); ok && caller != nil {
@@ -292,7 +293,7 @@ func (h *Host) tryCall(ctx context.Context, target wire.ID, kind *wire.GrainKind
 	}
 
 	if r.branch != nil {
-		barIfBothUsed(a, r)
+		restrictIfBothUsed(a, r)
 	}
 	if v == notRun {
 		err = h.afterNotRun(a, err)

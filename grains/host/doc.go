@@ -30,16 +30,19 @@
 //   - In exported names of other packages, Block means a transaction, Pass means early lock release, Cut means a snapshot read,
 //     and Line means a plan queue.
 //   - Background work consists of reminder ticks, durable calls and events. A delivery (Try in exported names) is one attempt to
-//     run such work.
+//     run such work. A series (wire.Series) is a batch of events that one call delivers.
 //   - A stream, in the names of this package, is an open iterator. A worker is a stateless worker.
-//   - Package view and Config.Views provide the membership. Views.Lull pauses periodic work during an idle period.
+//   - Package view and Config.Views provide the membership. Views.Lull is a clock that pauses periodic work during an idle
+//     period. Its method During reports whether such a period is in progress, Skipped returns their total length, and Nudge
+//     briefly interrupts the current one.
 //   - To seal a slot is to stop new turns from beginning there, before the slot moves to another silo. Before it is sealed, a
 //     slot winds down: it still serves calls, but begins no background work.
 //   - A grain's memory, in a handover, is the in-memory state that the grain takes along to its next silo (handover.go).
 //   - The primary activation is a grain's ordinary one. A secondary activation is an additional one, which serves only the calls
 //     that list or change the grain's reminders and durable calls while the primary is busy (secondary.go).
 //   - A single-transaction method is a method that consists of one transaction. It may give up its turn early, that is, while
-//     that transaction waits (turn_single_transaction.go).
+//     that transaction waits (turn_single_transaction.go). It "lends" the turn if it must reacquire it before the transaction
+//     returns (turn_lend.go).
 //   - An attempt waits for serial execution if its coordinator queues it behind the transactions that it would conflict with.
 //   - A startup is the work of activating a grain: loading its durable state and running its hooks (startup.go).
 //   - A kind with location transparency is one whose local calls behave like calls from another silo.
@@ -162,9 +165,9 @@
 // Four optimizations make busy grains faster. None of them changes what the ledger validates.
 //
 //   - A method that consists of a single transaction gives up its turn while it waits for serial execution or for its commit
-//     (turn_single_transaction.go). Unless it is pipelined, it takes the turn back before the transaction returns (turn_lend.go). A transaction that
-//     changes variables keeps the turn until the commit. Otherwise the next turn could read those variables outside a
-//     transaction, and would miss the change.
+//     (turn_single_transaction.go). Unless it is pipelined, it takes the turn back before the transaction returns
+//     (turn_lend.go). A transaction that changes variables keeps the turn until the commit. Otherwise the next turn could read
+//     those variables outside a transaction, and would miss the change.
 //   - After 32 consecutive transactions have called a grain once and have not failed, the grain releases its lock as soon as a
 //     transaction's call returns (earlyrelease.go). It stops doing so at the next failure, and then requires a longer streak. If
 //     such an attempt is aborted, the host notifies the leader, which immediately refuses the attempts that built on it. After a

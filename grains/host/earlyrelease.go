@@ -92,7 +92,7 @@ func (a *activation) releaseOwnEarly(t *turn, branch *link.Branch) (released boo
 
 	// alone is true if no other turn is nested in t or waits for it here, and the attempt is the one that is open in t.
 	alone := len(g.turnHolders) == 1 && t.state&nested == 0 && t.openBranch.Load() == branch
-	if holder == branch.Holder && alone && a.states.drafted(g) && branch.Err() == nil && (onlyStates(g.impl) || a.host.faults.passFields.On()) {
+	if holder == branch.Holder && alone && a.states.drafted(g) && branch.Err() == nil && (onlyStates(g.impl) || a.host.faults.releaseWithFields.On()) {
 		// The turnstile lets no attempt release the lock while it has the turn. So the transaction releases the turn first, and
 		// reacquires it if the release fails.
 		g.turnstile.CloseBlock(t.call)

@@ -47,7 +47,7 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 	if g.secondary != nil {
 		g.unlock()
 		if a.hasUsedSecondary(r) {
-			g.barFromSecondary(t.branch.Holder.Attempt.ID)
+			g.restrictToPrimary(t.branch.Holder.Attempt.ID)
 			return false, r.refuseAttemptOver(a.id())
 		}
 

@@ -24,27 +24,27 @@ var (
 	ForwardAgain     Fault = func(f *faults) { f.forwardAgain = true }
 	TrustForwarded   Fault = func(f *faults) { f.trustForwarded = true }
 	ApplyOldMemory   Fault = func(f *faults) { f.applyOldMemory = true }
-	MixLineages      Fault = func(f *faults) { f.mixLineages = true }
+	MixLineages      Fault = func(f *faults) { f.skipCompatCheck = true }
 	DrainAtOnce      Fault = func(f *faults) { f.drainAtOnce = true }
-	ReadBeside       Fault = func(f *faults) { f.readBeside = true }
-	ComeBackBeside   Fault = func(f *faults) { f.comeBackBeside = true }
+	ReadBeside       Fault = func(f *faults) { f.overlapReads = true }
+	ComeBackBeside   Fault = func(f *faults) { f.skipReacquire = true }
 	Unbounded        Fault = func(f *faults) { f.unbounded = true }
 	KeepWaiters      Fault = func(f *faults) { f.keepWaiters = true }
 	WaitInCycles     Fault = func(f *faults) { f.waitInCycles = true }
 	ForgetWounds     Fault = func(f *faults) { f.forgetWounds = true }
 	ForgetReads      Fault = func(f *faults) { f.forgetReads = true }
-	BreakSilent      Fault = func(f *faults) { f.breakSilent = true }
-	BreakUnheard     Fault = func(f *faults) { f.breakUnheard = true }
+	BreakSilent      Fault = func(f *faults) { f.lostIfSilent = true }
+	BreakUnheard     Fault = func(f *faults) { f.lostIfNoAnswer = true }
 	ReadTwice        Fault = func(f *faults) { f.readTwice = true }
 	OneStay          Fault = func(f *faults) { f.reuseVisitNumber = true }
 	AdmitLate        Fault = func(f *faults) { f.admitLate = true }
 	ReadersWrite     Fault = func(f *faults) { f.readersWrite = true }
-	PassFields       Fault = func(f *faults) { f.passFields = true }
+	PassFields       Fault = func(f *faults) { f.releaseWithFields = true }
 	EndInPeace       Fault = func(f *faults) { f.noWoundAtEnd = true }
 )
 
 // ExpectLate lets transactions hold their openers' turns before they can be wounded, and calls f in between.
-func ExpectLate(f func()) Fault { return func(to *faults) { to.expectLate = f } }
+func ExpectLate(f func()) Fault { return func(to *faults) { to.beforeWoundable = f } }
 
 // Break switches a check off.
 func (h *Host) Break(t testing.TB, with Fault) {

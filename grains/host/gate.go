@@ -52,7 +52,7 @@ type busyState struct {
 	startup     *startup         // nil unless the grain is being activated
 	secondary   *secondary       // nil unless a secondary activation may have newer reminders
 	backlog     []commit.CallID  // the durable calls and events that wait for the turn, the oldest first
-	barred      []commit.ID      // the most recent transactions that must not use the secondary activation
+	primaryOnly []commit.ID      // the most recent transactions that must not use the secondary activation
 	youngest    commit.Timestamp // the timestamp of the youngest transaction that a turn has opened or planned here
 }
 
@@ -84,7 +84,7 @@ func (g *gate) unlock() {
 		g.busyState = nil
 		w.streams = nil
 		w.backlog = nil
-		w.barred = nil
+		w.primaryOnly = nil
 		w.youngest = commit.Timestamp{}
 		_ = w.turnstile.Warm() // the next gate that takes it from the pool may be past its first turn
 		busyStatePool.Put(w)

@@ -126,7 +126,7 @@ func (g *gate) beginStop(moves bool) (first bool, ready <-chan struct{}) {
 	g.moving = moving
 
 	if moves {
-		g.hurryStartup()
+		g.cancelStartupSoon()
 	}
 
 	first = g.claim()

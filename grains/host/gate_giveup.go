@@ -110,7 +110,7 @@ func (g *gate) noteReacquired(t *turn) {
 // requestTurnAgain asks for the turn that t has given up, and waits for it unconditionally. It returns false if t's method has
 // returned. The gate is locked before and after, not in between.
 func (g *gate) requestTurnAgain(t *turn, holder commit.Holder) bool {
-	if g.shared.faults.comeBackBeside.On() {
+	if g.shared.faults.skipReacquire.On() {
 		return true
 	}
 

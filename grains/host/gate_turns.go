@@ -54,7 +54,7 @@ func (g *gate) arrive(t *turn, holder commit.Holder, nestedIn commit.CallID, sha
 
 	var signals []commit.Signal
 	switch {
-	case share && g.shared.faults.readBeside.On():
+	case share && g.shared.faults.overlapReads.On():
 		granted = true
 	case share:
 		granted, signals = g.turnstile.Share(t.call, nestedIn)
@@ -109,6 +109,7 @@ func (g *gate) woundForRefusedCall(holder commit.Holder) (wounds []commit.Attemp
 		return nil
 	}
 
+	// Outwait tells the turnstile that the call waits for the activation to end, instead of waiting in the queue.
 	// younger is true if such a transaction is here. Unless the grain is merely moving, the transactions here can then no longer
 	// acquire the lock or retry.
 	younger, signals := g.turnstile.Outwait(holder)

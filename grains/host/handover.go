@@ -132,7 +132,7 @@ type storedHandover struct {
 // put stores a grain's memory, or returns an error that explains why it cannot.
 func (s *handovers) put(m handover) error {
 	t := s.ownership.newestMembership()
-	s.observe(t)
+	s.applyMembership(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -175,9 +175,9 @@ func (s *handovers) put(m handover) error {
 	return nil
 }
 
-// observe processes a membership. If it is newer than the last one, observe checks the slot of each stored handover. The handover
+// applyMembership checks the slot of each stored handover, if the membership t is newer than the last one. The handover
 // stays while the slot is sealed, and while this silo holds the slot under the very next token. Otherwise it is dropped.
-func (s *handovers) observe(t *view.Table) {
+func (s *handovers) applyMembership(t *view.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -212,7 +212,7 @@ func (s *handovers) observe(t *view.Table) {
 // take returns the memory that was handed over to a grain which is being activated under the given token. It removes the grain's
 // entry in any case.
 func (s *handovers) take(id wire.ID, token uint64) ([]byte, bool) {
-	s.observe(s.ownership.newestMembership())
+	s.applyMembership(s.ownership.newestMembership())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

@@ -129,8 +129,8 @@ func (a *activation) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told)
 	return err
 }
 
-// settleObservers passes a notice about an attempt to Config.Observers, which may hold calls that were made in the attempt.
-func (p *attemptTable) settleObservers(n link.Notice) {
+// notifyObservers passes a notice about an attempt to Config.Observers, which may hold calls that were made in the attempt.
+func (p *attemptTable) notifyObservers(n link.Notice) {
 	if holder, ok := p.config.Observers.(*link.Observers); ok {
 		holder.Settle(n)
 	}

@@ -55,17 +55,17 @@ func decodeQueuePart(b []byte) (part queuePart, err error) {
 	return part, err
 }
 
-// observe processes a new membership.
-func (s *orderedQueues) observe(t *view.Table) {
+// applyMembership processes a new membership.
+func (s *orderedQueues) applyMembership(t *view.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.observeLocked(t)
+	s.applyMembershipLocked(t)
 }
 
-// observeLocked opens the queues whose slots this silo has acquired under the next token, and removes those whose slots have gone
-// elsewhere. A token is the number of the membership in which the slot was acquired.
-func (s *orderedQueues) observeLocked(t *view.Table) {
+// applyMembershipLocked opens the queues whose slots this silo has acquired under the next token, and removes those whose
+// slots have gone elsewhere. A token is the number of the membership in which the slot was acquired.
+func (s *orderedQueues) applyMembershipLocked(t *view.Table) {
 	previous := cmp.Or(s.membership, t)
 	if t.Number <= previous.Number {
 		s.membership = previous
@@ -191,7 +191,7 @@ func (s *orderedQueues) markLeaving(rows []view.Row) []leavingQueue {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.observeLocked(s.host.ownership.newestMembership())
+	s.applyMembershipLocked(s.host.ownership.newestMembership())
 	index := s.membership.IndexRows(rows)
 	for _, row := range rows {
 		s.handedOver[row.Place] = row.Token
@@ -339,7 +339,7 @@ func (s *orderedQueues) keepCopy(id wire.ID, part queuePart, calls []orderedCall
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.observeLocked(s.host.ownership.newestMembership())
+	s.applyMembershipLocked(s.host.ownership.newestMembership())
 	row, ok := s.membership.OfSlot(part.grant.Kind, part.grant.Slot)
 	q := s.byGrain[id]
 

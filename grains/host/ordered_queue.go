@@ -101,7 +101,7 @@ type orderedQueues struct {
 	mu           sync.Mutex
 	byGrain      map[wire.ID]*orderedQueue
 	calls, bytes int                   // the totals of all queues, including the running calls
-	membership   *view.Table           // the newest that observeLocked has seen
+	membership   *view.Table           // the newest that applyMembershipLocked has seen
 	handedOver   map[view.Place]uint64 // the sealed slots whose queues have stopped, with their tokens
 	closed       bool                  // the host has stopped
 	counts       wire.OneWayCounts
@@ -178,7 +178,7 @@ func (s *orderedQueues) open(id wire.ID, slot int) (*orderedQueue, error) {
 		return nil, refusal
 	}
 
-	s.observeLocked(s.host.ownership.newestMembership())
+	s.applyMembershipLocked(s.host.ownership.newestMembership())
 	row, _ := s.membership.OfSlot(id.Kind(), slot)
 	q := s.byGrain[id]
 
@@ -253,7 +253,7 @@ func (s *orderedQueues) addOrdinaryWaiter(a *activation, r *request) (*queueWait
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.observeLocked(s.host.ownership.newestMembership())
+	s.applyMembershipLocked(s.host.ownership.newestMembership())
 	q := s.byGrain[a.id()]
 	if q == nil {
 		return nil, nil
@@ -309,7 +309,7 @@ func (s *orderedQueues) begin(q *orderedQueue, token uint64) bool {
 	defer s.mu.Unlock()
 
 	if q.token != token {
-		s.observeLocked(s.host.ownership.newestMembership())
+		s.applyMembershipLocked(s.host.ownership.newestMembership())
 	}
 	if q.state != queueOpen || q.token != token {
 		return false

@@ -36,9 +36,9 @@ func (p *slotPause) slotOf(a *activation) (view.Place, bool) {
 	return place, ok && !a.isWorker()
 }
 
-// holdBack delays a call while its slot is paused. At first, calls from turns and transactions are not delayed, so that those can
+// delayCall delays a call while its slot is paused. At first, calls from turns and transactions are not delayed, so that those can
 // finish.
-func (p *slotPause) holdBack(ctx context.Context, a *activation, r *request) {
+func (p *slotPause) delayCall(ctx context.Context, a *activation, r *request) {
 	isAwaited := r.callerTurn != nil || len(r.chain) > 0 || r.branch != nil
 	if _, paused := p.slotOf(a); paused && (!isAwaited || p.pausesAllCalls.Load()) {
 		select {

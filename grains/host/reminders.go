@@ -140,7 +140,7 @@ func (a *activation) Takes(reminders wire.Reminders, r wire.Reminder) error {
 		return wire.ErrUpgradeUnfinished
 	}
 
-	return reminders.Admit(a, a.id(), r, a.host.Limit-2*patchSlack)
+	return reminders.Admit(a, a.id(), r, a.host.Limit-2*loadOverhead)
 }
 
 // Schedulable implements wire.Activation.

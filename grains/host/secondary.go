@@ -31,8 +31,8 @@ const (
 	// capacityWait is how long the durable calls of a grain that has no capacity for more of them may make no progress, before
 	// further durable calls are refused immediately.
 	capacityWait = 5 * time.Second
-	// maxBarred bounds busyState.barred.
-	maxBarred = 64
+	// maxPrimaryOnly bounds busyState.primaryOnly.
+	maxPrimaryOnly = 64
 )
 
 // errSlowTurn means that a call was not run, and should go to the secondary activation.
@@ -52,7 +52,7 @@ type secondary struct {
 // mayUseSecondary reports whether a secondary activation may serve a call. The call must only list or change reminders and
 // durable calls. It must not be at the secondary activation already, be a one-way call from another node, or reenter a turn of
 // this grain. A transaction cannot use both activations, and a plan knows only one. So the call's attempt must not have used this
-// activation or have a plan, and its transaction must not be barred from the secondary activation (barFromSecondary).
+// activation or have a plan, and its transaction must not be restricted to the primary activation (restrictToPrimary).
 func (a *activation) mayUseSecondary(r *request, reentered reentry) bool {
 	if !wire.IsAboutReminders(r.method) || r.diverted || r.onAdmitted != nil || a.isWorker() || reentered != (reentry{}) {
 		return false
@@ -69,7 +69,7 @@ func (a *activation) mayUseSecondary(r *request, reentered reentry) bool {
 	a.gate.lock()
 	defer a.gate.unlock()
 
-	return !slices.Contains(a.gate.barred, attempt.ID)
+	return !slices.Contains(a.gate.primaryOnly, attempt.ID)
 }
 
 // hasUsedSecondary reports whether the transaction of a call has used the secondary activation.
@@ -85,20 +85,20 @@ func (a *activation) hasUsedSecondary(r *request) bool {
 	return secondaryAct != nil && a.host.attempts.hasReported(r.branch.Holder.Attempt, secondaryAct.activation)
 }
 
-// barFromSecondary bars a transaction that has used the secondary activation, and now needs the grain itself. Its next attempts
-// wait for the primary activation.
-func (g *gate) barFromSecondary(txID commit.ID) {
+// restrictToPrimary records a transaction that has used the secondary activation, and now needs the grain itself. Its next
+// attempts wait for the primary activation.
+func (g *gate) restrictToPrimary(txID commit.ID) {
 	g.lock()
 	defer g.unlock()
-	g.barred = append(g.barred[max(len(g.barred)+1-maxBarred, 0):], txID)
+	g.primaryOnly = append(g.primaryOnly[max(len(g.primaryOnly)+1-maxPrimaryOnly, 0):], txID)
 }
 
-// barIfBothUsed is called after a call of a transaction. Calls that the transaction makes in parallel can reach both activations
-// before either has reported. That dooms the attempt, and each further attempt would do the same.
-func barIfBothUsed(a *activation, r *request) {
+// restrictIfBothUsed is called after a call of a transaction. Calls that the transaction makes in parallel can reach both
+// activations before either has reported. That dooms the attempt, and each further attempt would do the same.
+func restrictIfBothUsed(a *activation, r *request) {
 	attempt := r.branch.Holder.Attempt
 	if a.hasUsedSecondary(r) && a.host.attempts.hasReported(attempt, a) {
-		a.gate.barFromSecondary(attempt.ID)
+		a.gate.restrictToPrimary(attempt.ID)
 	}
 }
 
@@ -300,9 +300,9 @@ func (g *gate) leaveSecondary(s *secondary) {
 	g.checkDrained()
 }
 
-// recallSecondary ends the secondary activation, because a transaction needs the grain's own copy of the reminders. It waits for
+// endSecondary ends the secondary activation, because a transaction needs the grain's own copy of the reminders. It waits for
 // the secondary's transactions, for slowTurn at most. The gate is locked before and after, not in between.
-func (g *gate) recallSecondary() {
+func (g *gate) endSecondary() {
 	for start := time.Now(); g.secondary != nil && time.Since(start) < slowTurn; {
 		if g.secondary.isIdle() {
 			g.secondary = nil

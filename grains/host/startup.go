@@ -269,7 +269,7 @@ func (g *gate) beginStartup(s *startup, first commit.CallID) {
 	g.enterHook(s.turn, first)
 	g.startup = s
 	if g.moving {
-		g.hurryStartup()
+		g.cancelStartupSoon()
 	}
 }
 
@@ -286,8 +286,8 @@ func (g *gate) endStartup(s *startup, now time.Duration) {
 	g.unlockAndWound(wounds)
 }
 
-// hurryStartup cancels a startup after a short grace period, because the grain is leaving this silo. The gate is locked.
-func (g *gate) hurryStartup() {
+// cancelStartupSoon cancels a startup after a short grace period, because the grain is leaving this silo. The gate is locked.
+func (g *gate) cancelStartupSoon() {
 	if s := g.startup; s != nil {
 		time.AfterFunc(wire.Grace, func() { s.cancel(errEnded) })
 	}

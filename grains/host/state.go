@@ -96,7 +96,7 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, forUpdate bool)
 
 	// The secondary activation may have changed the reminders (secondary.go). End it, and load them again.
 	if c.setOwner(branch) && g.secondary != nil && c.key.State == wire.ReminderState && !c.versions.Tentative() {
-		g.recallSecondary()
+		g.endSecondary()
 		c.versions.Unknown()
 	}
 

@@ -218,7 +218,7 @@ func (c *cell) write(g *gate, branch *link.Branch, limit int) commit.Write {
 
 	// ModeChecks means that all silos support patches. A value must fit in one message, or no other silo could load it. So a
 	// larger value must not get into the ledger as a patch.
-	if base != nil && branch.Mode&link.ModeChecks != 0 && len(w.Value) <= limit-patchSlack {
+	if base != nil && branch.Mode&link.ModeChecks != 0 && len(w.Value) <= limit-loadOverhead {
 		if patch, ok := commit.Diff(base, w.Value); ok {
 			w.Value = patch
 			w.Patch = true
@@ -228,8 +228,8 @@ func (c *cell) write(g *gate, branch *link.Branch, limit int) commit.Write {
 	return w
 }
 
-// patchSlack is the maximum overhead, in bytes, that the reply to a load adds to the value.
-const patchSlack = 1 << 10
+// loadOverhead is the maximum overhead, in bytes, that the reply to a load adds to the value.
+const loadOverhead = 1 << 10
 
 // install makes the draft the current version, which is tentative. The gate is locked.
 func (c *cell) install() {

@@ -170,9 +170,9 @@ func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseF
 		return context.WithCancelCause(ctx)
 	}
 
-	var parent context.Context = uncancelled{t}
-	w := t.transactions().newWatched()
-	w.uncancelled = uncancelled{t}
+	var parent context.Context = callerContext{t}
+	w := t.transactions().newWatchedContext()
+	w.callerContext = callerContext{t}
 	w.Watcher = actor.Watch(wire.BeforeValues(t.Context))
 	if w.Watcher != nil {
 		parent = w
@@ -212,7 +212,7 @@ type turnTransactions struct {
 
 	// The first attempt needs no allocation of its own.
 	firstUsed atomic.Bool
-	first     watched
+	first     watchedContext
 }
 
 func (t *turn) transactions() *turnTransactions {
@@ -224,32 +224,32 @@ func (t *turn) transactions() *turnTransactions {
 	return t.txns.Load()
 }
 
-// newWatched returns the storage for the context of one attempt.
-func (x *turnTransactions) newWatched() *watched {
+// newWatchedContext returns the storage for the context of one attempt.
+func (x *turnTransactions) newWatchedContext() *watchedContext {
 	if x.firstUsed.CompareAndSwap(false, true) {
 		return &x.first
 	}
-	return new(watched)
+	return new(watchedContext)
 }
 
-// uncancelled has the values of a turn, but ends only when the context of the turn's caller does.
-type uncancelled struct{ *turn }
+// callerContext has the values of a turn, but ends only when the context of the turn's caller does.
+type callerContext struct{ *turn }
 
-func (u uncancelled) Done() <-chan struct{} { return u.Context.Done() }
-func (u uncancelled) Err() error            { return u.Context.Err() }
-func (u uncancelled) Value(key any) any     { return u.value(key, u.Context) }
+func (u callerContext) Done() <-chan struct{} { return u.Context.Done() }
+func (u callerContext) Err() error            { return u.Context.Err() }
+func (u callerContext) Value(key any) any     { return u.value(key, u.Context) }
 
-// watched is the variant of uncancelled for a call from another node. Only package context uses it, and learns of its end through
-// the AfterFunc method of the Watcher, not through Done.
-type watched struct {
-	uncancelled
+// watchedContext is the variant of callerContext for a call from another node. Only package context uses it, and learns of its end
+// through the AfterFunc method of the Watcher, not through Done.
+type watchedContext struct {
+	callerContext
 	*actor.Watcher
 	stop context.CancelCauseFunc // cancels the attempt; stored here, it needs no allocation of its own
 }
 
 var neverClosed = make(chan struct{})
 
-func (*watched) Done() <-chan struct{} { return neverClosed }
+func (*watchedContext) Done() <-chan struct{} { return neverClosed }
 
 // transactionID returns the id of the transaction whose calls may reenter this turn.
 func (t *turn) transactionID() (id commit.ID, ok bool) {
@@ -315,7 +315,7 @@ func (t *turn) Open(b *link.Branch) {
 		b.Doom(t.fenceError())
 	}
 
-	late := mutations.Compiled && a.host.faults.expectLate != nil
+	late := mutations.Compiled && a.host.faults.beforeWoundable != nil
 	if !late { // register it before it holds the turn, because from then on a call on another goroutine may wound it
 		a.host.attempts.register(b.Holder.Attempt, b.Coordinator)
 	}
@@ -326,7 +326,7 @@ func (t *turn) Open(b *link.Branch) {
 	}
 
 	if late {
-		a.host.faults.expectLate()
+		a.host.faults.beforeWoundable()
 		a.host.attempts.register(b.Holder.Attempt, b.Coordinator)
 	}
 

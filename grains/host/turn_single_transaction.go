@@ -15,8 +15,8 @@ import (
 // nothing about what is locked or validated.
 //
 // grainc finds these methods, but a silo cannot tell whether a method's body has changed since grainc saw it. So by default a
-// method only lends its turn, and takes it back before its transaction returns (turn_lend.go). With //grain:pipelined the application
-// vouches for the body, and the turn is reacquired only if the method needs it again.
+// method only lends its turn, and takes it back before its transaction returns (turn_lend.go). With //grain:pipelined the
+// application guarantees that the body is one transaction, and the turn is reacquired only if the method needs it again.
 //
 // activation.perform sets the flag isSingleTxn on the turns of both kinds of method. The coordinator calls Queue before an
 // attempt that has to wait for serial execution, that is, for the transactions that it would conflict with. It calls Submitted

@@ -21,7 +21,7 @@ func (h *Host) refuseOtherBuild(req *link.CallRequest, kind *wire.GrainKind, met
 	}
 
 	switch {
-	case !own.Related(req.Of) && !h.faults.mixLineages.On():
+	case !own.Related(req.Of) && !h.faults.skipCompatCheck.On():
 		return &link.CallReply{Status: link.StatusIncompatible, Detail: fmt.Sprintf(
 			"%s, and numbers of methods and fields mean other things in the two (lineage %016x there, %016x here): "+
 				"build both from one history of the file grain_gen.lock",

@@ -316,7 +316,7 @@ func (w *world) host(n *node, faults []grainhost.Fault) {
 	})
 }
 
-// silence is after which time an unheard client counts as gone: many times AskAfter.
+// silence is the time after which a client that does not answer counts as gone. It is many times AskAfter.
 const silence = 500 * time.Millisecond
 
 // lossy is a coordinator whose wounds, and whose questions, may get lost.

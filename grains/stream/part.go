@@ -328,8 +328,9 @@ func (f *partDelivery) deliverWithRetries(ctx context.Context, q *keyQueue, e wi
 			faults.Probe("streams/delivery-meets-successor")
 			<-ctx.Done() // ctx ends when the slot is sealed, or with the next membership change
 			return false
-			// The method has certainly not run: the grain's build lacks it, or the call was not executed. That does not count as an
-			// attempt, unless the grain has failed to activate or the event is too large.
+			// The method has certainly not run: the grain's build lacks it, or the call was not executed (wire.Untaken reports a
+			// failure of the call itself, not of the method). That does not count as an attempt, unless the grain has failed to
+			// activate or the event is too large.
 		case err == nil || wire.Untaken(err) && !wire.Unactivated(err) && !errors.Is(err, wire.ErrUnknown) && !errors.Is(err, wire.ErrTooLarge):
 			if err == nil {
 				err = errors.New("the build of its silo lacks the method")

@@ -57,7 +57,7 @@ func (f *partDelivery) attempt(grainID wire.ID, q *keyQueue, e wire.Event) (_ wi
 		q.seriesLen = min(2*succeeded+1, maxSeriesLen)
 	}
 	if err != nil || !known { // without a reply, any event of the series may be the cause
-		q.aloneUpTo = last
+		q.unbatchedUpTo = last
 	}
 
 	if succeeded > 0 {
@@ -80,7 +80,7 @@ func (f *partDelivery) seriesOf(q *keyQueue) (_ *wire.Series, last uint64) {
 	loaded := q.loaded // only this goroutine changes these elements
 
 	// After a failure, events are sent one by one, so that each attempt is counted against the right event.
-	alone := len(loaded) == 1 || q.attempts > 0 || q.warning != nil || loaded[0].Position <= q.aloneUpTo
+	alone := len(loaded) == 1 || q.attempts > 0 || q.warning != nil || loaded[0].Position <= q.unbatchedUpTo
 	f.mu.Unlock()
 	if alone || f.maxAttempts() == 1 || tuning.Get().SeriesTime == 0 {
 		return nil, 0

@@ -30,7 +30,7 @@ func TestWhichEventsTravelAlone(t *testing.T) {
 		"the method has one try":  func(f *partDelivery, _ *keyQueue) { f.limits.Tries = 1 },
 		"the first has failed":    func(_ *partDelivery, q *keyQueue) { q.attempts = 1 },
 		"the first was not taken": func(_ *partDelivery, q *keyQueue) { q.warning = &warning{} },
-		"their series has failed": func(_ *partDelivery, q *keyQueue) { q.aloneUpTo = 1 },
+		"their series has failed": func(_ *partDelivery, q *keyQueue) { q.unbatchedUpTo = 1 },
 	} {
 		f, q := backlogOf(1)
 		series, _ := f.seriesOf(q)

@@ -75,8 +75,8 @@ type keyQueue struct {
 	spilledAfter uint64
 
 	// Only the queue's goroutine uses these two.
-	seriesLen int    // how many events may be sent with the first; 0 before the first series
-	aloneUpTo uint64 // the events up to here are sent one by one
+	seriesLen     int    // how many events may be sent with the first; 0 before the first series
+	unbatchedUpTo uint64 // the events up to here are sent one by one
 
 	// The following fields describe the first event.
 	attempts int      // the number of failed attempts
@@ -112,8 +112,8 @@ func (t *tracker) usageOf(q *keyQueue) *usage {
 	return &t.windowUsage
 }
 
-// account adds an event to the memory totals (n is 1), or subtracts it (n is -1).
-func (t *tracker) account(q *keyQueue, e wire.Event, n int) {
+// addUsage adds an event to the memory totals (n is 1), or subtracts it (n is -1).
+func (t *tracker) addUsage(q *keyQueue, e wire.Event, n int) {
 	sum := t.usageOf(q)
 	sum.events, sum.bytes, q.bytes = sum.events+n, sum.bytes+n*eventSize(e), q.bytes+n*eventSize(e)
 }
@@ -145,7 +145,7 @@ func (t *tracker) makeRoom(now time.Time) time.Duration {
 func (t *tracker) fallBehind(q *keyQueue) {
 	loaded := q.loaded
 	for _, e := range loaded {
-		t.account(q, e, -1)
+		t.addUsage(q, e, -1)
 	}
 
 	q.loaded = nil
@@ -169,7 +169,7 @@ func (t *tracker) push(q *keyQueue, e wire.Event) {
 		q.spilledAfter = e.Position - 1
 	default:
 		q.loaded = append(q.loaded, e)
-		t.account(q, e, 1)
+		t.addUsage(q, e, 1)
 	}
 }
 
@@ -244,7 +244,7 @@ func (t *tracker) first(q *keyQueue) (e wire.Event, ok bool) {
 // pop removes the first event of a queue after it was delivered or has become a dead letter, and reports whether the queue has
 // more.
 func (t *tracker) pop(q *keyQueue) (more bool) {
-	t.account(q, q.loaded[0], -1)
+	t.addUsage(q, q.loaded[0], -1)
 	q.loaded[0] = wire.Event{}
 	q.loaded = q.loaded[1:]
 	q.waiting = q.waiting - 1
@@ -256,7 +256,7 @@ func (t *tracker) pop(q *keyQueue) (more bool) {
 // refill gives a spilled queue the events that were read from the log again: all events of its key up to the position upTo.
 func (t *tracker) refill(q *keyQueue, events []wire.Event, upTo uint64) (more bool) {
 	for _, e := range events {
-		t.account(q, e, 1)
+		t.addUsage(q, e, 1)
 	}
 
 	q.loaded = events

@@ -18,10 +18,10 @@ const maxScratch = 64 << 10
 // only allocation is the copy of the result.
 type Scratch struct{ b []byte }
 
-var scratches = sync.Pool{New: func() any { return &Scratch{make([]byte, 0, 512)} }}
+var scratchPool = sync.Pool{New: func() any { return &Scratch{make([]byte, 0, 512)} }}
 
 // NewScratch returns an empty Scratch, which the caller owns until it calls Copy.
-func NewScratch() *Scratch { return scratches.Get().(*Scratch) }
+func NewScratch() *Scratch { return scratchPool.Get().(*Scratch) }
 
 // Bytes returns the empty slice to append the encoding to.
 func (s *Scratch) Bytes() []byte { return s.b[:0] }
@@ -36,7 +36,7 @@ func (s *Scratch) Copy(b []byte) []byte {
 func (s *Scratch) release(b []byte) {
 	if cap(b) <= maxScratch {
 		s.b = b
-		scratches.Put(s)
+		scratchPool.Put(s)
 	}
 }
 

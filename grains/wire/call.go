@@ -239,7 +239,7 @@ func Call[A, R any](ctx context.Context, r Ref, m *Method[A, R], args A) (R, err
 	}
 
 	if err := callCheckingDepth(ctx, e, r.id, c); err != nil {
-		return zero, unknownIfRetry(ctx, uniformIfTooLarge(e, m.Of, err), r.id, c)
+		return zero, unknownIfRetry(ctx, normalizeTooLarge(e, m.Of, err), r.id, c)
 	}
 
 	if m.ResultSize != nil {

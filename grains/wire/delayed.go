@@ -121,9 +121,9 @@ func checkDelay(name string, due time.Time) error {
 	return &Invalid{What: "the time of a delayed call", Value: due.Format(time.RFC3339), Reason: reason, Example: "time.Now().Add(time.Hour)"}
 }
 
-// carrierOf returns the framework method that delivers a reminder change to its grain: remind, or for a new delayed call the same
-// method under the number delayMethod.
-func carrierOf(c reminderChange) *Method[reminderChange, Reminders] {
+// deliveryMethodOf returns the framework method that delivers a reminder change to its grain: remind, or for a new delayed call
+// the same method under the number delayMethod.
+func deliveryMethodOf(c reminderChange) *Method[reminderChange, Reminders] {
 	if c.clear || !c.IsDelayed() {
 		return &remind
 	}

@@ -132,9 +132,9 @@ func resultTooLarge(to ID, method string, limit int) error {
 	}
 }
 
-// uniformIfTooLarge replaces the error with which another silo has withheld a large reply with the error that a local call gets.
+// normalizeTooLarge replaces the error with which another silo has withheld a large reply with the error that a local call gets.
 // It returns any other error as it is.
-func uniformIfTooLarge(e Engine, iface *Interface, err error) error {
+func normalizeTooLarge(e Engine, iface *Interface, err error) error {
 	call, ok := err.(*CallError)
 	if !ok || call.Cause != ErrTooLarge || call.PassedOn || iface == nil || !iface.Transparent {
 		return err

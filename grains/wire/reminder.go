@@ -409,7 +409,7 @@ func requestReminderChange(ctx context.Context, target Referrer, c reminderChang
 		}
 	}
 
-	return Call(ctx, Ref{r.resolveEngine(), target.GrainID()}, carrierOf(c), c)
+	return Call(ctx, Ref{r.resolveEngine(), target.GrainID()}, deliveryMethodOf(c), c)
 }
 
 // writeChecker is a Block that knows whether its transaction is read-only.
@@ -425,7 +425,7 @@ func changeOwnReminders(ctx context.Context, id ID, activation Activation, c rem
 		}
 	}
 
-	return Call(ctx, Ref{engine: activation, id: id}, carrierOf(c), c)
+	return Call(ctx, Ref{engine: activation, id: id}, deliveryMethodOf(c), c)
 }
 
 // SetReminder makes silos call a method of a grain on a schedule, which replaces the method's previous schedule.

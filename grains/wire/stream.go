@@ -149,7 +149,7 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 			if err != nil {
 				// A first call that was not executed has opened nothing.
 				open = open && (c.seq > 0 || !errors.Is(err, ErrNotExecuted))
-				err = c.convertContextError(ctx, r.id, uniformIfTooLarge(e, m.Of, err))
+				err = c.convertContextError(ctx, r.id, normalizeTooLarge(e, m.Of, err))
 				yield(zero, err)
 				return
 			}

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func init() { crowdedDelay = time.Second }
+func init() { excessDelay = time.Second }
 
 func TestTheLastServerWithEventsIsKept(t *testing.T) {
 	t.Parallel()

@@ -244,7 +244,7 @@ func (s *node) checkFiles(dir string, standalone bool) error {
 		}
 	}
 
-	if err := s.setAside(dir, inconsistent); err != nil {
+	if err := s.quarantine(dir, inconsistent); err != nil {
 		return fmt.Errorf("set aside files of the streams: %w", err)
 	}
 
@@ -260,8 +260,8 @@ func (s *node) checkFiles(dir string, standalone bool) error {
 	return errors.Join(os.RemoveAll(listPath(dir)), os.RemoveAll(linksDir(dir)))
 }
 
-// setAside moves to a separate directory the files of which only the links are left, and which NATS may have removed on purpose.
-func (s *node) setAside(dir string, names []string) error {
+// quarantine moves to a separate directory the files of which only the links are left, and which NATS may have removed on purpose.
+func (s *node) quarantine(dir string, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}

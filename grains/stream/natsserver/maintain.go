@@ -12,7 +12,7 @@ import (
 
 // This file manages the servers as a whole, on the node's goroutine. step (servers.go) calls maintain on the silo whose server is
 // the meta leader. maintain compares the server set with what NATS reports, and makes the next change: it removes servers,
-// changes the number of copies of streams, completes a join, or moves copies and leaders between zones (zones.go). electAmongRest
+// changes the number of copies of streams, completes a join, or moves copies and leaders between zones (zones.go). lowerQuorum
 // and countEmptyLogs are for the time without a leader: seekLeader calls them on any silo of the set.
 
 // maintain removes the servers of removed silos, and ensures that each stream is stored on as many servers as replicasFor
@@ -124,9 +124,9 @@ func (s *node) isJoinOver(id string, gone []string) bool {
 	return over
 }
 
-// electAmongRest lowers the quorum to remaining, the number of servers that are left after the others are permanently gone. So
+// lowerQuorum lowers the quorum to remaining, the number of servers that are left after the others are permanently gone. So
 // all remaining servers must vote for the new leader.
-func (s *node) electAmongRest(remaining int) error {
+func (s *node) lowerQuorum(remaining int) error {
 	if remaining == s.local.quorum && time.Since(s.local.lastRescue) < 2*apiTimeout { // each request postpones the election
 		return nil
 	}

@@ -120,8 +120,8 @@ func (s *node) retire(g serverSet, replace func(serverSet) error, members map[st
 		return true, s.transferLeadership(ready[0])
 	}
 
-	secured, err := s.secureStreams(l, remaining)
-	if !secured || err != nil {
+	haveMajorities, err := s.ensureStreamMajorities(l, remaining)
+	if !haveMajorities || err != nil {
 		return false, err
 	}
 	if err := s.removeServers(remaining); err != nil {
@@ -132,33 +132,34 @@ func (s *node) retire(g serverSet, replace func(serverSet) error, members map[st
 }
 
 // isCompleteOn reports whether the given servers can continue a stream by themselves. They must have a majority of its copies,
-// one of them with every acknowledged event. The other copies need only be nearly current (peers.near), because while events keep
-// coming, NATS reports only the fastest follower as current. That is not enough while a copy is moving between servers, because a
-// nearly current copy may then be new.
+// one of them with every acknowledged event. The other copies need only be nearly current (peers.nearlyCurrent), because while
+// events keep coming, NATS reports only the fastest follower as current. That is not enough while a copy is moving between
+// servers, because a nearly current copy may then be new.
 func (p peers) isCompleteOn(servers []string) bool {
 	current := len(intersect(p.ready, servers))
 	usable := current
 	if !p.moving {
-		usable += len(intersect(p.near, servers))
+		usable += len(intersect(p.nearlyCurrent, servers))
 	}
 
 	return current > 0 && 2*usable > len(p.all)
 }
 
-// secureStreams reports whether a majority of each stream's copies is complete on the remaining servers. It starts to move one
-// copy of each stream that has too few copies there. All streams move at once, because the silos that stop have only seconds.
-func (s *node) secureStreams(l layout, remaining []string) (secured bool, err error) {
+// ensureStreamMajorities reports whether a majority of each stream's copies is complete on the remaining servers. It starts to
+// move one copy of each stream that has too few copies there. All streams move at once, because the silos that stop have only
+// seconds.
+func (s *node) ensureStreamMajorities(l layout, remaining []string) (haveMajorities bool, err error) {
 	load := l.load()
-	secured = l.allListed
+	haveMajorities = l.allListed
 	for _, p := range l.streams {
 		if p.isCompleteOn(remaining) {
 			continue
 		}
 
-		secured = false
+		haveMajorities = false
 		kept := intersect(p.all, remaining)
 		targets := without(intersect(remaining, l.voters.ready), p.all)
-		sources := intersect(without(p.all, remaining), slices.Concat(p.ready, p.near))
+		sources := intersect(without(p.all, remaining), slices.Concat(p.ready, p.nearlyCurrent))
 		if p.moving || 2*len(kept) > len(p.all) || len(targets) == 0 || len(sources) == 0 {
 			continue
 		}
@@ -169,7 +170,7 @@ func (s *node) secureStreams(l layout, remaining []string) (secured bool, err er
 		err = errors.Join(err, s.moveCopy(p.stream, sources[0], target))
 	}
 
-	return secured, err
+	return haveMajorities, err
 }
 
 // transferLeadership makes another server the meta leader.

@@ -150,14 +150,14 @@ type localServer struct {
 	settledState     string     // a fingerprint of silos and servers when step last found nothing to do
 	routes           []*url.URL // the routes that the server was given
 	leaderlessSince  time.Time  // since when the servers have had no leader
-	lastRescue       time.Time  // when electAmongRest last lowered the quorum
+	lastRescue       time.Time  // when lowerQuorum last lowered the quorum
 	quorum           int        // the quorum that it set
 	lastCountRequest time.Time  // when countEmptyLogs last sent its request
 	cluster          server.ClusterOpts
 	companion        *server.Server // see startCompanion
 	lastCheck        time.Time
 	joiningSince     time.Time // since when this server, as the leader, has waited for a joining server
-	crowdedSince     time.Time // since when a zone has had too many servers
+	excessSince      time.Time // since when a zone has had too many servers
 	stopTracking     func()    // see trackFiles; nil for a spare
 	spare            bool      // whether the server stores nothing, and only forwards requests
 
@@ -365,8 +365,8 @@ func (s *node) seekLeader(g serverSet, replace func(serverSet) error, gone []str
 
 	remaining := slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
 
-	// stranded: the remaining servers are not a majority, so they can never elect a leader by themselves.
-	stranded := len(gone) > 0 && 2*len(remaining) <= voters
+	// quorumLost: the remaining servers are not a majority, so they can never elect a leader by themselves.
+	quorumLost := len(gone) > 0 && 2*len(remaining) <= voters
 
 	// The vote of a new server is needed if it has raised the majority, or if a majority needs all remaining servers.
 	needsNew := g.Joining != "" && voters%2 == 0 || len(gone) > 0 && len(remaining) == voters/2+1
@@ -384,9 +384,9 @@ func (s *node) seekLeader(g serverSet, replace func(serverSet) error, gone []str
 		return replace(g)
 	case !s.local.spare && slices.ContainsFunc(s.routes(g.Servers), s.local.lacksRoute): // silos have new addresses since it started
 		s.stop()
-	case stranded && !s.local.spare:
-		return s.electAmongRest(len(remaining))
-	case !stranded && g.Leaving == self && waited > gracePeriod: // the others may need its vote
+	case quorumLost && !s.local.spare:
+		return s.lowerQuorum(len(remaining))
+	case !quorumLost && g.Leaving == self && waited > gracePeriod: // the others may need its vote
 		g.Servers = append(slices.Clone(g.Servers), self)
 		g.Leaving = ""
 		return replace(g)

@@ -26,9 +26,9 @@ import (
 // All JetStream servers vote for their leader, without which nobody can begin to read. So a zone must have fewer than half of
 // them. Its other silos are spares: their servers run without JetStream.
 
-// crowdedDelay is how long a zone must have too many servers before one becomes a spare. NATS does not readmit that server for
+// excessDelay is how long a zone must have too many servers before one becomes a spare. NATS does not readmit that server for
 // five minutes, and an administrator who removes silos one by one may need it soon. Tests shorten the delay.
-var crowdedDelay = time.Minute
+var excessDelay = time.Minute
 
 func tagOf(id string) string { return "silo:" + strings.ToLower(id) }
 
@@ -53,9 +53,9 @@ func (z zones) in(zone string, silos []string) []string {
 	return slices.DeleteFunc(slices.Clone(silos), func(id string) bool { return zone == "" || z[id] != zone })
 }
 
-// crowded returns the zone that has half of the silos or more, and how many voting servers it may have. It returns "" if
+// dominant returns the zone that has half of the silos or more, and how many voting servers it may have. It returns "" if
 // there are fewer than three zones, because no choice of servers then survives the loss of each zone.
-func (z zones) crowded() (zone string, limit int) {
+func (z zones) dominant() (zone string, limit int) {
 	silos := map[string]int{}
 	for _, zone := range z {
 		silos[zone]++
@@ -71,20 +71,20 @@ func (z zones) crowded() (zone string, limit int) {
 }
 
 // isSpare reports whether a silo stays out of the server set: it is currently leaving the set, it has just retired, or its zone
-// is crowded and has as many servers as it may.
+// is the dominant one (zones.dominant) and has as many servers as it may.
 func (g serverSet) isSpare(id string, z zones) bool {
 	if g.awaitsReadmission(id) {
 		return true
 	}
 
-	zone, limit := z.crowded()
+	zone, limit := z.dominant()
 	return !slices.Contains(g.Servers, id) && (id == g.Leaving || zone != "" && z[id] == zone && len(z.in(zone, g.Servers)) >= limit)
 }
 
 // excessServer returns a server that has to become a spare, or "". It returns "" while some silos have no zone yet, because NATS
 // would not readmit the server for five minutes.
 func (g serverSet) excessServer(members map[string]string, z zones) string {
-	zone, limit := z.crowded()
+	zone, limit := z.dominant()
 	if inZone := z.in(zone, g.Servers); len(inZone) > limit && len(z) == len(members) {
 		return inZone[len(inZone)-1]
 	}
@@ -107,18 +107,19 @@ func (g serverSet) isSettled(members map[string]string, z zones) bool {
 
 // peers describes the servers of one Raft group: those that have one stream, or the voters of the meta group.
 type peers struct {
-	stream string
-	all    []string // the leader is the last
-	ready  []string // the servers that answer, and do not lag
-	near   []string // servers that are not ready, but answer and lag only slightly, like the slower follower of a busy stream
-	moving bool
-	lags   bool // whether some servers have not been ready for a while, so that they may lack events
+	stream        string
+	all           []string // the leader is the last
+	ready         []string // the servers that answer, and do not lag
+	nearlyCurrent []string // servers that are not ready, but answer and lag only slightly, like the slower follower of a busy stream
+	moving        bool
+	lags          bool // whether some servers have not been ready for a while, so that they may lack events
 }
 
-// A copy is nearly current (peers.near) if it has answered within nearSilence, and lacks at most nearLag entries of its Raft log.
+// A copy is nearly current if it has answered within nearlyCurrentTimeout, and lacks at most nearlyCurrentLag entries of its
+// Raft log.
 const (
-	nearSilence = 2 * time.Second
-	nearLag     = 1000
+	nearlyCurrentTimeout = 2 * time.Second
+	nearlyCurrentLag     = 1000
 )
 
 func peersOf(leader string, others []*server.PeerInfo) (p peers) {
@@ -128,8 +129,8 @@ func peersOf(leader string, others []*server.PeerInfo) (p peers) {
 		case other.Offline:
 		case other.Current:
 			p.ready = append(p.ready, other.Name)
-		case other.Active > 0 && other.Active <= nearSilence && other.Lag <= nearLag:
-			p.near = append(p.near, other.Name)
+		case other.Active > 0 && other.Active <= nearlyCurrentTimeout && other.Lag <= nearlyCurrentLag:
+			p.nearlyCurrent = append(p.nearlyCurrent, other.Name)
 		}
 	}
 
@@ -184,10 +185,10 @@ func (s *node) layout(g serverSet, members map[string]string, z zones, streams [
 
 	l := layout{zones: z, servers: g.Servers, voters: peersOf(s.site.Store, info.Meta.Replicas), allListed: allListed}
 	if excess := g.excessServer(members, z); excess == "" {
-		s.local.crowdedSince = time.Time{}
+		s.local.excessSince = time.Time{}
 	} else {
-		s.local.crowdedSince = cmp.Or(s.local.crowdedSince, time.Now())
-		if time.Since(s.local.crowdedSince) > crowdedDelay {
+		s.local.excessSince = cmp.Or(s.local.excessSince, time.Now())
+		if time.Since(s.local.excessSince) > excessDelay {
 			l.leaving = excess
 		}
 	}

@@ -181,7 +181,7 @@ func (a *appendOp) attempt(ctx context.Context) (uint64, error) {
 	// Start looking after only a quarter of the window. The rest covers the time that the event takes to reach this silo, and
 	// then the server.
 	if !a.since.IsZero() && time.Since(a.since) > s.window/4 {
-		if sequence, err := a.findDuplicate(ctx, a.streamName, a.Event, a.since.Add(-clockSlack), time.Time{}, s.window); sequence != 0 || err != nil {
+		if sequence, err := a.findDuplicate(ctx, a.streamName, a.Event, a.since.Add(-maxClockSkew), time.Time{}, s.window); sequence != 0 || err != nil {
 			return sequence, err
 		}
 	}

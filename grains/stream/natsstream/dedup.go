@@ -27,9 +27,9 @@ import (
 // silos.
 
 const (
-	// clockSlack is how far the clocks of silos may differ. The age of a transaction's event may have been measured with two
+	// maxClockSkew is how far the clocks of silos may differ. The age of a transaction's event may have been measured with two
 	// clocks.
-	clockSlack = 5 * time.Minute
+	maxClockSkew = 5 * time.Minute
 	// scanTTL is how long scans are kept after their last use. It is longer than the server's window.
 	scanTTL = 5 * time.Minute
 	// switchDelay is how much later than this silo another silo may learn that plain names are no longer used.

@@ -438,7 +438,7 @@ func (c *consumer) emit(e wire.Event) error {
 	}
 
 	switch {
-	case c.timelineCache != nil && !c.timelineCache.observe(c.generation, received):
+	case c.timelineCache != nil && !c.timelineCache.noteReceived(c.generation, received):
 		return errShifted
 	case e.Mark == 0:
 		c.After, e.Position = e.Position, c.shifts.position(e.Position)

@@ -31,8 +31,8 @@ const (
 	checkpointInterval = 5 * time.Second
 	// staleLeaderTime is longer than a partitioned server continues to believe that it leads a stream.
 	staleLeaderTime = 20 * time.Second
-	// shiftSlack is added to each shift. It covers clocks that are an hour off.
-	shiftSlack = 1 << 32
+	// shiftMargin is added to each shift. It covers clocks that are an hour off.
+	shiftMargin = 1 << 32
 	// lossWarningTime is how long a loss is shown as a health warning. The silo's log keeps a record of it.
 	lossWarningTime = time.Hour
 	// restoredKey is in the metadata of a stream that natsserver has loaded from a backup.
@@ -121,9 +121,9 @@ func (k *timelineCache) snapshot() (timeline, checkpoint) {
 	return k.timeline, k.seen
 }
 
-// observe records an event that a reader has received. It returns false if the timeline is no longer in the reader's generation,
-// which means that the reader's shifts are stale.
-func (k *timelineCache) observe(generation int, r checkpoint) bool {
+// noteReceived records an event that a reader has received. It returns false if the timeline is no longer in the reader's
+// generation, which means that the reader's shifts are stale.
+func (k *timelineCache) noteReceived(generation int, r checkpoint) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
@@ -399,7 +399,7 @@ func (l *log) nextTimeline(ctx context.Context, stream string, c reconciled, mis
 		}
 
 		earlier := slices.DeleteFunc(slices.Clone(c.Shifts), func(s shift) bool { return s.From >= start })
-		next.Shifts = append(earlier, shift{start, highest + shiftSlack - start})
+		next.Shifts = append(earlier, shift{start, highest + shiftMargin - start})
 	}
 
 	if missing.Seq != 0 || lost {
