@@ -18,17 +18,17 @@ import (
 )
 
 // A move is a process that migrates the changes of an old variable to a new variable of another type. It keeps a copy of the part
-// of the old variable that has been carried over, that is, converted and written to the new variable. Each run reads what the
-// copy lacks, and carries it over in steps. Move has one long run that waits for changes (follow), and MoveEach has a run for
+// of the old variable that has been transferred, that is, converted and written to the new variable. Each run reads what the
+// copy lacks, and transfers it in steps. Move has one long run that waits for changes (follow), and MoveEach has a run for
 // each change of a key (runOnce). move_progress.go has the steps and their stored record, and variable.Carrier converts a delta
 // into writes.
 //
 // progress (move_progress.go) is the state of one key. load reads it from the record, and resume finishes a step that was
-// interrupted. Its Copy is the state that has been carried over. readMissing reads the old variable, and returns the rest in
-// pieces. carry turns each piece into one step. Each step is recorded together with its writes, so any silo can continue from the
-// record.
+// interrupted. Its Copy is the state that has been transferred. readMissing reads the old variable, and returns the rest in
+// pieces. transfer turns each piece into one step. Each step is recorded together with its writes, so any silo can continue from
+// the record.
 
-// Move declares a process that migrates a variable to a variable of another type. It carries over the current contents and all
+// Move declares a process that migrates a variable to a variable of another type. It transfers the current contents and all
 // later writes, including removals. convert receives each element as graphs see it: an element of a set, a flow.Entry of a map,
 // or the value of a register or a counter. It must be pure, and must stay the same for as long as the move is declared.
 //
@@ -36,13 +36,13 @@ import (
 //		return flow.Entry[string, Task]{Key: note, Value: Task{Title: note}}
 //	})
 //
-// Each change is carried over once, whichever silos die, so the application may write to the new variable meanwhile:
+// Each change is transferred once, whichever silos die, so the application may write to the new variable meanwhile:
 //
 //   - A set gains and loses elements when the old variable does. What the application removes there stays removed.
 //   - A counter changes by as much as the sum of the converted elements does.
 //   - In a map or a register the later write wins, in whichever variable it was made. If the old variable is of a type without
 //     timestamps, the application's write wins. In a map with variable.MergeFields, only Set and Remove count as such writes: a
-//     map entry that is carried over again replaces the earlier one with all its updates.
+//     map entry that is transferred again replaces the earlier one with all its updates.
 //
 // A move needs a majority of the silos. It may wait until all of them declare the new variable. It keeps a copy of the old
 // variable and of its converted elements, and costs O(change). Its progress belongs to the pair of variables, so declare one move
@@ -63,7 +63,7 @@ func Move[F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name str
 	return r
 }
 
-// MoveEach is [Move] for families: it carries each variable over to the variable with the same key. A change costs as much as
+// MoveEach is [Move] for families: it transfers each variable to the variable with the same key. A change costs as much as
 // reading its variable.
 //
 //	var move = dataflow.MoveEach("euros-to-cents", Euros, Cents, func(user string, n int64) int64 { return 100 * n })
@@ -90,7 +90,7 @@ type move struct {
 }
 
 const (
-	// maxStepBytes is the maximum number of bytes of the old variable that one step carries over.
+	// maxStepBytes is the maximum number of bytes of the old variable that one step transfers.
 	maxStepBytes = 32 << 10
 	// movePollInterval is the time between requests to a replica that has too many watchers to let a move wait for changes.
 	movePollInterval = time.Second
@@ -98,19 +98,19 @@ const (
 	unmovedConcurrency = 32
 )
 
-// runOnce carries over the silo's current copy of the variable for one key. A stale copy does no harm, because it is merged into
-// what was carried over before, and so undoes nothing.
+// runOnce transfers the silo's current copy of the variable for one key. A stale copy does no harm, because it is merged into
+// what was transferred before, and so undoes nothing.
 func (m *move) runOnce(ctx context.Context, t *Turn) error {
 	return m.run(ctx, t, func(p *progress) error {
 		missing, err := p.readMissing(ctx, t.engine)
 		if err != nil {
 			return err
 		}
-		return p.carry(ctx, missing)
+		return p.transfer(ctx, missing)
 	})
 }
 
-// follow carries over a single variable, and then waits for its changes and carries each over. It returns only with an
+// follow transfers a single variable, and then waits for its changes and transfers each. It returns only with an
 // error.
 func (m *move) follow(ctx context.Context, t *Turn) error {
 	return m.run(ctx, t, func(p *progress) error {
@@ -125,7 +125,7 @@ func (m *move) follow(ctx context.Context, t *Turn) error {
 			}
 
 			if err == nil && missing != nil {
-				err = p.carry(ctx, missing)
+				err = p.transfer(ctx, missing)
 			} else if err == nil {
 				if !backoff.Sleep(ctx, movePollInterval-time.Since(start)) {
 					err = ctx.Err()
@@ -165,7 +165,7 @@ func (m *move) run(ctx context.Context, t *Turn, f func(*progress) error) error 
 	}
 }
 
-// Unmoved returns how many variables have a change that a move has not carried over yet: 0 or 1 for [Move], and a number of keys
+// Unmoved returns how many variables have a change that a move has not transferred yet: 0 or 1 for [Move], and a number of keys
 // for [MoveEach]. The old variable can be dropped when the result is 0, and no build writes there any more. Changes that still
 // wait on devices do not count.
 //
@@ -183,7 +183,7 @@ func Unmoved(ctx context.Context, c grains.Caller, r Rule) (int, error) {
 	return unmoved, nil
 }
 
-// countUnmoved returns how many of the old variables have changes that are not carried over.
+// countUnmoved returns how many of the old variables have changes that are not transferred.
 func (m *move) countUnmoved(ctx context.Context, e wire.Engine) (int, error) {
 	keys, err := m.keys(ctx, e)
 	if err != nil {
@@ -215,7 +215,7 @@ func (m *move) countUnmoved(ctx context.Context, e wire.Engine) (int, error) {
 	return int(unmoved.Load()), nil
 }
 
-// keys returns the keys of the old variables that hold something, or that have held something that was carried over.
+// keys returns the keys of the old variables that hold something, or that have held something that was transferred.
 func (m *move) keys(ctx context.Context, e wire.Engine) ([]string, error) {
 	if !m.isFamily {
 		return []string{""}, nil
@@ -238,7 +238,7 @@ func (m *move) keys(ctx context.Context, e wire.Engine) ([]string, error) {
 	return slices.Compact(keys), err
 }
 
-// isMoved reports whether everything that any replica has of the variable for key has been carried over.
+// isMoved reports whether everything that any replica has of the variable for key has been transferred.
 func (m *move) isMoved(ctx context.Context, e wire.Engine, key string) (bool, error) {
 	p, err := m.load(ctx, e, key)
 	if err != nil || p.pending != nil {

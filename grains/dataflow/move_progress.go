@@ -14,10 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the stored progress of a move (move.go), which ensures that each change is carried over once. The record is a set
-// from package record. It contains the deltas of the old variable that were carried over, and one head entry, which identifies
+// This file has the stored progress of a move (move.go), which ensures that each change is transferred once. The record is a set
+// from package record. It contains the deltas of the old variable that were transferred, and one head entry, which identifies
 // the last step. The join of the deltas is a state that only grows. So reading a stale replica undoes nothing, and a change that
-// was carried over never looks new again. A list of the carried elements would not be enough, because it cannot distinguish a
+// was transferred never looks new again. A list of the transferred elements would not be enough, because it cannot distinguish a
 // removal from a stale replica.
 //
 // A step adds one delta, in a transaction that also makes the step's writes to the new variable. Writes with fixed timestamps,
@@ -41,9 +41,9 @@ const (
 // take beyond twice the size of its state.
 const entryOverhead, compactSlack = 64, 4 << 10
 
-var errOvertaken = errors.New("another silo has carried it further meanwhile")
+var errSuperseded = errors.New("another silo has carried it further meanwhile")
 
-// progress records how much of one variable has been carried over. After an error it is ahead of the stored record, and must be
+// progress records how much of one variable has been transferred. After an error it is ahead of the stored record, and must be
 // loaded again.
 type progress struct {
 	*variable.Carrier
@@ -170,8 +170,8 @@ func (p *progress) resume(ctx context.Context) error {
 	return p.finish(ctx, write)
 }
 
-// carry performs a step for each piece that p.Copy lacks.
-func (p *progress) carry(ctx context.Context, pieces iter.Seq[[]byte]) error {
+// transfer performs a step for each piece that p.Copy lacks.
+func (p *progress) transfer(ctx context.Context, pieces iter.Seq[[]byte]) error {
 	for piece := range pieces {
 		if p.Copy.Covers(piece) {
 			continue
@@ -239,7 +239,7 @@ func (p *progress) commit(ctx context.Context, mark string, add, remove []string
 	return err
 }
 
-// checkHead returns errOvertaken if the record's head is not the one that p knows.
+// checkHead returns errSuperseded if the record's head is not the one that p knows.
 func (p *progress) checkHead(ctx context.Context) (err error) {
 	var unchanged bool
 	if p.head != "" {
@@ -251,7 +251,7 @@ func (p *progress) checkHead(ctx context.Context) (err error) {
 	}
 
 	if err == nil && !unchanged {
-		return errOvertaken
+		return errSuperseded
 	}
 
 	return err

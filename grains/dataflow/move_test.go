@@ -60,7 +60,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// moved waits until nothing is left to carry over.
+// moved waits until nothing is left to transfer.
 func moved(t *testing.T, c grains.Caller, moves ...dataflow.Rule) {
 	t.Helper()
 	for _, m := range moves {

@@ -22,7 +22,7 @@ func sizes[N int8 | int64]() ([]grains.Kind, variable.Var[*variable.SetHandle[N]
 	return []grains.Kind{variable.SetKind(numbers, wire.IntCodec[N]()), variable.SetKind(Signs, textCodec), move.Kind()}, numbers, move
 }
 
-// A build that cannot decode an element does not count it as carried over.
+// A build that cannot decode an element does not count it as transferred.
 func TestAMoveWaitsForABuildThatCanReadItsElements(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		narrow, _, _ := sizes[int8]()

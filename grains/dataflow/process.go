@@ -23,7 +23,7 @@ type Turn struct {
 	key    string // the text of the key that the run is for
 }
 
-// Rule is the declaration of a process. grainc lists it among the kinds of its package.
+// Rule is the declaration of a process. The code generator, grainc, lists it among the kinds of its package.
 type Rule struct {
 	name string
 	kind wire.ProcessKind

@@ -32,8 +32,8 @@
 //
 // # Changing a room
 //
-// During a rolling upgrade, a field is dropped if the room's silo lacks it. grainc refuses a changed type. A room may
-// be renamed or removed.
+// During a rolling upgrade, a field is dropped if the room's silo lacks it. The code generator, grainc, refuses a changed type. A
+// room may be renamed or removed.
 //
 // # HTTP
 //

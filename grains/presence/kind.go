@@ -8,8 +8,8 @@ import (
 )
 
 // A room is a grain whose kind is written by hand, in this file: its three methods, their messages, and kindOf. Members
-// (member.go) call the methods, and a room (room.go) serves them. grainc describes the same methods and messages in the
-// schema table (codegen/internal/check/presence.go). So Silo.API serves a room as it does any grain.
+// (member.go) call the methods, and a room (room.go) serves them. The code generator, grainc, describes the same methods and
+// messages in the schema table (codegen/internal/check/presence.go). So Silo.API serves a room as it does any grain.
 
 // showing is the argument of Show and Hide.
 //

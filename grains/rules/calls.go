@@ -37,8 +37,8 @@ func allMethods(k wire.Kind) (all []action, _ error) {
 	return all, nil
 }
 
-// CallAll allows calling all methods of a grain, including those that you add later. get is the function that grainc generates,
-// such as GetUser.
+// CallAll allows calling all methods of a grain, including those that you add later. get is the function that the code generator
+// (grainc) writes, such as GetUser.
 func CallAll[K comparable, G Grain](get func(grains.Caller, K) G, who Who[K]) Rule {
 	return keyedRule[K, any]("CallAll", kindOf(get), allMethods, who)
 }

@@ -64,7 +64,7 @@ func hasKey[K comparable, V any](m map[K]V, k K) bool {
 //  3. Record the added elements as written.
 //
 // A retracted element stays doubtful, so that it is removed again if another addition of it arrives from a replica. Occasionally
-// a turn asks all replicas, and the record forgets the doubtful elements that no replica has: see forgetter.
+// a turn asks all replicas, and the record forgets the doubtful elements that no replica has: see recordPruner.
 func (l *setLattice) assignByDifference(ctx context.Context, h base, recorder wire.Recorder, next map[string]encoding) error {
 	written, doubtful, err := recorder.Outputs(ctx, h.id)
 	if err != nil {
@@ -106,7 +106,7 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, recorder wi
 	// forgettable lists doubtful elements that may be forgotten if no replica has them. retracted lists written elements that the
 	// set contains, and that this turn removes. present is the part of retract that the set contains.
 	var forgettable, retracted []string
-	pruner, canForget := recorder.(forgetter)
+	pruner, canForget := recorder.(recordPruner)
 	if canForget && len(op.Add) > 0 { // the record grows only with additions
 		forgettable = pruner.Ripe(h.id, max(minDoubtfulToForget, len(written)))
 	}
@@ -175,9 +175,9 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, recorder wi
 	}))
 }
 
-// forgetter is a wire.Recorder that can drop doubtful elements from its record. The turn of a process on a silo implements
+// recordPruner is a wire.Recorder that can drop doubtful elements from its record. The turn of a process on a silo implements
 // it.
-type forgetter interface {
+type recordPruner interface {
 	// TookBack reports the retraction of elements that were recorded as written, and that the set contained.
 	TookBack(variable wire.ID, elems []string)
 	// Ripe returns the doubtful elements that are safe to forget because no write of them can still arrive, provided that there

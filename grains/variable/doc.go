@@ -13,9 +13,9 @@
 // [GCounter], [BoundedCounter], [ORMap], [Text], [List] and [MovableList]. [Of] declares a variable of any other type of
 // package crdt, of a composition, or of a type of your own.
 //
-// A declaration only names the variable and its type; grainc lists it among the package's kinds. On (of a single
-// variable) and At (of a family) return a handle on any [Place]: a client, a silo, a grain, or the turn of a process.
-// They make no remote call, and cost one allocation. Several goroutines may share a handle.
+// A declaration only names the variable and its type; the code generator, grainc, lists it among the package's kinds. On (of a
+// single variable) and At (of a family) return a handle on any [Place]: a client, a silo, a grain, or the turn of a process. They
+// make no remote call, and cost one allocation. Several goroutines may share a handle.
 //
 // In graphs of package dataflow, [Set], [GSet] and [RWSet] are collections of their elements, [Map] of its entries, [ORMap] of
 // its keys, and [Counter], [GCounter] and [Register] of one element. The compiler rejects flow.From of any other type.

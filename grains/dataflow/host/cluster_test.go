@@ -189,7 +189,7 @@ func (w *world) addClient(addr string) *node {
 	n := &node{w: w, addr: addr, inbox: make(chan envelope, 1<<14), stopped: make(chan struct{})}
 	graph, err := compile(w.kinds)
 	require.NoError(w.t, err)
-	n.client = newFollower(&peers{views: w.views, transport: &network{w, addr}}, w.kinds, graph, w.times, w.limit, quiet())
+	n.client = newFollower(&messenger{views: w.views, transport: &network{w, addr}}, w.kinds, graph, w.times, w.limit, quiet())
 
 	w.mu.Lock()
 	w.nodes[addr] = n
@@ -490,7 +490,7 @@ func (r *replica) Keys(_ context.Context, family string) ([]string, error) {
 	return keys, nil
 }
 
-func (r *replica) Gather(context.Context, string, func(wire.ID) bool) (unheard int) {
+func (r *replica) Gather(context.Context, string, func(wire.ID) bool) (unansweredCount int) {
 	r.mu.Lock()
 	elsewhere := r.elsewhere
 	r.elsewhere = nil

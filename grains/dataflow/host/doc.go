@@ -26,7 +26,8 @@
 //     a copy of the output for readers.
 //   - The placed instance of a node is the one that the whole cluster uses. A local instance computes the same output from one
 //     silo's own replicas.
-//   - A stand-in is a placed instance that does not run on the owner of its slot, because the owner's build lacks its code.
+//   - A substitute is a placed instance that does not run on the owner of its slot, because the owner's build lacks its code.
+//   - The role of a request says whether it addresses a silo as the owner of the instance's slot, or as a substitute.
 //   - A relay is an instance that only forwards the output of another build's instance.
 //   - An output is partial if its source started while some variables were unreachable. Otherwise it is complete ("whole" in
 //     exported names).

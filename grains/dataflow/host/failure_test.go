@@ -186,7 +186,7 @@ func TestOtherCodeIsRefused(t *testing.T) {
 	other["likes"] = wire.NewNode(likes, flow.EntryCodec(text, number), 99)
 	graph, err := compile(other)
 	require.NoError(t, err)
-	f := newFollower(&peers{views: w.views, transport: &network{w, "other"}}, other, graph, quick, 1<<16, quiet())
+	f := newFollower(&messenger{views: w.views, transport: &network{w, "other"}}, other, graph, quick, 1<<16, quiet())
 	defer f.Stop()
 
 	ctx := t.Context()

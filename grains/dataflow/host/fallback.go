@@ -47,7 +47,7 @@ func (f *Follower) feed(ctx context.Context, c *outputCopy) {
 
 	f.tasks.TryGo(func() {
 		for b.updateLocalLink(ctx, f); backoff.Sleep(ctx, f.timing.heartbeat); {
-			f.peers.views.Lull.Await(ctx.Done())
+			f.messenger.views.Lull.Await(ctx.Done())
 			b.updateLocalLink(ctx, f)
 		}
 	})

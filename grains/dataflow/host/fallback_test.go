@@ -19,7 +19,7 @@ func TestClientFallsBackToASiloThatItReaches(t *testing.T) {
 		client := w.addClient("client")
 		m := model{"alice": {}}
 		m.check(t, client)
-		owner, err := client.client.peers.owner("likes")
+		owner, err := client.client.messenger.owner("likes")
 		require.NoError(t, err)
 
 		for i, cut := range []bool{true, false, true, false} {

@@ -35,18 +35,18 @@ type FollowerConfig struct {
 
 // Follower maintains the copies of outputs on a silo or client. Its methods may be called from any goroutine.
 type Follower struct {
-	kinds    map[string]wire.Kind
-	graph    *flow.Graph           // nil on a client that does not know the whole graph
-	builds   map[string]wire.Build // by node, for the nodes whose code, including all code upstream, is in this program
-	plan     plan
-	hooks    faultSwitches
-	copies   *Copies
-	peers    *peers
-	timing   timing
-	limit    int // maximum size of one message in bytes
-	log      *slog.Logger
-	sender   uint64      // random; distinguishes this Follower's subscriptions from those of an earlier Follower at the same address
-	hasLease func() bool // always true for a client
+	kinds     map[string]wire.Kind
+	graph     *flow.Graph           // nil on a client that does not know the whole graph
+	builds    map[string]wire.Build // by node, for the nodes whose code, including all code upstream, is in this program
+	plan      plan
+	hooks     faultSwitches
+	copies    *Copies
+	messenger *messenger
+	timing    timing
+	limit     int // maximum size of one message in bytes
+	log       *slog.Logger
+	sender    uint64      // random; distinguishes this Follower's subscriptions from those of an earlier Follower at the same address
+	hasLease  func() bool // always true for a client
 
 	lifetime       context.Context
 	cancelLifetime context.CancelFunc
@@ -77,12 +77,12 @@ func NewFollower(c FollowerConfig) *Follower {
 
 	// A client may be given only a part of the graph. Then graph is nil, and buildsOf looks at each node alone.
 	graph, _ := compile(c.Kinds)
-	return newFollower(&peers{views: c.Views, transport: c.Transport}, c.Kinds, graph, defaultTiming, c.Limit, c.Logger.With("node", c.Addr))
+	return newFollower(&messenger{views: c.Views, transport: c.Transport}, c.Kinds, graph, defaultTiming, c.Limit, c.Logger.With("node", c.Addr))
 }
 
-func newFollower(p *peers, kinds map[string]wire.Kind, graph *flow.Graph, t timing, limit int, log *slog.Logger) *Follower {
+func newFollower(p *messenger, kinds map[string]wire.Kind, graph *flow.Graph, t timing, limit int, log *slog.Logger) *Follower {
 	f := &Follower{
-		kinds: kinds, graph: graph, peers: p, timing: t, limit: limit, log: log, sender: rand.Uint64(),
+		kinds: kinds, graph: graph, messenger: p, timing: t, limit: limit, log: log, sender: rand.Uint64(),
 		links: map[uint64]*link{}, plan: planOf(graph, kinds), onChange: func(string) {}, hasLease: func() bool { return true },
 	}
 
@@ -161,11 +161,11 @@ func (f *Follower) open(ctx context.Context, t target, s sink) *link {
 
 	f.lastLinkID++
 	l := &link{
-		node: t.name, build: t.build, id: f.lastLinkID, sender: f.sender, peers: f.peers, sink: s, timing: f.timing, log: f.log,
+		node: t.name, build: t.build, id: f.lastLinkID, sender: f.sender, messenger: f.messenger, sink: s, timing: f.timing, log: f.log,
 		wakeup: make(chan struct{}, 1),
 	}
 
-	l.upToDateAt.Store(f.peers.now().UnixNano())
+	l.upToDateAt.Store(f.messenger.now().UnixNano())
 	if port, ok := s.(portSink); ok {
 		l.mailbox = port.instance.mailbox
 	}
@@ -283,7 +283,7 @@ func (f *Follower) routeToLink(m *message) {
 
 	if l != nil && siteOf(l.node).node == siteOf(m.Node).node && (m.Type == tellChange || m.Type == tellUnknown) {
 		if m.Type == tellChange {
-			l.reachability.recordMessage(m, f.peers.now())
+			l.reachability.recordMessage(m, f.messenger.now())
 		}
 
 		arrived := time.Now()

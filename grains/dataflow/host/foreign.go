@@ -76,7 +76,7 @@ func (h *Host) answerOlderRelease(ctx context.Context, from subscriber, t target
 		return answer
 	}
 
-	if _, err := h.peers.locate(t); err != nil {
+	if _, err := h.messenger.locate(t); err != nil {
 		return refusalFor(errorForOlderRelease(err))
 	}
 

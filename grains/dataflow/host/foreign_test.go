@@ -80,7 +80,7 @@ func mixed(t *testing.T, reader shelf, builds ...shelf) (*world, *node) {
 	}
 
 	client := w.addClient("client")
-	client.client.peers.transport = released{client.client.peers.transport}
+	client.client.messenger.transport = released{client.client.messenger.transport}
 	return w, client
 }
 

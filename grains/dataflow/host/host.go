@@ -22,11 +22,16 @@ import (
 // notifications. A request to subscribe or to query starts the instance that it addresses (Host.answer). An instance opens links
 // to its inputs, whose requests start the instances upstream. One goroutine (Host.tick) sends heartbeats and stops idle
 // instances, and a membership change stops the instances that have moved.
+//
+// An instance is one source or operator of the graph as it runs on one silo, and a link is a subscription to an instance. The role
+// of a request says why it was sent to this silo (placement.go): the silo owns the instance's slot (asOwner), or it runs the
+// instance in place of the owner (asSubstitute), because the owner's build lacks the code or the instance is a local
+// fallback (fallback.go). doc.go defines the other terms.
 
 // Variables gives access to a silo's replicas of variables. Its methods may be called from any goroutine.
 type Variables interface {
-	// Watch calls f with every novelty that has become durable here, in order for each variable, until cancel is called. f
-	// must return quickly, and must not keep the bytes.
+	// Watch calls f with every novelty (the new part of a delta) that has become durable here, in order for each variable, until
+	// cancel is called. f must return quickly, and must not keep the bytes.
 	Watch(match func(wire.ID) bool, f func(id wire.ID, novelty []byte)) (cancel func())
 	// Follow keeps all variables of the kind on this silo from now on.
 	Follow(kind string) error
@@ -44,7 +49,7 @@ type Variables interface {
 	Keys(ctx context.Context, family string) ([]string, error)
 	// Gather returns when this silo has everything that the other silos have of the matching variables of a kind. The result is
 	// the number of silos that have not answered.
-	Gather(ctx context.Context, kind string, match func(wire.ID) bool) (unheard int)
+	Gather(ctx context.Context, kind string, match func(wire.ID) bool) (unansweredCount int)
 	// Align synchronizes a variable between this silo and the live replicas. It returns the hash of a state that all of them
 	// have. absent identifies the set of replicas that are down, and is 0 if none is down.
 	Align(ctx context.Context, id wire.ID) (hash, absent uint64, err error)
@@ -70,7 +75,8 @@ type Config struct {
 	// AwaitSpread returns when the changes of variables that this silo had before the call are replicated to the other silos. It
 	// may be nil.
 	AwaitSpread func(ctx context.Context) error
-	// CrossingSuffix returns the suffix for the ID of a threshold crossing that an invariant records now. It may be nil.
+	// CrossingSuffix returns the suffix for the ID that an invariant records now, when its variable crosses its threshold. It may
+	// be nil.
 	CrossingSuffix func() string
 	// IsDeleted reports whether a variable is deleted. It may be nil.
 	IsDeleted func(wire.ID) bool
@@ -92,7 +98,7 @@ type Config struct {
 	Mailbox func(ctx context.Context) (post func(func()))
 	// Copies are the copies from the silo's earlier incarnations, if it keeps them.
 	Copies *Copies
-	// Engine is the silo's engine, through which processes read and write.
+	// Engine is the silo's implementation of variables and views, through which processes read and write.
 	Engine    wire.Engine
 	Transport Transport
 	// Limit is the maximum size of one message in bytes. A larger element is sent alone, in a message that exceeds the limit.
@@ -102,7 +108,8 @@ type Config struct {
 	Logger *slog.Logger
 	// Lag is how long sources wait before they ingest a change. It is for tests.
 	Lag time.Duration
-	// CutOff is closed when runs in sealed slots get no more time, because the silo must stop. It may be nil.
+	// CutOff is closed when runs in sealed slots (slots that are about to move) get no more time, because the silo must stop. It
+	// may be nil.
 	CutOff <-chan struct{}
 
 	timing timing // defaultTiming, except in tests
@@ -150,7 +157,7 @@ func New(c Config) (*Host, error) {
 	}
 
 	h := &Host{config: c, variables: c.Variables, instances: map[string]*operatorInstance{}, broken: map[string]brokenNode{}}
-	p := &peers{views: c.Views, transport: c.Transport, self: c.Self, serve: h.ServeRequest, local: make(chan []byte, localQueueSize)}
+	p := &messenger{views: c.Views, transport: c.Transport, self: c.Self, serve: h.ServeRequest, local: make(chan []byte, localQueueSize)}
 	h.Follower = newFollower(p, c.Kinds, graph, c.timing, c.Limit, c.Logger)
 
 	// Runs spend most of their time waiting for other silos and for the disk, so it takes several workers to keep a CPU busy.
@@ -230,8 +237,8 @@ func (h *Host) deliverLocal() {
 		select {
 		case <-h.lifetime.Done():
 			return
-		case b := <-h.peers.local:
-			h.ServeNotify(h.peers.selfAddr(), b)
+		case b := <-h.messenger.local:
+			h.ServeNotify(h.messenger.selfAddr(), b)
 		}
 	}
 }
@@ -267,7 +274,7 @@ func (h *Host) tick() {
 
 		for _, s := range instances {
 			// An instance that has failed before is not stopped as idle until it has shown whether it works now.
-			if _, failedBefore := broken[s.key]; s.tick(h.peers.now()) && !failedBefore {
+			if _, failedBefore := broken[s.key]; s.tick(h.messenger.now()) && !failedBefore {
 				h.endInstance(s, nil)
 			}
 		}
@@ -288,23 +295,24 @@ func (h *Host) endInstance(s *operatorInstance, failure error) {
 	s.close()
 }
 
-// endMovedInstances ends the instances whose slots the membership has given to other silos. Local instances and stand-ins stay
+// endMovedInstances ends the instances whose slots the membership has given to other silos. Local instances and substitutes stay
 // until their readers have left.
 func (h *Host) endMovedInstances() {
 	h.instancesMu.Lock()
 	defer h.instancesMu.Unlock()
 
 	for name, s := range h.instances {
-		if owner, err := h.peers.owner(s.site.name()); err == nil && owner.ID != h.config.Self && !s.site.local && !s.standIn.Load() {
+		if owner, err := h.messenger.owner(s.site.name()); err == nil && owner.ID != h.config.Self && !s.site.local && !s.substitute.Load() {
 			delete(h.instances, name)
 			go s.close() // the goroutine that publishes the membership must not wait for a busy operator
 		}
 	}
 }
 
-// ownInstance returns an instance of this silo's own build, and starts it if it is not running.
+// ownInstance returns an instance of this silo's own build, and starts it if it is not running. Unless the role is asSubstitute,
+// it first calls checkOwner.
 func (h *Host) ownInstance(name string, role role) (*operatorInstance, error) {
-	if role != asStandIn {
+	if role != asSubstitute {
 		if err := h.checkOwner(name); err != nil {
 			return nil, err
 		}
@@ -320,8 +328,8 @@ func (h *Host) ownInstance(name string, role role) (*operatorInstance, error) {
 
 		return s, err
 	})
-	if err == nil && role == asStandIn {
-		s.standIn.Store(true)
+	if err == nil && role == asSubstitute {
+		s.substitute.Store(true)
 	}
 
 	return s, err
@@ -356,7 +364,7 @@ func (h *Host) checkOwner(name string) error {
 		return nil
 	}
 
-	owner, err := h.peers.owner(name)
+	owner, err := h.messenger.owner(name)
 	if err == nil && owner.ID != h.config.Self {
 		err = fmt.Errorf("the operator is at silo %s in version %d of the membership", owner.Addr, h.config.Views.Current().Number)
 	}
@@ -386,13 +394,13 @@ func (h *Host) findRunning(m *message) *operatorInstance {
 // taken.
 func (h *Host) startInstance(s *operatorInstance) (_ *operatorInstance, err error) {
 	at := s.site
-	s.host, s.lastUsed = h, h.peers.now()
+	s.host, s.lastUsed = h, h.messenger.now()
 	s.ready = make(chan struct{})
 	s.failed = make(chan struct{})
 	s.failureChanged = make(chan struct{})
 
 	s.out = publisher{
-		node: at.name(), limit: h.limit, timing: h.timing, send: h.peers.notify,
+		node: at.name(), limit: h.limit, timing: h.timing, send: h.messenger.notify,
 		incarnation: xxh3.HashStringSeed(string(h.config.Self), h.config.Incarnation<<32+h.startCount.Add(1)) | 1, // never 0
 		subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
 	}
@@ -482,17 +490,17 @@ func (h *Host) ServeRequest(ctx context.Context, from string, payload []byte) ([
 // snapshot. If an instance has just started, answer waits for its first output.
 func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message {
 	switch m.Type {
-	case askReach:
+	case askReachable:
 		s := h.findRunning(m)
 		// The sender is cut off if the instance does not belong here, or if one of the instance's inputs is unreachable
 		// (reachability.go).
-		return &message{Type: answerCurrent, Cut: m.Role != asStandIn && h.checkOwner(m.Node) != nil || s != nil && s.cutOff()}
+		return &message{Type: answerCurrent, Cut: m.Role != asSubstitute && h.checkOwner(m.Node) != nil || s != nil && s.cutOff()}
 	case askSubscribe, askQuery:
 		// Time out before the subscriber does, so that it receives an error that explains the wait.
 		ctx, cancel := context.WithTimeout(ctx, h.timing.request*4/5)
 		defer cancel()
 
-		if t := (target{m.Node, m.Build}); !h.serves(t, h.peers.isSilo(from.addr)) {
+		if t := (target{m.Node, m.Build}); !h.serves(t, h.messenger.isSilo(from.addr)) {
 			// A request without a role is from a release whose readers ask only the owner of the slot (foreign.go). Any other
 			// reader asks the next silo when it sees Lacks (placement.go).
 			if at := siteOf(t.name); m.Role == 0 && !at.local && at.name() == t.name {
@@ -524,7 +532,7 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 
 		return s.subscribe(ctx, from, m)
 	case askRefresh:
-		if !h.peers.isSilo(from.addr) {
+		if !h.messenger.isSilo(from.addr) {
 			return refusal("only silos refresh views")
 		}
 		return h.answerRefresh(ctx, m)
@@ -573,7 +581,7 @@ func (h *Host) routeNotification(from string, payload []byte, fromSilo bool) {
 				s.unsubscribe(sender)
 			case m.Type == tellAlive && (s == nil || !s.markAlive(sender, m)):
 				unknown := message{Type: tellUnknown, Node: m.Node, Subscription: m.Subscription, Incarnation: m.Incarnation}
-				h.peers.notify(from, unknown.append(nil))
+				h.messenger.notify(from, unknown.append(nil))
 			}
 		})
 	default:

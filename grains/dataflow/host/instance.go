@@ -34,9 +34,9 @@ type operatorInstance struct {
 	ready     chan struct{} // closed at the first output
 	failed    chan struct{} // closed when the instance stops; failure holds the error, if any
 
-	counts  instanceCounts
-	queries atomic.Int32 // number of queries that wait for an answer
-	standIn atomic.Bool  // the instance was requested here in place of the owner of its slot
+	counts     instanceCounts
+	queries    atomic.Int32 // number of queries that wait for an answer
+	substitute atomic.Bool  // the instance was requested here in place of the owner of its slot
 	// busySince is when a tick began to wait for mu; nil if none waits.
 	busySince      atomic.Pointer[time.Time]
 	unreadable     unreadableKeys
@@ -116,7 +116,7 @@ func (i portSink) setUpstreamFailure(failure *wire.OperatorError) {
 	close(s.failureChanged)
 	s.failureChanged = make(chan struct{})
 	if !s.ended {
-		s.out.sendHeartbeat(s.host.peers.now())
+		s.out.sendHeartbeat(s.host.messenger.now())
 	}
 }
 
@@ -261,7 +261,7 @@ func (s *operatorInstance) runRecovering(do func() ([]byte, error)) (out []byte,
 
 // emit publishes a change of the output, and marks the instance as ready. The caller holds mu.
 func (s *operatorInstance) emit(batch []byte, f frontiers, reset bool) {
-	s.out.emit(batch, f, reset, s.host.peers.now())
+	s.out.emit(batch, f, reset, s.host.messenger.now())
 	if s.op != nil {
 		s.counts.elements.Store(int64(s.op.Len()))
 	}
@@ -307,7 +307,7 @@ func (s *operatorInstance) subscribe(ctx context.Context, from subscriber, m *me
 		return refusal("the operator is moving")
 	}
 
-	now := s.host.peers.now()
+	now := s.host.messenger.now()
 	s.lastUsed = now
 	if m.Type == askQuery {
 		return s.query(m)
@@ -356,7 +356,7 @@ func (s *operatorInstance) snapshot(limit int) iter.Seq[[]byte] {
 func (s *operatorInstance) page(m *message) *message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.out.page(m.Incarnation, m.To, m.Part, s.host.peers.now())
+	return s.out.page(m.Incarnation, m.To, m.Part, s.host.messenger.now())
 }
 
 // markAlive records a keepalive from a subscriber. It returns false if the subscriber is not known here.
@@ -368,7 +368,7 @@ func (s *operatorInstance) markAlive(from subscriber, m *message) bool {
 		return false
 	}
 
-	s.out.subscribers[from] = s.host.peers.now()
+	s.out.subscribers[from] = s.host.messenger.now()
 	return true
 }
 
@@ -384,7 +384,7 @@ func (s *operatorInstance) tick(now time.Time) (idle bool) {
 		if s.busySince.CompareAndSwap(nil, new(time.Now())) {
 			s.host.tasks.TryGo(func() {
 				s.mu.Lock()
-				s.tickAndUnlock(s.host.peers.now())
+				s.tickAndUnlock(s.host.messenger.now())
 				s.busySince.Store(nil)
 			})
 		}

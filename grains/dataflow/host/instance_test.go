@@ -27,7 +27,7 @@ func twoInputs(t *testing.T) *operatorInstance {
 
 	s := &operatorInstance{
 		host: &Host{
-			Follower:  &Follower{peers: &peers{views: &view.Holder{}}, log: quiet()},
+			Follower:  &Follower{messenger: &messenger{views: &view.Holder{}}, log: quiet()},
 			instances: map[string]*operatorInstance{},
 			broken:    map[string]brokenNode{},
 		},

@@ -21,7 +21,7 @@ func (h *Host) Operators() map[string]int {
 // healthy cluster, this is the time since the last heartbeat: half a second at most.
 func (f *Follower) Lags() map[string]time.Duration {
 	lags := map[string]time.Duration{}
-	now := f.peers.now().UnixNano()
+	now := f.messenger.now().UnixNano()
 	for _, l := range f.openLinks() { // the links' locks are not taken, because they are held while an operator is busy
 		if l.isForeign() {
 			continue

@@ -20,10 +20,10 @@ func (willing) change(*change) error { return nil }
 func TestLags(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := &peers{views: &view.Holder{}}
-		l := &link{peers: p, node: "likes", sink: willing{}, wakeup: make(chan struct{}, 1), log: slog.New(slog.DiscardHandler)}
+		p := &messenger{views: &view.Holder{}}
+		l := &link{messenger: p, node: "likes", sink: willing{}, wakeup: make(chan struct{}, 1), log: slog.New(slog.DiscardHandler)}
 		l.rx.markSynced(7, 5, nil)
-		f := &Follower{peers: p, links: map[uint64]*link{1: l}}
+		f := &Follower{messenger: p, links: map[uint64]*link{1: l}}
 		tell := func(from, to uint64) {
 			time.Sleep(400 * time.Millisecond)
 			l.handleNotification(&message{Type: tellChange, Incarnation: 7, From: from, To: to, Last: true})

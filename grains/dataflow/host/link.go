@@ -45,7 +45,7 @@ type link struct {
 	mailbox    *mailbox // the mailbox of the instance that the link feeds; if nil, messages are handled on the goroutine on which they arrive
 	id, sender uint64   // together they identify the subscription; see Follower.sender
 	build      wire.Build
-	peers      *peers
+	messenger  *messenger
 	sink       sink
 	timing     timing
 	log        *slog.Logger
@@ -111,7 +111,7 @@ func (l *link) handleNotification(m *message) {
 	}
 
 	if m.Incarnation == l.rx.incarnation {
-		l.lastHeard = l.peers.now()
+		l.lastHeard = l.messenger.now()
 	}
 
 	l.apply(l.rx.receive(m))
@@ -176,7 +176,7 @@ func (l *link) run(ctx context.Context) {
 		l.recordSyncResult(err)
 		l.sink.failed(err)
 		if err != nil {
-			// A client then asks another silo for a local instance: see peers.locateLocal.
+			// A client then asks another silo for a local instance: see messenger.locateLocal.
 			l.reachability.seedOffset.Add(1)
 			if failure := (*wire.OperatorError)(nil); errors.As(err, &failure) {
 				l.mu.Lock()
@@ -280,7 +280,7 @@ func (l *link) sync(ctx context.Context) error {
 
 	l.rx.markSynced(first.Incarnation, first.To, first.Frontier)
 	l.setUpstreamFailure(first.Failure)
-	l.lastHeard = l.peers.now()
+	l.lastHeard = l.messenger.now()
 
 	for {
 		c, gap := l.rx.nextBuffered()
@@ -324,7 +324,7 @@ func (l *link) fetchPages(ctx context.Context, owner location, first *message) (
 func (l *link) request(ctx context.Context, owner location, m message) (*message, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.timing.request)
 	defer cancel()
-	return l.peers.ask(ctx, owner, m)
+	return l.messenger.ask(ctx, owner, m)
 }
 
 // await returns when the link has to subscribe again. Until then it sends a keepalive to the instance at each heartbeat interval.
@@ -335,7 +335,7 @@ func (l *link) await(ctx context.Context) {
 	for {
 		needsSnapshot := l.sink.wanted()
 		l.mu.Lock()
-		due := needsSnapshot || l.gap.Load() || l.peers.now().Sub(l.lastHeard) > l.timing.silence
+		due := needsSnapshot || l.gap.Load() || l.messenger.now().Sub(l.lastHeard) > l.timing.silence
 		l.mu.Unlock()
 
 		if due {
@@ -346,7 +346,7 @@ func (l *link) await(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-l.wakeup:
-		case <-l.peers.views.Lull.Tick(ticker):
+		case <-l.messenger.views.Lull.Tick(ticker):
 			l.notify(tellAlive)
 		}
 	}
@@ -364,7 +364,7 @@ func (l *link) notify(messageType uint64) {
 
 	if at.ID != "" {
 		m.Node = at.name
-		l.peers.notify(at.Addr, m.append(nil))
+		l.messenger.notify(at.Addr, m.append(nil))
 	}
 }
 

@@ -25,7 +25,7 @@ const (
 	answerCurrent            // the subscriber is up to date
 	answerChange             // the changes that the subscriber lacks, combined into one
 	answerRefused            // Text holds the reason
-	askReach                 // request: whether the instance is cut off; see the field Cut
+	askReachable             // request: whether the instance is cut off; see the field Cut
 	askQuery                 // request: Part entries of a group, starting at the entry Batch, or after it if Last is set
 	answerQuery              // Entries holds the page; To is the size of the group, and Last is set if no entry follows
 	askRefresh               // request from a silo: see refresh.go. In its answerCurrent, Incarnation and To are a position

@@ -46,9 +46,9 @@ var defaultTiming = timing{
 	run:       time.Minute,
 }
 
-// peers sends the requests and notifications of a silo or client. Messages to the silo itself bypass the network. The methods
+// messenger sends the requests and notifications of a silo or client. Messages to the silo itself bypass the network. The methods
 // that find the silo of an instance are in placement.go.
-type peers struct {
+type messenger struct {
 	views         *view.Holder
 	transport     Transport
 	self          view.SiloID // "" for a client
@@ -61,10 +61,10 @@ type peers struct {
 const localQueueSize = 4096
 
 // now reads the clock by which silence is measured.
-func (p *peers) now() time.Time { return p.views.Lull.Now() }
+func (p *messenger) now() time.Time { return p.views.Lull.Now() }
 
 // selfAddr returns this silo's address, or "" for a client.
-func (p *peers) selfAddr() string {
+func (p *messenger) selfAddr() string {
 	if v := p.views.Current(); v != nil && p.self != "" {
 		s, _ := v.Member(p.self)
 		return s.Addr
@@ -73,7 +73,7 @@ func (p *peers) selfAddr() string {
 }
 
 // isSilo reports whether an address belongs to a member.
-func (p *peers) isSilo(addr string) bool {
+func (p *messenger) isSilo(addr string) bool {
 	v := p.views.Current()
 	if v == nil {
 		return false
@@ -84,7 +84,7 @@ func (p *peers) isSilo(addr string) bool {
 }
 
 // ask sends a request to the instance at a location. It returns errOtherBuild if the silo's build turns out to lack the instance.
-func (p *peers) ask(ctx context.Context, dest location, request message) (*message, error) {
+func (p *messenger) ask(ctx context.Context, dest location, request message) (*message, error) {
 	m := dest.address(request)
 	var b []byte
 	var err error
@@ -107,7 +107,7 @@ func (p *peers) ask(ctx context.Context, dest location, request message) (*messa
 }
 
 // notify sends a notification. It ignores errors: the receiver notices a lost message by the gap.
-func (p *peers) notify(addr string, payload []byte) {
+func (p *messenger) notify(addr string, payload []byte) {
 	if addr == p.selfAddr() && p.self != "" {
 		select {
 		case p.local <- payload:

@@ -32,13 +32,13 @@ type target struct {
 	build wire.Build
 }
 
-// role is the reason why a request is sent to this silo. Readers of releases that predate stand-ins send none: they ask only the
+// role is the reason why a request is sent to this silo. Readers of releases that predate substitutes send none: they ask only the
 // owner of the slot.
 type role uint64
 
 const (
-	asOwner   role = iota + 1 // the silo owns the slot
-	asStandIn                 // the silos that rank before it lack the code
+	asOwner      role = iota + 1 // the silo owns the slot
+	asSubstitute                 // the silos that rank before it lack the code
 )
 
 // location is the silo from which a target is requested, and the role in which that silo is addressed.
@@ -119,7 +119,7 @@ func (vs *buildRefusals) prune(t *view.Table) {
 var errNoOwner = errors.New("no silo is up, as far as this node knows the membership")
 
 // owner returns the silo that holds the slot of an instance.
-func (p *peers) owner(name string) (view.Member, error) {
+func (p *messenger) owner(name string) (view.Member, error) {
 	if v := p.views.Current(); v != nil {
 		if silo, ok := v.Owner(instanceID(name)); ok {
 			return silo, nil
@@ -130,7 +130,7 @@ func (p *peers) owner(name string) (view.Member, error) {
 }
 
 // locate returns the location of a target that is not local. It returns a *wire.BuildError if all silos have refused the target.
-func (p *peers) locate(t target) (location, error) {
+func (p *messenger) locate(t target) (location, error) {
 	owner, err := p.owner(t.name)
 	if err != nil {
 		return location{}, err
@@ -141,7 +141,7 @@ func (p *peers) locate(t target) (location, error) {
 
 	for _, m := range ranked(p.views.Current(), xxh3.HashString(t.name)) {
 		if !p.buildRefusals.lacks(m, t) {
-			return location{*m, t, asStandIn}, nil
+			return location{*m, t, asSubstitute}, nil
 		}
 	}
 
@@ -150,16 +150,16 @@ func (p *peers) locate(t target) (location, error) {
 
 // locateLocal returns the silo that should run a local instance for this silo or client. A silo chooses itself. A client chooses
 // an active silo, pseudo-randomly from seed.
-func (p *peers) locateLocal(t target, seed uint64) (location, error) {
+func (p *messenger) locateLocal(t target, seed uint64) (location, error) {
 	for _, m := range ranked(p.views.Current(), seed) {
 		if m.ID == p.self || p.self == "" && m.State == view.Active && !p.buildRefusals.lacks(m, t) {
-			return location{*m, t, asStandIn}, nil
+			return location{*m, t, asSubstitute}, nil
 		}
 	}
 
 	if v := p.views.Current(); v != nil {
 		if m, ok := v.Member(p.self); ok { // the membership lists this silo as dead
-			return location{m, t, asStandIn}, nil
+			return location{m, t, asSubstitute}, nil
 		}
 	}
 
@@ -190,7 +190,7 @@ func ranked(v *view.Table, seed uint64) (members []*view.Member) {
 func (f *Follower) target(name string) target {
 	node := siteOf(name).node
 	b := f.builds[node]
-	if f.peers.self != "" && f.kinds[node].Variable() != nil {
+	if f.messenger.self != "" && f.kinds[node].Variable() != nil {
 		// A silo is requesting a source. A source encodes the elements with the types of its own silo, and its Fingerprint does
 		// not cover those types. A silo whose build has a Code therefore accepts only a source with that Code. A silo whose build
 		// has no Code requests noCode, which only a source without a Code serves.
@@ -216,7 +216,7 @@ func (h *Host) serves(t target, fromSilo bool) bool {
 // placedHere returns the role in which this silo should run an instance of its own build. It returns 0 if, as far as this silo
 // knows, the instance belongs elsewhere.
 func (h *Host) placedHere(name string) role {
-	if at, err := h.peers.locate(h.target(name)); err == nil && at.ID == h.config.Self {
+	if at, err := h.messenger.locate(h.target(name)); err == nil && at.ID == h.config.Self {
 		return at.role
 	}
 	return 0
@@ -225,19 +225,19 @@ func (h *Host) placedHere(name string) role {
 func (h *Host) onDemand(node string) bool { return h.config.OnDemand != nil && h.config.OnDemand(node) }
 
 // probePaginated sends a query to the silo of each paginated node, to learn whether that silo's build has the node. It runs until
-// the host stops. Such nodes start without a reader, so nothing else would discover that this silo has to act as a stand-in.
+// the host stops. Such nodes start without a reader, so nothing else would discover that this silo has to act as a substitute.
 func (h *Host) probePaginated() {
 	found := map[string]view.Run{}
 	for backoff.Sleep(h.lifetime, h.timing.heartbeat) {
 		h.config.Views.Lull.Await(h.lifetime.Done())
 		for _, node := range h.plan.paginated {
-			at, err := h.peers.locate(h.target(node))
+			at, err := h.messenger.locate(h.target(node))
 			if err != nil || at.ID == h.config.Self || found[node] == at.Run || h.onDemand(node) {
 				continue
 			}
 
 			ctx, cancel := context.WithTimeout(h.lifetime, h.timing.silence)
-			answer, err := h.peers.ask(ctx, at, message{Type: askQuery, Part: 1})
+			answer, err := h.messenger.ask(ctx, at, message{Type: askQuery, Part: 1})
 			cancel()
 
 			if err == nil && (answer.Type == answerQuery || answer.Failure != nil) {

@@ -62,12 +62,12 @@ func (f *Follower) askPlaced(ctx context.Context, t target, request message) (*m
 	defer cancel()
 
 	for {
-		at, err := f.peers.locate(t)
+		at, err := f.messenger.locate(t)
 		if err != nil {
 			return nil, err
 		}
 
-		answer, err := f.peers.ask(ctx, at, request)
+		answer, err := f.messenger.ask(ctx, at, request)
 		if err == nil && answer.Type != answerQuery {
 			err = answer.refusalError(at.Member)
 		}

@@ -17,7 +17,7 @@ import (
 type reachability struct {
 	lastHeard  atomic.Int64 // when the instance was last heard from, in Unix nanoseconds
 	cutOff     atomic.Bool
-	seedOffset atomic.Uint64 // varies the seed for peers.locateLocal; it changes after each failure
+	seedOffset atomic.Uint64 // varies the seed for messenger.locateLocal; it changes after each failure
 }
 
 func (r *reachability) recordMessage(m *message, now time.Time) {
@@ -33,18 +33,18 @@ func (r *reachability) silentFor(now time.Time) time.Duration {
 func (l *link) upstream() (location, error) {
 	t := target{l.node, l.build}
 	if siteOf(l.node).local {
-		return l.peers.locateLocal(t, l.sender+l.reachability.seedOffset.Load())
+		return l.messenger.locateLocal(t, l.sender+l.reachability.seedOffset.Load())
 	}
-	return l.peers.locate(t)
+	return l.messenger.locate(t)
 }
 
 // probe runs until ctx ends. Whenever the instance has been silent for too long, probe asks its silo, and sets
 // reachability.cutOff from the result. An instance that is merely busy counts as reachable.
 func (l *link) probe(ctx context.Context) {
-	l.reachability.recordMessage(&message{}, l.peers.now())
+	l.reachability.recordMessage(&message{}, l.messenger.now())
 	for backoff.Sleep(ctx, l.timing.heartbeat) {
-		l.peers.views.Lull.Await(ctx.Done())
-		if l.reachability.silentFor(l.peers.now()) < l.timing.silence {
+		l.messenger.views.Lull.Await(ctx.Done())
+		if l.reachability.silentFor(l.messenger.now()) < l.timing.silence {
 			continue
 		}
 
@@ -52,7 +52,7 @@ func (l *link) probe(ctx context.Context) {
 		var answer *message
 		if err == nil {
 			probeCtx, cancel := context.WithTimeout(ctx, l.timing.silence/2)
-			answer, err = l.peers.ask(probeCtx, at, message{Type: askReach})
+			answer, err = l.messenger.ask(probeCtx, at, message{Type: askReachable})
 			cancel()
 		}
 

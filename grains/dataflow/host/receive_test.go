@@ -326,7 +326,7 @@ func TestFrontiers(t *testing.T) {
 func FuzzDecodeMessage(f *testing.F) {
 	m := message{
 		Type: tellChange, Node: "likes", Subscription: 7, Incarnation: 1 << 63, From: 4, To: 5, Batch: []byte("batch"), Part: 1,
-		Last: true, Reset: true, Build: wire.Build{Fingerprint: 9, Code: 19}, Role: asStandIn,
+		Last: true, Reset: true, Build: wire.Build{Fingerprint: 9, Code: 19}, Role: asSubstitute,
 		Lacks: true, Text: "why", Sender: 3, Frontier: frontiers{"s": {Ingress: 1, Number: 2}},
 	}
 

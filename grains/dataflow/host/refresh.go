@@ -195,7 +195,7 @@ func (f *Follower) refreshCopy(c *outputCopy) error {
 		return nil
 	}
 
-	token := max(before.wanted, f.peers.views.Current().Number)
+	token := max(before.wanted, f.messenger.views.Current().Number)
 	progress := func(goal wire.Frontier) (reached, restarted bool) {
 		c.mu.RLock()
 		defer c.mu.RUnlock()
@@ -265,7 +265,7 @@ func (l *link) refresh(ctx context.Context, abandoned func() bool) (wire.Frontie
 	if at.ID == "" {
 		return wire.Frontier{}, errNoOwner
 	}
-	if at.ID != l.peers.self && at.Format() < view.CausalFormat {
+	if at.ID != l.messenger.self && at.Format() < view.CausalFormat {
 		return wire.Frontier{}, nil
 	}
 
@@ -287,7 +287,7 @@ func (l *link) refresh(ctx context.Context, abandoned func() bool) (wire.Frontie
 		}
 	})
 
-	answer, err := l.peers.ask(ctx, at, message{Type: askRefresh, Incarnation: incarnation})
+	answer, err := l.messenger.ask(ctx, at, message{Type: askRefresh, Incarnation: incarnation})
 	if err != nil {
 		return wire.Frontier{}, fmt.Errorf("operator %s at silo %s: %w", siteOf(l.node).node, at.Addr, err)
 	}
@@ -321,7 +321,7 @@ func (h *Host) answerRefresh(ctx context.Context, m *message) *message {
 	defer s.mu.Unlock()
 
 	if s.out.heartbeatDue && !s.ended { // The subscriber would otherwise learn the position only at the next heartbeat.
-		s.out.sendHeartbeat(h.peers.now())
+		s.out.sendHeartbeat(h.messenger.now())
 	}
 
 	return &message{Type: answerCurrent, Incarnation: s.refreshed.Ingress, To: s.refreshed.Number}

@@ -115,7 +115,7 @@ func (l *link) describe() SurveyedLink {
 		Queued: l.mailbox != nil && l.mailbox.bytes.Load() > 0,
 	}
 
-	if age := l.peers.now().Sub(time.Unix(0, l.upToDateAt.Load())); age > 2*l.timing.heartbeat {
+	if age := l.messenger.now().Sub(time.Unix(0, l.upToDateAt.Load())); age > 2*l.timing.heartbeat {
 		described.Behind = age
 	}
 
@@ -131,9 +131,9 @@ func (h *Host) closedLinks(at site) (links []SurveyedLink) {
 
 	for _, input := range info.Inputs {
 		for _, from := range h.plan.inputSites(at, input) {
-			addr := h.peers.selfAddr()
+			addr := h.messenger.selfAddr()
 			if !from.local {
-				owner, _ := h.peers.locate(h.target(from.name())) // without an owner there is no address
+				owner, _ := h.messenger.locate(h.target(from.name())) // without an owner there is no address
 				addr = owner.Addr
 			}
 

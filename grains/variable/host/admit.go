@@ -145,8 +145,8 @@ func (ad *admitter) prepare(o wire.Object, op []byte, a *admission) ([]byte, err
 	return nil, a.Refused
 }
 
-// hopelessError is the error of a write that no replica will admit. A remote caller receives its text, with errHopeless as the
-// cause.
+// hopelessError is the error of a write that no replica will admit (the fault crdt.Hopeless). A remote caller receives its text,
+// with errHopeless as the cause.
 type hopelessError struct{ error }
 
 var errHopeless = &crdt.Inadmissible{Fault: crdt.Hopeless, Reason: "no replica admits the write"}

@@ -81,7 +81,7 @@ func (x *exchange) alignReplicas(ctx context.Context, t target) (hash uint64, er
 		ctx, cancel := context.WithTimeout(ctx, spreadTimeout)
 		defer cancel()
 
-		if err := x.equalise(ctx, silo, id.Kind(), []string{id.Key()}); err != nil {
+		if err := x.syncTo(ctx, silo, id.Kind(), []string{id.Key()}); err != nil {
 			return err
 		}
 

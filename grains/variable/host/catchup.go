@@ -253,7 +253,7 @@ func (kc *keeperChange) noteFetched(silo view.SiloID, ids []wire.ID) {
 // compare returns, grouped by kind, the variables that are newly placed here and have a different hash at the given silo.
 func (cu *catchUp) compare(ctx context.Context, kc *keeperChange, silo view.SiloID) (behind []staleVariable, _ error) {
 	err := cu.listHashes(ctx, kc, silo, func(k *wire.VariableKind, id wire.ID, hash uint64) {
-		if !cu.table.hasHash(id, hash) && kc.gains(k, id, cu.cfg.Self) {
+		if !cu.table.hasHash(id, hash) && kc.mayAddReplica(k, id, cu.cfg.Self) {
 			behind = appendDoubling(behind, staleVariable{id, hash})
 		}
 	})
@@ -421,7 +421,7 @@ func (cu *catchUp) fetchOne(ctx context.Context, id wire.ID) {
 	applied := cu.position.upTo.Load()
 	var wg sync.WaitGroup
 	for _, kc := range at.keeperChanges {
-		if !kc.gains(k, id, cu.cfg.Self) {
+		if !kc.mayAddReplica(k, id, cu.cfg.Self) {
 			continue
 		}
 

@@ -72,8 +72,8 @@ type keeperChange struct {
 	// earlier is the previous attempt to catch up with this change (see restart), or nil. The variables that it has fetched from
 	// earlier replicas still count.
 	earlier *keeperChange
-	// hidesKeepers is set if the views between from and to were skipped, and may have had keepers that neither of them has.
-	hidesKeepers bool
+	// unknownKeepers is set if the views between from and to were skipped, and may have had keepers that neither of them has.
+	unknownKeepers bool
 
 	mu     sync.Mutex
 	states map[view.SiloID]*fetchState
@@ -120,7 +120,7 @@ func (kc *keeperChange) hasFetchedAll(from view.SiloID) bool {
 // may have handed over to them, or may not yet have fetched from a silo that lost its vote while it was joining. The second is
 // that views were skipped: see catchup_skipped_views.go.
 func (kc *keeperChange) pendingSilos(current *view.Table, self view.SiloID) (silos []view.SiloID) {
-	askAll := kc.hidesKeepers
+	askAll := kc.unknownKeepers
 	for _, m := range kc.from.Keepers() {
 		switch {
 		case m.ID == self || kc.hasFetchedAll(m.ID):
@@ -161,7 +161,7 @@ func (kc *keeperChange) restart() *keeperChange {
 	defer kc.mu.Unlock()
 
 	return &keeperChange{
-		from: kc.from, to: kc.to, start: kc.start, earlier: kc, hidesKeepers: kc.hidesKeepers, awaited: maps.Clone(kc.awaited),
+		from: kc.from, to: kc.to, start: kc.start, earlier: kc, unknownKeepers: kc.unknownKeepers, awaited: maps.Clone(kc.awaited),
 	}
 }
 
@@ -170,9 +170,9 @@ func (kc *keeperChange) hasEverFetched(from view.SiloID, id wire.ID) bool {
 	return kc.hasFetched(from, id) || kc.earlier != nil && kc.earlier.hasEverFetched(from, id)
 }
 
-// gains reports whether the change may make a silo a replica of a variable.
-func (kc *keeperChange) gains(k *wire.VariableKind, id wire.ID, silo view.SiloID) bool {
-	return isReplica(kc.to, k, id, silo) && (kc.hidesKeepers || !isReplica(kc.from, k, id, silo))
+// mayAddReplica reports whether the change may make a silo a replica of a variable.
+func (kc *keeperChange) mayAddReplica(k *wire.VariableKind, id wire.ID, silo view.SiloID) bool {
+	return isReplica(kc.to, k, id, silo) && (kc.unknownKeepers || !isReplica(kc.from, k, id, silo))
 }
 
 // sources returns the silos from which a variable can still be fetched, and the number of its earlier replicas from which it has
@@ -191,7 +191,7 @@ func (kc *keeperChange) sources(at *placement, replicas []view.Member, id wire.I
 	}
 
 	orphaned = len(replicas) > 0 && fetched+len(sources) == 0
-	if kc.hidesKeepers {
+	if kc.unknownKeepers {
 		// The keepers are asked in addition to the earlier replicas, because the wait for keepers ends after keeperTimeout.
 		hasQuorum := len(sources) == 0 || fetched > len(replicas)/2
 		orphaned = hasQuorum || slices.Contains(sources, at.self)
@@ -240,7 +240,7 @@ func (kc *keeperChange) noteLag(silo view.SiloID, refusal error) {
 // with the number before.
 func (p *placement) caughtUp(k *wire.VariableKind, id wire.ID, before uint64) bool {
 	for _, kc := range p.keeperChanges {
-		if kc.from.Number >= before || !kc.gains(k, id, p.self) {
+		if kc.from.Number >= before || !kc.mayAddReplica(k, id, p.self) {
 			continue
 		}
 

@@ -44,9 +44,9 @@ func (kc *keeperChange) isUnaware(silo view.SiloID) bool {
 	return unaware || kc.earlier != nil && kc.earlier.isUnaware(silo)
 }
 
-// mayHideKeepers reports whether the views that self has skipped between before and after may have had a keeper that neither of
-// those two views has. It returns false unless self is a keeper in after.
-func mayHideKeepers(before, after *view.Table, self view.SiloID) bool {
+// mayHaveUnknownKeepers reports whether the views that self has skipped between before and after may have had a keeper that
+// neither of those two views has. It returns false unless self is a keeper in after.
+func mayHaveUnknownKeepers(before, after *view.Table, self view.SiloID) bool {
 	own, _ := after.Member(self)
 	if after.Number <= before.Number+1 || !own.Keeps() {
 		return false

@@ -16,6 +16,11 @@ import (
 // (remote) for the variables that it does not serve. The core is sendToReplica, which tries the replicas in order. It never sends
 // a write to a second replica if the first may have applied it. The parameter self is the calling silo, which is skipped, or ""
 // on a client node. pagedread.go implements the reads, and serve.go the server side.
+//
+// A request has two kinds of requirements. Its demands (demands.go) are the guarantees that the caller has chosen: a consistency
+// level, a session token and an idempotency id. Its freshness (ledger_freshness.go) is the position in the ledger's log that the
+// replica must have applied, for example so that this node reads its own transactions. ensureFresh, ensureFreshWrite and require
+// call their callback with that freshness, and call it again for another replica if the nearest one lags.
 
 // Client reads and writes variables at the hosts of the silos, for programs that hold no variables themselves. Its methods may be
 // called from any goroutine. They have the same guarantees and results as those of Host.
@@ -51,7 +56,7 @@ func (c *Client) firstZone(v *view.Table, self view.SiloID) string {
 
 // Mutate applies an operation at the first replica that is up and accepts it. See Host.Mutate.
 func (c *Client) Mutate(ctx context.Context, id wire.ID, op []byte) error {
-	return c.observeForWrite(ctx, id, op, "", 0, func(f freshness) error {
+	return c.ensureFreshWrite(ctx, id, op, "", 0, func(f freshness) error {
 		return retryWhileNew(ctx, func() error { return c.mutate(ctx, id, op, "", f) })
 	})
 }
@@ -73,7 +78,7 @@ func (c *Client) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 
 // ReadAt is like Read, for a transaction. See Host.ReadAt.
 func (c *Client) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (at uint64, err error) {
-	err = c.observe(ctx, id, "", 0, func(f freshness) error {
+	err = c.ensureFresh(ctx, id, "", 0, func(f freshness) error {
 		return retryWhileNew(ctx, func() (err error) {
 			at, err = c.read(ctx, id, after, f, use, "")
 			return err
@@ -178,7 +183,7 @@ func (c *Client) sendToReplica(ctx context.Context, r request, self view.SiloID,
 
 	var tried []string
 	var lastErr error
-	var notCounted *NotCounted // set if a replica refused because it is new
+	var notCounted *NotCounted // set if a replica refused because the variable is moving to or from it
 	isBehind := false          // a replica refused because it lacks changes that the session has seen
 	silos := nearestFirst(v, k, id, c.firstZone(v, self))
 	if pinned := r.pinned(); pinned != "" {

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A caller may demand stronger guarantees than the nearest replica gives by itself: a level (level.go), a session token
+// A caller may require stronger guarantees than the nearest replica gives by itself: a level (level.go), a session token
 // (session.go), or that a retried write is applied only once (receipts.go). writeWithDemands and readWithDemands perform the
 // necessary steps before and after the write or the read.
 

@@ -32,7 +32,7 @@ func TestNothingIsKeptForAForgottenStore(t *testing.T) {
 	require.Empty(t, h.Lags())
 	require.Empty(t, h.Seen().Writes)
 	require.Empty(t, h.placement.Load().peerFollows)
-	require.False(t, h.sessions.hasMet(wire.Stamp{Silo: uint64(nodeOf(gone)), Run: 1}))
+	require.False(t, h.sessions.ranConcurrently(wire.Stamp{Silo: uint64(nodeOf(gone)), Run: 1}))
 }
 
 func TestOnlyKeepersHasTheSameReplicas(t *testing.T) {

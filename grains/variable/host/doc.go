@@ -27,6 +27,7 @@
 //     then refuses reads and writes (departure.go).
 //   - The history lists the epochs whose replicas may have writes that this silo lacks. It is settled when only the current epoch
 //     is left (level_history.go).
+//   - A stage is like an epoch, but also ends when a keeper changes its state (ledger_marks.go).
 //   - A mark is a ledger entry that holds the number of a view. It orders the two logs against each other (ledger_marks.go).
 //   - A region is one of several linked clusters. Regions share the variables that are declared global.
 //
@@ -62,12 +63,15 @@
 //   - The machine is the replica.Machine: the protocol, without I/O, that keeps replicas equal. A peer is another silo that is
 //     up, not a device as in the glossary.
 //   - To consult a silo is to compare the hashes of one variable with it, and to fetch the changes that are missing here.
-//   - The demands of a read or a write are its level (wire.One, wire.Majority or wire.All), its session token and its idempotency
-//     id. A receipt records that the write with a given id was made.
+//   - The demands of a read or a write are its requirements: its level (wire.One, wire.Majority or wire.All), its session token
+//     and its idempotency id. A receipt records that the write with a given id was made.
+//   - The freshness of a read or a write is the ledger position that the replica must have applied (ledger_freshness.go).
+//   - To spread a write is to send it to other replicas, and to wait until they have logged it.
 //   - A stamp identifies a state that a replica has served. Session tokens consist of stamps. A replica vouches for its stamps by
 //     confirming to another replica that the other now has the stamped states.
 //   - A trail is a buffer of the latest novelties of one variable, for callers of Watch. Their wire.Tail is a cursor into it.
 //   - An interest is a silo's subscription to one variable, on behalf of its devices. Its source is the replica that serves it.
+//     The type news is one notification from that source.
 //   - The writes of untrusted users (Stranger in crdt.Admission) are checked more strictly than others.
 //   - A process is a dataflow process, as in the glossary, and a job is that process for one key. A grant (view.Grant) is a
 //     silo's right to run the jobs of one slot. It carries a fencing token, by which replicas recognise an outdated grant.

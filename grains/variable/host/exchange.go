@@ -108,9 +108,9 @@ func (x *exchange) logDelta(ctx context.Context, from view.SiloID, k *wire.Varia
 	return firstError(x.queue.wait(ctx, e), x.queue.wait(ctx, earlier))
 }
 
-// equalise returns once a silo has logged the local states of the given variables. It sends their hashes (opDiffer), and then the
+// syncTo returns once a silo has logged the local states of the given variables. It sends their hashes (opDiffer), and then the
 // missing changes of the variables that differ.
-func (x *exchange) equalise(ctx context.Context, silo view.SiloID, kind string, keys []string) error {
+func (x *exchange) syncTo(ctx context.Context, silo view.SiloID, kind string, keys []string) error {
 	r := request{op: opDiffer, kind: kind}
 	for _, key := range keys {
 		r.items = append(r.items, item{key: key, hash: x.table.hash(wire.NewID(kind, key))})

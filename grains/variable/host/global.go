@@ -50,7 +50,7 @@ func (c *Config) writableKind(ctx context.Context, id wire.ID) (*wire.VariableKi
 	return k, err
 }
 
-// awaitRegion waits until a global variable may be used here as d demands. It does nothing for other variables.
+// awaitRegion waits until a global variable may be used here as d requires. It does nothing for other variables.
 func (h *Host) awaitRegion(ctx context.Context, k *wire.VariableKind, id wire.ID, d demands) error {
 	if !k.Global {
 		return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A read or a write may have to observe a commit that its nearest replica has not applied yet. There are three such commits:
+// A read or a write may have to see a commit that its nearest replica has not applied yet. There are three such commits:
 //
 //   - The latest commit by which this node has changed the variable (ledger_position.go). If no replica that has it is reachable,
 //     the caller gets an older state, so that variables stay available during a partition.
@@ -34,17 +34,17 @@ const (
 // errStaleReplica means that a replica lacks a commit that the request requires.
 var errStaleReplica = fmt.Errorf("the replica has not yet applied an earlier transaction: %w", wire.ErrNotExecuted)
 
-// freshness specifies which commits one attempt of a read or a write must observe.
+// freshness specifies which commits one attempt of a read or a write must see.
 type freshness struct {
 	position   uint64      // the required ledger position, or 0 for none
 	isRequired bool        // the caller depends on the commit, so a copy of unknown age is not acceptable
 	replica    view.SiloID // a replica that has reached the position, and is the only one to ask; "" for the nearest
 }
 
-// observe calls attempt until it is served by a replica that has this node's latest commit to the variable. If there is no such
+// ensureFresh calls attempt until it is served by a replica that has this node's latest commit to the variable. If there is no such
 // replica, it requires only cause, which is the ledger position of the caller's wire.Cause, or 0. self is the calling silo, or
 // "".
-func (c *Client) observe(ctx context.Context, id wire.ID, self view.SiloID, cause uint64, attempt func(freshness) error) error {
+func (c *Client) ensureFresh(ctx context.Context, id wire.ID, self view.SiloID, cause uint64, attempt func(freshness) error) error {
 	own := c.recent.positionOf(id)
 	if own > cause {
 		err := c.atFreshReplica(ctx, id, self, freshness{position: own, isRequired: cause > 0}, attempt)
@@ -56,10 +56,10 @@ func (c *Client) observe(ctx context.Context, id wire.ID, self view.SiloID, caus
 	return c.atFreshReplica(ctx, id, self, freshness{position: cause, isRequired: cause > 0}, attempt)
 }
 
-// require is like observe, but retries until a replica has reached the position or ctx ends.
+// require is like ensureFresh, but retries until a replica has reached the position or ctx ends.
 func (c *Client) require(ctx context.Context, id wire.ID, self view.SiloID, position uint64, attempt func(freshness) error) error {
 	for delay := firstRetryDelay; ; delay = backoff.Next(delay, maxRetryDelay) {
-		err := c.observe(ctx, id, self, position, attempt)
+		err := c.ensureFresh(ctx, id, self, position, attempt)
 		if !errors.Is(err, errStaleReplica) {
 			return err
 		}
@@ -70,13 +70,14 @@ func (c *Client) require(ctx context.Context, id wire.ID, self view.SiloID, posi
 	}
 }
 
-// observeForWrite is like observe, for a write. A write that does not depend on the state goes straight to the nearest replica.
-func (c *Client) observeForWrite(ctx context.Context, id wire.ID, op []byte, self view.SiloID, cause uint64, attempt func(freshness) error) error {
+// ensureFreshWrite is like ensureFresh, for a write. A write that does not depend on the state goes straight to the nearest
+// replica.
+func (c *Client) ensureFreshWrite(ctx context.Context, id wire.ID, op []byte, self view.SiloID, cause uint64, attempt func(freshness) error) error {
 	if k := c.kinds[id.Kind()].Variable(); cause == 0 && (k == nil || c.recent.positionOf(id) == 0 || !dependsOnState(k, op)) {
 		return attempt(freshness{})
 	}
 
-	return c.observe(ctx, id, self, cause, attempt)
+	return c.ensureFresh(ctx, id, self, cause, attempt)
 }
 
 // spreadRedirected sends a write to the other replicas, if it was made here because the writer's nearest replica lags. The
@@ -87,7 +88,7 @@ func (h *Host) spreadRedirected(ctx context.Context, t target) {
 	defer cancel()
 
 	_ = h.exchange.forEachLiveReplica(t, func(silo view.SiloID) error {
-		return h.exchange.equalise(ctx, silo, t.id.Kind(), []string{t.id.Key()})
+		return h.exchange.syncTo(ctx, silo, t.id.Kind(), []string{t.id.Key()})
 	})
 }
 
@@ -191,7 +192,7 @@ func (c *Config) staleError(ctx context.Context, id wire.ID) error {
 // call. It must be called before the silo runs background work.
 func (h *Host) SetLeaderPosition(ask func(context.Context) (uint64, error)) { h.leaderPosition = ask }
 
-// causeOf returns the cause that a read under ctx must observe, or nil.
+// causeOf returns the cause that a read under ctx must see, or nil.
 func causeOf(ctx context.Context) *wire.Cause {
 	if faults.Is(faults.Cause) {
 		return nil
@@ -200,7 +201,7 @@ func causeOf(ctx context.Context) *wire.Cause {
 	return wire.CauseOf(ctx)
 }
 
-// causeOfWrite is causeOf for a write. It returns nil if the write need not observe anything.
+// causeOfWrite is causeOf for a write. It returns nil if the write need not see any earlier commit.
 func causeOfWrite(ctx context.Context, k *wire.VariableKind, op []byte) *wire.Cause {
 	if cause := causeOf(ctx); cause != nil && dependsOnState(k, op) {
 		return cause

@@ -19,7 +19,7 @@ import (
 // other replicas the changes that this replica lacks. After a write, spread sends this replica's state to them, and waits until
 // enough of them have logged it. Any two majorities share a replica, so a read at Majority sees every write that has succeeded at
 // Majority. demands.go calls both functions on the request's goroutine. exchange.go does the transfers: consult fetches from one
-// silo, and equalise sends to one silo.
+// silo, and syncTo sends to one silo.
 //
 // Majorities intersect only while the replicas stay the same. All silos of a quorum must therefore be in the coordinator's epoch,
 // and the coordinator starts again if that epoch ends. It also consults the replicas of earlier epochs, as far as its history
@@ -290,7 +290,7 @@ func (h *Host) serveConsult(ctx context.Context, t target, r request) (reply, er
 	if !h.position.await(ctx, r.applied) {
 		return reply{}, fmt.Errorf("silo %s has not applied the ledger up to %d yet: %w", h.cfg.Self, r.applied, wire.ErrNotExecuted)
 	}
-	if err := h.fence.observe(r.grant); err != nil {
+	if err := h.fence.ensureFresh(r.grant); err != nil {
 		return reply{}, err
 	}
 
@@ -327,7 +327,7 @@ func (x *exchange) spread(ctx context.Context, t target, level wire.Level, delta
 	id := t.id
 	send := func(ctx context.Context, x *exchange, silo view.SiloID) error {
 		if len(delta) == 0 || !slices.Contains(equal, silo) {
-			return x.equalise(ctx, silo, id.Kind(), []string{id.Key()})
+			return x.syncTo(ctx, silo, id.Kind(), []string{id.Key()})
 		}
 		_, err := x.remote.ask(ctx, silo, x.epoch.encode(request{op: opTake, kind: id.Kind(), key: id.Key(), body: delta}))
 		return err

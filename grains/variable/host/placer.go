@@ -116,9 +116,9 @@ func (pl *placer) keeperChangesAt(old *placement, v *view.Table) []*keeperChange
 		}
 	}
 
-	hidden := mayHideKeepers(before, v, pl.cfg.Self)
+	hidden := mayHaveUnknownKeepers(before, v, pl.cfg.Self)
 	if hidden || v.Number > before.Number && mayAddVariables(before, v, pl.cfg.Self) {
-		changes = append(changes, &keeperChange{from: before, to: v, start: time.Now(), hidesKeepers: hidden})
+		changes = append(changes, &keeperChange{from: before, to: v, start: time.Now(), unknownKeepers: hidden})
 	}
 	return slices.DeleteFunc(changes, func(kc *keeperChange) bool { return len(kc.pendingSilos(v, pl.cfg.Self)) == 0 })
 }

@@ -26,7 +26,7 @@ import (
 // processFetchTimeout bounds the wait of a process for other silos. It allows for the two round trips of a consultation on a slow link.
 const processFetchTimeout = 2 * consultTimeout
 
-// catchUpForProcess fetches a variable from other silos if a process demands it, and sends them the fencing token of the process.
+// catchUpForProcess fetches a variable from other silos if a process requires it, and sends them the fencing token of the process.
 // The error is a wire.ErrNotExecuted.
 func (h *Host) catchUpForProcess(ctx context.Context, t target, d demands) error {
 	if d.catchUp == wire.One || faults.Is(faults.ProcessInputs) {
@@ -35,7 +35,7 @@ func (h *Host) catchUpForProcess(ctx context.Context, t target, d demands) error
 	if t.at.view == nil || CheckID(t.id) != nil || h.IsDeleted(t.id) { // There is nothing to fetch.
 		return nil
 	}
-	if err := h.fence.observe(d.grant); err != nil {
+	if err := h.fence.ensureFresh(d.grant); err != nil {
 		return fmt.Errorf("variable %v: %w", t.id, err)
 	}
 

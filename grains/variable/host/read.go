@@ -27,7 +27,7 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 	}
 
 	err = h.afterCause(ctx, id, causeOf(ctx), func(cause uint64) error {
-		return h.remote.observe(ctx, id, h.cfg.Self, cause, func(f freshness) (err error) {
+		return h.remote.ensureFresh(ctx, id, h.cfg.Self, cause, func(f freshness) (err error) {
 			at, err = h.readOnce(ctx, k, id, after, f, use)
 			return err
 		})
@@ -106,7 +106,7 @@ func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, a
 		}
 
 		// No replica has served the read. No write waits for a follower's copy, not even a write at the level All. The copy is
-		// therefore acceptable only for a process, which runs again when the copy changes, and only if the process demands no
+		// therefore acceptable only for a process, which runs again when the copy changes, and only if the process requires no
 		// level and no session.
 		if err != nil && consistency.Followed && !d.any() && consistency.Tail == nil && h.placement.Load().isFollowing(h.cfg.Self,
 			id) && h.table.get(id) != nil && h.awaitRegion(ctx, k, id, d) == nil {

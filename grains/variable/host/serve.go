@@ -196,8 +196,8 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return h.lender.lend(ctx, from, t, r)
 	case opMutate, opPrepare, opRead, opReadNow, opTail, opAdmit:
 		// An older client is not aware of zones, and may ask a silo that is not a replica: see serve_standin.go.
-		if from == "" && h.cfg.standsIn(t) {
-			return h.standIn(ctx, t, r)
+		if from == "" && h.cfg.isSubstitute(t) {
+			return h.serveAsSubstitute(ctx, t, r)
 		}
 		return h.serveUser(ctx, t, r)
 	}

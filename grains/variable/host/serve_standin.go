@@ -11,18 +11,18 @@ import (
 )
 
 // Clients of earlier releases compute the replicas of a variable without regard to zones. The first silo that they ask is a
-// replica. If that one is down, the next silos that they ask may not be replicas. Such a silo stands in for the replicas instead
-// of refusing: Host.serve calls standIn, which usually forwards the request.
+// replica. If that one is down, the next silos that they ask may not be replicas. Such a silo acts as a substitute for the
+// replicas instead of refusing: Host.serve calls serveAsSubstitute, which usually forwards the request.
 
-// standsIn reports whether this silo serves clients of a variable without being a replica.
-func (c *Config) standsIn(t target) bool {
+// isSubstitute reports whether this silo serves clients of a variable without being a replica.
+func (c *Config) isSubstitute(t target) bool {
 	own, _ := memberOf(t.at.view, c.Self)
 	return own.State == view.Active && t.at.view.Zoned() && !isReplica(t.at.view, t.kind, t.id, own.ID)
 }
 
-// standIn forwards a client's request to a replica. A write with an idempotency id is instead made here, as at a former replica,
-// because the client retries it at this silo and its receipt must therefore be here.
-func (h *Host) standIn(ctx context.Context, t target, r request) (reply, error) {
+// serveAsSubstitute forwards a client's request to a replica. A write with an idempotency id is instead made here, as at a former
+// replica, because the client retries it at this silo and its receipt must therefore be here.
+func (h *Host) serveAsSubstitute(ctx context.Context, t target, r request) (reply, error) {
 	if r.op != opMutate || r.once == "" {
 		// Do not prefer this silo's zone, because the client must find its writes at whichever silo it asks next.
 		return h.remote.sendToReplica(ctx, r, "", r.op != opMutate)
@@ -37,7 +37,7 @@ func (h *Host) standIn(ctx context.Context, t target, r request) (reply, error) 
 		// The client reads there next. If this fails, the write is handed over in the background.
 		ctx, cancel := context.WithTimeout(ctx, consultTimeout)
 		defer cancel()
-		_ = h.exchange.equalise(ctx, replicas[i].ID, r.kind, []string{r.key})
+		_ = h.exchange.syncTo(ctx, replicas[i].ID, r.kind, []string{r.key})
 	}
 
 	return answer, err

@@ -200,7 +200,7 @@ func (ss *sessions) vouch(silo view.SiloID, ids map[wire.ID]struct{}, r request)
 
 	for kind, all := range keys {
 		for batch := range slices.Chunk(all, maxPerRequest) {
-			if err := ss.exchange.equalise(ctx, silo, kind, batch); err != nil {
+			if err := ss.exchange.syncTo(ctx, silo, kind, batch); err != nil {
 				return err
 			}
 		}
@@ -239,9 +239,9 @@ func (ss *sessions) isVouched(s wire.Stamp) bool {
 	})
 }
 
-// hasMet reports whether the incarnation that issued a stamp has ever vouched to this incarnation, which proves that both ran at
-// the same time.
-func (ss *sessions) hasMet(s wire.Stamp) bool {
+// ranConcurrently reports whether the incarnation that issued a stamp has ever vouched to this incarnation, which proves that
+// both ran at the same time.
+func (ss *sessions) ranConcurrently(s wire.Stamp) bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	return slices.ContainsFunc(ss.vouchedByPeer[machine.NodeID(s.Silo)], func(v vouched) bool { return v.incarnation == s.Run })
@@ -285,7 +285,7 @@ func (ss *sessions) ensureIncludes(ctx context.Context, t target, s wire.Stamp) 
 	// suffice for a stamp without a count of fsyncs, and if the stamp's incarnation has vouched to this one. Otherwise the
 	// stamp's silo is asked whether it has lost the state. If it does not answer quickly, the equal hash is accepted.
 	equal := s.Hash != 0 && ss.table.hasHash(t.id, s.Hash)
-	if equal && (progressOf(s).Position < firstPosition || ss.hasMet(s)) {
+	if equal && (progressOf(s).Position < firstPosition || ss.ranConcurrently(s)) {
 		return nil
 	}
 

@@ -28,7 +28,7 @@ func (h *Host) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	}
 
 	return h.afterCause(ctx, id, causeOfWrite(ctx, k, op), func(cause uint64) error {
-		return h.remote.observeForWrite(ctx, id, op, h.cfg.Self, cause, func(f freshness) error { return h.attemptWrite(ctx, k, id, op, f) })
+		return h.remote.ensureFreshWrite(ctx, id, op, h.cfg.Self, cause, func(f freshness) error { return h.attemptWrite(ctx, k, id, op, f) })
 	})
 }
 
