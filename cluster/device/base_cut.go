@@ -21,8 +21,8 @@ type cuts struct {
 	ranges *ranges
 
 	// These are reset with each session. The cut of the bases is meta.cut.
-	siloCut uint64    // the position of the silo's last Cut
-	laggard *variable // the variable that last kept the bases from reaching that cut; canFollow checks it first
+	siloCut     uint64    // the position of the silo's last Cut
+	lastLagging *variable // the variable that last kept the bases from reaching that cut; canFollow checks it first
 }
 
 // Cut tells the receiver that the data sent so far contains all groups up to Position, and none after it. A silo or a peer sends
@@ -58,7 +58,7 @@ func (k Kinds) With(kind string) Kinds {
 
 func (c *cuts) reset() {
 	c.siloCut = 0
-	c.laggard = nil
+	c.lastLagging = nil
 }
 
 func (c *cuts) startOver() { c.meta.cut, c.meta.reach, c.meta.grouped = 0, 0, "" }
@@ -87,8 +87,8 @@ func (c *cuts) noteGrouped(kinds Kinds) bool {
 // recent.
 func (c *cuts) lastGroup() uint64 { return max(c.meta.cut, c.meta.reach) }
 
-// noteReach records that a base has received, from friends, the group at the given ledger position.
-func (c *cuts) noteReach(group uint64) {
+// noteFriendGroup records that a base has received, from friends, the group at the given ledger position.
+func (c *cuts) noteFriendGroup(group uint64) {
 	if group > c.lastGroup() {
 		c.meta.reach = group
 		c.meta.store()
@@ -137,7 +137,7 @@ func (p *prefix) lags() bool {
 
 // canFollow reports whether the silo is at a later cut, and all bases can advance to it.
 func (c *cuts) canFollow() bool {
-	if !c.behind() || c.laggard != nil && c.lags(c.laggard) {
+	if !c.behind() || c.lastLagging != nil && c.lags(c.lastLagging) {
 		return false
 	}
 
@@ -149,7 +149,7 @@ func (c *cuts) canFollow() bool {
 
 	for _, v := range c.vars.byID {
 		if c.lags(v) {
-			c.laggard = v
+			c.lastLagging = v
 			return false
 		}
 	}

@@ -82,7 +82,7 @@ func (m *Machine) Showing() bool { return m.logs.pending+m.vars.friendChanges > 
 // call. Waits checks one variable, or all variables if id is zero. It ignores changes that the device only relays for its peers:
 // see variable.onlyRelayed.
 func (m *Machine) Waits(id wire.ID, turn uint64) bool {
-	if id.IsZero() && m.friends.carries(turn) {
+	if id.IsZero() && m.friends.isRelaying(turn) {
 		return true
 	}
 

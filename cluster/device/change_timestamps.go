@@ -44,9 +44,9 @@ func (v *variable) isAhead(e *entry, applyTime int64) (bool, error) {
 }
 
 // noteAhead decides whether a change of this store may have a timestamp in the future, and if so, stores that fact. It runs when
-// the change is sent to a silo or a peer, because the answer may arrive much later, or never. vouched is the part of
-// clock.uncertainty that the receiving peer's clock confirms (peer.vouchedTime), or 0 if no peer's clock has confirmed the time.
-func (c *clock) noteAhead(v *variable, e *entry, vouched int64) {
+// the change is sent to a silo or a peer, because the answer may arrive much later, or never. confirmedPart is the part of
+// clock.uncertainty that the receiving peer's clock confirms (peer.confirmedTime), or 0 if no peer's clock has confirmed the time.
+func (c *clock) noteAhead(v *variable, e *entry, confirmedPart int64) {
 	if !e.own || e.timestampOK || e.ahead || v.lattice == nil {
 		return
 	}
@@ -54,7 +54,7 @@ func (c *clock) noteAhead(v *variable, e *entry, vouched int64) {
 	timestamp, err := v.timestampOf(e)
 	now := c.now()
 	switch {
-	case err != nil || clampsTimestamp(timestamp, now-max(0, c.uncertainty-vouched)): // the clock may have jumped
+	case err != nil || clampsTimestamp(timestamp, now-max(0, c.uncertainty-confirmedPart)): // the clock may have jumped
 		e.ahead = true
 		e.notBefore = 0
 		c.out.write(e.record())

@@ -61,8 +61,8 @@
 //     delta is joined into the base, and those changes are removed from the log.
 //   - The cut ([Cut]) is the ledger position up to which all bases contain all groups. A kind is grouped if any group has changed
 //     a variable of that kind.
-//   - A variable is barred while the silos refuse access to it. A variable that the silo has postponed is paused until the next
-//     attempt, and is parked while its changes are kept out of the push queue.
+//   - A variable that the silo has postponed is paused until the next attempt, and is parked while its changes are kept out of the
+//     push queue.
 //
 // After a restore:
 //   - An epoch (Era in exported names) is a period in which the ledger has not gone back in time, as it does when it is restored
@@ -78,7 +78,8 @@
 //
 // A variable, v, gets its base in these stages:
 //
-//  1. asked: the device is to hold the variable. reason records whether that is because of Hold, or only because it was read.
+//  1. asked: a hold has been requested ([Machine.Asked]). reason records whether that is because of Hold, or only because the
+//     variable was read.
 //  2. stale: a fetch is needed. fetch is the number of the fetch in flight. If neither is set, a connected silo sends every delta
 //     of v, and is said to follow v (session.follows).
 //  3. staged and early contain the silo's deltas that the base lacks, and answered contains the receipts that it lacks. early is
@@ -86,10 +87,10 @@
 //  4. complete: the whole base has arrived, so v can be read. receipts are the receipts of the base, and confirmed is when a silo
 //     last allowed the device to read v.
 //
-// waitReason is why the silo has postponed v, and denied is why it has refused v. lattice is nil if this build lacks the kind.
-// shown caches what the application sees, and invalidate drops that cache. friendChanges counts the changes from friends that v
-// shows. v.inDoubt(true) reports whether the log has an exposed change without an answer. With false it considers only changes
-// from peers.
+// waitReason is why the silo has postponed v, and denied is why it has refused v. accessDenied stays set from a refusal until a
+// silo allows v again. lattice is nil if this build lacks the kind. shown caches what the application sees, and invalidate drops
+// that cache. friendChanges counts the changes from friends that v shows. v.inDoubt(true) reports whether the log has an exposed
+// change without an answer. With false it considers only changes from peers.
 //
 // An entry, e, embeds a [commit.Change]. Number counts from 1 within its sequence. The change creates the dots After+1 to Last,
 // so it creates none if the two are equal. Sum is a hash of its operation and of Previous, which is the Sum of the preceding
@@ -218,8 +219,8 @@
 //     lies in a scope that was passed to [Friends.Share]. A friend.Share records one such scope.
 //   - A link is a connection to a friend, or to a peer that may have friends too. Each side begins with a hello, which carries
 //     its certificate and its grants. An offer is a message with statements and units that the other side lacks.
-//   - A statement is a snapshot of a variable with its receipts, signed by a silo. A base is accounted as long as its statement
-//     counts all changes that the base contains.
+//   - A statement is a snapshot of a variable with its receipts, signed by a silo. The device knows which changes a base contains
+//     as long as its statement counts all of them (sharedSet.knowsBaseChanges).
 //   - A unit is one change or one group, which its author signs as a whole. Its needs ([friend.Need]) are its dependencies: the
 //     pending changes that it builds on.
 //   - Among friends, an alias stands for an opening, and a tag stands for a variable. Both are hashes, and that of an alias
@@ -231,8 +232,8 @@
 //     changed together with the variable of a statement.
 //   - A unit overreaches if it has observed dots that its needs do not cover, and that the ledger has applied. Without this
 //     check, its author could remove in advance what others add later (friends_needs.go).
-//   - A device carries a friend's unit when it stores and relays it. It abandons the unit when it stops showing and carrying it.
-//     The author still has the unit, and may push it.
+//   - A device relays a friend's unit: it stores the unit, as a [friend.Carried], and passes it on. It abandons the unit when it
+//     stops showing and relaying it. The author still has the unit, and may push it.
 //   - A lineage ([grant.Lineage]) is a ledger position, called its head, together with the epochs that led to it.
 //
 // One dot can have three names. A change in a log shows its dots under its opening, and a change in a layer shows them under its
@@ -260,7 +261,7 @@
 //	unitIndex   the pending units and their indexes (friends_unit.go)
 //	statements  which statements are outdated (friends_statement.go)
 //	removals    removals that may have missed a friend's addition (friends_removal.go)
-//	carrier     keeps the units of friends, and limits their size (friends_carrier.go)
+//	relay       keeps the units of friends, and limits their size (friends_carrier.go)
 //	exchange    messages to friends, and the rate limit of each friend (friends_exchange.go)
 //	backlogs    messages from peers that wait for a statement (friends_peers.go)
 //	requests    requests to the silo (friends_silo.go)

@@ -7,7 +7,7 @@ import "github.com/martinelli-go/martinelli/grains/wire"
 type fetcher struct {
 	*env
 
-	last uint64 // the number of the last Fetch or Follow, to a silo or a peer
+	last uint64 // the number of the last Fetch or Follow (a subscription to a prefix), to a silo or a peer
 
 	// These are reset with each session.
 	wanted               []*variable            // waiting to be fetched

@@ -49,7 +49,7 @@ type Friends struct {
 	units      unitIndex
 	statements statements
 	removals   removals
-	carrier    carrier
+	relay      relay
 	exchange   exchange
 	backlogs   backlogs
 	requests   requests
@@ -110,7 +110,7 @@ func NewFriends(m *Machine, c FriendsConfig) *Friends {
 		logFollowUp: m.logFollowUp, setFollowUp: setFollowUp,
 	}
 
-	f.carrier = carrier{
+	f.relay = relay{
 		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, refused: &m.refused, display: &m.display,
 		peers: &m.peers, bases: &m.bases, holds: &m.holds, dueWork: &f.dueWork, identity: &f.identity, links: &f.links,
 		shared: &f.shared, units: &f.units, statements: &f.statements, removals: &f.removals,
@@ -120,22 +120,22 @@ func NewFriends(m *Machine, c FriendsConfig) *Friends {
 	f.exchange = exchange{
 		env: &m.env, ranges: &m.ranges, cuts: &m.cuts, display: &m.display, bases: &m.bases, holds: &m.holds, dueWork: &f.dueWork,
 		identity: &f.identity, links: &f.links, shared: &f.shared, units: &f.units, statements: &f.statements,
-		carrier: &f.carrier, busyUntil: map[string]int64{},
+		relay: &f.relay, busyUntil: map[string]int64{},
 	}
 
 	f.backlogs = backlogs{
 		env: &m.env, peers: &m.peers, peerInput: &m.peerInput, dueWork: &f.dueWork, identity: &f.identity, links: &f.links,
-		shared: &f.shared, carrier: &f.carrier, exchange: &f.exchange,
+		shared: &f.shared, relay: &f.relay, exchange: &f.exchange,
 		byPeer: map[*peer]*backlog{},
 	}
 
 	f.requests = requests{
 		env: &m.env, pusher: &m.pusher, dueWork: &f.dueWork, identity: &f.identity, shared: &f.shared, units: &f.units,
-		statements: &f.statements, carrier: &f.carrier, exchange: &f.exchange,
+		statements: &f.statements, relay: &f.relay, exchange: &f.exchange,
 	}
 
 	m.friends = &friendHooks{
-		lifecycle: f, peers: &f.backlogs, bases: &f.statements, shared: &f.shared, logs: &f.carrier, pusher: &f.requests, removals: &f.removals,
+		lifecycle: f, peers: &f.backlogs, bases: &f.statements, shared: &f.shared, logs: &f.relay, pusher: &f.requests, removals: &f.removals,
 	}
 
 	return f
@@ -172,7 +172,7 @@ func (f *Friends) Start() {
 		}
 	}
 
-	f.carrier.start()
+	f.relay.start()
 }
 
 // startedOver discards everything except the list of scopes to share. The authors of the friends' changes still have them.
@@ -241,7 +241,7 @@ func (f *Friends) Shares(s grant.Scope) (bool, error) {
 
 		// A variable is ready if the silo will not issue a statement for it, if its statement accounts for its base, or if it is
 		// empty and no statement is available yet.
-		ready = c.noStatement != "" || c.statement != nil && !c.unaccounted || (!f.m.silo.online() || v.awaitsPermission) && isEmpty(v)
+		ready = c.noStatement != "" || c.statement != nil && !c.unknownChanges || (!f.m.silo.online() || v.awaitsPermission) && isEmpty(v)
 	}
 
 	if !ready && f.statements.closed != nil {
@@ -324,7 +324,7 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 		}
 	}
 
-	f.carrier.sweepIfDue()
+	f.relay.sweepIfDue()
 	for _, signed := range message.Units {
 		if err := f.exchange.handleUnit(l, signed); err != nil {
 			return l.invalidError("change", err)
@@ -356,7 +356,7 @@ func (f *Friends) endSeries(l *friendLink) {
 // step is the part of Machine.Take that concerns friends. It detects a new session or tick, sweeps, and sends the requests and
 // offers that are due.
 func (f *Friends) step() {
-	if !f.carrier.started {
+	if !f.relay.started {
 		return
 	}
 
@@ -377,11 +377,11 @@ func (f *Friends) step() {
 
 	// The device has received units of its own principal from friends. It may have learnt since then that such a group was
 	// refused.
-	if f.carrier.bytes[f.identity.owner] > 0 {
-		f.units.abandon(f.carrier.refusedHere)
+	if f.relay.bytes[f.identity.owner] > 0 {
+		f.units.abandon(f.relay.refusedHere)
 	}
 
-	f.carrier.sweepIfDue()
+	f.relay.sweepIfDue()
 	f.removals.review()
 	f.requests.send()
 
@@ -399,7 +399,7 @@ func (f *Friends) idle() bool {
 type dueWork struct {
 	ticks    int    // the machine's tick count at the last step
 	progress uint64 // counts the events that may make a previously unusable change or message usable
-	sweep    bool   // carrier.sweep is due
+	sweep    bool   // relay.sweep is due
 	push     bool   // there may be changes from friends to push
 }
 

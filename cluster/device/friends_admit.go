@@ -13,7 +13,7 @@ import (
 // A signature proves who made a change, but not that the change is valid. A device shows a friend's change before any silo has
 // seen it, so it performs the checks of a silo's replica itself: the memory needed for decoding, the timestamp, and the Admit
 // method of the variable's type (see admitter). exchange.handleUnit calls admits after it has verified the signatures, and before
-// carrier.accept.
+// relay.accept.
 
 // admitter is implemented by the types of package variable. Admit compares an operation with a state, and sets Admission.Refused
 // if the operation would not take effect, or would keep later operations from taking effect.
@@ -27,7 +27,7 @@ const maxLead = time.Minute
 // admits reports whether the device can show the operations of a unit now. If the unit may pass the checks later, admits
 // schedules another inventory on l, which makes the friend send the unit again.
 func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
-	if x.carrier.refusedHere(u) {
+	if x.relay.refusedHere(u) {
 		return false
 	}
 
@@ -43,14 +43,14 @@ func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
 			v = &variable{id: mem.Variable, lattice: x.vars.lattice(mem.Variable)}
 		}
 
-		if lead := leadOf(v, mem, now); lead > 0 {
+		if lead := timeUntilValid(v, mem, now); lead > 0 {
 			if due := x.dueWork.ticks + int(lead/TickTime); l.inventoryTick == 0 || due < l.inventoryTick {
 				l.inventoryTick = due
 			}
 			return false
 		}
 
-		if !x.identity.judge.Passes(friend.UnitAdmission, x.carrier.fits(v, mem, now)) {
+		if !x.identity.judge.Passes(friend.UnitAdmission, x.relay.fits(v, mem, now)) {
 			l.needsInventory = true // its author's base may be ahead of its statement
 			return false
 		}
@@ -61,7 +61,7 @@ func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
 
 // refusedHere reports whether u is a group of this principal that the device knows to be refused, from a receipt, a hidden log
 // entry or a stored refusal. Any of those may arrive before the statement that contains the refusal.
-func (ca *carrier) refusedHere(u *unit) bool {
+func (ca *relay) refusedHere(u *unit) bool {
 	if u.owner != ca.identity.owner || !u.members[0].Grouped() {
 		return false
 	}
@@ -79,10 +79,10 @@ func (ca *carrier) refusedHere(u *unit) bool {
 		slices.ContainsFunc(ca.refused.ofGroup(group), func(r *refusal) bool { return r != nil })
 }
 
-// leadOf returns approximately how long it takes until the timestamp of a change is no longer in the future. The device must not
-// show the change earlier, or it would win over a local write that replaces it. The ledger clamps each timestamp to the time at
-// which it receives the write, and it may receive the friend's write last.
-func leadOf(v *variable, mem member, now int64) (lead time.Duration) {
+// timeUntilValid returns approximately how long it takes until the timestamp of a change is no longer in the future. The device
+// must not show the change earlier, or it would win over a local write that replaces it. The ledger clamps each timestamp to the
+// time at which it receives the write, and it may receive the friend's write last.
+func timeUntilValid(v *variable, mem member, now int64) (lead time.Duration) {
 	for e := (&entry{Change: *mem.Change}); lead < maxLead; lead = max(2*lead, TickTime) {
 		if ahead, _ := v.isAhead(e, now+int64(lead)); !ahead { // a change that fails shows nothing
 			break
@@ -96,7 +96,7 @@ func leadOf(v *variable, mem member, now int64) (lead time.Duration) {
 // device, it must insert characters only under writer names (see textWriter) of its own principal, and counters must not
 // overflow. Above all, it must not remove what anybody adds later. fits adds the change's amount, which is what the change adds
 // to a counter or subtracts from it, to the amount of its unit.
-func (ca *carrier) fits(v *variable, mem member, now int64) bool {
+func (ca *relay) fits(v *variable, mem member, now int64) bool {
 	if base, ok := v.baseState().(admitter); ok {
 		a := crdt.Admission{Maker: mem.sequence.alias, Now: now, Stranger: true, Handed: true, Member: func(crdt.Actor) bool { return true }}
 		a.Earlier = ca.units.insertedBefore(mem)
@@ -129,7 +129,7 @@ func (ca *carrier) fits(v *variable, mem member, now int64) bool {
 const maxAmounts = 1 << 61
 
 // amountFits reports whether the amount of a unit stays within maxAmounts.
-func (ca *carrier) amountFits(u *unit) bool {
+func (ca *relay) amountFits(u *unit) bool {
 	total := u.Amount
 	for _, amount := range ca.amounts {
 		total += amount

@@ -12,12 +12,12 @@ import (
 // Machine calls logged for each entry that is appended to a log, so that local changes and changes from friends have a single
 // order. Any part may request a sweep through dueWork, and Friends.step then runs it.
 
-// carrier keeps the changes from friends until a statement counts them. It accepts them, shows them, and limits their total size.
+// relay keeps the changes from friends until a statement counts them. It accepts them, shows them, and limits their total size.
 // It also signs the changes in the logs for friends.
 //
 // Units are never removed individually. After any event that may have made a unit obsolete, a sweep checks all units and rebuilds
 // the layers.
-type carrier struct {
+type relay struct {
 	*env
 	openings   *openings
 	groups     *groupOrder
@@ -50,7 +50,7 @@ type carrier struct {
 const changeCost, unstatedCost = 256, 4 << 10
 
 // start puts the loaded units and the entries of the logs into one order.
-func (ca *carrier) start() {
+func (ca *relay) start() {
 	ca.started = true
 	for _, e := range ca.logs.since(0) {
 		ca.logged(ca.vars.byID[e.Variable], e)
@@ -61,7 +61,7 @@ func (ca *carrier) start() {
 }
 
 // logged adds an entry that was appended to a log to a local unit.
-func (ca *carrier) logged(v *variable, e *entry) {
+func (ca *relay) logged(v *variable, e *entry) {
 	if !ca.started {
 		return
 	}
@@ -75,21 +75,21 @@ func (ca *carrier) logged(v *variable, e *entry) {
 	c := ca.shared.get(v.id)
 
 	// A peer's change may have arrived through a friend before, and so may be in the layer too. That is possible only if the
-	// device carries a unit of its own principal.
+	// device relays a unit of its own principal.
 	c.logNeedsFriend = c.logNeedsFriend || ca.units.observesFriend(mem)
 	if !e.own && ca.bytes[ca.identity.owner] > 0 {
 		v.invalidate() // the layer may have shown it
 	}
 }
 
-// carries reports whether the device carries a friend's unit that arrived at or before the given turn.
-func (ca *carrier) carries(turn uint64) bool {
+// isRelaying reports whether the device relays a friend's unit that arrived at or before the given turn.
+func (ca *relay) isRelaying(turn uint64) bool {
 	return ca.vars.friendChanges > 0 && slices.ContainsFunc(ca.units.all, func(u *unit) bool { return u.fromFriend() && u.turn <= turn })
 }
 
 // sign sets u.Signed for a local unit. It leaves the field unchanged if friends must not get the unit: a write grant is missing,
 // a change is refused or hidden, resubmissions are pending, the unit is too large or is an incomplete group, or it fails ownedBy.
-func (ca *carrier) sign(u *unit, now int64) {
+func (ca *relay) sign(u *unit, now int64) {
 	body := friend.Unit{Certificate: ca.identity.stored.Certificate}
 	var usedGrants []int
 	for _, mem := range u.members {
@@ -124,7 +124,7 @@ func (ca *carrier) sign(u *unit, now int64) {
 
 // dropStaleSignature drops the signature of a local unit that has come to overreach, because friends drop such a unit. The unit
 // is then signed and sent again, and so are the units that follow it.
-func (ca *carrier) dropStaleSignature(u *unit) {
+func (ca *relay) dropStaleSignature(u *unit) {
 	if len(u.excess) == 0 || !ca.shared.overreaches(u) {
 		return
 	}
@@ -133,7 +133,7 @@ func (ca *carrier) dropStaleSignature(u *unit) {
 }
 
 // cost returns how much of FriendsConfig.MaxBytes a friend's unit takes.
-func (ca *carrier) cost(u *unit) int {
+func (ca *relay) cost(u *unit) int {
 	cost := len(u.Signed)
 	for _, mem := range u.members {
 		cost += changeCost
@@ -147,15 +147,15 @@ func (ca *carrier) cost(u *unit) int {
 
 // wants reports whether the device can show a friend's unit now, and has capacity for it within FriendsConfig.MaxBytes. It
 // verifies no signatures. Each change must meet these conditions:
-//   - shown: the variable is a new key of a range, or it can be read and its base is accounted.
+//   - shown: the variable is a new key of a range, or it can be read and the device knows which changes its base contains.
 //   - based: the device's statement belongs to the same history as the author's (u.Bases), and is no older.
 //   - The device has a grant for the variable, and the silo has not declined this change before.
 //
 // The unit must also be the next in each of its sequences, and its needs must be met.
-func (ca *carrier) wants(u *unit, now int64) bool {
+func (ca *relay) wants(u *unit, now int64) bool {
 	for i, mem := range u.members {
 		v := ca.vars.byID[mem.Variable]
-		shown := ca.shared.isNew(mem.Variable) || ca.display.unreadable(v) == nil && ca.shared.accounted(v)
+		shown := ca.shared.isNew(mem.Variable) || ca.display.unreadable(v) == nil && ca.shared.knowsBaseChanges(v)
 		based := ca.identity.judge.Passes(friend.UnitNeeds, ca.shared.byID[mem.Variable].lineage().Has(u.Bases[i]))
 		if !shown || !based || !ca.identity.granted(mem.Variable, now) || ca.units.declined[mem.sequence].number == mem.Number {
 			return false
@@ -167,10 +167,10 @@ func (ca *carrier) wants(u *unit, now int64) bool {
 }
 
 // accept shows and stores a friend's unit that has passed all checks.
-func (ca *carrier) accept(u *unit) {
+func (ca *relay) accept(u *unit) {
 	for _, mem := range u.members {
 		if ca.shared.isNew(mem.Variable) {
-			ca.holds.presume(mem.Variable)
+			ca.holds.holdIfKnownEmpty(mem.Variable)
 		}
 
 		if ca.display.unreadable(ca.vars.byID[mem.Variable]) != nil { // the device already holds the maximum number of variables
@@ -202,10 +202,10 @@ func (ca *carrier) accept(u *unit) {
 
 // addToLayers adds to their layers those changes of a friend's unit that no statement counts. It calls beforeAdd for each of
 // them.
-func (ca *carrier) addToLayers(u *unit, beforeAdd func(*variable, member)) {
+func (ca *relay) addToLayers(u *unit, beforeAdd func(*variable, member)) {
 	for _, mem := range u.members {
 		c := ca.shared.get(mem.Variable)
-		c.carried = true
+		c.relayedUnit = true
 		if !ca.shared.inBase(mem) {
 			beforeAdd(ca.vars.byID[c.id], mem)
 			c.layer = append(c.layer, mem)
@@ -222,7 +222,7 @@ func (ca *carrier) addToLayers(u *unit, beforeAdd func(*variable, member)) {
 
 // survivesSweep reports whether a friend's unit is kept. The device must hold all its variables, and at least one of its changes
 // must not be in a statement yet. The unit must still continue its sequences, have its needs met, and not overreach.
-func (ca *carrier) survivesSweep(u *unit) bool {
+func (ca *relay) survivesSweep(u *unit) bool {
 	pending := false
 	for _, mem := range u.members {
 		if v := ca.vars.byID[mem.Variable]; v == nil || !v.complete {
@@ -235,7 +235,7 @@ func (ca *carrier) survivesSweep(u *unit) bool {
 }
 
 // sweepIfDue sweeps if any part has requested it.
-func (ca *carrier) sweepIfDue() {
+func (ca *relay) sweepIfDue() {
 	if ca.dueWork.sweep {
 		ca.sweep()
 	}
@@ -243,7 +243,7 @@ func (ca *carrier) sweepIfDue() {
 
 // sweep removes the units that are no longer pending, and rebuilds the indexes, the layers and the byte counts from the rest. It
 // indexes the local units first, because the units of friends may depend on them.
-func (ca *carrier) sweep() {
+func (ca *relay) sweep() {
 	ca.units.clearIndexes()
 	clear(ca.bytes)
 	clear(ca.amounts)
@@ -252,7 +252,7 @@ func (ca *carrier) sweep() {
 
 	for _, c := range ca.shared.byID {
 		c.layer = nil
-		c.carried = false
+		c.relayedUnit = false
 	}
 
 	ca.units.remove(func(u *unit) bool { return !u.fromFriend() && !ca.reindex(u) })
@@ -291,7 +291,7 @@ func (ca *carrier) sweep() {
 }
 
 // discard deletes a friend's unit that does not survive a sweep.
-func (ca *carrier) discard(u *unit) {
+func (ca *relay) discard(u *unit) {
 	ca.out.store(u.key(), nil)
 	for _, mem := range u.members {
 		if ca.shared.inBase(mem) {
@@ -309,7 +309,7 @@ func (ca *carrier) discard(u *unit) {
 }
 
 // reindex indexes the changes of a unit that are still in their logs, and reports whether there are any.
-func (ca *carrier) reindex(u *unit) (pending bool) {
+func (ca *relay) reindex(u *unit) (pending bool) {
 	for i := range u.members {
 		if mem := &u.members[i]; !mem.entry.removed {
 			mem.sequence = ca.shared.sequenceOf(ca.identity.owner, mem.Change)
@@ -325,7 +325,7 @@ func (ca *carrier) reindex(u *unit) (pending bool) {
 
 // updateLayer updates a variable's change count, cached state and flags to match its layer, from which a sweep may have removed
 // changes.
-func (ca *carrier) updateLayer(c *sharedVariable) {
+func (ca *relay) updateLayer(c *sharedVariable) {
 	v := ca.vars.byID[c.id]
 	if v == nil {
 		ca.shared.forget(c)

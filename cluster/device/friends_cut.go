@@ -134,9 +134,9 @@ func (us *unitIndex) nextStatementCovers(c *sharedVariable, mem member) bool {
 }
 
 // persistPartialGroup stores a local group as a signed unit while some of its changes have been removed from their logs and
-// others have not. After a restart the device could not sign the partial group, so it carries the stored unit like a friend's.
+// others have not. After a restart the device could not sign the partial group, so it relays the stored unit like a friend's.
 // pending means that a change of u is still in a log.
-func (ca *carrier) persistPartialGroup(u *unit, pending bool) {
+func (ca *relay) persistPartialGroup(u *unit, pending bool) {
 	partial := pending && slices.ContainsFunc(u.members, func(mem member) bool { return mem.entry.removed })
 	if u.persisted && !partial {
 		ca.out.store(u.key(), nil)

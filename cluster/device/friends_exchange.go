@@ -15,7 +15,7 @@ import (
 // Friends.Receive passes each message here, and Friends.step calls offer for each link. One offer is one message. If more is to
 // come, the sender sets the message's field More, and waits for a message with Next set. A device does not queue data that it
 // cannot use yet. Instead it sends another inventory later, and the friend offers the data again. Incoming statements go to
-// friends_series.go, and incoming units go to carrier.
+// friends_series.go, and incoming units go to relay (friends_carrier.go).
 
 // exchange runs the protocol between friends on each link. Both sides send a hello with their grants, and answer a hello with an
 // inventory of what they have. Each side then offers the statements and the units that the other lacks and may read.
@@ -32,7 +32,7 @@ type exchange struct {
 	shared     *sharedSet
 	units      *unitIndex
 	statements *statements
-	carrier    *carrier
+	relay      *relay
 
 	busyUntil map[string]int64 // by principal; see [Friends.Pause]
 	sends     []FriendSend     // for [Friends.Take]
@@ -180,7 +180,7 @@ func (x *exchange) answerHello(l *friendLink) {
 func (x *exchange) mayHave(l *friendLink, id wire.ID, now int64) bool {
 	v := x.vars.byID[id]
 	return x.identity.judge.Passes(friend.ReadGrant, x.identity.judge.Allows(l.grants, id, false, now) >= 0) &&
-		x.identity.granted(id, now) && x.display.unreadable(v) == nil && x.shared.accounted(v)
+		x.identity.granted(id, now) && x.display.unreadable(v) == nil && x.shared.knowsBaseChanges(v)
 }
 
 // sendInventory tells the other side which statements and changes the device has. If something does not fit into the inventory,
@@ -250,14 +250,14 @@ func (x *exchange) handleUnit(l *friendLink, signed []byte) error {
 	}
 
 	l.cost += time.Duration(len(u.Locators)*len(x.identity.stored.Shares)) * reviewCostEach
-	if !x.carrier.wants(u, now) {
+	if !x.relay.wants(u, now) {
 		l.needsInventory = true
 		return nil
 	}
 
 	switch err := x.identity.judge.Unit(u.Opened, u.Signed, now); {
 	case err == nil && x.admits(l, u, now):
-		x.carrier.accept(u)
+		x.relay.accept(u)
 	case errors.Is(err, grant.ErrForged): // an honest friend may relay an expired or revoked unit, but not a forged one
 		return err
 	default:
@@ -328,7 +328,7 @@ func (x *exchange) isFor(l *friendLink, u *unit, now int64) bool {
 	}
 
 	if lacks && u.Signed == nil {
-		x.carrier.sign(u, now)
+		x.relay.sign(u, now)
 	}
 
 	return lacks && u.Signed != nil

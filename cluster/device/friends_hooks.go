@@ -65,17 +65,17 @@ type friendShared interface {
 	// logNeedsFriend reports whether a log must be withheld from peers, which would push it without the friend's change that it
 	// has observed.
 	logNeedsFriend(*variable) bool
-	// owesRemoval reports whether a change of this store removes a friend's addition, and may reach the ledger before that
+	// mayNeedFollowUp reports whether a change of this store removes a friend's addition, and may reach the ledger before that
 	// addition or has done so. The removal then has to be repeated (friends_removal.go).
-	owesRemoval(*variable) bool
+	mayNeedFollowUp(*variable) bool
 }
 
 // friendLogs keeps the changes from friends and the changes in the logs in a single order.
 type friendLogs interface {
 	// logged is called when an entry has been appended to a log.
 	logged(*variable, *entry)
-	// carries reports whether the device carries a friend's change that arrived at or before the given turn.
-	carries(turn uint64) bool
+	// isRelaying reports whether the device relays a friend's change that arrived at or before the given turn.
+	isRelaying(turn uint64) bool
 }
 
 // friendPusher pushes the changes from friends.
@@ -112,4 +112,4 @@ func (h *friendHooks) isBlocked(e *entry) bool { return h != nil && h.pusher.isB
 
 func (h *friendHooks) holdsBase(v *variable) bool { return h != nil && h.bases.holdsBase(v) }
 
-func (h *friendHooks) carries(turn uint64) bool { return h != nil && h.logs.carries(turn) }
+func (h *friendHooks) isRelaying(turn uint64) bool { return h != nil && h.logs.isRelaying(turn) }

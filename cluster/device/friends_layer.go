@@ -35,7 +35,7 @@ func (ss *sharedSet) otherName(v *variable, run crdt.Run, each func(crdt.Run)) {
 	if run.Actor.IsOpening() {
 		run.Actor = ss.identity.alias(ss.identity.owner, run.Actor)
 		stated := ss.byID[v.id].receipt(run.Actor) // the variable itself has receipts only for changes that have been in its log
-		_ = stated.Became(run, commit.Actor, each)
+		_ = stated.Became(run, commit.Actor, each) // Became yields the dots that the ledger has assigned to those of run
 	} else {
 		run.Actor = ss.identity.aliases[run.Actor]
 	}

@@ -15,7 +15,7 @@ import (
 // friend.Need contains the tag and the alias of the sequence, and the Number and the last dot (Dots) of that change. A device
 // shows a friend's unit only while it has those changes, and a silo applies the unit only after them.
 //
-// carrier.sign calls needs and locate for a local unit. The unit depends on the pending changes whose dots it has observed, and
+// relay.sign calls needs and locate for a local unit. The unit depends on the pending changes whose dots it has observed, and
 // on those that have inserted the characters which it edits (friends_text.go). A group depends on all earlier pending changes.
 // For a friend's unit, the device calls needsMet and overreaches when the unit arrives, and in each sweep.
 //

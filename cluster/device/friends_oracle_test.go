@@ -167,13 +167,13 @@ func (p *party) knowsItsBase(g *guest, v *variable) {
 	}
 
 	cause := p.lapsed || p.shaken && (p.plan.twin && g.principal == "alice" || p.banned && g == p.mallory) // its grant has ended
-	p.require(cause && v.friendChanges == 0 && !g.f.shared.accounted(v), "%s has the base %b of %v, and a statement of %b", g.name, base, v.id, stated)
+	p.require(cause && v.friendChanges == 0 && !g.f.shared.knowsBaseChanges(v), "%s has the base %b of %v, and a statement of %b", g.name, base, v.id, stated)
 }
 
 // awaitsPeersReceipt says that a variable which friends do not get has a change both in its base and in its log, because a peer has
 // handed that in. TestHistories judges such states.
 func (p *party) awaitsPeersReceipt(g *guest, v *variable) bool {
-	return p.plan.twin && g.principal == "alice" && !g.f.shared.accounted(v) && loggedIDs(v)&v.baseState().(*tracedState).ids != 0
+	return p.plan.twin && g.principal == "alice" && !g.f.shared.knowsBaseChanges(v) && loggedIDs(v)&v.baseState().(*tracedState).ids != 0
 }
 
 // look holds what a device shows of some variables against the oracle.

@@ -27,7 +27,7 @@ type backlogs struct {
 	identity  *identity
 	links     *linkSet
 	shared    *sharedSet
-	carrier   *carrier
+	relay     *relay
 	exchange  *exchange
 
 	byPeer map[*peer]*backlog
@@ -124,7 +124,7 @@ func (bs *backlogs) statementOf(p *peer, s *Share) *pendingStatement {
 
 // awaitsStatement reports whether a peer's base waits for its statement.
 func (bs *backlogs) awaitsStatement(p *peer, a arrival) bool {
-	return a.carriesBase(p) && !bs.acceptsBase(a.share)
+	return a.containsBase(p) && !bs.acceptsBase(a.share)
 }
 
 // moveWith is called before the bases advance to a peer's cut. It returns false if a base would still lack its statement, or if
@@ -147,12 +147,12 @@ func (bs *backlogs) moveWith(p *peer) bool {
 	}
 
 	bs.exchange.applyStatements(l, applicable)
-	bs.carrier.sweepIfDue()
+	bs.relay.sweepIfDue()
 	return true
 }
 
 // acceptsBase reports whether the device may accept the base in s without a statement. That is the case if the variable has
-// nothing to do with friends, or if s adds nothing to an accounted base.
+// nothing to do with friends, or if s adds nothing to a base whose changes the device knows.
 func (bs *backlogs) acceptsBase(s *Share) bool {
 	v := bs.vars.byID[s.Variable]
 	// A Share with neither deltas nor Confirmed has no base, only changes or receipts.
@@ -163,7 +163,7 @@ func (bs *backlogs) acceptsBase(s *Share) bool {
 		return true
 	}
 
-	return bs.shared.accounted(v) && !slices.ContainsFunc(s.Deltas, func(d []byte) bool { return len(d) > 0 && !v.baseState().Covers(d) })
+	return bs.shared.knowsBaseChanges(v) && !slices.ContainsFunc(s.Deltas, func(d []byte) bool { return len(d) > 0 && !v.baseState().Covers(d) })
 }
 
 // requiresStatement reports whether v shows changes from friends, or is ready to, so that its base may advance only through
@@ -172,7 +172,7 @@ func (bs *backlogs) requiresStatement(v *variable) bool {
 	if v == nil || !v.asked {
 		return false
 	}
-	return v.friendChanges > 0 || bs.identity.granted(v.id, bs.clock.now()) && (bs.shared.accounted(v) || !v.complete)
+	return v.friendChanges > 0 || bs.identity.granted(v.id, bs.clock.now()) && (bs.shared.knowsBaseChanges(v) || !v.complete)
 }
 
 // whyIgnored returns a message that names a variable whose data from a peer is being ignored, or "" if there is none.

@@ -66,7 +66,7 @@ func (rq *requests) handlePushAnswer(a *Ask, results []friend.Result) {
 		}
 	}
 
-	rq.carrier.sweepIfDue()
+	rq.relay.sweepIfDue()
 	for _, owner := range postponed {
 		rq.postpone(owner, rq.dueWork.ticks-a.tick+retryTicks)
 	}

@@ -151,7 +151,7 @@ func TestAGroupWaitsForAChangeOfAnUnknownKey(t *testing.T) {
 		s.bob.drafts = s.addToAll(s.bob.Machine, forTwo)
 		s.sync(s.bob)
 		group := s.bob.f.units.all[1]
-		s.bob.f.carrier.sign(group, s.now)
+		s.bob.f.relay.sign(group, s.now)
 		s.deliver(s.meet(s.mallory, s.alice), friend.Message{Units: [][]byte{group.Signed}})
 		require.Zero(t, s.alice.Count())
 

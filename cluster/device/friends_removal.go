@@ -68,8 +68,8 @@ func (v *variable) mayMiss(e *entry) bool {
 	return e.own && e.Refusal == 0 && slices.ContainsFunc(v.observed(e.Op, false), isAlias)
 }
 
-// owesRemoval reports whether a change of this store may miss, or has missed, a friend's addition that it removes.
-func (ss *sharedSet) owesRemoval(v *variable) bool {
+// mayNeedFollowUp reports whether a change of this store may miss, or has missed, a friend's addition that it removes.
+func (ss *sharedSet) mayNeedFollowUp(v *variable) bool {
 	c := ss.byID[v.id]
 	return c != nil && v.asked && (len(c.removals) > 0 || slices.ContainsFunc(v.log, v.mayMiss))
 }

@@ -22,6 +22,9 @@ import (
 // There are two filters. usable checks each statement separately. tieCheck then delays each statement that has an unsatisfied tie
 // (see tieCheck.isSatisfied), together with all statements that depend on it. Whenever a statement is dropped, l.needsInventory
 // makes the device send another inventory later, and the friend offers the statement again.
+//
+// In this file, a base is the device's copy of a variable as the silos have it. The cut is the ledger position up to which all
+// bases contain all groups. v.asked means that a hold of v has been requested, whether or not its base has arrived.
 
 // collect keeps a friend's statement until its series has ended.
 func (x *exchange) collect(l *friendLink, next *pendingStatement) {
@@ -49,7 +52,7 @@ func (x *exchange) applyStatements(l *friendLink, applicable []*pendingStatement
 		s := next.statement
 		if x.shared.movesBase(next) {
 			x.bases.noteGrouped(Kinds(s.Grouped))
-			x.cuts.noteReach(s.Ties.Last())
+			x.cuts.noteFriendGroup(s.Ties.Last())
 		}
 
 		x.statements.apply(x.vars.byID[s.Variable], l.id, next.Stated, s)
@@ -90,7 +93,7 @@ func (x *exchange) usable(l *friendLink) (candidates []*pendingStatement) {
 	})
 	for _, next := range candidates { // do this before any statement is checked, because holding one variable may evict another
 		if id := next.statement.Variable; x.shared.isNew(id) && len(next.State) > 0 { // anybody can get statements of keys that were never written
-			x.holds.presume(id)
+			x.holds.holdIfKnownEmpty(id)
 		}
 	}
 
@@ -115,15 +118,15 @@ func (ss *sharedSet) supersedes(s *friend.Statement) bool {
 }
 
 // mayApply reports whether the device holds and shares the variable of a statement, and the statement is recent enough for a
-// first copy. If the base is not accounted, the statement must also contain the whole base.
+// first copy. If the device does not know which changes the base contains, the statement must also contain the whole base.
 func (x *exchange) mayApply(next *pendingStatement) bool {
 	v := x.vars.byID[next.statement.Variable]
-	if v == nil || !v.asked || v.barred || !x.identity.granted(v.id, x.clock.now()) {
+	if v == nil || !v.asked || v.accessDenied || !x.identity.granted(v.id, x.clock.now()) {
 		return false
 	}
 
 	tooEarly := !x.cuts.includes(v) && x.meta.grouped.Has(v.id) && next.statement.Head().Position < x.cuts.lastGroup() // for a first copy
-	return !tooEarly && (x.shared.accounted(v) || v.baseCoveredBy(next.State))
+	return !tooEarly && (x.shared.knowsBaseChanges(v) || v.baseCoveredBy(next.State))
 }
 
 // applicableStatements returns the statements of a series that can be applied together without showing part of a group. It
@@ -204,7 +207,7 @@ func (t *tieCheck) fits(next *pendingStatement) bool {
 // still sending may be older than the group, so it counts as a copy.
 func (t *tieCheck) isSatisfied(next *pendingStatement, tie commit.Tie) bool {
 	v := t.variable(tie.Variable)
-	if v == nil || !v.asked && !v.barred { // it may be a new key of a range, which a tag does not reveal
+	if v == nil || !v.asked && !v.accessDenied { // it may be a new key of a range, which a tag does not reveal
 		return !slices.ContainsFunc(t.ranges.all, func(p *prefix) bool {
 			return (p.confirmed != 0 || t.silo.online()) && commit.FamilyOf(p.id.Kind()) == tie.Family
 		})

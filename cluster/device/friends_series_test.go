@@ -134,5 +134,5 @@ func TestAPeerPassesOnAGroupThatIsSharedInPart(t *testing.T) {
 	}
 
 	require.Equal(t, 2, filled(s.alice.Machine, forAll[0], forNobody))
-	require.True(t, s.alice.f.shared.accounted(s.alice.vars.byID[forAll[0]]))
+	require.True(t, s.alice.f.shared.knowsBaseChanges(s.alice.vars.byID[forAll[0]]))
 }

@@ -39,7 +39,7 @@ type sharedVariable struct {
 	// See statements.
 	stated           friend.Stated     // the statement in its signed encoding, with its state
 	statement        *friend.Statement // nil if the variable has none
-	unaccounted      bool              // the base may contain changes that the statement does not count
+	unknownChanges   bool              // the base may contain changes that the statement does not count
 	next             *pendingStatement // a newer statement, which waits until the bases reach the silo's cut
 	outdated         bool              // the silo has sent something since a statement was last requested
 	asking           bool              // that request has no answer yet
@@ -49,9 +49,9 @@ type sharedVariable struct {
 	statementsNeeded int               // how many statements must arrive before the device knows whether the silos have an abandoned change
 	noStatement      string            // why the silo issues no statement
 
-	// See carrier.
+	// See relay.
 	layer          []member // the changes from friends that the statement does not count, in order
-	carried        bool     // a friend's unit contains a change of this variable, perhaps a counted one
+	relayedUnit    bool     // a friend's unit contains a change of this variable, perhaps a counted one
 	logNeedsFriend bool     // a change in the log has observed a change in the layer
 
 	removals []*removal // removals that may have missed an addition; see the type removals
@@ -117,26 +117,26 @@ func (ss *sharedSet) follows(v *variable) bool {
 	if v == nil || !v.asked {
 		return false
 	}
-	if c := ss.byID[v.id]; c != nil && (c.carried || (c.statementsNeeded > 0 || c.next != nil) && len(v.log) > 0) { // it may no longer be shared
+	if c := ss.byID[v.id]; c != nil && (c.relayedUnit || (c.statementsNeeded > 0 || c.next != nil) && len(v.log) > 0) { // it may no longer be shared
 		return true
 	}
 	if ss.byID[v.id] != nil && slices.ContainsFunc(ss.logs.drafts, func(e *entry) bool { return e.Variable == v.id }) {
 		return true // a draft may need the names in the statement
 	}
 
-	return slices.ContainsFunc(ss.identity.stored.Shares, func(s friend.Share) bool { return s.Scope.Covers(v.id) }) || ss.owesRemoval(v)
+	return slices.ContainsFunc(ss.identity.stored.Shares, func(s friend.Share) bool { return s.Scope.Covers(v.id) }) || ss.mayNeedFollowUp(v)
 }
 
-// accounted reports whether the device knows which changes the base of v contains.
-func (ss *sharedSet) accounted(v *variable) bool {
+// knowsBaseChanges reports whether the device knows which changes the base of v contains.
+func (ss *sharedSet) knowsBaseChanges(v *variable) bool {
 	c := ss.byID[v.id]
-	return c.lineage() != nil && !c.unaccounted || isEmpty(v)
+	return c.lineage() != nil && !c.unknownChanges || isEmpty(v)
 }
 
 // isNew reports whether a variable is unknown to the device, but lies under a prefix that the device holds.
 func (ss *sharedSet) isNew(id wire.ID) bool {
 	v := ss.vars.byID[id]
-	return (v == nil || !v.asked && !v.barred) && ss.ranges.covering(id) != nil && ss.vars.lattice(id) != nil
+	return (v == nil || !v.asked && !v.accessDenied) && ss.ranges.covering(id) != nil && ss.vars.lattice(id) != nil
 }
 
 // inBase reports whether the statement counts a change.
@@ -176,10 +176,10 @@ func (ss *sharedSet) loadStatement(value []byte) error {
 	return err
 }
 
-// storeStatement stores the statement. If the base is unaccounted, it deletes the statement instead, so that the device does not
+// storeStatement stores the statement. If unknownChanges is set, it deletes the statement instead, so that the device does not
 // rely on it after a restart.
 func (ss *sharedSet) storeStatement(c *sharedVariable) {
-	if !c.unaccounted {
+	if !c.unknownChanges {
 		ss.out.store(statementKey(c.id), c.stated.Append(nil))
 	} else if c.statement != nil {
 		ss.out.store(statementKey(c.id), nil)

@@ -25,7 +25,7 @@ type requests struct {
 	shared     *sharedSet
 	units      *unitIndex
 	statements *statements
-	carrier    *carrier
+	relay      *relay
 	exchange   *exchange
 
 	unsent []*Ask // for [Friends.Take]

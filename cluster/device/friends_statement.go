@@ -19,7 +19,7 @@ import (
 //
 // The invariant is that a variable shows changes from friends only while its statement counts everything that its base contains.
 // Otherwise a change could be shown twice, in the base and in the layer. A wait for a statement may time out
-// (sharedVariable.timedOut), so that the base still advances. baseMoved then marks the base as unaccounted, and abandons the
+// (sharedVariable.timedOut), so that the base still advances. baseMoved then sets unknownChanges, and abandons the
 // layer until a statement covers the base again.
 
 // statements keeps the statement of each shared variable up to date. A statement is a snapshot of a variable with the receipts of
@@ -222,7 +222,7 @@ func (st *statements) baseMoved(v *variable, delta []byte) {
 	if c == nil || bytes.Equal(delta, c.stated.State) {
 		return
 	}
-	if !c.unaccounted && st.identity.judge.Passes(friend.LooseBase, c.statement != nil && v.covers(c.stated.State, delta)) {
+	if !c.unknownChanges && st.identity.judge.Passes(friend.LooseBase, c.statement != nil && v.covers(c.stated.State, delta)) {
 		return
 	}
 
@@ -231,8 +231,8 @@ func (st *statements) baseMoved(v *variable, delta []byte) {
 		st.dueWork.sweepLater()
 	}
 
-	if !c.unaccounted {
-		c.unaccounted = true
+	if !c.unknownChanges {
+		c.unknownChanges = true
 		st.shared.storeStatement(c)
 	}
 
@@ -366,13 +366,14 @@ func (st *statements) apply(v *variable, from PeerID, stated friend.Stated, s *f
 	}
 
 	st.history.recordMarks(from, &past)
-	if c.statement == nil || c.unaccounted || st.display.unreadable(v) != nil { // the variable's changes may have been skipped in earlier offers
+	if c.statement == nil || c.unknownChanges || st.display.unreadable(v) != nil { // the variable's changes may have been skipped in earlier offers
 		st.links.offerUnits()
 	}
 
 	// A friend may have supplied a later statement of the same history while the request was in flight. That statement is kept.
 	overtaken := from == Silo && c.statement != nil && c.statement.Version().After(s.Version()) && c.lineage().Has(s.Head())
-	c.unaccounted = c.unaccounted && c.outdated && !v.baseCoveredBy(stated.State) // a silo's statement covers all that the base had at the time of the request
+	// A silo's statement covers all that the base had at the time of the request.
+	c.unknownChanges = c.unknownChanges && c.outdated && !v.baseCoveredBy(stated.State)
 	if !overtaken {
 		copied := *s // copied so that it shares no memory with a message
 		copied.Hash = slices.Clone(s.Hash)

@@ -214,7 +214,7 @@ func (p *party) finish() {
 }
 
 func (p *party) isAtRest(g *guest, final ids) {
-	p.require(g.Count() == 0 && g.logs.bytes == 0 && g.f.carrier.total == 0 && len(g.f.units.all) == 0, "%s still has %d changes", g.name, g.Count())
+	p.require(g.Count() == 0 && g.logs.bytes == 0 && g.f.relay.total == 0 && len(g.f.units.all) == 0, "%s still has %d changes", g.name, g.Count())
 	refused := refusedIDs(&simDevice{Machine: g.Machine})
 	p.require(refused == g.made&p.denied && g.made&^refused&^final == 0,
 		"%s has made %b, of which %b are refused and %b applied", g.name, g.made, refused, g.made&final)

@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// unitIndex keeps one list of all pending changes: those in the logs (addEntry), and those from friends (carrier.accept). The
+// unitIndex keeps one list of all pending changes: those in the logs (addEntry), and those from friends (relay.accept). The
 // other parts ask it how much of a sequence the device has, and whether a unit continues that sequence. To drop a friend's unit,
-// they only mark it as abandoned. The next carrier.sweep removes it and rebuilds the indexes.
+// they only mark it as abandoned. The next relay.sweep removes it and rebuilds the indexes.
 
 // unit is what friends sign, send and push as a whole: one change, or one group. Its signed form is a friend.Unit.
 //
@@ -24,7 +24,7 @@ type unit struct {
 	position    uint64   // in the store
 	excess      []excess // the dots that it has observed beyond its signed needs
 	excessKnown bool     // excess has been computed
-	persisted   bool     // see carrier.persistPartialGroup
+	persisted   bool     // see relay.persistPartialGroup
 	friend.Carried
 
 	footprints [][]crdt.Footprint // cached for its first members; see unitIndex.footprints
@@ -231,12 +231,12 @@ func (us *unitIndex) open(c friend.Carried) (*unit, error) {
 func (us *unitIndex) store(u *unit) { us.out.store(u.key(), u.Carried.Append(nil)) }
 
 func (us *unitIndex) load(position uint64, value []byte) error {
-	carried, err := friend.DecodeCarried(value)
+	relayedUnit, err := friend.DecodeCarried(value)
 	if err != nil {
 		return err
 	}
 
-	u, err := us.open(carried)
+	u, err := us.open(relayedUnit)
 	if err == nil {
 		u.position = position
 		us.logs.notePosition(position)

@@ -239,7 +239,7 @@ func (w *world) list(s *simSession, f Follow) {
 	}
 
 	for _, key := range simKeys {
-		if id := w.key(key); Under(id, f.Prefix) && !s.held[id] && !isVacant(w.stateAt(s.replica, id)) {
+		if id := w.key(key); Under(id, f.Prefix) && !s.held[id] && !equalsNewState(w.stateAt(s.replica, id)) {
 			l.Keys = append(l.Keys, key)
 		}
 	}
@@ -389,8 +389,8 @@ func TestMutationsOfGroupsAreCaught(t *testing.T) {
 	}{
 		"the ledger takes the changes one by one":   {mutation{ungrouped: true}, "applied [01]+, a part"},
 		"a refusal takes back only its own change":  {mutation{faults: faults{showsRest: true}}, "shows [01]+, a part"},
-		"a group overtakes a change that waits":     {mutation{faults: faults{hastyGroups: true}}, "applied [01]+ before"},
-		"a peer gets a group before its past":       {mutation{faults: faults{loneGroups: true}}, "which its maker saw"},
+		"a group overtakes a change that waits":     {mutation{faults: faults{prematureGroups: true}}, "applied [01]+ before"},
+		"a peer gets a group before its past":       {mutation{faults: faults{unorderedGroups: true}}, "which its maker saw"},
 		"a new variable is refused before it began": {mutation{faults: faults{earlyDenial: true}}, "what it has created"},
 		"the silo does not name new keys":           {mutation{unnamed: true}, "has the keys"},
 		"bases take an applied group one by one":    {mutation{faults: faults{noCuts: true}}, "shows [01]+, a part"},

@@ -142,23 +142,23 @@ func (h *holds) drop(v *variable, denied string) {
 
 	v.denied = denied
 	h.out.wake()
-	h.vars.bar(v, denied != "")
+	h.vars.setAccessDenied(v, denied != "")
 	h.bases.settle(v)
 }
 
 // pinned reports whether v must not be released. Either a removal of a friend's addition is unfinished (friends_removal.go), or
 // v is under a held prefix, where a released key would wrongly read as empty.
 func (h *holds) pinned(v *variable) bool {
-	if h.friends != nil && h.friends.shared.owesRemoval(v) {
+	if h.friends != nil && h.friends.shared.mayNeedFollowUp(v) {
 		return true
 	}
-	return v.asked && h.ranges.covering(v.id) != nil && (!v.complete || len(v.log)+v.friendChanges > 0 || !isVacant(v.baseState()))
+	return v.asked && h.ranges.covering(v.id) != nil && (!v.complete || len(v.log)+v.friendChanges > 0 || !equalsNewState(v.baseState()))
 }
 
 // holdAgain holds a key of a range again, because the silo has an update for it. The device has just released that key, when it
 // was empty. While the silo is at a later cut, the update may be part of a group, and the bases must not advance without it.
 func (h *holds) holdAgain(id wire.ID) {
-	if v := h.vars.byID[id]; h.cuts.behind() && (v == nil || !v.asked && !v.barred) && h.ranges.covering(id) != nil {
+	if v := h.vars.byID[id]; h.cuts.behind() && (v == nil || !v.asked && !v.accessDenied) && h.ranges.covering(id) != nil {
 		_ = h.borrow(id) // if the device is at capacity, the silo lists the key again
 	}
 }
@@ -178,7 +178,7 @@ func (h *holds) logChange(v *variable, e *entry) {
 
 // holdIfInRange holds a variable that has received a change, if the device holds a prefix of it.
 func (h *holds) holdIfInRange(v *variable) {
-	if !v.asked && !v.barred && h.ranges.covering(v.id) != nil && !h.presume(v.id) {
+	if !v.asked && !v.accessDenied && h.ranges.covering(v.id) != nil && !h.holdIfKnownEmpty(v.id) {
 		_ = h.borrow(v.id) // if the device is at capacity, the silo lists the key again
 	}
 }

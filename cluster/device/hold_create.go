@@ -20,13 +20,13 @@ func (m *Machine) Create(id wire.ID) error {
 
 // Presume holds a variable with an empty base if the device knows all keys under one of its prefixes, and this key is not among
 // them. It reports whether it did so.
-func (m *Machine) Presume(id wire.ID) bool { return m.holds.presume(id) }
+func (m *Machine) Presume(id wire.ID) bool { return m.holds.holdIfKnownEmpty(id) }
 
-// presume implements [Machine.Presume].
-func (h *holds) presume(id wire.ID) bool {
+// holdIfKnownEmpty implements [Machine.Presume].
+func (h *holds) holdIfKnownEmpty(id wire.ID) bool {
 	p := h.ranges.covering(id)
 	v := h.vars.byID[id]
-	if p == nil || !h.ranges.knowsKeys(p) || v != nil && (v.asked || v.barred) || h.borrow(id) != nil {
+	if p == nil || !h.ranges.knowsKeys(p) || v != nil && (v.asked || v.accessDenied) || h.borrow(id) != nil {
 		return false
 	}
 
@@ -43,7 +43,7 @@ func (m *Machine) Unlisted(id wire.ID) bool {
 
 // beginEmpty makes the empty state the base of a variable, and treats it as confirmed at the given time.
 func (h *holds) beginEmpty(v *variable, confirmed int64) {
-	if v.complete || v.barred || v.baseState().Hash() != 0 {
+	if v.complete || v.accessDenied || v.baseState().Hash() != 0 {
 		return
 	}
 

@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The application holds a range with HoldPrefix. The device sends a Follow, and the silo answers with Listed messages: first the
-// keys that exist, then new ones as they appear. handleListed holds each key. Once the list has ended, the prefix is confirmed,
-// and a key that was not listed is known to be empty (Machine.Presume).
+// The application holds a range with HoldPrefix. The device subscribes to its keys with a Follow message. The silo answers with
+// Listed messages: first the keys that exist, then new ones as they appear. handleListed holds each key. Once the list has ended,
+// the prefix is confirmed, and a key that was not listed is known to be empty (Machine.Presume).
 
 // ranges contains the prefixes that the device holds. A prefix is a wire.ID whose key is the beginning of other keys, and its
 // range is the set of variables with those keys.
@@ -284,7 +284,7 @@ func (rs *ranges) handleListed(l *Listed, bySilo bool, borrow func(wire.ID) erro
 		case v != nil && v.created && bySilo: // permission to read it has been granted
 			rs.fetcher.notePermission()
 			rs.fetcher.enqueue(v)
-		case Under(id, p.id) && (bySilo || v == nil || !v.barred):
+		case Under(id, p.id) && (bySilo || v == nil || !v.accessDenied):
 			p.holdErr = borrow(id)
 		}
 	}

@@ -56,16 +56,16 @@ type faults struct {
 	sameDots        mutations.Switch // dots are assumed to mean the same after the cluster has gone back in time
 	earlyTimestamps mutations.Switch // a write that only a peer's clock has confirmed is pushed before its timestamp
 	fixedOffset     mutations.Switch // jumps of the clock are ignored
-	hastyEdits      mutations.Switch // an edit is pushed together with the change of another opening that it builds on
+	prematureEdits  mutations.Switch // an edit is pushed together with the change of another opening that it builds on
 
-	showsRest   mutations.Switch // a refusal rolls back only one change of a group
-	hastyGroups mutations.Switch // a group is pushed before earlier pending changes
-	loneGroups  mutations.Switch // a peer gets a group without the changes before it
-	earlyDenial mutations.Switch // a new variable is dropped before its first change is answered
-	noCuts      mutations.Switch // bases absorb an applied group one by one
-	lateKeys    mutations.Switch // a group is shown before its new keys have arrived
-	narrowPeers mutations.Switch // a group is accepted from a peer that lacks some of its variables
-	oldCopies   mutations.Switch // a first copy is accepted from a peer that lacks a group
+	showsRest       mutations.Switch // a refusal rolls back only one change of a group
+	prematureGroups mutations.Switch // a group is pushed before earlier pending changes
+	unorderedGroups mutations.Switch // a peer gets a group without the changes before it
+	earlyDenial     mutations.Switch // a new variable is dropped before its first change is answered
+	noCuts          mutations.Switch // bases absorb an applied group one by one
+	lateKeys        mutations.Switch // a group is shown before its new keys have arrived
+	narrowPeers     mutations.Switch // a group is accepted from a peer that lacks some of its variables
+	oldCopies       mutations.Switch // a first copy is accepted from a peer that lacks a group
 }
 
 // TickTime is the interval at which the host must call Tick.
@@ -133,7 +133,7 @@ func New(c Config) *Machine {
 	m.logs = changeLogs{env: &m.env, groups: &m.groups, queue: &m.queue}
 	m.refused = refusals{env: &m.env, all: map[uint64]*refusal{}, remade: map[wire.ID]dotMap{}}
 	m.acked = acknowledged{env: &m.env, logs: &m.logs}
-	m.ageing = ageing{env: &m.env, openings: &m.openings, logs: &m.logs, horizons: map[uint64]int64{}}
+	m.ageing = ageing{env: &m.env, openings: &m.openings, logs: &m.logs, renewalCutoffs: map[uint64]int64{}}
 	m.fetcher = fetcher{env: &m.env, running: map[uint64][]*variable{}}
 	m.ranges = ranges{env: &m.env, fetcher: &m.fetcher}
 	m.cuts = cuts{env: &m.env, logs: &m.logs, ranges: &m.ranges}

@@ -35,13 +35,13 @@ type peer struct {
 	id PeerID
 
 	// What the peer has announced about itself.
-	greeted     bool
-	can         Abilities
-	vouchedTime int64                      // how much of clock.uncertainty the peer's clock confirms; see change_timestamps.go
-	wants       map[wire.ID]*peerWant      // the variables that it holds
-	prefixes    []wire.ID                  // the prefixes that it holds
-	released    map[wire.ID]bool           // variables that this device holds and the peer has released; they are not listed to it while they are empty
-	has         map[commit.Sequence]uint64 // the last change of each sequence that it does not need
+	greeted       bool
+	can           Abilities
+	confirmedTime int64                      // how much of clock.uncertainty the peer's clock confirms; see change_timestamps.go
+	wants         map[wire.ID]*peerWant      // the variables that it holds
+	prefixes      []wire.ID                  // the prefixes that it holds
+	released      map[wire.ID]bool           // variables that this device holds and the peer has released; they are not listed to it while they are empty
+	has           map[commit.Sequence]uint64 // the last change of each sequence that it does not need
 
 	// What the device has sent to the peer.
 	asked          map[wire.ID]*peerRequest // the variables that were requested from it
@@ -158,13 +158,13 @@ func (ps *peerSet) send(p *peer, message Message) {
 // forgetClocks forgets what the peers' clocks have confirmed, because a silo has set the device's clock.
 func (ps *peerSet) forgetClocks() {
 	for _, p := range ps.all {
-		p.vouchedTime = 0
+		p.confirmedTime = 0
 	}
 }
 
 // ask asks a peer for those variables in vars that the device is to hold.
 func (ps *peerSet) ask(p *peer, vars []*variable) {
-	vars = slices.DeleteFunc(vars, func(v *variable) bool { return !v.asked || v.barred })
+	vars = slices.DeleteFunc(vars, func(v *variable) bool { return !v.asked || v.accessDenied })
 	for part := range slices.Chunk(vars, MaxWants) {
 		f := &Fetch{Number: ps.fetcher.nextNumber()}
 		for _, v := range part {
@@ -305,7 +305,7 @@ func (ps *peerSet) offerAgain() {
 
 // expose returns e in the form in which it is sent to p. It records that p has the change, and may push it.
 func (ps *peerSet) expose(p *peer, e *entry) commit.Change {
-	ps.clock.noteAhead(ps.vars.byID[e.Variable], e, p.vouchedTime)
+	ps.clock.noteAhead(ps.vars.byID[e.Variable], e, p.confirmedTime)
 	p.has[e.Sequence()] = max(p.has[e.Sequence()], e.Number)
 	e.exposed = true
 	c := e.Change
@@ -340,7 +340,7 @@ func (ps *peerSet) offerGroups(p *peer) bool {
 	if len(ps.groups.byID) == 0 || p.allOfferedUpTo >= ps.groups.lastTurn {
 		return true
 	}
-	if p.can&CanGroup == 0 || ps.logs.resubmitting > 0 || ps.friends.carries(ps.groups.lastTurn) { // the peer may lack the changes from friends
+	if p.can&CanGroup == 0 || ps.logs.resubmitting > 0 || ps.friends.isRelaying(ps.groups.lastTurn) { // the peer may lack the changes from friends
 		return false
 	}
 
@@ -351,7 +351,7 @@ func (ps *peerSet) offerGroups(p *peer) bool {
 		}
 
 		switch batch := entries[:n]; {
-		case !batch[0].Grouped() && !ps.config.faults.loneGroups.On():
+		case !batch[0].Grouped() && !ps.config.faults.unorderedGroups.On():
 			ps.sendChanges(p, batch)
 		case batch[0].Grouped() && slices.ContainsFunc(batch, p.lacks):
 			if isPartialGroup(batch) { // the peer gets the group with the bases
@@ -435,7 +435,7 @@ func (ps *peerSet) announceKeys() {
 // mustAnnounceKey reports whether p must be told about v, a key of a range, so that p does not mistake it for a new key. A
 // variable that reads as empty may still contain the removals of a group.
 func (ps *peerSet) mustAnnounceKey(p *peer, v *variable) bool {
-	return !isVacant(v.baseState()) || !isEmpty(v) && ps.meta.grouped.Has(v.id) && !p.released[v.id]
+	return !equalsNewState(v.baseState()) || !isEmpty(v) && ps.meta.grouped.Has(v.id) && !p.released[v.id]
 }
 
 // announceKey announces a variable to a peer that holds one of its prefixes, and has not asked for it.

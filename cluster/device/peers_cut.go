@@ -155,12 +155,12 @@ func (pi *peerInput) applyArrivals(p *peer) {
 
 		v := pi.vars.get(a.share.Variable)
 		// Reject a first copy of a grouped kind that may lack a group.
-		if a.carriesBase(p) && pi.meta.grouped.Has(v.id) && !v.complete &&
+		if a.containsBase(p) && pi.meta.grouped.Has(v.id) && !v.complete &&
 			!(pi.recentEnough(p, a, advancing) && pi.groups.mayAcceptFirstCopy(v)) && !pi.config.faults.oldCopies.On() {
 			a.asked.rejected = true
 		}
 
-		v.inbox = append(v.inbox, peerShare{a.share, p, a.carriesBase(p)})
+		v.inbox = append(v.inbox, peerShare{a.share, p, a.containsBase(p)})
 		if !pi.peers.siloWillAnswer(v) || len(v.log) == 0 || !v.complete { // otherwise the silo is about to answer for it
 			pi.exchangeWithPeers(v)
 		}
@@ -179,7 +179,7 @@ func (pi *peerInput) applyArrivals(p *peer) {
 		}
 	}
 
-	pi.cuts.noteReach(in.cut.Reach)
+	pi.cuts.noteFriendGroup(in.cut.Reach)
 	pi.bases.moveTo(max(pi.meta.cut, in.cut.Position))
 }
 
@@ -221,12 +221,12 @@ func (v *variable) staysEmpty(s *Share) bool {
 		_, _ = state.Join(delta) // a decoding error is reported when the share is applied
 	}
 
-	return isVacant(state)
+	return equalsNewState(state)
 }
 
-// carriesBase reports whether joining the deltas of a gives the device's base everything that the peer's base had. That is the
+// containsBase reports whether joining the deltas of a gives the device's base everything that the peer's base had. That is the
 // case if a answers or follows the latest request for the variable, and the copy for that request was not rejected.
-func (a arrival) carriesBase(p *peer) bool {
+func (a arrival) containsBase(p *peer) bool {
 	return a.asked != nil && a.asked == p.asked[a.share.Variable] && !a.asked.rejected
 }
 
@@ -235,7 +235,7 @@ func (pi *peerInput) ahead(p *peer, a arrival) bool {
 	if pi.friends != nil && pi.friends.peers.awaitsStatement(p, a) {
 		return true
 	}
-	if max(a.cut, a.reach) <= pi.meta.cut || !a.carriesBase(p) || !pi.meta.grouped.Has(a.share.Variable) {
+	if max(a.cut, a.reach) <= pi.meta.cut || !a.containsBase(p) || !pi.meta.grouped.Has(a.share.Variable) {
 		return false
 	}
 
@@ -278,7 +278,7 @@ func (pi *peerInput) covers(p *peer) bool {
 			if !v.complete && !pi.groups.mayAcceptFirstCopy(v) {
 				return false
 			}
-		case !pi.ranges.includes(id) || !isVacant(v.baseState()): // otherwise it is empty on both sides
+		case !pi.ranges.includes(id) || !equalsNewState(v.baseState()): // otherwise it is empty on both sides
 			return false
 		}
 	}

@@ -92,9 +92,9 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 		// counted too, provided that the peer waits for the timestamps of writes (change_timestamps.go).
 		p.greeted = true
 		p.can = message.Can
-		p.vouchedTime = 0
+		p.confirmedTime = 0
 		if p.can&canWait != 0 {
-			p.vouchedTime = max(0, min(message.Now, now)-(now-pi.clock.uncertainty))
+			p.confirmedTime = max(0, min(message.Now, now)-(now-pi.clock.uncertainty))
 		}
 
 		vars := pi.vars.sorted()

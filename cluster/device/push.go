@@ -193,7 +193,7 @@ func (pu *pusher) chooseChanges() {
 			// The first change always fits. A probe is sent alone.
 		case n == 0:
 			pu.probing = pu.ageing.needsProbe(e)
-		case pu.buildsOnOthers(e, inserts) && !pu.config.faults.hastyEdits.On():
+		case pu.buildsOnOthers(e, inserts) && !pu.config.faults.prematureEdits.On():
 			return false
 		default:
 			if changes, bytes := pu.groups.sizeWith(e); n+changes > MaxChanges || pu.window.last+bytes > limit || pu.probing || pu.ageing.needsProbe(e) {
@@ -209,7 +209,7 @@ func (pu *pusher) chooseChanges() {
 		return true
 	}
 
-	pu.resubmitter.inquire(add)
+	pu.resubmitter.queryReceipts(add)
 	if pu.inFlight != nil {
 		return
 	}
@@ -274,7 +274,7 @@ func (pu *pusher) waitsBefore(first *entry) bool {
 		return true
 	}
 
-	return !pu.config.faults.hastyGroups.On() && slices.ContainsFunc(pu.queue.parked, func(v *variable) bool {
+	return !pu.config.faults.prematureGroups.On() && slices.ContainsFunc(pu.queue.parked, func(v *variable) bool {
 		log := v.unanswered()
 		unseen := first.own && v.onlyRelayed()
 		return log != nil && log[0].turn < first.turn && !unseen
@@ -350,8 +350,8 @@ func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 			pu.postpone(v, "")
 		case a.Stop == commit.CauseLater:
 			pu.postpone(v, a.Reason)
-		case e.isInquiry:
-			v.recordInquiry(e, a)
+		case e.isReceiptQuery:
+			v.recordReceiptQuery(e, a)
 		case a.Stop == commit.CauseForgotten && pu.ageing.mayRenew(e): // it stays unanswered, and is sent again as a probe
 		default:
 			pu.recordAnswer(v, e, a)

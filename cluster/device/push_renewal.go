@@ -31,10 +31,10 @@ type ageing struct {
 	openings *openings
 	logs     *changeLogs
 
-	horizons    map[uint64]int64  // by probed device id: openings created up to this time cannot be renewed
-	renewing    bool              // renew must run before the next push
-	tombstone   *commit.Tombstone // kept until renew has used it
-	tombstoneOf uint64            // the device id that tombstone belongs to
+	renewalCutoffs map[uint64]int64  // by probed device id: openings created up to this time cannot be renewed
+	renewing       bool              // renew must run before the next push
+	tombstone      *commit.Tombstone // kept until renew has used it
+	tombstoneOf    uint64            // the device id that tombstone belongs to
 }
 
 // oldAge is the age from which the ledger may have forgotten an opening, with a margin for wrong clocks. It is also added to the
@@ -42,7 +42,7 @@ type ageing struct {
 const oldAge = int64(commit.DeviceTime / 2)
 
 func (ag *ageing) reset() {
-	clear(ag.horizons)
+	clear(ag.renewalCutoffs)
 	ag.renewing = false
 	ag.tombstone = nil
 	ag.tombstoneOf = 0
@@ -59,19 +59,19 @@ func (ag *ageing) noteAbsence(now int64) {
 // isOld reports whether e is a change of this store whose opening is old enough for the ledger to have forgotten it.
 func (ag *ageing) isOld(e *entry) bool { return e.own && e.Opening.Born < ag.silo.aliveAt-oldAge }
 
-// needsProbe reports whether e must be pushed alone, as a probe: it is old, and its device id has no horizon yet.
+// needsProbe reports whether e must be pushed alone, as a probe: it is old, and its device id has no renewal cutoff yet.
 func (ag *ageing) needsProbe(e *entry) bool {
-	_, probed := ag.horizons[e.Opening.Device]
+	_, probed := ag.renewalCutoffs[e.Opening.Device]
 	return ag.isOld(e) && !probed
 }
 
-// mayRenew reports whether a change that the ledger has forgotten may still get a new name. If so, it deletes the horizon, so
+// mayRenew reports whether a change that the ledger has forgotten may still get a new name. If so, it deletes the cutoff, so
 // that the change is sent again as a probe.
 func (ag *ageing) mayRenew(e *entry) bool {
-	if !ag.isOld(e) || e.Opening.Born <= ag.horizons[e.Opening.Device] {
+	if !ag.isOld(e) || e.Opening.Born <= ag.renewalCutoffs[e.Opening.Device] {
 		return false
 	}
-	delete(ag.horizons, e.Opening.Device)
+	delete(ag.renewalCutoffs, e.Opening.Device)
 	return true
 }
 
@@ -115,7 +115,7 @@ func (ag *ageing) handleProbeAnswer(device uint64, a *commit.Answered, t *commit
 	switch {
 	case a == nil || a.Stop == commit.CauseLater: // the probe was postponed, and is sent again
 	case t == nil:
-		ag.horizons[device] = math.MaxInt64 // nothing can be renewed
+		ag.renewalCutoffs[device] = math.MaxInt64 // nothing can be renewed
 	default:
 		ag.renewing = true
 		ag.tombstone = t
@@ -150,8 +150,8 @@ func (ag *ageing) renew() {
 		}
 	}
 
-	if ag.tombstone != nil && !r.renamed { // otherwise the next probe makes the ledger remember the device, which keeps its horizon fixed
-		ag.horizons[r.device] = r.Horizon
+	if ag.tombstone != nil && !r.renamed { // otherwise the next probe makes the ledger remember the device, which keeps its Horizon fixed
+		ag.renewalCutoffs[r.device] = r.Horizon
 	}
 
 	ag.renewing = false
@@ -162,13 +162,13 @@ func (ag *ageing) renew() {
 // after the dots in its operation have been renamed.
 func (ag *ageing) renewLog(v *variable, r *renewal) (changed bool) {
 	moves := ledgerNames(v.receipts, v.answered)
-	firsts := map[crdt.Actor]commit.Change{}
+	firstChanges := map[crdt.Actor]commit.Change{}
 	waiting := map[crdt.Actor]bool{} // the openings that have changes which have yet to reach the ledger
 	for _, e := range v.log {
 		before := e.Change
 		if e.own && !e.done {
 			e.Op = v.renewed(e.Op, moves, waiting)
-			r.rename(&e.Change, firsts, moves)
+			r.rename(&e.Change, firstChanges, moves)
 		}
 
 		waiting[e.Opening.Name] = !e.done
@@ -184,10 +184,10 @@ func (ag *ageing) renewLog(v *variable, r *renewal) (changed bool) {
 
 // rename moves c from each opening to its successor (nextName), until it reaches an opening that the ledger has not forgotten, or
 // in which the ledger has counted c. The first moved change of a sequence gets the number 1, and the later changes follow it.
-// firsts contains that first change for each old opening of this log. rename records the moved dots in moves.
-func (r *renewal) rename(c *commit.Change, firsts map[crdt.Actor]commit.Change, moves dotMap) {
+// firstChanges contains that first change for each old opening of this log. rename records the moved dots in moves.
+func (r *renewal) rename(c *commit.Change, firstChanges map[crdt.Actor]commit.Change, moves dotMap) {
 	for o := &c.Opening; o.Device == r.device && r.Unsure < o.Born && o.Born <= r.Horizon; {
-		first, begun := firsts[o.Name]
+		first, begun := firstChanges[o.Name]
 		if !begun {
 			// The move must begin with the first change that the ledger has not counted.
 			if c.Number != r.count(c.Sequence())+1 {
@@ -195,7 +195,7 @@ func (r *renewal) rename(c *commit.Change, firsts map[crdt.Actor]commit.Change, 
 			}
 
 			first = *c
-			firsts[o.Name] = *c
+			firstChanges[o.Name] = *c
 			c.Previous = 0
 			moves.add(o.Name, nextName(o.Name), commit.Fold{After: first.After, Last: 1 << 62})
 		}

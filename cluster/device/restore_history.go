@@ -195,7 +195,7 @@ func (h *history) admit(w Welcome, past Past) (epoch uint64, err error) {
 		own.Confirm()
 		h.meta.marks, h.meta.former = own.Marks, ""
 	case past.Verdict == Same:
-		h.askVerdict() // a peer has supplied more marks since the hello
+		h.requestMarkCheck() // a peer has supplied more marks since the hello
 	}
 
 	for _, mark := range past.Marks {
@@ -227,8 +227,9 @@ func (h *history) enterCluster(cluster string) { h.meta.cluster, h.meta.marks = 
 // notePosition records a ledger position from the answer to a push. The caller stores it.
 func (h *history) notePosition(position uint64) { h.meta.pos = max(h.meta.pos, position) }
 
-// askVerdict asks the silo to check the marks before it handles another message. The silo ends the session if the check fails.
-func (h *history) askVerdict() {
+// requestMarkCheck asks the silo to check the marks before it handles another message. The silo ends the session if the check
+// fails.
+func (h *history) requestMarkCheck() {
 	h.out.send(Silo, Message{Past: &Past{Marks: slices.Clone(h.meta.marks), Cluster: h.meta.cluster}})
 }
 
@@ -253,19 +254,19 @@ func (h *history) recordMarks(from PeerID, p *Past) {
 		return
 	}
 
-	needsVerdict := false
+	needsMarkCheck := false
 	inOtherEpoch := func(mark Mark) bool { return mark.ofLedger() && mark.Era != h.silo.epoch }
 	for _, mark := range p.Marks {
 		if from == Silo && mark.Era == 0 {
 			mark.Era = h.silo.epoch
 		}
 		if h.note(mark) && from != Silo && h.silo.online() {
-			needsVerdict = needsVerdict || inOtherEpoch(mark) || !mark.ofLedger() && slices.ContainsFunc(p.Marks, inOtherEpoch)
+			needsMarkCheck = needsMarkCheck || inOtherEpoch(mark) || !mark.ofLedger() && slices.ContainsFunc(p.Marks, inOtherEpoch)
 		}
 	}
 
-	if needsVerdict {
-		h.askVerdict()
+	if needsMarkCheck {
+		h.requestMarkCheck()
 	}
 }
 

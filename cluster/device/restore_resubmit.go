@@ -8,8 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Machine.HandBack (restore_start_over.go) creates the resubmissions and calls begin. From then on, the pusher calls inquire whenever it
-// chooses the changes for a push. An inquiry is a dummy change whose only purpose is to get the receipt of a sequence.
+// Machine.HandBack (restore_start_over.go) creates the resubmissions and calls begin. From then on, the pusher calls
+// queryReceipts whenever it chooses the changes for a push. A receipt query is a dummy change whose only purpose is to get the
+// receipt of a sequence.
 
 // resubmitter resubmits the changes of this store to a cluster that has gone back in time and lacks them.
 //
@@ -18,7 +19,7 @@ import (
 // for other elements, so no operation may refer to those dots. The changes therefore wait in variable.resubmissions, and block
 // the variable's log, until:
 //
-//  1. inquiries have shown how far the ledger has counted each sequence,
+//  1. receipt queries have shown how far the ledger has counted each sequence,
 //  2. the base has arrived, if the variable is held, and
 //  3. review has moved the changes that the ledger lacks to the front of the log, with their dots renamed for this ledger.
 type resubmitter struct {
@@ -90,10 +91,10 @@ func (rs *resubmitter) abandonForeign() {
 	rs.refused.noteCluster(earlierCluster)
 }
 
-// inquire calls add with an inquiry for each sequence of resubmissions whose receipt is unknown, until add returns false. It
+// queryReceipts calls add with a query for each sequence of resubmissions whose receipt is unknown, until add returns false. It
 // reviews each variable that has all its receipts. If there are groups, it waits until all variables are ready, and reviews them
 // together.
-func (rs *resubmitter) inquire(add func(*entry) bool) {
+func (rs *resubmitter) queryReceipts(add func(*entry) bool) {
 	together := rs.hasGroups || len(rs.groups.byID) > 0
 	ready := 0
 	for i := 0; rs.logs.resubmitting > 0 && i < len(rs.queue.parked); i++ {
@@ -104,16 +105,16 @@ func (rs *resubmitter) inquire(add func(*entry) bool) {
 
 		var last crdt.Actor
 		for _, e := range v.resubmissions {
-			if name := e.Opening.Name; name != last && v.inquiries[name] == nil {
+			if name := e.Opening.Name; name != last && v.receiptQueries[name] == nil {
 				last = name
-				if !add(e.inquiry()) {
+				if !add(e.receiptQuery()) {
 					return
 				}
 			}
 		}
 
 		switch {
-		// An inquiry for v is in this push, or there is a draft. review assigns new positions to the log, and the position of a
+		// A receipt query for v is in this push, or there is a draft. review assigns new positions to the log, and the position of a
 		// draft cannot be changed.
 		case last != 0 || len(rs.logs.drafts) > 0:
 		case together:
@@ -129,27 +130,27 @@ func (rs *resubmitter) inquire(add func(*entry) bool) {
 	}
 }
 
-// inquiry returns a void change with the name of e and a wrong Previous, so that it follows no other change. A ledger of any
+// receiptQuery returns a void change with the name of e and a wrong Previous, so that it follows no other change. A ledger of any
 // release answers it with the receipt, and does not count it.
-func (e *entry) inquiry() *entry {
+func (e *entry) receiptQuery() *entry {
 	c := voided(e.Change)
 	c.Previous = ^c.Previous
-	return &entry{Change: c, position: e.position, isInquiry: true}
+	return &entry{Change: c, position: e.position, isReceiptQuery: true}
 }
 
-// recordInquiry records the answer to an inquiry.
-func (v *variable) recordInquiry(e *entry, a *commit.Answered) {
-	if v.inquiries == nil {
-		v.inquiries = map[crdt.Actor]*commit.Answered{}
+// recordReceiptQuery records the answer to a receipt query.
+func (v *variable) recordReceiptQuery(e *entry, a *commit.Answered) {
+	if v.receiptQueries == nil {
+		v.receiptQueries = map[crdt.Actor]*commit.Answered{}
 	}
 
-	v.inquiries[a.Opening] = a
+	v.receiptQueries[a.Opening] = a
 	mergeReceipt(&v.answered, Receipt{a.Opening, a.Receipt, e.Number - 1})
 	v.stale = v.asked // the base must contain what the receipt counts
 }
 
 // review decides the outcome of each resubmission of a variable: either the ledger has it, or it is added to the log, or it is
-// lost. In the answer to the inquiry, Before is the number of changes of the sequence that this ledger has counted. A
+// lost. In the answer to the receipt query, Before is the number of changes of the sequence that this ledger has counted. A
 // resubmission that is done was acknowledged by the earlier ledger. lastNumber records, for each sequence, the last number that
 // was added to the log.
 func (rs *resubmitter) review(v *variable) {
@@ -160,7 +161,7 @@ func (rs *resubmitter) review(v *variable) {
 	for _, e := range resubmissions {
 		name := e.Opening.Name
 		acknowledged := e.done
-		a := v.inquiries[name]
+		a := v.receiptQueries[name]
 		e.rank, e.position, e.done, e.exposed = e.order(), rs.logs.nextPosition(), false, true
 
 		switch forgotten := a.Stop == commit.CauseForgotten; {
@@ -186,7 +187,7 @@ func (rs *resubmitter) review(v *variable) {
 
 	rs.acked.keep(v, counted, slices.Concat(v.answered, v.receipts))
 	v.log = append(log, v.log...)
-	v.inquiries = nil
+	v.receiptQueries = nil
 	rs.queue.retryParked()
 
 	for _, e := range v.log {
@@ -235,7 +236,7 @@ func (rs *resubmitter) translation(v *variable, resubmissions []*entry) func(*en
 	for _, e := range resubmissions {
 		switch last := e.became + e.Last - e.After - 1; {
 		case e.became == 0:
-		case v.inquiries[e.Opening.Name].Stop == commit.CauseForgotten:
+		case v.receiptQueries[e.Opening.Name].Stop == commit.CauseForgotten:
 			shared = max(shared, last)
 		default:
 			own.add(commit.Actor, e.Opening.Name, commit.Fold{After: e.became - 1, Last: last, To: e.After})

@@ -69,8 +69,8 @@ func (m *Machine) startOver(resubmit bool) {
 		v.denied = ""
 		v.decodeErr = nil
 		v.parked = false
-		v.inquiries = nil
-		m.vars.bar(v, false)
+		v.receiptQueries = nil
+		m.vars.setAccessDenied(v, false)
 		m.vars.deleteUnread(v)
 		m.bases.drop(v)
 

@@ -109,7 +109,7 @@ func TestHastyEditsAreCaught(t *testing.T) {
 	mutations.Need(t)
 	var err error
 	for seed := uint64(0); seed < 1_000 && err == nil; seed++ {
-		_, err = run(seed, sequences(), mutation{faults: faults{hastyEdits: true}})
+		_, err = run(seed, sequences(), mutation{faults: faults{prematureEdits: true}})
 	}
 
 	require.ErrorContains(t, err, "needless refusal")

@@ -225,8 +225,8 @@ func (m *Machine) handleFetched(f *Fetched) {
 
 			m.fetcher.enqueue(v)
 			m.bases.settle(v)
-			if v.barred {
-				m.vars.bar(v, false)
+			if v.accessDenied {
+				m.vars.setAccessDenied(v, false)
 				m.peers.askAll(v)
 			}
 		}

@@ -11,11 +11,11 @@ import (
 // When the disk is full, the host first writes the records that free space, so that new changes fit again. This file selects
 // those records. The writer in package edge calls MakeRoom after a write has failed for lack of space.
 
-// vitalPrefixes are the prefixes of the records that no silo could replace.
-var vitalPrefixes = []byte{resubmissionPrefix, changePrefix, remadePrefix, leftoverPrefix, metaPrefix, refusedPrefix}
+// essentialPrefixes are the prefixes of the records that no silo could replace.
+var essentialPrefixes = []byte{resubmissionPrefix, changePrefix, remadePrefix, leftoverPrefix, metaPrefix, refusedPrefix}
 
 // MakeRoom splits records that do not fit into the store, in order to free disk space. records contains at most one record per
-// key. The host writes batch now, which contains the deletions and the vital records (see vitalPrefixes), but no base. batch is
+// key. The host writes batch now, which contains the deletions and the records under essentialPrefixes, but no base. batch is
 // nil if no change and no variable is deleted. The host must still write rest later, in one write.
 //
 // A stored base must contain every change that has been deleted from the store. So if a delta of a base is left out, batch marks
@@ -57,7 +57,7 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 				marked[id], incomplete = true, append(incomplete, id)
 				batch = append(batch, Record{headerKey(id), []byte{}}) // an empty header means requested, but not complete
 			}
-		case ofVariable || slices.Contains(vitalPrefixes, r.Key[0]):
+		case ofVariable || slices.Contains(essentialPrefixes, r.Key[0]):
 			batch = append(batch, r)
 			freesSpace = freesSpace || r.Value == nil
 		default:

@@ -18,7 +18,7 @@ import (
 // Each key in the store begins with one of these prefixes. Numbers in keys are 8 bytes, big-endian.
 //
 //	a position     a resubmission: StoredChange
-//	b name         a barred variable: empty
+//	b name         a variable to which access is denied: empty
 //	c position     a change: StoredChange
 //	d position     a refused change that was made again: StoredChange with the old and the new change, without operations
 //	f …            see friends.go
@@ -35,7 +35,7 @@ import (
 // A name consists of the kind and the key, each preceded by its length as a varint. The messages are in format_gen.proto.
 const (
 	resubmissionPrefix = 'a'
-	barredPrefix       = 'b'
+	deniedPrefix       = 'b'
 	changePrefix       = 'c'
 	remadePrefix       = 'd'
 	friendsPrefix      = 'f'
@@ -234,9 +234,9 @@ func (m *Machine) Load(key string, value []byte) (err error) {
 	}
 
 	switch key[0] {
-	case barredPrefix:
+	case deniedPrefix:
 		if id, _, ok := VariableOf(string(variablePrefix) + key[1:]); ok && m.vars.lattice(id) != nil {
-			m.vars.get(id).barred = true
+			m.vars.get(id).accessDenied = true
 		}
 	case resubmissionPrefix, changePrefix, refusedPrefix, remadePrefix:
 		err = m.loadChange(key, value)

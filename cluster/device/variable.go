@@ -17,13 +17,13 @@ type variable struct {
 	lattice wire.NamingLattice // nil if this build lacks the kind; its changes are then only pushed
 
 	// Whether the device holds the variable. See holds.
-	asked   bool   // the device is to hold it
-	reason  reason // why the device holds it
-	used    uint64 // holds.uses at the last use of this variable
-	created bool   // it was created empty here, and was onlyLocal at its last fetch; see hold_create.go
-	newKey  bool   // it was requested after its range was listed, so it was empty at the bases' cut at that time
-	denied  string // why a silo has refused it
-	barred  bool   // it was refused, and no silo has allowed it since, so peers are not asked for it
+	asked        bool   // a hold has been requested, whether or not the base has arrived
+	reason       reason // why the device holds it
+	used         uint64 // holds.uses at the last use of this variable
+	created      bool   // it was created empty here, and was onlyLocal at its last fetch; see hold_create.go
+	newKey       bool   // it was requested after its range was listed, so it was empty at the bases' cut at that time
+	denied       string // why a silo has refused it
+	accessDenied bool   // it was refused, and no silo has allowed it since, so peers are not asked for it
 
 	// Whether a refusal is older than a request of the application. See hold_retry.go.
 	heldAt    uint64 // fetcher.last at the last Hold
@@ -76,8 +76,8 @@ type variable struct {
 	parked     bool   // its changes are pushed from its log instead of from the queue
 
 	// See resubmitter.
-	resubmissions []*entry                        // the changes that wait to be resubmitted
-	inquiries     map[crdt.Actor]*commit.Answered // the ledger's answers about their sequences
+	resubmissions  []*entry                        // the changes that wait to be resubmitted
+	receiptQueries map[crdt.Actor]*commit.Answered // the ledger's answers about their sequences
 
 	inbox []peerShare // what peers have sent during a push; see peerInput
 }
@@ -98,14 +98,14 @@ type entry struct {
 
 	notBefore int64 // its timestamp, if only a peer's clock has confirmed it; see change_timestamps.go
 
-	ahead       bool // its timestamp was in the future when it was pushed
-	timestampOK bool // its timestamp is known not to be in the future
-	isInquiry   bool // it is not in a log, and only asks for a receipt
-	exposed     bool // the ledger may have applied it without this device's knowledge
-	hidden      bool // it is not shown: its group was refused, or a statement lists it as refused
-	done        bool // the ledger has answered; Refusal is set if the change had no effect
-	applied     bool // that answer is stored, and is not a refusal
-	removed     bool // it has been removed from its log
+	ahead          bool // its timestamp was in the future when it was pushed
+	timestampOK    bool // its timestamp is known not to be in the future
+	isReceiptQuery bool // it is not in a log, and only asks for a receipt
+	exposed        bool // the ledger may have applied it without this device's knowledge
+	hidden         bool // it is not shown: its group was refused, or a statement lists it as refused
+	done           bool // the ledger has answered; Refusal is set if the change had no effect
+	applied        bool // that answer is stored, and is not a refusal
+	removed        bool // it has been removed from its log
 }
 
 // order returns a number that increases with each change of a store, and that HandBack preserves.

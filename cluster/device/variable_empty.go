@@ -13,7 +13,7 @@ func KeepsRemovals(state wire.Object) bool {
 	return !ok || crdt.KeepsRemovals(typed.Typed())
 }
 
-// isVacant reports whether a state is equivalent to the state of a new key, for both readers and writers.
-func isVacant(state wire.Object) bool {
+// equalsNewState reports whether a state is equivalent to the state of a new key, for both readers and writers.
+func equalsNewState(state wire.Object) bool {
 	return state.Empty() && (state.Hash() == 0 || !KeepsRemovals(state))
 }

@@ -68,7 +68,7 @@ func (t *variableTable) forgetIfUnused(v *variable) {
 	}
 
 	t.setWaitReason(v, "")
-	if v.barred || v.denied != "" || len(v.inbox) > 0 || v.overlay != nil {
+	if v.accessDenied || v.denied != "" || len(v.inbox) > 0 || v.overlay != nil {
 		return
 	}
 
@@ -121,7 +121,7 @@ func (t *variableTable) lacking(id wire.ID) bool {
 	return strings.Contains(reason, wire.ErrNoSuchKind.Error()) && !strings.Contains(reason, "in an atomic block yet")
 }
 
-// Asked reports whether the device is to hold a variable.
+// Asked reports whether a hold of a variable has been requested. Its base may not have arrived yet.
 func (m *Machine) Asked(id wire.ID) bool { return m.vars.asked(id) }
 
 // asked implements [Machine.Asked].
@@ -133,20 +133,20 @@ func (t *variableTable) setFriendChanges(v *variable, n int) {
 	v.friendChanges = n
 }
 
-// bar records whether a silo has refused a variable. The flag is stored, because otherwise a peer would bring the variable back
-// after a restart.
-func (t *variableTable) bar(v *variable, barred bool) {
-	if v.barred == barred {
+// setAccessDenied records whether a silo has refused a variable. The flag is stored, because otherwise a peer would bring the
+// variable back after a restart.
+func (t *variableTable) setAccessDenied(v *variable, accessDenied bool) {
+	if v.accessDenied == accessDenied {
 		return
 	}
 
 	var value []byte
-	v.barred = barred
-	if barred {
+	v.accessDenied = accessDenied
+	if accessDenied {
 		value = []byte{}
 	}
 
-	t.out.store(string(barredPrefix)+headerKey(v.id)[1:], value)
+	t.out.store(string(deniedPrefix)+headerKey(v.id)[1:], value)
 }
 
 // confirm records when a silo last allowed the device to read a variable. It stores the time only when it has changed by more

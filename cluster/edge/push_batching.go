@@ -106,7 +106,7 @@ func (w *writer) endLoop() {
 func (w *writer) scheduleStreamEnd(delay time.Duration) {
 	l := &w.loop
 	if l.timer == nil {
-		l.timer = time.AfterFunc(delay, w.kick)
+		l.timer = time.AfterFunc(delay, w.wakeUp)
 	} else {
 		l.timer.Reset(delay)
 	}
@@ -116,7 +116,7 @@ func (w *writer) scheduleStreamEnd(delay time.Duration) {
 // immediately, because the next write would otherwise have to wait for them.
 func (w *writer) onPushAnswered() {
 	if w.loop.enabled {
-		w.kick()
+		w.wakeUp()
 	}
 }
 

@@ -75,8 +75,8 @@ func newWriter(n *Node, s store.Store) *writer {
 	}
 }
 
-// kick wakes the writer's goroutine, without blocking.
-func (w *writer) kick() {
+// wakeUp wakes the writer's goroutine, without blocking.
+func (w *writer) wakeUp() {
 	select {
 	case w.wake <- struct{}{}:
 	default:
@@ -111,7 +111,7 @@ func (w *writer) writeAfter(d time.Duration) {
 		defer w.mu.Unlock()
 		w.timer = nil
 		w.due = true
-		w.kick()
+		w.wakeUp()
 	})
 }
 
@@ -123,7 +123,7 @@ func (w *writer) commit(records ...device.Record) <-chan error {
 	defer w.mu.Unlock()
 
 	w.changes = append(w.changes, c)
-	w.kick()
+	w.wakeUp()
 	return c.done
 }
 
@@ -134,7 +134,7 @@ func (w *writer) sync(ctx context.Context) error {
 	w.syncs = append(w.syncs, done)
 	w.mu.Unlock()
 
-	w.kick()
+	w.wakeUp()
 	select {
 	case err := <-done:
 		return err
@@ -169,7 +169,7 @@ func (w *writer) close() error {
 	}
 	w.mu.Unlock()
 
-	w.kick()
+	w.wakeUp()
 	<-w.stopped
 	return w.store.Close()
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // This file asks the rules before the silo spends work on a request. Weighing a request may decode it, so a request of more than
-// maxLightBody bytes is weighed only after a rule has admitted its sender. Likewise, the silo writes to the ledger on behalf of a
+// maxSmallBody bytes is weighed only after a rule has admitted its sender. Likewise, the silo writes to the ledger on behalf of a
 // request only after the rules have allowed it.
 //
 // An early check (wire.Asked.Early) considers only the sender, without the body. Its refusal counts only if no rule tried to read

@@ -26,7 +26,7 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 			return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: wire.ErrDenied, Detail: err.Error()}}
 		}
 
-		if len(r.Body) > maxLightBody && c.guest.visitor == nil { // For a visitor, package api has already asked.
+		if len(r.Body) > maxSmallBody && c.guest.visitor == nil { // For a visitor, package api has already asked.
 			if err := c.mayCall(ctx, r, true); err != nil { // an early check, of the sender only
 				return protocol.Reply{Error: err}
 			}

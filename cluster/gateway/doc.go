@@ -30,7 +30,7 @@
 //   - The hooks are Authorize and AuthorizeRead. Here they include the rules: package guard combines both. A hook allows,
 //     refuses, or is undecided because it failed or ran out of time. Its answer is a verdict. Only a refusal is final.
 //   - A recheck (Silo.Recheck) makes the silo ask the hooks again about one variable or view.
-//   - To weigh a request is to compute the memory that it will decode to. A light request has at most 1 KiB.
+//   - To weigh a request is to compute the memory that it will decode to. A small request has at most 1 KiB.
 //   - A request's fate is whether it has run: it has, it has not, or that is unknown.
 //   - An attempt is one execution of a transaction's function. A transaction that loses a conflict makes another attempt.
 //   - An id identifies a call or a transaction, so that its outcome can be queried. It begins with a number from the ledger.
@@ -40,7 +40,7 @@
 //   - A push (commit.HandIn) is one batch of a device's changes. A unit is a group, or one change outside of groups. A sequence
 //     is the numbered changes that a device has made to one variable since it opened its database. The ledger counts each change
 //     of a sequence once, applied or refused, in the sequence's receipt.
-//   - A change is carried if a peer or a friend pushes it on behalf of its author. Friends are devices of other principals. The
+//   - A change is relayed if a peer or a friend pushes it on behalf of its author. Friends are devices of other principals. The
 //     bulletin lists their revoked grants. A void change has no operation, and only keeps the numbers consecutive.
 //   - A cut (device.Cut) is a position of the ledger up to which a device was sent every group completely. A grouped kind is a
 //     kind of variable that some group has changed.
@@ -84,6 +84,7 @@
 //	Op, Args  the encoded operation or arguments. They are decoded only if a rule or a hook looks at them
 //	Looked    a rule or a hook has looked at them, so the verdict applies to this request only
 //	Weigh     called before Op is decoded; an error prevents that
+//	Names     translates the device's dots to the ledger's, for rules
 //	Reads     called with each variable that a rule or a hook reads
 //	Written   the variables that must be read at all replicas (fresh_reads.go)
 //	Doubt     a read may have been out of date. Package guard then asks again, with fresh reads, before it refuses

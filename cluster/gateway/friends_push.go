@@ -15,9 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A device, the carrier, may push signed changes that a friend, the author, has made. For such changes, friend.Notary calls Vet,
-// Renamed and Apply of friend.Silo. Apply runs the ordinary push (push.go) as the author. But the ledger records no refusal of
-// a carried change: the author may have made an earlier change that allows it, and should receive the verdict directly.
+// A device, the relay, may push signed changes that a friend, the author, has made. friend.Notary, which serves the requests
+// about friends, then calls Vet (validation), Renamed and Apply of friend.Silo. Apply runs the ordinary push (push.go) as the
+// author. But the ledger records no refusal of a relayed change: the author may have made an earlier change that allows it, and
+// should receive the verdict directly.
 
 // Vet refuses a unit that would decode to too much memory, has a variable that cannot be shared, or builds on changes that the
 // cluster has lost.
@@ -68,7 +69,7 @@ func (o *friendRequest) Renamed(id wire.ID, op []byte, renaming crdt.Renaming) (
 	return op, nil
 }
 
-// stoppedSequences records the sequences of which a carried push accepts no more changes, each with the reason.
+// stoppedSequences records the sequences of which a relayed push accepts no more changes, each with the reason.
 type stoppedSequences map[commit.Sequence]error
 
 // stop stops the sequences of the given changes. A sequence that is already stopped keeps its reason.
@@ -92,7 +93,7 @@ func (s stoppedSequences) withoutRefusals(changes []commit.Change) (rest []commi
 	return rest
 }
 
-// These errors are generic, because a carrier must not learn a hook's verdict on another principal.
+// These errors are generic, because a relay must not learn a hook's verdict on another principal.
 var (
 	errAuthorOnly      = friend.Refusal{Why: errors.New("the silos take it only from its author, if at all")}
 	errAuthorPostponed = errors.New("the silos cannot take changes of its author now")
@@ -100,13 +101,13 @@ var (
 
 // Apply performs the push that the author's device would perform, with the author's permissions, claims and quotas.
 func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped map[commit.Sequence]error, err error) {
-	carrier := o.guest
+	relay := o.guest
 	stoppedSeqs := stoppedSequences{}
-	g := &Guest{Principal: author, Session: carrier.Session, Authorize: carrier.Authorize, rechecked: carrier.rechecked}
-	if carrier.sessionQuota != nil {
-		carrier.sessionQuota.chargeAndWait(o.ctx, sessionWork) // not charged to the author: a carrier can repeat a denied unit at will
+	g := &Guest{Principal: author, Session: relay.Session, Authorize: relay.Authorize, rechecked: relay.rechecked}
+	if relay.sessionQuota != nil {
+		relay.sessionQuota.chargeAndWait(o.ctx, sessionWork) // not charged to the author: a relay can repeat a denied unit at will
 		var over *wire.OverQuota
-		g.sessionQuota, over = carrier.sessionQuota.quotas.openUnpaced(author)
+		g.sessionQuota, over = relay.sessionQuota.quotas.openUnpaced(author)
 		if over != nil {
 			return stoppedSeqs.stop(changes, errAuthorPostponed), nil
 		}
@@ -121,7 +122,7 @@ func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped m
 
 	g.claims.Store(claims)
 	defer func() {
-		if p := recover(); p != nil { // otherwise a friend could make all requests of the carrier fail
+		if p := recover(); p != nil { // otherwise a friend could make all requests of the relay fail
 			o.config.Logger.Error("a hook or a type panicked on a change that a friend pushed", "author", author, "panic", fmt.Sprint(p))
 			stopped = stoppedSeqs.stop(changes, errAuthorOnly)
 			err = nil
@@ -146,7 +147,7 @@ func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped m
 	}
 
 	for _, a := range result.Sequences {
-		carrier.written.add(a.Variable)
+		relay.written.add(a.Variable)
 		if a.Stop == commit.CauseLater {
 			stoppedSeqs[a.Sequence] = cmp.Or(stoppedSeqs[a.Sequence], errAuthorPostponed)
 		} else if a.Stop != 0 {

@@ -453,7 +453,7 @@ func (d *holder) serveVariable(f *device.Fetch, w device.Want, verdict error, su
 
 		c.Large = true
 		pieces, err = h.interests.Lacks(ctx, c)
-		defer d.demandProgress()()
+		defer d.requireProgress()()
 	} else if err == nil { // Small variables count as memory. The tokens of Holds.largeTokens limit the large ones.
 		size := 0
 		for _, piece := range pieces {

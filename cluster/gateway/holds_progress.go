@@ -14,8 +14,8 @@ const (
 
 var errSlow = errors.New("the device takes a large variable too slowly, and others wait for their turn")
 
-// demandProgress closes the session if the device reads too slowly, until stop is called.
-func (d *holder) demandProgress() (stop func()) {
+// requireProgress closes the session if the device reads too slowly, until stop is called.
+func (d *holder) requireProgress() (stop func()) {
 	s := d.guest.Session
 	stopped := make(chan struct{})
 	before, _ := s.Bytes()

@@ -46,7 +46,7 @@ type Host struct {
 	// KeepWorkers serves the calls of visitors on goroutines that are reused until Close.
 	KeepWorkers bool
 
-	lightCallCount atomic.Int64 // the visitors' small calls in progress whose memory no quota counts: see maxLightCalls
+	smallCallCount atomic.Int64 // the visitors' small calls in progress whose memory no quota counts: see maxSmallCalls
 
 	mu        sync.Mutex
 	closed    bool

@@ -84,7 +84,7 @@ func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 // that the ledger counts the refusal. A change that has to wait is left out. The steps are:
 //
 //  1. Remove the changes that a quota delays.
-//  2. Weigh the light changes. A large change is weighed only when a rule looks at it or allows it.
+//  2. Weigh the small changes. A large change is weighed only when a rule looks at it or allows it.
 //  3. Ask the hook about the first change of each variable (authorize). An error in pushAuth.verdicts applies to all changes of
 //     that variable.
 //  4. Go through the changes in order, and collect them for an entry. If the hook of a change has read a variable that the
@@ -108,7 +108,7 @@ func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit
 	}
 
 	for i, c := range changes {
-		if len(c.Op) <= maxLightBody {
+		if len(c.Op) <= maxSmallBody {
 			weigh(i)
 		}
 	}
@@ -129,7 +129,7 @@ func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit
 
 	deferred := map[int]bool{} // large changes that will probably be refused, so weighing them can wait
 	for i, c := range changes {
-		if len(c.Op) > maxLightBody && auth.results[c.Variable].verdict != nil {
+		if len(c.Op) > maxSmallBody && auth.results[c.Variable].verdict != nil {
 			deferred[i] = true
 		} else {
 			_ = mayApply(i) // It records its result in verdicts.

@@ -21,6 +21,10 @@ import (
 // propose (push.go) then goes through the changes in order, and calls dependsOnUncommitted and verdictFor for each. The hook is
 // asked again only if it has looked at the operation, or has read a variable that has changed since. A hook that hangs for one
 // variable moves to the background, so that the device's other changes can proceed.
+//
+// The hook is the application's Authorize, together with the rules. A holder is the silo's state for one connected device. A void
+// change (device.Void) is a placeholder without an effect. A wire.Asked is the hook's context: it supplies the operation, and
+// records what the hook has looked at.
 
 const (
 	// authorizeBudget is how long one push keeps starting calls of Authorize for further variables. After these first calls, the
@@ -162,13 +166,13 @@ func (a *pushAuth) markCommitted() {
 func (a *pushAuth) verdictFor(ctx context.Context, c *commit.Change) error {
 	d, id, result := a.holder, c.Variable, a.resultFor(ctx, c)
 
-	// A carried change was made by another device. Such changes do not arrive in causal order, so a refusal may be premature.
-	carried := c.Opening.Device != a.device && !device.Void(c)
+	// A relayed change was made by another device. Such changes do not arrive in causal order, so a refusal may be premature.
+	relayed := c.Opening.Device != a.device && !device.Void(c)
 	switch {
-	case result.verdict == nil && carried:
-		d.postponed.lastCarried = time.Now()
+	case result.verdict == nil && relayed:
+		d.postponed.lastRelayed = time.Now()
 	case result.verdict != nil && d.postponed.isBlocked(id, result.reads),
-		carried && isRefusal(result.verdict) && d.postponed.expectsDependency(id, result.reads):
+		relayed && isRefusal(result.verdict) && d.postponed.expectsDependency(id, result.reads):
 		result.verdict = errDependsOnPostponed
 	}
 
@@ -217,13 +221,16 @@ func (d *holder) authorizeChangeAfter(ctx context.Context, id wire.ID, op []byte
 	}
 
 	asked.Admits = func(ctx context.Context, op []byte) error { return d.checkOperation(ctx, id, op) }
+
+	// Both functions need config.Became, which looks up the dots that the ledger has assigned to a device's dots.
 	if d.holds.config.Became == nil {
 		asked.Names = nil
 		asked.Admits = nil
 	}
 
+	// To weigh an operation is to compute the memory that it will decode to. The caller has already done that for small ones.
 	weighing := &lazyWeighing{weigh: func() error { return d.weigh(id, op) }}
-	if len(op) > maxLightBody {
+	if len(op) > maxSmallBody {
 		asked.Weigh = weighing.result
 	}
 

@@ -201,7 +201,7 @@ func (o *orderedPush) checkChange(ctx context.Context, c commit.Change, earlier 
 	var result authResult
 
 	// A small change is weighed before a rule can decode it. A large change is weighed only if it is read or allowed.
-	if len(c.Op) > maxLightBody || weighing.result() == nil {
+	if len(c.Op) > maxSmallBody || weighing.result() == nil {
 		result = o.authorizeChangeAfter(ctx, c.Variable, c.Op, earlier)
 	}
 

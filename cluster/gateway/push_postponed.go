@@ -33,8 +33,8 @@ const (
 type postponed struct {
 	all  map[wire.ID]postponement
 	last uint64 // the value of postponement.order in the newest entry
-	// lastCarried is when the device last pushed new carried changes, which are changes that another device made.
-	lastCarried time.Time
+	// lastRelayed is when the device last pushed new relayed changes, which are changes that another device made.
+	lastRelayed time.Time
 }
 
 // postponement is the entry of one variable. It is valid until expiresAt.
@@ -97,7 +97,7 @@ func (p *postponed) isBlocked(id wire.ID, reads []wire.ID) bool {
 	})
 }
 
-// expectsDependency reports whether the refusal of a carried change has to wait, because its hook has read another variable.
+// expectsDependency reports whether the refusal of a relayed change has to wait, because its hook has read another variable.
 // Changes of peers, and changes that are resubmitted after a restore, arrive variable by variable instead of in the order in
 // which they were made. So the change that allows this one may still follow, as long as such changes keep arriving.
 func (p *postponed) expectsDependency(id wire.ID, reads []wire.ID) bool {
@@ -107,9 +107,9 @@ func (p *postponed) expectsDependency(id wire.ID, reads []wire.ID) bool {
 
 	own, waits := p.all[id]
 	if !waits || own.expired() {
-		p.lastCarried = time.Now()
+		p.lastRelayed = time.Now()
 		return true
 	}
 
-	return time.Since(p.lastCarried) < catchUpTime && time.Since(own.since) < maxDependencyWait
+	return time.Since(p.lastRelayed) < catchUpTime && time.Since(own.since) < maxDependencyWait
 }

@@ -35,7 +35,7 @@ func TestNoRefusalWaitsForEver(t *testing.T) {
 
 		p = postponed{}
 		require.InDelta(t, maxDependencyWait, waited(&p, func() bool {
-			p.lastCarried = time.Now()
+			p.lastRelayed = time.Now()
 			return p.expectsDependency(comments, reads)
 		}), second, "a peer keeps writing")
 

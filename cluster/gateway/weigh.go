@@ -19,7 +19,7 @@ type weight struct {
 	body     int // the encoded size of the request, which the quota counts already
 	bytes    int
 	releases []func()
-	light    bool // it is counted in Host.lightCallCount
+	small    bool // it is counted in Host.smallCallCount
 }
 
 var errRequestTooLarge = fmt.Errorf("the request takes more memory than the principal may have. Send fewer elements at a time, or raise Quota.Memory: %w: %w",
@@ -58,26 +58,26 @@ func (w *weight) reserve(total int) error {
 	return err
 }
 
-// Weighing even a small struct by decoding it takes a tenth of the time of a visitor's call. So up to maxLightCalls concurrent
-// calls of visitors count against no quota, if they have at most maxLightBody bytes and decode to at most about maxLightWeight.
+// Weighing even a small struct by decoding it takes a tenth of the time of a visitor's call. So up to maxSmallCalls concurrent
+// calls of visitors count against no quota, if they have at most maxSmallBody bytes and decode to at most about maxSmallWeight.
 // The types of their arguments usually prove that limit without decoding.
-const maxLightCalls, maxLightBody, maxLightWeight = 64, 1 << 10, 256 << 10
+const maxSmallCalls, maxSmallBody, maxSmallWeight = 64, 1 << 10, 256 << 10
 
 func (w *weight) weighCall(k wire.Kind, r *protocol.Request, maxMessage int) error {
-	if v := w.guest.visitor; v != nil && len(r.Body) <= maxLightBody {
-		w.light = v.host.lightCallCount.Add(1) <= maxLightCalls && wire.WeighCall(k, r.Method.Number, r.Body, meter.Scale{Spare: maxLightWeight}) == nil
-		if w.light {
+	if v := w.guest.visitor; v != nil && len(r.Body) <= maxSmallBody {
+		w.small = v.host.smallCallCount.Add(1) <= maxSmallCalls && wire.WeighCall(k, r.Method.Number, r.Body, meter.Scale{Spare: maxSmallWeight}) == nil
+		if w.small {
 			return nil
 		}
-		v.host.lightCallCount.Add(-1)
+		v.host.smallCallCount.Add(-1)
 	}
 
 	return wire.WeighCall(k, r.Method.Number, r.Body, w.scale(maxMessage))
 }
 
 func (w *weight) release() {
-	if w.light {
-		w.guest.visitor.host.lightCallCount.Add(-1)
+	if w.small {
+		w.guest.visitor.host.smallCallCount.Add(-1)
 	}
 
 	for _, release := range w.releases {

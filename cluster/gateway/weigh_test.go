@@ -34,15 +34,15 @@ func TestOnlySoManyLightCallsPassTheBudget(t *testing.T) {
 		return w
 	}
 
-	const light, heavy = 32, 512
+	const small, heavy = 32, 512
 	weigh(heavy, wire.ErrOverloaded).release()
 	var last *weight
-	for range maxLightCalls {
-		last = weigh(light, nil)
+	for range maxSmallCalls {
+		last = weigh(small, nil)
 	}
 
-	weigh(light, wire.ErrOverloaded).release()
+	weigh(small, wire.ErrOverloaded).release()
 	last.release()
-	weigh(light, nil)
-	weigh(light, wire.ErrOverloaded)
+	weigh(small, nil)
+	weigh(small, wire.ErrOverloaded)
 }

@@ -65,10 +65,10 @@ const (
 
 // journal tracks which records the store has, and buffers the records that are not written yet. Node.mu guards it.
 type journal struct {
-	store     store.Store        // nil: nothing is stored
-	extents   map[wire.ID]extent // has an entry for each stored variable
-	crossings map[wire.ID][]byte // the records of invariants, by invariant and key
-	delivered map[wire.ID]bool   // the dormant variables that other nodes have stored
+	store       store.Store            // nil: nothing is stored
+	storedSizes map[wire.ID]storedSize // has an entry for each stored variable
+	crossings   map[wire.ID][]byte     // the records of invariants, by invariant and key
+	delivered   map[wire.ID]bool       // the dormant variables that other nodes have stored
 
 	dirty      map[wire.ID]*pendingWrite
 	records    []store.Record   // written before dirty: the records of a failed write, and records that are not deltas
@@ -79,8 +79,8 @@ type journal struct {
 	failure    error            // the error of the last write
 }
 
-// extent counts the records of a variable: a state, and deltas after it.
-type extent struct {
+// storedSize counts the records of a variable: a state, and deltas after it.
+type storedSize struct {
 	records                uint32
 	stateBytes, deltaBytes int // the size of the state, and of the deltas including their recordOverhead
 }
@@ -104,10 +104,10 @@ func (j *journal) add(id wire.ID, state wire.Object, novelty []byte) {
 		return
 	}
 
-	e := j.extents[id]
+	e := j.storedSizes[id]
 	pending := j.dirty[id]
 	e.deltaBytes += len(novelty) + recordOverhead
-	j.extents[id] = e
+	j.storedSizes[id] = e
 
 	switch {
 	case e.deltaBytes > e.stateBytes || state.Empty():
@@ -125,8 +125,8 @@ func (j *journal) add(id wire.ID, state wire.Object, novelty []byte) {
 func (j *journal) rewrite(id wire.ID, state wire.Object) {
 	if j.store != nil {
 		j.dirty[id] = &pendingWrite{state: state}
-		if _, known := j.extents[id]; !known { // so that storedOutside finds the variable before the next write
-			j.extents[id] = extent{}
+		if _, known := j.storedSizes[id]; !known { // so that storedOutside finds the variable before the next write
+			j.storedSizes[id] = storedSize{}
 		}
 	}
 }
@@ -161,7 +161,7 @@ func (j *journal) setDelivered(id wire.ID, delivered bool) {
 
 // deleteRecords deletes the records of a variable whose numbers are at least from.
 func (j *journal) deleteRecords(id wire.ID, from uint32) {
-	for number := from; number < j.extents[id].records; number++ {
+	for number := from; number < j.storedSizes[id].records; number++ {
 		j.records = append(j.records, store.Record{Key: deltaKey(id, number)})
 	}
 }
@@ -181,14 +181,14 @@ func (j *journal) hasWork() bool {
 
 // takeBatch empties the buffer, and returns it as a batch. A rewrite puts the state into record 0 and deletes the later records.
 // Deltas get the next numbers. If several records have the same key, only the last is kept, so the batch does not grow while
-// writes fail. extents is updated immediately, because flush keeps a failed batch for the next attempt.
+// writes fail. storedSizes is updated immediately, because flush keeps a failed batch for the next attempt.
 func (j *journal) takeBatch() []store.Record {
 	for id, pending := range j.dirty {
-		e := j.extents[id]
+		e := j.storedSizes[id]
 		if pending.deltas == nil {
 			j.deleteRecords(id, 1)
 			pending.deltas = [][]byte{pending.state.State()}
-			e = extent{stateBytes: len(pending.deltas[0])}
+			e = storedSize{stateBytes: len(pending.deltas[0])}
 		}
 
 		for _, delta := range pending.deltas {
@@ -196,7 +196,7 @@ func (j *journal) takeBatch() []store.Record {
 			e.records++
 		}
 
-		j.extents[id] = e
+		j.storedSizes[id] = e
 	}
 
 	last := make(map[string]store.Record, len(j.records))
@@ -211,7 +211,7 @@ func (j *journal) takeBatch() []store.Record {
 
 // storedOutside returns the stored variables that are not in a scope.
 func (j *journal) storedOutside(s spread.Scope) (ids []wire.ID) {
-	for id := range j.extents {
+	for id := range j.storedSizes {
 		if !s.Has(id) {
 			ids = append(ids, id)
 		}

@@ -61,7 +61,7 @@ type Node struct {
 	loggedWarnings  map[string]bool // the texts of the health warnings at the last tick, so that each is logged once
 }
 
-// signal is a condition variable that works with select: raise closes the channel that next has returned. Node.mu guards it.
+// signal is a condition variable that works with select: broadcast closes the channel that next has returned. Node.mu guards it.
 type signal struct{ c chan struct{} }
 
 func (s *signal) next() <-chan struct{} {
@@ -71,7 +71,7 @@ func (s *signal) next() <-chan struct{} {
 	return s.c
 }
 
-func (s *signal) raise() {
+func (s *signal) broadcast() {
 	if s.c != nil {
 		close(s.c)
 		s.c = nil
@@ -209,7 +209,7 @@ func (n *Node) applyEffects(e spread.Effects) {
 
 	if passed := n.machine.Passed(); passed != n.passedBarrier {
 		n.passedBarrier = passed
-		n.progress.raise()
+		n.progress.broadcast()
 	}
 }
 
@@ -227,7 +227,7 @@ func (n *Node) handle(e overlay.Event) {
 			if n.links[e.Peer.ID] == 0 {
 				delete(n.links, e.Peer.ID)
 				n.machine.Down(e.Peer.ID)
-				n.progress.raise()
+				n.progress.broadcast()
 			}
 		case overlay.Received:
 			n.stats.Received += int64(len(e.Payload))
@@ -250,7 +250,7 @@ func (n *Node) tick() {
 	_ = n.locked(func() error {
 		n.lastTick = n.world.Now()
 		n.machine.Tick()
-		n.progress.raise()
+		n.progress.broadcast()
 		n.trails.expire(n.lastTick)
 		n.scheduler.tick()
 		n.logWarnings()

@@ -30,7 +30,7 @@ type storeContents struct {
 	schemaChecked map[string]bool // the kinds whose schemas were checked
 	crossings     map[wire.ID][]byte
 	delivered     map[wire.ID]bool
-	logs          map[wire.ID]extent
+	logs          map[wire.ID]storedSize
 	states        map[wire.ID]wire.Object
 	variables     []storedVariable // the same states, in the order of the store
 }
@@ -40,7 +40,7 @@ type storeContents struct {
 func (n *Node) load(ctx context.Context, wanted func(id wire.ID, delivered bool) bool) (*storeContents, error) {
 	c := &storeContents{
 		schemas: map[string][]byte{}, schemaChecked: map[string]bool{}, crossings: map[wire.ID][]byte{},
-		logs: map[wire.ID]extent{}, states: map[wire.ID]wire.Object{}, delivered: map[wire.ID]bool{},
+		logs: map[wire.ID]storedSize{}, states: map[wire.ID]wire.Object{}, delivered: map[wire.ID]bool{},
 	}
 
 	return c, n.journal.store.Load(ctx, func(key string, value []byte) error {
@@ -145,7 +145,7 @@ func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVar
 		return nil, err
 	}
 
-	j.extents = c.logs
+	j.storedSizes = c.logs
 	j.crossings = c.crossings
 	j.delivered = c.delivered
 
@@ -317,7 +317,7 @@ func (n *Node) Prune(ctx context.Context) error {
 			for _, id := range j.storedOutside(held) {
 				j.deleteRecords(id, 0)
 				j.setDelivered(id, false)
-				delete(j.extents, id)
+				delete(j.storedSizes, id)
 				delete(j.dirty, id)
 			}
 

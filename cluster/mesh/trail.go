@@ -75,7 +75,7 @@ func (ts *trails) add(id wire.ID, novelty []byte) {
 		t.dropFirst()
 	}
 
-	t.changed.raise()
+	t.changed.broadcast()
 }
 
 func (t *trail) dropFirst() {
@@ -102,7 +102,7 @@ func (ts *trails) expire(now time.Time) {
 
 		t.endAtLastSweep = t.end
 		t.pulled = false
-		t.changed.raise() // readers that are still waiting pull again
+		t.changed.broadcast() // readers that are still waiting pull again
 	}
 }
 
@@ -111,7 +111,7 @@ func (ts *trails) dropOutside(s spread.Scope) {
 	for id, t := range ts.byID {
 		if !s.Has(id) {
 			delete(ts.byID, id)
-			t.changed.raise()
+			t.changed.broadcast()
 		}
 	}
 }

@@ -72,9 +72,9 @@ func (v *view) code() uint64 {
 	return cmp.Or(v.build.Code, v.build.Fingerprint, v.kind.Bound.Fingerprint())
 }
 
-// madeBy reports whether a record with this fingerprint (the value of view.code when it was saved) was written by the view's
-// build. Older generated code has no Code, so its records have the Fingerprint.
-func (v *view) madeBy(fingerprint uint64) bool {
+// matchesFingerprint reports whether a record with this fingerprint (the value of view.code when it was saved) was written by the
+// view's build. Older generated code has no Code, so its records have the Fingerprint.
+func (v *view) matchesFingerprint(fingerprint uint64) bool {
 	return fingerprint == v.code() || fingerprint != 0 && fingerprint == v.build.Fingerprint
 }
 
@@ -236,7 +236,7 @@ func (l *loading) addRecord(number uint64, b []byte) bool {
 	contiguous := number == v.stored.next
 	v.stored.next = max(v.stored.next, number+1)
 
-	if len(b) < recordHeaderSize || !v.madeBy(binary.LittleEndian.Uint64(b[1:])) {
+	if len(b) < recordHeaderSize || !v.matchesFingerprint(binary.LittleEndian.Uint64(b[1:])) {
 		return false
 	}
 

@@ -17,7 +17,7 @@ import (
 //
 // The bytes of an answer are reserved (Reserve), then kept (Keep), then unsent (queueAnswer), and free once the writer has taken
 // them (releaseAnswers). Reservations are granted in the order of their calls. Handlers that keep bytes could fill the limit and
-// wait for each other. So one request at a time may exceed the limit: see answerMemory.overdrawn.
+// wait for each other. So one request at a time may exceed the limit: see answerMemory.overLimit.
 
 // Budget is memory that several sessions share. Its methods do not wait, and do not call a session.
 type Budget interface {
@@ -44,9 +44,9 @@ type answerMemory struct {
 	building int // reserved or kept by handlers
 	unsent   int // in the queues
 	waiting  []*reservation
-	// overdrawn is the one request that may reserve although the limit is reached, as long as few answers are waiting to be sent.
+	// overLimit is the one request that may reserve although the limit is reached, as long as few answers are waiting to be sent.
 	// This guarantees that an answer of any size can be built.
-	overdrawn *requestContext
+	overLimit *requestContext
 }
 
 type reservation struct {
@@ -86,7 +86,7 @@ func Reserve(ctx context.Context, bytes int) error {
 	s := r.session
 	res := &reservation{request: r, bytes: min(bytes, s.config.MaxMessage/reservationsPerLimit)}
 	s.mu.Lock()
-	if (len(s.answers.waiting) == 0 || s.answers.overdrawn == r) && s.grant(res) {
+	if (len(s.answers.waiting) == 0 || s.answers.overLimit == r) && s.grant(res) {
 		s.mu.Unlock()
 		return nil
 	}
@@ -167,8 +167,8 @@ func (s *Session) grant(res *reservation) bool {
 	case r.answered || s.ended: // Nothing will be sent.
 		return true
 	case answers.building+answers.unsent+res.bytes <= s.config.MaxMessage: // It fits.
-	case answers.unsent < queueBytes && (answers.overdrawn == nil || answers.overdrawn == r):
-		answers.overdrawn = r
+	case answers.unsent < queueBytes && (answers.overLimit == nil || answers.overLimit == r):
+		answers.overLimit = r
 	default:
 		return false
 	}
@@ -189,13 +189,13 @@ func (s *Session) grant(res *reservation) bool {
 	return true
 }
 
-// grantWaiting serves the overdrawn request first, and then the others in their order. The caller holds mu.
+// grantWaiting serves the overLimit request first, and then the others in their order. The caller holds mu.
 func (s *Session) grantWaiting() {
 	answers := &s.answers
 	for len(answers.waiting) > 0 {
 		next := 0
-		if answers.overdrawn != nil {
-			next = max(0, slices.IndexFunc(answers.waiting, func(w *reservation) bool { return w.request == answers.overdrawn }))
+		if answers.overLimit != nil {
+			next = max(0, slices.IndexFunc(answers.waiting, func(w *reservation) bool { return w.request == answers.overLimit }))
 		}
 
 		if !s.grant(answers.waiting[next]) {
@@ -211,8 +211,8 @@ func (s *Session) grantWaiting() {
 func (s *Session) unreserve(r *requestContext) {
 	s.answers.building -= r.reserved
 	r.reserved = 0
-	if s.answers.overdrawn == r && r.kept == 0 {
-		s.answers.overdrawn = nil
+	if s.answers.overLimit == r && r.kept == 0 {
+		s.answers.overLimit = nil
 	}
 
 	s.grantWaiting()

@@ -257,7 +257,7 @@ func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) 
 	}
 
 	for _, r := range records {
-		s.sizes.observe(r.Key)
+		s.sizes.record(r.Key)
 	}
 
 	s.sizes.loaded = true

@@ -215,7 +215,7 @@ func (s *indexed) checkpoint(batch []Record, durable bool) error {
 // apply adds records to a transaction.
 func (s *indexed) apply(objects js.Value, records []Record) {
 	for _, r := range records {
-		s.sizes.observe(r.Key)
+		s.sizes.record(r.Key)
 	}
 
 	var scratch [256]byte

@@ -4,11 +4,11 @@ package store
 // first byte, it records the length of the keys that begin with that byte. If they all have the same length, no key can lie
 // between two keys that differ by one in their last byte. So a range of such keys deletes no other key.
 type keySizes struct {
-	loaded      bool     // Load has passed all stored keys to observe
+	loaded      bool     // Load has passed all stored keys to record
 	byFirstByte [256]int // 0: no key has been seen; -1: the lengths differ
 }
 
-func (s *keySizes) observe(key string) {
+func (s *keySizes) record(key string) {
 	if key == "" {
 		return
 	}

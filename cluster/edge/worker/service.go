@@ -266,6 +266,7 @@ func (s *service) followQuery(ctx context.Context, r *front.Request, changed fun
 	})
 }
 
+// overtake waits until the node's copy of a variable includes all that the silos have now.
 func (s *service) overtake(ctx context.Context, r *front.Request) error {
 	id, err := s.data.Target(r)
 	if err != nil {

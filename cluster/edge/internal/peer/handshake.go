@@ -27,7 +27,8 @@ import (
 
 var errSelf = errors.New("the node has dialled itself")
 
-// role is how a node takes part in a handshake.
+// role is a node's side of a handshake: it has accepted the connection, or has dialled as a sibling (a device of the same
+// principal) or as a friend (a device of another principal).
 type role int
 
 const (

@@ -14,19 +14,19 @@ func (m *Machine) balance() {
 	}
 
 	parent := m.net.Parent()
-	lightest := parent
+	leastLoaded := parent
 	for _, l := range m.net.Links() {
 		if l.State.agreed && l.State.sentLoad != load {
 			l.State.sentLoad = load
 			write(l, recordLoad, message{Number: load})
 		}
 
-		if l.State.agreed && m.net.AsNear(l) && l.State.load < lightest.State.load {
-			lightest = l
+		if l.State.agreed && m.net.AsNear(l) && l.State.load < leastLoaded.State.load {
+			leastLoaded = l
 		}
 	}
 
-	if lightest != parent && lightest.State.load+1 < parent.State.load && m.cfg.Random()%moveOdds == 0 {
-		m.net.Prefer(lightest)
+	if leastLoaded != parent && leastLoaded.State.load+1 < parent.State.load && m.cfg.Random()%moveOdds == 0 {
+		m.net.Prefer(leastLoaded)
 	}
 }

@@ -55,12 +55,12 @@ func (m *Machine) Deliver(id wire.ID, state wire.Object) {
 // An earlier delivery of the variable is replaced, so its state is joined into this one first. If that fails, the variable is
 // kept.
 func (m *Machine) handOver(v *variable) bool {
-	if !v.relayed || m.cfg.noHandingOver.On() {
+	if !v.relayed || m.cfg.noHandover.On() {
 		return true
 	}
 
 	earlier := m.undelivered[v.id]
-	if earlier != nil && earlier.state != v.state && absorb(v.state, earlier.state) != nil {
+	if earlier != nil && earlier.state != v.state && joinInto(v.state, earlier.state) != nil {
 		return false
 	}
 
@@ -80,7 +80,7 @@ func (m *Machine) handOver(v *variable) bool {
 }
 
 // absorb joins other into state.
-func absorb(state, other wire.Object) error {
+func joinInto(state, other wire.Object) error {
 	return catchPanic(func() error {
 		pieces, err := piecesOf(other, nil)
 		for i := 0; i < len(pieces) && err == nil; i++ {

@@ -43,7 +43,7 @@ type Config struct {
 	Entries func(kind string, delta []byte) int
 
 	// These switch a mechanism off, so that tests can show that it is needed.
-	noComparing, noForwarding, noHandingOver, noDelivering faults.Switch
+	noComparing, noForwarding, noHandover, noDelivering faults.Switch
 }
 
 // Effects lists the actions that the host has to perform.

@@ -92,7 +92,7 @@ func (m *Machine) route() {
 	}
 
 	m.routesStale = false
-	carried := [][]Region{m.interest}
+	scopes := [][]Region{m.interest}
 	for _, l := range used {
 		if wanted := m.wantedOnThisSide(l, used); !l.State.used || !slices.Equal(wanted, l.State.sentInterest) {
 			l.State.used = true
@@ -101,10 +101,10 @@ func (m *Machine) route() {
 			m.rescope(l)
 		}
 
-		carried = append(carried, l.State.scope)
+		scopes = append(scopes, l.State.scope)
 	}
 
-	m.dropOutside(Union(carried...))
+	m.dropOutside(Union(scopes...))
 }
 
 // wantedOnThisSide returns what is wanted on this node's side of a link.

@@ -464,7 +464,7 @@ func TestMutationsAreCaught(t *testing.T) {
 		"no forwarding":              {history, func(c *Config) { c.noForwarding = true }},
 		"one replica id in all runs": {history, func(c *Config) { c.Random = func() uint64 { return uint64(c.Self) } }},
 		"no delivering":              {history, func(c *Config) { c.noDelivering = true }},
-		"no handing over":            {visit, func(c *Config) { c.noHandingOver = true }},
+		"no handing over":            {visit, func(c *Config) { c.noHandover = true }},
 	} {
 		caught := false
 		for seed := uint64(1); seed <= 20 && !caught; seed++ {
