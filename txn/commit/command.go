@@ -306,7 +306,7 @@ func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 		}
 	case tagPrepare, tagConclude, tagFinish, tagAbort, tagPeek, tagSettled:
 		if format >= formatV5 {
-			return decodeSpanCommand(n, b, format)
+			return decodeTwoPhaseCommand(n, b, format)
 		}
 	}
 

@@ -27,7 +27,7 @@ func (l *Ledger) Dependencies(entry []byte, missing []Attempt) (writer Attempt, 
 	defer l.mu.RUnlock()
 
 	if first.Number != tagDecision {
-		return l.states.spanDependencies(entry, missing)
+		return l.states.twoPhaseDependencies(entry, missing)
 	}
 
 	var attempt Attempt
@@ -57,8 +57,8 @@ func (l *Ledger) Dependencies(entry []byte, missing []Attempt) (writer Attempt, 
 	return writer, missing
 }
 
-// spanDependencies is Dependencies for the commands of transactions that span ledgers.
-func (s *states) spanDependencies(entry []byte, missing []Attempt) (writer Attempt, _ []Attempt) {
+// twoPhaseDependencies is Dependencies for the commands of transactions that span ledgers.
+func (s *states) twoPhaseDependencies(entry []byte, missing []Attempt) (writer Attempt, _ []Attempt) {
 	commands, _ := DecodeEntry(entry)
 	if len(commands) == 0 {
 		return writer, missing

@@ -13,7 +13,7 @@ import (
 type Preview struct {
 	Imports  bool // it has an [Import]
 	Operates bool // it has a decision with an operation on one of the given kinds
-	Late     bool // such a decision is late
+	Late     bool // such a decision has Decision.Late set: its operations also observe later commits
 }
 
 // PreviewOf inspects an entry without allocating. It ignores anything that it cannot decode, because Apply reports such errors.

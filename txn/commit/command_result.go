@@ -47,6 +47,9 @@ func (c Code) String() string {
 	return fmt.Sprintf("code %d", uint8(c))
 }
 
+// In the comments on Result, the home is the coordinating ledger of a two-phase commit (Prepare.Home), and a Sum is the hash of
+// the transaction's commit record.
+
 // AllAttempts is the N of a Result.Attempt when every attempt of an ID is aborted, including future ones.
 const AllAttempts = ^uint32(0)
 

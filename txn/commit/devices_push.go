@@ -19,7 +19,8 @@ import (
 //  2. applyChange compares each change with the Receipt of its Sequence. A change that is already counted is skipped. The next
 //     change of the sequence is applied or refused. Any other change stops the sequence. Groups are handled in devices_push_group.go.
 //  3. effectOf calls the variable's type to create the delta under the ledger's Actor. The device dots that the change has
-//     observed are translated using the folds in receipts (translateDots). The change's own dots get a new fold.
+//     observed are translated using the folds in receipts (translateDots). A Fold maps a range of a device's dots to the
+//     ledger's dots. The change's own dots get a new fold.
 //  4. finish publishes one delta for each variable, and stores the receipts and the devices.
 //
 // To count a change is to record in its receipt that it was applied or refused. So a refusal is final, and later changes of the
@@ -246,8 +247,9 @@ func (h *pendingPush) effectOf(c *Change, own []byte) effect {
 		return effect{cause: CauseInvalid, reason: "the variable is global, so a device can only read it. Write it through a grain"}
 	}
 
-	// The variable's type calls Became for each run of observed dots, and clamps timestamps to Latest. It reports in Found what
-	// the change does: the range of the ledger's dots that it has used (First+1 to Last), and its edits of texts and lists.
+	// Became is the callback that translates a run of observed device dots into the ledger's dots. The variable's type calls it
+	// for each such run, and clamps timestamps to Latest. It reports in Found what the change does: the range of the ledger's dots
+	// that it has used (First+1 to Last), and its edits of texts and lists.
 	naming := &crdt.Naming{Latest: h.devices.times.nextMaxTimestamp(h.Now), Became: func(run crdt.Run, each func(crdt.Run)) error {
 		return h.translateDots(c.Variable, run, each)
 	}}

@@ -12,8 +12,8 @@ import (
 //
 // Before a push is appended, a replica of the variable checks its edits, and admits an edit that builds on an earlier change in
 // the same push. Only the ledger knows whether the earlier change takes effect: it may have been refused before, with the answer
-// getting lost. A change of a forgotten opening counts as failed too, because it may never be applied. So devices wait for the
-// answer to such a change before they push edits of other openings that build on it.
+// getting lost. A change of a forgotten opening (one incarnation of a device) counts as failed too, because it may never be
+// applied. So devices wait for the answer to such a change before they push edits of other openings that build on it.
 
 // failures tracks the changes of one variable that were admitted but had no effect.
 type failures struct {
@@ -21,7 +21,8 @@ type failures struct {
 	inserted crdt.Context // the ids that the operations parsed so far would have inserted
 }
 
-// noteFailures records the changes of a unit that had no effect. It is called after each unit is processed.
+// noteFailures records the changes of a unit (a group, or an ungrouped change) that had no effect. It is called after each unit
+// is processed.
 func (h *pendingPush) noteFailures(changes []Change) {
 	for i := range changes {
 		c := &changes[i]

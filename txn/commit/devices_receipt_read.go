@@ -58,8 +58,8 @@ func (l *Ledger) readUnlocked(read func(capturedDevices, CapturedRows)) {
 }
 
 // receiptsOf returns the receipts for a variable, except those of expired devices. It sets Shared if peers may still have the
-// changes, which means that the opening was shared and has pushed within sharedRetention. The time of the last sweep is used as
-// the current time.
+// changes, which means that the opening (one incarnation of a device) was shared and has pushed within sharedRetention. The time
+// of the last sweep is used as the current time.
 func (d capturedDevices) receiptsOf(rows CapturedRows, tag Tag) (all []Owned) {
 	eachReceipt(rows, tag.rows(), func(r receiptRecord) {
 		dev, known := d.all.get(r.deviceKey())

@@ -13,9 +13,9 @@ import (
 
 // When the ledger forgets a device (devices_expiry.go), it keeps a tombstone, which records how many changes of each sequence it
 // had counted. A device that returns asks for the tombstone, and so learns which of its changes were never applied, regardless of
-// what its peers, or devices with a copy of its database, have pushed. It can push those changes again under a new opening. That
-// is safe only where the counts are complete, which is the case for the openings that began after Unsure and up to Horizon. So
-// Unsure is raised whenever counts are lost:
+// what its peers, or devices with a copy of its database, have pushed. It can push those changes again under a new opening (one
+// incarnation of a device). That is safe only where the counts are complete, which is the case for the openings that began after
+// Unsure and up to Horizon. So Unsure is raised whenever counts are lost:
 //
 //   - devices.update has dropped openings of a live device, which leaves no counts (withHorizonOf).
 //   - The counts exceed maxCountsBytes (withCountsOf).

@@ -48,10 +48,11 @@
 //   - An external call is a call that no grain has made. It has an ID too. A transaction that the call causes may have an ID of
 //     its own, and is then a part of that call (Decision.Call).
 //   - The coordinator is the silo or client process that runs a transaction. Its participants are the grains that it calls. In
-//     two-phase commit, the participants are the ledgers other than the home (see below).
+//     two-phase commit, the participants are the ledgers other than the coordinating ledger.
 //   - An inquiry ([Inquire]) asks the ledger for an outcome, and aborts the transaction unless it has committed.
 //   - A [Check] is a read of a variable that must still be current when the transaction commits. A patch is a new value of a
 //     state, encoded as its difference from the version that was read ([Diff]).
+//   - An attempt is doomed when it can no longer commit, as after a wound or a failed call.
 //   - A version is tentative until the outcome of the attempt that wrote it is known.
 //   - A claim ([ClaimOf]) is the record that says which silo may save the grains of a slot. A save is a write of a grain's
 //     durable state outside of a transaction. A chosen slot is one that a grain's first call has picked, instead of a hash of its
@@ -64,7 +65,8 @@
 //   - A client is a number under which a coordinator (a silo or a client process) names its transactions. An [Owner] identifies
 //     the principal that may use a client number, or that a device belongs to.
 //   - A [Cut] is a snapshot read: the versions of a set of states at one moment.
-//   - The home of a transaction is its coordinating ledger. A share is the part of a decision that concerns one ledger.
+//   - The home of a transaction ([Prepare.Home]) is its coordinating ledger: the one whose log decides its two-phase commit.
+//   - A share is the part of a decision that concerns one ledger.
 //   - A prepare is a share that a ledger has voted to commit, and whose outcome it awaits ([Prepare]). A commit is settled once
 //     all participating ledgers have applied that outcome ([Settled]).
 //   - The decision of a transaction that spans ledgers is identified by its hash, a [Sum]. A [Tally] counts the transactions that
@@ -178,7 +180,7 @@
 // [Ledger] owns the lock, dispatches each command to a part, and answers queries from the parts. The fields of a part are changed
 // only by its own methods. These core parts decide transactions:
 //
-//	decider    the commit rules; the prepares, unsettled commits and tallies of transactions that span ledgers (spans)
+//	decider    the commit rules; the prepares, unsettled commits and tallies of transactions that span ledgers (twoPhase)
 //	outcomes   the clients, and the outcomes of their transactions
 //	states     the committed states, in memory or in the Store; their lists, derived rows and deletion positions
 //	variables  the own state of each variable; deltas that are new, not yet logged by all silos (outbox) or recent
@@ -210,10 +212,10 @@
 // aborts a transaction permanently. [Confirm] raises the horizon, and [End] drops the client. A Confirm with UpTo 0 only marks
 // the client as active, or makes a ledger other than ledger 0 admit the client's number.
 //
-// In spans, prepared holds this ledger's votes as a participant. For each state that those prepares have read, holds counts the
-// prepares and points to the one that writes the state, if any. decided holds this ledger's commits as a home until they are
-// settled. A command that conflicts with a prepare gets the result [Held], and is sent again. Only a result with Result.Decided
-// lets a participant commit.
+// In twoPhase, prepared holds this ledger's votes as a participant. For each state that those prepares have read, holds counts the
+// prepares and points to the one that writes the state, if any. decided holds this ledger's commits as the coordinating ledger
+// until they are settled. A command that conflicts with a prepare gets the result [Held], and is sent again. Only a result with
+// Result.Decided lets a participant commit.
 //
 // A device consists of its remembered openings, oldest first, and a horizon: the latest start time among its forgotten openings.
 // An opening records the time of its last push (touched), whether peers may have seen its changes (shared), and how many bytes
@@ -278,8 +280,8 @@
 // numbers. A [Router] makes the ledgers behave like a single one. A transaction within one ledger is one entry in that ledger.
 // Any other transaction uses two-phase commit:
 //
-//  1. The home is ledger 0 if the transaction touches it, and otherwise the ledger of the first write. So ledger 0 never holds a
-//     prepare.
+//  1. The coordinating ledger (the home) is ledger 0 if the transaction touches it, and otherwise the ledger of the first write.
+//     So ledger 0 never holds a prepare.
 //  2. Each other ledger logs a [Prepare], and votes to commit if the reads of its share are committed and current. Until the
 //     prepare is finished, no other transaction writes the states that it has read, and loads and validations wait for the states
 //     that it writes.

@@ -177,7 +177,7 @@ func TestGoldenBytesOfASnapshot(t *testing.T) {
 		})
 	}
 
-	golden("Snapshot", snapshotMagicSpans)
+	golden("Snapshot", snapshotMagicTwoPhase)
 	c.Apply(c.Pos()+1, EncodeEntry(Conclude{Decision{Attempt: attempt(1, 6, 1)}, []int{2}, Sum{3}, true, false}))
 	golden("Snapshot/tallies", snapshotMagicTally)
 	c.Apply(c.Pos()+1, EncodeEntry(SetRegion{Name: "eu", Cluster: "c", Families: []string{"g"}, Others: []string{"us", "asia"}}, Import{

@@ -35,8 +35,8 @@ type decider struct {
 	variables *variables
 	watchers  *watchers
 
-	spans  spans
-	values byteCopier
+	twoPhase twoPhase
+	values   byteCopier
 }
 
 // decide commits d if it is allowed to. isWhole is true if d is the whole transaction rather than one ledger's share.

@@ -16,5 +16,5 @@ type faults struct {
 	validateIgnoresPrepares mutations.Switch // Validate ignores prepares
 	cutIgnoresPrepares      mutations.Switch // Cut ignores prepares
 	noFloors                mutations.Switch // Router.Validate ignores deletions between its two rounds: see floors
-	forgetDecisions         mutations.Switch // a home keeps a commit no longer than other outcomes
+	forgetDecisions         mutations.Switch // a coordinating ledger keeps a commit no longer than other outcomes
 }

@@ -43,14 +43,14 @@ func (l *Ledger) Shed(ledgerOf func(StateKey) int) {
 }
 
 // Absorb merges all other ledgers into ledger 0. parts are ledgers 1 and up, in order. All ledgers must be as of the same moment.
-// A prepare takes effect if its home had committed it by then.
+// A prepare takes effect if its coordinating ledger (Prepare.Home) had committed it by then.
 func (l *Ledger) Absorb(parts []*Ledger) error {
 	if l.config.Number != 0 {
 		return errors.New("commit: only ledger 0 absorbs others")
 	}
 
 	snapshots := []*Snapshot{l.Snapshot()}
-	snapshots[0].Release() // only its spans are needed, and they are a copy; snapshots is indexed by ledger number
+	snapshots[0].Release() // only its twoPhase field is needed, which is a copy; snapshots is indexed by ledger number
 
 	for _, part := range parts {
 		s := part.Snapshot()
@@ -66,12 +66,12 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 			return err
 		}
 
-		for a, p := range s.spans.prepared {
+		for a, p := range s.twoPhase.prepared {
 			if p.Home >= len(snapshots) {
 				return fmt.Errorf("commit: ledger %d has prepared %v for ledger %d, and there are %d", i+1, a, p.Home, len(parts))
 			}
 
-			if hasCommitted(snapshots[p.Home].spans.decided, a, p.Sum) {
+			if hasCommitted(snapshots[p.Home].twoPhase.decided, a, p.Sum) {
 				l.decider.write(a, p.Share.Writes)
 			}
 		}
@@ -79,7 +79,7 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 		l.outcomes.absorb(&s.outcomes)
 	}
 
-	l.decider.spans.forgetCommits()
+	l.decider.twoPhase.forgetCommits()
 
 	// No prepares, commits or tallies are left, so the snapshot needs no format after 4, unless the ledger is a region.
 	if !l.regions.exists() {

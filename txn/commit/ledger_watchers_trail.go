@@ -11,7 +11,7 @@ type Point struct{ Pos, Hash uint64 }
 type Stage uint8
 
 // A transaction within one ledger has one step. Any other transaction is prepared at each participant, then concluded at its
-// home, and then finished at each participant.
+// coordinating ledger, and then finished at each participant.
 const (
 	StageAlone Stage = iota
 	StagePrepared

@@ -200,7 +200,7 @@ func (t *Turnstile) Arrive(call CallID, holder Holder, within CallID) (granted b
 		return true, nil
 	}
 
-	if t.vacant() && t.lockAllows(holder) {
+	if t.isTurnFree() && t.lockAllows(holder) {
 		t.enter(call, holder)
 		if len(t.queue) == 0 && len(t.lockQueue) == 0 {
 			return true, t.signals
@@ -277,7 +277,7 @@ func (t *Turnstile) Passes(holder Holder, within CallID, share bool) bool {
 		return t.turn.free() && !t.contended()
 	}
 
-	return t.vacant() && t.lockAllows(holder)
+	return t.isTurnFree() && t.lockAllows(holder)
 }
 
 // Has reports whether call has the turn, exclusively or shared.
@@ -300,7 +300,7 @@ func (t *Turnstile) unshare(call CallID) bool {
 }
 
 // vacant reports whether a call could take the turn exclusively.
-func (t *Turnstile) vacant() bool {
+func (t *Turnstile) isTurnFree() bool {
 	return t.turn.free() && (len(t.readers) == 0 || t.ignoreReaders)
 }
 
@@ -365,7 +365,7 @@ func (t *Turnstile) Yield(call CallID, next Holder) (granted bool, signals []Sig
 // transaction. The call waits with the priority of next, and gets a plain turn.
 func (t *Turnstile) Resume(call CallID, next Holder) (granted bool, signals []Signal) {
 	t.signals = t.signals[:0]
-	if len(t.queue) == 0 && t.vacant() && t.lockAllows(next) {
+	if len(t.queue) == 0 && t.isTurnFree() && t.lockAllows(next) {
 		t.enter(call, Holder{})
 		return true, nil
 	}
@@ -558,7 +558,7 @@ func (t *Turnstile) Wounded() []Attempt {
 
 // Idle reports whether nothing is running, waiting or held, so that the grain may be deactivated.
 func (t *Turnstile) Idle() bool {
-	return t.vacant() && t.lock.IsPlain() && len(t.queue) == 0
+	return t.isTurnFree() && t.lock.IsPlain() && len(t.queue) == 0
 }
 
 // Blank reports whether t is equivalent to a new Turnstile: nothing is running, waiting or held, and no attempt is remembered.

@@ -52,7 +52,7 @@ func (t *Turnstile) admit() {
 
 		w := t.queue[i]
 		share := w.shared && !t.cold
-		if !share && !t.vacant() {
+		if !share && !t.isTurnFree() {
 			return
 		}
 

@@ -14,11 +14,11 @@ import (
 // this activation would commit, and fails if that attempt fails. In the zero Versions, the current version is unknown. It is not
 // safe for concurrent use. The host keeps one value alongside it, the value of the Current version.
 type Versions struct {
-	known         bool
-	cautionLeft   uint8     // set to the tuning parameter WaryVersions by a failure, and decremented by each new version: see Unsettled
-	current       Attempt   // zero if it is unknown, or the state is absent
-	lastCommitted Attempt   // the last version that is known to be committed
-	undecided     []Attempt // submitted attempts without an outcome, each built upon the previous one; the last wrote current
+	known           bool
+	versionsToAwait uint8     // set to the tuning parameter WaryVersions by a failure, and decremented by each new version: see Unsettled
+	current         Attempt   // zero if it is unknown, or the state is absent
+	lastCommitted   Attempt   // the last version that is known to be committed
+	undecided       []Attempt // submitted attempts without an outcome, each built upon the previous one; the last wrote current
 }
 
 // Current returns the version that a read must name, which may be tentative. If it is not known, the host must first load the
@@ -33,18 +33,18 @@ func (v *Versions) Tentative() bool { return len(v.undecided) > 0 }
 func (v *Versions) Undecided(a Attempt) bool { return slices.Contains(v.undecided, a) }
 
 // Unsettled reports whether a transaction should wait for the outcomes of undecided versions before it reads or loads the state.
-// There are three cases. First, a version has failed recently (cautionLeft), so the next may fail too, together with all attempts
-// that read it. Second, the current version is unknown, and a load would miss a write that is about to commit. Third, the current
-// version is a tentative deletion, and the zero version does not tell the leader which decision must come first. Safety does not
-// depend on this wait.
+// There are three cases. First, a version has failed recently (see versionsToAwait), so the next may fail too, together with all
+// attempts that read it. Second, the current version is unknown, and a load would miss a write that is about to commit. Third,
+// the current version is a tentative deletion, and the zero version does not tell the leader which decision must come first.
+// Safety does not depend on this wait.
 func (v *Versions) Unsettled() bool {
-	return len(v.undecided) > 0 && (v.current.IsZero() || v.cautionLeft > 0)
+	return len(v.undecided) > 0 && (v.current.IsZero() || v.versionsToAwait > 0)
 }
 
 // Trust ends the wait that Unsettled asks for, when the outcomes have not arrived in time. If the current version is unknown or a
 // tentative deletion, the state must then be reloaded.
 func (v *Versions) Trust() {
-	v.cautionLeft = 0
+	v.versionsToAwait = 0
 	if v.current.IsZero() {
 		v.Unknown()
 	}
@@ -81,7 +81,7 @@ func (v *Versions) Submitted(a Attempt) (keep bool) {
 	}
 
 	v.current = a
-	v.cautionLeft = max(v.cautionLeft, 1) - 1
+	v.versionsToAwait = max(v.versionsToAwait, 1) - 1
 	v.undecided = append(v.undecided, a)
 
 	return true
@@ -101,7 +101,7 @@ func (v *Versions) Finished(a Attempt, committed, stale bool) (keep bool) {
 		v.undecided = v.undecided[:index]
 		fallthrough
 	case !committed && stale && v.known: // the ledger has a version that this activation does not know
-		v.known, v.current, v.cautionLeft = false, Attempt{}, tuning.Get().WaryVersions
+		v.known, v.current, v.versionsToAwait = false, Attempt{}, tuning.Get().WaryVersions
 	}
 
 	return v.known

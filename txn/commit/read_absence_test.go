@@ -85,15 +85,15 @@ func TestTheVersionAfterADeletion(t *testing.T) {
 // coin is stored in one of two states, in different ledgers. Transactions delete the existing state and create the other. So the
 // two are never both absent, although each is absent again and again.
 type coin struct {
-	*spanWorld
+	*twoPhaseWorld
 	cuts  bool // it is looked for by cuts, and else by validations
 	moves int
 }
 
 var pockets = []Read{{Key: key("1")}, {Key: key("2")}}
 
-func withCoin(w *spanWorld, cuts bool) {
-	w.coin = &coin{spanWorld: w, cuts: cuts}
+func withCoin(w *twoPhaseWorld, cuts bool) {
+	w.coin = &coin{twoPhaseWorld: w, cuts: cuts}
 	k := pockets[0].Key
 	w.lead(nil, request(w.router.LedgerOf(k), write(attempt(w.register(), 1, 1), k, Attempt{}, "coin")))
 }
@@ -172,7 +172,7 @@ func TestDeletionsInSeveralLedgersUnderFaults(t *testing.T) {
 	const seeds = 60
 	moves := 0
 	for seed := range uint64(seeds) {
-		w, err := runSpans(sim.New(seed, spanNetwork), func(w *spanWorld) { withCoin(w, seed%2 == 0) })
+		w, err := runTwoPhase(sim.New(seed, twoPhaseNetwork), func(w *twoPhaseWorld) { withCoin(w, seed%2 == 0) })
 		require.NoError(t, err, "seed %d", seed)
 		w.backUp()
 		require.NoError(t, w.wrong, "seed %d", seed)

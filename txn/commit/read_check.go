@@ -8,8 +8,8 @@ import (
 
 // This file validates reads of variables. Variables have no versions, so a read records the log position that its replica had
 // reached, and the ledger looks for later deltas among its recent deltas (variables_recent.go). These are a list of segments, oldest first,
-// each of which holds the deltas after its position "after". The list is empty until the first late decision. If it does not
-// reach back to a read, the ledger cannot validate the read, and the check fails as Missed.
+// each of which holds the deltas after its position "after". The list is empty until the first decision that needs it
+// (Decision.Late). If it does not reach back to a read, the ledger cannot validate the read, and the check fails as Missed.
 
 // Check records that an attempt has read a variable at a replica that had applied the log up to At. It holds as long as no entry
 // after At has changed the variable. Writes outside of transactions are not in the log, and are ignored.

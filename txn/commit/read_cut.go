@@ -107,15 +107,15 @@ func (f *Firsts) Admit(key StateKey, v Loaded) bool {
 
 // Cut returns the values of the states in reads, in the same order, and the result of [Ledger.Since] for checks and maxBytes, all
 // as of one position. checks are the transaction's reads of variables. Cut returns false while a prepare writes one of the
-// states, because the prepare's home may have committed. As with [Ledger.Validate], the caller must first make sure that this
-// replica is up to date.
+// states, because the prepare's coordinating ledger may have committed. As with [Ledger.Validate], the caller must first make
+// sure that this replica is up to date.
 func (l *Ledger) Cut(reads []Read, checks []Check, maxBytes int) (_ []Value, _ Since, ok bool) {
 	values := make([]Value, len(reads))
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 
 	for i, r := range reads {
-		if l.decider.spans.holds[r.Key].writer != nil && !l.faults.cutIgnoresPrepares.On() {
+		if l.decider.twoPhase.holds[r.Key].writer != nil && !l.faults.cutIgnoresPrepares.On() {
 			return nil, Since{}, false
 		}
 		s, _ := l.states.get(r.Key)

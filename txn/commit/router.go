@@ -16,9 +16,10 @@ import (
 )
 
 // This file commits and validates transactions in a cluster with several ledgers. A silo's coordinator (txn/host) calls
-// Router.Decide. A decision that concerns one ledger is sent there unchanged. Any other decision is split into shares, and
-// commits in two phases: the participants prepare (vote), and the coordinating ledger, called the home, logs the commit
-// (conclude) or an abort. The caller then sends Finish to the participants. If the router crashes, twophase_recovery.go completes its work.
+// Router.Decide. A decision that concerns one ledger is sent there unchanged. Any other decision is split into one part per
+// ledger (a share), and commits in two phases: the participants prepare (vote), and the coordinating ledger, called the home,
+// logs the commit (conclude) or an abort. The caller then sends Finish to the participants. If the router crashes,
+// twophase_recovery.go completes its work.
 
 // Request asks the leader of one ledger either to append Commands as one entry, or to validate Reads and Checks.
 type Request struct {
@@ -97,9 +98,10 @@ func (d Decision) IsSave() bool {
 }
 
 // Spans reports whether a decision concerns more than one ledger.
-func (r Router) Spans(d Decision) bool { return r.spans(d, r.home(d)) }
+func (r Router) Spans(d Decision) bool { return r.twoPhase(d, r.home(d)) }
 
-func (r Router) spans(d Decision, home int) bool {
+// twoPhase reports whether a decision requires two-phase commit, because it concerns a ledger other than home.
+func (r Router) twoPhase(d Decision, home int) bool {
 	// Without Whole, ledger 0 stores the claims and all states that grains save, regardless of what LedgerOf returns for those
 	// states.
 	if !r.Whole && d.IsSave() {
@@ -109,8 +111,8 @@ func (r Router) spans(d Decision, home int) bool {
 		slices.ContainsFunc(d.Writes, func(x Write) bool { return r.LedgerOf(x.Key) != home })
 }
 
-// home returns the ledger that decides the transaction. That is ledger 0 if it takes part at all, because an operation on a
-// variable may be refused when it is applied, and because silos read ledger 0 without regard to prepares.
+// home returns the coordinating ledger, which decides the transaction. That is ledger 0 if it takes part at all, because an
+// operation on a variable may be refused when it is applied, and because silos read ledger 0 without regard to prepares.
 func (r Router) home(d Decision) int {
 	switch {
 	case len(d.Ops)+len(d.Checks) > 0 || slices.ContainsFunc(d.Reads, func(x Read) bool { return r.LedgerOf(x.Key) == 0 }):
@@ -127,7 +129,7 @@ func (r Router) home(d Decision) int {
 
 // split returns the command for the home, and the prepare requests for the other ledgers.
 func (r Router) split(d Decision, home int, sum Sum, extra []Command) (Command, []Request) {
-	if !r.spans(d, home) {
+	if !r.twoPhase(d, home) {
 		return d, nil
 	}
 
@@ -178,7 +180,7 @@ func (r Router) Decide(logs Logs, d Decision, extra ...Command) (_ Result, finis
 	}
 
 	x := decideCall{logs: logs, attempt: d.Attempt, home: r.home(d)}
-	if r.spans(d, x.home) && !r.faults.noSums.On() {
+	if r.twoPhase(d, x.home) && !r.faults.noSums.On() {
 		x.sum = sha256.Sum256(d.body(nil))
 	}
 

@@ -17,8 +17,9 @@ import "cmp"
 // With Parts set, a call counts as committed if any transaction that is a part of it has committed. This applies to inquiries
 // about all attempts.
 
-// Inquire returns the result that a single ledger would return. The caller does not know the home of a transaction, and each
-// attempt and each part of a call may have a different home. So every ledger records the abort before the answer is Aborted.
+// Inquire returns the result that a single ledger would return. The caller does not know which ledger coordinates a transaction,
+// and each attempt and each part of a call may have a different one. So every ledger records the abort before the answer is
+// Aborted.
 func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 	parts := q.N == 0
 

@@ -34,7 +34,7 @@ type Snapshot struct {
 	files     Checkpoint
 	variables capturedVariables
 	devices   capturedDevices
-	spans     capturedSpans
+	twoPhase  capturedTwoPhase
 	region    Region
 	detached  bool // see Detach
 }
@@ -76,7 +76,7 @@ func (l *Ledger) capture() *Snapshot {
 		states:    l.states.memory.capture(),
 		variables: l.variables.capture(),
 		devices:   l.devices.capture(),
-		spans:     l.decider.spans.capture(),
+		twoPhase:  l.decider.twoPhase.capture(),
 		region:    l.regions.clone(),
 	}
 }
@@ -120,7 +120,7 @@ func (s *Snapshot) Release() {
 //
 // From the first entry of format 2 on, the snapshot has a different magic, and the recent deltas precede the last record. From
 // the first entry of format 3 on, the magic changes again, and clients have owners. Format 4 adds devices, format 5 the state of
-// two-phase commits (spans), and format 7 tallies. Builds that do not support such entries are never given such a snapshot. The
+// two-phase commits, and format 7 tallies. Builds that do not support such entries are never given such a snapshot. The
 // ledger of a region has its own magic within format 7, and ends with record 23. Format 8 adds hashes to tallies and decisions.
 // It has no magic of its own, because older builds reject those fields as unknown.
 //
@@ -132,38 +132,38 @@ func (s *Snapshot) Release() {
 //pb:message Head head append=body 1=pos 2=hash 3=nextClient
 //pb:message Era deltaSegment append=*body 1=after
 const (
-	snapshotMagic       = "martinelli ledger 2\n"
-	snapshotMagicPast   = "martinelli ledger 3\n"
-	snapshotMagicOwners = "martinelli ledger 4\n"
-	snapshotMagicEdge   = "martinelli ledger 5\n"
-	snapshotMagicSpans  = "martinelli ledger 6\n"
-	snapshotMagicTally  = "martinelli ledger 7\n"
-	snapshotMagicRegion = "martinelli ledger 8\n"
+	snapshotMagic         = "martinelli ledger 2\n"
+	snapshotMagicPast     = "martinelli ledger 3\n"
+	snapshotMagicOwners   = "martinelli ledger 4\n"
+	snapshotMagicDevices  = "martinelli ledger 5\n"
+	snapshotMagicTwoPhase = "martinelli ledger 6\n"
+	snapshotMagicTally    = "martinelli ledger 7\n"
+	snapshotMagicRegion   = "martinelli ledger 8\n"
 
 	recHead   = 1
 	recClient = 2
-	recKept   = 3
+	recKept   = 3 // the outcome of a transaction
 	recState  = 4
-	recOwn    = 5
-	recLogged = 6
-	recOwed   = 7
+	recOwn    = 5 // the private state that the ledger needs to create its next delta of a variable
+	recLogged = 6 // the position up to which a silo has stored the deltas
+	recOwed   = 7 // a delta that some silo has not stored yet
 	recEnd    = 8
 	// Added in format 2:
 	recSegment = 9  // the position after which a segment of the recent deltas begins
 	recPast    = 10 // a recent delta
 	recPastEnd = 11 // in place of recEnd
 	// Added in format 4:
-	recTimes   = 12
-	recDevice  = 13
-	recReceipt = 14
-	recEdgeEnd = 15 // in place of recPastEnd
+	recTimes      = 12
+	recDevice     = 13
+	recReceipt    = 14
+	recDevicesEnd = 15 // in place of recPastEnd
 	// Added in format 5:
-	recPrepared = 16
-	recDecided  = 17
-	recSpansEnd = 18 // in place of recEdgeEnd
+	recPrepared    = 16
+	recDecided     = 17
+	recTwoPhaseEnd = 18 // in place of recDevicesEnd
 	// Added in format 7:
 	recTally    = 19
-	recTallyEnd = 20 // in place of recSpansEnd
+	recTallyEnd = 20 // in place of recTwoPhaseEnd
 	// Only for a region:
 	recRegion    = 21
 	recRegionRow = 22
@@ -199,8 +199,8 @@ type stateRecord struct {
 // magics maps progress.format to the magic string of a snapshot. The format is never 6, because format 6 adds no record. The
 // number in a magic string is not the format.
 var magics = map[byte]string{
-	formatV1: snapshotMagic, formatV2: snapshotMagicPast, formatV3: snapshotMagicOwners, formatV4: snapshotMagicEdge, formatV5: snapshotMagicSpans,
-	formatV7: snapshotMagicTally,
+	formatV1: snapshotMagic, formatV2: snapshotMagicPast, formatV3: snapshotMagicOwners, formatV4: snapshotMagicDevices,
+	formatV5: snapshotMagicTwoPhase, formatV7: snapshotMagicTally,
 }
 
 // Write writes the snapshot. Two ledgers that have applied the same entries write the same bytes. Write sorts the keys, so it
@@ -225,12 +225,12 @@ func (s *Snapshot) Write(w io.Writer) error {
 
 	if s.format >= formatV4 {
 		s.devices.write(&e)
-		end = recEdgeEnd
+		end = recDevicesEnd
 	}
 
 	if s.format >= formatV5 {
-		s.spans.write(&e)
-		end = recSpansEnd
+		s.twoPhase.write(&e)
+		end = recTwoPhaseEnd
 	}
 
 	if s.format >= formatV7 {

@@ -45,7 +45,7 @@ func (l *Ledger) replaceParts(next parts) (old parts) {
 
 	// A snapshot does not record when states were deleted, or when the last group was applied. Both are assumed to have happened
 	// at its position. Listeners are notified that they have missed entries.
-	l.decider.spans.inheritWaiters(&old.decider.spans)
+	l.decider.twoPhase.inheritWaiters(&old.decider.twoPhase)
 	l.states.floors.restore(l.progress.pos)
 	l.groups.noteApplied(l.progress.pos)
 	l.notifyFeed(nil, true)
@@ -73,11 +73,11 @@ func (p *parts) read(r io.Reader) error {
 	case snapshotMagicOwners:
 		end = recPastEnd
 		format = formatV3
-	case snapshotMagicEdge:
-		end = recEdgeEnd
+	case snapshotMagicDevices:
+		end = recDevicesEnd
 		format = formatV4
-	case snapshotMagicSpans:
-		end = recSpansEnd
+	case snapshotMagicTwoPhase:
+		end = recTwoPhaseEnd
 		format = formatV5
 	case snapshotMagicTally:
 		end = recTallyEnd
@@ -206,7 +206,7 @@ func (p *parts) readRecord(tag uint64, b []byte) error {
 	case recDecided:
 		return p.decider.readDecided(b)
 	case recTally:
-		return p.decider.spans.readTally(b)
+		return p.decider.twoPhase.readTally(b)
 	case recRegion:
 		return p.regions.readRegion(b)
 	case recRegionRow:

@@ -118,9 +118,9 @@ func ShareOf(c Command) Decision {
 	return Decision{}
 }
 
-// decodeSpanCommand reads one of the commands above. They share field numbers, so each is decoded as a Conclude or an Abort,
+// decodeTwoPhaseCommand reads one of the commands above. They share field numbers, so each is decoded as a Conclude or an Abort,
 // and then converted. It may therefore have any field of that type. From format 8 on, a Finish has a field that an Abort lacks.
-func decodeSpanCommand(tag protowire.Number, b []byte, format byte) (Command, error) {
+func decodeTwoPhaseCommand(tag protowire.Number, b []byte, format byte) (Command, error) {
 	if tag == tagFinish && format >= TallyHashFormat {
 		return decodeFinish(b)
 	}

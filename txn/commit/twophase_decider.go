@@ -3,10 +3,12 @@ package commit
 import "slices"
 
 // This file contains the decider's rules for transactions that span ledgers, which use two-phase commit. Each participant logs a
-// Prepare. The coordinating ledger, the home, logs a Conclude or an Abort. Then each participant logs a Finish, and the home logs
-// a Settled.
+// Prepare. The coordinating ledger, called the home (Prepare.Home), logs a Conclude or an Abort. Then each participant logs a
+// Finish, and the home logs a Settled.
 //
-// Only the home's log decides: whichever of Conclude and Abort comes first there wins. The home keeps a commit in spans.decided
+// A share is the part of a transaction's commit record that concerns one ledger, and a Sum is the hash of the whole record.
+//
+// Only the home's log decides: whichever of Conclude and Abort comes first there wins. The home keeps a commit in twoPhase.decided
 // until it is settled, even if outcomes forgets the client. So a participant that asks late is never told Aborted or Forgotten
 // for a transaction that has committed. Any command may arrive twice, and the duplicate changes nothing.
 
@@ -17,12 +19,12 @@ import "slices"
 // replaces fails instead of waiting, and those reads are returned in conflicts. The share's transaction may hold states in other
 // ledgers, so waiting could cause a deadlock.
 func (b *decider) checkPrepares(d Decision, isWhole bool) (wait bool, conflicts []Read) {
-	if len(b.spans.holds) == 0 {
+	if len(b.twoPhase.holds) == 0 {
 		return false, nil
 	}
 
 	for _, r := range d.Reads {
-		if b.spans.holds[r.Key].writer == nil {
+		if b.twoPhase.holds[r.Key].writer == nil {
 			continue
 		}
 
@@ -34,7 +36,7 @@ func (b *decider) checkPrepares(d Decision, isWhole bool) (wait bool, conflicts 
 	}
 
 	return wait || !(isWhole && b.faults.ignoreReadHolds.On()) && slices.ContainsFunc(d.Writes, func(w Write) bool {
-		return b.spans.holds[w.Key].reads > 0
+		return b.twoPhase.holds[w.Key].reads > 0
 	}), conflicts
 }
 
@@ -45,7 +47,7 @@ func (b *decider) prepare(c Prepare) Result {
 		return invalid("this ledger is no participant")
 	}
 
-	if p := b.spans.prepared[d.Attempt]; p != nil && p.Sum != c.Sum {
+	if p := b.twoPhase.prepared[d.Attempt]; p != nil && p.Sum != c.Sum {
 		// Replicas of all releases must produce the same result, so this text must not change.
 		return invalid("another block is prepared under the name of this one")
 	} else if p == nil {
@@ -53,7 +55,7 @@ func (b *decider) prepare(c Prepare) Result {
 			return r
 		}
 
-		b.spans.hold(Prepare{Share: Decision{Attempt: d.Attempt, Reads: d.Reads, Writes: b.cloneValues(d.Writes)}, Home: c.Home, Sum: c.Sum})
+		b.twoPhase.hold(Prepare{Share: Decision{Attempt: d.Attempt, Reads: d.Reads, Writes: b.cloneValues(d.Writes)}, Home: c.Home, Sum: c.Sum})
 
 		// The Trail receives the prepare as a step without writes.
 		b.watchers.addStep(nil)
@@ -66,7 +68,7 @@ func (b *decider) prepare(c Prepare) Result {
 // conclude decides a transaction at its home, and keeps a commit until it is settled.
 func (b *decider) conclude(c Conclude) Result {
 	a := c.Share.Attempt
-	if _, ok := b.spans.decided[a]; ok {
+	if _, ok := b.twoPhase.decided[a]; ok {
 		// The attempt has committed, so abort records nothing. It only builds the result, with Decided set if the Sum matches.
 		r := b.abort(Abort{Attempt: a, Sum: c.Sum})
 		r.Code = AlreadyCommitted
@@ -76,7 +78,7 @@ func (b *decider) conclude(c Conclude) Result {
 	r := b.decide(c.Share, false)
 	r.Decided = r.Code == Committed
 	if r.Decided && !b.faults.forgetDecisions.On() {
-		b.spans.decide(c)
+		b.twoPhase.decide(c)
 		b.watchers.setLastStage(StageConcluded, c.Sum)
 		b.progress.raiseFormat(formatV5)
 		r.Counted = c.Counted
@@ -94,8 +96,8 @@ func (b *decider) conclude(c Conclude) Result {
 
 // finish ends a prepare as the home has decided.
 func (b *decider) finish(c Finish) Result {
-	if p := b.spans.prepared[c.Attempt]; p != nil && p.Sum == c.Sum {
-		b.spans.release(p)
+	if p := b.twoPhase.prepared[c.Attempt]; p != nil && p.Sum == c.Sum {
+		b.twoPhase.release(p)
 		if c.Commit {
 			b.write(c.Attempt, p.Share.Writes)
 			b.watchers.setLastStage(StageFinished, c.Sum)
@@ -118,7 +120,7 @@ func (b *decider) abort(c Abort) Result {
 	id := c.Attempt.ID
 	b.outcomes.admit(id.Client)
 	r := b.outcomes.peek(Peek{ID: id, Parts: c.Parts})
-	if _, ok := b.spans.decided[c.Attempt]; ok && r.Code != Committed {
+	if _, ok := b.twoPhase.decided[c.Attempt]; ok && r.Code != Committed {
 		r = Result{Code: Committed, Attempt: c.Attempt}
 	}
 
@@ -128,9 +130,9 @@ func (b *decider) abort(c Abort) Result {
 	}
 
 	if r.Code != Done { // peek answers Done if nothing has committed, and nothing is forgotten
-		r.Decided = hasCommitted(b.spans.decided, c.Attempt, c.Sum)
-		r.Counted = r.Decided && b.spans.decided[c.Attempt].counted
-		r.Hashed = r.Decided && b.spans.decided[c.Attempt].hashed
+		r.Decided = hasCommitted(b.twoPhase.decided, c.Attempt, c.Sum)
+		r.Counted = r.Decided && b.twoPhase.decided[c.Attempt].counted
+		r.Hashed = r.Decided && b.twoPhase.decided[c.Attempt].hashed
 		return r
 	}
 
@@ -139,26 +141,26 @@ func (b *decider) abort(c Abort) Result {
 
 // settle forgets a commit that all participants have finished.
 func (b *decider) settle(c Settled) Result {
-	b.spans.settle(c.Attempt)
+	b.twoPhase.settle(c.Attempt)
 	return Result{Code: Done}
 }
 
 // addToTally adds to the [Tally] for another ledger, which counts the transactions that this ledger has committed as the home,
 // and those that it has finished as a participant.
 func (b *decider) addToTally(increment Tally) {
-	b.spans.count(increment)
+	b.twoPhase.count(increment)
 	b.progress.raiseFormat(TallyFormat)
 }
 
 // addPreparedReads adds to stale the reads of states that a prepare writes, because the prepare's home may have committed
 // already. Reads of a version other than the current one are in stale already.
 func (b *decider) addPreparedReads(stale, reads []Read) []Read {
-	if len(b.spans.holds) == 0 || b.faults.validateIgnoresPrepares.On() {
+	if len(b.twoPhase.holds) == 0 || b.faults.validateIgnoresPrepares.On() {
 		return stale
 	}
 
 	for _, r := range reads {
-		if current, _ := b.states.get(r.Key); b.spans.holds[r.Key].writer != nil && current.version == r.Version {
+		if current, _ := b.states.get(r.Key); b.twoPhase.holds[r.Key].writer != nil && current.version == r.Version {
 			stale = append(stale, r)
 		}
 	}
@@ -169,17 +171,17 @@ func (b *decider) addPreparedReads(stale, reads []Read) []Read {
 
 // readPrepared reads a prepare from a snapshot. It rejects a prepare that conflicts with one that was read before.
 func (b *decider) readPrepared(record []byte) error {
-	c, err := decodeSpanCommand(tagPrepare, record, formatV6)
+	c, err := decodeTwoPhaseCommand(tagPrepare, record, formatV6)
 	if err != nil {
 		return err
 	}
 
 	p := c.(Prepare)
-	if wait, _ := b.checkPrepares(p.Share, true); wait || p.Share.check() != "" || b.spans.prepared[p.Share.Attempt] != nil {
+	if wait, _ := b.checkPrepares(p.Share, true); wait || p.Share.check() != "" || b.twoPhase.prepared[p.Share.Attempt] != nil {
 		return errMalformed
 	}
 
-	b.spans.hold(p)
+	b.twoPhase.hold(p)
 	return nil
 }
 
@@ -190,9 +192,9 @@ func (b *decider) readDecided(record []byte) error {
 		format = TallyHashFormat
 	}
 
-	c, err := decodeSpanCommand(tagConclude, record, format)
+	c, err := decodeTwoPhaseCommand(tagConclude, record, format)
 	if err == nil {
-		b.spans.decide(c.(Conclude))
+		b.twoPhase.decide(c.(Conclude))
 	}
 	return err
 }

@@ -41,22 +41,22 @@ func (c *Recovery) Round(logs Logs) {
 	c.Settle(logs)
 }
 
-func (c *Recovery) capture() capturedSpans {
+func (c *Recovery) capture() capturedTwoPhase {
 	c.Replica.mu.RLock()
 	defer c.Replica.mu.RUnlock()
-	return c.Replica.decider.spans.capture()
+	return c.Replica.decider.twoPhase.capture()
 }
 
 // Overdue begins a round, and returns the inquiries about overdue prepares, keyed by home ledger.
 func (c *Recovery) Overdue() map[int][]Command {
-	spans := c.capture()
-	rounds := make(map[Attempt]int, len(spans.prepared))
+	twoPhase := c.capture()
+	rounds := make(map[Attempt]int, len(twoPhase.prepared))
 	overdue := map[int][]Command{}
-	for _, a := range sortedAttempts(spans.prepared) {
+	for _, a := range sortedAttempts(twoPhase.prepared) {
 		rounds[a] = c.rounds[a] + 1
 		if rounds[a] > overdueRounds && !c.Router.faults.noRecovery.On() {
-			home := spans.prepared[a].Home
-			overdue[home] = append(overdue[home], Abort{Attempt: a, Sum: spans.prepared[a].Sum, Bare: true})
+			home := twoPhase.prepared[a].Home
+			overdue[home] = append(overdue[home], Abort{Attempt: a, Sum: twoPhase.prepared[a].Sum, Bare: true})
 		}
 	}
 

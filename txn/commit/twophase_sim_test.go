@@ -19,18 +19,18 @@ import (
 )
 
 const (
-	spanAccounts = 8
-	spanBalance  = 100
-	spanSilos    = 3
-	spanUsers    = 4
-	spanCalls    = 8 // of each user
-	spanPast     = 1 << 10
+	simAccounts = 8
+	simBalance  = 100
+	routerSilos = 3
+	simUsers    = 4
+	simCalls    = 8 // of each user
+	simPast     = 1 << 10
 )
 
-// spanWorld runs transactions over several ledgers. There are no locks, and a transaction reads any version that an activation
+// twoPhaseWorld runs transactions over several ledgers. There are no locks, and a transaction reads any version that an activation
 // could have: the committed version, or one that was submitted and may never commit. So only the ledgers isolate transactions
 // from each other.
-type spanWorld struct {
+type twoPhaseWorld struct {
 	gap error // that the tallies have shown
 	*sim.Sim[letter]
 	ledgers        []*Ledger
@@ -42,14 +42,14 @@ type spanWorld struct {
 	// coin is nil unless some users pass one around beside the others.
 	coin *coin
 
-	values    []spanValue // a state is an index of it
+	values    []accountValue // a state is an index of it
 	numbers   map[Read]int
 	versions  map[Read]int // the indexes of values
 	cuts      int          // that were read
-	tentative [spanAccounts]spanValue
+	tentative [simAccounts]accountValue
 	history   *history
 	refuted   []Attempt // were said not to commit
-	calls     []*spanCall
+	calls     []*multiPartCall
 	working   int // users
 	wrong     error
 
@@ -63,55 +63,55 @@ type answerTo struct {
 	code    Code
 }
 
-type spanValue struct {
+type accountValue struct {
 	writers []Attempt
 	balance int
 }
 
-func (v spanValue) version() (a Attempt) {
+func (v accountValue) version() (a Attempt) {
 	if len(v.writers) > 0 {
 		a = v.writers[len(v.writers)-1]
 	}
 	return a
 }
 
-// spanCall is a call whose transactions are its parts.
-type spanCall struct {
+// multiPartCall is a call whose transactions are its parts.
+type multiPartCall struct {
 	id    ID
 	parts []ID
 	said  Code
 }
 
-func (w *spanWorld) fail(format string, args ...any) {
+func (w *twoPhaseWorld) fail(format string, args ...any) {
 	if w.wrong == nil {
 		w.wrong = fmt.Errorf(format, args...)
 	}
 }
 
-// spanKey names an account. The first is in ledger 0.
-func spanKey(i int) StateKey {
+// accountKey names an account. The first is in ledger 0.
+func accountKey(i int) StateKey {
 	if i == 0 {
 		return StateKey{Grain: wire.NewID("account", "0"), State: wire.ReminderState}
 	}
 	return StateKey{Grain: wire.NewID("account", strconv.Itoa(i)), State: 1}
 }
 
-func (w *spanWorld) valueIn(l *Ledger, i int) spanValue {
-	_, b, _ := l.Get(spanKey(i))
+func (w *twoPhaseWorld) valueIn(l *Ledger, i int) accountValue {
+	_, b, _ := l.Get(accountKey(i))
 	n, _ := binary.Uvarint(b)
 	return w.values[n]
 }
 
-func (w *spanWorld) committed(i int) spanValue {
-	return w.valueIn(w.ledgers[w.router.LedgerOf(spanKey(i))], i)
+func (w *twoPhaseWorld) committed(i int) accountValue {
+	return w.valueIn(w.ledgers[w.router.LedgerOf(accountKey(i))], i)
 }
 
-func (w *spanWorld) silo() machine.NodeID {
-	return firstRouter + machine.NodeID(w.Rand().IntN(spanSilos))
+func (w *twoPhaseWorld) silo() machine.NodeID {
+	return firstRouter + machine.NodeID(w.Rand().IntN(routerSilos))
 }
 
 // routerAt is a silo's. The replica of the first lags without end.
-func (w *spanWorld) routerAt(t *task) Router {
+func (w *twoPhaseWorld) routerAt(t *task) Router {
 	r := w.router
 	if t.ID() == firstRouter {
 		r.Zero = NewLedger(Config{})
@@ -119,28 +119,28 @@ func (w *spanWorld) routerAt(t *task) Router {
 	return r
 }
 
-// spanPlan is what a transaction does: it reads accounts, and moves money among the first of them.
-type spanPlan struct {
+// transferPlan is what a transaction does: it reads accounts, and moves money among the first of them.
+type transferPlan struct {
 	accounts []int
 	writes   int
 }
 
-func (w *spanWorld) plan() spanPlan {
+func (w *twoPhaseWorld) plan() transferPlan {
 	r := w.Rand()
-	p := spanPlan{accounts: r.Perm(spanAccounts)[:1+r.IntN(5)]}
+	p := transferPlan{accounts: r.Perm(simAccounts)[:1+r.IntN(5)]}
 	p.writes = r.IntN(min(len(p.accounts), 3) + 1)
 	if p.writes == 0 && r.IntN(3) == 0 {
-		p.accounts = r.Perm(spanAccounts)
+		p.accounts = r.Perm(simAccounts)
 	}
 
 	return p
 }
 
 // draft runs the atomic block of a transaction once.
-func (w *spanWorld) draft(t *task, a Attempt, p spanPlan) (rec Record) {
+func (w *twoPhaseWorld) draft(t *task, a Attempt, p transferPlan) (rec Record) {
 	tr := &trace{saw: map[int][]Attempt{}, writes: map[int]bool{}}
 	rec = Record{Participant: Participant{Activation: 1}, Revision: 1}
-	made := map[int]spanValue{}
+	made := map[int]accountValue{}
 	for n, i := range p.accounts {
 		t.sleep(time.Duration(t.Rand().Int64N(int64(3 * time.Millisecond))))
 		v := w.committed(i)
@@ -150,20 +150,20 @@ func (w *spanWorld) draft(t *task, a Attempt, p spanPlan) (rec Record) {
 
 		tr.saw[i] = v.writers
 		tr.sum = tr.sum + v.balance
-		rec.Reads = append(rec.Reads, Read{Key: spanKey(i), Version: v.version()})
+		rec.Reads = append(rec.Reads, Read{Key: accountKey(i), Version: v.version()})
 
 		if n >= p.writes {
 			continue
 		}
 
-		v = spanValue{writers: append(slices.Clip(v.writers), a), balance: v.balance + 1}
+		v = accountValue{writers: append(slices.Clip(v.writers), a), balance: v.balance + 1}
 		if n == 0 {
 			v.balance -= p.writes
 		}
 
-		tr.writes[i], made[i], w.numbers[Read{spanKey(i), a}] = true, v, len(v.writers)
-		rec.Writes = append(rec.Writes, Write{Key: spanKey(i), Value: binary.AppendUvarint(nil, uint64(len(w.values)))})
-		w.versions[Read{spanKey(i), a}] = len(w.values)
+		tr.writes[i], made[i], w.numbers[Read{accountKey(i), a}] = true, v, len(v.writers)
+		rec.Writes = append(rec.Writes, Write{Key: accountKey(i), Value: binary.AppendUvarint(nil, uint64(len(w.values)))})
+		w.versions[Read{accountKey(i), a}] = len(w.values)
 		w.values = append(w.values, v)
 	}
 
@@ -181,14 +181,14 @@ func (w *spanWorld) draft(t *task, a Attempt, p spanPlan) (rec Record) {
 }
 
 // decide is a silo's part in a decision.
-func (w *spanWorld) decide(t *task, d Decision, beside ...Command) (Result, error) {
+func (w *twoPhaseWorld) decide(t *task, d Decision, beside ...Command) (Result, error) {
 	r, finish, err := w.routerAt(t).Decide(t, d, beside...)
 	t.spawn(func(t *task) { t.Ask(finish...) })
 	return r, err
 }
 
 // submit has an attempt decided as txn/host does: by the router here, or as for a client by that of any silo.
-func (w *spanWorld) submit(t *task, b *Block, d Decision, beside ...Command) Verdict {
+func (w *twoPhaseWorld) submit(t *task, b *Block, d Decision, beside ...Command) Verdict {
 	var r Result
 	var err error
 	if t.chance(70) {
@@ -222,7 +222,7 @@ func (w *spanWorld) submit(t *task, b *Block, d Decision, beside ...Command) Ver
 }
 
 // execute coordinates a transaction, and returns the attempt that has committed, if it learns of one.
-func (w *spanWorld) execute(t *task, b *Block, p spanPlan, call Attempt, beside ...Command) Attempt {
+func (w *twoPhaseWorld) execute(t *task, b *Block, p transferPlan, call Attempt, beside ...Command) Attempt {
 	for tries := 1; ; tries++ {
 		_ = b.Merge(w.draft(t, b.Attempt(), p))
 		d, err := b.Submit([]byte(b.Attempt().String()), true)
@@ -256,7 +256,7 @@ func (w *spanWorld) execute(t *task, b *Block, p spanPlan, call Attempt, beside 
 }
 
 // said notes an answer, also one that nobody waits for any more.
-func (w *spanWorld) said(id ID, o outcome, a Attempt) {
+func (w *twoPhaseWorld) said(id ID, o outcome, a Attempt) {
 	b := w.history.byID[id]
 	if !w.reuse && b.outcome != saidNothing && (b.outcome != o || b.attempt != a) {
 		w.fail("%v was said to be %s (%v), and then %s (%v)", id, b.outcome, b.attempt, o, a)
@@ -265,7 +265,7 @@ func (w *spanWorld) said(id ID, o outcome, a Attempt) {
 }
 
 // at has a silo run something, and reports whether it has answered true in time.
-func (w *spanWorld) at(t *task, what string, f func(*task) bool) bool {
+func (w *twoPhaseWorld) at(t *task, what string, f func(*task) bool) bool {
 	patience := time.Duration(30+t.Rand().IntN(400)) * time.Millisecond
 	return t.exchange(patience, []machine.NodeID{w.silo()}, []letter{{what: what, serve: func(t *task) any { return f(t) }}})[0] == true
 }
@@ -282,7 +282,7 @@ func once(f func(*task) bool) func(*task) bool {
 
 // call makes a call that begins a transaction. If the call is not answered, the user retries it or asks for its outcome, while it
 // may still be running.
-func (w *spanWorld) call(t *task, id ID, p spanPlan) {
+func (w *twoPhaseWorld) call(t *task, id ID, p transferPlan) {
 	w.history.begin(id, w.Now())
 	answered := Confirm{Client: id.Client, UpTo: id.Seq - 1}
 	if w.reuse {
@@ -299,7 +299,7 @@ func (w *spanWorld) call(t *task, id ID, p spanPlan) {
 	for tries := 0; !done && tries < 3; tries++ {
 		q, again := Inquire{ID: id}, w.plan() // it may come to other states, and so to another home
 		if t.chance(65) {
-			q.Past = spanPast
+			q.Past = simPast
 		}
 
 		done = w.at(t, "ask", func(t *task) bool {
@@ -320,7 +320,7 @@ func (w *spanWorld) call(t *task, id ID, p spanPlan) {
 }
 
 // look runs a read-only transaction, which has no log entry.
-func (w *spanWorld) look(t *task, id ID, p spanPlan) {
+func (w *twoPhaseWorld) look(t *task, id ID, p transferPlan) {
 	w.history.begin(id, w.Now())
 	w.at(t, "look", once(func(t *task) bool {
 		for a := (Attempt{id, 1}); a.N < 6; a.N++ {
@@ -336,7 +336,7 @@ func (w *spanWorld) look(t *task, id ID, p spanPlan) {
 }
 
 // readCut takes a cut of what an attempt has read, and lets the attempt have seen that instead.
-func (w *spanWorld) readCut(t *task, a Attempt, p spanPlan, reads []Read) bool {
+func (w *twoPhaseWorld) readCut(t *task, a Attempt, p transferPlan, reads []Read) bool {
 	reply := w.router.Cut(t, reads, nil)
 	if reply.Cut == NoCut {
 		return false
@@ -348,7 +348,7 @@ func (w *spanWorld) readCut(t *task, a Attempt, p spanPlan, reads []Read) bool {
 
 	tr := &trace{saw: map[int][]Attempt{}}
 	for _, i := range p.accounts {
-		v := w.versions[Read{spanKey(i), cut.Versions[spanKey(i)]}]
+		v := w.versions[Read{accountKey(i), cut.Versions[accountKey(i)]}]
 		tr.saw[i] = w.values[v].writers
 		tr.sum = tr.sum + w.values[v].balance
 	}
@@ -359,8 +359,8 @@ func (w *spanWorld) readCut(t *task, a Attempt, p spanPlan, reads []Read) bool {
 }
 
 // callInParts makes a call whose method runs two transactions under ids of their own, and asks about it meanwhile.
-func (w *spanWorld) callInParts(t *task, id ID, parts uint64) {
-	c := &spanCall{id: id}
+func (w *twoPhaseWorld) callInParts(t *task, id ID, parts uint64) {
+	c := &multiPartCall{id: id}
 	w.calls = append(w.calls, c)
 
 	w.at(t, "parts", once(func(t *task) bool {
@@ -370,7 +370,7 @@ func (w *spanWorld) callInParts(t *task, id ID, parts uint64) {
 			p.writes = max(p.writes, 1)
 			c.parts = append(c.parts, part)
 			w.history.begin(part, w.Now())
-			w.execute(t, NewBlock(part, Timestamp{}), p, Attempt{id, spanPast - 1})
+			w.execute(t, NewBlock(part, Timestamp{}), p, Attempt{id, simPast - 1})
 		}
 
 		return true
@@ -383,15 +383,15 @@ func (w *spanWorld) callInParts(t *task, id ID, parts uint64) {
 	}))
 }
 
-func (w *spanWorld) register() uint64 {
+func (w *twoPhaseWorld) register() uint64 {
 	return w.lead(nil, request(0, Register{})).Results[0].Client
 }
 
 // use is what a user does. Now and then it ends its number and takes another.
-func (w *spanWorld) use(t *task) {
+func (w *twoPhaseWorld) use(t *task) {
 	id := ID{Client: w.register()}
 	calls, parts := w.register(), w.register() // never confirmed or ended: parts of a call that is forgotten may commit
-	for seq := range uint64(spanCalls) {
+	for seq := range uint64(simCalls) {
 		id.Seq++
 		switch p := w.plan(); {
 		case t.chance(12):
@@ -412,7 +412,7 @@ func (w *spanWorld) use(t *task) {
 }
 
 // backUp joins copies of all ledgers, and returns the accounts that a backup would have now.
-func (w *spanWorld) backUp() (accounts []spanValue) {
+func (w *twoPhaseWorld) backUp() (accounts []accountValue) {
 	var copies []*Ledger
 	for _, l := range w.ledgers {
 		copies = append(copies, copyOf(l, NewLedger(l.config)))
@@ -425,28 +425,28 @@ func (w *spanWorld) backUp() (accounts []spanValue) {
 		w.coin.count(copies[0])
 	}
 
-	for i := range spanAccounts {
+	for i := range simAccounts {
 		accounts = append(accounts, w.valueIn(copies[0], i))
 	}
 
 	return accounts
 }
 
-func (w *spanWorld) isIdle() bool {
+func (w *twoPhaseWorld) isIdle() bool {
 	return !slices.ContainsFunc(w.ledgers, func(l *Ledger) bool {
 		prepares, decisions := l.Pending()
-		return prepares+decisions+len(l.decider.spans.holds) > 0
+		return prepares+decisions+len(l.decider.twoPhase.holds) > 0
 	})
 }
 
-var spanNetwork = sim.Config[letter]{
+var twoPhaseNetwork = sim.Config[letter]{
 	MinDelay: 200 * time.Microsecond, MaxDelay: 6 * time.Millisecond, Loss: 0.03, Duplicate: 0.03,
 	Type: func(letter) string { return "letter" }, Format: func(m letter) string { return fmt.Sprintf("%d %s %+v", m.ticket, m.what, m.answer) },
 }
 
-// runSpans runs one seed, and returns what went wrong. Mutate turns safety checks off.
-func runSpans(s *sim.Sim[letter], mutate func(*spanWorld)) (*spanWorld, error) {
-	w := &spanWorld{Sim: s, history: newHistory(), values: []spanValue{{balance: spanBalance}}, numbers: map[Read]int{}, seen: map[answerTo]int{}}
+// runTwoPhase runs one seed, and returns what went wrong. Mutate turns safety checks off.
+func runTwoPhase(s *sim.Sim[letter], mutate func(*twoPhaseWorld)) (*twoPhaseWorld, error) {
+	w := &twoPhaseWorld{Sim: s, history: newHistory(), values: []accountValue{{balance: simBalance}}, numbers: map[Read]int{}, seen: map[answerTo]int{}}
 	w.versions = map[Read]int{}
 
 	defer func() {
@@ -467,15 +467,15 @@ func runSpans(s *sim.Sim[letter], mutate func(*spanWorld)) (*spanWorld, error) {
 		w.addLedger(n)
 	}
 
-	for n := range spanSilos {
+	for n := range routerSilos {
 		w.addNode(firstRouter+machine.NodeID(n), func(*host) {})
 	}
 
 	frail := s.Nodes()
-	w.working = spanUsers
+	w.working = simUsers
 
 	w.addNode(usersNode, func(h *host) {
-		for range spanUsers {
+		for range simUsers {
 			h.spawn(w.use)
 		}
 
@@ -484,7 +484,7 @@ func runSpans(s *sim.Sim[letter], mutate func(*spanWorld)) (*spanWorld, error) {
 		}
 	})
 
-	var backup []spanValue
+	var backup []accountValue
 	s.After(time.Duration(s.Rand().Int64N(int64(time.Second))), func() { backup = w.backUp() })
 	s.After(300*time.Millisecond, func() { w.router.Counts = true }) // an upgrade ends
 	s.After(600*time.Millisecond, func() { w.router.Hashes = true }) // and another
@@ -524,12 +524,12 @@ func runSpans(s *sim.Sim[letter], mutate func(*spanWorld)) (*spanWorld, error) {
 	return w, errors.Join(w.wrong, w.check(backup), w.gap)
 }
 
-func (w *spanWorld) check(backup []spanValue) error {
+func (w *twoPhaseWorld) check(backup []accountValue) error {
 	var final [][]Attempt
 	wrote := map[Attempt]bool{}
 	transactions := map[ID]bool{}
 	sum, sumOfBackup := 0, 0
-	for i := range spanAccounts {
+	for i := range simAccounts {
 		v := w.committed(i)
 		then := backup[i].writers
 		final = append(final, v.writers)
@@ -546,7 +546,7 @@ func (w *spanWorld) check(backup []spanValue) error {
 		}
 	}
 
-	if want := spanAccounts * spanBalance; sum != want || sumOfBackup != want {
+	if want := simAccounts * simBalance; sum != want || sumOfBackup != want {
 		return fmt.Errorf("the accounts hold %d, and %d in a backup, not %d", sum, sumOfBackup, want)
 	}
 
@@ -572,21 +572,21 @@ func (w *spanWorld) check(backup []spanValue) error {
 		}
 	}
 
-	return w.history.check(final, spanAccounts*spanBalance)
+	return w.history.check(final, simAccounts*simBalance)
 }
 
 func TestSeveralLedgersUnderFaults(t *testing.T) {
 	t.Parallel()
-	sim.Run(t, 200, spanNetwork, func(t *testing.T, s *sim.Sim[letter]) {
-		_, err := runSpans(s, func(*spanWorld) {})
+	sim.Run(t, 200, twoPhaseNetwork, func(t *testing.T, s *sim.Sim[letter]) {
+		_, err := runTwoPhase(s, func(*twoPhaseWorld) {})
 		require.NoError(t, err)
 	})
 }
 
 func TestSeveralLedgersWithIDsThatAreUsedTwice(t *testing.T) {
 	t.Parallel()
-	sim.Run(t, 50, spanNetwork, func(t *testing.T, s *sim.Sim[letter]) {
-		_, err := runSpans(s, func(w *spanWorld) { w.reuse = true })
+	sim.Run(t, 50, twoPhaseNetwork, func(t *testing.T, s *sim.Sim[letter]) {
+		_, err := runTwoPhase(s, func(w *twoPhaseWorld) { w.reuse = true })
 		require.NoError(t, err)
 	})
 }
@@ -599,7 +599,7 @@ func TestTheSimulationOfSeveralLedgersReachesEveryAnswer(t *testing.T) {
 	seen := map[answerTo]int{}
 	cuts := 0
 	for seed := range uint64(seeds) {
-		w, err := runSpans(sim.New(seed, spanNetwork), func(*spanWorld) {})
+		w, err := runTwoPhase(sim.New(seed, twoPhaseNetwork), func(*twoPhaseWorld) {})
 		require.NoError(t, err)
 		cuts += w.cuts
 
@@ -629,17 +629,17 @@ func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 	t.Parallel()
 
 	mutations.Need(t)
-	inLedgers := func(set func(*faults)) func(*spanWorld) {
-		return func(w *spanWorld) {
+	inLedgers := func(set func(*faults)) func(*twoPhaseWorld) {
+		return func(w *twoPhaseWorld) {
 			for _, l := range w.ledgers {
 				set(&l.faults)
 			}
 		}
 	}
 
-	for name, mutate := range map[string]func(*spanWorld){
+	for name, mutate := range map[string]func(*twoPhaseWorld){
 		"version check": inLedgers(func(f *faults) { f.skipVersions = true }),
-		"versions named by attempt": func(w *spanWorld) {
+		"versions named by attempt": func(w *twoPhaseWorld) {
 			inLedgers(func(f *faults) {
 				f.sameVersion = func(k StateKey, current, read Attempt) bool {
 					return w.numbers[Read{k, current}] == w.numbers[Read{k, read}]
@@ -647,33 +647,33 @@ func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 			})(w)
 		},
 		"deduplication": inLedgers(func(f *faults) { f.commitTwice = true }),
-		"sums of decisions": func(w *spanWorld) {
+		"sums of decisions": func(w *twoPhaseWorld) {
 			w.reuse = true
 			w.router.faults.noSums = true
 		},
 		"logged abort":              inLedgers(func(f *faults) { f.answerUnlogged = true }),
-		"abort in every ledger":     func(w *spanWorld) { w.router.faults.askHomeOnly = true },
-		"validation of reads":       func(w *spanWorld) { w.skipValidation = true },
+		"abort in every ledger":     func(w *twoPhaseWorld) { w.router.faults.askHomeOnly = true },
+		"validation of reads":       func(w *twoPhaseWorld) { w.skipValidation = true },
 		"validation minds prepares": inLedgers(func(f *faults) { f.validateIgnoresPrepares = true }),
 		"cuts mind prepares":        inLedgers(func(f *faults) { f.cutIgnoresPrepares = true }),
-		"cuts are confirmed":        func(w *spanWorld) { w.router.faults.cutOnce = true },
-		"floors in validations": func(w *spanWorld) {
+		"cuts are confirmed":        func(w *twoPhaseWorld) { w.router.faults.cutOnce = true },
+		"floors in validations": func(w *twoPhaseWorld) {
 			withCoin(w, false)
 			inLedgers(func(f *faults) { f.noFloors = true })(w)
 		},
-		"floors in cuts": func(w *spanWorld) {
+		"floors in cuts": func(w *twoPhaseWorld) {
 			withCoin(w, true)
 			inLedgers(func(f *faults) { f.noFloors = true })(w)
 		},
 		"prepares hold reads":        inLedgers(func(f *faults) { f.ignoreReadHolds = true }),
-		"recovery of prepares":       func(w *spanWorld) { w.router.faults.noRecovery = true },
-		"recovery obeys the home":    func(w *spanWorld) { w.router.faults.presumeAbort = true },
+		"recovery of prepares":       func(w *twoPhaseWorld) { w.router.faults.noRecovery = true },
+		"recovery obeys the home":    func(w *twoPhaseWorld) { w.router.faults.presumeAbort = true },
 		"decisions outlive outcomes": inLedgers(func(f *faults) { f.forgetDecisions = true }),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for seed := range uint64(1000) {
-				if _, err := runSpans(sim.New(seed, spanNetwork), mutate); err != nil {
+				if _, err := runTwoPhase(sim.New(seed, twoPhaseNetwork), mutate); err != nil {
 					t.Logf("seed %d: %.200v", seed, err)
 					return
 				}

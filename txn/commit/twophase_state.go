@@ -10,9 +10,9 @@ import (
 // the states that it reads and writes until it is finished. Its transaction may already have committed at the coordinating ledger
 // (the home), so readers call the Await methods first.
 
-// spans is what a ledger knows about transactions that span several ledgers: its votes as a participant, and its commits as the
-// home. The zero value is empty.
-type spans struct {
+// twoPhase is what a ledger knows about transactions that span several ledgers: its votes as a participant, and its commits as
+// the coordinating ledger. The zero value is empty.
+type twoPhase struct {
 	prepared map[Attempt]*prepared
 	holds    map[StateKey]hold
 	decided  map[Attempt]decided // committed here, with the participants that may still ask
@@ -25,7 +25,7 @@ type prepared struct {
 	finished chan struct{} // closed when the prepare has released its states
 }
 
-// decided is a commit that is not settled yet.
+// decided is a commit that is not settled yet: some participant may not have applied it.
 type decided struct {
 	sum          Sum
 	participants []int
@@ -33,7 +33,8 @@ type decided struct {
 	hashed       bool
 }
 
-// hasCommitted reports whether a home has committed the transaction with the given attempt and sum.
+// hasCommitted reports whether a coordinating ledger has committed the transaction with the given attempt and sum (the hash of
+// its decision). home holds that ledger's unsettled commits.
 func hasCommitted(home map[Attempt]decided, a Attempt, sum Sum) bool {
 	d, ok := home[a]
 	return ok && d.sum == sum
@@ -47,7 +48,7 @@ type hold struct {
 
 // hold records a prepare. The caller has checked that it conflicts with no other prepare, so a writer is the only holder of its
 // state. Each write has a read of the same state, so release can find all holds through the reads.
-func (s *spans) hold(c Prepare) {
+func (s *twoPhase) hold(c Prepare) {
 	if s.prepared == nil {
 		s.prepared = map[Attempt]*prepared{}
 		s.holds = map[StateKey]hold{}
@@ -65,7 +66,7 @@ func (s *spans) hold(c Prepare) {
 	}
 }
 
-func (s *spans) release(p *prepared) {
+func (s *twoPhase) release(p *prepared) {
 	for _, r := range p.Share.Reads {
 		if n := s.holds[r.Key].reads; n > 1 {
 			s.holds[r.Key] = hold{reads: n - 1}
@@ -78,27 +79,27 @@ func (s *spans) release(p *prepared) {
 	close(p.finished)
 }
 
-func (s *spans) decide(c Conclude) {
+func (s *twoPhase) decide(c Conclude) {
 	if s.decided == nil {
 		s.decided = map[Attempt]decided{}
 	}
 	s.decided[c.Share.Attempt] = decided{c.Sum, c.Participants, c.Counted, c.Hashed}
 }
 
-func (s *spans) settle(a Attempt) { delete(s.decided, a) }
+func (s *twoPhase) settle(a Attempt) { delete(s.decided, a) }
 
 // forgetCommits drops the commits and the tallies, when no other ledger is left to ask for them.
-func (s *spans) forgetCommits() {
+func (s *twoPhase) forgetCommits() {
 	s.decided = nil
 	s.tallies = nil
 }
 
-// Await waits until the prepares that currently write any of the given states have finished. Their homes may already have
-// committed them, so call Await before [Ledger.Load]. If ctx ends first, it returns the cause.
+// Await waits until the prepares that currently write any of the given states have finished. Their coordinating ledgers may
+// already have committed them, so call Await before [Ledger.Load]. If ctx ends first, it returns the cause.
 func (l *Ledger) Await(ctx context.Context, keys ...StateKey) error {
 	for _, k := range keys {
 		l.mu.RLock()
-		p := l.decider.spans.holds[k].writer
+		p := l.decider.twoPhase.holds[k].writer
 		l.mu.RUnlock()
 
 		if p == nil {
@@ -119,7 +120,7 @@ func (l *Ledger) Await(ctx context.Context, keys ...StateKey) error {
 func (l *Ledger) AwaitState(ctx context.Context, state uint32) error {
 	var keys []StateKey
 	l.mu.RLock()
-	for k := range l.decider.spans.holds {
+	for k := range l.decider.twoPhase.holds {
 		if k.State == state {
 			keys = append(keys, k)
 		}
@@ -131,7 +132,7 @@ func (l *Ledger) AwaitState(ctx context.Context, state uint32) error {
 
 // AwaitReads is like Await, for use before [Ledger.Validate], which reports a state as stale while a prepare writes it.
 func (l *Ledger) AwaitReads(ctx context.Context, reads []Read) error {
-	if l.config.Number == 0 { // ledger 0 is always the home, and has no prepares
+	if l.config.Number == 0 { // ledger 0 is always the coordinating ledger, and has no prepares
 		return nil
 	}
 
@@ -147,7 +148,7 @@ func (l *Ledger) AwaitReads(ctx context.Context, reads []Read) error {
 // AwaitPrepared waits until all current prepares have finished. If ctx ends first, it returns the cause.
 func (l *Ledger) AwaitPrepared(ctx context.Context) error {
 	l.mu.RLock()
-	all := slices.Collect(maps.Values(l.decider.spans.prepared))
+	all := slices.Collect(maps.Values(l.decider.twoPhase.prepared))
 	l.mu.RUnlock()
 
 	for _, p := range all {
@@ -165,25 +166,25 @@ func (l *Ledger) AwaitPrepared(ctx context.Context) error {
 func (l *Ledger) Pending() (prepares, decisions int) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return len(l.decider.spans.prepared), len(l.decider.spans.decided)
+	return len(l.decider.twoPhase.prepared), len(l.decider.twoPhase.decided)
 }
 
-// capturedSpans is a copy of spans at one moment.
-type capturedSpans struct {
+// capturedTwoPhase is a copy of a twoPhase at one moment.
+type capturedTwoPhase struct {
 	prepared map[Attempt]*prepared
 	decided  map[Attempt]decided
 	tallies  map[int]Tally
 }
 
-func (s *spans) capture() capturedSpans {
-	return capturedSpans{maps.Clone(s.prepared), maps.Clone(s.decided), maps.Clone(s.tallies)}
+func (s *twoPhase) capture() capturedTwoPhase {
+	return capturedTwoPhase{maps.Clone(s.prepared), maps.Clone(s.decided), maps.Clone(s.tallies)}
 }
 
 func sortedAttempts[V any](m map[Attempt]V) []Attempt {
 	return slices.SortedFunc(maps.Keys(m), Attempt.Compare)
 }
 
-func (s capturedSpans) write(e *recordWriter) {
+func (s capturedTwoPhase) write(e *recordWriter) {
 	for _, a := range sortedAttempts(s.prepared) {
 		e.record(recPrepared, s.prepared[a].body)
 	}
@@ -200,7 +201,7 @@ func (s capturedSpans) write(e *recordWriter) {
 
 // inheritWaiters is called when s, which comes from a snapshot, replaces old. Callers of Await keep waiting if s also has their
 // prepare. All other callers are woken.
-func (s *spans) inheritWaiters(old *spans) {
+func (s *twoPhase) inheritWaiters(old *twoPhase) {
 	for a, p := range old.prepared {
 		if same := s.prepared[a]; same != nil {
 			same.finished = p.finished

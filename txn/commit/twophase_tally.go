@@ -60,7 +60,7 @@ func (t Tallies) With(other int) Tally {
 }
 
 // count adds the counts and the hashes of increment to the tally for the ledger increment.Other.
-func (s *spans) count(increment Tally) {
+func (s *twoPhase) count(increment Tally) {
 	if s.tallies == nil {
 		s.tallies = map[int]Tally{}
 	}
@@ -74,7 +74,7 @@ func (s *spans) count(increment Tally) {
 	s.tallies[increment.Other] = t
 }
 
-func (s *spans) readTally(b []byte) error {
+func (s *twoPhase) readTally(b []byte) error {
 	t, err := decodeTally(b)
 	if err == nil {
 		s.count(t)
@@ -99,9 +99,9 @@ func (l *Ledger) Tallies() (tallies Tallies) {
 	defer l.mu.RUnlock()
 
 	all := map[int]Tally{}
-	maps.Copy(all, l.decider.spans.tallies)
+	maps.Copy(all, l.decider.twoPhase.tallies)
 
-	for _, d := range l.decider.spans.decided {
+	for _, d := range l.decider.twoPhase.decided {
 		for _, other := range d.participants {
 			if t := all[other]; d.counted {
 				t.Decided = append(t.Decided, d.sum.prefix())
@@ -113,7 +113,7 @@ func (l *Ledger) Tallies() (tallies Tallies) {
 		}
 	}
 
-	for _, p := range l.decider.spans.prepared {
+	for _, p := range l.decider.twoPhase.prepared {
 		t := all[p.Home]
 		t.Other, t.Prepared = p.Home, append(t.Prepared, p.Sum.prefix())
 		all[p.Home] = t

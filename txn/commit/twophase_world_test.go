@@ -25,7 +25,7 @@ type letter struct {
 // host is one run of a node.
 type host struct {
 	*sim.Env[letter]
-	world   *spanWorld
+	world   *twoPhaseWorld
 	waiting map[int]func(any)
 }
 
@@ -165,14 +165,14 @@ func (t *task) Pause(tries int) bool {
 }
 
 // lead is what the leader of a ledger does.
-func (w *spanWorld) lead(t *task, r Request) Reply {
+func (w *twoPhaseWorld) lead(t *task, r Request) Reply {
 	l := w.ledgers[r.Ledger]
 	if len(r.Commands) == 0 {
 		if w.skipValidation {
 			return Reply{}
 		}
 
-		if len(l.decider.spans.holds) > 0 && t.chance(50) { // as AwaitReads may
+		if len(l.decider.twoPhase.holds) > 0 && t.chance(50) { // as AwaitReads may
 			t.sleep(20 * time.Millisecond)
 		}
 
@@ -223,7 +223,7 @@ func copyOf(l, into *Ledger) *Ledger {
 	return into
 }
 
-func (w *spanWorld) addNode(id machine.NodeID, boot func(*host)) {
+func (w *twoPhaseWorld) addNode(id machine.NodeID, boot func(*host)) {
 	w.AddNode(id, func(env *sim.Env[letter]) sim.Handler[letter] {
 		h := &host{Env: env, world: w, waiting: map[int]func(any){}}
 		env.After(0, func() { boot(h) })
@@ -232,7 +232,7 @@ func (w *spanWorld) addNode(id machine.NodeID, boot func(*host)) {
 }
 
 // addLedger adds a node that recovers prepares so soon that it races with routers that live.
-func (w *spanWorld) addLedger(n int) {
+func (w *twoPhaseWorld) addLedger(n int) {
 	l := w.ledgers[n]
 	w.addNode(ledgerNode(n), func(h *host) {
 		if l.Pos() > 0 {

@@ -328,8 +328,8 @@ type execution struct {
 	// callSilo is the coordinator of the silo that serves call, if that is another node. See parts.go.
 	callSilo    *Coordinator
 	isAnnounced bool
-	reading
-	planning
+	readOnlyState
+	planState
 
 	first firstAttempt
 }
@@ -471,7 +471,7 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 
 	x.keepsLocks = x.keepsLocks || abortCause != nil && !errors.Is(abortCause, commit.ErrWounded)
 	if abortCause != nil {
-		x.prepareAfterDoom(branch, abortCause)
+		x.prepareAfterAbort(branch, abortCause)
 	}
 
 	if err == nil && abortCause == nil && ctx.Err() == nil {

@@ -112,7 +112,7 @@ func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*li
 	switch first := commands[0].(type) {
 	case commit.Decision:
 		if confirmsOnly(commands[1:], first.Attempt.ID.Client) {
-			results[0], err = c.decideAmong(ledgers, first, commands[1:])
+			results[0], err = c.decideAcrossLedgers(ledgers, first, commands[1:])
 		}
 	case commit.Inquire:
 		if confirmsOnly(commands[1:], first.ID.Client) { // the confirmations are dropped: they are sent again with the next decision
@@ -127,8 +127,8 @@ func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*li
 	return &link.LeaderReply{Status: link.LeaderOK, Result: commit.EncodeResults(results), Applied: ledgers.applied, Now: ledgers.now}, nil
 }
 
-// decideAmong submits a decision to the ledgers of its states.
-func (c *Coordinator) decideAmong(ledgers *ledgerClient, d commit.Decision, extra []commit.Command) (commit.Result, error) {
+// decideAcrossLedgers submits a decision to the ledgers of its states.
+func (c *Coordinator) decideAcrossLedgers(ledgers *ledgerClient, d commit.Decision, extra []commit.Command) (commit.Result, error) {
 	router, err := c.routerForReads(d.Reads)
 	if err != nil {
 		return commit.Result{}, err
@@ -142,9 +142,9 @@ func (c *Coordinator) decideAmong(ledgers *ledgerClient, d commit.Decision, extr
 	return result, err
 }
 
-// finishPrepares tells the ledgers that have prepared a transaction what its home ledger has decided. They hold its states until
-// then. So a request whose answer is lost is sent again, for the tuning AskTime. After that, recovery (maintenance.go) finishes the
-// prepare.
+// finishPrepares tells the ledgers that have prepared a transaction what its coordinating ledger has decided. They hold its
+// states until then. So a request whose answer is lost is sent again, for the tuning AskTime. After that, recovery
+// (maintenance.go) finishes the prepare.
 func (c *Coordinator) finishPrepares(requests []commit.Request) {
 	mutations.Pause("commit/decided-before-finish")
 	ledgers := &ledgerClient{leader: c.Leader, ctx: c.lifetimeCtx}

@@ -50,7 +50,8 @@ func locationKeys(kind string) []commit.StateKey {
 	return []commit.StateKey{{Grain: id, State: wire.PlaceState}, {Grain: id, State: commit.SlotState}}
 }
 
-// HomeOf returns the kind whose location a write records, if that location is outside of the ledger.
+// HomeOf returns the kind whose location a write records, if that location is outside of the ledger. "Home" here means the kind's
+// location, and is unrelated to the coordinating ledger of a transaction.
 func HomeOf(w commit.Write) (kind string, ok bool) {
 	return w.Key.Grain.Key(), w.Key.Grain.Kind() == locationsKind && w.Key.State == wire.PlaceState && string(w.Value) != inLedger
 }

@@ -75,7 +75,7 @@ func (m *Move) refreshStatus() {
 }
 
 func (m *Move) loadAt(ctx context.Context, tag string, p state.Provider, owner state.Owner, fields []state.Field) ([]state.Record, error) {
-	records, err := p.Load(ctx, m.providers.ownerAt(p, owner), fields)
+	records, err := p.Load(ctx, m.providers.ownerFor(p, owner), fields)
 	if err == nil && len(records) != len(fields) {
 		err = fmt.Errorf("the provider returned %d records of %d fields", len(records), len(fields))
 	}
@@ -126,9 +126,9 @@ func (m *Move) moveRecord(ctx context.Context, owner state.Owner, f state.Field,
 		return state.Record{}, err
 	}
 
-	version, err := m.to.Save(ctx, m.providers.ownerAt(m.to, owner), f, state.Record{Version: strings.TrimPrefix(destVersion, atNew), Value: old.Value})
+	version, err := m.to.Save(ctx, m.providers.ownerFor(m.to, owner), f, state.Record{Version: strings.TrimPrefix(destVersion, atNew), Value: old.Value})
 	if err == nil {
-		_, err = m.from.Save(ctx, m.providers.ownerAt(m.from, owner), f, state.Record{Version: old.Version[len(atOld):]})
+		_, err = m.from.Save(ctx, m.providers.ownerFor(m.from, owner), f, state.Record{Version: old.Version[len(atOld):]})
 	}
 
 	if err != nil {
@@ -175,7 +175,7 @@ func (m *Move) Save(ctx context.Context, owner state.Owner, f state.Field, r sta
 		p = m.from
 	}
 
-	version, err := p.Save(ctx, m.providers.ownerAt(p, owner), f, r)
+	version, err := p.Save(ctx, m.providers.ownerFor(p, owner), f, r)
 	return taggedVersion(tag, version), err
 }
 

@@ -34,7 +34,7 @@ type Order[E any] struct {
 	expiryTimer      *time.Timer                   // calls expire; isExpiryArmed reports whether it is set
 	isExpiryArmed    bool
 	ready            []E          // the entries that can be queued in the log
-	freed            []*waiter[E] // the work list of markArrived
+	unblocked        []*waiter[E] // the work list of markArrived
 	flushDeadline    time.Time    // when ready is queued at the latest; zero if ready is empty
 	flushTimer       *time.Timer  // fires at flushDeadline
 }
@@ -163,22 +163,22 @@ func (o *Order[E]) markArrived(a commit.Attempt) {
 			o.wake(a)
 		}
 
-		if i == len(o.freed) {
+		if i == len(o.unblocked) {
 			break
 		}
 
-		o.ready, a = append(o.ready, o.freed[i].entry), o.freed[i].attempt
+		o.ready, a = append(o.ready, o.unblocked[i].entry), o.unblocked[i].attempt
 	}
 
-	clear(o.freed)
-	o.freed = o.freed[:0]
+	clear(o.unblocked)
+	o.unblocked = o.unblocked[:0]
 }
 
-// wake moves each waiter for an attempt on to its next missing attempt. Waiters that miss nothing else are freed, in order of
+// wake moves each waiter for an attempt on to its next missing attempt. Waiters that miss nothing else are unblocked, in order of
 // arrival.
 func (o *Order[E]) wake(a commit.Attempt) {
 	w := o.waitersByAttempt[a]
-	firstFreed := len(o.freed)
+	firstUnblocked := len(o.unblocked)
 	if w == nil {
 		return
 	}
@@ -198,10 +198,10 @@ func (o *Order[E]) wake(a commit.Attempt) {
 		}
 
 		w.missing = nil
-		o.freed = append(o.freed, w)
+		o.unblocked = append(o.unblocked, w)
 	}
 
-	slices.Reverse(o.freed[firstFreed:])
+	slices.Reverse(o.unblocked[firstUnblocked:])
 }
 
 // flush queues the ready entries.

@@ -15,8 +15,8 @@ import (
 // attempt is first at the opener's grain, and reacquires the turn. execution.attempt calls both. The messages are sent by the
 // Planner of package grains/host.
 
-// planning is the state that an execution keeps for a transaction with a plan.
-type planning struct {
+// planState is the state that an execution keeps for a transaction with a plan.
+type planState struct {
 	planner    grainhost.Planner // nil if the transaction has no plan, or none that can be followed
 	planned    bool              // the attempt has its positions in the queues
 	keepsLocks bool              // disables early lock release, because an earlier attempt may have needed a released lock again

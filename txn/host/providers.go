@@ -130,11 +130,11 @@ func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (st
 	return provider, nil
 }
 
-// ownerAt returns owner with Forget set as appropriate for the provider. Forget lets a provider remove the record of a cleared
+// ownerFor returns owner with Forget set as appropriate for the provider. Forget lets a provider remove the record of a cleared
 // field. The backfill (cluster/internal/backfill), which lists all records of a kind, would not find that record, and an earlier
 // holder of the slot could still save there. So Forget is set only for a state.Fencer, which can refuse the earlier holders of
 // whole slots.
-func (p *Providers) ownerAt(provider state.Provider, owner state.Owner) state.Owner {
+func (p *Providers) ownerFor(provider state.Provider, owner state.Owner) state.Owner {
 	_, canFence := provider.(state.Fencer)
 	owner.Forget = canFence && p.Blocks.Deletes()
 	return owner
@@ -145,7 +145,7 @@ func (p *Providers) Load(ctx context.Context, owner state.Owner, fields []state.
 	r := p.resolutionOf(owner.Grain.Kind())
 	provider, err := p.resolve(ctx, owner.Grain.Kind(), r)
 	if err == nil {
-		records, err = provider.Load(ctx, p.ownerAt(provider, owner), fields)
+		records, err = provider.Load(ctx, p.ownerFor(provider, owner), fields)
 	}
 
 	p.recordResult(r, provider, owner, err)
@@ -157,7 +157,7 @@ func (p *Providers) Save(ctx context.Context, owner state.Owner, f state.Field, 
 	r := p.resolutionOf(owner.Grain.Kind())
 	provider, err := p.resolve(ctx, owner.Grain.Kind(), r)
 	if err == nil {
-		version, err = provider.Save(ctx, p.ownerAt(provider, owner), f, record)
+		version, err = provider.Save(ctx, p.ownerFor(provider, owner), f, record)
 	}
 
 	p.recordResult(r, provider, owner, err)

@@ -14,14 +14,14 @@ import (
 
 // This file ends attempts that have changed nothing. They require no entry in the log: the leader reports whether their reads are
 // current (validateReads). For a state that changes continuously, that would fail forever. So a transaction that is expected to
-// change nothing then takes a cut (a snapshot) of what it has read (wantCut, takeCut), and its next attempt reads from that cut.
+// change nothing then takes a cut (a snapshot) of what it has read (requestCut, takeCut), and its next attempt reads from that cut.
 // Other transactions, and those that get no cut, fall back to locks and an entry (useLocks).
 
 // checksFormat is the first format of entries with checks of variables and patches of states.
 const checksFormat = 5
 
-// reading is the state that an execution keeps for attempts that only read.
-type reading struct {
+// readOnlyState is the state that an execution keeps for attempts that only read.
+type readOnlyState struct {
 	// needsEntry reports that an attempt which has read states is decided by an entry, even if it has changed nothing.
 	needsEntry bool
 	// checksInconclusive reports that the ledger could not determine whether the last checks hold. The next attempt logs an
@@ -147,7 +147,7 @@ func (x *execution) validateReads(ctx context.Context, branch *link.Branch, read
 		}
 	}
 
-	willUseCut := len(reads) > 0 && x.mayCut(branch) // after a conflict, the next attempt would read a cut
+	willUseCut := len(reads) > 0 && x.mayReadCut(branch) // after a conflict, the next attempt would read a cut
 	if x.copies != nil && !willUseCut {
 		request.Copies = x.copies.Positions()
 	}
@@ -197,9 +197,9 @@ func (c *cut) isAt(checks []commit.Check) bool {
 	return c.Moment == commit.CutAt && !slices.ContainsFunc(checks, func(check commit.Check) bool { return check.At != c.Pos })
 }
 
-// mayCut reports whether the attempt that follows the attempt of branch may read a cut. It may not if this attempt has changed
+// mayReadCut reports whether the attempt that follows the attempt of branch may read a cut. It may not if this attempt has changed
 // something, or was refused a change because it read a cut itself.
-func (x *execution) mayCut(branch *link.Branch) (allowed bool) {
+func (x *execution) mayReadCut(branch *link.Branch) (allowed bool) {
 	if x.expectsNoChange && !x.needsEntry && x.planner == nil && !branch.Refused() {
 		branch.With(func(b *commit.Block) { allowed = !b.Changes() })
 	}
@@ -209,16 +209,16 @@ func (x *execution) mayCut(branch *link.Branch) (allowed bool) {
 // useLocks makes the next attempts lock what they read, and log entries.
 func (x *execution) useLocks() { x.needsEntry, x.copies, x.cut = true, nil, nil }
 
-// prepareAfterDoom prepares the attempt after one that was wounded, or saw a state change between two calls, or lost a participant.
-func (x *execution) prepareAfterDoom(branch *link.Branch, abortCause error) {
+// prepareAfterAbort prepares the attempt after one that was wounded, or saw a state change between two calls, or lost a participant.
+func (x *execution) prepareAfterAbort(branch *link.Branch, abortCause error) {
 	wounded := errors.Is(abortCause, commit.ErrWounded)
 	switch {
-	case !x.mayCut(branch):
+	case !x.mayReadCut(branch):
 		x.needsEntry, x.cut = true, nil
 	case !wounded || x.cut == nil: // otherwise the cut is still valid, and the transaction will eventually be the oldest
 		var reads []commit.Read
 		branch.With(func(b *commit.Block) { reads = b.Reads() })
-		x.wantCut(reads, branch.Checks(), !wounded)
+		x.requestCut(reads, branch.Checks(), !wounded)
 	}
 }
 
@@ -228,7 +228,7 @@ func (x *execution) prepareAfterConflict(reads []commit.Read, checks []commit.Ch
 		x.copies = &link.Copies{}
 	}
 
-	x.wantCut(reads, checks, len(reply.Stale) > 0 || widened) // a conflict on a variable alone does not count, because locks would not help with it
+	x.requestCut(reads, checks, len(reply.Stale) > 0 || widened) // a conflict on a variable alone does not count, because locks would not help with it
 	x.afterPos = max(x.afterPos, reply.Since.Pos)
 	if reply.Since.Missed {
 		x.checksInconclusive, x.copies, x.cut = true, nil, nil
@@ -241,9 +241,9 @@ func (x *execution) prepareAfterConflict(reads []commit.Read, checks []commit.Ch
 	return errVariableConflict
 }
 
-// wantCut records that the next attempt requires a new cut, with reads in it. The cut keeps the states of earlier attempts too.
+// requestCut records that the next attempt requires a new cut, with reads in it. The cut keeps the states of earlier attempts too.
 // If too many attempts have counted as failures, the transaction uses locks instead.
-func (x *execution) wantCut(reads []commit.Read, checks []commit.Check, countsAsFailure bool) {
+func (x *execution) requestCut(reads []commit.Read, checks []commit.Check, countsAsFailure bool) {
 	if countsAsFailure {
 		x.failedCuts++
 	}
@@ -261,7 +261,7 @@ func (x *execution) wantCut(reads []commit.Read, checks []commit.Check, countsAs
 	x.cut.Moment, x.cut.needsRetake, x.cut.checks = commit.NoCut, len(x.cut.Versions) > 0, checks
 }
 
-// takeCut takes the cut that wantCut has requested, if any: the leader keeps the current values of its states, and answers with
+// takeCut takes the cut that requestCut has requested, if any: the leader keeps the current values of its states, and answers with
 // the versions that differ from those asked for. The reply also brings the copies of variables to the cut. If it cannot, the next
 // attempt copies them again.
 func (x *execution) takeCut(ctx context.Context) {

@@ -22,8 +22,8 @@ import (
 const (
 	// PageSize is the number of runs in a page of the queue, and the maximum number of runs that can have a reservation at once.
 	PageSize = 64
-	// horizon is how far ahead of their start time runs are woken. It hides the time that waking takes.
-	horizon = time.Second
+	// wakeLeadTime is how far ahead of their start time runs are woken. It hides the time that waking takes.
+	wakeLeadTime = time.Second
 	// ReservationTime is how long a woken run has to ask again.
 	ReservationTime = 10 * time.Second
 	// CheckInterval is how often the run that holds a lease is asked whether it still needs it, while other runs wait.
@@ -116,7 +116,7 @@ func (s *State) isFull(l Limits) bool { return len(s.Reservations) >= PageSize |
 func (s *State) waitsForLease(l Limits) bool { return s.hasQueue() && s.isAtConcurrency(l) }
 
 func (s *State) hasCapacity(l Limits, now time.Time) bool {
-	return !s.isFull(l) && (l.Interval == 0 || !s.nextStart(l, now).After(now.Add(horizon)))
+	return !s.isFull(l) && (l.Interval == 0 || !s.nextStart(l, now).After(now.Add(wakeLeadTime)))
 }
 
 // expire drops old leases. A run whose reservation has expired may never have been woken, so it joins the queue again.
@@ -150,7 +150,7 @@ func (s *State) Acquire(l Limits, run string, r Request, now time.Time) Permit {
 	case !hasPriority && (s.hasQueue() || !s.hasCapacity(l, now)):
 		s.Tail = append(s.Tail, run)
 		return Permit{}
-	case s.isFull(l) || permit.Start.After(earliest.Add(2*horizon)):
+	case s.isFull(l) || permit.Start.After(earliest.Add(2*wakeLeadTime)):
 		s.Head = slices.Insert(s.Head, 0, run)
 		return Permit{}
 	}
@@ -283,7 +283,7 @@ func (s *State) Due(l Limits, now time.Time) (at time.Time, ok bool) {
 	case s.hasQueue() && !s.isFull(l) && l.Interval == 0:
 		consider(now)
 	case s.hasQueue() && !s.isFull(l):
-		consider(s.nextStart(l, now).Add(-horizon / 2)) // Half of the horizon is then free, so several runs are woken at once.
+		consider(s.nextStart(l, now).Add(-wakeLeadTime / 2)) // Half of the lead time is then free, so several runs are woken at once.
 	case !ok && s.earliestStart(l).After(now):
 		consider(s.earliestStart(l))
 	}
