@@ -261,7 +261,7 @@
 //	unitIndex   the pending units and their indexes (friends_unit.go)
 //	statements  which statements are outdated (friends_statement.go)
 //	removals    removals that may have missed a friend's addition (friends_removal.go)
-//	relay       keeps the units of friends, and limits their size (friends_carrier.go)
+//	relay       keeps the units of friends, and limits their size (friends_relay.go)
 //	exchange    messages to friends, and the rate limit of each friend (friends_exchange.go)
 //	backlogs    messages from peers that wait for a statement (friends_peers.go)
 //	requests    requests to the silo (friends_silo.go)

@@ -15,7 +15,7 @@ import (
 // Friends.Receive passes each message here, and Friends.step calls offer for each link. One offer is one message. If more is to
 // come, the sender sets the message's field More, and waits for a message with Next set. A device does not queue data that it
 // cannot use yet. Instead it sends another inventory later, and the friend offers the data again. Incoming statements go to
-// friends_series.go, and incoming units go to relay (friends_carrier.go).
+// friends_series.go, and incoming units go to relay (friends_relay.go).
 
 // exchange runs the protocol between friends on each link. Both sides send a hello with their grants, and answer a hello with an
 // inventory of what they have. Each side then offers the statements and the units that the other lacks and may read.

@@ -115,7 +115,7 @@ package main
 // For maintainers: main.go parses the command line, and runs a subcommand: new.go, build.go, dev.go or vendor.go. All of them
 // work on a project (project.go), and the first three install its page with client.go. dev is one loop (session.serve) that waits
 // for changed files (watch.go, dependencies.go), builds, replaces the server (server.go) and notifies Vite (vite.go). Browsers
-// reach the server and Vite through proxy.go. offline_node.go decides when the edge node is rebuilt, data.go chooses the data
+// reach the server and Vite through proxy.go. edge_node.go decides when the edge node is rebuilt, data.go chooses the data
 // directory, seed.go fills a new one, and typecheck.go runs tsc. The subcommand test is in test.go and test_seeds.go, and is based on
 // cluster/machine/replay.
 //

@@ -120,7 +120,7 @@
 //
 // A wire.Failing records how long some work has been failing at every attempt, for the silo's status.
 //
-// The periods in timing (peers.go) are:
+// The periods in timing (messenger.go) are:
 //
 //	tick        100 ms     interval between two passes of Host.tick
 //	heartbeat   500 ms     interval between heartbeats

@@ -216,7 +216,7 @@
 // (handover.go). A silo that leaves hands over everything before it ceases to be a replica (departure.go). A new replica refuses
 // to serve a variable until it has fetched it from a quorum of the earlier replicas, or from all of them that are up. If none is
 // up, it asks all keepers (catchup_newcomer.go). A keeper that moves to another zone also counts as a membership change. Clients of
-// earlier releases are not aware of zones, so silos forward their requests (serve_standin.go).
+// earlier releases are not aware of zones, so silos forward their requests (serve_substitute.go).
 //
 // Levels are guaranteed because the nearest replica first fetches the changes of enough other replicas, and after a write waits
 // until enough of them have logged its state (level.go). After a change of the keepers it also asks the earlier replicas, and

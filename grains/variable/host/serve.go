@@ -195,7 +195,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	case opBorrow:
 		return h.lender.lend(ctx, from, t, r)
 	case opMutate, opPrepare, opRead, opReadNow, opTail, opAdmit:
-		// An older client is not aware of zones, and may ask a silo that is not a replica: see serve_standin.go.
+		// An older client is not aware of zones, and may ask a silo that is not a replica: see serve_substitute.go.
 		if from == "" && h.cfg.isSubstitute(t) {
 			return h.serveAsSubstitute(ctx, t, r)
 		}
