@@ -84,7 +84,7 @@ func (w *work) stop() bool {
 
 // arrivals counts the payloads that are arriving on the bulk channel: memory is reserved for each whole payload before its first
 // byte.
-type arrivals struct {
+type bulkByteCounter struct {
 	mu      sync.Mutex
 	bytes   uint64
 	clients uint64 // the bytes of all clients together

@@ -228,7 +228,7 @@ func TestHostileEnvelopes(t *testing.T) {
 	testServices(b)
 
 	rapid.Check(t, func(t *rapid.T) {
-		b.receive(&arrival{env: Envelope{
+		b.receive(&incomingMessage{env: Envelope{
 			Codec:             rapid.SampledFrom([]uint32{0, 1, 1, 1, 2}).Draw(t, "codec"),
 			Kind:              Kind(rapid.Int32Range(-1, 7).Draw(t, "kind")),
 			Id:                rapid.Uint64().Draw(t, "id"),

@@ -44,8 +44,8 @@ type Certificates struct {
 }
 
 const (
-	certificateNotice = 30 * 24 * time.Hour
-	authorityNotice   = 90 * 24 * time.Hour // longer, because replacing a CA takes three steps on all nodes
+	certificateWarnPeriod = 30 * 24 * time.Hour
+	authorityWarnPeriod   = 90 * 24 * time.Hour // longer, because replacing a CA takes three steps on all nodes
 )
 
 // Certificates reads the files of Config.TLS again if they have changed, and describes them. It returns nil without TLS.
@@ -59,7 +59,7 @@ func (n *Node) Certificates() *Certificates {
 	defer k.mu.Unlock()
 
 	k.reload()
-	return &Certificates{Own: firstDue(k.chain, certificateNotice), CA: firstDue(k.authorities, authorityNotice), ReloadError: k.reloadErr}
+	return &Certificates{Own: firstDue(k.chain, certificateWarnPeriod), CA: firstDue(k.authorities, authorityWarnPeriod), ReloadError: k.reloadErr}
 }
 
 // firstDue returns the expiry of the certificate whose renewal is due first.

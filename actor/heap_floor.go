@@ -16,9 +16,9 @@ var floor struct {
 	held    []byte
 }
 
-// holdFloor makes the ballast at least as large as n requests, until dropFloor is called. It does nothing if the garbage
+// acquireBallast makes the ballast at least as large as n requests, until releaseBallast is called. It does nothing if the garbage
 // collector was configured with GOGC or a memory limit.
-func holdFloor(n *Node) {
+func acquireBallast(n *Node) {
 	if n.cfg.HeapFloor < 0 || os.Getenv("GOGC") != "" || debug.SetMemoryLimit(-1) != math.MaxInt64 {
 		return
 	}
@@ -28,22 +28,22 @@ func holdFloor(n *Node) {
 		floor.holders = map[*Node]int{}
 	}
 	floor.holders[n] = n.cfg.HeapFloor
-	resizeFloor()
+	resizeBallast()
 	floor.Unlock()
 }
 
-func dropFloor(n *Node) {
+func releaseBallast(n *Node) {
 	floor.Lock()
 	defer floor.Unlock()
 
 	if _, ok := floor.holders[n]; ok {
 		delete(floor.holders, n)
-		resizeFloor()
+		resizeBallast()
 	}
 }
 
-// resizeFloor resizes the ballast to the largest size that any node requests. The caller holds floor's lock.
-func resizeFloor() {
+// resizeBallast resizes the ballast to the largest size that any node requests. The caller holds floor's lock.
+func resizeBallast() {
 	largest := 0
 	for _, bytes := range floor.holders {
 		largest = max(largest, bytes)

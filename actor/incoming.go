@@ -34,9 +34,9 @@ type incoming struct {
 	conn          net.Conn
 	reader        *bufio.Reader
 	from          origin
-	sender        string   // the sender's address, from the first envelope
-	spare         *arrival // the memory into which the next envelope is decoded
-	maxFrameBytes int      // the maximum size of a frame
+	sender        string           // the sender's address, from the first envelope
+	spare         *incomingMessage // the memory into which the next envelope is decoded
+	maxFrameBytes int              // the maximum size of a frame
 
 	filled bool   // a read has filled the reader's buffer
 	unread []byte // what was left in that buffer when it was replaced
@@ -56,10 +56,10 @@ type incoming struct {
 
 // incomingTransfer is a transfer that has not been received completely.
 type incomingTransfer struct {
-	*arrival         // nil if the transfer was refused; its chunks are then discarded
-	data      []byte // the buffer for the whole payload
-	received  int
-	remaining uint64 // bytes not yet received
+	*incomingMessage        // nil if the transfer was refused; its chunks are then discarded
+	data             []byte // the buffer for the whole payload
+	received         int
+	remaining        uint64 // bytes not yet received
 }
 
 // serve reads a connection until it ends.
@@ -69,7 +69,7 @@ func (t *tcp) serve(conn net.Conn, ch Channel, who identity, order uint64) {
 		node:          t.node,
 		conn:          conn,
 		from:          origin{identity: who, channel: ch, requestQueue: new(requestQueue)},
-		spare:         new(arrival),
+		spare:         new(incomingMessage),
 		order:         order,
 		lastRequestID: math.MaxUint64,
 	}
@@ -247,7 +247,7 @@ func (in *incoming) readWhole(size int) error {
 
 	// receive reports whether it retains in.spare. If it does not, the next envelope is decoded into the same memory.
 	if in.node.receive(in.spare, in.from) {
-		in.spare = new(arrival)
+		in.spare = new(incomingMessage)
 	}
 
 	return nil
@@ -313,7 +313,7 @@ func (in *incoming) readBegin(id, size uint32) error {
 	}
 
 	b = b[n+m:]
-	a := new(arrival)
+	a := new(incomingMessage)
 	first := b[head:]
 	env := &a.env
 	if err := decodeEnvelope(env, b[:head], in.sender); err != nil {
@@ -324,7 +324,7 @@ func (in *incoming) readBegin(id, size uint32) error {
 	}
 
 	env.Payload = nil
-	transfer := &incomingTransfer{arrival: a, remaining: payload}
+	transfer := &incomingTransfer{incomingMessage: a, remaining: payload}
 	fromSender, err := in.checkSender(env)
 	if err != nil {
 		return err
@@ -335,7 +335,7 @@ func (in *incoming) readBegin(id, size uint32) error {
 	if fromSender && in.node.accepts(env, in.from) && in.node.reserve(env, in.from, payload) {
 		transfer.data = make([]byte, payload)
 	} else {
-		transfer.arrival = nil
+		transfer.incomingMessage = nil
 	}
 
 	in.open[id] = transfer
@@ -350,7 +350,7 @@ func (in *incoming) readData(id, size uint32) error {
 	}
 
 	b := in.buf[:size]
-	if x.arrival != nil {
+	if x.incomingMessage != nil {
 		b = x.data[x.received : x.received+int(size)]
 	}
 
@@ -364,7 +364,7 @@ func (in *incoming) readData(id, size uint32) error {
 // addChunk accounts for a chunk of x, and passes x to the node when it is complete. The chunk is either in first, which addChunk
 // copies into x.data, or in read, which the caller has already placed there.
 func (in *incoming) addChunk(id uint32, x *incomingTransfer, first, read []byte) error {
-	if x.arrival != nil {
+	if x.incomingMessage != nil {
 		copy(x.data[x.received:], first)
 		x.received += len(first) + len(read)
 	}
@@ -376,16 +376,16 @@ func (in *incoming) addChunk(id uint32, x *incomingTransfer, first, read []byte)
 
 	delete(in.open, id)
 	in.release(x)
-	if x.arrival != nil {
+	if x.incomingMessage != nil {
 		x.env.Payload = x.data
-		in.node.receive(x.arrival, in.from)
+		in.node.receive(x.incomingMessage, in.from)
 	}
 
 	return nil
 }
 
 func (in *incoming) release(x *incomingTransfer) {
-	if x.arrival != nil {
+	if x.incomingMessage != nil {
 		in.node.unreserve(x.env.Sender, in.from, uint64(len(x.data)))
 	}
 }

@@ -319,14 +319,14 @@ func TestTextsAreClipped(t *testing.T) {
 		strings.Repeat("ä", maxText),
 		"a" + strings.Repeat("ä", maxText),
 	} {
-		c := clip(text)
+		c := truncateText(text)
 		require.LessOrEqual(t, len(c), maxText)
 		require.True(t, utf8.ValidString(c))
 		require.NotContains(t, strings.TrimRight(c, "\uFFFD"), "\uFFFDä")
 	}
 
-	require.Equal(t, "short", clip("short"))
-	require.Len(t, clip("a"+strings.Repeat("ä", maxText)), maxText-1)
+	require.Equal(t, "short", truncateText("short"))
+	require.Len(t, truncateText("a"+strings.Repeat("ä", maxText)), maxText-1)
 }
 
 // While a transfer waits for its pace the other end is told that this one is

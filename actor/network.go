@@ -410,7 +410,7 @@ func (w *Network) deliver(l route, d delayedMessage) {
 		return
 	}
 
-	a := new(arrival)
+	a := new(incomingMessage)
 	if err := decodeEnvelope(&a.env, d.env, ""); err != nil {
 		target.countDropped("an envelope that does not decode", nil)
 		return

@@ -49,7 +49,7 @@ type Node struct {
 	store                string // the id of the silo's data directory, from Config.Identity
 	work                 work
 	workerPool           workerPool
-	bulkReservations     arrivals
+	bulkReservations     bulkByteCounter
 	stopped              atomic.Bool // Stop has finished draining the node
 	dropped              atomic.Uint64
 	refused              atomic.Uint64

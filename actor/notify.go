@@ -33,18 +33,18 @@ type inboxes struct {
 		swept time.Time // when idle inboxes were last removed
 		_     [24]byte  // pads each shard to a cache line
 	}
-	spare spares
+	spare idleInboxes
 }
 
 // spares are idle actors, kept for the next senders. They are reused because the registry of protoactor-go grows with each
 // new name, and never shrinks.
-type spares struct {
+type idleInboxes struct {
 	sync.Mutex
 	boxes []*inbox
 }
 
-// maxSpares bounds the idle actors that are kept after a burst of senders.
-const maxSpares = 64
+// maxIdleInboxes bounds the idle actors that are kept after a burst of senders.
+const maxIdleInboxes = 64
 
 type inboxKey struct {
 	sender  string
@@ -203,7 +203,7 @@ func (b *inboxes) release(boxes map[inboxKey]*inbox, box *inbox) {
 	b.spare.Lock()
 	defer b.spare.Unlock()
 
-	if len(b.spare.boxes) < maxSpares {
+	if len(b.spare.boxes) < maxIdleInboxes {
 		b.spare.boxes = append(b.spare.boxes, box)
 	} else {
 		b.root().Stop(box.pid)

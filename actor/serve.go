@@ -27,14 +27,14 @@ const (
 )
 
 // arrival holds the memory for one incoming message.
-type arrival struct {
+type incomingMessage struct {
 	env    Envelope
 	served served // used only for a request
 }
 
 // receive handles an envelope from the transport. It never blocks, and trusts nothing in the envelope. Unless kept is true, the
 // transport may reuse a. It must never reuse the bytes of the payload.
-func (n *Node) receive(a *arrival, from origin) (kept bool) {
+func (n *Node) receive(a *incomingMessage, from origin) (kept bool) {
 	env := &a.env
 	if from.peer == nil {
 		from.peer = n.peer(env.Sender)
@@ -135,7 +135,7 @@ func (n *Node) countDropped(description string, env *Envelope) {
 
 // admit queues a request for its handler, or refuses it. It reports whether it retains a, which the transport must then not
 // reuse.
-func (n *Node) admit(a *arrival, from origin) (kept bool) {
+func (n *Node) admit(a *incomingMessage, from origin) (kept bool) {
 	env := &a.env
 	if !from.silo && from.channel == Calls {
 		from.peer.clientRequests.Add(1)
@@ -207,7 +207,7 @@ func (n *Node) serve(s *served) {
 		if r := recover(); r != nil {
 			n.cfg.Logger.Error("a request's handler panicked", slog.String("node", n.addr),
 				slog.Uint64("service", uint64(env.Service)), slog.Any("panic", r), slog.String("stack", string(debug.Stack())))
-			env.Status, env.Text, env.Payload = Status_STATUS_FAILED, clip(fmt.Sprintf("the handler panicked: %v", r)), nil
+			env.Status, env.Text, env.Payload = Status_STATUS_FAILED, truncateText(fmt.Sprintf("the handler panicked: %v", r)), nil
 		}
 	}()
 
@@ -220,7 +220,7 @@ func (n *Node) serve(s *served) {
 	if err != nil {
 		var refused *refusal
 		var wire WireError
-		env.Status, env.Text, env.Payload = Status_STATUS_FAILED, clip(err.Error()), nil
+		env.Status, env.Text, env.Payload = Status_STATUS_FAILED, truncateText(err.Error()), nil
 		switch {
 		case errors.As(err, &wire):
 			env.Payload = wire.WireError()
@@ -258,7 +258,7 @@ func (n *Node) answerPeer(p *peer, env, reply *Envelope) {
 }
 
 // clip converts text to valid UTF-8 of at most maxText bytes.
-func clip(text string) string {
+func truncateText(text string) string {
 	// The replacement character may be longer than the invalid bytes that it replaces.
 	text = validText(text[:min(len(text), maxText)])
 	if len(text) <= maxText {

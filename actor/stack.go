@@ -19,13 +19,13 @@ func WithDeepStack(loop func()) {
 	DeepStack()
 
 	var frame [4200]byte
-	occupy(frame[:])
+	keepOnStack(frame[:])
 
 	loop()
 }
 
 //go:noinline
-func occupy([]byte) {}
+func keepOnStack([]byte) {}
 
 // growStack has a frame of 12 KiB, so calling it grows the stack. The frame is not written to.
 //

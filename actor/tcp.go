@@ -49,7 +49,7 @@ func startTCP(n *Node) error {
 	t := &tcp{node: n, listener: l, acceptDone: make(chan struct{}), bulkLimiter: rateLimiter{rate: float64(n.cfg.BulkRate)}, idleTimeout: clientIdleTime}
 	n.transport = t
 	n.workerPool.maxIdle = maxIdleWorkers
-	holdFloor(n)
+	acquireBallast(n)
 	go t.accept()
 
 	return nil
@@ -135,7 +135,7 @@ func (t *tcp) send(o outgoing) error {
 
 	if o.to == t.node.addr { // a message to this node itself needs no connection
 		if o.begin() {
-			a := new(arrival) // copy, because the caller may reuse o's envelope and payload
+			a := new(incomingMessage) // copy, because the caller may reuse o's envelope and payload
 			o.env.copyHeader(&a.env)
 			a.env.Payload = bytes.Clone(o.env.Payload)
 			t.node.receive(a, origin{identity: identity{silo: t.node.cfg.Silo, store: t.node.store}, channel: o.channel()})
@@ -267,7 +267,7 @@ func (t *tcp) flush(ctx context.Context) {
 
 func (t *tcp) close() {
 	t.closed.Store(true)
-	dropFloor(t.node)
+	releaseBallast(t.node)
 	_ = t.listener.Close()
 	t.links.Range(func(_, l any) bool {
 		l.(*link).close()

@@ -142,7 +142,7 @@ func (c *workerPool) work(n *Node) {
 	// The garbage collector halves a stack of which less than a quarter is in use. An idle worker would have to grow its stack
 	// again for most handlers, which is a sixth of the work of a small call. This frame keeps enough of the stack in use.
 	var frame [2304]byte
-	occupy(frame[:])
+	keepOnStack(frame[:])
 	wake := make(chan struct{}, 1)
 	for {
 		s := c.take(n, true)

@@ -39,7 +39,7 @@ func TestARestartAfterACrashDeposesNobody(t *testing.T) {
 			term := leader.raft.CurrentTerm()
 			c.start(old)
 			time.Sleep(2 * time.Second)
-			require.True(t, leader.leadsIn(term))
+			require.True(t, leader.isLeaderInTerm(term))
 		}
 	})
 }

@@ -31,7 +31,7 @@ func TestALeaderWhosePortIsRefusedHasASuccessorAtOnce(t *testing.T) {
 					c.propose(successor, "after")
 
 					require.Less(t, time.Since(began), c.groups[successor].cfg.Heartbeat/4)
-					require.True(t, c.groups[successor].leadsIn(term+1), "the vote was split")
+					require.True(t, c.groups[successor].isLeaderInTerm(term+1), "the vote was split")
 					c.start(old)
 				}
 			})
@@ -80,7 +80,7 @@ func TestARefusalOfAMinorityDeposesNobody(t *testing.T) {
 		}
 
 		time.Sleep(2 * time.Second)
-		require.True(t, leader.leadsIn(term))
+		require.True(t, leader.isLeaderInTerm(term))
 	})
 }
 
@@ -97,7 +97,7 @@ func TestConnectionsThatEndDeposeNobody(t *testing.T) {
 		}
 
 		time.Sleep(2 * time.Second)
-		require.True(t, leader.leadsIn(term))
+		require.True(t, leader.isLeaderInTerm(term))
 	})
 }
 

@@ -36,7 +36,7 @@ func (g *Group) HandTo(s Server) error {
 // Group.changeLock, so the members do not change in the meantime.
 func (g *Group) transferLeadership(eligible func(raft.ServerID) bool) error {
 	term := g.raft.CurrentTerm()
-	if !g.leadsIn(term) {
+	if !g.isLeaderInTerm(term) {
 		return nil
 	}
 
@@ -84,16 +84,16 @@ func (g *Group) transferLeadership(eligible func(raft.ServerID) bool) error {
 	case <-ctx.Done():
 	}
 
-	if !g.leadsIn(term) {
+	if !g.isLeaderInTerm(term) {
 		return nil
 	}
 
 	return fmt.Errorf("%w: none has confirmed the whole log within %v", errNoSuccessor, g.cfg.Election)
 }
 
-// leadsIn reports whether this replica is the leader in term, which the caller read earlier. Raft increases its term only while
+// isLeaderInTerm reports whether this replica is the leader in term, which the caller read earlier. Raft increases its term only while
 // it is not the leader.
-func (g *Group) leadsIn(term uint64) bool {
+func (g *Group) isLeaderInTerm(term uint64) bool {
 	return g.raft.State() == raft.Leader && g.raft.CurrentTerm() == term
 }
 
@@ -108,7 +108,7 @@ func (g *Group) drain(ctx context.Context) {
 // awaitCatchUp polls a voter until it has the whole log, and reports whether it does. A heartbeat response gives only the length
 // of the voter's log, so hasEntry then checks that the last entry is this leader's.
 func (g *Group) awaitCatchUp(ctx context.Context, s raft.Server, term uint64) bool {
-	for g.leadsIn(term) {
+	for g.isLeaderInTerm(term) {
 		answer, err := g.sendHeartbeat(s.ID, s.Address, term)
 		if err == nil && answer.LastLog == g.raft.LastIndex() && g.hasEntry(s, entryID{answer.LastLog, term}) {
 			return true
@@ -135,13 +135,13 @@ func (g *Group) yieldTo(successor raft.Server, term uint64) error {
 	defer timeout.Stop()
 
 	sent := make(chan error, 1) // buffered, because the receiver may have returned
-	if g.leadsIn(term) {
+	if g.isLeaderInTerm(term) {
 		go func() { sent <- g.sendTimeoutNow(successor.ID, successor.Address) }() // ends with the transport's timeout
 	}
 
 	for {
 		_, changed := g.Leadership()
-		if !g.leadsIn(term) {
+		if !g.isLeaderInTerm(term) {
 			return nil
 		}
 

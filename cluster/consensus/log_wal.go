@@ -232,7 +232,7 @@ func (l *raftLog) GetLog(index uint64, entry *raft.Log) error {
 		return raft.ErrLogNotFound // raft-wal still returns entries that were deleted from its last file
 	}
 
-	if cached := l.cacheCell(index).Load(); cached != nil && cached.Index == index {
+	if cached := l.cacheSlot(index).Load(); cached != nil && cached.Index == index {
 		*entry = *cached
 		return nil
 	}
@@ -249,7 +249,7 @@ func (l *raftLog) GetLog(index uint64, entry *raft.Log) error {
 	return l.failAndBlock(err)
 }
 
-func (l *raftLog) cacheCell(index uint64) *atomic.Pointer[raft.Log] {
+func (l *raftLog) cacheSlot(index uint64) *atomic.Pointer[raft.Log] {
 	return &l.recent[index%uint64(len(l.recent))]
 }
 
@@ -267,7 +267,7 @@ func (l *raftLog) StoreLogs(entries []*raft.Log) error {
 		}
 
 		for _, entry := range entries {
-			l.cacheCell(entry.Index).Store(entry)
+			l.cacheSlot(entry.Index).Store(entry)
 		}
 
 		return nil

@@ -317,7 +317,7 @@ func (q *queue) resolveBatch(b *batch, out batchOutcome, err error) {
 	q.inFlight = slices.Delete(q.inFlight, i, i+1)
 
 	// No further batch will carry this commit to the followers, so tell them now (transport_commits.go).
-	if err == nil && len(q.waiting) == 0 && q.commits != nil && !q.commits.isBatchComing() && tuning.Get().TellCommits {
+	if err == nil && len(q.waiting) == 0 && q.commits != nil && !q.commits.isBatchExpected() && tuning.Get().TellCommits {
 		q.commits.announce(out.term, out.index)
 	}
 	q.mu.Unlock()

@@ -53,7 +53,7 @@ type transport struct {
 	allowDistant      bool          // Config.Distant
 	distant           atomic.Bool   // some follower is distant: see transport_distant.go
 
-	lastInterruptBeat atomic.Int64 // the last heartbeat time at which awaitBeat called interruptWait, in Unix nanoseconds
+	lastInterruptBeat atomic.Int64 // the last heartbeat time at which awaitHeartbeatTime called interruptWait, in Unix nanoseconds
 
 	name   []byte // the encoded name of this replica: see EncodePeer
 	stream *stream
@@ -178,7 +178,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	if isHeartbeat {
 		// Heartbeats wait for the next multiple of Config.Beat (transport_idle.go), and overlap while followers are distant
 		// (transport_distant.go).
-		t.awaitBeat(id)
+		t.awaitHeartbeatTime(id)
 		if t.distant.Load() {
 			return t.overlapHeartbeats(id, target, *args, resp)
 		}

@@ -27,7 +27,7 @@ type commitFeed struct {
 // of the commit after Config.CommitLag. coming must return at once.
 func (g *Group) Expect(coming func() bool) { g.transport.commits.expectBatch.Store(&coming) }
 
-func (c *commitFeed) isBatchComing() bool {
+func (c *commitFeed) isBatchExpected() bool {
 	coming := c.expectBatch.Load()
 	return coming != nil && (*coming)()
 }

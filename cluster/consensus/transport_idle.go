@@ -10,7 +10,7 @@ import (
 )
 
 // An idle raft leader sends each follower about 50 requests a second, and each wakes the process. Here the transport blocks
-// raft's sending goroutines instead. awaitBeat aligns heartbeats to the wall clock. waitWhileIdle blocks the replication to a
+// raft's sending goroutines instead. awaitHeartbeatTime aligns heartbeats to the wall clock. waitWhileIdle blocks the replication to a
 // follower that is up to date, until watchedLog reports a new entry. isRedundant drops requests that carry nothing new. See "Idle
 // groups" in doc.go.
 //
@@ -18,8 +18,8 @@ import (
 // the content of the last request without entries; and repeatAt, the time at which that request is to be repeated. sendLock
 // guards the last two. Each failed heartbeat increments the transport's heartbeatFailures, and wakes its logEnd.
 
-// awaitBeat waits for the first multiple of Config.Beat after a peer's last response.
-func (t *transport) awaitBeat(id raft.ServerID) {
+// awaitHeartbeatTime waits for the first multiple of Config.Beat after a peer's last response.
+func (t *transport) awaitHeartbeatTime(id raft.ServerID) {
 	due := t.contact(id).at.Truncate(t.beat).Add(t.beat)
 	wait := min(time.Until(due), t.beat) // the wall clock may have been changed
 	if wait <= 0 {

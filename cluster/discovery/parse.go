@@ -14,7 +14,7 @@ import (
 func Parse(text string) (Source, error) {
 	text = strings.TrimSpace(text)
 	if text == "" {
-		return nil, &FormError{text, "it is empty: name at least one host:port, or a source of them: " + forms}
+		return nil, &FormError{text, "it is empty: name at least one host:port, or a source of them: " + sourceSyntax}
 	}
 
 	list, err := parseStatic(text)
@@ -45,13 +45,13 @@ func Parse(text string) (Source, error) {
 	}
 
 	if strings.Contains(text, "@") { // there may be a password in it
-		return nil, &FormError{redact(text), "no source has this form; it is host:port,host:port or " + forms}
+		return nil, &FormError{redact(text), "no source has this form; it is host:port,host:port or " + sourceSyntax}
 	}
 
-	return nil, &FormError{text, err.Error() + "; it is host:port,host:port or " + forms}
+	return nil, &FormError{text, err.Error() + "; it is host:port,host:port or " + sourceSyntax}
 }
 
-const forms = "dns:name:port, dns+srv:_service._tcp.name, file:/path, nats://host:port/name"
+const sourceSyntax = "dns:name:port, dns+srv:_service._tcp.name, file:/path, nats://host:port/name"
 
 func parseStatic(text string) (list Static, err error) {
 	for addr := range strings.SplitSeq(text, ",") {

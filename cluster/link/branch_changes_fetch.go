@@ -51,13 +51,13 @@ func (s scope) includes(variable wire.ID) bool {
 }
 
 // offers has the branches whose operations callees may fetch, by ticket. The zero value is empty.
-type offers struct {
+type fetchRegistry struct {
 	mu       sync.Mutex
 	branches map[uint64]*Branch
 }
 
 // add returns a new ticket for a branch. It is random, so that a client cannot guess the ticket of another caller.
-func (o *offers) add(b *Branch) uint64 {
+func (o *fetchRegistry) add(b *Branch) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -70,13 +70,13 @@ func (o *offers) add(b *Branch) uint64 {
 	return ticket
 }
 
-func (o *offers) remove(ticket uint64) {
+func (o *fetchRegistry) remove(ticket uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.branches, ticket)
 }
 
-func (o *offers) get(ticket uint64) *Branch {
+func (o *fetchRegistry) get(ticket uint64) *Branch {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.branches[ticket]
@@ -94,7 +94,7 @@ func (r *Router) ServeChanges(ctx context.Context, payload []byte) ([]byte, erro
 		return nil, fmt.Errorf("a request for the changes of a transaction: %w", err)
 	}
 
-	b := r.offers.get(request.ticket)
+	b := r.fetchRegistry.get(request.ticket)
 	if b == nil {
 		return nil, errCallOver
 	}

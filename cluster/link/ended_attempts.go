@@ -2,8 +2,8 @@ package link
 
 import "github.com/martinelli-go/martinelli/txn/commit"
 
-// keptEnded is the minimum number of attempts that an Ended remembers, until they age out. It may remember twice as many.
-const keptEnded = 3072
+// minEndedAttempts is the minimum number of attempts that an Ended remembers, until they age out. It may remember twice as many.
+const minEndedAttempts = 3072
 
 // Ended remembers a value for each of the most recently ended transaction attempts, in constant memory. The grain host and the
 // transaction host use it. The zero value is ready for use. It is not safe for concurrent use.
@@ -17,7 +17,7 @@ type Ended[V any] struct {
 
 // Put stores v for an attempt.
 func (e *Ended[V]) Put(a commit.Attempt, v V) {
-	if len(e.newer) == keptEnded {
+	if len(e.newer) == minEndedAttempts {
 		e.newer, e.older, e.rotated = e.older, e.newer, true
 		clear(e.newer)
 	}

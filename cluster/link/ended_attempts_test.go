@@ -24,12 +24,12 @@ func TestEnded(t *testing.T) { // not in parallel: it counts allocations
 
 	some()
 	require.Zero(t, testing.AllocsPerRun(10, some), "it grows") // on average: other goroutines allocate, too
-	require.LessOrEqual(t, len(e.newer)+len(e.older), 2*keptEnded)
+	require.LessOrEqual(t, len(e.newer)+len(e.older), 2*minEndedAttempts)
 
 	for i := range seq {
 		a := commit.Attempt{ID: commit.ID{Client: 1, Seq: seq - i}, N: 1}
 		v, ok := e.Get(a)
-		if i < keptEnded {
+		if i < minEndedAttempts {
 			require.True(t, ok)
 		}
 		if ok {
@@ -44,7 +44,7 @@ func TestEnded(t *testing.T) { // not in parallel: it counts allocations
 func TestEndedAges(t *testing.T) {
 	t.Parallel()
 	attempt := func(seq uint64) commit.Attempt { return commit.Attempt{ID: commit.ID{Client: 1, Seq: seq}, N: 1} }
-	for _, n := range []uint64{2, keptEnded + 1} {
+	for _, n := range []uint64{2, minEndedAttempts + 1} {
 		var e Ended[int]
 		for seq := range n {
 			e.Put(attempt(seq), 7)

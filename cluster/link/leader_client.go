@@ -97,7 +97,7 @@ func (l *Leader) do(ctx context.Context, r *LeaderRequest, until time.Time) (_ *
 
 	for attempt, silosTried := 0, 0; ; attempt++ {
 		if target, ok := l.guessLeader(r.Ledger, attempt, &silosTried); ok {
-			target, forwarded := l.detour(target, attempt)
+			target, forwarded := l.routeAround(target, attempt)
 			reply, err := ask(ctx, target, r, forwarded)
 			l.updateAvoided(target.ID, forwarded, err)
 
@@ -271,7 +271,7 @@ func (l *Leader) Placed(v *view.Table) [][]view.SiloID {
 
 // detour returns target, unless that silo was recently unreachable. In that case it returns another live silo, in rotation, and
 // sets forwarded: that silo must forward the request.
-func (l *Leader) detour(target LeaderAt, attempt int) (_ LeaderAt, forwarded bool) {
+func (l *Leader) routeAround(target LeaderAt, attempt int) (_ LeaderAt, forwarded bool) {
 	s := l.avoided.Load()
 	if s == nil || s.id != target.ID || time.Now().After(s.until) || l.Peers.Views.Current() == nil {
 		return target, false

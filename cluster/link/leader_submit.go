@@ -84,11 +84,11 @@ type proposalQueue struct {
 
 // senders are the goroutines that send submitted proposals to the leaders. Stop ends them.
 type senders struct {
-	mu      sync.Mutex
-	life    context.Context // nil before the first proposal
-	cancel  context.CancelFunc
-	stopped bool
-	running sync.WaitGroup
+	mu          sync.Mutex
+	lifetimeCtx context.Context // nil before the first proposal
+	cancel      context.CancelFunc
+	stopped     bool
+	running     sync.WaitGroup
 }
 
 // Submit is like Do for an OpPropose request, but returns immediately. The entry must not be changed afterwards.
@@ -120,8 +120,8 @@ func (l *Leader) SubmitIn(p *Proposal, r *LeaderRequest) *Proposal {
 		return p
 	}
 
-	if s.life == nil {
-		s.life, s.cancel = context.WithCancel(context.Background())
+	if s.lifetimeCtx == nil {
+		s.lifetimeCtx, s.cancel = context.WithCancel(context.Background())
 	}
 
 	q := &l.proposalQueues[ledger]
@@ -280,7 +280,7 @@ func (l *Leader) deliverOutcomes(ledger int, leader *LeaderAt, batch []*Proposal
 
 // askHeld returns a reply with an outcome for each of n entries that the leader has accepted. The error is wire.ErrUnknown.
 func (l *Leader) askHeld(ledger int, leader LeaderAt, ticket uint64, n int, start time.Time) (*LeaderReply, error) {
-	ctx, cancel := context.WithDeadline(l.senders.life, start.Add(2*l.answerTimeout()))
+	ctx, cancel := context.WithDeadline(l.senders.lifetimeCtx, start.Add(2*l.answerTimeout()))
 	defer cancel()
 
 	reply, err := l.askWithTimeout(ctx, leader, &LeaderRequest{Op: OpProposeAll, Ledger: ledger, Ticket: ticket}, false)
@@ -297,7 +297,7 @@ func (l *Leader) askHeld(ledger int, leader LeaderAt, ticket uint64, n int, star
 
 // askBatch returns a reply with an outcome for each proposal. The error is wire.ErrNotExecuted or wire.ErrUnknown.
 func (l *Leader) askBatch(ledger int, leader *LeaderAt, batch []*Proposal) (*LeaderReply, error) {
-	if leader == nil || l.senders.life.Err() != nil {
+	if leader == nil || l.senders.lifetimeCtx.Err() != nil {
 		return nil, wire.ErrNotExecuted
 	}
 
@@ -306,7 +306,7 @@ func (l *Leader) askBatch(ledger int, leader *LeaderAt, batch []*Proposal) (*Lea
 		r.Proposals[i] = p.Proposed
 	}
 
-	reply, err := l.askWithTimeout(l.senders.life, *leader, r, false)
+	reply, err := l.askWithTimeout(l.senders.lifetimeCtx, *leader, r, false)
 	if err == nil && reply.Status == LeaderOK && len(reply.Outcomes) == len(batch) {
 		return reply, nil
 	}
@@ -334,7 +334,7 @@ func (l *Leader) sendAlone(ledger int, p *Proposal, start time.Time) {
 	l.senders.running.Go(func() {
 		actor.DeepStack()
 		r := &LeaderRequest{Op: OpPropose, Entry: p.Entry, Locked: p.Locked, Ledger: ledger}
-		reply, responder, err := l.do(l.senders.life, r, start.Add(l.answerTimeout()))
+		reply, responder, err := l.do(l.senders.lifetimeCtx, r, start.Add(l.answerTimeout()))
 		if err != nil {
 			p.fail(err)
 			return

@@ -46,20 +46,20 @@ type Observers struct {
 	// dialled. Nil allows all.
 	Known func(ctx context.Context, addr string) bool
 
-	mu      sync.Mutex
-	local   map[uint64]*calling.Observer
-	queues  map[wire.ObserverRef]*observerQueue // for observers on other nodes, while there are calls to send or an observer's end to report
-	dormant list.List                           // of wire.ObserverRef: the queues without a sender, the oldest first
-	life    context.Context
-	cancel  context.CancelFunc
-	closed  bool
-	sending sync.WaitGroup
-	counts  wire.ObserverCounts
+	mu          sync.Mutex
+	local       map[uint64]*calling.Observer
+	queues      map[wire.ObserverRef]*observerQueue // for observers on other nodes, while there are calls to send or an observer's end to report
+	dormant     list.List                           // of wire.ObserverRef: the queues without a sender, the oldest first
+	lifetimeCtx context.Context
+	cancel      context.CancelFunc
+	closed      bool
+	sending     sync.WaitGroup
+	counts      wire.ObserverCounts
 
 	// The calls that wait for their transactions to end: see observers_held.go.
-	held    map[wire.ObserverRef]*heldCalls
-	heldFor map[commit.Attempt][]wire.ObserverRef // the observer of each call that awaits the attempt
-	holding atomic.Bool                           // false only if heldFor is empty; Settle reads it without mu
+	held         map[wire.ObserverRef]*heldCalls
+	heldFor      map[commit.Attempt][]wire.ObserverRef // the observer of each call that awaits the attempt
+	hasHeldCalls atomic.Bool                           // false only if heldFor is empty; Settle reads it without mu
 }
 
 const (
@@ -95,8 +95,8 @@ func (o *Observers) ensureStarted() error {
 		return calling.ErrStopped
 	}
 
-	if o.life == nil {
-		o.life, o.cancel = context.WithCancel(context.Background())
+	if o.lifetimeCtx == nil {
+		o.lifetimeCtx, o.cancel = context.WithCancel(context.Background())
 		o.local = map[uint64]*calling.Observer{}
 		o.queues = map[wire.ObserverRef]*observerQueue{}
 		o.held = map[wire.ObserverRef]*heldCalls{}
@@ -122,7 +122,7 @@ func (o *Observers) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), 
 		number = binary.BigEndian.Uint64(b[:])
 	}
 
-	observer := calling.NewObserver(o.life, hear, o.Logger)
+	observer := calling.NewObserver(o.lifetimeCtx, hear, o.Logger)
 	o.local[number] = observer
 
 	return wire.ObserverRef{Node: o.Node.Addr(), Run: o.Node.Incarnation(), Number: number}, func() {
@@ -239,7 +239,7 @@ func (o *Observers) send(to wire.ObserverRef, queue *observerQueue) {
 				queue.failingSince = time.Now()
 			}
 
-			if o.life.Err() != nil || gone || time.Since(queue.failingSince) > observerGoneAfter {
+			if o.lifetimeCtx.Err() != nil || gone || time.Since(queue.failingSince) > observerGoneAfter {
 				o.giveUp(to, queue, len(batch), gone)
 				return
 			}
@@ -253,7 +253,7 @@ func (o *Observers) send(to wire.ObserverRef, queue *observerQueue) {
 				delay = unknownAddrDelay
 			}
 
-			backoff.Sleep(o.life, delay)
+			backoff.Sleep(o.lifetimeCtx, delay)
 		}
 	}
 }
@@ -262,7 +262,7 @@ var errUnknownAddr = fmt.Errorf("no silo knows a node at the address of the obse
 
 // request sends a batch once. The observer is gone if its node reports that, or if the node's handler fails.
 func (o *Observers) request(to wire.ObserverRef, payload []byte) (dropped int, gone bool, err error) {
-	ctx, cancel := context.WithTimeout(o.life, observerTimeout)
+	ctx, cancel := context.WithTimeout(o.lifetimeCtx, observerTimeout)
 	defer cancel()
 
 	if o.Known != nil && !o.Known(ctx, to.Node) {
@@ -359,7 +359,7 @@ const observerCloseTimeout = 2 * time.Second
 // Close ends all observers of this node. Calls to other nodes that are still being sent get a short time to arrive.
 func (o *Observers) Close(ctx context.Context) error {
 	o.mu.Lock()
-	idle := o.life == nil
+	idle := o.lifetimeCtx == nil
 	o.closed = true
 	o.mu.Unlock()
 

@@ -46,7 +46,7 @@ func (o *Observers) hold(to wire.ObserverRef, t wire.Told, branch *Branch) error
 	call := heldCall{Told: t}
 	if branch != nil {
 		// If the attempt ends after this check, Settle must not skip the lock.
-		o.holding.Store(true)
+		o.hasHeldCalls.Store(true)
 		if branch.IsOver() {
 			o.counts.Dropped++
 			return errTransactionOver
@@ -66,14 +66,14 @@ func (o *Observers) hold(to wire.ObserverRef, t wire.Told, branch *Branch) error
 // Settle handles a notice about an attempt. If the attempt has ended, Settle sends or discards the calls that were held for it.
 func (o *Observers) Settle(n Notice) {
 	hasEnded := n.Kind == NoticeCommitted || n.Kind == NoticeAborted || n.Kind == NoticeLost
-	if !hasEnded || !o.holding.Load() {
+	if !hasEnded || !o.hasHeldCalls.Load() {
 		return
 	}
 
 	o.mu.Lock()
 	observers := o.heldFor[n.Attempt]
 	delete(o.heldFor, n.Attempt)
-	o.holding.Store(len(o.heldFor) > 0)
+	o.hasHeldCalls.Store(len(o.heldFor) > 0)
 
 	for _, to := range observers {
 		o.settle(to, n)

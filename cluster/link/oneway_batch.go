@@ -19,8 +19,8 @@ type Batch struct {
 	call  *queuedCall // the current call, or nil
 
 	// bare is the context of the current call without its values, and ctx is the same context with them.
-	bare *queuedContext
-	ctx  context.Context
+	baseCtx *queuedContext
+	ctx     context.Context
 }
 
 // ErrAdvanced is what Outbox.Deliver returns after [Batch.Next] if it has not begun the call that follows.
@@ -45,12 +45,12 @@ func (b *Batch) Next() (ctx context.Context, by view.Grant, inv wire.Invocation)
 	}
 
 	// Calls share a context until one of them waits on it.
-	if b.call.values != before || b.call.deadline != b.bare.At || b.bare.timed.Load() != nil {
+	if b.call.values != before || b.call.deadline != b.baseCtx.At || b.baseCtx.timed.Load() != nil {
 		b.renewContext()
 	}
 
 	// Only a call's own deadline is checked, because queueShard.sweep closes the queue long before the default deadline.
-	if b.bare.Parent.Err() != nil || b.call.hasDeadline && time.Until(b.call.deadline) <= 0 {
+	if b.baseCtx.Parent.Err() != nil || b.call.hasDeadline && time.Until(b.call.deadline) <= 0 {
 		return nil, by, nil
 	}
 
@@ -66,7 +66,7 @@ func (b *Batch) deliverAll(queue *oneWayQueue) {
 		b.renewContext()
 
 		err := queue.outbox.Deliver(b.ctx, b.call.grant, queue.to, b.call.inv)
-		b.bare.Cancel()
+		b.baseCtx.Cancel()
 		if err != ErrAdvanced {
 			b.finish(err)
 		}
@@ -74,12 +74,12 @@ func (b *Batch) deliverAll(queue *oneWayQueue) {
 }
 
 func (b *Batch) renewContext() {
-	if b.bare != nil && !b.bare.cancelled.Load() {
-		b.bare.Cancel()
+	if b.baseCtx != nil && !b.baseCtx.cancelled.Load() {
+		b.baseCtx.Cancel()
 	}
 
-	b.bare = &queuedContext{TimeLimit: TimeLimit{Parent: b.queue.outbox.Life(), At: b.call.deadline}, queue: b.queue, batch: b}
-	b.ctx = wire.WithValues(b.bare, b.call.values)
+	b.baseCtx = &queuedContext{TimeLimit: TimeLimit{Parent: b.queue.outbox.Life(), At: b.call.deadline}, queue: b.queue, batch: b}
+	b.ctx = wire.WithValues(b.baseCtx, b.call.values)
 }
 
 // finish counts the outcome of the current call, and goes on to the next.
@@ -113,7 +113,7 @@ func (b *Batch) claim() {
 // abandon cleans up if a method has ended the worker's goroutine.
 func (b *Batch) abandon() {
 	if b.call != nil {
-		b.bare.Cancel()
+		b.baseCtx.Cancel()
 		b.queue.outbox.endQueued(b.queue.to, b.call, ErrTold)
 		b.queue.close()
 	}

@@ -30,7 +30,7 @@ type queueShard struct {
 	mu             sync.Mutex
 	queues         map[uint64]*oneWayQueue // by the hash of the grain
 	first, last    *oneWayQueue            // the list of queues that lack a worker
-	hasSpare       bool                    // a worker was started, and has not taken a queue yet
+	workerStarting bool                    // a worker was started, and has not taken a queue yet
 	sweepScheduled bool                    // a sweep is scheduled
 	sweeps         uint32                  // how many sweeps have run
 	_              [96]byte                // padding, so that each shard has its own cache line
@@ -136,8 +136,8 @@ func (o *Outbox) put(to wire.ID, call *queuedCall) {
 
 // unlock unlocks mu, and starts a spare worker if one is needed.
 func (s *queueShard) unlock() {
-	start := s.first != nil && !s.hasSpare
-	s.hasSpare = s.hasSpare || start
+	start := s.first != nil && !s.workerStarting
+	s.workerStarting = s.workerStarting || start
 	s.mu.Unlock()
 
 	if start {
@@ -249,7 +249,7 @@ func (s *queueShard) take(isSpare bool) *oneWayQueue {
 	defer s.unlock()
 
 	if isSpare {
-		s.hasSpare = false
+		s.workerStarting = false
 	}
 
 	queue := s.first

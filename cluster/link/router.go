@@ -52,9 +52,9 @@ type Router struct {
 	// PeerCalls is how many requests of this silo another silo serves at a time. Background work gets half. Default 8,192.
 	PeerCalls int
 
-	workers    workers           // the kinds that any silo may serve
-	background backgroundLimiter // counts the background work in flight
-	offers     offers            // the changes that calls in flight did not carry along
+	workers       workers           // the kinds that any silo may serve
+	background    backgroundLimiter // counts the background work in flight
+	fetchRegistry fetchRegistry     // the changes that calls in flight did not carry along
 
 	retryUnknown faults.Switch // a fault for tests: calls that may have run are retried
 	retryForever bool          // for tests: calls are retried until their contexts end
@@ -154,8 +154,8 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 
 	if rc.call.changes.partial {
 		rc.call.changes.addr = r.Peers.Node.Addr()
-		rc.call.changes.ticket = r.offers.add(c.In)
-		defer r.offers.remove(rc.call.changes.ticket)
+		rc.call.changes.ticket = r.fetchRegistry.add(c.In)
+		defer r.fetchRegistry.remove(rc.call.changes.ticket)
 	}
 
 	if !rc.maySkipEncoding() {

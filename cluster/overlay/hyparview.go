@@ -106,15 +106,15 @@ func (h *hyParView) introduce(Peer, *Message) []Peer { return nil }
 // at once.
 func (h *hyParView) learn(peers []Peer, source Kind) {
 	for _, p := range peers {
-		h.addSpare(p)
+		h.addPassive(p)
 		if source == KindDisconnect && h.freeLinks() > 0 {
 			h.g.request(p, false)
 		}
 	}
 }
 
-// addSpare adds a node to the passive view, replacing a random node if the view is full.
-func (h *hyParView) addSpare(p Peer) {
+// addPassive adds a node to the passive view, replacing a random node if the view is full.
+func (h *hyParView) addPassive(p Peer) {
 	m := h.g.m
 	switch i := index(h.passive, p.ID); {
 	case p.ID == 0 || p.ID == m.self.ID || h.g.link(p.ID) != nil:
@@ -144,7 +144,7 @@ func (h *hyParView) unlinked(p Peer, reason Reason) {
 		h.passive = without(h.passive, p.ID)
 		h.fastFillUntil = h.beats + fillBeats
 	} else if l := h.g.m.base.link(p.ID); l == nil || !l.client {
-		h.addSpare(p)
+		h.addPassive(p)
 	}
 }
 
@@ -266,11 +266,11 @@ func (h *hyParView) handle(from Peer, msg *Message) {
 	case KindShuffle:
 		if !h.forwardWalk(from, msg) && msg.Peer.ID != 0 && msg.Peer.ID != m.self.ID {
 			g.send(msg.Peer, Message{Kind: KindPeers, Peers: h.samplePeers(msg.Peer.ID)})
-			h.addSpare(msg.Peer)
+			h.addPassive(msg.Peer)
 			h.learn(msg.Peers, msg.Kind)
 		}
 	case KindPeers:
-		h.addSpare(from)
+		h.addPassive(from)
 		h.learn(msg.Peers, msg.Kind)
 	case KindProbe:
 		// A different leader means a different component. Right after a change of leader, it may only be news that is still

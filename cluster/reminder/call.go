@@ -383,7 +383,7 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 	now := time.Now()
 	switch v {
 	case notReached, activationFailed:
-		reason := notTaken
+		reason := notAccepted
 		maxDelay := maxBackoff
 		if v == activationFailed {
 			reason = notActivated
@@ -451,7 +451,7 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 
 	e.deliveredUpTo, e.due = tick.Due, e.plan.next(tick.Due)
 	s.enqueue(e, e.due)
-	s.trackResting(e)
+	s.trackAwaitingTick(e)
 }
 
 // retryDelay returns how long to wait after a failed attempt, given the number of failures before it. The delay doubles each

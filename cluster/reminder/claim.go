@@ -13,7 +13,7 @@ import (
 // This file decides which ticks of recurring reminders count as delivered, according to a progress (progress.go). A progress has
 // one time for the whole slot, and claims for the parts of a list that a round (round.go) has already passed while it is behind
 // schedule. Both apply only to reminders that their writer, the silo that stored the progress, knew. The field heard is the time
-// up to which the writer had seen all commits, and the writer knew the reminders that were set more than commitAllowance before
+// up to which the writer had seen all commits, and the writer knew the reminders that were set more than maxCommitDelay before
 // that time. Slots use these rules to build their progress, and adopt uses them to find the first tick of a reminder that it
 // loads.
 
@@ -41,7 +41,7 @@ func (c claim) includes(o claim) bool {
 }
 
 // general returns the slot-wide time of a progress, which applies to all methods, as a claim for one method.
-func (p *progress) general(method uint32) claim {
+func (p *progress) slotWideClaim(method uint32) claim {
 	c := claim{method: method, order: wholeList, upTo: p.upTo, heard: p.heard}
 	if c.heard.IsZero() { // written by an earlier release
 		c.heard = p.upTo
@@ -51,17 +51,17 @@ func (p *progress) general(method uint32) claim {
 
 // add adds a claim, unless the progress already covers it.
 func (p *progress) add(c claim) {
-	if !c.upTo.IsZero() && !p.general(c.method).includes(c) && !slices.ContainsFunc(p.claims, func(o claim) bool { return o.includes(c) }) {
+	if !c.upTo.IsZero() && !p.slotWideClaim(c.method).includes(c) && !slices.ContainsFunc(p.claims, func(o claim) bool { return o.includes(c) }) {
 		p.claims = append(slices.DeleteFunc(slices.Clone(p.claims), c.includes), c)
 	}
 }
 
-// commitAllowance is how long a progress assumes that a reminder may take from its Set to its commit. A reminder that takes
+// maxCommitDelay is how long a progress assumes that a reminder may take from its Set to its commit. A reminder that takes
 // longer is protected by other means: see confirm.go and newcomers.go.
-const commitAllowance = 10 * time.Second
+const maxCommitDelay = 10 * time.Second
 
 // knows reports whether a silo that has seen all commits up to the time heard knows the reminder of e.
-func knows(heard time.Time, e *entry) bool { return heard.Sub(e.Set) > commitAllowance }
+func knows(heard time.Time, e *entry) bool { return heard.Sub(e.Set) > maxCommitDelay }
 
 // covered returns the time up to which the ticks of a reminder were delivered, if the progress has no exception for it. The
 // general time and each claim count only if their writer knew the reminder. A claim must also be for its method, and lie after it
@@ -72,7 +72,7 @@ func (p *progress) covered(e *entry) time.Time {
 		return after
 	}
 
-	if knows(p.general(0).heard, e) {
+	if knows(p.slotWideClaim(0).heard, e) {
 		after = later(after, p.upTo)
 	}
 
@@ -117,12 +117,12 @@ func (sl *slot) baseProgress(now time.Time) progress {
 }
 
 // startCatchUp catches up with the ledger in the background, and then advances knownUpTo, the time up to which this silo knows
-// all commits. A progress covers a reminder only once that time is commitAllowance after the reminder's Set, and until then the
+// all commits. A progress covers a reminder only once that time is maxCommitDelay after the reminder's Set, and until then the
 // reminder cannot leave memory. So startCatchUp acts only while the most recently set reminder that has ticked (Service.youngest)
 // is not covered.
 func (s *Service) startCatchUp() {
 	s.mu.Lock()
-	isNeeded := !s.youngest.IsZero() && s.horizon.knownUpTo.Sub(s.youngest) <= commitAllowance
+	isNeeded := !s.youngest.IsZero() && s.horizon.knownUpTo.Sub(s.youngest) <= maxCommitDelay
 	s.mu.Unlock()
 
 	if !isNeeded || !s.catchingUp.CompareAndSwap(false, true) {

@@ -15,7 +15,7 @@ type problem struct{ description, next string }
 var (
 	methodFails  = &problem{"the method fails, and is being retried", "Fix the cause. After its last attempt the work becomes a dead letter"}
 	runFails     = &problem{"runs cannot continue, and are being retried", "Run siloctl sagas --stuck"}
-	notTaken     = &problem{"no grain accepts the call", "Check that a silo with this method is up, and is not overloaded"}
+	notAccepted  = &problem{"no grain accepts the call", "Check that a silo with this method is up, and is not overloaded"}
 	notActivated = &problem{"the grain fails to activate, and its ticks wait", "Fix its OnActivate, or the provider of its state"}
 	ticksSkipped = &problem{
 		"the method fails, and its ticks are skipped because the limit of dead letters is reached",

@@ -82,7 +82,7 @@ func (h *horizon) limit(list string) int64 {
 // beyond reports whether a mark is after the limit of its list. If so, it lowers h.first, so that the mark is fetched in time.
 // The loop fetches lookahead/2 before h.first (untilFetch). For a call, h.first is later by that much, so the call is fetched
 // when it is due.
-func (h *horizon) beyond(list string, order int64) bool {
+func (h *horizon) isPastLimit(list string, order int64) bool {
 	limit := h.limit(list)
 	if order > limit {
 		h.first = min(h.first, order+(h.at-limit)/2)
@@ -98,7 +98,7 @@ func (s *Service) sleeps(grain wire.ID, r wire.Reminder) bool {
 		return false
 	}
 	m := markOf(r)
-	return !strings.HasPrefix(m.List, roundList) && s.maySleep(grain.Kind(), m.List) && s.horizon.beyond(m.List, m.Order)
+	return !strings.HasPrefix(m.List, roundList) && s.maySleep(grain.Kind(), m.List) && s.horizon.isPastLimit(m.List, m.Order)
 }
 
 // admits reports whether a new entry is loaded into memory now. A durable call must not overtake the calls that wait for
@@ -249,7 +249,7 @@ func (s *Service) advance(c *cursor, sleeping bool) {
 
 		page, _ := s.source.list(c.ListQuery) // a failed read loses no tick: see source
 		for _, listed := range page.States {
-			if sleeping && s.horizon.beyond(c.Lists[0], listed.Order) {
+			if sleeping && s.horizon.isPastLimit(c.Lists[0], listed.Order) {
 				page.More = false
 				break
 			}

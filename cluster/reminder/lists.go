@@ -48,7 +48,7 @@ func Marks(record []byte) (marks []commit.Mark) {
 		_, encoded := f.Raw()
 
 		// A durable call is only counted. If it resembles the previous call, it reuses that call's mark.
-		if r, err := skim(encoded, previous.To); err != nil || r.Post {
+		if r, err := decodeMarkFields(encoded, previous.To); err != nil || r.Post {
 			if !previous.Post || r.Method != previous.Method || r.To != previous.To || r.Name != previous.Name || secondOf(r) != secondOf(previous) {
 				previous, previousMark = r, markOf(r)
 			}
@@ -87,7 +87,7 @@ func callsOf(brief string) int {
 
 // skim decodes only the fields that the mark of a durable call needs. Each replica does that for up to 1,024 calls in each write.
 // So skim allocates nothing if the receiver has the same kind as likelyReceiver.
-func skim(encoded []byte, likelyReceiver wire.ID) (r wire.Reminder, err error) {
+func decodeMarkFields(encoded []byte, likelyReceiver wire.ID) (r wire.Reminder, err error) {
 	var f wire.Field
 	for off := 0; off < len(encoded) && err == nil; {
 		off, err = f.Read(encoded, off)

@@ -250,9 +250,9 @@ func secondAfter(p plan, t time.Time) int64 {
 	return math.MaxInt64
 }
 
-// trackResting is called when a recurring reminder begins to rest, that is, to wait for its next tick. It registers the reminder
+// trackAwaitingTick is called when a recurring reminder begins to rest, that is, to wait for its next tick. It registers the reminder
 // with startCatchUp, confirm and evict, where they apply. s.mu is held.
-func (s *Service) trackResting(e *entry) {
+func (s *Service) trackAwaitingTick(e *entry) {
 	if e.deliveredUpTo.After(e.Set) && !knows(e.slot.knownUpTo, e) {
 		s.youngest = later(s.youngest, e.Set)
 	}
@@ -260,7 +260,7 @@ func (s *Service) trackResting(e *entry) {
 		s.toConfirm[e] = struct{}{}
 	}
 	if e.list != nil && time.Until(e.due) > lookahead*time.Second {
-		s.resting[e] = struct{}{}
+		s.awaitingTick[e] = struct{}{}
 	}
 }
 
@@ -271,12 +271,12 @@ func (s *Service) evict() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for e := range s.resting {
+	for e := range s.awaitingTick {
 		r := e.list.round // the round extends beyond the horizon if syncEntries was slow
 		// The entry stays if its tick is near, or in a span that no later round reads. It also stays if it is not queued, or
 		// has counts of failures that the progress would lose.
 		if e.due.Unix() < max(s.horizon.at+2, r.done, r.until) || e.heapIndex < 0 || e.failedAttempts > 0 || e.missed > 0 || e.uncountedFailures > 0 {
-			delete(s.resting, e)
+			delete(s.awaitingTick, e)
 			continue
 		}
 

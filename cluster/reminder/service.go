@@ -89,18 +89,18 @@ type Service struct {
 	// The failures of the service's own writes.
 	progressFailures, sweepFailures wire.Failing
 
-	mu          sync.Mutex // taken before the ledger's lock, never under it
-	stopping    bool       // no more attempts are started
-	slots       map[slotKey]*slot
-	partial     []*slot              // the slots that completeSlots has yet to update
-	byKeeper    map[wire.ID][]*entry // the entries in memory, by the grain that stores them
-	resting     map[*entry]struct{}  // recurring reminders whose next tick is far away: see evict
-	toConfirm   map[*entry]struct{}
-	youngest    time.Time // the latest Set time of a reminder that has ticked, and that its slot's progress cannot cover yet
-	queues      map[queueKey]*queue
-	ticks       map[grainMethod]int // how many ticks are in flight
-	unreadable  map[wire.ID]error
-	calls, slow int // the calls in flight, by budget: see maxCalls
+	mu           sync.Mutex // taken before the ledger's lock, never under it
+	stopping     bool       // no more attempts are started
+	slots        map[slotKey]*slot
+	partial      []*slot              // the slots that completeSlots has yet to update
+	byKeeper     map[wire.ID][]*entry // the entries in memory, by the grain that stores them
+	awaitingTick map[*entry]struct{}  // recurring reminders whose next tick is far away: see evict
+	toConfirm    map[*entry]struct{}
+	youngest     time.Time // the latest Set time of a reminder that has ticked, and that its slot's progress cannot cover yet
+	queues       map[queueKey]*queue
+	ticks        map[grainMethod]int // how many ticks are in flight
+	unreadable   map[wire.ID]error
+	calls, slow  int // the calls in flight, by budget: see maxCalls
 }
 
 // changeSet collects the changes since the loop's last pass. The ledger reports changes while it holds its own lock. So changeSet
@@ -190,7 +190,7 @@ func newService(c Config) *Service {
 	return &Service{
 		Config: c, source: replica{c.Ledger}, changes: changeSet{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}, all: true},
 		queues: map[queueKey]*queue{}, unreadable: map[wire.ID]error{}, slots: map[slotKey]*slot{}, byKeeper: map[wire.ID][]*entry{},
-		ticks: map[grainMethod]int{}, resting: map[*entry]struct{}{}, horizon: horizon{cursors: map[[2]string]*cursor{}},
+		ticks: map[grainMethod]int{}, awaitingTick: map[*entry]struct{}{}, horizon: horizon{cursors: map[[2]string]*cursor{}},
 		toConfirm: map[*entry]struct{}{},
 	}
 }
@@ -348,7 +348,7 @@ func (s *Service) addStale(dest map[wire.ID]struct{}, restored bool) {
 	defer s.mu.Unlock()
 
 	for id, entries := range s.byKeeper {
-		if missed(id) || !s.serves(entries[0]) || slices.ContainsFunc(entries, (*entry).isStranded) {
+		if missed(id) || !s.serves(entries[0]) || slices.ContainsFunc(entries, (*entry).recursInFrozenSlot) {
 			dest[id] = struct{}{}
 		}
 	}
@@ -358,9 +358,9 @@ func (s *Service) addStale(dest map[wire.ID]struct{}, restored bool) {
 	}
 }
 
-// isStranded reports whether a reminder recurs, and its slot is frozen, so that nothing records its ticks. refresh replaces such
+// recursInFrozenSlot reports whether a reminder recurs, and its slot is frozen, so that nothing records its ticks. refresh replaces such
 // an entry. s.mu is held.
-func (e *entry) isStranded() bool {
+func (e *entry) recursInFrozenSlot() bool {
 	_, single := e.plan.(once)
 	return !single && e.slot.frozen != nil
 }
@@ -464,7 +464,7 @@ func (s *Service) refresh(id wire.ID, fetcher *cursor) {
 
 	var kept []*entry
 	for _, e := range s.byKeeper[id] {
-		if e.slot.token == grant.Token && fresh[e.ID] && !e.isStranded() { // the slot was held all the time
+		if e.slot.token == grant.Token && fresh[e.ID] && !e.recursInFrozenSlot() { // the slot was held all the time
 			kept = append(kept, e)
 			delete(fresh, e.ID)
 			s.updateConfirmed(e, stored)
@@ -572,7 +572,7 @@ func (s *Service) adopt(e *entry) *entry {
 	default:
 		s.enqueue(e, e.due)
 		if !single {
-			s.trackResting(e)
+			s.trackAwaitingTick(e)
 		}
 	}
 
@@ -582,7 +582,7 @@ func (s *Service) adopt(e *entry) *entry {
 // drop takes an entry out of all structures except s.byKeeper. s.mu is held.
 func (s *Service) drop(e *entry) {
 	delete(e.slot.entries, e)
-	delete(s.resting, e)
+	delete(s.awaitingTick, e)
 	delete(s.toConfirm, e)
 	s.alwaysActive.remove(e)
 	e.slot.newcomers.remember(e)
@@ -629,7 +629,7 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 		s.Logger.Error("the progress of reminders cannot be read", slog.String("kind", key.kind), slog.Int("slot", key.slot), slog.Any("error", err))
 	}
 
-	sl.knownUpTo = later(sl.general(0).heard, time.Unix(1, 0)) // the zero time stands for an earlier release
+	sl.knownUpTo = later(sl.slotWideClaim(0).heard, time.Unix(1, 0)) // the zero time stands for an earlier release
 	for _, c := range sl.claims {
 		sl.knownUpTo = later(sl.knownUpTo, c.heard)
 	}

@@ -35,7 +35,7 @@ func (m *Machine) recentBroadcast(id uint64) *broadcast {
 // recordPayload records a payload that is about to be joined, and ends the wait for it in Machine.missing. It returns the
 // broadcast to forward, or nil if the payload is a duplicate or did not travel along a tree. supplied is true if the payload
 // answers a graft.
-func (m *Machine) recordPayload(p *peer, e *entry, f frame, supplied bool) *broadcast {
+func (m *Machine) recordPayload(p *peer, e *entry, f frame, fromGraft bool) *broadcast {
 	// With so few sharers this node starts no tree, and it waits for no payload. So it can skip hashing the delta.
 	if f.news == nil && len(m.sharersOf(e)) <= maxFlooded && m.missing.Len() == 0 {
 		return nil
@@ -57,7 +57,7 @@ func (m *Machine) recordPayload(p *peer, e *entry, f frame, supplied bool) *broa
 	// same root.
 	switch root := f.news.root; {
 	case root == rootless:
-	case root == p.tag || supplied && known == nil:
+	case root == p.tag || fromGraft && known == nil:
 		m.trees.Of(root).Adopt(p.id)
 	case m.trees.Of(root).Arrived(p.id, known != nil && known.root == root):
 		if n := len(p.note.prunes); p.up && (n == 0 || p.note.prunes[n-1] != root) {
@@ -158,7 +158,7 @@ func (m *Machine) onNote(p *peer, n *note) {
 	}
 
 	if len(n.grafts) > 0 {
-		m.supply(p, n.grafts)
+		m.answerGrafts(p, n.grafts)
 	}
 
 	for _, f := range n.supplies {

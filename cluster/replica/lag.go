@@ -22,7 +22,7 @@ func (m *Machine) Lag(id machine.NodeID, now time.Duration) (l Lag) {
 	}
 
 	l = Lag{Changes: p.window.len(), Bytes: p.bytes, Variables: p.dirty.len() + len(p.stuck) + len(p.transferring)}
-	for _, q := range p.asked {
+	for _, q := range p.openRequests {
 		l.Variables += len(q.variables)
 	}
 

@@ -69,13 +69,13 @@ type unloggedNovelty struct {
 
 // hooks switch off safety measures, so that tests can show that they fail without them.
 type hooks struct {
-	trustOld   faults.Switch       // no passes for new incarnations, and old acknowledgements stay valid for them
-	noopsStall faults.Switch       // a frame without a novelty does not advance the stream
-	noCollapse faults.Switch       // the window grows without limit
-	forget     faults.Switch       // frames that overflow the window are dropped and not repaired
-	ackEarly   faults.Switch       // acknowledge before Logged
-	restEarly  faults.Switch       // variables may rest even while they are being logged, announced or repaired
-	hash       func(Object) uint64 // instead of Object.Hash
+	ignoreRestarts faults.Switch       // no passes for new incarnations, and old acknowledgements stay valid for them
+	stallOnNoop    faults.Switch       // a frame without a novelty does not advance the stream
+	noCollapse     faults.Switch       // the window grows without limit
+	forget         faults.Switch       // frames that overflow the window are dropped and not repaired
+	ackEarly       faults.Switch       // acknowledge before Logged
+	restEarly      faults.Switch       // variables may rest even while they are being logged, announced or repaired
+	hash           func(Object) uint64 // instead of Object.Hash
 
 	ackAnnounced faults.Switch // an announcement is acknowledged before its payload has arrived
 	settleEarly  faults.Switch // a root settles a broadcast at the first acknowledgement
@@ -219,9 +219,9 @@ func (m *Machine) local(in Local) {
 
 // join merges a delta from a neighbour, asks the host to log the novelty, and returns the novelty. supplied is true if the delta
 // answers a graft.
-func (m *Machine) join(p *peer, e *entry, f frame, supplied bool) []byte {
+func (m *Machine) join(p *peer, e *entry, f frame, fromGraft bool) []byte {
 	delta := f.delta
-	bc := m.recordPayload(p, e, f, supplied)
+	bc := m.recordPayload(p, e, f, fromGraft)
 
 	// Skip the join if the state has exactly this delta: as its last spare novelty, or as one that waits for the log.
 	if e.spareHash != 0 && e.spareHash == xxh3.Hash(delta) || m.isPendingDuplicate(p, e, delta) {
@@ -380,7 +380,7 @@ func (m *Machine) Synced(id machine.NodeID) bool {
 	p := m.peers[id]
 	// caughtUp is the last ticket at the end of the pass. syncPoint is the position in the neighbour's stream before which its
 	// answers have omitted frames.
-	return p != nil && p.pass.complete && p.dirty.len() == 0 && len(p.asked) == 0 && len(p.stuck)+len(p.transferring) == 0 &&
+	return p != nil && p.pass.complete && p.dirty.len() == 0 && len(p.openRequests) == 0 && len(p.stuck)+len(p.transferring) == 0 &&
 		m.logged >= p.caughtUp && p.isDurableBefore(p.syncPoint)
 }
 

@@ -26,7 +26,7 @@ func broken(t *testing.T, name string, off hooks, scenario func(h hooks) (proble
 // A neighbour that lost everything is a new incarnation: what its predecessor acknowledged is void.
 func TestNewIncarnationStartsWithDigests(t *testing.T) {
 	t.Parallel()
-	broken(t, "a new incarnation inherits acknowledgements", hooks{trustOld: true}, func(h hooks) string {
+	broken(t, "a new incarnation inherits acknowledgements", hooks{ignoreRestarts: true}, func(h hooks) string {
 		s := sim.New(4, simConfig())
 		c := newCluster(t, s, 2, Config{}, h).start()
 		s.RunFor(time.Second)
@@ -77,7 +77,7 @@ func TestStaleMessages(t *testing.T) {
 // What brings nothing new still advances the stream and is acknowledged.
 func TestNoopAdvances(t *testing.T) {
 	t.Parallel()
-	broken(t, "what brings nothing stalls the stream", hooks{noopsStall: true}, func(h hooks) string {
+	broken(t, "what brings nothing stalls the stream", hooks{stallOnNoop: true}, func(h hooks) string {
 		s := sim.New(5, simConfig())
 		c := newCluster(t, s, 3, Config{}, h).start()
 		s.RunFor(time.Second)

@@ -28,9 +28,9 @@ const (
 
 // repair is the state of the repairs with one neighbour.
 type repair struct {
-	dirty dirtySet
-	asked []*question      // at most maxInFlight
-	stuck map[wire.ID]bool // variables that cannot be repaired, or that the neighbour's host has yet to send
+	dirty        dirtySet
+	openRequests []*digestRequest // at most maxInFlight
+	stuck        map[wire.ID]bool // variables that cannot be repaired, or that the neighbour's host has yet to send
 
 	transferring map[wire.ID]bool // variables that this node's host is sending: after Large, and before Brought
 	coming       fifo[recheck]    // variables that the neighbour's host is sending
@@ -75,7 +75,7 @@ func (d *dirtySet) add(e *entry) {
 }
 
 // question is a digests message that has not been answered yet.
-type question struct {
+type digestRequest struct {
 	id        uint64
 	variables []*entry
 	sentAt    time.Duration
@@ -101,7 +101,7 @@ func (m *Machine) pumpRepair(p *peer) {
 		m.markDirty(p, p.coming.pop().entry)
 	}
 
-	p.asked = slices.DeleteFunc(p.asked, func(q *question) bool {
+	p.openRequests = slices.DeleteFunc(p.openRequests, func(q *digestRequest) bool {
 		if m.now-q.sentAt >= q.wait {
 			q.sentAt, q.wait = m.now, backoff.Next(q.wait, maxBackoff*m.cfg.Retry)
 			m.ask(p, q)
@@ -109,17 +109,17 @@ func (m *Machine) pumpRepair(p *peer) {
 		return len(q.variables) == 0
 	})
 
-	for len(p.asked) < maxInFlight && p.dirty.len() > 0 && p.bytes <= m.cfg.Window/2 {
+	for len(p.openRequests) < maxInFlight && p.dirty.len() > 0 && p.bytes <= m.cfg.Window/2 {
 		m.requests++
-		q := &question{id: m.requests, sentAt: m.now, wait: m.cfg.Retry}
+		q := &digestRequest{id: m.requests, sentAt: m.now, wait: m.cfg.Retry}
 		m.ask(p, q)
 
 		if len(q.variables) > 0 {
-			p.asked = append(p.asked, q)
+			p.openRequests = append(p.openRequests, q)
 		}
 	}
 
-	if p.dirty.len() > 0 || len(p.asked) > 0 {
+	if p.dirty.len() > 0 || len(p.openRequests) > 0 {
 		return
 	}
 
@@ -134,7 +134,7 @@ func (m *Machine) pumpRepair(p *peer) {
 
 // ask sends a question. A repeated question names its variables again, and a new one takes dirty variables. Those that cannot be
 // asked about are left out of q.variables.
-func (m *Machine) ask(p *peer, q *question) {
+func (m *Machine) ask(p *peer, q *digestRequest) {
 	d := &digests{id: q.id, at: p.streamPositions()}
 	size := 0
 	cannotAsk := func(e *entry) bool {
@@ -235,12 +235,12 @@ func (m *Machine) answer(p *peer, item keyDigest, inFlight inFlightDeltas) (answ
 
 // onAnswers joins what this side lacked, and puts into the stream what the other side lacks.
 func (m *Machine) onAnswers(p *peer, a *answers) {
-	i := slices.IndexFunc(p.asked, func(q *question) bool { return q.id == a.id })
+	i := slices.IndexFunc(p.openRequests, func(q *digestRequest) bool { return q.id == a.id })
 	if i < 0 {
 		return
 	}
 
-	q := p.asked[i]
+	q := p.openRequests[i]
 	unanswered := make(map[wire.ID]*entry, len(q.variables))
 	for _, e := range q.variables {
 		unanswered[e.key] = e
@@ -269,7 +269,7 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 		return // asked again when the wait is over
 	}
 
-	p.asked = slices.Delete(p.asked, i, i+1)
+	p.openRequests = slices.Delete(p.openRequests, i, i+1)
 	for _, e := range q.variables {
 		if unanswered[e.key] != nil {
 			m.markDirty(p, e)

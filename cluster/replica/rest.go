@@ -130,8 +130,8 @@ func (m *Machine) isQuiet(e *entry) bool {
 	}
 
 	for _, p := range m.sortedPeers {
-		asked := func(q *question) bool { return slices.Contains(q.variables, e) }
-		if p.dirty.has(e) || p.stuck[e.key] || p.transferring[e.key] || slices.ContainsFunc(p.asked, asked) {
+		openRequests := func(q *digestRequest) bool { return slices.Contains(q.variables, e) }
+		if p.dirty.has(e) || p.stuck[e.key] || p.transferring[e.key] || slices.ContainsFunc(p.openRequests, openRequests) {
 			return false
 		}
 	}

@@ -230,7 +230,7 @@ func (m *Machine) announce(p *peer, f frame) {
 
 // supply answers grafts with payloads from the window. It sends them in notes, outside the stream, because the stream's
 // acknowledgements wait for exactly these payloads.
-func (m *Machine) supply(p *peer, ids []uint64) {
+func (m *Machine) answerGrafts(p *peer, ids []uint64) {
 	wanted := make(map[uint64]bool, len(ids))
 	for _, id := range ids {
 		wanted[id] = true

@@ -85,7 +85,7 @@ type ackWait struct{ next, ticket uint64 }
 
 // resetPeer starts a session with a new incarnation. Nothing that was agreed with the previous incarnation remains valid.
 func (m *Machine) resetPeer(p *peer, incarnation machine.Incarnation) {
-	if m.hooks.trustOld.On() && p.incarnation != 0 {
+	if m.hooks.ignoreRestarts.On() && p.incarnation != 0 {
 		p.incarnation = incarnation
 		p.up = true
 		return
@@ -104,7 +104,7 @@ func (m *Machine) resetPeer(p *peer, incarnation machine.Incarnation) {
 	if m.cfg.Self > p.id { // the neighbour begins the first pass; this node goes first only if nothing arrives
 		p.pass.at = m.now + passGrace*m.cfg.Retry
 	}
-	if m.hooks.trustOld.On() {
+	if m.hooks.ignoreRestarts.On() {
 		p.pass = pass{complete: true}
 	}
 }
@@ -115,7 +115,7 @@ func (m *Machine) resendAll(p *peer) {
 	p.wait = m.cfg.Retry
 	p.inFlight.clear()
 
-	for _, q := range p.asked {
+	for _, q := range p.openRequests {
 		q.sentAt = m.now - m.cfg.Retry
 		q.wait = m.cfg.Retry
 	}
@@ -328,7 +328,7 @@ func (m *Machine) onAck(p *peer, a *ack) {
 	// Send the frames that the neighbour lacks, but not again for each acknowledgement that names the same gap.
 	if n := a.missing; n >= p.base && n < min(a.until, p.sent) && n != p.lastResent {
 		p.lastResent = n
-		m.blankCrossedFrames(p, n, min(a.until, p.sent))
+		m.clearRedundantFrames(p, n, min(a.until, p.sent))
 		m.sendFrames(p, n, min(a.until, p.sent))
 	}
 }
@@ -441,7 +441,7 @@ func (m *Machine) joinBatch(p *peer, b *batch) bool {
 			p.recentJoined.add(recentFrame{frame{key: e.key, delta: novelty}, streamPos{p.inStream, p.expected}, m.now, xxh3.Hash(f.delta)})
 		}
 
-		if m.hooks.noopsStall.On() && m.ticket == before {
+		if m.hooks.stallOnNoop.On() && m.ticket == before {
 			return true
 		}
 

@@ -95,19 +95,19 @@ type Keeper struct {
 	lease *Lease
 	hooks hooks
 
-	table          *Table
-	member         Member // zero while the incarnation is not a member, so seat 0 means "not a member"
-	ended          bool
-	maxHeard       uint64 // the number of the newest view that another silo has mentioned
-	started        bool
-	stopping       bool
-	staying        bool          // the silo must remain a member, so Left must not be requested yet: see Stay
-	askedAt        time.Duration // when a Join, Ready, Leave or Left was last sent
-	pendingCommand Command       // the command sent at askedAt; nil if none is outstanding
-	sealed         map[Place]*sealedSlot
-	raised         raisedTokens // the former tokens of slots whose token a merge has raised (pools_raised_tokens.go)
-	needsScan      bool         // the table may have rows to seal
-	standing       *Standing
+	table           *Table
+	member          Member // zero while the incarnation is not a member, so seat 0 means "not a member"
+	ended           bool
+	newestKnownView uint64 // the number of the newest view that another silo has mentioned
+	started         bool
+	stopping        bool
+	staying         bool          // the silo must remain a member, so Left must not be requested yet: see Stay
+	askedAt         time.Duration // when a Join, Ready, Leave or Left was last sent
+	pendingCommand  Command       // the command sent at askedAt; nil if none is outstanding
+	sealed          map[Place]*sealedSlot
+	raised          raisedTokens // the former tokens of slots whose token a merge has raised (pools_raised_tokens.go)
+	needsScan       bool         // the table may have rows to seal
+	standing        *Standing
 
 	windingDown map[Place]uint64 // the slots that are waiting to be sealed, with their tokens (keeper_winddown.go)
 	awaitsHost  bool             // the host has not answered the last WindDown yet
@@ -157,7 +157,7 @@ func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
 			out = k.sealRedirected(out)
 		}
 	case Heard:
-		k.maxHeard = max(k.maxHeard, in.Number)
+		k.newestKnownView = max(k.newestKnownView, in.Number)
 	case Started:
 		k.started = true
 	case Stop:
@@ -430,18 +430,18 @@ func (k *Keeper) requestReleases(now time.Duration, out []Effect) []Effect {
 // changed. If neither has, the new Standing shares the maps of the old one.
 func (k *Keeper) publish(resealed bool) {
 	s := k.standing
-	if s != nil && !resealed && s.table == k.table && s.until == k.lease.until && s.maxHeard == k.maxHeard && s.seat == k.member.seat {
+	if s != nil && !resealed && s.table == k.table && s.until == k.lease.until && s.newestKnownView == k.newestKnownView && s.seat == k.member.seat {
 		return
 	}
 
 	next := &Standing{
-		self:     k.join.Member.Run,
-		seat:     k.member.seat,
-		table:    k.table,
-		raised:   k.raised,
-		until:    k.lease.until,
-		maxHeard: k.maxHeard,
-		hooks:    k.hooks,
+		self:            k.join.Member.Run,
+		seat:            k.member.seat,
+		table:           k.table,
+		raised:          k.raised,
+		until:           k.lease.until,
+		newestKnownView: k.newestKnownView,
+		hooks:           k.hooks,
 	}
 	if s != nil && !resealed {
 		next.sealed = s.sealed

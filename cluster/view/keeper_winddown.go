@@ -57,7 +57,7 @@ func (k *Keeper) handleWoundDown(rows []Row, out []Effect) (_ []Effect, resealed
 // merged winds down again in its new pools, even if it no longer has to move: the background work that winding down has suspended
 // resumes only after the slot's Release.
 func (k *Keeper) updateWindingDown(old *Table, out []Effect) (_ []Effect, changed bool) {
-	repooled := map[Place]Row{}
+	poolChanged := map[Place]Row{}
 	for place, token := range k.windingDown {
 		isHeld := func(row Row) bool { return row.Holder == k.member.Run && row.Token == token }
 		if row, ok := k.table.Row(place); ok && isHeld(row) {
@@ -69,15 +69,15 @@ func (k *Keeper) updateWindingDown(old *Table, out []Effect) (_ []Effect, change
 
 		for _, kind := range old.Kinds(place.Pool) {
 			if row, ok := k.table.OfSlot(kind, place.Slot); ok && isHeld(row) {
-				repooled[row.Place] = row
+				poolChanged[row.Place] = row
 			}
 		}
 	}
-	if len(repooled) == 0 {
+	if len(poolChanged) == 0 {
 		return out, changed
 	}
 
-	rows := slices.SortedFunc(maps.Values(repooled), func(a, b Row) int { return a.Place.compare(b.Place) })
+	rows := slices.SortedFunc(maps.Values(poolChanged), func(a, b Row) int { return a.Place.compare(b.Place) })
 
 	return append(out, k.beginMove(rows)), true
 }

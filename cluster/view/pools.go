@@ -24,7 +24,7 @@ var scratchRows = sync.Pool{New: func() any { return new([Slots]row) }}
 func (g *Registry) arrange(t *Table, membersChanged bool, leader seat) {
 	hosts := t.hostsByKind()
 	if membersChanged {
-		t.pools = g.repool(t.pools, hosts)
+		t.pools = g.regroupPools(t.pools, hosts)
 		t.forgetRelocations(hosts)
 	} else {
 		t.pools = slices.Clone(t.pools)
@@ -126,7 +126,7 @@ func candidates(members []Member, kind string) (hosts []candidate) {
 //
 // The parts of a split pool get new ids, and start with its rows. A Release that is still in flight names the old id, and so has
 // no effect. The holder seals the slot again in each part, and releases it there.
-func (g *Registry) repool(old []*pool, hosts map[string]string) (pools []*pool) {
+func (g *Registry) regroupPools(old []*pool, hosts map[string]string) (pools []*pool) {
 	known := map[string]bool{}
 	for _, p := range old {
 		parts := map[string][]string{} // the kinds, grouped by their set of hosts

@@ -29,8 +29,8 @@ func (r raisedTokens) advance(old, next *Table) (result raisedTokens) {
 		}
 
 		// Only consecutive views prove a merge: in a skipped view, the slot may have had another holder.
-		step := poolStep{from: oldPool, to: p, former: r[kind], repooled: oldPool.id != p.id && next.Number == old.Number+1}
-		if !step.repooled && step.former == nil {
+		step := poolStep{from: oldPool, to: p, former: r[kind], poolChanged: oldPool.id != p.id && next.Number == old.Number+1}
+		if !step.poolChanged && step.former == nil {
 			continue
 		}
 
@@ -54,9 +54,9 @@ func (r raisedTokens) advance(old, next *Table) (result raisedTokens) {
 
 // poolStep describes how the pool of a kind changes from one view to the next.
 type poolStep struct {
-	from, to *pool
-	former   *[Slots]uint64 // the kind's entry in raisedTokens before the step; nil if it has none
-	repooled bool
+	from, to    *pool
+	former      *[Slots]uint64 // the kind's entry in raisedTokens before the step; nil if it has none
+	poolChanged bool
 }
 
 // formerTokens returns the kind's entry in raisedTokens after the step, or nil if no slot is raised.
@@ -73,9 +73,9 @@ func (s poolStep) formerTokens() *[Slots]uint64 {
 
 		switch {
 		case row.holder == 0 || row.holder != before.holder: // the slot has moved, and is no longer raised
-		case row.token == before.token, s.repooled && former != 0: // unchanged, or merged again: the first former token stays
+		case row.token == before.token, s.poolChanged && former != 0: // unchanged, or merged again: the first former token stays
 			tokens[slot] = former
-		case s.repooled: // raised in this view. In the same pool, a new token comes from a release instead
+		case s.poolChanged: // raised in this view. In the same pool, a new token comes from a release instead
 			tokens[slot] = before.token
 		}
 	}

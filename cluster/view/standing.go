@@ -30,14 +30,14 @@ type Grant struct {
 // the state. A call or a reply that is sent late reflects what was true at the time of the check, while its caller was still
 // waiting.
 type Standing struct {
-	self     Run
-	seat     seat // 0 if the silo is not a member
-	table    *Table
-	until    time.Duration    // when the lease expires; 0 if the silo has not had a lease yet
-	maxHeard uint64           // the newest view that another silo has mentioned; no turn starts while table is older
-	sealed   map[Place]uint64 // the sealed slots, with the tokens that they are sealed under
-	raised   raisedTokens
-	hooks    hooks
+	self            Run
+	seat            seat // 0 if the silo is not a member
+	table           *Table
+	until           time.Duration    // when the lease expires; 0 if the silo has not had a lease yet
+	newestKnownView uint64           // the newest view that another silo has mentioned; no turn starts while table is older
+	sealed          map[Place]uint64 // the sealed slots, with the tokens that they are sealed under
+	raised          raisedTokens
+	hooks           hooks
 
 	windingDown map[Place]uint64 // the slots that are waiting to be sealed, with their tokens
 }
@@ -96,7 +96,7 @@ func (s *Standing) Begin(now time.Duration, g Grant) error {
 		return s.refuse(NoLease, g)
 	}
 
-	if s.maxHeard > s.table.Number {
+	if s.newestKnownView > s.table.Number {
 		return s.refuse(Behind, g)
 	}
 

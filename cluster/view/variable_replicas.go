@@ -90,7 +90,7 @@ func (t *Table) zonedReplicas(h uint64, n int) []Member {
 		for zone, keepers := range t.zoneKeepers {
 			best := rankedKeeper{index: -1}
 			for _, k := range keepers {
-				if r := (rankedKeeper{mix(k.seed, h), k.index}); taken[zone].beats(r) && (best.index < 0 || r.beats(best)) {
+				if r := (rankedKeeper{mix(k.seed, h), k.index}); taken[zone].ranksBefore(r) && (best.index < 0 || r.ranksBefore(best)) {
 					best = r
 				}
 			}
@@ -110,7 +110,7 @@ func (t *Table) zonedReplicas(h uint64, n int) []Member {
 }
 
 // beats reports whether r ranks before o.
-func (r rankedKeeper) beats(o rankedKeeper) bool {
+func (r rankedKeeper) ranksBefore(o rankedKeeper) bool {
 	return r.weight > o.weight || r.weight == o.weight && r.index < o.index
 }
 
@@ -136,15 +136,15 @@ func (t *Table) rank(variable wire.ID, index int) (better int) {
 	h := hash(variable)
 	own := rankedKeeper{mix(seedOf(t.Members[index].ID), h), index}
 	if !t.zoned {
-		return own.beatenBy(t.keeperEntries, h)
+		return own.countRankedBefore(t.keeperEntries, h)
 	}
 
 	// The member is taken in the round that equals its position in its own zone. Before it come the keepers of all earlier
 	// rounds, and the better ones of that round.
-	round := own.beatenBy(t.zoneKeepersOf[index], h)
+	round := own.countRankedBefore(t.zoneKeepersOf[index], h)
 	for _, keepers := range t.zoneKeepers {
 		better += min(len(keepers), round)
-		if own.beatenBy(keepers, h) > round { // the zone's keeper of that round is better
+		if own.countRankedBefore(keepers, h) > round { // the zone's keeper of that round is better
 			better++
 		}
 	}
@@ -152,10 +152,10 @@ func (t *Table) rank(variable wire.ID, index int) (better int) {
 	return better
 }
 
-// beatenBy counts the keepers that come before r, for the hash of a variable.
-func (r rankedKeeper) beatenBy(keepers []keeperEntry, h uint64) (n int) {
+// countRankedBefore counts the keepers that come before r, for the hash of a variable.
+func (r rankedKeeper) countRankedBefore(keepers []keeperEntry, h uint64) (n int) {
 	for _, k := range keepers {
-		if (rankedKeeper{mix(k.seed, h), k.index}).beats(r) {
+		if (rankedKeeper{mix(k.seed, h), k.index}).ranksBefore(r) {
 			n++
 		}
 	}

@@ -91,8 +91,8 @@ type Electorate struct {
 // Removal is permanent, so a voter is always demoted first. A store without a vote remains a replica, at little cost, until it is
 // Gone. If it comes back, it still has its log, catches up, and may be promoted again.
 func (e Electorate) Next() (VoterChange, bool) {
-	s := e.survey()
-	for _, step := range []func(survey) (VoterChange, bool){e.add, e.drop, e.promote, e.demoteDead, e.demote, e.exchange, e.promoteWanted} {
+	s := e.serverStates()
+	for _, step := range []func(serverStates) (VoterChange, bool){e.add, e.drop, e.promote, e.demoteDead, e.demote, e.exchange, e.promoteWanted} {
 		if c, ok := step(s); ok {
 			return c, true
 		}
@@ -102,7 +102,7 @@ func (e Electorate) Next() (VoterChange, bool) {
 }
 
 // survey classifies the servers of the Raft configuration by their state in the view.
-type survey struct {
+type serverStates struct {
 	servers       map[SiloID]Server
 	serving       []Server // voters that are joining or active, or bootstrap silos that have not joined yet
 	leaving       []Server // voters that are leaving, or that may not vote
@@ -112,8 +112,8 @@ type survey struct {
 	lostZoneVoter SiloID   // counted among serving, although it is dead: see keepLostZoneVote
 }
 
-func (e Electorate) survey() survey {
-	s := survey{servers: map[SiloID]Server{}}
+func (e Electorate) serverStates() serverStates {
+	s := serverStates{servers: map[SiloID]Server{}}
 	s.want = len(e.Table.eligibleVoters())
 	if e.Table.onlyDisksVote {
 		s.want = max(s.want, 1) // diskless voters keep their votes until a silo with a disk has one
@@ -157,7 +157,7 @@ func (e Electorate) survey() survey {
 }
 
 // add adds a member that is not a replica yet, or updates a replica's address.
-func (e Electorate) add(s survey) (VoterChange, bool) {
+func (e Electorate) add(s serverStates) (VoterChange, bool) {
 	for _, m := range e.Table.Members {
 		if v, isServer := s.servers[m.ID]; m.Alive() && (!isServer || v.Addr != e.Addr(m)) {
 			return VoterChange{AddServer, m.ID, e.Addr(m)}, true
@@ -169,7 +169,7 @@ func (e Electorate) add(s survey) (VoterChange, bool) {
 
 // drop removes non-voters that are gone. A live member is never gone. Nor is a store gone just because the view does not list it,
 // since its Join may still arrive.
-func (e Electorate) drop(survey) (VoterChange, bool) {
+func (e Electorate) drop(serverStates) (VoterChange, bool) {
 	for _, v := range e.Servers {
 		if !v.Voting && v.ID != e.Leader && e.isGone(v.ID) {
 			return VoterChange{Op: RemoveServer, ID: v.ID}, true
@@ -179,7 +179,7 @@ func (e Electorate) drop(survey) (VoterChange, bool) {
 	return VoterChange{}, false
 }
 
-func (e Electorate) promote(s survey) (VoterChange, bool) {
+func (e Electorate) promote(s serverStates) (VoterChange, bool) {
 	if len(s.serving) >= s.want || len(s.ready) == 0 {
 		return VoterChange{}, false
 	}
@@ -191,7 +191,7 @@ func (e Electorate) promote(s survey) (VoterChange, bool) {
 
 // promoteWanted gives the silo that should lead an extra vote, beyond survey.want. It waits until the set of voters is complete
 // and all of them respond (mayExchange). Once that silo leads, demote takes the vote from another voter.
-func (e Electorate) promoteWanted(s survey) (VoterChange, bool) {
+func (e Electorate) promoteWanted(s serverStates) (VoterChange, bool) {
 	i := slices.IndexFunc(s.ready, func(v Server) bool { return v.ID == e.Wanted })
 	if i < 0 || !e.mayExchange(s) {
 		return VoterChange{}, false
@@ -240,14 +240,14 @@ func (e Electorate) mayDemote(id SiloID) bool {
 const minVotersAfterDeparture = 3
 
 // hasDeparted reports whether the log can stop waiting for a dead voter.
-func (e Electorate) hasDeparted(s survey, id SiloID) bool {
+func (e Electorate) hasDeparted(s serverStates, id SiloID) bool {
 	return e.Departed != nil && len(s.serving) >= minVotersAfterDeparture && !e.responds(id) && e.Departed(id)
 }
 
 // demoteDead takes the vote from dead voters that are gone or have departed. It also takes it from other dead voters if that
 // makes the majority smaller, so that the log tolerates more failures. When all silos stop, all keep their votes, so that any
 // majority can start again.
-func (e Electorate) demoteDead(s survey) (VoterChange, bool) {
+func (e Electorate) demoteDead(s serverStates) (VoterChange, bool) {
 	voters := len(s.serving) + len(s.leaving) + len(s.dead)
 	alive := voters - len(slices.DeleteFunc(slices.Clone(s.dead), e.isRestarting))
 
@@ -273,7 +273,7 @@ func (e Electorate) isRestarting(v Server) bool {
 }
 
 // demote takes the vote from leaving voters once they have been replaced, and from surplus voters.
-func (e Electorate) demote(s survey) (VoterChange, bool) {
+func (e Electorate) demote(s serverStates) (VoterChange, bool) {
 	if len(s.serving) < s.want && !e.dependsOnLeavingVoters(s) {
 		return VoterChange{}, false // a leaving voter keeps its vote until it is replaced
 	}
@@ -302,7 +302,7 @@ func (e Electorate) demote(s survey) (VoterChange, bool) {
 //
 // One of the staying voters must be active. A silo that is only joining receives no handover, and may have missed the latest
 // writes. As the only voter it could restart the cluster without the others, and [Table.IsRestarting] would not detect that.
-func (e Electorate) dependsOnLeavingVoters(s survey) bool {
+func (e Electorate) dependsOnLeavingVoters(s serverStates) bool {
 	isActive := func(v Server) bool {
 		m, _ := e.Table.Member(v.ID)
 		return m.State == Active
@@ -312,7 +312,7 @@ func (e Electorate) dependsOnLeavingVoters(s survey) bool {
 }
 
 // allJoined reports whether every serving voter has been a member. Until then, the cluster is still bootstrapping.
-func (s survey) allJoined(t *Table) bool {
+func (s serverStates) allJoined(t *Table) bool {
 	return !slices.ContainsFunc(s.serving, func(v Server) bool {
 		_, known := t.Member(v.ID)
 		return !known

@@ -86,7 +86,7 @@ func (t *Table) eligibleVoters() []SiloID {
 
 // awaitOnlyDisk prevents the promotion of diskless silos while the only silo with a disk restarts after a crash. The view alone
 // cannot distinguish such a restart from a departure.
-func (e Electorate) awaitOnlyDisk(s *survey) {
+func (e Electorate) awaitOnlyDisk(s *serverStates) {
 	hasCrashed := func(v Server) bool {
 		m, _ := e.Table.Member(v.ID)
 		return m.HasDisk() && e.Crashed != nil && e.Crashed(v.ID)

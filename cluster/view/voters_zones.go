@@ -59,7 +59,7 @@ func (t *Table) countInZone(id SiloID, servers []Server) (n int) {
 
 // zoneVoters returns how many serving voters the zone of a silo would have after adding extra voters. A single voter in the
 // leader zone counts as none, so that this zone is the first to get a voter and the last to lose it.
-func (e Electorate) zoneVoters(s survey, id SiloID, extra int) int {
+func (e Electorate) zoneVoters(s serverStates, id SiloID, extra int) int {
 	n := e.Table.countInZone(id, s.serving) + extra
 	if zone := e.Table.ZoneOf(id); n == 1 && zone != "" && zone == e.Table.LeaderZone() {
 		return 0
@@ -73,7 +73,7 @@ func (e Electorate) zoneVoters(s survey, id SiloID, extra int) int {
 //
 // With five voters, four are then alive, and one more may fail. With three voters no further one may fail, so in that case the
 // dead voter counts only while it is Awaited. A zone whose silos have departed is not lost, and keeps no vote.
-func (e Electorate) keepLostZoneVote(s *survey) {
+func (e Electorate) keepLostZoneVote(s *serverStates) {
 	inUnservedZone := func(v Server) bool { return e.Table.countInZone(v.ID, s.serving) == 0 }
 	if !e.Table.Zoned() || s.want < 3 || len(s.serving) >= s.want || len(e.Table.eligibleVoters()) < s.want-1 || slices.ContainsFunc(s.ready, inUnservedZone) {
 		return
@@ -90,13 +90,13 @@ func (e Electorate) keepLostZoneVote(s *survey) {
 }
 
 // nextToPromote returns the first ready server in the zone that has the fewest voters. s.ready must not be empty.
-func (e Electorate) nextToPromote(s survey) Server {
+func (e Electorate) nextToPromote(s serverStates) Server {
 	return slices.MinFunc(s.ready, func(a, b Server) int { return cmp.Compare(e.zoneVoters(s, a.ID, 1), e.zoneVoters(s, b.ID, 1)) })
 }
 
 // exchange promotes one more server if that spreads the voters better. There are then too many voters, so demote takes the vote
 // from one in the zone with the most voters.
-func (e Electorate) exchange(s survey) (VoterChange, bool) {
+func (e Electorate) exchange(s serverStates) (VoterChange, bool) {
 	if !e.Table.Zoned() || len(s.ready) == 0 || !e.mayExchange(s) {
 		return VoterChange{}, false
 	}
@@ -113,7 +113,7 @@ func (e Electorate) exchange(s survey) (VoterChange, bool) {
 }
 
 // mayExchange reports whether the set of voters is complete and all of them respond.
-func (e Electorate) mayExchange(s survey) bool {
+func (e Electorate) mayExchange(s serverStates) bool {
 	silent := func(v Server) bool { return !e.responds(v.ID) }
 	return len(s.serving) == s.want && len(s.dead)+len(s.leaving) == 0 && s.allJoined(e.Table) && !slices.ContainsFunc(s.serving, silent)
 }

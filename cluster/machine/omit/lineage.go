@@ -37,8 +37,8 @@ func (r *Run[M]) lineage(o outcome) Set {
 			// A timer or a write sent the message. The last message that its sender had received from the receiver may have
 			// prompted it.
 			if m.By != sim.None && h.Events[m.By].Message == sim.None {
-				if prompt := r.lastReceived(m.From, m.To, m.By); prompt != sim.None {
-					found[prompt] = true
+				if trigger := r.lastReceived(m.From, m.To, m.By); trigger != sim.None {
+					found[trigger] = true
 				}
 			}
 		}

@@ -26,7 +26,7 @@ type Run[M any] struct {
 	safe      bool   // messages that are sent now are never omitted
 	omittable []bool // for each message in the history, whether it could have been omitted
 	omitted   []int  // the history indexes of the omitted messages
-	reached   map[outcome]moment
+	reached   map[outcome]historyPoint
 	order     []outcome // the outcomes in the order in which they were reached
 	err       error
 }
@@ -38,7 +38,7 @@ type outcome struct {
 }
 
 // moment is a point in the history.
-type moment struct {
+type historyPoint struct {
 	event int // the event that was running; sim.None for the test's own code
 	past  int // how many events had begun
 }
@@ -48,7 +48,7 @@ type moment struct {
 func (r *Run[M]) Reached(node machine.NodeID, fact string) {
 	o := outcome{node, fact}
 	if _, known := r.reached[o]; !known {
-		r.reached[o], r.order = moment{r.history.Running, len(r.history.Events)}, append(r.order, o)
+		r.reached[o], r.order = historyPoint{r.history.Running, len(r.history.Events)}, append(r.order, o)
 	}
 }
 
@@ -70,7 +70,7 @@ func (r *Run[M]) omit(m sim.Sent[M]) bool {
 
 // play runs the scenario, omitting the messages in set.
 func (sc Scenario[M]) play(seed uint64, set Set) (r *Run[M]) {
-	r = &Run[M]{Sim: sim.New(seed, sc.Config), set: set, reached: map[outcome]moment{}}
+	r = &Run[M]{Sim: sim.New(seed, sc.Config), set: set, reached: map[outcome]historyPoint{}}
 	r.history = r.Record(r.omit)
 
 	defer func() {
