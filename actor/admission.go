@@ -6,7 +6,7 @@ import (
 )
 
 // This file has two limits on the resources that other nodes can make this node hold. The type work counts the admitted requests
-// from Node.admit until their handlers return, and Stop waits for it to reach zero. The type arrivals counts the Bulk transfers
+// from Node.admit until their handlers return, and Stop waits for it to reach zero. bulkByteCounter counts the Bulk transfers
 // that are still being received (incoming.go). Neither blocks: anything over a limit is refused.
 
 // work counts the requests being served, so that they can be bounded and
@@ -82,7 +82,7 @@ func (w *work) stop() bool {
 	return true
 }
 
-// arrivals counts the payloads that are arriving on the bulk channel: memory is reserved for each whole payload before its first
+// bulkByteCounter counts the payloads arriving on the bulk channel: memory is reserved for each whole payload before its first
 // byte.
 type bulkByteCounter struct {
 	mu      sync.Mutex

@@ -101,7 +101,6 @@
 //     A hello is the first envelope on each connection, and contains nothing else.
 //   - peer: here, any other node, known by its address. It need not be a device.
 //   - call: a request of this node that waits for its reply. A served request is one that this node handles.
-//   - arrival: the memory for one incoming envelope (the type arrival in serve.go).
 //   - worker: a goroutine that runs the handlers of requests (worker_pool.go).
 //   - fate ([CallError.Fate]): the outcome of a request that got no reply, either [ErrNotExecuted] or [ErrUnknown].
 //   - link: the send queue and the outgoing connection to one address on one channel.
@@ -110,6 +109,7 @@
 //   - secret: Config.Secret, which all silos of a cluster share. To prove the secret is to prove that one knows it.
 //   - guard: the [Guard], which performs the handshakes of a node.
 //   - second port: the port after a silo's own, on which it accepts the connections of its Raft logs.
+//   - role: whether a node claims in the handshake to be a silo or a client.
 //   - dialler, acceptor: the node that opens a connection, and the node that accepts it.
 //   - statement, proof, verdict: the parts of a handshake. The statement holds a node's identity and its intended destination,
 //     the proof is an HMAC under the cluster's secret, and the verdict is the acceptor's result code.

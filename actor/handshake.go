@@ -45,7 +45,7 @@ const (
 	handshakeTimeout     = 5 * time.Second
 )
 
-// The roles that a node claims in the handshake.
+// A role is what a node claims to be in the handshake: a client or a silo.
 const (
 	roleClient byte = iota
 	roleSilo

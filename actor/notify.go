@@ -16,7 +16,7 @@ import (
 // The receiving side of notifications. Node.receive calls inboxes.put on the goroutine that reads the connection, so put never
 // waits: notifications that exceed a limit are dropped and counted. Each sender and service has an inbox, which calls the handler
 // with one notification at a time, in order. The inboxes are kept in a sharded map. The lock of a shard is taken before that of
-// the idle actors (spares).
+// the idle actors (idleInboxes).
 
 // inboxes queue notifications for their handlers. There is one protoactor-go actor for each (sender, service) pair that has sent
 // a notification recently. A client has an actor only while its messages are queued, because there can be many clients. The
@@ -36,7 +36,7 @@ type inboxes struct {
 	spare idleInboxes
 }
 
-// spares are idle actors, kept for the next senders. They are reused because the registry of protoactor-go grows with each
+// idleInboxes are idle actors, kept for the next senders. They are reused because the registry of protoactor-go grows with each
 // new name, and never shrinks.
 type idleInboxes struct {
 	sync.Mutex

@@ -26,7 +26,7 @@ const (
 	maxAddr = 512     // the maximum bytes of a sender's address
 )
 
-// arrival holds the memory for one incoming message.
+// incomingMessage holds the memory for one incoming message.
 type incomingMessage struct {
 	env    Envelope
 	served served // used only for a request
@@ -257,7 +257,7 @@ func (n *Node) answerPeer(p *peer, env, reply *Envelope) {
 	}
 }
 
-// clip converts text to valid UTF-8 of at most maxText bytes.
+// truncateText converts text to valid UTF-8 of at most maxText bytes.
 func truncateText(text string) string {
 	// The replacement character may be longer than the invalid bytes that it replaces.
 	text = validText(text[:min(len(text), maxText)])

@@ -15,7 +15,7 @@ import (
 // the operations on a variable when it first reads that variable. So a transaction sees its own writes at any size. The price is
 // a round trip for each call's first read of each variable, even of a variable that the transaction has not changed.
 //
-//  1. Router.Call offers the caller's Branch under a random ticket, until the call returns.
+//  1. Router.Call registers the caller's Branch under a random ticket, until the call returns.
 //  2. The callee records the caller's address and the ticket in its own Branch (ReceiveChanges).
 //  3. Before a read, Fetch asks the caller's ServeChanges, page by page. A caller that lacks operations itself fetches them from
 //     its own caller first.
@@ -50,7 +50,7 @@ func (s scope) includes(variable wire.ID) bool {
 	return variable == s.variable || s.family && variable.Kind() == s.variable.Kind()
 }
 
-// offers has the branches whose operations callees may fetch, by ticket. The zero value is empty.
+// fetchRegistry has the branches whose operations callees may fetch, by ticket. The zero value is empty.
 type fetchRegistry struct {
 	mu       sync.Mutex
 	branches map[uint64]*Branch

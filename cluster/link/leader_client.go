@@ -24,7 +24,7 @@ import (
 // retried after a request without an answer.
 //
 // A silo that could not be reached, or did not answer in time, is briefly avoided. Requests for it then go to another silo, with
-// LeaderRequest.Pass set (detour). That silo forwards them once (PassOn). The success of a forwarded request does not change
+// LeaderRequest.Pass set (routeAround). That silo forwards them once (PassOn). The success of a forwarded request does not change
 // Leader.last, because the silo that answered may not be the leader.
 //
 // leader_messages.go has the messages. leader_submit.go sends entries in batches, to the silo in proposalQueue.to. A reply's TakesAll indicates
@@ -269,7 +269,7 @@ func (l *Leader) Placed(v *view.Table) [][]view.SiloID {
 	return next.placed
 }
 
-// detour returns target, unless that silo was recently unreachable. In that case it returns another live silo, in rotation, and
+// routeAround returns target, unless that silo was recently unreachable. Then it returns another live silo, in rotation, and
 // sets forwarded: that silo must forward the request.
 func (l *Leader) routeAround(target LeaderAt, attempt int) (_ LeaderAt, forwarded bool) {
 	s := l.avoided.Load()
@@ -285,7 +285,7 @@ func (l *Leader) routeAround(target LeaderAt, attempt int) (_ LeaderAt, forwarde
 	return LeaderAt{ID: others[attempt%len(others)].ID}, true
 }
 
-// updateAvoided records whether a silo could be reached. If the detour fails too, the next attempt goes directly to the silo
+// updateAvoided records whether a silo could be reached. If forwarding fails too, the next attempt goes directly to the silo
 // again.
 func (l *Leader) updateAvoided(id view.SiloID, forwarded bool, err error) {
 	switch {
@@ -358,7 +358,7 @@ func (p Peers) askLeader(ctx context.Context, to LeaderAt, r *LeaderRequest) (*L
 	return reply, nil
 }
 
-// PassOn is the other side of a detour. own is this silo's reply to r. If r asks to be forwarded and own names another
+// PassOn is the other side of routeAround. own is this silo's reply to r. If r asks to be forwarded and own names another
 // leader, PassOn asks that leader, and returns its reply. If that leader cannot be reached from here either, it returns own.
 func (p Peers) PassOn(ctx context.Context, r *LeaderRequest, own *LeaderReply) *LeaderReply {
 	if !r.Pass || own.Status != LeaderElsewhere || own.Leader == "" {

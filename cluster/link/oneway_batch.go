@@ -18,7 +18,7 @@ type Batch struct {
 	queue *oneWayQueue
 	call  *queuedCall // the current call, or nil
 
-	// bare is the context of the current call without its values, and ctx is the same context with them.
+	// baseCtx is the context of the current call without its values, and ctx is the same context with them.
 	baseCtx *queuedContext
 	ctx     context.Context
 }

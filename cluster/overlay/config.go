@@ -13,7 +13,7 @@ type Membership uint8
 
 // The memberships.
 const (
-	// HyParView links each node to a few random others, and keeps a list of spares (Leitão, Pereira and Rodrigues, 2007). The
+	// HyParView links each node to a few random others, and keeps replacements (Leitão, Pereira and Rodrigues, 2007). The
 	// cost per node does not grow with the overlay.
 	HyParView Membership = iota
 	// FullMesh links each node to all others. Heartbeats and announcements grow with the square of the number of nodes.

@@ -93,7 +93,8 @@ package overlay
 //   - A group is a Group of subscribers. The base group is Everybody.
 //   - Constants whose names end in Beats count intervals of Config.Heartbeat.
 //   - A forced request asks for a link even if the other node already has all its links.
-//   - A spare is a node in HyParView's passive view. A walk is a random walk: a message that is forwarded to random neighbours.
+//   - A passive peer is a node in HyParView's passive view: it is known, has no link, and can replace a lost neighbour.
+//   - A walk is a random walk: a message that is forwarded to random neighbours.
 //   - The leader is the lowest id that a node has heard of. It only distinguishes separate components, and sends adverts.
 //   - A stream is a node's state for the broadcasts of one sender in one group.
 //   - A broadcast has a sequence number, which its sender assigns, and a position in the log of each node.

@@ -9,13 +9,13 @@ import (
 
 // This file implements the HyParView membership, which chooses a few random neighbours for a group. The group (link.go) calls it
 // at each heartbeat, with messages, and when links begin or end. A newcomer asks a contact, which starts random walks (admit).
-// The node where a walk ends sends an offer, and the newcomer requests a link. Shuffles refresh the spares, which the paper calls
-// the passive view, and fill replaces lost links with links to spares.
+// The node where a walk ends sends an offer, and the newcomer requests a link. Shuffles refresh the passive view, a list of
+// known nodes without a link (passive peers), and fill replaces lost links with links to them.
 
 const (
 	joinWalkHops    = 6 // the length of the random walk that finds a neighbour for a newcomer
 	shuffleWalkHops = 4
-	// A shuffle lists the node itself, shuffleActive neighbours, and shufflePassive spares.
+	// A shuffle lists the node itself, shuffleActive neighbours, and shufflePassive passive peers.
 	shuffleActive, shufflePassive = 3, 4
 
 	shuffleBeats  = 10
@@ -27,7 +27,7 @@ const (
 	minJoinQuota  = 4
 )
 
-// hyParView keeps Config.Active links, and spares to replace them. It adds three things to the paper.
+// hyParView keeps Config.Active links, and passive peers to replace them. It adds three things to the paper.
 //
 // A node that lacks two links sends a forced request. If the other node already has all its links, it drops a neighbour, and
 // redirects that neighbour to the newcomer. So one link becomes two, the overlay stays connected, and nearly all nodes have all
@@ -102,8 +102,8 @@ func (h *hyParView) admits(from Peer, request *Message) bool {
 
 func (h *hyParView) introduce(Peer, *Message) []Peer { return nil }
 
-// learn keeps peers as spares. The peers in a disconnect message are meant to replace the lost link, so they are asked for a link
-// at once.
+// learn adds peers to the passive view. The peers in a disconnect message are meant to replace the lost link, so they are asked
+// for a link at once.
 func (h *hyParView) learn(peers []Peer, source Kind) {
 	for _, p := range peers {
 		h.addPassive(p)
@@ -138,7 +138,7 @@ func (h *hyParView) linked(l *link) {
 	}
 }
 
-// unlinked forgets a node that has failed or left. Any other node is alive, and becomes a spare unless it is a client.
+// unlinked forgets a node that has failed or left. Any other node is alive, and becomes a passive peer unless it is a client.
 func (h *hyParView) unlinked(p Peer, reason Reason) {
 	if reason == Failed || reason == Left {
 		h.passive = without(h.passive, p.ID)
@@ -176,8 +176,8 @@ func (h *hyParView) beat() Message {
 	return Message{Kind: KindHeartbeat, Peer: Peer{ID: h.leader}, Age: m.now - h.leaderHeard}
 }
 
-// fill asks spares for the missing links. It forces a link only while two or more are missing, because a forced request may bring
-// two. The last link is requested without force, and only every fillBeats heartbeats unless a link was lost recently.
+// fill asks passive peers for the missing links. It forces a link only while two or more are missing, because a forced request
+// may bring two. The last link is requested without force, and only every fillBeats heartbeats unless a link was lost recently.
 func (h *hyParView) fill() {
 	if h.missingLinks() <= 0 {
 		return
@@ -232,7 +232,7 @@ func (h *hyParView) setLeader(leader machine.NodeID, heard time.Duration) {
 // settled reports whether the node has had its leader for settledBeats.
 func (h *hyParView) settled() bool { return h.g.m.now-h.leaderSince >= h.g.m.inBeats(settledBeats) }
 
-// samplePeers returns a random sample of this node's neighbours and spares.
+// samplePeers returns a random sample of this node's neighbours and passive peers.
 func (h *hyParView) samplePeers(except machine.NodeID) []Peer {
 	m := h.g.m
 	return append(m.sample(h.g.peers(except), shuffleActive), m.sample(h.passive, shufflePassive)...)

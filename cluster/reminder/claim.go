@@ -40,7 +40,7 @@ func (c claim) includes(o claim) bool {
 	return c.method == o.method && c.compare(o.order, o.key) >= 0 && !c.upTo.Before(o.upTo) && !c.heard.Before(o.heard)
 }
 
-// general returns the slot-wide time of a progress, which applies to all methods, as a claim for one method.
+// slotWideClaim returns the slot-wide time of a progress, which applies to all methods, as a claim for one method.
 func (p *progress) slotWideClaim(method uint32) claim {
 	c := claim{method: method, order: wholeList, upTo: p.upTo, heard: p.heard}
 	if c.heard.IsZero() { // written by an earlier release
@@ -64,7 +64,7 @@ const maxCommitDelay = 10 * time.Second
 func knows(heard time.Time, e *entry) bool { return heard.Sub(e.Set) > maxCommitDelay }
 
 // covered returns the time up to which the ticks of a reminder were delivered, if the progress has no exception for it. The
-// general time and each claim count only if their writer knew the reminder. A claim must also be for its method, and lie after it
+// slot-wide time and each claim count only if their writer knew the reminder. A claim must also be for its method, and lie after it
 // in the list. If nothing counts, no tick was delivered, and the result is the time at which the reminder was set.
 func (p *progress) covered(e *entry) time.Time {
 	after := e.Set

@@ -79,7 +79,7 @@ func (h *horizon) limit(list string) int64 {
 	return h.at
 }
 
-// beyond reports whether a mark is after the limit of its list. If so, it lowers h.first, so that the mark is fetched in time.
+// isPastLimit reports whether a mark is after the limit of its list. If so, it lowers h.first, so that the mark is fetched in time.
 // The loop fetches lookahead/2 before h.first (untilFetch). For a call, h.first is later by that much, so the call is fetched
 // when it is due.
 func (h *horizon) isPastLimit(list string, order int64) bool {

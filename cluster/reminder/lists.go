@@ -85,8 +85,8 @@ func callsOf(brief string) int {
 	return max(n, 1)
 }
 
-// skim decodes only the fields that the mark of a durable call needs. Each replica does that for up to 1,024 calls in each write.
-// So skim allocates nothing if the receiver has the same kind as likelyReceiver.
+// decodeMarkFields decodes only the fields that the mark of a durable call needs. Each replica does that for up to 1,024 calls in
+// each write. So it allocates nothing if the receiver has the same kind as likelyReceiver.
 func decodeMarkFields(encoded []byte, likelyReceiver wire.ID) (r wire.Reminder, err error) {
 	var f wire.Field
 	for off := 0; off < len(encoded) && err == nil; {

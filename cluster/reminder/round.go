@@ -250,7 +250,7 @@ func secondAfter(p plan, t time.Time) int64 {
 	return math.MaxInt64
 }
 
-// trackAwaitingTick is called when a recurring reminder begins to rest, that is, to wait for its next tick. It registers the reminder
+// trackAwaitingTick is called when a recurring reminder begins to wait for its next tick. It registers the reminder
 // with startCatchUp, confirm and evict, where they apply. s.mu is held.
 func (s *Service) trackAwaitingTick(e *entry) {
 	if e.deliveredUpTo.After(e.Set) && !knows(e.slot.knownUpTo, e) {

@@ -46,7 +46,9 @@ type Config struct {
 	// ObserversLost is called, on a goroutine of its own, when this node's observers have ended because their silo no longer has
 	// them: the new session is with another silo, or came more than 10 seconds late. Observe again in this callback.
 	ObserversLost func()
-	// Follow serves the engine's Follow. Without it, views return wire.ErrUnsupported.
+	// Follow subscribes to a dataflow view, and returns this node's copy of it, which is kept up to date. node is the name of the
+	// view's operator. The first call creates the copy, and ctx bounds the wait for its first snapshot. The link's engine calls
+	// it to implement wire.Engine.Follow. If it is nil, views return wire.ErrUnsupported.
 	Follow func(ctx context.Context, node string) (wire.Followed, error)
 }
 

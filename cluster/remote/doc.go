@@ -22,8 +22,8 @@
 //   - This node is the client or device in which the package runs.
 //   - An id is answered when nobody will query its outcome any more. Each call and transaction tells the silo up to which id all
 //     ids are answered (Request.Answered), so that the ledger can forget their outcomes.
-//   - The link is barred, and fails all requests, while the silos at its URLs belong to a different cluster than the one that
-//     this node knows.
+//   - [Link.Barred] reports that the silos at the link's URLs belong to a different cluster than the one that this node knows.
+//     While they do, the link fails all requests.
 //
 // A request has two kinds of error. The error that the method request returns comes from the session: no reply has arrived, and
 // only the error's fate shows whether the request has run. Reply.Error is the silo's answer.

@@ -123,7 +123,7 @@ func (e *engine) request(ctx context.Context, service session.Service, class ses
 	}
 }
 
-// Follow implements wire.Engine.
+// Follow implements wire.Engine. It returns this node's copy of a dataflow view: see Config.Follow.
 func (e *engine) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if e.link.config.Follow == nil {
 		return nil, fmt.Errorf("view %s: this node follows no views: %w", node, wire.ErrUnsupported)

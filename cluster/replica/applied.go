@@ -86,7 +86,7 @@ func (m *Machine) onApplied(deltas []Delta) {
 // tickApplied reports this node's position to the neighbours, and sends them the deltas that they have not reached in time.
 func (m *Machine) tickApplied() {
 	for _, p := range m.sortedPeers {
-		// Acknowledgements carry the reach, and reportedPos is the position in the last one.
+		// Acknowledgements carry the position in the common log, and reportedPos is the position in the last one.
 		p.ackDue = p.ackDue || p.reportedPos != m.reach.pos
 	}
 

@@ -85,8 +85,9 @@
 //   - A broadcast is a delta that travels along a tree. A note is a control message that grafts, prunes or settles (spread.go,
 //     graft.go).
 //   - A spare novelty (Local.Spare) is redundant: the neighbours usually get it another way too, so it may wait.
-//   - A node's reach is its position in the common log (applied.go).
-//   - A dirty variable may differ from a neighbour's, and waits for a question: a request with its digest (repair.go).
+//   - The type reach is a node's position in the common log (applied.go). A field called news is the broadcast that a frame or a
+//     novelty belongs to. A circle is a hash of a root and its sharers: see Trees.
+//   - A dirty variable may differ from a neighbour's, and waits for a request that carries its digest (repair.go).
 //   - A variable is resting while its object is unloaded from memory, and the machine keeps only its key and hash (rest.go).
 //   - A digest is a short description of a state, from which another replica computes the delta that the state lacks.
 //   - A bucket holds the variables in one of a pass's ranges of positions. An index is a list of buckets (index.go).
@@ -111,8 +112,8 @@
 //   - The stream from the neighbour has the id inStream. The frames below expected are processed, and those below durable are
 //     logged.
 //   - pass is the comparison that this side drives. It puts the variables that differ into dirty.
-//   - A dirty variable moves to a question in asked, until the answer arrives. It is in stuck if it cannot be repaired, or if the
-//     neighbour's host is sending it in pieces. It is in transferring while this node's host sends it in pieces.
+//   - A dirty variable moves to a request in openRequests, until the answer arrives. It is in stuck if it cannot be repaired, or
+//     if the neighbour's host is sending it in pieces. It is in transferring while this node's host sends it in pieces.
 //
 // Handlers call touch for the peers that may have something to send. Step ends by calling pump for each of those peers.
 package replica

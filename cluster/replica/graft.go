@@ -33,7 +33,7 @@ func (m *Machine) recentBroadcast(id uint64) *broadcast {
 }
 
 // recordPayload records a payload that is about to be joined, and ends the wait for it in Machine.missing. It returns the
-// broadcast to forward, or nil if the payload is a duplicate or did not travel along a tree. supplied is true if the payload
+// broadcast to forward, or nil if the payload is a duplicate or did not travel along a tree. fromGraft is true if the payload
 // answers a graft.
 func (m *Machine) recordPayload(p *peer, e *entry, f frame, fromGraft bool) *broadcast {
 	// With so few sharers this node starts no tree, and it waits for no payload. So it can skip hashing the delta.

@@ -210,7 +210,7 @@ func (m *Machine) onTotals(p *peer, t *totals) {
 		return // the neighbour will ask again
 	}
 
-	p.pass.wait = 0 // this node's questions may have been ignored while the neighbour was fetching, so repeat an open one at once
+	p.pass.wait = 0 // this node's requests may have been ignored while the neighbour was fetching, so repeat an open one at once
 	m.yieldToPeerPass(p)
 	answer := &unequal{id: t.id}
 	isNamed := map[string]bool{}

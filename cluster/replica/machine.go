@@ -36,7 +36,7 @@ type Machine struct {
 	sortedPeers []*peer // sorted by id
 	touched     []*peer // the peers that may have something to send when the step ends
 	streams     uint64  // streams begun so far
-	requests    uint64  // questions asked so far
+	requests    uint64  // requests sent so far
 
 	ticket, logged uint64                // the ticket of the last Log effect; the last ticket that is durable
 	unlogged       fifo[unloggedNovelty] // novelties that wait for Logged
@@ -217,7 +217,7 @@ func (m *Machine) local(in Local) {
 	m.spread(unloggedNovelty{entry: e, novelty: in.Novelty, from: m.cfg.Self}, in.Spare)
 }
 
-// join merges a delta from a neighbour, asks the host to log the novelty, and returns the novelty. supplied is true if the delta
+// join merges a delta from a neighbour, asks the host to log the novelty, and returns the novelty. fromGraft is true if the delta
 // answers a graft.
 func (m *Machine) join(p *peer, e *entry, f frame, fromGraft bool) []byte {
 	delta := f.delta

@@ -8,7 +8,7 @@ import (
 )
 
 // This file declares the messages between two machines. The pb tags generate format_gen.go, and codec.go has the handwritten
-// parts. A stream uses batch and ack, and trees add note. A pass asks three questions, each with its answer: totals and
+// parts. A stream uses batch and ack, and trees add note. A pass makes three requests, each with its answer: totals and
 // unequal for kinds, sums and pages for ranges of variables, and digests and answers for single variables.
 
 //pb:package with=*kinds loose cast

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A pass finds the variables that differ between this node and one neighbour. pump calls pumpPass, which asks one question
+// A pass finds the variables that differ between this node and one neighbour. pump calls pumpPass, which sends one request
 // at a time, and repeats it until it is answered:
 //
 //  1. askTotals finds the kinds that differ (kinds.go). Its answer sets pass.kindsAnswered, and fills pass.todo.
@@ -77,7 +77,7 @@ func (m *Machine) pumpPass(p *peer) {
 	}
 
 	switch {
-	case ps.request != 0: // repeat the open question, with its id
+	case ps.request != 0: // repeat the open request, with its id
 		if m.now-ps.sentAt < ps.wait {
 			return
 		}

@@ -11,11 +11,11 @@ import (
 // This file repairs single variables that may differ from a neighbour's. A pass or an overflowing window marks them as
 // dirty.
 //
-//  1. pump calls pumpRepair, which sends their digests in a question.
+//  1. pump calls pumpRepair, which sends their digests in a request.
 //  2. The neighbour answers each with the delta that this node lacks, and with its own digest (onDigests).
 //  3. This node joins that delta, and puts what the neighbour lacks into its stream (onAnswer).
 //
-// Both sides leave out the deltas that the streams carry anyway (collectInFlight, missingDelta). So questions and answers include
+// Both sides leave out the deltas that the streams carry anyway (collectInFlight, missingDelta). So requests and answers include
 // their sender's stream positions, and announceAll first moves waiting announcements into the stream. An answer that has omitted
 // something has answers.owes set. A delta that is too large for a message is left to the host: see Large.
 
@@ -74,7 +74,7 @@ func (d *dirtySet) add(e *entry) {
 	}
 }
 
-// question is a digests message that has not been answered yet.
+// digestRequest is a digests message that has not been answered yet.
 type digestRequest struct {
 	id        uint64
 	variables []*entry
@@ -94,7 +94,7 @@ func (m *Machine) markDirty(p *peer, e *entry) {
 	p.dirty.add(e)
 }
 
-// pumpRepair repeats questions that have waited for too long and asks new ones, as long as the window has capacity for the deltas
+// pumpRepair repeats requests that have waited for too long and sends new ones, as long as the window has capacity for the deltas
 // that the answers will add.
 func (m *Machine) pumpRepair(p *peer) {
 	for p.coming.len() > 0 && p.coming.first().at <= m.now {
@@ -132,7 +132,7 @@ func (m *Machine) pumpRepair(p *peer) {
 	m.finishPass(p)
 }
 
-// ask sends a question. A repeated question names its variables again, and a new one takes dirty variables. Those that cannot be
+// ask sends a request. A repeated request names its variables again, and a new one takes dirty variables. Those that cannot be
 // asked about are left out of q.variables.
 func (m *Machine) ask(p *peer, q *digestRequest) {
 	d := &digests{id: q.id, at: p.streamPositions()}
@@ -169,7 +169,7 @@ func (m *Machine) ask(p *peer, q *digestRequest) {
 	}
 }
 
-// onDigests answers a question, for as many digests as fit into a message.
+// onDigests answers a request, for as many digests as fit into a message.
 func (m *Machine) onDigests(p *peer, d *digests) {
 	m.yieldToPeerPass(p)
 	m.announceAll(p)
@@ -278,7 +278,7 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 }
 
 // onAnswer handles the answer about one variable. item.coming means that the neighbour's host sends the delta in pieces: the
-// variable is stuck until a later question finds it equal. item.tooLarge comes from builds that cannot send pieces. item.refused
+// variable is stuck until a later request finds it equal. item.tooLarge comes from builds that cannot send pieces. item.refused
 // means that the neighbour cannot compare the variable, so its digest is meaningless.
 func (m *Machine) onAnswer(p *peer, e *entry, item answer, inFlight inFlightDeltas) {
 	delete(p.stuck, e.key)

@@ -14,7 +14,7 @@ import (
 // received. It pushes the payload into the streams of some sharers. The others get only its id, an announcement, which first
 // waits in Machine.announcements. The announcement is dropped if the root, the node where the novelty began, has the same sharers
 // as this node, and meanwhile settles the novelty: declares that all of them have logged it. Otherwise a Tick sends it
-// (releaseDue), and supply answers a neighbour that asks for the payload.
+// (releaseDue), and answerGrafts answers a neighbour that asks for the payload.
 
 const (
 	// maxFlooded is the number of sharers up to which a node starts no tree. Among three nodes a tree would save two frames, cost
@@ -228,7 +228,7 @@ func (m *Machine) announce(p *peer, f frame) {
 	}
 }
 
-// supply answers grafts with payloads from the window. It sends them in notes, outside the stream, because the stream's
+// answerGrafts replies with payloads from the window. It sends them in notes, outside the stream, because the stream's
 // acknowledgements wait for exactly these payloads.
 func (m *Machine) answerGrafts(p *peer, ids []uint64) {
 	wanted := make(map[uint64]bool, len(ids))

@@ -16,7 +16,7 @@ import (
 // acknowledged (onAck). The receiver joins frames in order (onBatch), and acknowledges them only when the host has logged them
 // (releaseAcks). A window that overflows is dropped, and its variables are repaired instead (collapse).
 
-// maxInFlight is the number of messages of a stream, and separately of repair questions, that may be unanswered. While a stream
+// maxInFlight is the number of messages of a stream, and separately of repair requests, that may be unanswered. While a stream
 // has that many, novelties accumulate and are then sent together. This is what creates batches under load.
 const maxInFlight = 4
 
@@ -200,7 +200,7 @@ func (m *Machine) collapse(p *peer) {
 	m.touch(p)
 }
 
-// pump sends p everything that is due: an acknowledgement, retransmissions, new frames, and the questions of passes and repairs.
+// pump sends p everything that is due: an acknowledgement, retransmissions, new frames, and the requests of passes and repairs.
 func (m *Machine) pump(p *peer) {
 	if !p.up {
 		return
@@ -287,7 +287,7 @@ func (m *Machine) sendFrames(p *peer, first, end uint64) uint64 {
 }
 
 func (m *Machine) onAck(p *peer, a *ack) {
-	// Acknowledgements may be reordered, and carry a reach only when it has changed.
+	// Acknowledgements may be reordered, and carry the position in the common log only when it has changed.
 	if a.pos > p.reach.pos {
 		p.reach = a.reach
 	}

@@ -8,9 +8,9 @@ import (
 )
 
 // A pool is a set of kinds that the same members host, with one array of slots for them all: see Table. Registry.Apply calls
-// arrange for each new view. arrange splits pools whose kinds now have different hosts (repool), computes the targets (placement.go),
-// gives free slots to their targets (acquire), and joins pools that have the same hosts again (merge). Earlier tables share the
-// pools, so a changed pool is always a copy.
+// arrange for each new view. arrange splits pools whose kinds now have different hosts (regroupPools), computes the targets
+// (placement.go), gives free slots to their targets (acquire), and joins pools that have the same hosts again (merge).
+// Earlier tables share the pools, so a changed pool is always a copy.
 
 // scratchRows holds scratch copies of rows for arrange. Most commands change no row, and then nothing is allocated for the rows.
 var scratchRows = sync.Pool{New: func() any { return new([Slots]row) }}
@@ -121,7 +121,7 @@ func candidates(members []Member, kind string) (hosts []candidate) {
 	return hosts
 }
 
-// repool splits the pools whose kinds no longer have the same hosts, and drops kinds that nobody hosts. A new kind goes to
+// regroupPools splits the pools whose kinds no longer have the same hosts, and drops kinds that nobody hosts. A new kind goes to
 // the pool with the same hosts, or to a new pool.
 //
 // The parts of a split pool get new ids, and start with its rows. A Release that is still in flight names the old id, and so has

@@ -109,7 +109,7 @@ func (t *Table) zonedReplicas(h uint64, n int) []Member {
 	return replicas
 }
 
-// beats reports whether r ranks before o.
+// ranksBefore reports whether r ranks before o.
 func (r rankedKeeper) ranksBefore(o rankedKeeper) bool {
 	return r.weight > o.weight || r.weight == o.weight && r.index < o.index
 }

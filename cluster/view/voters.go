@@ -8,8 +8,8 @@ import (
 
 // The Electorate decides which silos vote in the logs that are replicated on all silos: the membership log and ledger 0. The
 // leader of each log fills in an Electorate (package cluster/silo/internal/membership), and makes the one change that Next
-// returns. Next first classifies the servers by their state (survey), and then tries its rules in order. voters_zones.go has the
-// rules for zones.
+// returns. Next first classifies the servers by their state (serverStates), and then tries its rules in order. voters_zones.go
+// has the rules for zones.
 
 // Server is one replica in the Raft configuration of a log.
 type Server struct {
@@ -101,7 +101,7 @@ func (e Electorate) Next() (VoterChange, bool) {
 	return VoterChange{}, false
 }
 
-// survey classifies the servers of the Raft configuration by their state in the view.
+// serverStates classifies the servers of the Raft configuration by their state in the view.
 type serverStates struct {
 	servers       map[SiloID]Server
 	serving       []Server // voters that are joining or active, or bootstrap silos that have not joined yet
@@ -189,8 +189,8 @@ func (e Electorate) promote(s serverStates) (VoterChange, bool) {
 	return VoterChange{PromoteVoter, v.ID, v.Addr}, true
 }
 
-// promoteWanted gives the silo that should lead an extra vote, beyond survey.want. It waits until the set of voters is complete
-// and all of them respond (mayExchange). Once that silo leads, demote takes the vote from another voter.
+// promoteWanted gives the silo that should lead an extra vote, beyond serverStates.want. It waits until the set of voters is
+// complete and all of them respond (mayExchange). Once that silo leads, demote takes the vote from another voter.
 func (e Electorate) promoteWanted(s serverStates) (VoterChange, bool) {
 	i := slices.IndexFunc(s.ready, func(v Server) bool { return v.ID == e.Wanted })
 	if i < 0 || !e.mayExchange(s) {

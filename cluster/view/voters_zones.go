@@ -9,8 +9,8 @@ import (
 // keep one vote for a lost zone (one whose silos are all dead), and move the leadership to the configured leader zone. Without
 // zones each silo is a zone of its own (domainOf), and the spreading changes no choice.
 //
-// The rules work on a survey of the log's servers, in which each voter is serving, leaving or dead. survey.ready lists the
-// non-voters that are active and have caught up, and survey.want is the desired number of voters. A store is gone if it is not a
+// The rules work on a serverStates, in which each voter is serving, leaving or dead. Its field ready lists the
+// non-voters that are active and have caught up, and want is the desired number of voters. A store is gone if it is not a
 // live member and will not come back. It is Awaited if it has died recently.
 
 // evenSpreadVoters is the number of voters that needs an even spread: five voters survive the loss of a zone only if no zone has

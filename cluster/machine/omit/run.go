@@ -37,7 +37,7 @@ type outcome struct {
 	fact string
 }
 
-// moment is a point in the history.
+// historyPoint is a point in the history.
 type historyPoint struct {
 	event int // the event that was running; sim.None for the test's own code
 	past  int // how many events had begun
