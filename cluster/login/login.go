@@ -276,6 +276,8 @@ func (s source) Forget(principal string) {
 
 func (s source) ForgetWhere(match func(principal string) bool) { s.principals.forget(match) }
 
+func (s source) Expire() { s.principals.expire() }
+
 // Examine reports the health warnings. The silo calls it periodically, so it also does the periodic work, and no goroutine
 // outlives the silo.
 func (s source) Examine(f *wire.Findings) {

@@ -18,7 +18,8 @@ import (
 
 // Each request of Silo.API needs the principal of its token, and a grain call each time would be slow and need a majority. So the
 // silo caches principals. It asks the grain (accounts.Principal) again for a newer token, and after cacheTTL. If the grain does
-// not answer, the cached principal stays in use. An erasure reaches the cache through forget.
+// not answer, the cached principal stays in use. An erasure reaches the cache through forget. A silo that
+// was removed and joins again may have missed that call, so it asks the grain again for all principals: see expire.
 
 const (
 	// cacheTTL is how long a silo uses a cached principal without asking its grain.
@@ -47,7 +48,7 @@ type principals struct {
 
 	mu          sync.Mutex
 	cache       map[string]cacheEntry // by keyOf
-	forgetCount uint64                // counts the calls of forget
+	forgetCount uint64                // counts the calls of forget and expire
 	sweptAt     time.Time
 }
 
@@ -169,6 +170,22 @@ func (p *principals) forget(match func(principal string) bool) {
 	defer p.mu.Unlock()
 	p.forgetCount++
 	maps.DeleteFunc(p.cache, func(_ string, r cacheEntry) bool { return match(r.principal) })
+}
+
+// expire makes the next lookup of each cached principal ask its grain.
+func (p *principals) expire() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.forgetCount++
+	expired := time.Now().Add(-cacheTTL)
+
+	for key, entry := range p.cache {
+		if entry.askedAt.After(expired) {
+			entry.askedAt = expired
+			p.cache[key] = entry
+		}
+	}
 }
 
 // sweepIfDue drops the principals that have not been used for maxStaleAge. It checks once per hour.

@@ -216,6 +216,43 @@ func TestASiloThatHasMissedAnErasureForgetsThePrincipal(t *testing.T) {
 	})
 }
 
+// The other silos end a login only on the silos that they count as alive.
+func TestASiloThatRejoinsAsksForItsCachedPrincipals(t *testing.T) {
+	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
+		erased := s.token(ada)
+		kept := s.token(logintest.User{Name: "Grace"})
+		principal := s.principal(0, erased)
+		keptPrincipal := s.principal(0, kept)
+
+		s.Partition(0)
+		time.Sleep(10 * time.Second)
+		require.NoError(s, accounts.GetSubject(s.Silo(1), keyOf(issuer, "Ada")).Forget(s.Context(), principal))
+		s.Heal()
+		s.Settle()
+		require.Equal(s, http.StatusUnauthorized, s.status(erased))
+
+		s.Partition(0)
+		time.Sleep(10 * time.Second)
+		require.Equal(s, keptPrincipal, s.principal(0, kept), "the cache still counts while the grain does not answer")
+		s.Heal()
+	})
+}
+
+func TestAfterAnErasureNoSiloHasThePrincipalCached(t *testing.T) {
+	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
+		token := s.token(ada)
+		principal := s.principal(0, token)
+
+		// The erasure waits for the silo, and ends the login before the silo is a member again.
+		s.Partition(0)
+		time.Sleep(10 * time.Second)
+		time.AfterFunc(time.Second, s.Heal)
+
+		s.erase(principal)
+		require.Empty(s, s.logins[0].principals.cache)
+	})
+}
+
 func TestAnErasureNamesASiloWithoutTheGrainsOfLogins(t *testing.T) {
 	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
 		principal := s.principal(0, s.token(ada))

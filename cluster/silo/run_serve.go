@@ -128,7 +128,7 @@ func (s *run) startEngines(context.Context) (err error) {
 		Self:  s.self, Membership: s.membership, Ledgers: s.ledgers, Administrators: s.config.administrators(), Letters: s.hosts.Letters,
 		Backfill: s.hosts.Backfill, Events: s.hosts.Events, Rights: s.rights, HasStreams: s.config.Streams != nil,
 		Hosts: s.hosts, Files: s.hosts.Files, Drain: s.silo.requestDrain, SetAside: s.config.setAsideDirs, Lease: s.config.Lease, Directory: directory,
-		Accounts: s.silo.accounts, Activity: s.silo.activity,
+		Accounts: s.silo.accounts, Activity: s.silo.activity, Logins: &s.silo.entryPoint.Logins,
 	}))
 
 	s.health.Watch(s.admin.Load().Deleter.Examine)
@@ -271,6 +271,8 @@ func (s *run) serve(ctx context.Context) error {
 	// membership.Standing gets each view a moment before s.self.Views does. Wait until s.self.Views has the view in which this
 	// silo serves.
 	s.self.AwaitView(ctx, s.membership.Standing().Table().Number)
+	s.silo.entryPoint.Logins.Expire() // The logins outlive an incarnation, and no revocation reaches a silo that is not a member.
+
 	s.membership.CountFormat(s.ledgers.LedgerLog)
 	if err := s.self.CheckUpgrade(s.membership.HasCopy); err != nil { // an old silo may have joined at the same time
 		return err

@@ -23,6 +23,8 @@ type Source interface {
 type Cache interface {
 	// ForgetWhere is like Forget, for all principals that match a predicate.
 	ForgetWhere(is func(principal string) bool)
+	// Expire makes the source look each cached principal up again before its next use. It still uses the cached value if that fails.
+	Expire()
 }
 
 // Registry holds the sources of a silo, one for each issuer. The zero value and a nil Registry have no sources.
@@ -52,6 +54,20 @@ func (r *Registry) Sources() []Source {
 	defer r.mu.Unlock()
 
 	return r.sources
+}
+
+// ForgetWhere calls [Cache.ForgetWhere] on all sources.
+func (r *Registry) ForgetWhere(is func(principal string) bool) {
+	for _, source := range r.Sources() {
+		source.(Cache).ForgetWhere(is)
+	}
+}
+
+// Expire calls [Cache.Expire] on all sources.
+func (r *Registry) Expire() {
+	for _, source := range r.Sources() {
+		source.(Cache).Expire()
+	}
 }
 
 // NoteClaims permanently records that an authentication function has supplied claims.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
-	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -35,7 +34,7 @@ const (
 const orderRetryDelay = 100 * time.Millisecond
 
 // OrderAll makes each live silo execute an order, and waits for that. A silo that dies meanwhile counts as done: it has lost its
-// sessions, or will lose them before it rejoins.
+// sessions, or will lose them before it rejoins. Its cached principals expire when it serves again.
 func (s *Edges) OrderAll(ctx context.Context, order byte, subject wire.ID) error {
 	b := link.Revocation{Order: order, About: subject}.Append(nil)
 	others := make(chan error, 1)
@@ -125,10 +124,7 @@ func (s *Edges) endHashed(principals map[uint64]bool) {
 	isRevoked := func(principal string) bool { return principals[gateway.HashOf(principal)] }
 	s.Hosts.Grains.EndStreamsWhere(isRevoked) // Even without sessions here, because a session on another silo may read this silo's iterators.
 	s.transfers.end(principals)
-
-	for _, source := range s.Logins.Sources() {
-		source.(logins.Cache).ForgetWhere(isRevoked)
-	}
+	s.Logins.ForgetWhere(isRevoked)
 
 	if host := s.hostForOrder(); host != nil {
 		host.EndHashed(principals)

@@ -51,6 +51,7 @@ type Config struct {
 	Events         wire.EventLog // the events of streams; nil if there are no streams
 	Rights         *rights.Rights
 	Files          *files.Files
+	Logins         *logins.Registry
 	Directory      *logins.Directory // nil without global variables
 	Activity       *activity.Log     // nil without a dashboard (package live)
 	HasStreams     bool              // Config.Streams is set

@@ -9,6 +9,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/reminder"
@@ -119,6 +120,8 @@ func (e *erasure) purge(ctx context.Context) error {
 
 	// The backfill keeps its failures in memory, with their keys.
 	e.Backfill.Forget(e.grains)
+	e.forgetLogins()
+
 	if err := e.purgeVariables(ctx); err != nil {
 		return err
 	}
@@ -149,6 +152,18 @@ func (e *erasure) purge(ctx context.Context) error {
 	e.reportSetAsideDirs()
 	e.Activity.Clear() // Any request may mention the person.
 	return e.checkAbsent(ctx, replicas)
+}
+
+// forgetLogins drops the erased principals from this silo's caches. The silo has missed their revocation if it was cut off then.
+func (e *erasure) forgetLogins() {
+	erased := map[string]bool{}
+	for _, id := range e.grains {
+		if id.Kind() == logins.UserKind {
+			erased[id.Key()] = true
+		}
+	}
+
+	e.Logins.ForgetWhere(func(principal string) bool { return erased[principal] || e.Directory.IsErased(principal) })
 }
 
 // purgeTables rewrites the ledgers' databases. The rewrite fails for a grain that has stored something again. So purgeTables
