@@ -42,6 +42,7 @@ var erasureEngine = Engine{
 		"snapshot-kb": {0, 0, 2, 16},
 		"sync-us":     {0, 0, 2000},
 		"lag-ms":      {0, 0, 300, 2000},
+		"absent-silo": {0, 0, 0, 1},    // an erasure begins while the other silos have removed one that has cached the login
 		"overlap-ms":  {0, 0, 0, 1000}, // a second erasure begins while a silo replaces a file, which takes exactly this long
 
 		// The protocol only. See the simulator of linked regions.
@@ -62,6 +63,9 @@ var erasureEngine = Engine{
 	Choose: func(seed uint64, p Plan) {
 		if seed%wholeSilosEvery == 0 {
 			p["whole-silos"] = 1
+		}
+		if p.On("whole-silos") && p.On("absent-silo") {
+			p["first-silos"] = 3
 		}
 
 		p["delete-account"] = source(seed, "delete-account").IntN(3) / 2

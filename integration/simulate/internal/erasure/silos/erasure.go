@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 )
 
@@ -99,6 +100,12 @@ func (e *erasure) run() {
 	w.checkDisks() // This erasure would remove what earlier ones have left.
 	e.checkSearchFinds()
 
+	hasAbsentSilo := w.plan.On("absent-silo") && e.includes(loginKind)
+	if hasAbsentSilo {
+		e.logInEverywhere()
+		e.cutOffSilo()
+	}
+
 	var pages sync.WaitGroup
 	hasPages := w.plan.On("open-pages")
 	if hasPages {
@@ -120,6 +127,42 @@ func (e *erasure) run() {
 		e.checkKeysAreGone()
 	}
 	e.checkReads()
+
+	if hasAbsentSilo {
+		e.logInEverywhere()
+	}
+}
+
+// logInEverywhere presents the person's token at each silo. The silos cache the principal, unless it is erased.
+func (e *erasure) logInEverywhere() {
+	for _, r := range e.w.openRegions() {
+		for _, at := range r.serving() {
+			_, _ = e.person.logIn(at) // It checks the answer itself.
+		}
+	}
+}
+
+// removalTime is longer than the other silos take to remove one that is cut off.
+const removalTime = 4 * time.Second
+
+// cutOffSilo returns when a silo has been cut off for removalTime, unless the faults have ended. The partition ends soon after.
+func (e *erasure) cutOffSilo() {
+	w := e.w
+	canSpareSilo := func(r *region) bool { return len(r.members()) >= 3 }
+
+	regions := w.openRegions()
+	i := slices.IndexFunc(regions, canSpareSilo)
+	if i < 0 || w.faulty.Err() != nil {
+		return
+	}
+
+	w.beginFault("partition", func() {
+		regions[i].partitionDuring(func() {
+			backoff.Sleep(w.faulty, removalTime)
+			w.outage()
+		})
+	})
+	backoff.Sleep(w.faulty, removalTime)
 }
 
 // endSplit ends the person's right to several principals, if all regions have confirmed the erasure of each. The next one is

@@ -199,7 +199,10 @@ func (r *region) removeSilo() {
 }
 
 // partition cuts a silo off from the others, so that its logs fall behind. Users and the administrator still reach it.
-func (r *region) partition() {
+func (r *region) partition() { r.partitionDuring(r.w.outage) }
+
+// partitionDuring is like partition, and lasts until wait returns.
+func (r *region) partitionDuring(wait func()) {
 	members := r.members()
 	n := model.Pick(members...)
 	if len(members) == 1 || n.cutOffUntil.Swap(never) == never {
@@ -212,7 +215,7 @@ func (r *region) partition() {
 		r.network.Cut(n.addr, other.addr)
 	}
 
-	r.w.outage()
+	wait()
 
 	r.w.Note("* %s is connected", n.addr)
 	for _, other := range others {
