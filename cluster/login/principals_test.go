@@ -239,17 +239,30 @@ func TestASiloThatRejoinsAsksForItsCachedPrincipals(t *testing.T) {
 }
 
 func TestAfterAnErasureNoSiloHasThePrincipalCached(t *testing.T) {
-	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
-		token := s.token(ada)
-		principal := s.principal(0, token)
+	simulate(t, graintest.Config{}, func(s *site) {
+		erased := s.principal(0, s.token(ada))
+		s.principal(0, s.token(logintest.User{Name: "Grace"}))
+		cache := s.logins[0].principals
+		key := keyOf(issuer, "Ada")
+		entry := cache.cache[key]
 
-		// The erasure waits for the silo, and ends the login before the silo is a member again.
-		s.Partition(0)
-		time.Sleep(10 * time.Second)
-		time.AfterFunc(time.Second, s.Heal)
+		// The entry is put back, as if the silo had been cut off when the login ended.
+		missed := false
+		missRevocation := func(step string) {
+			if strings.Contains(step, "replaces its files") {
+				cache.mu.Lock()
+				defer cache.mu.Unlock()
 
-		s.erase(principal)
-		require.Empty(s, s.logins[0].principals.cache)
+				cache.store(key, entry)
+				missed = true
+			}
+		}
+
+		keys := []cluster.EraseKey{{Kind: "login.User", Key: erased}}
+		must(must(s.Operator().Data(s.Context())).Erase(s.Context(), keys, cluster.EraseOptions{Progress: missRevocation}))
+		require.True(s, missed)
+		require.NotContains(s, cache.cache, key)
+		require.Len(s, cache.cache, 1)
 	})
 }
 
