@@ -21,7 +21,7 @@ func assemble(config Config, store storeRef, settled *view.Table, past *history,
 
 	// The in-memory state, and the progress of the store.
 	h.table = newTable(h.readUnloaded)
-	h.late = newLateDeltas(cfg, h.queue, h.table, oldestLate)
+	h.Late = newLateDeltas(cfg, h.queue, h.table, h.position, oldestLate)
 	changed := &changedKeys{cfg: cfg, placement: h.placement, due: newSignal()}
 	h.progress = &progress{cfg: cfg, queue: h.queue}
 	h.dependencies = &dependencies{

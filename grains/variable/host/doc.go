@@ -103,7 +103,7 @@
 //	table         the variables in memory, the stubs of unloaded ones and the tags of deleted ones (table.go)
 //	queue         the entries that are waiting to be written to disk (queue.go)
 //	position      how much of the ledger's log the variables reflect (ledger_position.go)
-//	late          the global variables that may have regained writes which the region had lost (global_late.go)
+//	Late          the global variables that may have regained writes which the region had lost (global_late.go)
 //	receipts      the ids of recent writes, so that a retried write is applied only once (receipts.go)
 //	watchers      the callbacks on this silo that are notified of novelties (watch.go)
 //	progress      the count of fsyncs of each incarnation (rollback_progress.go)

@@ -138,8 +138,8 @@ func (h *Host) CheckDelta(id wire.ID, delta []byte) error {
 }
 
 // Export returns the state of a variable for another region, as deltas of at most limit bytes, except for parts that cannot be
-// split. The deltas include the ledger up to pos. Export does not wait for this region, which may itself be waiting for the
-// other.
+// split. The deltas include all commits up to pos that any store still has, because the other region would never ask for the
+// rest. Export does not wait for this region, which may itself be waiting for the other.
 func (h *Host) Export(ctx context.Context, id wire.ID, pos uint64, limit int) (deltas iter.Seq[[]byte], err error) {
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
 	if err != nil {
@@ -148,8 +148,14 @@ func (h *Host) Export(ctx context.Context, id wire.ID, pos uint64, limit int) (d
 
 	var splitErr error
 	split := func(o wire.Object) { deltas, splitErr = o.Pieces(nil, limit) }
-	err = h.placer.runAtNearest(ctx, k, id, func(*placement) error {
-		if err := h.awaitExportable(ctx, k, id, pos); err != nil {
+	err = h.placer.runAtNearest(ctx, k, id, func(at *placement) error {
+		if err := h.awaitApplied(ctx, id, pos); err != nil {
+			return err
+		}
+		if err := h.placer.checkStillServes(k, id); err != nil {
+			return err
+		}
+		if err := h.fetchCommitted(ctx, target{at, k, id}); err != nil {
 			return err
 		}
 
@@ -160,17 +166,4 @@ func (h *Host) Export(ctx context.Context, id wire.ID, pos uint64, limit int) (d
 	})
 
 	return deltas, firstError(err, splitErr, h.table.err())
-}
-
-// awaitExportable waits briefly until the local replica of a variable has all commits up to pos that any store still has. A
-// region that received less would never ask for the rest.
-func (h *Host) awaitExportable(ctx context.Context, k *wire.VariableKind, id wire.ID, pos uint64) error {
-	if err := h.awaitApplied(ctx, id, pos); err != nil {
-		return err
-	}
-	if err := h.placer.checkStillServes(k, id); err != nil {
-		return err
-	}
-
-	return h.fetchCommitted(ctx, target{kind: k, id: id})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"iter"
 	"math"
 	"sync"
@@ -57,11 +58,12 @@ func (s *lateSet) oldest() uint64 {
 	return oldest
 }
 
-// lateDeltas tracks the late deltas that may have to be republished. Its lock comes before that of the queue.
-type lateDeltas struct {
+// LateDeltas tracks the late deltas that may have to be republished. Its lock comes before that of the queue.
+type LateDeltas struct {
 	cfg       *Config
 	queue     *queue
 	table     *table
+	position  *position
 	hasGlobal bool // whether the build has any variable to track
 
 	mu      sync.Mutex
@@ -69,8 +71,8 @@ type lateDeltas struct {
 	stored  uint64 // the position that was last queued for lateKey, or noPosition
 }
 
-func newLateDeltas(cfg *Config, q *queue, t *table, stored uint64) *lateDeltas {
-	l := &lateDeltas{cfg: cfg, queue: q, table: t, pending: lateSet{all: stored}, stored: stored}
+func newLateDeltas(cfg *Config, q *queue, t *table, p *position, stored uint64) *LateDeltas {
+	l := &LateDeltas{cfg: cfg, queue: q, table: t, position: p, pending: lateSet{all: stored}, stored: stored}
 	for kind := range cfg.Kinds {
 		l.hasGlobal = l.hasGlobal || l.tracks(kind)
 	}
@@ -79,14 +81,14 @@ func newLateDeltas(cfg *Config, q *queue, t *table, stored uint64) *lateDeltas {
 }
 
 // tracks reports whether a region can lose all replicas of the global variables of a kind, and keep its ledger.
-func (l *lateDeltas) tracks(kind string) bool {
+func (l *LateDeltas) tracks(kind string) bool {
 	k := l.cfg.Kinds[kind].Variable()
 
 	return k != nil && k.Global && k.Replicas != wire.Everywhere
 }
 
 // note records the deltas of the ledger from a position on, if they are late. It must be called before they are queued.
-func (l *lateDeltas) note(at *placement, pos, mark uint64, deltas []Delta) {
+func (l *LateDeltas) note(at *placement, pos, mark uint64, deltas []Delta) {
 	if !l.hasGlobal || mark != unknownMark && mark >= at.stages.wantedMark() && !l.cfg.isReplaying(at) {
 		return
 	}
@@ -104,7 +106,7 @@ func (l *lateDeltas) note(at *placement, pos, mark uint64, deltas []Delta) {
 
 // store queues the position of the oldest late delta for the store, unless it is unchanged. The caller holds mu. A queue that
 // refuses the record also refuses the deltas.
-func (l *lateDeltas) store(oldest uint64) {
+func (l *LateDeltas) store(oldest uint64) {
 	if oldest == l.stored {
 		return
 	}
@@ -114,7 +116,7 @@ func (l *lateDeltas) store(oldest uint64) {
 }
 
 // take removes and returns the pending set. It returns false if that is empty. The caller must then not call finish.
-func (l *lateDeltas) take() (taken lateSet, ok bool) {
+func (l *LateDeltas) take() (taken lateSet, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -125,7 +127,7 @@ func (l *lateDeltas) take() (taken lateSet, ok bool) {
 }
 
 // finish ends the work that take has begun. The variables of both arguments become pending again.
-func (l *lateDeltas) finish(undecided lateSet, unsent map[wire.ID]uint64) {
+func (l *LateDeltas) finish(undecided lateSet, unsent map[wire.ID]uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -140,7 +142,7 @@ func (l *lateDeltas) finish(undecided lateSet, unsent map[wire.ID]uint64) {
 }
 
 // extractUpTo removes from a set the variables that have had a late delta at or before a position, and returns them.
-func (l *lateDeltas) extractUpTo(s *lateSet, pos uint64) map[wire.ID]uint64 {
+func (l *LateDeltas) extractUpTo(s *lateSet, pos uint64) map[wire.ID]uint64 {
 	if s.all <= pos {
 		for id := range l.table.ids {
 			if l.tracks(id.Kind()) {
@@ -171,7 +173,7 @@ type Loss struct {
 	AsOf uint64
 }
 
-// Republisher is what [Host.Republish] needs from its silo.
+// Republisher is what [LateDeltas.Republish] needs from its silo.
 type Republisher interface {
 	// Loss returns the region's current knowledge.
 	Loss(ctx context.Context) (Loss, error)
@@ -182,21 +184,21 @@ type Republisher interface {
 // Republish appends this silo's copies of global variables to the region's log, if they may have writes that the region had lost.
 // It does nothing unless the silo has applied late deltas. One goroutine calls it periodically. After an error, the next call
 // continues with the variables that are left.
-func (h *Host) Republish(ctx context.Context, r Republisher) error {
-	late, ok := h.late.take()
+func (l *LateDeltas) Republish(ctx context.Context, r Republisher) error {
+	late, ok := l.take()
 	if !ok {
 		return nil
 	}
 
 	var due map[wire.ID]uint64
-	defer func() { h.late.finish(late, due) }()
+	defer func() { l.finish(late, due) }()
 
 	loss, err := r.Loss(ctx)
 	if err != nil {
 		return err
 	}
 
-	due = h.late.extractUpTo(&late, loss.UpTo)
+	due = l.extractUpTo(&late, loss.UpTo)
 	if !loss.MayGrow {
 		late = lateSet{all: noPosition}
 	}
@@ -204,18 +206,17 @@ func (h *Host) Republish(ctx context.Context, r Republisher) error {
 		return nil
 	}
 
-	err = h.awaitLedger(ctx, loss.AsOf)
-	if err != nil {
-		return err
+	if !l.position.await(ctx, loss.AsOf) {
+		return fmt.Errorf("silo %s is behind the ledger of its region", l.cfg.Self)
 	}
 
-	return h.republishCopies(ctx, r, due)
+	return l.republishCopies(ctx, r, due)
 }
 
 // republishCopies appends the local copies of variables, in batches that fit into a message. It removes each variable from left
 // once all its pieces are committed.
-func (h *Host) republishCopies(ctx context.Context, r Republisher, left map[wire.ID]uint64) error {
-	limit := min(maxRepublishBytes, h.cfg.Limit/4)
+func (l *LateDeltas) republishCopies(ctx context.Context, r Republisher, left map[wire.ID]uint64) error {
+	limit := min(maxRepublishBytes, l.cfg.Limit/4)
 	var batch []commit.GlobalChange
 	var completed []wire.ID // the variables that have no piece after the batch
 	size := 0
@@ -239,7 +240,7 @@ func (h *Host) republishCopies(ctx context.Context, r Republisher, left map[wire
 	}
 
 	for id := range left {
-		pieces, err := h.piecesOfCopy(id, limit)
+		pieces, err := l.piecesOfCopy(id, limit)
 		if err != nil {
 			return err
 		}
@@ -265,11 +266,15 @@ func (h *Host) republishCopies(ctx context.Context, r Republisher, left map[wire
 }
 
 // piecesOfCopy returns the local copy of a variable, as deltas of about limit bytes.
-func (h *Host) piecesOfCopy(id wire.ID, limit int) (pieces iter.Seq[[]byte], _ error) {
-	var splitErr error
-	err := h.ReadCopy(id, func(o wire.Object) { pieces, splitErr = o.Pieces(nil, limit) })
+func (l *LateDeltas) piecesOfCopy(id wire.ID, limit int) (pieces iter.Seq[[]byte], err error) {
+	v := l.table.peek(id)
+	if v == nil {
+		return func(func([]byte) bool) {}, l.table.err()
+	}
 
-	return pieces, firstError(err, splitErr)
+	v.use(func(o wire.Object) { pieces, err = o.Pieces(nil, limit) })
+
+	return pieces, err
 }
 
 // oldestLate returns the stored position of the oldest late delta, or noPosition. A release that does not know this record leaves

@@ -59,7 +59,7 @@ func (l *fakeRegionLog) keys() (keys []string) {
 // republished returns the keys that a host republishes if the last loss was at a position.
 func republished(t *testing.T, h *Host, lostAt uint64) []string {
 	ledger := &fakeRegionLog{lostAt: lostAt, room: 100}
-	require.NoError(t, h.Republish(t.Context(), ledger))
+	require.NoError(t, h.Late.Republish(t.Context(), ledger))
 
 	return ledger.keys()
 }
@@ -81,7 +81,7 @@ func TestOnlyLateDeltasFromBeforeALossAreRepublished(t *testing.T) {
 		applyAdd(t, h, 1, wire.NewID(bags.Name, "on time"), "a")
 
 		ledger := &fakeRegionLog{lostAt: 9}
-		require.NoError(t, h.Republish(t.Context(), ledger))
+		require.NoError(t, h.Late.Republish(t.Context(), ledger))
 		require.Zero(t, ledger.asked, "ordinary writes cost nothing")
 
 		w.close(0)
@@ -107,7 +107,7 @@ func TestLateDeltasAreKeptWhileALossMayGrow(t *testing.T) {
 		applyAdd(t, h, 2, wire.NewID(bags.Name, "second loss"), "a")
 
 		ledger := &fakeRegionLog{lostAt: 1, mayGrow: true, room: 100}
-		require.NoError(t, h.Republish(t.Context(), ledger))
+		require.NoError(t, h.Late.Republish(t.Context(), ledger))
 		require.Equal(t, []string{"first loss"}, ledger.keys())
 		require.Equal(t, []string{"second loss"}, republished(t, h, 2))
 	}, globalBags)
@@ -142,10 +142,10 @@ func TestRepublishingFitsIntoMessagesAndResumes(t *testing.T) {
 		}
 
 		ledger := &fakeRegionLog{lostAt: 9, room: 2}
-		require.ErrorContains(t, h.Republish(t.Context(), ledger), "no leader")
+		require.ErrorContains(t, h.Late.Republish(t.Context(), ledger), "no leader")
 
 		ledger.room = 100
-		require.NoError(t, h.Republish(t.Context(), ledger))
+		require.NoError(t, h.Late.Republish(t.Context(), ledger))
 		require.Equal(t, want, ledger.keys())
 
 		for _, c := range ledger.appended {

@@ -25,6 +25,9 @@ var (
 //
 // Host routes calls and requests to its parts, which own the state. doc.go describes each part.
 type Host struct {
+	// Late is the part that republishes global variables.
+	Late *LateDeltas
+
 	cfg       Config
 	remote    *Client // sends requests to the other silos
 	store     storeRef
@@ -39,7 +42,6 @@ type Host struct {
 	progress     *progress
 	dependencies *dependencies
 	position     *position
-	late         *lateDeltas
 	receipts     *receipts
 	unlogged     *unlogged
 	watchers     *watchers

@@ -43,7 +43,7 @@ const unknownMark = math.MaxUint64
 func (h *Host) apply(first, pos, mark uint64, deltas []Delta) error {
 	at := h.placement.Load()
 	if pos > 0 {
-		h.late.note(at, first, mark, deltas)
+		h.Late.note(at, first, mark, deltas)
 
 		defer h.unlogged.noteApplied(at, pos, deltas) // deferred so that omissions are recorded first
 		deltas = deltas[h.unlogged.deferDeltas(at, deltas):]

@@ -259,7 +259,13 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 			return err
 		})
 	case opReadNow:
-		if err := h.awaitExportable(ctx, t.kind, t.id, r.applied); err != nil {
+		if err := h.awaitApplied(ctx, t.id, r.applied); err != nil {
+			return reply{}, err
+		}
+		if err := h.placer.checkStillServes(t.kind, t.id); err != nil {
+			return reply{}, err
+		}
+		if err := h.fetchCommitted(ctx, t); err != nil {
 			return reply{}, err
 		}
 

@@ -120,7 +120,7 @@ func (e *erasure) purge(ctx context.Context) error {
 
 	// The backfill keeps its failures in memory, with their keys.
 	e.Backfill.Forget(e.grains)
-	e.forgetLogins()
+	e.Logins.ForgetWhere(isErasedPrincipal(e.grains, e.Directory))
 
 	if err := e.purgeVariables(ctx); err != nil {
 		return err
@@ -154,16 +154,17 @@ func (e *erasure) purge(ctx context.Context) error {
 	return e.checkAbsent(ctx, replicas)
 }
 
-// forgetLogins drops the erased principals from this silo's caches. The silo has missed their revocation if it was cut off then.
-func (e *erasure) forgetLogins() {
+// isErasedPrincipal returns a predicate for the principals that are among the erased grains, or that any region has erased. A silo
+// still has them cached if it was cut off when they were revoked.
+func isErasedPrincipal(grains []wire.ID, directory *logins.Directory) func(string) bool {
 	erased := map[string]bool{}
-	for _, id := range e.grains {
+	for _, id := range grains {
 		if id.Kind() == logins.UserKind {
 			erased[id.Key()] = true
 		}
 	}
 
-	e.Logins.ForgetWhere(func(principal string) bool { return erased[principal] || e.Directory.IsErased(principal) })
+	return func(principal string) bool { return erased[principal] || directory.IsErased(principal) }
 }
 
 // purgeTables rewrites the ledgers' databases. The rewrite fails for a grain that has stored something again. So purgeTables
