@@ -62,6 +62,7 @@ type cacheEntry struct {
 	person
 	issued  int64     // of the newest token that the grain was asked about
 	askedAt time.Time // when the grain was last asked, whether or not it answered
+	expired bool      // the grain is asked at each lookup, until it has answered
 }
 
 func newPrincipals(silo grains.Caller) *principals {
@@ -82,7 +83,7 @@ func (p *principals) lookup(ctx context.Context, key string, t accounts.Token) (
 		return p.lookup(ctx, key, t)
 	}
 
-	if known && t.Issued <= cached.issued && time.Since(cached.askedAt) < cacheTTL {
+	if known && !cached.expired && t.Issued <= cached.issued && time.Since(cached.askedAt) < cacheTTL {
 		return cached.person, nil
 	}
 
@@ -123,7 +124,7 @@ func (p *principals) lookup(ctx context.Context, key string, t accounts.Token) (
 		found.name = cmp.Or(cached.name, found.name)
 	}
 	if p.forgetCount == forgetCount { // Otherwise the answer may be older than an erasure.
-		p.store(key, cacheEntry{found, max(t.Issued, cached.issued), time.Now()})
+		p.store(key, cacheEntry{found, max(t.Issued, cached.issued), time.Now(), err != nil && cached.expired})
 	}
 
 	return found, nil
@@ -172,19 +173,15 @@ func (p *principals) forget(match func(principal string) bool) {
 	maps.DeleteFunc(p.cache, func(_ string, r cacheEntry) bool { return match(r.principal) })
 }
 
-// expire makes the next lookup of each cached principal ask its grain.
+// expire makes the lookups of each cached principal ask its grain, until that has answered.
 func (p *principals) expire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	p.forgetCount++
-	expired := time.Now().Add(-cacheTTL)
-
 	for key, entry := range p.cache {
-		if entry.askedAt.After(expired) {
-			entry.askedAt = expired
-			p.cache[key] = entry
-		}
+		entry.expired = true
+		p.cache[key] = entry
 	}
 }
 

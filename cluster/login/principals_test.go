@@ -3,6 +3,7 @@ package login
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -235,6 +236,29 @@ func TestASiloThatRejoinsAsksForItsCachedPrincipals(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		require.Equal(s, keptPrincipal, s.principal(0, kept), "the cache still counts while the grain does not answer")
 		s.Heal()
+	})
+}
+
+func TestALookupThatFailsDoesNotRenewAnExpiredPrincipal(t *testing.T) {
+	var refuses atomic.Bool
+	refuse := func(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
+		if c.Method == "Find" && refuses.Load() {
+			return errors.New("not now")
+		}
+		return next(ctx)
+	}
+
+	simulate(t, graintest.Config{Incoming: []grains.Interceptor{refuse}}, func(s *site) {
+		token := s.token(ada)
+		principal := s.principal(0, token)
+		require.NoError(s, accounts.GetSubject(s.Silo(0), keyOf(issuer, "Ada")).Forget(s.Context(), principal))
+		s.logins[0].principals.expire()
+
+		refuses.Store(true)
+		require.Equal(s, principal, s.principal(0, token))
+
+		refuses.Store(false)
+		require.Equal(s, http.StatusUnauthorized, s.status(token))
 	})
 }
 
