@@ -104,10 +104,10 @@ type childrenDeclaration struct {
 	ended func(data any, i int, codec any, child []byte, failure error) error
 }
 
-// Children declares a step that starts runs of another saga, up to maxChildren at a time, and sleeps until they have finished.
-// maxChildren is at most 1,000. The step has the name of that saga. It takes no Else, PauseOnFailure, Pivot or limit.
+// Children declares a step that starts runs of another saga, up to atOnce at a time, and sleeps until they have finished.
+// atOnce is at most 1,000. The step has the name of that saga. It takes no Else, PauseOnFailure, Pivot or limit.
 //
-// Whenever fewer than maxChildren children are running, next is called for the data of the child with the number i, from 0 on.
+// Whenever fewer than atOnce children are running, next is called for the data of the child with the number i, from 0 on.
 // ended is called for each child that has finished, with the results of its [Run.Wait], and may be nil. The step ends when next
 // returns false and no child is running. A child that fails does not fail the step. Both functions may change the data, which
 // takes effect exactly once. They may run several times to achieve that, so they must have no other side effects.

@@ -176,7 +176,7 @@ func (m *Method[A, R]) Serve(ctx context.Context, impl any, args, b []byte) ([]b
 
 	r, err := m.Do(ctx, impl, a)
 	if err != nil {
-		return nil, markUnservedInTransaction(ctx, err)
+		return nil, markInnerNotExecuted(ctx, err)
 	}
 
 	return encode(m.Result, b, r)
@@ -211,7 +211,7 @@ func (c *call[A, R]) Run(ctx context.Context, impl any) error {
 
 	r, err := c.m.Do(ctx, impl, a)
 	if err != nil {
-		return localError(ctx, markUnservedInTransaction(ctx, err), c.m.Errors)
+		return localError(ctx, markInnerNotExecuted(ctx, err), c.m.Errors)
 	}
 
 	c.result, err = duplicate(c.m.Result, r)

@@ -19,7 +19,7 @@ import (
 // of a nested call, that identity must not reach the method's caller (see fate). In a transaction a retry is safe nevertheless,
 // once the transaction has been rolled back. So within a transaction the information is sent as a different error:
 //
-//  1. markUnservedInTransaction marks the method's error with errUnserved.
+//  1. markInnerNotExecuted marks the method's error with errInnerNotExecuted.
 //  2. The encoding drops ErrNotExecuted, and keeps that mark.
 //  3. When the atomic block has returned the error, Undone makes it an ErrAborted.
 
@@ -110,15 +110,15 @@ var frameworkErrors = []error{
 	8: ErrNoBlock, 9: ErrOutsideBlock, 10: ErrAborted, 11: ErrUnbound, 12: ErrDecode, 13: ErrReplyLost, 14: ErrUnsupported,
 	15: context.Canceled, 16: context.DeadlineExceeded, 17: ErrDenied,
 	18: ErrNoLease, 19: ErrOverloaded, 20: ErrIncompatible, 21: ErrStreamLost,
-	22: ErrYieldInBlock, 23: ErrOneWayInBlock, 24: ErrNestedUpdate, 25: ErrReadOnly, 26: errUnserved,
+	22: ErrYieldInBlock, 23: ErrOneWayInBlock, 24: ErrNestedUpdate, 25: ErrReadOnly, 26: errInnerNotExecuted,
 	27: ErrSaveInBlock, 28: ErrClientGone, 29: ErrObserverGone, 30: ErrDeleted, 31: ErrUnfinishedCall, 32: ErrWrongRetry,
 	33: ErrNotActive,
 }
 
-// errUnserved marks the error of a method that failed inside a transaction because one of its calls was not executed. It takes
+// errInnerNotExecuted marks the error of a method that failed inside a transaction because one of its calls was not executed. It takes
 // the place of ErrNotExecuted, which the method's caller must not see, until Undone turns it into ErrAborted. It is hidden from
 // applications, because while the atomic block is still running, the transaction's changes so far remain in place.
-var errUnserved = errors.New("a call inside of the atomic block was not executed")
+var errInnerNotExecuted = errors.New("a call inside of the atomic block was not executed")
 
 // NotEverywhere is the error of changing a variable in a transaction while the builds of some silos lack that variable. Each silo
 // decides the outcome of transactions by itself, and those silos would be unable to. It is an ErrNoSuchKind.
@@ -292,24 +292,24 @@ func errorForCaller(err error, t *ErrorTable, f fate) error {
 // or an operation on a variable that was not executed, and may succeed later, the result is an ErrAborted too, with the same
 // text: nothing has happened, and the caller may retry. Any other error is returned unchanged.
 func Undone(err error) error {
-	if isUnserved(err) {
+	if isNotExecutedYet(err) {
 		return &markedError{err, ErrAborted}
 	}
 	return err
 }
 
-// markUnservedInTransaction adds errUnserved to the error of a method that ran in a transaction and failed because a nested call
+// markInnerNotExecuted adds errInnerNotExecuted to the error of a method that ran in a transaction and failed because a nested call
 // was not executed. The method's callers do not see that ErrNotExecuted, because the method may have had effects before it
 // failed. But the transaction has to know about it.
-func markUnservedInTransaction(ctx context.Context, err error) error {
-	if BlockOf(ctx) != nil && isUnserved(err) {
-		return &markedError{err, errUnserved}
+func markInnerNotExecuted(ctx context.Context, err error) error {
+	if BlockOf(ctx) != nil && isNotExecutedYet(err) {
+		return &markedError{err, errInnerNotExecuted}
 	}
 	return err
 }
 
-// isUnserved reports whether err stems from a call that was not executed and may succeed later. It is false for an ErrAborted.
-func isUnserved(err error) bool {
+// isNotExecutedYet reports whether err stems from a call that was not executed and may succeed later. It is false for an ErrAborted.
+func isNotExecutedYet(err error) bool {
 	if err == nil {
 		return false
 	}
@@ -318,7 +318,7 @@ func isUnserved(err error) bool {
 		err = flatten(err)
 	}
 
-	if !errors.Is(err, ErrNotExecuted) && !errors.Is(err, errUnserved) || errors.Is(err, ErrAborted) {
+	if !errors.Is(err, ErrNotExecuted) && !errors.Is(err, errInnerNotExecuted) || errors.Is(err, ErrAborted) {
 		return false
 	}
 

@@ -65,6 +65,7 @@
 //   - The location of a kind ([HomeOf]) records which provider has its states. A mark is a random name that identifies a
 //     provider. The enrolment of a kind records which silos are configured to move its states.
 //   - Ledgers have whole grains (commit.Router.Whole) if a grain's ledger also holds its saved states, journals and reminders.
+//     A saved state is a grains.State, which is stored outside transactions.
 //   - "The tuning X" is the field X of tuning.Values. A field named faults holds switches that only tests turn on.
 //
 // # Phases and verdicts

@@ -19,7 +19,7 @@ import (
 // leader that is behind it refuses the read.
 type ledgerPositions [1 + view.MaxLedgers]atomic.Uint64
 
-// KeeperOf returns the ledger that stores a grain's saved states, journals and reminders.
+// KeeperOf returns the ledger that stores a grain's saved states (its grains.State fields), journals and reminders.
 func (c *Coordinator) KeeperOf(grain wire.ID) int {
 	if !c.Leader.Ledgers.Whole {
 		return 0

@@ -51,7 +51,8 @@ type Net[S any] struct {
 	Take  func(l *Link[S], kind byte, body []byte) error
 	Serve func(l *Link[S]) error
 	// Ended, which may be nil, is called before the State of a link is dropped.
-	Ended  func(l *Link[S])
+	Ended func(l *Link[S])
+	// Send sends a frame. entries counts the entries of the batches that end in it, for statistics.
 	Send   func(to machine.NodeID, frame []byte, entries int)
 	Failed func(peer machine.NodeID, err error)
 

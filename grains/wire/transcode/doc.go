@@ -52,8 +52,7 @@
 //   - A layer holds a stored value in one version of its type: see migrate.go of package wire.
 //   - A kind is one declaration of the application: a grain, a variable, a view, a stream or a saga. A signal is a value that is
 //     sent to a saga.
-//   - A lattice is the type of a variable. A sentinel is a package-level error value, as opposed to an error struct. A page is a
-//     program that runs in the browser.
+//   - A lattice is the type of a variable. A sentinel is a package-level error value, as opposed to an error struct.
 //
 // # Tests
 //

@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// link.Observers calls isKnown to check the address of an observer. A client may be connected to any silo, so the other silos are
-// asked too.
+// link.Observers calls isKnown to check the address of an observer, which is a client's object that grains call back. A client
+// may be connected to any silo, so the other silos are asked too.
 
 // isKnown reports whether addr belongs to a member or a client. Every client keeps a connection to some silo, from which it
 // fetches the membership.

@@ -55,11 +55,11 @@ func (e *erasure) sweep(ctx context.Context) error {
 	return nil
 }
 
-// sweepLetters drops the dead letters of the grains' ticks and events. Dead letters of durable calls may be owed to other grains,
+// sweepLetters drops the dead letters of the grains' ticks and events. Dead letters of durable calls may be meant for other grains,
 // and are dropped only with DropCalls.
 func (e *erasure) sweepLetters(ctx context.Context) error {
 	calls, letters := e.Letters.Of(e.grains)
-	if e.request.DropCalls { // otherwise they are new, and the purge reports them
+	if e.request.DropCalls { // Otherwise they have appeared since the check step, and the purge reports them.
 		letters = append(letters, calls...)
 	}
 
