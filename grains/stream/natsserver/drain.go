@@ -59,7 +59,7 @@ func (s *node) checkReplicated() error {
 	}
 	defer c.Close()
 
-	streams, allListed, err := s.listStreams(c)
+	streams, allListed, err := s.listStreams(c, apiTimeout)
 	if err != nil {
 		return err
 	}

@@ -14,8 +14,13 @@ import (
 
 // This file is the part of a scale-down that runs on a stopping silo. The leader's part is in retire.go.
 
-// handOverInterval is how often a stopping silo checks whether the other servers still need it.
-const handOverInterval = 100 * time.Millisecond
+const (
+	// handOverInterval is how often a stopping silo checks whether the other servers still need it.
+	handOverInterval = 100 * time.Millisecond
+	// handOverListTimeout leaves time for a second request within gracePeriod. Nobody answers a request that arrives while the meta
+	// leader changes, and a retirement causes such a change. It exceeds the four seconds for which NATS waits for stream leaders.
+	handOverListTimeout = gracePeriod / 2
+)
 
 // HandOver is for silos, which call it when they begin to stop. It returns when the servers that stay can continue without this
 // one. An ordinary restart moves nothing, and waits only for copies that lag. It also returns if fewer than three servers
@@ -103,7 +108,7 @@ func (s *node) listPeers(ctx context.Context, local *server.Server) (result []pe
 	stop := context.AfterFunc(ctx, c.Close)
 	defer stop()
 
-	streams, allListed, err := s.listStreams(c)
+	streams, allListed, err := s.listStreams(c, handOverListTimeout)
 	for _, info := range streams {
 		if info.Cluster != nil {
 			result = append(result, peersOfStream(info))

@@ -45,7 +45,7 @@ func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[
 	}
 	defer c.Close()
 
-	streams, allListed, err := s.listStreams(c)
+	streams, allListed, err := s.listStreams(c, apiTimeout)
 	if err != nil {
 		return false, err
 	}
@@ -249,12 +249,13 @@ func (s *node) removeServers(keep []string) error {
 	return nil
 }
 
-// listStreams returns the information that the leaders of the streams report, and whether all of them have answered.
-func (s *node) listStreams(c *nats.Conn) (infos []*server.StreamInfo, allListed bool, err error) {
+// listStreams returns the information that the leaders of the streams report, and whether all of them have answered. The timeout
+// applies to each page.
+func (s *node) listStreams(c *nats.Conn, timeout time.Duration) (infos []*server.StreamInfo, allListed bool, err error) {
 	var req server.JSApiStreamListRequest
 	for {
 		var resp server.JSApiStreamListResponse
-		if err := s.callAPI(c, server.JSApiStreamList, req, &resp, &resp.ApiResponse); err != nil {
+		if err := s.callAPIWithTimeout(timeout, c, server.JSApiStreamList, req, &resp, &resp.ApiResponse); err != nil {
 			return nil, false, fmt.Errorf("list the streams: %w", err)
 		}
 
