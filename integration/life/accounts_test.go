@@ -240,7 +240,10 @@ func TestAnAccountSaysThatItsBatchRuns(t *testing.T) {
 		require.NoError(t, grains.DeleteAccount(t.Context(), c.silos[0], gone))
 
 		said := []string{c.waiting()[gone]}
-		for time.Sleep(59 * time.Second); said[len(said)-1] != ""; time.Sleep(10 * time.Millisecond) {
+		time.Sleep(59 * time.Second)
+
+		for began := time.Now(); said[len(said)-1] != ""; time.Sleep(10 * time.Millisecond) {
+			require.Less(t, time.Since(began), time.Minute, "the account is not erased: %q", said)
 			said = slices.Compact(append(said, c.waiting()[gone]))
 		}
 

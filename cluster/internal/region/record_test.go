@@ -145,8 +145,10 @@ func TestTheRecordKeepsItsEncoding(t *testing.T) {
 	v := commit.Vector{{Origin: 7, Number: 8, Era: 9}}
 	rec := Record{
 		Joining: &Joining{Cluster: "c", WasRunning: true, Serves: true, Answers: []Answer{{Region: "us", Told: true, Has: v, Arrived: true}}, Era: 1},
-		Repair:  Repair{Stores: []string{"s"}, Copies: 2, Losses: 3, Lost: v, LostAt: 6, From: []string{"us"}, Deferred: []string{"asia"}, Outage: true, Outages: 5},
-		Met:     []crdt.Actor{4},
+		Repair: Repair{
+			Stores: []string{"s"}, Copies: 2, Losses: 3, Lost: v, LostAt: 6, From: []string{"us"}, Deferred: []string{"asia"}, Outage: true, Outages: 5,
+		},
+		Met: []crdt.Actor{4},
 	}
 	require.JSONEq(t, `{
 		"joining": {"cluster": "c", "was_running": true, "serves": true, "era": 1,
@@ -521,7 +523,9 @@ func TestTheRecordHasThePositionOfTheLastLoss(t *testing.T) {
 	eu.writeSome(1)
 
 	review := func(p Repair, pos uint64, stores ...string) Repair {
-		return p.review(&Facts{Stores: stores, Keepers: stores, HandedOver: func(string) bool { return false }, Replicas: 1, Region: eu.leader.Region(), Pos: pos})
+		never := func(string) bool { return false }
+
+		return p.review(&Facts{Stores: stores, Keepers: stores, HandedOver: never, Replicas: 1, Region: eu.leader.Region(), Pos: pos})
 	}
 
 	p := review(Repair{}, 10, "a", "b")
