@@ -27,6 +27,8 @@ const (
 	// takeOverTime is how long the silo that stored a deletion request may take to end the login itself. After that, the silo in
 	// charge ends it.
 	takeOverTime = 2 * time.Second
+	// maxPurges limits how often the silos replace their files for one round of a batch.
+	maxPurges = 3
 	// maxObstacleLength limits the text of a stored error, in characters.
 	maxObstacleLength = 300
 )
@@ -302,15 +304,9 @@ func (e *erasure) purge(ctx context.Context, accounts []account) error {
 		return err
 	}
 
-	purged, err := e.steps.StepAtAll(ctx, records.Erase{Step: records.StepPurge, Grains: keys, Stores: e.plan.Stores})
+	purged, err := purgeSilos(ctx, e.steps, records.Erase{Step: records.StepPurge, Grains: keys, Stores: e.plan.Stores})
 	if err != nil {
 		return err
-	}
-
-	// A silo that has replaced its files may have received old files from a silo that had not. Its stamp, which changes when it
-	// restarts or receives a replica or a snapshot, reveals that.
-	if surveyed, err := e.steps.StepAtAll(ctx, records.Erase{Step: records.StepSurvey}); err != nil || !records.SameStamps(purged, surveyed) {
-		return cmp.Or(err, errors.New("a silo has started or fetched a ledger during the last batch"))
 	}
 
 	for _, result := range purged {
@@ -338,4 +334,28 @@ func (e *erasure) purge(ctx context.Context, accounts []account) error {
 	}
 
 	return nil
+}
+
+// purgeSilos runs the purge step on all silos, and returns their answers.
+//
+// A silo that has replaced its files may have received old files from a silo that had not. Its stamp, which changes when it
+// restarts or receives a replica or a snapshot, reveals that. The purge itself can cause that, by deleting entries of the log that
+// a replica has yet to receive. So it is repeated a few times, before the accounts are left to the next batch.
+func purgeSilos(ctx context.Context, steps Steps, order records.Erase) (map[string]records.Erased, error) {
+	for range maxPurges {
+		purged, err := steps.StepAtAll(ctx, order)
+		if err != nil {
+			return nil, err
+		}
+
+		surveyed, err := steps.StepAtAll(ctx, records.Erase{Step: records.StepSurvey})
+		if err != nil {
+			return nil, err
+		}
+		if records.SameStamps(purged, surveyed) {
+			return purged, nil
+		}
+	}
+
+	return nil, errors.New("a silo has started or fetched a ledger during the last batch")
 }
