@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/codegen/martinelli/internal/process"
 )
@@ -48,6 +50,7 @@ func (s *session) startVite(ctx context.Context) (err error) {
 
 	// At the level "info" Vite would print its own address, at which nothing but the page works.
 	cmd := s.command(ctx, "web", "node", "node_modules/vite/bin/vite.js", "--host", host, "--port", port, "--strictPort", "--logLevel", "warn")
+	cmd.Args = append(cmd.Args, viteLockFlags(s.path("web"))...)
 	cmd.Env = append(cmd.Env, "MARTINELLI_DEV="+v.file)
 	v.Process, err = s.group.Start(cmd)
 	if err != nil {
@@ -59,6 +62,20 @@ func (s *session) startVite(ctx context.Context) (err error) {
 
 	s.vite = v
 	return nil
+}
+
+// viteLockFlags returns the flags that turn off Vite's check for a second process, if the Vite of the page in dir has that check.
+// dev has its own lock. Vite's would outlast a dev that was killed, until the system has reaped the Vite process, which never
+// happens in some containers. Older versions of Vite refuse the flag.
+func viteLockFlags(dir string) []string {
+	const flag = "--bypass-lock"
+
+	cli, _ := os.ReadFile(filepath.Join(dir, "node_modules/vite/dist/node/cli.js")) // Without the file, Vite gets no flag.
+	if !strings.Contains(string(cli), flag) {
+		return nil
+	}
+
+	return []string{flag}
 }
 
 func (v *vite) ended() <-chan struct{} {
