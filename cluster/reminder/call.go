@@ -377,6 +377,11 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 
 	// The entry may have been dropped during the attempt.
 	if _, isLoaded := e.slot.entries[e]; !isLoaded {
+		s.droppedTicks.forget(e)
+		if e.successor != nil {
+			s.settle(e.successor, tick, v, err)
+		}
+
 		return
 	}
 

@@ -4,6 +4,8 @@ package reminder
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -131,4 +133,42 @@ func TestASlotThatHasJustComeBackIsNotComplete(t *testing.T) {
 
 	s.completeSlots()
 	require.True(t, s.slots[slotKey{kind: "Till"}].partial)
+}
+
+func TestATickThatOutlastsTheLossOfItsLedgerIsNotRepeated(t *testing.T) {
+	for _, losses := range []int{1, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			s := unstarted(1, wire.Schedule{Period: time.Second})
+			s.syncEntries()
+			r := atLeaders(t, s, func(int, link.ReadRequest) bool { return true })
+			s.syncEntries()
+			require.Len(t, s.byKeeper, 1)
+			grain := slices.Collect(maps.Keys(s.byKeeper))[0]
+
+			running := s.byKeeper[grain][0]
+			tick := wire.Tick{Due: running.due}
+			running.unqueue()
+			s.setBusy(running, true)
+
+			for range losses {
+				r.markLost(r.ledgerOf(grain), errLost)
+				s.syncEntries()
+				require.Empty(t, s.byKeeper)
+
+				time.Sleep(readTimeout)
+				s.reportChange(grain) // These leaders have no lists.
+				s.syncEntries()
+			}
+
+			reloaded := s.byKeeper[grain][0]
+			require.NotSame(t, running, reloaded)
+			require.Negative(t, reloaded.heapIndex, "it must not start while the tick runs")
+
+			s.settle(running, tick, delivered, nil)
+			require.Equal(t, tick.Due.Add(time.Second), reloaded.due)
+			require.GreaterOrEqual(t, reloaded.heapIndex, 0)
+			require.Empty(t, s.ticks)
+			require.Empty(t, s.droppedTicks)
+		})
+	}
 }

@@ -99,6 +99,7 @@ type Service struct {
 	youngest     time.Time // the latest Set time of a reminder that has ticked, and that its slot's progress cannot cover yet
 	queues       map[queueKey]*queue
 	ticks        map[grainMethod]int // how many ticks are in flight
+	droppedTicks droppedTicks        // see successor.go
 	unreadable   map[wire.ID]error
 	calls, slow  int // the calls in flight, by budget: see maxCalls
 }
@@ -165,7 +166,8 @@ type entry struct {
 	mayHaveException  bool      // the stored progress of its slot may have an exception for it
 	parked            bool      // it waits in its grainQueue
 	order             eventOrder
-	heapIndex         int // its index in the queue, or -1
+	heapIndex         int    // its index in the queue, or -1
+	successor         *entry // takes the result of the attempt, if this entry was dropped meanwhile: see successor.go
 
 	mark               commit.Mark // without its brief
 	list               *cursor     // the cursor of its list; nil if it never sleeps
@@ -190,7 +192,8 @@ func newService(c Config) *Service {
 	return &Service{
 		Config: c, source: replica{c.Ledger}, changes: changeSet{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}, all: true},
 		queues: map[queueKey]*queue{}, unreadable: map[wire.ID]error{}, slots: map[slotKey]*slot{}, byKeeper: map[wire.ID][]*entry{},
-		ticks: map[grainMethod]int{}, awaitingTick: map[*entry]struct{}{}, horizon: horizon{cursors: map[[2]string]*cursor{}},
+		droppedTicks: droppedTicks{},
+		ticks:        map[grainMethod]int{}, awaitingTick: map[*entry]struct{}{}, horizon: horizon{cursors: map[[2]string]*cursor{}},
 		toConfirm: map[*entry]struct{}{},
 	}
 }
@@ -564,6 +567,9 @@ func (s *Service) adopt(e *entry) *entry {
 	case !s.declares(e): // it stays undelivered, for a silo whose build has the method
 		s.warn(e, "this build lacks a method: its reminders and durable calls are kept for a build that has it")
 		e.recordFailure(noMethod, nil)
+	case s.droppedTicks.hasPredecessor(e):
+		s.droppedTicks.link(e)
+		s.setBusy(e, true)
 	case e.IsAlwaysActive():
 		s.alwaysActive.add(e)
 		s.planActivation(e, 0)
@@ -581,6 +587,7 @@ func (s *Service) adopt(e *entry) *entry {
 
 // drop takes an entry out of all structures except s.byKeeper. s.mu is held.
 func (s *Service) drop(e *entry) {
+	s.droppedTicks.remember(e)
 	delete(e.slot.entries, e)
 	delete(s.awaitingTick, e)
 	delete(s.toConfirm, e)
