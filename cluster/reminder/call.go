@@ -368,7 +368,7 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 		e.queue.leave(e)
 	}
 
-	if v != delivered && v != notReached {
+	if v != delivered && v != notReached && e.successor == nil { // A successor counts the failure itself.
 		e.queue.failures++
 	}
 	if !single && (v == delivered || v == givenUp || v == skipped) {

@@ -136,7 +136,8 @@ func TestASlotThatHasJustComeBackIsNotComplete(t *testing.T) {
 }
 
 func TestATickThatOutlastsTheLossOfItsLedgerIsNotRepeated(t *testing.T) {
-	for _, losses := range []int{1, 2} {
+	// The tick succeeds after one loss, and is given up after two.
+	for losses, result := range map[int]verdict{1: delivered, 2: givenUp} {
 		synctest.Test(t, func(t *testing.T) {
 			s := unstarted(1, wire.Schedule{Period: time.Second})
 			s.syncEntries()
@@ -164,7 +165,13 @@ func TestATickThatOutlastsTheLossOfItsLedgerIsNotRepeated(t *testing.T) {
 			require.NotSame(t, running, reloaded)
 			require.Negative(t, reloaded.heapIndex, "it must not start while the tick runs")
 
-			s.settle(running, tick, delivered, nil)
+			s.settle(running, tick, result, nil)
+			failures := 0
+			for _, q := range s.queues {
+				failures += int(q.failures)
+			}
+
+			require.Equal(t, losses-1, failures)
 			require.Equal(t, tick.Due.Add(time.Second), reloaded.due)
 			require.GreaterOrEqual(t, reloaded.heapIndex, 0)
 			require.Empty(t, s.ticks)
