@@ -110,6 +110,10 @@ func (w *world) perform(p *linked.Process, what string, wr *write, operation fun
 	defer w.mu.Unlock()
 
 	wr.refused = isRefusal(err)
+	if err != nil && !wr.refused {
+		w.lastInDoubt = time.Now()
+	}
+
 	committed := w.histories[p.Cluster].has(wr)
 	if err == nil && !committed || wr.refused && committed {
 		w.Fail("errors", "%v has the error %v, but is committed: %v", wr, err, committed)

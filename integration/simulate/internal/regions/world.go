@@ -33,6 +33,8 @@ type world struct {
 	diaryList []*diary
 	tokens    []*token
 
+	lastInDoubt time.Time // when a write last ended with an unknown outcome
+
 	busy           map[*linked.Region]bool // a fault is about to end its cluster
 	lost           map[*linked.Region]bool // it never returns
 	transferFaults int                     // how many more faults may hit a transfer
@@ -100,6 +102,7 @@ func (w *world) run(endFaults func()) {
 	w.PauseUpTo(0, 0)
 	w.faults.Wait()
 	w.load.Wait()
+	time.Sleep(time.Until(w.lastInDoubt.Add(requestTimeout))) // Such a write may still be on its way to the ledger.
 
 	w.checkRecovery()
 }
