@@ -289,7 +289,9 @@ func (h *Host) tryCall(ctx context.Context, target wire.ID, kind *wire.GrainKind
 	}
 
 	for v == notRun && err == errSlowTurn {
-		v, err = a.runAtSecondary(ctx, *r)
+		attempt := *r
+		v, err = a.runAtSecondary(ctx, &attempt)
+		r.effects = attempt.effects
 	}
 
 	if r.branch != nil {

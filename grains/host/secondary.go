@@ -205,11 +205,12 @@ func (g *gate) leaveBacklog(delivery commit.CallID) {
 	g.backlog = without(g.backlog, delivery)
 }
 
-// runAtSecondary runs a call at the secondary activation, if that is still needed. Its results are those of run.
-func (a *activation) runAtSecondary(ctx context.Context, r request) (verdict, error) {
+// runAtSecondary runs a call at the secondary activation, if that is still needed. Its results are those of run. It changes
+// r, so the caller passes a copy.
+func (a *activation) runAtSecondary(ctx context.Context, r *request) (verdict, error) {
 	// An attempt that has used the secondary stays there. Any other call goes back to the primary if the slow turn has
 	// ended.
-	usedSecondary := a.hasUsedSecondary(&r)
+	usedSecondary := a.hasUsedSecondary(r)
 	a.gate.lock()
 
 	switch {
@@ -219,7 +220,7 @@ func (a *activation) runAtSecondary(ctx context.Context, r request) (verdict, er
 	case r.inCycle && a.gate.allowsSecondary(&a.states):
 	case !usedSecondary && !a.hasSlowTurnLocked(backlogWait):
 		a.gate.unlock()
-		return a.run(ctx, &r)
+		return a.run(ctx, r)
 	}
 
 	s := a.gate.enterSecondary(a.newSecondary)
@@ -227,7 +228,7 @@ func (a *activation) runAtSecondary(ctx context.Context, r request) (verdict, er
 	defer a.gate.leaveSecondary(s)
 
 	r.diverted = true
-	return s.run(ctx, &r)
+	return s.run(ctx, r)
 }
 
 // AwaitRoom applies backpressure: it slows callers down to the pace of a full backlog, so that a loop can store more durable

@@ -112,6 +112,12 @@ func TestProgramsThatOnceFailed(t *testing.T) {
 		step: program.Step{Op: program.Transaction, Form: program.ReadAtomic, Body: []program.Step{
 			call(program.Plain, parent, with(program.LargeArgument, call(program.Durable, child))),
 		}},
+	}, {
+		name:   "a durable call to a busy grain counts as a change, so a later abort is not that of the whole call",
+		grains: []program.Grain{{}, {Shared: true}},
+		step: call(program.Plain, parent, nest(program.Parallel,
+			nest(program.WithValues, shortSleep, call(program.Durable, child)),
+			nest(program.WithDeadline, atomically(call(program.Plain, child, longSleep))))),
 	}}
 
 	// The seed chooses the silos, so each program runs with several.
