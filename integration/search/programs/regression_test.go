@@ -118,6 +118,14 @@ func TestProgramsThatOnceFailed(t *testing.T) {
 		step: call(program.Plain, parent, nest(program.Parallel,
 			nest(program.WithValues, shortSleep, call(program.Durable, child)),
 			nest(program.WithDeadline, atomically(call(program.Plain, child, longSleep))))),
+	}, {
+		name: "a durable call that a grain would have to store during its own OnActivate is a cycle",
+		grains: []program.Grain{
+			{Shared: true, OnActivate: []program.Step{call(program.Plain, child)}},
+			{OnActivate: []program.Step{call(program.ReadOnly, other, call(program.Durable, parent))}},
+			{},
+		},
+		step: call(program.Plain, parent),
 	}}
 
 	// The seed chooses the silos, so each program runs with several.

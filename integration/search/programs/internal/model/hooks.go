@@ -64,7 +64,38 @@ func (c *checker) deactivate(index int, record *program.Record) {
 
 func (c *checker) hook(index int, steps []program.Step, hook *program.Execution, requestValue string) {
 	c.expectArrival(nil, hook, program.Arrival{Grain: index, RequestValue: requestValue})
-	c.sequence(frame{grain: index, turn: &turn{grain: index}, requestValue: requestValue}, steps, hook)
+
+	hookTurn := &turn{grain: index}
+	c.sequence(frame{grain: index, turn: hookTurn, hook: hookTurn, requestValue: requestValue}, steps, hook)
+}
+
+// mayActivate reports whether some steps may wait for the activation of a grain, directly or through the hooks of other grains.
+// visited has the grains whose hooks have been searched.
+func (c *checker) mayActivate(steps []program.Step, index int, visited map[int]bool) bool {
+	return slices.ContainsFunc(steps, func(step program.Step) bool {
+		if step.IsBackground() {
+			return false
+		}
+		if c.mayActivate(step.Body, index, visited) {
+			return true
+		}
+		if step.Op != program.Call || visited[step.Grain] {
+			return false
+		}
+
+		visited[step.Grain] = true
+
+		return step.Grain == index || c.mayActivate(c.program.Grains[step.Grain].OnActivate, index, visited)
+	})
+}
+
+// mayBeAwaitedByHookOf reports whether a hook of a grain may wait for the steps of a frame.
+func (c *checker) mayBeAwaitedByHookOf(f frame, index int) bool {
+	if f.hook == nil {
+		return false
+	}
+
+	return f.hook.grain == index || c.mayActivate(c.program.Grains[index].OnActivate, f.hook.grain, map[int]bool{})
 }
 
 // remainingHooks checks the activations that no method has followed, and that each hook had a reason to run.

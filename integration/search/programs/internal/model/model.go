@@ -97,6 +97,8 @@ type frame struct {
 	limitsCalls bool
 	// turn is nil outside of grains, and in goroutines that have outlived their method.
 	turn *turn
+	// hook is the innermost hook that waits for the step, or nil.
+	hook *turn
 	// waiting has the turns of this thread that wait for the current one.
 	waiting []waitingTurn
 	// calls has the calls that the step is a part of, the innermost last.

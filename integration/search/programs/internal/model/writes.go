@@ -123,6 +123,11 @@ func (c *checker) background(f frame, step *program.Step, record *program.Record
 		refusals.require(failure(program.TooLarge).or(program.NotExecuted | program.Aborted))
 	}
 
+	// The receiver stores the durable call of a readonly method. A call that comes back to a grain during its hook fails.
+	if step.Form == program.Durable && f.turn != nil && f.turn.form == program.ReadOnly && c.mayBeAwaitedByHookOf(f, step.Grain) {
+		refusals.allow(failure(program.Cycle))
+	}
+
 	c.expect(step, record, refusals.orElse(success)...)
 
 	// Outside of a transaction, these steps begin one of their own.
