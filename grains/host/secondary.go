@@ -93,8 +93,9 @@ func (g *gate) restrictToPrimary(txID commit.ID) {
 	g.primaryOnly = append(g.primaryOnly[max(len(g.primaryOnly)+1-maxPrimaryOnly, 0):], txID)
 }
 
-// restrictIfBothUsed is called after a call of a transaction. Calls that the transaction makes in parallel can reach both
-// activations before either has reported. That dooms the attempt, and each further attempt would do the same.
+// restrictIfBothUsed is called after a call of a transaction, and when a hook reports its own transaction. Calls that a
+// transaction makes in parallel can reach both activations before either has reported. That dooms the attempt, and each further
+// attempt would do the same.
 func restrictIfBothUsed(a *activation, r *request) {
 	attempt := r.branch.Holder.Attempt
 	if a.hasUsedSecondary(r) && a.host.attempts.hasReported(attempt, a) {

@@ -203,8 +203,15 @@ func (a *activation) doom(branch *link.Branch, field wire.Cell, reason error) er
 // reportOwn is report for the turn in which the transaction began. Other turns report when their calls return, but this turn
 // outlasts the transaction.
 func (a *activation) reportOwn(t *turn, branch *link.Branch) {
-	if t.openBranch.Load() == branch {
-		a.report(branch)
+	if t.openBranch.Load() != branch {
+		return
+	}
+
+	a.report(branch)
+
+	// No call is nested in a hook. So its transaction may have stored a durable call at the secondary activation.
+	if t.isHook() {
+		restrictIfBothUsed(a, &request{branch: branch})
 	}
 }
 

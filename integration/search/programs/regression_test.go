@@ -126,6 +126,15 @@ func TestProgramsThatOnceFailed(t *testing.T) {
 			{},
 		},
 		step: call(program.Plain, parent),
+	}, {
+		name: "the transaction of OnActivate ends although it comes back to store a durable call, and then reads",
+		grains: []program.Grain{
+			{Shared: true, OnActivate: []program.Step{
+				atomically(call(program.ReadOnly, child, call(program.Durable, parent)), program.Step{Op: program.Read}),
+			}},
+			{},
+		},
+		step: call(program.Plain, parent),
 	}}
 
 	// The seed chooses the silos, so each program runs with several.
