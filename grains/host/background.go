@@ -218,7 +218,12 @@ func (a *activation) isWanted(t *turn, impl any, b wire.Background) (bool, error
 	defer cancel()
 
 	if !hasCopy {
-		return isWorkKept(ctx, a, b)
+		kept, err := isWorkKept(ctx, a, b)
+		if kept && err == nil { // If the lease has run out during the wait, the grain's next silo may have withdrawn the work.
+			err = a.checkGrant()
+		}
+
+		return kept, err
 	}
 
 	reminders, err := wire.RemindersOf(ctx, impl.(wire.Implementation))

@@ -96,6 +96,37 @@ func TestWorkThatIsWithdrawnWhileTheLedgerIsAskedDoesNotRun(t *testing.T) {
 	})
 }
 
+// The grain's next silo may withdraw the work as soon as the lease has run out.
+func TestWorkDoesNotBeginIfTheLeaseRunsOutWhileTheLedgerIsAsked(t *testing.T) {
+	t.Parallel()
+
+	for _, losesLease := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			k := keep(t, 1, 1)
+			n := k.silos[0]
+			n.host.Work = &laggingWork{}
+			ref := wire.NewRef(n, kindName, k.key(0, 0))
+
+			var ran atomic.Bool
+			method := k.script(func(context.Context, *grain) error {
+				ran.Store(true)
+				return nil
+			})
+			go func() {
+				_, _ = wire.Try(t.Context(), ref, &run, method, wire.Background{Keeper: ref.GrainID(), ID: 1})
+			}()
+
+			time.Sleep(10 * time.Millisecond)
+			if losesLease {
+				k.lapse()
+			}
+
+			time.Sleep(time.Second)
+			require.Equal(t, !losesLease, ran.Load())
+		})
+	}
+}
+
 func TestGrainsThatAreAlwaysActiveLeaveTheShortageOfMemoryToOthers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
