@@ -10,7 +10,7 @@ import (
 
 // These are shrunk programs that the search has found to fail. Seeds would not keep them, because the generator changes.
 func TestProgramsThatOnceFailed(t *testing.T) {
-	const parent, child, other = 0, 1, 2
+	const parent, child, other, fourth = 0, 1, 2, 3
 
 	var fanOut []program.Step
 	for range 8 {
@@ -119,10 +119,19 @@ func TestProgramsThatOnceFailed(t *testing.T) {
 			nest(program.WithValues, shortSleep, call(program.Durable, child)),
 			nest(program.WithDeadline, atomically(call(program.Plain, child, longSleep))))),
 	}, {
-		name: "a durable call that a grain would have to store during its own OnActivate is a cycle",
+		name: "a grain stores a durable call that its own OnActivate waits for",
 		grains: []program.Grain{
 			{Shared: true, OnActivate: []program.Step{call(program.Plain, child)}},
 			{OnActivate: []program.Step{call(program.ReadOnly, other, call(program.Durable, parent))}},
+			{},
+		},
+		step: call(program.Plain, parent),
+	}, {
+		name: "that durable call is a cycle if the transaction of OnActivate uses the grain's reminders",
+		grains: []program.Grain{
+			{Shared: true, OnActivate: []program.Step{atomically(call(program.Durable, fourth), call(program.Plain, child))}},
+			{OnActivate: []program.Step{call(program.ReadOnly, other, call(program.Durable, parent))}},
+			{},
 			{},
 		},
 		step: call(program.Plain, parent),

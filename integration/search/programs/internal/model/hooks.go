@@ -89,13 +89,26 @@ func (c *checker) mayActivate(steps []program.Step, index int, visited map[int]b
 	})
 }
 
-// mayBeAwaitedByHookOf reports whether a hook of a grain may wait for the steps of a frame.
-func (c *checker) mayBeAwaitedByHookOf(f frame, index int) bool {
+// mayBeAwaitedByHookTransaction reports whether a hook of a grain has a transaction, and may wait for the steps of a frame.
+func (c *checker) mayBeAwaitedByHookTransaction(f frame, index int) bool {
 	if f.hook == nil {
 		return false
 	}
 
-	return f.hook.grain == index || c.mayActivate(c.program.Grains[index].OnActivate, f.hook.grain, map[int]bool{})
+	grain := c.program.Grains[index]
+	if f.hook.grain == index {
+		return hasTransaction(grain.OnActivate) || hasTransaction(grain.OnDeactivate)
+	}
+
+	return hasTransaction(grain.OnActivate) && c.mayActivate(grain.OnActivate, f.hook.grain, map[int]bool{})
+}
+
+// hasTransaction reports whether some steps run a body in a transaction.
+func hasTransaction(steps []program.Step) bool {
+	return slices.ContainsFunc(steps, func(step program.Step) bool {
+		isTransaction := step.Op == program.Transaction || step.Form == program.Transactional
+		return isTransaction || !step.IsBackground() && hasTransaction(step.Body)
+	})
 }
 
 // remainingHooks checks the activations that no method has followed, and that each hook had a reason to run.

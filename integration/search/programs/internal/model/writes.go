@@ -123,8 +123,9 @@ func (c *checker) background(f frame, step *program.Step, record *program.Record
 		refusals.require(failure(program.TooLarge).or(program.NotExecuted | program.Aborted))
 	}
 
-	// The receiver stores the durable call of a readonly method. A call that comes back to a grain during its hook fails.
-	if step.Form == program.Durable && f.turn != nil && f.turn.form == program.ReadOnly && c.mayBeAwaitedByHookOf(f, step.Grain) {
+	// The receiver stores the durable call of a readonly method. It cannot do that while its hook waits for the call, in a
+	// transaction that has used the grain's reminders or states.
+	if step.Form == program.Durable && f.turn != nil && f.turn.form == program.ReadOnly && c.mayBeAwaitedByHookTransaction(f, step.Grain) {
 		refusals.allow(failure(program.Cycle))
 	}
 
