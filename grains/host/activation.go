@@ -154,7 +154,7 @@ func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 
 	// After errSlowTurn, Host.tryCall takes the call to the secondary activation (secondary.go).
 	r.mayDivert = a.mayUseSecondary(r, reentered)
-	if r.mayDivert && (a.hasSlowTurn(0) || a.hasUsedSecondary(r)) {
+	if r.mayDivert && (a.hasSlowTurn(0) || a.hasUsedSecondary(r.branch)) {
 		return notRun, errSlowTurn
 	}
 

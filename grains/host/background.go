@@ -217,15 +217,19 @@ func (a *activation) isWanted(t *turn, impl any, b wire.Background) (bool, error
 	ctx, cancel := context.WithTimeout(t, wantedCheckTimeout)
 	defer cancel()
 
-	if !hasCopy {
-		kept, err := isWorkKept(ctx, a, b)
-		if kept && err == nil { // If the lease has run out during the wait, the grain's next silo may have withdrawn the work.
-			err = a.checkGrant()
-		}
-
-		return kept, err
+	var err error
+	if hasCopy {
+		var reminders wire.Reminders
+		reminders, err = wire.RemindersOf(ctx, impl.(wire.Implementation))
+		isStored = slices.ContainsFunc(reminders, func(r wire.Reminder) bool { return r.ID == b.ID })
+	} else {
+		isStored, err = isWorkKept(ctx, a, b)
 	}
 
-	reminders, err := wire.RemindersOf(ctx, impl.(wire.Implementation))
-	return slices.ContainsFunc(reminders, func(r wire.Reminder) bool { return r.ID == b.ID }), err
+	if !isStored || err != nil {
+		return false, err
+	}
+
+	// If the lease has run out during the wait, the grain's next silo may have withdrawn the work.
+	return true, a.checkGrant()
 }

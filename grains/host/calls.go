@@ -295,7 +295,7 @@ func (h *Host) tryCall(ctx context.Context, target wire.ID, kind *wire.GrainKind
 	}
 
 	if r.branch != nil {
-		restrictIfBothUsed(a, r)
+		restrictIfBothUsed(a, r.branch)
 	}
 	if v == notRun {
 		err = h.afterNotRun(a, err)

@@ -46,7 +46,7 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 	// activation is aborted, and the next attempts of its transaction wait for the primary.
 	if g.secondary != nil {
 		g.unlock()
-		if a.hasUsedSecondary(r) {
+		if a.hasUsedSecondary(r.branch) {
 			g.restrictToPrimary(t.branch.Holder.Attempt.ID)
 			return false, r.refuseAttemptOver(a.id())
 		}

@@ -72,9 +72,9 @@ func (a *activation) mayUseSecondary(r *request, reentered reentry) bool {
 	return !slices.Contains(a.gate.primaryOnly, attempt.ID)
 }
 
-// hasUsedSecondary reports whether the transaction of a call has used the secondary activation.
-func (a *activation) hasUsedSecondary(r *request) bool {
-	if r.branch == nil {
+// hasUsedSecondary reports whether the transaction of a branch has used the secondary activation. The branch may be nil.
+func (a *activation) hasUsedSecondary(branch *link.Branch) bool {
+	if branch == nil {
 		return false
 	}
 
@@ -82,7 +82,7 @@ func (a *activation) hasUsedSecondary(r *request) bool {
 	secondaryAct := a.gate.secondary
 	a.gate.unlock()
 
-	return secondaryAct != nil && a.host.attempts.hasReported(r.branch.Holder.Attempt, secondaryAct.activation)
+	return secondaryAct != nil && a.host.attempts.hasReported(branch.Holder.Attempt, secondaryAct.activation)
 }
 
 // restrictToPrimary records a transaction that has used the secondary activation, and now needs the grain itself. Its next
@@ -96,9 +96,9 @@ func (g *gate) restrictToPrimary(txID commit.ID) {
 // restrictIfBothUsed is called after a call of a transaction, and when a hook reports its own transaction. Calls that a
 // transaction makes in parallel can reach both activations before either has reported. That dooms the attempt, and each further
 // attempt would do the same.
-func restrictIfBothUsed(a *activation, r *request) {
-	attempt := r.branch.Holder.Attempt
-	if a.hasUsedSecondary(r) && a.host.attempts.hasReported(attempt, a) {
+func restrictIfBothUsed(a *activation, branch *link.Branch) {
+	attempt := branch.Holder.Attempt
+	if a.hasUsedSecondary(branch) && a.host.attempts.hasReported(attempt, a) {
 		a.gate.restrictToPrimary(attempt.ID)
 	}
 }
@@ -211,7 +211,7 @@ func (g *gate) leaveBacklog(delivery commit.CallID) {
 func (a *activation) runAtSecondary(ctx context.Context, r *request) (verdict, error) {
 	// An attempt that has used the secondary stays there. Any other call goes back to the primary if the slow turn has
 	// ended.
-	usedSecondary := a.hasUsedSecondary(r)
+	usedSecondary := a.hasUsedSecondary(r.branch)
 	a.gate.lock()
 
 	switch {

@@ -211,7 +211,7 @@ func (a *activation) reportOwn(t *turn, branch *link.Branch) {
 
 	// No call is nested in a hook. So its transaction may have stored a durable call at the secondary activation.
 	if t.isHook() {
-		restrictIfBothUsed(a, &request{branch: branch})
+		restrictIfBothUsed(a, branch)
 	}
 }
 
