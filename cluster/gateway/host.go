@@ -45,6 +45,8 @@ type Host struct {
 	Activity *activity.Log
 	// KeepWorkers serves the calls of visitors on goroutines that are reused until Close.
 	KeepWorkers bool
+	// IsSuspended reports whether the host must refuse new sessions for now. It must not block, and may be nil.
+	IsSuspended func() bool
 
 	smallCallCount atomic.Int64 // the visitors' small calls in progress whose memory no quota counts: see maxSmallCalls
 
@@ -162,12 +164,13 @@ func (h *Host) serve(ctx context.Context, c session.Conn, checked checkedLogin) 
 	return g, nil
 }
 
-// add registers a guest. It returns false if the host is closed, or the principal was revoked while its login was checked.
+// add registers a guest. It returns false if the host is closed or suspended, or the principal was revoked while its login was checked.
 func (h *Host) add(g *Guest, revocations uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	if h.closed || h.revoked.revokedSince(g.Principal, revocations) { // The node tries again.
+	isSuspended := h.IsSuspended != nil && h.IsSuspended()
+	if h.closed || isSuspended || h.revoked.revokedSince(g.Principal, revocations) { // The node tries again.
 		return false
 	}
 
@@ -245,17 +248,25 @@ func (h *Host) Drain(ctx context.Context) {
 	wg.Wait()
 }
 
+// Disconnect ends all sessions at once. Their nodes try again, at this silo or another.
+func (h *Host) Disconnect() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	for g := range h.guests {
+		g.Session.Close(errUnavailable)
+	}
+}
+
 // Close ends all sessions, waits until the parts have detached them, and closes the parts.
 func (h *Host) Close() { h.closeOnce.Do(h.close) }
 
 func (h *Host) close() {
 	h.mu.Lock()
 	h.closed = true
-	for g := range h.guests {
-		g.Session.Close(errUnavailable)
-	}
 	h.mu.Unlock()
 
+	h.Disconnect()
 	h.attached.Wait()
 	h.callPool.close()
 	if h.Keys != nil {

@@ -281,7 +281,7 @@ func (s *run) serve(ctx context.Context) error {
 	// Older builds refuse the directory from now on. Before the silo served, its view may have been an old one.
 	driver.MarkFormat()
 	s.hosts.Regions.Start()
-	s.edges.FollowRegions()
+	s.edges.FollowLedger()
 
 	if err := s.hosts.Flows.Start(ctx); err != nil {
 		return err

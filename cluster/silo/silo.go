@@ -220,6 +220,7 @@ func (s *server) supervise() {
 // without OnDeactivate. Its writes to variables are still valid, and may be on no other silo, so it hands those writes over.
 func (s *server) replaceRun() error {
 	old := s.run
+	old.edges.Suspend() // The handover exchanges changes with the other silos.
 	old.disks.Try(func() {
 		old.hosts.Grains.Drop()
 		old.handOverWrites(s.stopDeadlineCtx, removedHandoverTimeout) // Stop may come before the next incarnation serves

@@ -61,8 +61,9 @@ type Secrets interface {
 	Key(ctx context.Context) ([]byte, error)
 	// Epoch changes when the principal is revoked. It requires a majority.
 	Epoch(ctx context.Context, principal string) ([]byte, error)
-	// OnRevoke calls end before a Revoke of the principal returns, until stop is called.
-	OnRevoke(principal string, end func()) (stop func())
+	// OnRevoke calls end before a Revoke of the principal returns, until stop is called. isCertain is false if the silo only may
+	// have missed a revocation.
+	OnRevoke(principal string, end func(isCertain bool)) (stop func())
 }
 
 // signedLogin is the login that a signed address represents. Silos of different releases read each other's signatures, so do not
@@ -241,8 +242,16 @@ func (h *handler) serveSignedFile(w http.ResponseWriter, r *http.Request, rt *ro
 		return errExpiredAddress
 	}
 
+	// Subscribe before the epoch is read, so that no Revoke falls between the two steps.
 	principal := string(signed.Principal)
-	defer secrets.OnRevoke(principal, func() { end(errRevokedAddress) })() // before the epoch is read, so that no Revoke falls between the two steps
+	stop := secrets.OnRevoke(principal, func(isCertain bool) {
+		if isCertain {
+			end(errRevokedAddress)
+		} else {
+			end(tryAgain("the silo may have missed a revocation"))
+		}
+	})
+	defer stop()
 
 	switch epoch, err := secrets.Epoch(lookupCtx, principal); {
 	case err != nil:

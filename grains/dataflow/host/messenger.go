@@ -83,6 +83,18 @@ func (p *messenger) isSilo(addr string) bool {
 	return found
 }
 
+// isDeadSilo reports whether an address belongs to a member that is dead. If that silo still runs, it may have missed a
+// revocation, so it gets no output of views until it has joined again.
+func (p *messenger) isDeadSilo(addr string) bool {
+	v := p.views.Current()
+	if v == nil {
+		return false
+	}
+
+	member, found := v.At(addr)
+	return found && !member.Alive()
+}
+
 // ask sends a request to the instance at a location. It returns errOtherBuild if the silo's build turns out to lack the instance.
 func (p *messenger) ask(ctx context.Context, dest location, request message) (*message, error) {
 	m := dest.address(request)
@@ -116,5 +128,7 @@ func (p *messenger) notify(addr string, payload []byte) {
 		return
 	}
 
-	_ = p.transport.NotifyAt(addr, payload)
+	if !p.isDeadSilo(addr) {
+		_ = p.transport.NotifyAt(addr, payload)
+	}
 }

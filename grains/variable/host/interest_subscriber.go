@@ -125,9 +125,9 @@ func (subs *subscribers) get(id uint64) (*subscriber, error) {
 	return nil, fmt.Errorf("silo %s has ended the subscription: %w", subs.cfg.Self, wire.ErrNotExecuted)
 }
 
-// checkLiveMember returns an error unless the silo is a live member, and so may receive changes for its devices. Only live
-// members learn in time which families are changed by a group (a device's changes that take effect atomically). A silo that was
-// removed, and has not noticed yet, would forward only part of the group's changes.
+// checkLiveMember returns an error unless the silo is a live member, and so may receive changes for its sessions. A silo
+// that was removed, and has not noticed yet, may have missed a revocation. It would also forward only part of a group (a device's
+// changes that take effect atomically), because only live members learn in time which families a group changes.
 func (c *Config) checkLiveMember(silo view.SiloID) error {
 	if v := c.Views.Current(); v != nil {
 		if m, known := v.Member(silo); known && m.Alive() {

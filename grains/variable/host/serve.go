@@ -32,7 +32,10 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 	if err == nil && r.op != opMutate {
 		err = h.table.err() // a variable that could not be read from the store appeared to be empty
 	}
-	if err == nil && (r.op == opLacks || r.op == opNews || r.op == opPrefix) {
+
+	isForDevices := r.op == opLacks || r.op == opNews || r.op == opPrefix
+	isReadBySilo := from != "" && (r.op == opRead || r.op == opReadNow || r.op == opTail)
+	if err == nil && (isForDevices || isReadBySilo) {
 		err = h.cfg.checkLiveMember(from) // checked last, because the request may have waited
 	}
 	if err != nil {

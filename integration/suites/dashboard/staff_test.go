@@ -304,6 +304,28 @@ func TestRevokeEndsRequestsAndSignInsOnAllSilos(t *testing.T) {
 	})
 }
 
+func TestARunningRequestGetsNoDataAfterARevocationThatItsSiloHasMissed(t *testing.T) {
+	inOffice(t, 3, silo.Live{Staff: roster}, func(t *testing.T, o *office) {
+		token := o.signIn(reader)
+		page := o.reads(2, token, "/api/entries?kind=labels", http.StatusOK)
+		position := regexp.MustCompile(`"position":"([^"]*)"`).FindStringSubmatch(page)[1]
+		polled := make(chan *httptest.ResponseRecorder, 1)
+		go func() { polled <- o.ask(2, token, "GET", "/api/entries?kind=labels&after="+position, "") }()
+		time.Sleep(time.Second)
+
+		o.network.Cut("silo-2:7000", "silo-0:7000")
+		o.network.Cut("silo-2:7000", "silo-1:7000")
+		require.NoError(t, o.Revoke(o.ctx, o.principalOf(token)))
+		require.NoError(t, Labels.On(o).Add(o.ctx, secretName))
+		o.network.Heal("silo-2:7000", "silo-0:7000")
+		o.network.Heal("silo-2:7000", "silo-1:7000")
+
+		w := <-polled
+		require.NotContains(t, w.Body.String(), secretName)
+		require.Equal(t, http.StatusServiceUnavailable, w.Code)
+	})
+}
+
 func TestARevocationBeforeTheFirstVisitSurvivesARestart(t *testing.T) {
 	inOffice(t, 1, silo.Live{Staff: roster}, func(t *testing.T, o *office) {
 		token, other := o.signIn(reader), o.signIn(editor)

@@ -176,15 +176,14 @@ func (s *Edges) isOwn(element string) bool {
 	return decodeRevocation(element).Origin == uint64(s.Hosts.Regions.Actor())
 }
 
-// FollowRegions executes the revocations of linked regions until the incarnation ends. It returns immediately.
-func (s *Edges) FollowRegions() {
+// followRegions starts the background work for the revocations of linked regions. It reports whether the silo exchanges any.
+func (s *Edges) followRegions() bool {
 	if s.Kinds[builtin.Revocations].Variable() == nil {
-		return
+		return false
 	}
 
 	s.revocationsPending.Store(true)
 	s.startRelay()
-	s.Hosts.Ledgers.FSM.Watch(s.onApply)
 
 	failing := new(wire.Failing)
 	s.Hosts.Health.Watch(func(f *wire.Findings) {
@@ -197,6 +196,8 @@ func (s *Edges) FollowRegions() {
 	s.Hosts.Life.Go(func() {
 		s.Hosts.Life.Repeat(time.Second, func() { failing.Note(s.processRevocations(s.Hosts.Life.Context())) })
 	})
+
+	return true
 }
 
 // onApply is called with the deltas of each entry of ledger 0, before the variables get them. The ledger waits meanwhile.
@@ -252,6 +253,10 @@ func (s *Edges) executeRevocations(revocations []revocation) {
 	}
 
 	s.endHashed(principals)
+	if endAll {
+		s.transfers.interrupt()
+	}
+
 	switch host := s.hostForOrder(); {
 	case host == nil:
 	case endAll:

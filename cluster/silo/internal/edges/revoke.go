@@ -34,7 +34,7 @@ const (
 const orderRetryDelay = 100 * time.Millisecond
 
 // OrderAll makes each live silo execute an order, and waits for that. A silo that dies meanwhile counts as done: it has lost its
-// sessions, or will lose them before it rejoins. Its cached principals expire when it serves again.
+// sessions, or will lose them before it passes on later changes (suspend.go). Its cached principals expire when it serves again.
 func (s *Edges) OrderAll(ctx context.Context, order byte, subject wire.ID) error {
 	b := link.Revocation{Order: order, About: subject}.Append(nil)
 	others := make(chan error, 1)

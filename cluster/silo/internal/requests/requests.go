@@ -121,7 +121,7 @@ func (s *Server) serveVariables(ctx context.Context, from actor.Peer, b []byte) 
 }
 
 // serveSnapshots is the handler of link.ServiceSnapshots, which reads the views of the dataflow. A client must be allowed to
-// read the view, or the rows of the one key that it asks for.
+// read the view, or the rows of the one key that it asks for. A silo must be a live member, because revocations skip the others.
 func (s *Server) serveSnapshots(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
 	if view := flowhost.Asked(b); view != "" && !from.Silo {
 		if err := s.Policy.GroupUnreadable(ctx, from, wire.Reading{View: view}, flowhost.AskedGroup(b)); err != nil {
@@ -129,7 +129,19 @@ func (s *Server) serveSnapshots(ctx context.Context, from actor.Peer, b []byte) 
 		}
 	}
 
-	return s.Hosts.Flows.ServeRequest(ctx, from.Addr, b)
+	reply, err := s.Hosts.Flows.ServeRequest(ctx, from.Addr, b)
+	if s.isDeadSilo(from) { // This is checked last, because the request may have waited.
+		return nil, errDeadSilo
+	}
+
+	return reply, err
+}
+
+var errDeadSilo = actor.Refuse("the requesting silo is not a live member, and has to join again")
+
+func (s *Server) isDeadSilo(from actor.Peer) bool {
+	member, isKnown := s.Self.Views.Current().Member(s.Self.SiloAt(from))
+	return isKnown && !member.Alive()
 }
 
 // serveNotice is the handler of link.ServiceBlocks. It must not block, because it runs on the goroutine that reads the

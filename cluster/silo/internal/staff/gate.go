@@ -37,8 +37,9 @@ type Revocations interface {
 	RevokedAt(ctx context.Context, principal string) (time.Time, error)
 	// LastKnownRevocation reads this silo's replica of the ledger, which may be behind.
 	LastKnownRevocation(principal string) time.Time
-	// OnRevoke calls end when the principal is revoked, until stop is called.
-	OnRevoke(principal string, end func()) (stop func())
+	// OnRevoke calls end when the principal is revoked, until stop is called. isCertain is false if the silo only may have
+	// missed a revocation.
+	OnRevoke(principal string, end func(isCertain bool)) (stop func())
 }
 
 // Config holds the dependencies of the handler.
@@ -81,7 +82,10 @@ var overviewPaths = []string{sessionPath, "/state.json", "/api/config", "/api/hi
 // downloadPaths are the reads that are logged.
 var downloadPaths = []string{"/api/csv", "/api/file"}
 
-var errRevoked = errors.New("your sign-in has been revoked. Sign in again")
+var (
+	errRevoked      = errors.New("your sign-in has been revoked. Sign in again")
+	errMayBeRevoked = errors.New("the silo may have missed a revocation, and must check your sign-in again")
+)
 
 type gate struct{ Config }
 
@@ -116,7 +120,13 @@ func (g gate) serve(w http.ResponseWriter, r *http.Request) {
 	// revocation.
 	ctx, cancel := context.WithCancelCause(context.WithValue(r.Context(), identityKey{}, person))
 	defer cancel(nil)
-	stop := revocations.OnRevoke(person.Principal, func() { cancel(errRevoked) })
+	stop := revocations.OnRevoke(person.Principal, func(isCertain bool) {
+		if isCertain {
+			cancel(errRevoked)
+		} else {
+			cancel(errMayBeRevoked)
+		}
+	})
 	defer stop()
 
 	r = r.WithContext(ctx)
@@ -215,7 +225,7 @@ func unavailable(cause error) error {
 
 // refuse answers 503 if the sign-in may be valid, and otherwise 401.
 func refuse(w http.ResponseWriter, err error) {
-	if errors.Is(err, wire.ErrNotExecuted) {
+	if errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, errMayBeRevoked) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}

@@ -7,8 +7,8 @@ import (
 	"net/http"
 )
 
-// revocableWriter writes nothing more once the sign-in of its request has been revoked, even if the route (the dashboard's
-// handler) ignores the request's context.
+// revocableWriter writes nothing more once the sign-in of its request has or may have been revoked, even if the route (the
+// dashboard's handler) ignores the request's context.
 type revocableWriter struct {
 	http.ResponseWriter
 	ctx context.Context
@@ -16,7 +16,10 @@ type revocableWriter struct {
 	hasBegun bool // The status has been sent.
 }
 
-func (w *revocableWriter) isRevoked() bool { return errors.Is(context.Cause(w.ctx), errRevoked) }
+func (w *revocableWriter) isRevoked() bool {
+	cause := context.Cause(w.ctx)
+	return errors.Is(cause, errRevoked) || errors.Is(cause, errMayBeRevoked)
+}
 
 // begin reports whether the route may send more.
 func (w *revocableWriter) begin() bool {
@@ -35,7 +38,7 @@ func (w *revocableWriter) WriteHeader(status int) {
 
 func (w *revocableWriter) Write(b []byte) (int, error) {
 	if !w.begin() {
-		return 0, errRevoked
+		return 0, context.Cause(w.ctx)
 	}
 	return w.ResponseWriter.Write(b)
 }
@@ -43,7 +46,7 @@ func (w *revocableWriter) Write(b []byte) (int, error) {
 // FlushError is called by http.ResponseController.
 func (w *revocableWriter) FlushError() error {
 	if !w.begin() {
-		return errRevoked
+		return context.Cause(w.ctx)
 	}
 	return http.NewResponseController(w.ResponseWriter).Flush()
 }
@@ -62,5 +65,5 @@ func (w *revocableWriter) finish() {
 
 	clear(w.Header()) // The route's headers may describe data.
 	w.Header().Set("Cache-Control", "no-store")
-	refuse(w.ResponseWriter, fmt.Errorf("%w. A change that was under way may have taken effect", errRevoked))
+	refuse(w.ResponseWriter, fmt.Errorf("%w. A change that was under way may have taken effect", context.Cause(w.ctx)))
 }
