@@ -30,8 +30,8 @@ func OutcomeOf(c grains.CallInfo, err error) Outcome {
 		return Unknown
 	}
 
-	for _, refused := range refusals {
-		if errors.Is(call.Cause, refused) {
+	for _, refusal := range refusals {
+		if errors.Is(call.Cause, refusal) {
 			return Refused
 		}
 	}
@@ -46,8 +46,8 @@ var refusals = []error{
 
 // classes are the values of error.type. The set stays small, whatever errors applications return.
 var classes = []struct {
-	is   error
-	name string
+	target error
+	name   string
 }{
 	{grains.ErrOverloaded, "overloaded"}, {grains.ErrNoLease, "no_lease"}, {grains.ErrNoSuchMethod, "no_such_method"},
 	{grains.ErrNotActive, "not_active"},
@@ -59,7 +59,7 @@ var classes = []struct {
 // classOf returns the class of an error, which is "method" for an application's own error.
 func classOf(err error) string {
 	for _, c := range classes {
-		if errors.Is(err, c.is) {
+		if errors.Is(err, c.target) {
 			return c.name
 		}
 	}

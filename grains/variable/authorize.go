@@ -214,8 +214,8 @@ func affectedByRemoval[S any](ctx context.Context, request *wire.Asked, elemType
 }
 
 // recodeAll converts elements that any build has written to this build's encodings.
-func recodeAll(codec wire.Codec[encoding], written []string) (all []encoding, err error) {
-	for _, b := range written {
+func recodeAll(codec wire.Codec[encoding], rawElements []string) (all []encoding, err error) {
+	for _, b := range rawElements {
 		e, err := codec.Decode([]byte(b))
 		if err != nil {
 			return nil, err

@@ -70,7 +70,7 @@ func (boundedLattice) Rights(state wire.Object, actor crdt.Actor) (own, all uint
 	return c.Rights(actor), c.Value()
 }
 
-// Gift implements wire.LendingLattice.
+// Gift implements wire.LendingLattice. It returns the operation that transfers n rights to the recipient.
 func (boundedLattice) Gift(recipient crdt.Actor, n uint64) ([]byte, error) {
 	draft, err := boundedDraft(crdt.BoundedCounterOp{Give: n, To: recipient})
 	return draft.Append(nil), err

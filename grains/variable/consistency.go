@@ -15,7 +15,7 @@ import (
 // There is one exception. If all replicas of a variable are down at once, other silos may replace them. A read at One then
 // lacks even the writes at All, until an earlier replica returns. A read at Majority or All fails instead.
 //
-// When a variable is reassigned to other silos, Majority and All also consult its previous replicas. Majority fails with
+// When a variable is reassigned to other silos, Majority and All also contact its previous replicas. Majority fails with
 // grains.ErrNotExecuted if a majority of those replicas is unreachable, and All fails if any is. A new or long-absent silo may
 // not know which silos were the previous replicas, and must then reach every silo. So these levels are only certain to work
 // once every silo that is down has returned or been removed.

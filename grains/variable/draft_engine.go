@@ -31,7 +31,7 @@ type draftEngine interface {
 	covers(h base, least any) Condition
 }
 
-// draftChange computes the delta of a change to a state.
+// draftChange computes the delta of a change to a state. The minter allocates the dots of the change.
 type draftChange func(state any, as *crdt.Minter) (delta any, err error)
 
 func (t *typedLattice[L, O]) draftEngine() draftEngine { return t.drafting }
@@ -175,8 +175,8 @@ func (d *drafter[L]) storedForm(typed any) L {
 
 // adaptChange adapts a handle's change to states and deltas of type L.
 func (d *drafter[L]) adaptChange(change draftChange) func(L, *crdt.Minter) (L, error) {
-	return func(state L, as *crdt.Minter) (L, error) {
-		delta, err := change(d.lattice.handleState(state), as)
+	return func(state L, minter *crdt.Minter) (L, error) {
+		delta, err := change(d.lattice.handleState(state), minter)
 		return d.storedForm(delta), err
 	}
 }
@@ -233,13 +233,13 @@ func (d *drafter[L]) draft(ctx context.Context, h base, w wire.Writer, change fu
 		return change(state, crdt.NewDraftOf[L]())
 	}
 
-	as := penOf(h.id, w).Draft()
-	delta, err = change(state, as)
+	minter := penOf(h.id, w).Draft()
+	delta, err = change(state, minter)
 
 	// The draft has inserted items with a device's Pen. A trial run may show that the ledger cannot translate another part of the
 	// draft (Online), so that it must go straight to a replica. Replicas do not accept ids from a device's Pen. So the change is
 	// made again, with a Pen that belongs to no device.
-	if err == nil && w.Principal != "" && as.Inserts() && d.lattice.Sequences(d.lattice.ops.Append(nil, delta)).Online != "" {
+	if err == nil && w.Principal != "" && minter.Inserts() && d.lattice.Sequences(d.lattice.ops.Append(nil, delta)).Online != "" {
 		return d.draft(ctx, h, wire.Writer{}, change)
 	}
 

@@ -132,8 +132,8 @@ func (e *TextEditor) Continue(pos, remove int, insert string) error {
 }
 
 func (e *TextEditor) splice(s crdt.Splice, merge bool) error {
-	_, err := e.apply(func(as *crdt.Minter) (*crdt.Text, error) {
-		delta, err := e.text.Prepare(as, s)
+	_, err := e.apply(func(minter *crdt.Minter) (*crdt.Text, error) {
+		delta, err := e.text.Prepare(minter, s)
 		if err != nil || delta.IsEmpty() {
 			return nil, err
 		}
@@ -156,12 +156,12 @@ func (e *TextEditor) splice(s crdt.Splice, merge bool) error {
 // An editor keeps 1,000 steps, in memory. Restored characters get new ids: cursors do not return to them, and two people who undo
 // the same deletion duplicate the text.
 func (e *TextEditor) Undo() ([]crdt.TextChange, error) {
-	return e.apply(func(as *crdt.Minter) (*crdt.Text, error) { return e.history.Undo(e.text, as), nil })
+	return e.apply(func(minter *crdt.Minter) (*crdt.Text, error) { return e.history.Undo(e.text, minter), nil })
 }
 
 // Redo reverts the last Undo.
 func (e *TextEditor) Redo() ([]crdt.TextChange, error) {
-	return e.apply(func(as *crdt.Minter) (*crdt.Text, error) { return e.history.Redo(e.text, as), nil })
+	return e.apply(func(minter *crdt.Minter) (*crdt.Text, error) { return e.history.Redo(e.text, minter), nil })
 }
 
 // apply makes one edit. With mu held, it calls prepare to create the delta, queues the delta, and joins it into the copy.
@@ -319,10 +319,10 @@ func (e *TextEditor) write(op []byte) error {
 	ctx, cancel := context.WithTimeout(e.ctx, watchRetryTimeout)
 	defer cancel()
 
-	for unknown := false; ; {
+	for outcomeUnknown := false; ; {
 		err := e.handle.engine.Mutate(ctx, e.handle.id, op)
 		transient := errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrUnknown)
-		unknown = unknown || errors.Is(err, wire.ErrUnknown)
+		outcomeUnknown = outcomeUnknown || errors.Is(err, wire.ErrUnknown)
 
 		if transient && !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, wire.ErrDenied) {
 			backoff.Sleep(ctx, watchRetryDelay)
@@ -331,7 +331,7 @@ func (e *TextEditor) write(op []byte) error {
 			}
 		}
 
-		if err != nil && unknown {
+		if err != nil && outcomeUnknown {
 			return fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrUnknown)
 		}
 

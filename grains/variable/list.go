@@ -119,7 +119,7 @@ func (h *listHandle[L, E]) open() (l listEngine, elem wire.Codec[E], err error) 
 	return l, l.codec().(wire.Codec[E]), nil
 }
 
-func (h *listHandle[L, E]) edit(ctx context.Context, prepare func(list L, as *crdt.Minter) (L, error)) error {
+func (h *listHandle[L, E]) edit(ctx context.Context, prepare func(list L, minter *crdt.Minter) (L, error)) error {
 	return editDraft(ctx, h.base, reflect.TypeOf((*L)(nil)).Elem(), boxedChange(prepare))
 }
 
@@ -143,27 +143,27 @@ func (h *listHandle[L, E]) Len(ctx context.Context) (n int, err error) {
 }
 
 // Insert inserts elements at pos, as one change.
-func (h *listHandle[L, E]) Insert(ctx context.Context, pos int, es ...E) error {
-	return h.edit(ctx, func(list L, as *crdt.Minter) (L, error) { return list.Prepare(as, pos, 0, es...) })
+func (h *listHandle[L, E]) Insert(ctx context.Context, pos int, elements ...E) error {
+	return h.edit(ctx, func(list L, minter *crdt.Minter) (L, error) { return list.Prepare(minter, pos, 0, elements...) })
 }
 
 // Append inserts elements at the end, as one change. It does not transfer the list.
-func (h *listHandle[L, E]) Append(ctx context.Context, es ...E) error {
+func (h *listHandle[L, E]) Append(ctx context.Context, elements ...E) error {
 	l, elem, err := h.open()
 	if err != nil {
 		return err
 	}
-	return l.append(ctx, h.base, encodeAll(elem, es))
+	return l.append(ctx, h.base, encodeAll(elem, elements))
 }
 
 // Remove removes n elements at pos. Prefer RemoveFunc if others may have changed the list since it was read.
 func (h *listHandle[L, E]) Remove(ctx context.Context, pos, n int) error {
-	return h.edit(ctx, func(list L, as *crdt.Minter) (L, error) { return list.Prepare(as, pos, n) })
+	return h.edit(ctx, func(list L, minter *crdt.Minter) (L, error) { return list.Prepare(minter, pos, n) })
 }
 
 // RemoveFunc removes all elements that match. match must not use variables.
 func (h *listHandle[L, E]) RemoveFunc(ctx context.Context, match func(E) bool) error {
-	return h.edit(ctx, func(list L, as *crdt.Minter) (L, error) {
+	return h.edit(ctx, func(list L, minter *crdt.Minter) (L, error) {
 		var ids []crdt.Dot
 		for id, e := range list.All() {
 			if match(e) {
@@ -171,20 +171,20 @@ func (h *listHandle[L, E]) RemoveFunc(ctx context.Context, match func(E) bool) e
 			}
 		}
 
-		return list.PrepareEdits(as, crdt.ListEdit[E]{Delete: ids})
+		return list.PrepareEdits(minter, crdt.ListEdit[E]{Delete: ids})
 	})
 }
 
 // Watch yields insertions and removals; see [Cursor]. Apply them one after another, beginning with an empty list. A move is
 // a removal and an insertion with the same id.
-func (h *listHandle[L, E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[[]crdt.ListChange[E], error] {
+func (h *listHandle[L, E]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[[]crdt.ListChange[E], error] {
 	l, elem, err := h.open()
 	if err != nil {
 		return failedWatch[[]crdt.ListChange[E]](err)
 	}
 
 	return func(yield func([]crdt.ListChange[E], error) bool) {
-		l.watchEdits(ctx, h.base, at)(func(encoded []crdt.ListChange[encoding], err error) bool {
+		l.watchEdits(ctx, h.base, cursor)(func(encoded []crdt.ListChange[encoding], err error) bool {
 			var all []crdt.ListChange[E]
 			for _, c := range encoded {
 				all = append(all, crdt.ListChange[E]{Pos: c.Pos, Removed: decodeAll(elem, c.Removed), Insert: decodeAll(elem, c.Insert), IDs: c.IDs})
@@ -196,8 +196,8 @@ func (h *listHandle[L, E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[[]cr
 
 // Move moves the element at from, so that it is at to. Prefer MoveFunc if others may have changed the list since it was read.
 func (h *MovableListHandle[E]) Move(ctx context.Context, from, to int) error {
-	return h.edit(ctx, func(list *crdt.MovableList[E], as *crdt.Minter) (*crdt.MovableList[E], error) {
-		return list.PrepareMove(as, from, to)
+	return h.edit(ctx, func(list *crdt.MovableList[E], minter *crdt.Minter) (*crdt.MovableList[E], error) {
+		return list.PrepareMove(minter, from, to)
 	})
 }
 
@@ -207,11 +207,11 @@ var ErrNoElement = errors.New("the list has no such element: read it again")
 // MoveFunc moves the first element that matches, so that it is at to, or last in a shorter list. match must not use variables.
 // Without such an element it fails with [ErrNoElement].
 func (h *MovableListHandle[E]) MoveFunc(ctx context.Context, match func(E) bool, to int) error {
-	return h.edit(ctx, func(list *crdt.MovableList[E], as *crdt.Minter) (*crdt.MovableList[E], error) {
+	return h.edit(ctx, func(list *crdt.MovableList[E], minter *crdt.Minter) (*crdt.MovableList[E], error) {
 		from := slices.IndexFunc(list.Values(), match)
 		if from < 0 {
 			return nil, ErrNoElement
 		}
-		return list.PrepareMove(as, from, min(to, list.Len()-1))
+		return list.PrepareMove(minter, from, min(to, list.Len()-1))
 	})
 }

@@ -25,7 +25,7 @@ func FieldOf[V, T any](pick func(record *V) *T) Field[V, T] {
 	return Field[V, T]{name, pick}
 }
 
-// fieldName returns the name of the field of a struct that a pointer points to.
+// fieldName returns the name of the field of record that pointer points to.
 func fieldName(record, pointer reflect.Value) string {
 	if record.Kind() == reflect.Struct {
 		for i := range record.NumField() {

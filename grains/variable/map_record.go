@@ -30,7 +30,7 @@ type selection struct {
 	fields  []uint32
 }
 
-// maxAskedFields limits the number of fields that one question selects.
+// maxAskedFields limits the number of fields that one question (a read request, see question.go) selects.
 const maxAskedFields = 256
 
 func onlyFields(numbers []uint32) selection { return selection{partial: true, fields: numbers} }
@@ -144,9 +144,9 @@ func (l *mapLattice) findRecord(m *encodedMap, key encoding) readRecord {
 	if id, ok := m.Record(key); ok {
 		value, _ := m.Get(key)
 		variants := m.Encoded(l.elemType.codec, l.value, string(key))
-		for written := range liveKeys(variants) {
-			if variantID, _ := variants.Record(written); variantID == id {
-				return readRecord{written, id, value}
+		for rawKey := range liveKeys(variants) {
+			if variantID, _ := variants.Record(rawKey); variantID == id {
+				return readRecord{rawKey, id, value}
 			}
 		}
 	}

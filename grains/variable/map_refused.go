@@ -70,7 +70,7 @@ func withUpdates(record, stored *crdt.RegisterMap[string, string], key string) s
 	for _, part := range stored.Parts() {
 		joined := record.Clone()
 		joined.Join(part)
-		if shown, _ := joined.Record(key); shown.Hash == id.Hash {
+		if visibleID, _ := joined.Record(key); visibleID.Hash == id.Hash {
 			record = joined
 		}
 	}

@@ -267,7 +267,8 @@ func (s *elementType) maskCarrier(first string) (string, bool) {
 	return string(wire.AppendString([]byte(first), maskField, s.mask())), true
 }
 
-// Mark exposes maskCarrier to package cluster/internal/front, which encodes operations itself.
+// Mark returns the element that carries the mask. It exposes maskCarrier to package cluster/internal/front, which encodes
+// operations itself.
 func (l *setLattice) Mark(first string) (string, bool)   { return l.elemType.maskCarrier(first) }
 func (l *rwSetLattice) Mark(first string) (string, bool) { return l.elemType.maskCarrier(first) }
 func (l *mapLattice) Mark(first string) (string, bool)   { return l.elemType.maskCarrier(first) }

@@ -52,13 +52,13 @@ func (c *Carrier) Take(delta []byte, step int64) (write func(context.Context) er
 }
 
 // NewCarrier returns a carrier whose copy is empty.
-func NewCarrier[A, B any](p Place, from MoveSource[A], to MoveTarget[B], convert func(A) B) (*Carrier, error) {
-	l, err := hostedLattice(newBase(p, from.ID()))
+func NewCarrier[A, B any](p Place, source MoveSource[A], dest MoveTarget[B], convert func(A) B) (*Carrier, error) {
+	l, err := hostedLattice(newBase(p, source.ID()))
 	if err != nil {
 		return nil, err
 	}
 
-	target, err := to.target()
+	target, err := dest.target()
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func NewCarrier[A, B any](p Place, from MoveSource[A], to MoveTarget[B], convert
 	c.join = func(delta []byte, step int64, write bool) (func(context.Context) error, error) {
 		var touched []any
 		before := map[any]elementChange{} // change starts at -1 if the element was present, and otherwise at 0
-		err := from.trace(c.Copy, delta, func(element A, key any, weight int, timestamp int64) {
+		err := source.trace(c.Copy, delta, func(element A, key any, weight int, timestamp int64) {
 			if !hasKey(before, key) {
 				if timestamp <= 0 {
 					timestamp = step

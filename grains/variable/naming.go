@@ -38,7 +38,7 @@ func (t *typedLattice[L, O]) effectAs(actor crdt.Actor, own, op []byte, source o
 	return delta, newOwn, source.naming.Found.Err
 }
 
-// Blind implements wire.NamingLattice.
+// Blind implements wire.NamingLattice. It reports whether an operation is independent of the state.
 func (t *typedLattice[L, O]) Blind(op []byte) bool { return t.operations.isStateIndependent(op) }
 
 // Renamed returns a prepared operation in which the observed dots are translated by renaming.
@@ -46,7 +46,7 @@ func (t *typedLattice[L, O]) Renamed(op []byte, renaming crdt.Renaming) ([]byte,
 	return t.operations.renameEncoded(op, renaming)
 }
 
-// Sum implements wire.NamingLattice.
+// Sum implements wire.NamingLattice. It returns the join of the deltas.
 func (t *typedLattice[L, O]) Sum(deltas [][]byte) ([]byte, error) {
 	all, err := t.joinDeltas(deltas)
 	if err != nil {

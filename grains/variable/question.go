@@ -124,8 +124,8 @@ func askFor[L, A any](ctx context.Context, h base, q question, codec wire.Codec[
 
 // singleAnswer returns the answerFunc of a type that knows only the question q, which has no arguments.
 func singleAnswer[L, A any](q question, codec wire.Codec[A], compute func(L) A) answerFunc[L] {
-	return func(state L, asked question, _ [][]byte, _ string) ([]byte, error) {
-		if asked != q {
+	return func(state L, requested question, _ [][]byte, _ string) ([]byte, error) {
+		if requested != q {
 			return nil, errUnknownQuestion
 		}
 		return codec.Append(nil, compute(state)), nil

@@ -88,8 +88,8 @@ func prepareRegister(r *crdt.Register[string], op crdt.RegisterOp[string], now i
 	return prepared
 }
 
-func (l *registerLattice) set(ctx context.Context, h base, v encoding, at int64) error {
-	return sendOperation(ctx, h, l.values, l.ops.Append(nil, crdt.RegisterOp[encoding]{Value: v, Timestamp: at}))
+func (l *registerLattice) set(ctx context.Context, h base, v encoding, timestamp int64) error {
+	return sendOperation(ctx, h, l.values, l.ops.Append(nil, crdt.RegisterOp[encoding]{Value: v, Timestamp: timestamp}))
 }
 
 func valueOf(r *encodedRegister) (o optional) {

@@ -37,11 +37,11 @@ func newSequence[L sequence[L, V, C], V, C any](codec wire.Codec[L]) *drafts[L] 
 }
 
 // edit sends the delta that prepare makes. prepare may get the replica's own state and not a copy, so it must not change it.
-func edit[L crdt.Lattice[L]](ctx context.Context, h base, prepare func(state L, as *crdt.Minter) (L, error)) error {
+func edit[L crdt.Lattice[L]](ctx context.Context, h base, prepare func(state L, minter *crdt.Minter) (L, error)) error {
 	var delta L
 	var prepareErr error
-	as := h.pen(ctx).Draft()
-	if err := read(withValidatedReads(ctx), h, func(state L) { delta, prepareErr = prepare(state, as) }); err != nil {
+	minter := h.pen(ctx).Draft()
+	if err := read(withValidatedReads(ctx), h, func(state L) { delta, prepareErr = prepare(state, minter) }); err != nil {
 		return editReadError(err)
 	}
 	if prepareErr != nil {

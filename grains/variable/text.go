@@ -180,35 +180,35 @@ func (h *TextHandle) splice(ctx context.Context, q question, arguments []int, in
 // Set changes the value to text, by replacing the range between the first and the last difference. Concurrent insertions by other
 // writers are kept.
 func (h *TextHandle) Set(ctx context.Context, text string) error {
-	return edit(ctx, h.base, func(t *crdt.Text, as *crdt.Minter) (*crdt.Text, error) {
-		return t.Prepare(as, difference(t.Value(), text))
+	return edit(ctx, h.base, func(t *crdt.Text, minter *crdt.Minter) (*crdt.Text, error) {
+		return t.Prepare(minter, difference(t.Value(), text))
 	})
 }
 
-// difference returns the shortest splice that turns the string from into the string to.
-func difference(from, to string) crdt.Splice {
+// difference returns the shortest splice that turns oldText into newText.
+func difference(oldText, newText string) crdt.Splice {
 	pos := 0
-	for ; from != ""; pos++ {
-		_, n := utf8.DecodeRuneInString(from)
-		if !strings.HasPrefix(to, from[:n]) {
+	for ; oldText != ""; pos++ {
+		_, n := utf8.DecodeRuneInString(oldText)
+		if !strings.HasPrefix(newText, oldText[:n]) {
 			break
 		}
 
-		from = from[n:]
-		to = to[n:]
+		oldText = oldText[n:]
+		newText = newText[n:]
 	}
 
-	for from != "" {
-		_, n := utf8.DecodeLastRuneInString(from)
-		if !strings.HasSuffix(to, from[len(from)-n:]) {
+	for oldText != "" {
+		_, n := utf8.DecodeLastRuneInString(oldText)
+		if !strings.HasSuffix(newText, oldText[len(oldText)-n:]) {
 			break
 		}
 
-		from = from[:len(from)-n]
-		to = to[:len(to)-n]
+		oldText = oldText[:len(oldText)-n]
+		newText = newText[:len(newText)-n]
 	}
 
-	return crdt.Splice{Pos: pos, Delete: utf8.RuneCountInString(from), Insert: to}
+	return crdt.Splice{Pos: pos, Delete: utf8.RuneCountInString(oldText), Insert: newText}
 }
 
 // Cursor returns a cursor that stays directly after the character before pos. It means the same on every node.
@@ -225,6 +225,6 @@ func (h *TextHandle) Position(ctx context.Context, c crdt.Cursor) (pos int, ok b
 }
 
 // Watch yields splices; see [Cursor]. Apply them one after another, beginning with an empty text.
-func (h *TextHandle) Watch(ctx context.Context, at *Cursor) iter.Seq2[[]crdt.TextChange, error] {
-	return watchSequence[*crdt.Text](ctx, h.base, at)
+func (h *TextHandle) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[[]crdt.TextChange, error] {
+	return watchSequence[*crdt.Text](ctx, h.base, cursor)
 }

@@ -77,20 +77,20 @@ func valueStep[L crdt.Lattice[L], V any](getValue func(L) V) func(state, delta L
 	}
 }
 
-func itself[L any](l L) L { return l }
+func identity[L any](l L) L { return l }
 
 // Watch yields the state after each change; see [Cursor]. The caller must not modify the state, nor keep it beyond the next
 // iteration.
 //
 //go:noinline
-func (h *Handle[L]) Watch(ctx context.Context, at *Cursor) iter.Seq2[L, error] {
+func (h *Handle[L]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[L, error] {
 	d, err := draftEngineOf(h.base, reflect.TypeOf((*L)(nil)).Elem())
 	if err != nil {
 		return failedWatch[L](err)
 	}
 
 	return func(yield func(L, error) bool) {
-		d.watch(ctx, h.base, at)(func(state any, err error) bool {
+		d.watch(ctx, h.base, cursor)(func(state any, err error) bool {
 			typed, _ := state.(L) // nil if err is set
 			return yield(typed, err)
 		})
@@ -99,23 +99,23 @@ func (h *Handle[L]) Watch(ctx context.Context, at *Cursor) iter.Seq2[L, error] {
 
 // Watch yields the map after each change; see [Cursor]. The caller must not modify the map, nor keep it beyond the next
 // iteration.
-func (h *ORMapHandle[K, S]) Watch(ctx context.Context, at *Cursor) iter.Seq2[*crdt.ORMap[K, S], error] {
-	return watch(ctx, h.base, at, valueStep(itself[*crdt.ORMap[K, S]]))
+func (h *ORMapHandle[K, S]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[*crdt.ORMap[K, S], error] {
+	return watch(ctx, h.base, cursor, valueStep(identity[*crdt.ORMap[K, S]]))
 }
 
 // Watch yields the value after each change; see [Cursor].
-func (h *CounterHandle) Watch(ctx context.Context, at *Cursor) iter.Seq2[int64, error] {
-	return watch(ctx, h.base, at, valueStep((*crdt.Counter).Value))
+func (h *CounterHandle) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[int64, error] {
+	return watch(ctx, h.base, cursor, valueStep((*crdt.Counter).Value))
 }
 
 // Watch yields the value after each change; see [Cursor].
-func (h *GCounterHandle) Watch(ctx context.Context, at *Cursor) iter.Seq2[uint64, error] {
-	return watch(ctx, h.base, at, valueStep((*crdt.GCounter).Value))
+func (h *GCounterHandle) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[uint64, error] {
+	return watch(ctx, h.base, cursor, valueStep((*crdt.GCounter).Value))
 }
 
 // Watch yields the count whenever it changes; see [Cursor].
-func (h *BoundedCounterHandle) Watch(ctx context.Context, at *Cursor) iter.Seq2[uint64, error] {
-	return watch(ctx, h.base, at, func(c, delta *crdt.BoundedCounter) (uint64, bool) {
+func (h *BoundedCounterHandle) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[uint64, error] {
+	return watch(ctx, h.base, cursor, func(c, delta *crdt.BoundedCounter) (uint64, bool) {
 		before := c.Value()
 		c.Join(delta)
 		return c.Value(), c.Value() != before
@@ -123,44 +123,44 @@ func (h *BoundedCounterHandle) Watch(ctx context.Context, at *Cursor) iter.Seq2[
 }
 
 // Watch yields whether the flag is on, after each write; see [Cursor].
-func (h *EWFlagHandle) Watch(ctx context.Context, at *Cursor) iter.Seq2[bool, error] {
-	return watch(ctx, h.base, at, valueStep((*crdt.EWFlag).On))
+func (h *EWFlagHandle) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[bool, error] {
+	return watch(ctx, h.base, cursor, valueStep((*crdt.EWFlag).On))
 }
 
 // Watch yields whether the flag is on, after each write; see [Cursor].
-func (h *DWFlagHandle) Watch(ctx context.Context, at *Cursor) iter.Seq2[bool, error] {
-	return watch(ctx, h.base, at, valueStep((*crdt.DWFlag).On))
+func (h *DWFlagHandle) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[bool, error] {
+	return watch(ctx, h.base, cursor, valueStep((*crdt.DWFlag).On))
 }
 
 // Watch yields the value after each write that wins; see [Cursor]. The first value is the zero V if nothing was written.
-func (h *RegisterHandle[V]) Watch(ctx context.Context, at *Cursor) iter.Seq2[V, error] {
+func (h *RegisterHandle[V]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[V, error] {
 	l, value, err := h.open()
 	if err != nil {
 		return failedWatch[V](err)
 	}
 
 	return func(yield func(V, error) bool) {
-		l.watch(ctx, h.base, at)(func(o optional, err error) bool { return yield(decodeOptional(value, o), err) })
+		l.watch(ctx, h.base, cursor)(func(o optional, err error) bool { return yield(decodeOptional(value, o), err) })
 	}
 }
 
 // Watch yields the values after each write; see [Cursor].
-func (h *MVRegisterHandle[V]) Watch(ctx context.Context, at *Cursor) iter.Seq2[[]V, error] {
-	return watch(ctx, h.base, at, valueStep((*crdt.MVRegister[V]).Values))
+func (h *MVRegisterHandle[V]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[[]V, error] {
+	return watch(ctx, h.base, cursor, valueStep((*crdt.MVRegister[V]).Values))
 }
 
 // Watch yields the elements that enter and leave the set; see [Cursor].
-func (s *SetHandle[E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[Change[E], error] {
-	return watchSet[E](ctx, s.base, "Set", at)
+func (s *SetHandle[E]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[Change[E], error] {
+	return watchSet[E](ctx, s.base, "Set", cursor)
 }
 
 // Watch yields the elements that enter and leave the set; see [Cursor].
-func (h *RWSetHandle[E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[Change[E], error] {
-	return watchSet[E](ctx, h.base, "RWSet", at)
+func (h *RWSetHandle[E]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[Change[E], error] {
+	return watchSet[E](ctx, h.base, "RWSet", cursor)
 }
 
 // Watch yields the elements that enter the set; see [Cursor].
-func (h *GSetHandle[E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[Change[E], error] {
+func (h *GSetHandle[E]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[Change[E], error] {
 	l, err := latticeOf[*drafts[*crdt.GSet[E]]](h.base)
 	if err != nil {
 		return failedWatch[Change[E]](err)
@@ -171,7 +171,7 @@ func (h *GSetHandle[E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[Change[
 		return failedWatch[Change[E]](&typeMismatchError{h.id, "a grow-only set", "variable.Of"})
 	}
 
-	return decodeChanges(elem, watch(ctx, h.base, at, func(set, delta *crdt.GSet[E]) (c Change[encoding], _ bool) {
+	return decodeChanges(elem, watch(ctx, h.base, cursor, func(set, delta *crdt.GSet[E]) (c Change[encoding], _ bool) {
 		set.JoinTrace(delta, func(e E) { c.Added = append(c.Added, encode(elem, e)) })
 		return c, hasChanges(c)
 	}))
@@ -179,10 +179,10 @@ func (h *GSetHandle[E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[Change[
 
 // Watch yields the entries that enter and leave the map; see [Cursor]. A key that is set again is in both lists: apply
 // Removed first.
-func (h *MapHandle[K, V]) Watch(ctx context.Context, at *Cursor) iter.Seq2[Change[flow.Entry[K, V]], error] {
+func (h *MapHandle[K, V]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[Change[flow.Entry[K, V]], error] {
 	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return failedWatch[Change[flow.Entry[K, V]]](err)
 	}
-	return decodeChanges(flow.EntryCodec(codec.key, codec.value), l.watch(ctx, h.base, at))
+	return decodeChanges(flow.EntryCodec(codec.key, codec.value), l.watch(ctx, h.base, cursor))
 }

@@ -24,7 +24,7 @@ import (
 // holes.
 const holeCheckInterval = 10 * time.Millisecond
 
-var errOvertaken = errors.New("its events expire faster than they are copied. Back up when fewer are published, or raise MaxAge or MaxBytes")
+var errExpiredDuringCopy = errors.New("its events expire faster than they are copied. Back up when fewer are published, or raise MaxAge or MaxBytes")
 
 // copier copies the messages of a stream into a backup, while the stream is in use.
 type copier struct {
@@ -62,8 +62,8 @@ func (t *copier) copy(ctx context.Context, upTo uint64) (gap bool, _ error) {
 			gap = gap || e.seq != t.lastSeq+1
 			t.skip(e.seq - 1)
 			// after other errors the hole remains to be checked
-			if t.isEvents && time.Since(t.lastHoleCheck) > holeCheckInterval && errors.Is(t.checkHoles(ctx), errOvertaken) {
-				return gap, errOvertaken
+			if t.isEvents && time.Since(t.lastHoleCheck) > holeCheckInterval && errors.Is(t.checkHoles(ctx), errExpiredDuringCopy) {
+				return gap, errExpiredDuringCopy
 			}
 			if err := e.write(t.dest); err != nil {
 				return gap, err
@@ -107,7 +107,7 @@ func (t *copier) copyEvents(ctx context.Context, upTo uint64) error {
 }
 
 // checkHoles accepts the holes found so far if the stream still has an older event. Expiry removes the oldest events first, so
-// those holes were caused by deletions. Otherwise it returns errOvertaken. It must be called soon, before that older event
+// those holes were caused by deletions. Otherwise it returns errExpiredDuringCopy. It must be called soon, before that older event
 // expires.
 func (t *copier) checkHoles(ctx context.Context) error {
 	if t.hole == 0 {
@@ -120,7 +120,7 @@ func (t *copier) checkHoles(ctx context.Context) error {
 		return err
 	}
 	if info == nil || info.State.FirstSeq > t.hole {
-		return errOvertaken
+		return errExpiredDuringCopy
 	}
 
 	t.hole = 0
@@ -227,7 +227,7 @@ func (t *copier) createConsumer(ctx context.Context) (jetstream.Consumer, error)
 		_ = t.js.DeleteConsumer(ctx, t.stream, created.Name) // if this fails, the server removes it later
 	}
 
-	return nil, errors.New("the leader of the stream takes no reader")
+	return nil, errors.New("cannot create a consumer on the leader of the stream")
 }
 
 // stop releases the consumer, which the server removes after a while.

@@ -213,13 +213,13 @@ func relink(file, link string) error {
 func (s *node) checkFiles(dir string, standalone bool) error {
 	var listed, missing, inconsistent []string
 	if list, err := os.Stat(listPath(dir)); err == nil {
-		written := list.ModTime()
+		writtenAt := list.ModTime()
 
 		// A clean shutdown removes the links. So the server has probably crashed, and its files may be newer than the list.
 		if exists(linksDir(dir)) {
-			written = written.Add(maxListLag)
+			writtenAt = writtenAt.Add(maxListLag)
 		}
-		if b, err := os.ReadFile(listPath(dir)); err == nil && !writtenAfter(dir, written) {
+		if b, err := os.ReadFile(listPath(dir)); err == nil && !writtenAfter(dir, writtenAt) {
 			_ = json.Unmarshal(b, &listed) // a list that is damaged names nothing
 		}
 	}
@@ -266,23 +266,23 @@ func (s *node) quarantine(dir string, names []string) error {
 		return nil
 	}
 
-	aside, err := os.MkdirTemp(filepath.Dir(dir), filepath.Base(dir)+".aside-")
+	quarantineDir, err := os.MkdirTemp(filepath.Dir(dir), filepath.Base(dir)+".aside-")
 	if err != nil {
 		return err
 	}
 
 	for _, name := range names {
 		link := linkPath(dir, name)
-		if err := os.Link(link, filepath.Join(aside, filepath.Base(link))); err != nil {
+		if err := os.Link(link, filepath.Join(quarantineDir, filepath.Base(link))); err != nil {
 			return err
 		}
 	}
 
 	s.site.Logger.Warn("files of the streams are missing after a crash, and are set aside because they may not fit the others. "+
 		"Keep them until you know that no event is lost",
-		slog.Any("files", names), slog.String("directory", aside))
+		slog.Any("files", names), slog.String("directory", quarantineDir))
 
-	return errors.Join(syncPath(aside, true), syncPath(filepath.Dir(dir), true))
+	return errors.Join(syncPath(quarantineDir, true), syncPath(filepath.Dir(dir), true))
 }
 
 // canRestore reports whether a missing listed file may be restored next to the files that its stream has now. It may not if the

@@ -157,14 +157,14 @@ func (s *node) ensureStreamMajorities(l layout, remaining []string) (haveMajorit
 		}
 
 		haveMajorities = false
-		kept := intersect(p.all, remaining)
+		remainingCopies := intersect(p.all, remaining)
 		targets := without(intersect(remaining, l.voters.ready), p.all)
 		sources := intersect(without(p.all, remaining), slices.Concat(p.ready, p.nearlyCurrent))
-		if p.moving || 2*len(kept) > len(p.all) || len(targets) == 0 || len(sources) == 0 {
+		if p.moving || 2*len(remainingCopies) > len(p.all) || len(targets) == 0 || len(sources) == 0 {
 			continue
 		}
 
-		sameZone := func(id string) int { return len(l.zones.in(l.zones[id], kept)) }
+		sameZone := func(id string) int { return len(l.zones.in(l.zones[id], remainingCopies)) }
 		target := slices.MinFunc(targets, func(a, b string) int { return cmp.Or(sameZone(a)-sameZone(b), load[a]-load[b]) })
 		load[target]++
 		err = errors.Join(err, s.moveCopy(p.stream, sources[0], target))
@@ -184,7 +184,7 @@ func (s *node) transferLeadership(id string) error {
 	var reply server.JSApiLeaderStepDownResponse
 	request := server.JSApiLeaderStepdownRequest{Placement: &server.Placement{Preferred: id}}
 	if err := s.callAPI(c, server.JSApiLeaderStepDown, request, &reply, &reply.ApiResponse); err != nil {
-		return fmt.Errorf("hand the lead of the servers to silo %s: %w", id, err)
+		return fmt.Errorf("transfer the meta leadership to silo %s: %w", id, err)
 	}
 
 	return nil

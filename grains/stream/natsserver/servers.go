@@ -365,7 +365,7 @@ func (s *node) seekLeader(g serverSet, replace func(serverSet) error, gone []str
 
 	remaining := slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
 
-	// quorumLost: the remaining servers are not a majority, so they can never elect a leader by themselves.
+	// If the remaining servers are not a majority, they can never elect a leader by themselves.
 	quorumLost := len(gone) > 0 && 2*len(remaining) <= voters
 
 	// The vote of a new server is needed if it has raised the majority, or if a majority needs all remaining servers.

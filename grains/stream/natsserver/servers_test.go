@@ -159,5 +159,5 @@ func TestABackupFailsIfExpiryOvertakesIt(t *testing.T) {
 
 	publish()
 	publish()
-	require.ErrorIs(t, passed.copyEvents(ctx, 15), errOvertaken, "later holes count too")
+	require.ErrorIs(t, passed.copyEvents(ctx, 15), errExpiredDuringCopy, "later holes count too")
 }

@@ -384,7 +384,7 @@ func (s *node) preferLeaders(c *nats.Conn, l layout, zone string) (done bool, er
 		var resp server.JSApiStreamLeaderStepDownResponse
 		request := server.JSApiLeaderStepdownRequest{Placement: &server.Placement{Preferred: candidates[0]}}
 		if err := s.callAPI(c, fmt.Sprintf(server.JSApiStreamLeaderStepDownT, p.stream), request, &resp, &resp.ApiResponse); err != nil {
-			return false, fmt.Errorf("hand the lead of stream %s to zone %s: %w", p.stream, zone, err)
+			return false, fmt.Errorf("transfer the leadership of stream %s to zone %s: %w", p.stream, zone, err)
 		}
 	}
 

@@ -276,13 +276,13 @@ func (c *consumer) pull(ctx context.Context) error {
 
 	checkExpiry := c.behind
 	c.behind = false
-	var busy time.Duration
+	var busyTime time.Duration
 	received := 0
 	bytes := 0
 
 	largest := 0
 	defer func() {
-		c.behind = c.behind || checkExpiry || busy > busyLimit
+		c.behind = c.behind || checkExpiry || busyTime > busyLimit
 		if received > 0 && largest < c.maxBytes/4 {
 			c.maxBytes = max(c.maxBytes/2, pullBytes)
 		}
@@ -329,7 +329,7 @@ func (c *consumer) pull(ctx context.Context) error {
 			return err
 		}
 
-		busy += time.Since(start)
+		busyTime += time.Since(start)
 	}
 
 	return nil

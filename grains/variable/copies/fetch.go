@@ -21,6 +21,7 @@ const (
 )
 
 // Answer is the result of a read. It has a whole state, novelties (the new parts of deltas, in At.Novelties), both or neither.
+// At is the position after the read.
 type Answer struct {
 	At    wire.Tail
 	State []byte

@@ -7,9 +7,9 @@ import (
 
 // Reader is a position in the changes of a copy. One goroutine at a time may use it.
 type Reader struct {
-	copy  *sharedCopy
-	hold  func(bytes int) (release func(), err error)
-	woken chan struct{} // capacity one; signals that Next may have something new
+	copy          *sharedCopy
+	reserveMemory func(bytes int) (release func(), err error)
+	wakeup        chan struct{} // capacity one; signals that Next may have something new
 
 	// The lock of the copy guards the following fields.
 	payer   *payer
@@ -50,7 +50,7 @@ func isClose(charged, bytes int) bool { return max(bytes-charged, charged-bytes)
 // charge counts a form of the given size towards the payer's limit in the Set, which is half of the Set's capacity, and towards
 // its memory quota (Request.Hold). The caller holds the lock of the copy.
 func (r *Reader) charge(bytes int) error {
-	if c := r.copy; r.hold != nil {
+	if c := r.copy; r.reserveMemory != nil {
 		if err := c.set.allot(r.payer, c.key.Variable, bytes+c.chargedLog()); err != nil {
 			return err
 		}
@@ -63,14 +63,14 @@ func (r *Reader) charge(bytes int) error {
 // the copy.
 func (r *Reader) pay(bytes int) error {
 	p := r.payer
-	if r.hold == nil || isClose(p.bytes, bytes) {
+	if r.reserveMemory == nil || isClose(p.bytes, bytes) {
 		return nil
 	}
 
 	p.release()
 	p.bytes = 0
 	p.release = func() {}
-	release, err := r.hold(bytes)
+	release, err := r.reserveMemory(bytes)
 	if err == nil {
 		p.bytes = bytes
 		p.release = release
@@ -80,7 +80,7 @@ func (r *Reader) pay(bytes int) error {
 }
 
 // Woken returns a channel that receives a value when Next may have a change or an error.
-func (r *Reader) Woken() <-chan struct{} { return r.woken }
+func (r *Reader) Woken() <-chan struct{} { return r.wakeup }
 
 // CatchUp returns when the copy contains everything that a read at the replica would show now.
 func (r *Reader) CatchUp(ctx context.Context) error {

@@ -56,7 +56,7 @@ type Request struct {
 // memory. The payer is charged until release is called.
 func (req Request) Decode(state []byte) (_ Form, release func(), _ error) {
 	form := req.New()
-	r := Reader{hold: req.Hold, payer: &payer{release: func() {}}}
+	r := Reader{reserveMemory: req.Hold, payer: &payer{release: func() {}}}
 	bytes, err := form.Weigh(len(state), state)
 	if err == nil {
 		err = r.pay(bytes)
@@ -173,7 +173,7 @@ func (s *Set) attach(req Request, retryFirstRead bool) *Reader {
 	s.clearIdle(c)
 	s.mu.Unlock()
 
-	r := &Reader{copy: c, hold: req.Hold, woken: make(chan struct{}, 1)}
+	r := &Reader{copy: c, reserveMemory: req.Hold, wakeup: make(chan struct{}, 1)}
 	c.addReader(r, req.Payer)
 	if isNew {
 		go c.run(retryFirstRead)

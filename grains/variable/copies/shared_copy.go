@@ -210,7 +210,7 @@ func (c *sharedCopy) chargeAll(bytes int) error {
 		if r.err == nil {
 			err = nil
 		} else {
-			signal(r.woken)
+			signal(r.wakeup)
 		}
 	}
 
@@ -276,7 +276,7 @@ func (c *sharedCopy) applyAnswer(a Answer) (err error) {
 func (c *sharedCopy) wakeReaders() {
 	needed := c.firstInLog + uint64(len(c.log))
 	for r := range c.readers {
-		signal(r.woken)
+		signal(r.wakeup)
 		if r.started && r.next >= c.firstInLog {
 			needed = min(needed, r.next)
 		}
