@@ -135,7 +135,7 @@ func (p *proxy) application(hasPage bool) http.Handler {
 	unavailable := server.ErrorHandler
 	server.ModifyResponse = func(response *http.Response) error {
 		if response.StatusCode == http.StatusMisdirectedRequest {
-			return errors.New("it is for the page")
+			return errors.New("the path belongs to the page")
 		}
 		return nil
 	}

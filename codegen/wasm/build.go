@@ -36,27 +36,27 @@ func Build(ctx context.Context, pkg, dir string, tags ...string) error {
 
 var compilerFlags = []string{"-trimpath", "-gcflags=all=-l", "-gcflags=syscall/js="}
 
-// compile strips the sources (strip.go), and runs go build, which writes the program to file. added holds source files that are
-// not on the disk. The go command sees those and the stripped files through an overlay.
-func compile(ctx context.Context, pkg, file string, tags []string, added map[string][]byte, flags []string) error {
+// compile strips the sources (strip.go), and runs go build, which writes the program to file. extraFiles holds source files that
+// are not on the disk. The go command sees those and the stripped files through an overlay.
+func compile(ctx context.Context, pkg, file string, tags []string, extraFiles map[string][]byte, flags []string) error {
 	scratch, err := os.MkdirTemp("", "wasmc")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(scratch)
 
-	overlay, err := writeOverlay(scratch, added)
+	overlay, err := writeOverlay(scratch, extraFiles)
 	if err != nil {
 		return err
 	}
 
 	flags = slices.Concat(flags, compilerFlags, []string{overlay})
-	files, err := strip(ctx, pkg, tags, flags, added)
+	files, err := strip(ctx, pkg, tags, flags, extraFiles)
 	if err != nil {
 		return err
 	}
 
-	maps.Copy(files, added)
+	maps.Copy(files, extraFiles)
 	if _, err := writeOverlay(scratch, files); err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func compile(ctx context.Context, pkg, file string, tags []string, added map[str
 }
 
 // build is Build with source files that are not on the disk, and with more flags for the go command.
-func build(ctx context.Context, pkg, dir string, tags []string, added map[string][]byte, flags ...string) error {
+func build(ctx context.Context, pkg, dir string, tags []string, extraFiles map[string][]byte, flags ...string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func build(ctx context.Context, pkg, dir string, tags []string, added map[string
 	if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	if err := compile(ctx, pkg, file, tags, added, flags); err != nil {
+	if err := compile(ctx, pkg, file, tags, extraFiles, flags); err != nil {
 		return fmt.Errorf("compile %s for browsers: %w", pkg, err)
 	}
 

@@ -71,8 +71,8 @@ func (p compiledPackage) mayHaveSiloCode() bool {
 
 // strip returns the new contents of the program's files that declare code that only silos run. To get the types, it has go list
 // compile the packages with the same flags as the build. So the build recompiles only the changed packages and those that import
-// them. added is the generated main of a worker (worker.go), or nil.
-func strip(ctx context.Context, pkg string, tags, flags []string, added map[string][]byte) (map[string][]byte, error) {
+// them. extraFiles is the generated main of a worker (worker.go), or nil.
+func strip(ctx context.Context, pkg string, tags, flags []string, extraFiles map[string][]byte) (map[string][]byte, error) {
 	var stderr bytes.Buffer
 	list := goCommand(ctx, "list", tags, slices.Concat(flags, []string{"-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Deps,Module", pkg}))
 	list.Stderr = &stderr
@@ -95,11 +95,11 @@ func strip(ctx context.Context, pkg string, tags, flags []string, added map[stri
 		}
 	}
 
-	s := &stripper{fset: token.NewFileSet(), referenced: map[string]bool{}, worker: added != nil}
+	s := &stripper{fset: token.NewFileSet(), referenced: map[string]bool{}, worker: extraFiles != nil}
 	s.imports = importer.ForCompiler(s.fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
 
 	for _, p := range packages {
-		if err := s.read(p, added); err != nil {
+		if err := s.read(p, extraFiles); err != nil {
 			return nil, fmt.Errorf("look for what only silos run in %s: %w", p.ImportPath, err)
 		}
 	}
@@ -133,13 +133,13 @@ type file struct {
 }
 
 // read parses and type-checks a package, and adds to s.files and s.referenced.
-func (s *stripper) read(p compiledPackage, added map[string][]byte) error {
+func (s *stripper) read(p compiledPackage, extraFiles map[string][]byte) error {
 	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}}
 	var files []*file
 	var trees []*ast.File
 	for _, name := range p.GoFiles {
 		name = filepath.Join(p.Dir, name)
-		f := &file{text: added[name], info: info}
+		f := &file{text: extraFiles[name], info: info}
 		var err error
 		if f.text == nil {
 			f.text, err = os.ReadFile(name)

@@ -509,8 +509,8 @@ func (c *checker) readErrors() {
 
 			for _, form := range forms {
 				def := &ErrorDef{Name: c.typeString(form), Pos: o.Pos()}
-				if was := c.directives.formerName(o.Pos()); was != "" {
-					def.Was = strings.TrimSuffix(def.Name, name) + was
+				if formerName := c.directives.formerName(o.Pos()); formerName != "" {
+					def.Was = strings.TrimSuffix(def.Name, name) + formerName
 				}
 
 				def.Type = c.storedType(o.Pos(), "error "+name, form)

@@ -148,9 +148,9 @@ type turnSearch struct {
 
 // invocation identifies a function call by everything that can affect the result of searching it.
 type invocation struct {
-	at, goroutine token.Pos
-	body          *ast.BlockStmt
-	contexts      string // the positions of the arguments that are the turn's context
+	callPos, goroutine token.Pos
+	body               *ast.BlockStmt
+	contexts           string // the positions of the arguments that are the turn's context
 }
 
 // searchTurn inspects a function whose first parameter is the context of a reentrant turn.
@@ -159,17 +159,17 @@ func searchTurn(c *checker, turn string, f sourceFunction) {
 	search.invoke(token.NoPos, f, []boundValue{{isTurn: true}}, token.NoPos)
 }
 
-// invoke inspects the function f, which is called at the position at. goroutine is the position where the goroutine that runs f
+// invoke inspects the function f, which is called at callPos. goroutine is the position where the goroutine that runs f
 // is started, or token.NoPos if f runs on the method's own goroutine.
-func (s *turnSearch) invoke(at token.Pos, f sourceFunction, args []boundValue, goroutine token.Pos) {
+func (s *turnSearch) invoke(callPos token.Pos, f sourceFunction, args []boundValue, goroutine token.Pos) {
 	if f.body == nil {
 		return
 	}
 
-	key := invocation{at: at, goroutine: goroutine, body: f.body}
-	known := &bindings{outer: f.outer, values: map[*types.Var]boundValue{}}
+	key := invocation{callPos: callPos, goroutine: goroutine, body: f.body}
+	scope := &bindings{outer: f.outer, values: map[*types.Var]boundValue{}}
 	for i, arg := range args[:min(len(args), f.params.Len())] {
-		known.values[f.params.At(i)] = arg
+		scope.values[f.params.At(i)] = arg
 		if arg.isTurn {
 			key.contexts += fmt.Sprint(i, ",")
 		}
@@ -177,29 +177,29 @@ func (s *turnSearch) invoke(at token.Pos, f sourceFunction, args []boundValue, g
 
 	if !s.visited[key] {
 		s.visited[key] = true
-		s.walk(f.body, known, goroutine)
+		s.walk(f.body, scope, goroutine)
 	}
 }
 
 // walk inspects statements in source order. A function literal is treated as running where it is written, and again wherever it
 // is called.
-func (s *turnSearch) walk(body ast.Node, known *bindings, goroutine token.Pos) {
+func (s *turnSearch) walk(body ast.Node, scope *bindings, goroutine token.Pos) {
 	ast.Inspect(body, func(node ast.Node) bool {
 		switch node := node.(type) {
 		case *ast.AssignStmt:
 			for i, target := range node.Lhs {
-				s.assign(target, node.Rhs[min(i, len(node.Rhs)-1)], known)
+				s.assign(target, node.Rhs[min(i, len(node.Rhs)-1)], scope)
 			}
 		case *ast.ValueSpec:
 			for i, name := range node.Names {
 				if len(node.Values) > 0 {
-					s.assign(name, node.Values[min(i, len(node.Values)-1)], known)
+					s.assign(name, node.Values[min(i, len(node.Values)-1)], scope)
 				}
 			}
 		case *ast.GoStmt:
-			s.visitCall(node.Call, known, node.Pos())
+			s.visitCall(node.Call, scope, node.Pos())
 		case *ast.CallExpr:
-			return s.visitCall(node, known, goroutine)
+			return s.visitCall(node, scope, goroutine)
 		}
 
 		return true
@@ -207,42 +207,42 @@ func (s *turnSearch) walk(body ast.Node, known *bindings, goroutine token.Pos) {
 }
 
 // assign records the value of a variable that holds a context or a function.
-func (s *turnSearch) assign(target, source ast.Expr, known *bindings) {
+func (s *turnSearch) assign(target, source ast.Expr, scope *bindings) {
 	name, _ := target.(*ast.Ident)
 	v, ok := s.c.p.Info.ObjectOf(name).(*types.Var)
 	if !ok {
 		return
 	}
 
-	known.values[v] = s.valueOf(source, v.Type(), known)
+	scope.values[v] = s.valueOf(source, v.Type(), scope)
 }
 
 // valueOf returns what is known of an expression that yields a value of the type t.
-func (s *turnSearch) valueOf(e ast.Expr, t types.Type, known *bindings) boundValue {
+func (s *turnSearch) valueOf(e ast.Expr, t types.Type, scope *bindings) boundValue {
 	if t != nil && isContext(t) {
-		return boundValue{isTurn: s.mentionsTurn(e, known)}
+		return boundValue{isTurn: s.mentionsTurn(e, scope)}
 	}
 
 	name, _ := ast.Unparen(e).(*ast.Ident)
 	if v, ok := s.c.p.Info.Uses[name].(*types.Var); ok {
-		value, found := known.find(v)
+		value, found := scope.find(v)
 		if found {
 			return value
 		}
 	}
 
 	f := functionOf(s.c, e)
-	f.outer = known
+	f.outer = scope
 
 	return boundValue{function: f}
 }
 
 // mentionsTurn reports whether an expression uses a variable that holds the turn's context.
-func (s *turnSearch) mentionsTurn(e ast.Expr, known *bindings) bool {
+func (s *turnSearch) mentionsTurn(e ast.Expr, scope *bindings) bool {
 	for node := range ast.Preorder(e) {
 		name, _ := node.(*ast.Ident)
 		v, _ := s.c.p.Info.Uses[name].(*types.Var)
-		value, _ := known.find(v)
+		value, _ := scope.find(v)
 		if value.isTurn {
 			return true
 		}
@@ -252,19 +252,19 @@ func (s *turnSearch) mentionsTurn(e ast.Expr, known *bindings) bool {
 }
 
 // visitCall inspects one call, and reports whether the search should continue into its arguments.
-func (s *turnSearch) visitCall(call *ast.CallExpr, known *bindings, goroutine token.Pos) bool {
+func (s *turnSearch) visitCall(call *ast.CallExpr, scope *bindings, goroutine token.Pos) bool {
 	passesTurn := false
 	passesFunction := false
 	var args []boundValue
 	for _, arg := range call.Args {
-		value := s.valueOf(arg, s.c.p.Info.TypeOf(arg), known)
+		value := s.valueOf(arg, s.c.p.Info.TypeOf(arg), scope)
 		passesTurn = passesTurn || value.isTurn
 		passesFunction = passesFunction || value.function.body != nil
 		args = append(args, value)
 	}
 
 	fn := callee(s.c.p.Info, call)
-	called := s.valueOf(call.Fun, nil, known).function
+	called := s.valueOf(call.Fun, nil, scope).function
 	switch {
 	case called.body != nil:
 		// A literal can use the context without being given it.
@@ -339,7 +339,7 @@ func isImplementation(t types.Type) bool {
 	return ok
 }
 
-func (s *turnSearch) warnOfGoroutine(at token.Pos) {
-	s.c.warnLeniently(at, "this goroutine makes a call with the context of %s, so other calls of the grain can run while the code that has started it "+
+func (s *turnSearch) warnOfGoroutine(pos token.Pos) {
+	s.c.warnLeniently(pos, "this goroutine makes a call with the context of %s, so other calls of the grain can run while the code that has started it "+
 		"is still running: make the calls with grains.Parallel, which gives up the turn once", s.turn)
 }

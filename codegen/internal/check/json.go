@@ -133,20 +133,20 @@ func anyMoved(positions []int) bool {
 // paramJSONNames returns the parameters' JSON names. If no parameter has moved, all keep their locked names. Otherwise there is
 // no way to tell which old parameter a renamed one corresponds to. So it gets a name that no parameter had before, and old
 // requests are rejected.
-func paramJSONNames(locked, names []string, positions []int) (kept []string) {
+func paramJSONNames(locked, names []string, positions []int) (jsonNames []string) {
 	if !anyMoved(positions) {
 		return locked
 	}
 
 	for i, oldPos := range positions {
 		if oldPos >= 0 {
-			kept = append(kept, locked[oldPos])
+			jsonNames = append(jsonNames, locked[oldPos])
 		} else {
-			kept = append(kept, uniqueName(names[i], slices.Concat(locked, kept)))
+			jsonNames = append(jsonNames, uniqueName(names[i], slices.Concat(locked, jsonNames)))
 		}
 	}
 
-	return kept
+	return jsonNames
 }
 
 // checkPositions warns of parameters that have changed positions. It also warns if two parameters with the same shape have new
@@ -180,11 +180,11 @@ func (n *numberer) checkPositions(s *lock.Section, m *Method, positions []int) {
 
 // uniqueName returns name, with a number appended if the name is already taken.
 func uniqueName(name string, taken []string) string {
-	free := name
-	for n := 2; slices.Contains(taken, free); n++ {
-		free = fmt.Sprint(name, n)
+	candidate := name
+	for n := 2; slices.Contains(taken, candidate); n++ {
+		candidate = fmt.Sprint(name, n)
 	}
-	return free
+	return candidate
 }
 
 // assignJSONErrors derives the JSON name of each error from its package and its original name. A struct and the pointer to it

@@ -108,7 +108,7 @@ func (c *checker) checkHandOver(t *types.TypeName, iface *types.Named) {
 	}
 
 	for _, pair := range [][2]string{{"HandOver", "TakeOver"}, {"TakeOver", "HandOver"}} {
-		if pos, has := positions[pair[0]]; has && !positions[pair[1]].IsValid() {
+		if pos, isDeclared := positions[pair[0]]; isDeclared && !positions[pair[1]].IsValid() {
 			c.report(pos, "%s has %s and no %s, so neither would be called: add func (*%s) %s%s",
 				t.Name(), pair[0], pair[1], t.Name(), pair[1], signatures[pair[1]])
 		}

@@ -48,15 +48,15 @@ func marshalerOf(t types.Type) Class {
 		return 0
 	}
 
-	has := map[string]bool{}
+	hasMethod := map[string]bool{}
 	for method := range n.Methods() {
-		has[method.Name()] = isMarshalMethod(method)
+		hasMethod[method.Name()] = isMarshalMethod(method)
 	}
 
 	switch {
-	case has["MarshalText"] && has["UnmarshalText"]:
+	case hasMethod["MarshalText"] && hasMethod["UnmarshalText"]:
 		return Text
-	case has["MarshalBinary"] && has["UnmarshalBinary"]:
+	case hasMethod["MarshalBinary"] && hasMethod["UnmarshalBinary"]:
 		return Binary
 	}
 

@@ -177,13 +177,13 @@ func (n *numberer) migrate(s *lock.Section, spec entrySpec) {
 
 	// Then go back through the locked versions, for as long as a function migrates from each.
 	for ; count > 0; count-- {
-		at := slices.IndexFunc(earlier.Entries, func(e *lock.Entry) bool { return e.Number == count })
-		if at < 0 {
+		index := slices.IndexFunc(earlier.Entries, func(e *lock.Entry) bool { return e.Number == count })
+		if index < 0 {
 			n.reportInvalid(spec.pos, "the section %q of %s lacks number %d: restore it from version control", title, lock.Name, count)
 			return
 		}
 
-		versionEntry := earlier.Entries[at]
+		versionEntry := earlier.Entries[index]
 		step := n.findMigration(oldest, func(t *Type) bool { return n.m.Types.Shape(t) == versionEntry.Shape })
 		if step == nil {
 			break

@@ -66,7 +66,8 @@ func (n *numberer) lockRooms() {
 	}
 }
 
-// addRoom describes the grain of package presence as an interface that uses the application's value type.
+// addRoom describes the grain of package presence as an interface that uses the application's value type. presence.News is the
+// update that Watch returns.
 func (d describer) addRoom(r *Room) {
 	listOf := func(element string) string {
 		d.table.Types["[]"+element] = wire.TypeSchema{Class: "slice", Of: []string{element}}
@@ -75,9 +76,9 @@ func (d describer) addRoom(r *Room) {
 
 	value := d.addType(r.Value)
 	peer := "presence.Peer[" + value + "]"
-	news := "presence.News[" + value + "]"
+	update := "presence.News[" + value + "]"
 	d.table.Types[peer] = wire.TypeSchema{Class: "struct", Fields: fieldsOf("ID", "string", "Principal", "string", "Value", value)}
-	d.table.Types[news] = wire.TypeSchema{
+	d.table.Types[update] = wire.TypeSchema{
 		Class:  "struct",
 		Fields: fieldsOf("Version", "uint64", "Whole", "bool", "Peers", listOf(peer), "Gone", listOf("string")),
 	}
@@ -86,7 +87,7 @@ func (d describer) addRoom(r *Room) {
 	s := wire.InterfaceSchema{Name: r.DeclaredName, Is: wire.IsGrain, Ref: r.Name, KeyFields: keyFields(r.Key), Methods: []wire.MethodSchema{
 		{Number: 1, Name: "Show", Traits: traits, Args: fieldsOf("member", "string", "number", "uint64", "value", value)},
 		{Number: 2, Name: "Hide", Traits: traits, Args: fieldsOf("member", "string", "number", "uint64")},
-		{Number: 3, Name: "Watch", Traits: traits, Args: fieldsOf("member", "string", "after", "uint64"), Result: news},
+		{Number: 3, Name: "Watch", Traits: traits, Args: fieldsOf("member", "string", "after", "uint64"), Result: update},
 	}}
 
 	if r.Key != nil {

@@ -122,30 +122,30 @@ func (n *numberer) formerInterfaceName(i *Interface) string {
 func (n *numberer) reportRenameError(pos token.Pos, prefix, name string, err error) {
 	// A section title begins with a word such as "struct", which the messages omit.
 	stripPrefix := func(title string) string { return title[strings.LastIndexByte(title, ' ')+1:] }
-	var unknown *lock.Unknown
-	var kept *lock.Kept
-	var twice *lock.Twice
-	var both *lock.Both
-	var swapped *lock.Swapped
+	var unknownErr *lock.Unknown
+	var keptErr *lock.Kept
+	var twiceErr *lock.Twice
+	var bothErr *lock.Both
+	var swappedErr *lock.Swapped
 	switch {
-	case errors.As(err, &unknown):
-		was := stripPrefix(unknown.Was)
+	case errors.As(err, &unknownErr):
+		oldName := stripPrefix(unknownErr.Was)
 		n.reportInvalid(pos,
 			"%s%s: //grain:was %s, but %s has no %s there: correct the old name, or remove the comment; if that file was lost, restore it instead",
-			prefix, name, was, lock.Name, was)
-	case errors.As(err, &kept):
-		was := stripPrefix(kept.Was)
+			prefix, name, oldName, lock.Name, oldName)
+	case errors.As(err, &keptErr):
+		oldName := stripPrefix(keptErr.Was)
 		n.reportInvalid(pos, "%s%s: //grain:was %s, but %s is still there, and a number has one name: remove the comment; or, "+
-			"if this %s is something new, leave it out, run grainc, and add it then", prefix, name, was, was, was)
-	case errors.As(err, &twice):
+			"if this %s is something new, leave it out, run grainc, and add it then", prefix, name, oldName, oldName, oldName)
+	case errors.As(err, &twiceErr):
 		n.reportInvalid(pos, "%s%s: //grain:was %s, as above %s, and a number has one name: remove the comment from one of them",
-			prefix, name, stripPrefix(twice.Was), stripPrefix(twice.Other))
-	case errors.As(err, &both):
+			prefix, name, stripPrefix(twiceErr.Was), stripPrefix(twiceErr.Other))
+	case errors.As(err, &bothErr):
 		n.reportInvalid(pos, "%s%s: //grain:was %s, but %s has both: if the comment is done with, remove it; if this is %s, "+
-			"and the old %s is gone, remove that first, without renaming, run grainc, and rename then", prefix, name, both.Was, lock.Name, both.Was, both.Name)
-	case errors.As(err, &swapped):
+			"and the old %s is gone, remove that first, without renaming, run grainc, and rename then", prefix, name, bothErr.Was, lock.Name, bothErr.Was, bothErr.Name)
+	case errors.As(err, &swappedErr):
 		var names []string
-		for _, title := range swapped.Names {
+		for _, title := range swappedErr.Names {
 			names = append(names, stripPrefix(title))
 		}
 
@@ -258,11 +258,11 @@ func (n *numberer) changeAdvice(changed *lock.Changed, fix string) string {
 
 // renameAdvice returns advice on how a type can keep its numbers under another name, or in another package.
 func renameAdvice(old, name string) string {
-	was, _, _ := strings.Cut(old, "[")
-	was = was[strings.LastIndexByte(was, '.')+1:]
-	if oldTitle(name, was) != old {
+	formerName, _, _ := strings.Cut(old, "[")
+	formerName = formerName[strings.LastIndexByte(formerName, '.')+1:]
+	if oldTitle(name, formerName) != old {
 		return fmt.Sprintf("if %s has moved and is %s now, replace that name everywhere in %s", old, name, lock.Name)
 	}
 
-	return fmt.Sprintf("if %s is what was called %s, write //grain:was %s directly above it", name, old, was)
+	return fmt.Sprintf("if %s is what was called %s, write //grain:was %s directly above it", name, old, formerName)
 }

@@ -92,8 +92,8 @@ func (f *successFlow) scanRestOfParent(child, parent ast.Node) (returned bool) {
 // scanAfter scans the statements of list that follow statement, or all of them if statement is not in the list. It reports
 // whether they definitely return.
 func (f *successFlow) scanAfter(statement ast.Node, list []ast.Stmt) bool {
-	at := slices.IndexFunc(list, func(s ast.Stmt) bool { return s == statement })
-	return slices.ContainsFunc(list[at+1:], f.scanStatement)
+	index := slices.IndexFunc(list, func(s ast.Stmt) bool { return s == statement })
+	return slices.ContainsFunc(list[index+1:], f.scanStatement)
 }
 
 // scanStatement looks for anything that makes the function's result differ from that of f.call. It reports whether the statement

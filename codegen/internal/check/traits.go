@@ -71,8 +71,8 @@ type Limits struct {
 // is durable, a reminder or subscribed. Other methods must not have limits.
 func (c *checker) readLimits(pos token.Pos, isHandler bool) (l Limits) {
 	timeout := c.directives.withArgument(pos, "timeout")
-	tries := c.directives.withArgument(pos, "tries")
-	for _, directive := range []*directive{timeout, tries} {
+	attempts := c.directives.withArgument(pos, "tries")
+	for _, directive := range []*directive{timeout, attempts} {
 		if directive != nil && !isHandler {
 			c.report(directive.pos, "%s belongs directly above %s: the caller's context bounds other calls", directive.spec, targetHandler)
 			return l
@@ -87,10 +87,10 @@ func (c *checker) readLimits(pos token.Pos, isHandler bool) (l Limits) {
 		}
 	}
 
-	if tries != nil {
-		l.Tries, err = strconv.Atoi(tries.arg)
+	if attempts != nil {
+		l.Tries, err = strconv.Atoi(attempts.arg)
 		if err != nil || l.Tries < 1 || l.Tries > 1e9 {
-			c.report(tries.pos, "//grain:tries %s: write a whole number from 1 to 1000000000: //grain:tries 5", tries.arg)
+			c.report(attempts.pos, "//grain:tries %s: write a whole number from 1 to 1000000000: //grain:tries 5", attempts.arg)
 		}
 	}
 

@@ -69,30 +69,30 @@ func (m *Model) Variants() ([]Variant, []load.Problem) {
 // without returns a copy of the model without what is declared under a constraint for which fails is true. It calls fails for
 // every constraint that it encounters, so Variants also uses it to collect them.
 func (m *Model) without(fails func(constraint.Expr) bool) *Model {
-	lacks := func(positions ...token.Pos) (lacking bool) {
+	isExcluded := func(positions ...token.Pos) (excluded bool) {
 		for _, pos := range positions {
 			if c := m.Package.Constraints[pos]; c != nil && fails(c) {
-				lacking = true
+				excluded = true
 			}
 		}
 
-		return lacking
+		return excluded
 	}
 
 	v := *m
-	v.Interfaces = filterOut(m.Interfaces, func(i *Interface) bool { return lacks(i.Pos) })
-	v.Observers = filterOut(m.Observers, func(i *Interface) bool { return lacks(i.Pos) })
-	v.Impls = filterOut(m.Impls, func(i *Impl) bool { return lacks(i.referencedDecls()...) })
-	v.Errors = filterOut(m.Errors, func(e *ErrorDef) bool { return lacks(e.Pos) })
-	v.Variables = filterOut(m.Variables, func(x *Variable) bool { return lacks(x.Pos) })
-	v.Streams = filterOut(m.Streams, func(s *Stream) bool { return lacks(s.History.appendFuncPositions(s.Pos)...) })
-	v.Rooms = filterOut(m.Rooms, func(r *Room) bool { return lacks(r.Pos) })
-	v.FileStores = filterOut(m.FileStores, func(f *FileStore) bool { return lacks(f.Pos) })
-	v.Nodes = filterOut(m.Nodes, func(n *Node) bool { return lacks(n.referencedDecls()...) })
-	v.Rules = filterOut(m.Rules, func(r *Rule) bool { return lacks(r.Pos) })
-	v.Sagas = filterOut(m.Sagas, func(s *Saga) bool { return lacks(s.History.appendFuncPositions(s.Pos)...) })
-	v.Signals = filterOut(m.Signals, func(s *Signal) bool { return lacks(s.History.appendFuncPositions(s.Pos)...) })
-	v.Lattices = filterOut(m.Lattices, func(l *LatticeStruct) bool { return lacks(l.Type.Pos()) })
+	v.Interfaces = filterOut(m.Interfaces, func(i *Interface) bool { return isExcluded(i.Pos) })
+	v.Observers = filterOut(m.Observers, func(i *Interface) bool { return isExcluded(i.Pos) })
+	v.Impls = filterOut(m.Impls, func(i *Impl) bool { return isExcluded(i.referencedDecls()...) })
+	v.Errors = filterOut(m.Errors, func(e *ErrorDef) bool { return isExcluded(e.Pos) })
+	v.Variables = filterOut(m.Variables, func(x *Variable) bool { return isExcluded(x.Pos) })
+	v.Streams = filterOut(m.Streams, func(s *Stream) bool { return isExcluded(s.History.appendFuncPositions(s.Pos)...) })
+	v.Rooms = filterOut(m.Rooms, func(r *Room) bool { return isExcluded(r.Pos) })
+	v.FileStores = filterOut(m.FileStores, func(f *FileStore) bool { return isExcluded(f.Pos) })
+	v.Nodes = filterOut(m.Nodes, func(n *Node) bool { return isExcluded(n.referencedDecls()...) })
+	v.Rules = filterOut(m.Rules, func(r *Rule) bool { return isExcluded(r.Pos) })
+	v.Sagas = filterOut(m.Sagas, func(s *Saga) bool { return isExcluded(s.History.appendFuncPositions(s.Pos)...) })
+	v.Signals = filterOut(m.Signals, func(s *Signal) bool { return isExcluded(s.History.appendFuncPositions(s.Pos)...) })
+	v.Lattices = filterOut(m.Lattices, func(l *LatticeStruct) bool { return isExcluded(l.Type.Pos()) })
 
 	var constructors []*types.Func
 	for _, i := range v.Impls {
@@ -122,8 +122,8 @@ func (n *numberer) warnOfMissingMigration(v *Variable) {
 	}
 }
 
-func filterOut[T any](all []T, lacks func(T) bool) []T {
-	return slices.DeleteFunc(slices.Clone(all), lacks)
+func filterOut[T any](all []T, isExcluded func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), isExcluded)
 }
 
 // referencedDecls returns the positions of the declarations that the generated code of an implementation refers to.

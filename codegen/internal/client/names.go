@@ -38,43 +38,45 @@ func (taken nameSet) claim(candidates ...string) string {
 // module is relative to that module.
 type exports map[string]string
 
-// exporter assigns names to Go declarations while one output is written. kept holds the names from the previous output, and
-// assigned holds those of the current one.
+// exporter assigns names to Go declarations while one output is written. previousNames holds the names from the previous
+// output, and assignedNames holds those of the current one.
 type exporter struct {
-	module         string
-	kept, assigned exports
+	module                       string
+	previousNames, assignedNames exports
 }
 
-func (a *App) newExporter(kept exports) exporter { return exporter{a.module, kept, exports{}} }
+func (a *App) newExporter(previousNames exports) exporter {
+	return exporter{a.module, previousNames, exports{}}
+}
 
-// newScope returns a new scope, in which the reserved and the kept names are taken. It stops keeping a name of the previous
+// newScope returns a new scope, in which the reserved and the previous names are taken. It stops keeping a name of the previous
 // output that is now reserved.
 func (e exporter) newScope(reserved ...string) nameSet {
-	maps.DeleteFunc(e.kept, func(_, name string) bool { return slices.Contains(reserved, name) })
+	maps.DeleteFunc(e.previousNames, func(_, name string) bool { return slices.Contains(reserved, name) })
 	taken := nameSet{}
 	for _, name := range reserved {
 		taken[name] = true
 	}
 
-	for _, name := range e.kept {
+	for _, name := range e.previousNames {
 		taken[name] = true
 	}
 
 	return taken
 }
 
-// export returns the kept name of a Go declaration, or else claims one of the candidates.
+// export returns the previous name of a Go declaration, or else claims one of the candidates.
 func (e exporter) export(taken nameSet, declaration string, candidates ...string) string {
-	for e.assigned[declaration] != "" { // a struct is declared twice if two lock files have different names for its fields
+	for e.assignedNames[declaration] != "" { // a struct is declared twice if two lock files have different names for its fields
 		declaration += "'"
 	}
 
-	e.assigned[declaration] = e.kept[declaration]
-	if e.assigned[declaration] == "" {
-		e.assigned[declaration] = taken.claim(candidates...)
+	e.assignedNames[declaration] = e.previousNames[declaration]
+	if e.assignedNames[declaration] == "" {
+		e.assignedNames[declaration] = taken.claim(candidates...)
 	}
 
-	return e.assigned[declaration]
+	return e.assignedNames[declaration]
 }
 
 // exportIn is export for a declaration of a model's package.

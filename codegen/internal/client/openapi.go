@@ -56,12 +56,12 @@ func (a *App) OpenAPI(previous string) ([]byte, error) {
 		return strings.Contains(previous, segment+"/") || strings.Contains(previous, segment+`"`) || strings.Contains(previous, "- `"+name+"`")
 	}
 
-	var kept exports
+	var previousNames exports
 	if previous != "" {
-		kept = a.namesToKeep(previousDoc.Names, mentions, func(a *App) exports { return a.newDocument(nil).exporter.assigned })
+		previousNames = a.namesToKeep(previousDoc.Names, mentions, func(a *App) exports { return a.newDocument(nil).exporter.assignedNames })
 	}
 
-	d := a.newDocument(kept)
+	d := a.newDocument(previousNames)
 	content, err := json.Marshal(d)
 	if err != nil {
 		return nil, err
@@ -69,15 +69,15 @@ func (a *App) OpenAPI(previous string) ([]byte, error) {
 
 	d.Info["version"] = fmt.Sprintf("0.0.0+%.4x", sha256.Sum256(content)) // client generators use this as the version of the generated package
 	// set after hashing, because the list is not part of the API and must not affect the version
-	d.Names = d.exporter.assigned
+	d.Names = d.exporter.assignedNames
 	text, err := json.MarshalIndent(d, "", "  ")
 
 	return append(text, '\n'), err
 }
 
 // newDocument describes all packages. It has no version and no Names yet.
-func (a *App) newDocument(kept exports) *document {
-	e := a.newExporter(kept)
+func (a *App) newDocument(previousNames exports) *document {
+	e := a.newExporter(previousNames)
 	d := &document{
 		OpenAPI: "3.1.0", Servers: []object{{"url": "/api"}}, Security: []object{{"token": []string{}}, {}}, Paths: map[string]object{},
 		app: a, exporter: e, operations: nameSet{}, declared: map[string]string{},

@@ -55,10 +55,10 @@ func (a *App) TypeScript(previous string) []byte {
 	}
 
 	mentions := func(name string) bool { return strings.Contains(previous, "("+quote(name)) }
-	s := a.newTSFile(a.namesToKeep(listed, mentions, func(a *App) exports { return a.newTSFile(nil).exporter.assigned }))
+	s := a.newTSFile(a.namesToKeep(listed, mentions, func(a *App) exports { return a.newTSFile(nil).exporter.assignedNames }))
 	list := "\n// grainc reads this list, so that each name keeps its meaning when Go declarations are added.\n"
-	for _, declaration := range slices.Sorted(maps.Keys(s.exporter.assigned)) {
-		list += "//   " + s.exporter.assigned[declaration] + " is " + declaration + "\n"
+	for _, declaration := range slices.Sorted(maps.Keys(s.exporter.assignedNames)) {
+		list += "//   " + s.exporter.assignedNames[declaration] + " is " + declaration + "\n"
 	}
 
 	return []byte(emit.Header + "/* eslint-disable */\n\nimport * as $ from \"@martinelli/client/schema\";\n" + s.types.String() + s.references.String() + list)
@@ -67,15 +67,15 @@ func (a *App) TypeScript(previous string) []byte {
 // newTSFile writes the declarations of all packages. A first pass without union types (typescript_unions.go) assigns all other
 // names. So a union never takes a name that an earlier release has given to something else, even if the previous module is
 // missing.
-func (a *App) newTSFile(kept exports) *tsFile {
-	first := a.tsPass(kept, false).exporter
-	maps.Copy(first.assigned, first.kept)
-	return a.tsPass(first.assigned, true)
+func (a *App) newTSFile(previousNames exports) *tsFile {
+	first := a.tsPass(previousNames, false).exporter
+	maps.Copy(first.assignedNames, first.previousNames)
+	return a.tsPass(first.assignedNames, true)
 }
 
 // tsPass writes all declarations once, with or without union types for string constants.
-func (a *App) tsPass(kept exports, hasUnions bool) *tsFile {
-	e := a.newExporter(kept)
+func (a *App) tsPass(previousNames exports, hasUnions bool) *tsFile {
+	e := a.newExporter(previousNames)
 	taken := e.newScope("AsyncIterable", "Date", "Map", "Promise", "Record", "Uint8Array")
 	s := &tsFile{App: a, exporter: e, taken: taken, interfaces: map[types.Type]string{}, declared: map[string]string{}, hasUnions: hasUnions}
 	for _, m := range a.packages {

@@ -32,7 +32,8 @@ func fieldsOf(t *check.Type, isArgs bool) []messageField {
 	return all
 }
 
-// decodeFunc returns the function that decodes a standalone value of t. outer is the type whose readT is being written.
+// decodeFunc returns the function that decodes a standalone value of t. outer is the type whose readT is being written. In
+// package wire, the names of decoders begin with Take.
 func (e *emitter) decodeFunc(t, outer *check.Type) string {
 	if t.Class == check.Ref {
 		return e.refTypeVar(t) + ".Take"
@@ -177,7 +178,7 @@ func (e *emitter) arrayBuffer(f messageField) string {
 }
 
 // readField writes the statements that read a field. As in protobuf, a field may occur several times: messages are then
-// merged, and lists grow.
+// merged, and lists grow. wire.Room reserves capacity in a slice, and wire.More appends a zero element to it.
 func (e *emitter) readField(f messageField, outer *check.Type) {
 	t := f.typ
 	w := e.wire()

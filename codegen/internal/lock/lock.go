@@ -336,15 +336,15 @@ func (f *File) Empty() bool {
 
 // Narrowed compares bits with the locked integer widths, and returns the old and the new width of the first integer that has
 // become narrower.
-func (e *Entry) Narrowed(bits []int) (was, now int, narrows bool) {
-	for i, now := range bits {
-		was := 64
+func (e *Entry) Narrowed(bits []int) (oldBits, newBits int, narrows bool) {
+	for i, newBits := range bits {
+		oldBits := 64
 		if i < len(e.Bits) {
-			was = e.Bits[i]
+			oldBits = e.Bits[i]
 		}
 
-		if now < was {
-			return was, now, true
+		if newBits < oldBits {
+			return oldBits, newBits, true
 		}
 	}
 

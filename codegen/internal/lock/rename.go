@@ -78,9 +78,9 @@ func (s *Section) Rename(declared []Rename) []error {
 }
 
 // Remember adds an earlier name.
-func (e *Entry) Remember(was string) {
-	if was != "" && !slices.Contains(e.Was, was) {
-		e.Was = append(e.Was, was)
+func (e *Entry) Remember(formerName string) {
+	if formerName != "" && !slices.Contains(e.Was, formerName) {
+		e.Was = append(e.Was, formerName)
 	}
 }
 
@@ -123,8 +123,8 @@ func planRenames(declared []Rename, locked func(string) bool, retire bool) (move
 
 	// A rename is pending if its old name is locked, and its new name is free or is freed by another pending rename. So each
 	// round may find more.
-	for more := true; more; {
-		more = false
+	for changed := true; changed; {
+		changed = false
 		for n, d := range declared {
 			if pending[n] || d.Was == "" || d.Was == d.Name || !locked(d.Was) {
 				continue
@@ -134,7 +134,7 @@ func planRenames(declared []Rename, locked func(string) bool, retire bool) (move
 			freed := slices.ContainsFunc(declared, func(o Rename) bool { return o.Was == d.Name && pending[index[o.Name]] })
 			if !locked(d.Name) || freed {
 				pending[n] = true
-				more = true
+				changed = true
 			}
 		}
 	}

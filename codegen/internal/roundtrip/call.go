@@ -76,7 +76,8 @@ func checkSizeBound(m wire.Handler, part string, encoded []byte) {
 	}
 }
 
-// activation is a fake of the services that a grain needs from its silo. Apart from streams, it does nothing.
+// activation is a fake of the services that a grain needs from its silo. Apart from streams, it does nothing. Its methods exist
+// only to satisfy wire.Activation, which documents them.
 type activation struct {
 	*engine
 	streams *wire.Streams

@@ -180,14 +180,14 @@ func (c *codecTester) testValue(v reflect.Value) {
 	got := c.mustDecode(b, v)
 	c.requireSame(v, got, transfer{text: "decoded", encoded: true})
 
-	if again := c.encode(nil, v); !bytes.Equal(b, again) {
-		c.fail("%+v is encoded as %x and as %x", v, b, again)
+	if reencoded := c.encode(nil, v); !bytes.Equal(b, reencoded) {
+		c.fail("%+v is encoded as %x and as %x", v, b, reencoded)
 	}
-	if again := c.encode([]byte("before"), v); !bytes.Equal(append([]byte("before"), b...), again) {
-		c.fail("%+v is encoded as %x, and after other bytes as %x", v, b, again)
+	if reencoded := c.encode([]byte("before"), v); !bytes.Equal(append([]byte("before"), b...), reencoded) {
+		c.fail("%+v is encoded as %x, and after other bytes as %x", v, b, reencoded)
 	}
-	if again := c.encode(nil, got); !bytes.Equal(b, again) && !holdsError(c.typ, nil) {
-		c.fail("%+v is encoded as %x, and once decoded as %x", v, b, again)
+	if reencoded := c.encode(nil, got); !bytes.Equal(b, reencoded) && !holdsError(c.typ, nil) {
+		c.fail("%+v is encoded as %x, and once decoded as %x", v, b, reencoded)
 	}
 
 	overwritten := bytes.Clone(b)
@@ -205,8 +205,8 @@ func (c *codecTester) testValue(v reflect.Value) {
 	if keepsUnknown(c.typ) {
 		want = unknown
 	}
-	if again := c.encode(nil, got); !bytes.Equal(want, again) && !holdsError(c.typ, nil) {
-		c.fail("%x has an unknown field, and once decoded is encoded as %x", unknown, again)
+	if reencoded := c.encode(nil, got); !bytes.Equal(want, reencoded) && !holdsError(c.typ, nil) {
+		c.fail("%x has an unknown field, and once decoded is encoded as %x", unknown, reencoded)
 	}
 
 	c.testClone(v, b)
@@ -248,8 +248,8 @@ func (c *codecTester) testClone(v reflect.Value, b []byte) {
 	if path := sharedMemory(v, copied, 0); path != "" {
 		c.fail("a copy of %+v shares %s with it", v, path)
 	}
-	if again := c.encode(nil, copied); !bytes.Equal(b, again) {
-		c.fail("%+v is encoded as %x, and once copied as %x", v, b, again)
+	if reencoded := c.encode(nil, copied); !bytes.Equal(b, reencoded) {
+		c.fail("%+v is encoded as %x, and once copied as %x", v, b, reencoded)
 	}
 }
 
@@ -273,13 +273,13 @@ func (c *codecTester) testMalformed(b []byte) {
 		return
 	}
 
-	once := c.encode(nil, v)
-	again, err := c.decode(once)
+	firstEncoding := c.encode(nil, v)
+	redecoded, err := c.decode(firstEncoding)
 	if err != nil {
-		c.fail("%x is decoded, but not when it is encoded again, as %x: %v", b, once, err)
+		c.fail("%x is decoded, but not when it is encoded again, as %x: %v", b, firstEncoding, err)
 	}
-	if twice := c.encode(nil, again); !bytes.Equal(once, twice) {
-		c.fail("%x is decoded and encoded again as %x and then as %x", b, once, twice)
+	if secondEncoding := c.encode(nil, redecoded); !bytes.Equal(firstEncoding, secondEncoding) {
+		c.fail("%x is decoded and encoded again as %x and then as %x", b, firstEncoding, secondEncoding)
 	}
 }
 
