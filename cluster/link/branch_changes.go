@@ -201,7 +201,7 @@ func (b *Branch) Learn(ops []commit.Operation, last uint64) {
 	}
 
 	if len(newOps) > 0 {
-		c.ops = slices.Concat(c.ops, newOps) // a new slice: callers of known may still read the old one
+		c.ops = slices.Concat(c.ops, newOps) // a new slice: callers of knownOps may still read the old one
 		slices.SortStableFunc(c.ops, byOrder)
 	}
 

@@ -149,7 +149,7 @@ const (
 // inTransaction reports whether the call is made inside a transaction.
 func (r *CallRequest) inTransaction() bool { return !r.Block.IsPlain() }
 
-// room estimates the size of the encoding. A typical call fits.
+// room returns the buffer capacity to preallocate for the encoding. It is an estimate that suffices for a typical call.
 func (r *CallRequest) room() int {
 	size := 64 + sizeID(r.To) + len(r.Args) + len(r.Coordinator) + len(r.By.Kind)
 	if r.inTransaction() {
@@ -191,7 +191,7 @@ func DecodeCallRequest(b []byte) (*CallRequest, error) {
 // Decode decodes b into r, which must be zero. Args aliases b.
 func (r *CallRequest) Decode(b []byte) error { return takeCallRequest(b, r) }
 
-// room estimates the size of the encoding. A typical reply fits.
+// room returns the buffer capacity to preallocate for the encoding. It is an estimate that suffices for a typical reply.
 func (r *CallReply) room() int {
 	size := 24 + len(r.Result) + len(r.Error) + len(r.Detail) + len(r.Holder) + len(r.Doomed)
 	for i := range r.Record {

@@ -27,8 +27,8 @@ import (
 // LeaderRequest.Pass set (routeAround). That silo forwards them once (PassOn). The success of a forwarded request does not change
 // Leader.last, because the silo that answered may not be the leader.
 //
-// leader_messages.go has the messages. leader_submit.go sends entries in batches, to the silo in proposalQueue.to. A reply's TakesAll indicates
-// that its silo accepts batches.
+// leader_messages.go has the messages. leader_submit.go sends entries in batches, to the silo in proposalQueue.leader.
+// A reply's TakesAll indicates that its silo accepts batches.
 
 // Leader sends requests to the leader of a ledger, wherever it is.
 type Leader struct {
@@ -164,8 +164,8 @@ func finalError(leader view.SiloID, status LeaderStatus, detail string) error {
 func (l *Leader) Elected(ledger int, leader LeaderAt) {
 	l.last[ledger].Store(&leader)
 	// Batches stop until the new leader has reported that it accepts them.
-	if to := l.proposalQueues[ledger].leader.Load(); to != nil && to.ID != leader.ID {
-		l.proposalQueues[ledger].leader.CompareAndSwap(to, nil)
+	if target := l.proposalQueues[ledger].leader.Load(); target != nil && target.ID != leader.ID {
+		l.proposalQueues[ledger].leader.CompareAndSwap(target, nil)
 	}
 }
 
@@ -218,8 +218,8 @@ func (l *Leader) guessLeader(ledger, attempt int, silosTried *int) (LeaderAt, bo
 	}
 
 	if l.HintOf != nil && attempt%3 != 2 {
-		if to, ok := l.HintOf(ledger); ok {
-			return to, true
+		if target, ok := l.HintOf(ledger); ok {
+			return target, true
 		}
 	}
 
@@ -297,25 +297,25 @@ func (l *Leader) updateAvoided(id view.SiloID, forwarded bool, err error) {
 	}
 }
 
-func (l *Leader) ask(ctx context.Context, to LeaderAt, r *LeaderRequest, forward bool) (*LeaderReply, error) {
-	if to.ID == l.Self && l.Local != nil {
+func (l *Leader) ask(ctx context.Context, target LeaderAt, r *LeaderRequest, forward bool) (*LeaderReply, error) {
+	if target.ID == l.Self && l.Local != nil {
 		return l.Local(ctx, r), nil
 	}
-	return l.askWithTimeout(ctx, to, r, forward)
+	return l.askWithTimeout(ctx, target, r, forward)
 }
 
 // askWithTimeout asks one silo, and waits for at most answerTimeout, even if the silo is this one.
-func (l *Leader) askWithTimeout(ctx context.Context, to LeaderAt, r *LeaderRequest, forward bool) (*LeaderReply, error) {
+func (l *Leader) askWithTimeout(ctx context.Context, target LeaderAt, r *LeaderRequest, forward bool) (*LeaderReply, error) {
 	bounded, cancel := context.WithTimeout(ctx, l.answerTimeout())
 	defer cancel()
 
-	if to.ID == l.Self && l.Local != nil {
+	if target.ID == l.Self && l.Local != nil {
 		return l.Local(bounded, r), nil
 	}
 
 	request := *r
 	request.Pass = forward
-	return l.Peers.askLeader(bounded, to, &request)
+	return l.Peers.askLeader(bounded, target, &request)
 }
 
 // answerTimeout returns how long to wait for one silo. A stalled leader keeps its connections open, but loses its leadership in
@@ -328,20 +328,20 @@ func (l *Leader) answerTimeout() time.Duration {
 }
 
 // askLeader asks a silo that may lead. The error is wire.ErrNotExecuted, wire.ErrTooLarge or wire.ErrUnknown.
-func (p Peers) askLeader(ctx context.Context, to LeaderAt, r *LeaderRequest) (*LeaderReply, error) {
-	addr := to.Addr
+func (p Peers) askLeader(ctx context.Context, target LeaderAt, r *LeaderRequest) (*LeaderReply, error) {
+	addr := target.Addr
 	if v := p.Views.Current(); v != nil {
-		if m, ok := v.Member(to.ID); ok && (m.Alive() || addr == "") {
+		if m, ok := v.Member(target.ID); ok && (m.Alive() || addr == "") {
 			addr = m.Addr // newer than the address in the log, if the silo has moved
 		}
 	}
 
 	if addr == "" {
-		return nil, fmt.Errorf("silo %s is not in the membership: %w", to.ID, wire.ErrNotExecuted)
+		return nil, fmt.Errorf("silo %s is not in the membership: %w", target.ID, wire.ErrNotExecuted)
 	}
 
 	BranchOf(wire.BlockOf(ctx)).Waits()
-	b, err := p.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true, Store: string(to.ID)}, p.Service, r.Append(nil))
+	b, err := p.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true, Store: string(target.ID)}, p.Service, r.Append(nil))
 	if err != nil {
 		cause := Fate(err)
 		if cause == nil {
@@ -352,7 +352,7 @@ func (p Peers) askLeader(ctx context.Context, to LeaderAt, r *LeaderRequest) (*L
 
 	reply, err := DecodeLeaderReply(b)
 	if err != nil {
-		return nil, fmt.Errorf("the reply of %s: %w: %w", to.ID, wire.ErrUnknown, err)
+		return nil, fmt.Errorf("the reply of %s: %w: %w", target.ID, wire.ErrUnknown, err)
 	}
 
 	return reply, nil

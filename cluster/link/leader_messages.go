@@ -157,7 +157,7 @@ type LeaderReply struct {
 	Absence commit.Absence `pb:"28=Floor 29=Pos"`
 }
 
-// Change is the value of a state of the grain with that key.
+// Change is the new value, or the deletion, of a state of the grain that Key identifies.
 type Change struct {
 	Key     string `pb:"1"`
 	Value   []byte `pb:"2,always,copy"`
@@ -213,7 +213,7 @@ func (r *LeaderRequest) addProposal(f wire.Field) error {
 	return err
 }
 
-// room estimates the size of the encoding.
+// room returns the buffer capacity to preallocate for the encoding. It is an estimate.
 func (r *LeaderReply) room() int {
 	size := 32 + len(r.Result) + len(r.Value)
 	for _, o := range r.Outcomes {

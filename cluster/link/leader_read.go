@@ -43,7 +43,7 @@ type ReadReply struct {
 	States   []Stored        `pb:"2"`
 	List     []byte          `pb:"3"`          // a commit.ListPage
 	Next     commit.StateKey `pb:"4,omitzero"` // where a Scan continues; zero at its end
-	Lost     bool            `pb:"5"`          // the leader has no News from that long ago
+	Lost     bool            `pb:"5"`          // the leader's record of written reminders (News) does not reach back to Since
 }
 
 // Stored is a state in a ledger.

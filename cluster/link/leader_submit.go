@@ -292,7 +292,7 @@ func (l *Leader) askHeld(ledger int, leader LeaderAt, ticket uint64, n int, star
 		err = errors.New(reply.Detail)
 	}
 
-	return nil, fmt.Errorf("the ledger's leader %s has not said what became of an entry that it held back: %s: %w", leader.ID, err.Error(), wire.ErrUnknown)
+	return nil, fmt.Errorf("the ledger's leader %s has not reported the outcome of an entry that it held back: %s: %w", leader.ID, err.Error(), wire.ErrUnknown)
 }
 
 // askBatch returns a reply with an outcome for each proposal. The error is wire.ErrNotExecuted or wire.ErrUnknown.

@@ -26,7 +26,7 @@ type Migration struct {
 	Detail string `json:"detail,omitempty"`
 }
 
-// MigrationFailure is a grain whose value could not be converted or moved. Only administrators are told.
+// MigrationFailure is a grain whose value could not be converted or moved. Only administrators can see it.
 type MigrationFailure struct {
 	Key   string `json:"key"`
 	Error string `json:"error"`

@@ -38,14 +38,14 @@ func BatchOf(ctx context.Context) *Batch {
 // Next counts the current call as delivered, and returns the one that follows. The result of Outbox.Deliver is then that call's,
 // or ErrAdvanced. inv is nil if no call follows, or if its context has ended.
 func (b *Batch) Next() (ctx context.Context, by view.Grant, inv wire.Invocation) {
-	before := b.call.values
+	previousValues := b.call.values
 	b.finish(nil)
 	if b.call == nil {
 		return nil, by, nil
 	}
 
 	// Calls share a context until one of them waits on it.
-	if b.call.values != before || b.call.deadline != b.baseCtx.At || b.baseCtx.timed.Load() != nil {
+	if b.call.values != previousValues || b.call.deadline != b.baseCtx.At || b.baseCtx.timed.Load() != nil {
 		b.renewContext()
 	}
 

@@ -68,13 +68,13 @@ const maxKeptCalls = 1024
 
 // queuedCall is a one-way call in a oneWayQueue.
 type queuedCall struct {
-	grant       view.Grant
-	inv         wire.Invocation
-	values      *wire.Values
-	deadline    time.Time
-	size        int
-	since       uint32 // queueShard.sweeps when it was queued
-	hasDeadline bool   // the call has its own deadline, not the default
+	grant         view.Grant
+	inv           wire.Invocation
+	values        *wire.Values
+	deadline      time.Time
+	size          int
+	queuedAtSweep uint32 // queueShard.sweeps when it was queued
+	hasDeadline   bool   // the call has its own deadline, not the default
 }
 
 var queueSeed = maphash.MakeSeed()
@@ -130,7 +130,7 @@ func (o *Outbox) put(to wire.ID, call *queuedCall) {
 		call.deadline = b.defaultDeadline
 	}
 
-	call.since = s.sweeps
+	call.queuedAtSweep = s.sweeps
 	b.waiting = append(b.waiting, *call)
 }
 
@@ -179,7 +179,7 @@ func (s *queueShard) close(queue *oneWayQueue) {
 	}
 }
 
-// oldest returns the first call that has not been claimed, or nil; mu is held. Only its field since may be read.
+// oldest returns the first call that has not been claimed, or nil; mu is held. Only its field queuedAtSweep may be read.
 func (q *oneWayQueue) oldest() *queuedCall {
 	b := q.calls
 	if claimed := b.claimed.Load(); claimed < int64(len(b.batch)) {
@@ -285,7 +285,7 @@ func (s *queueShard) sweep() {
 	for _, queue := range s.queues {
 		switch oldest := queue.oldest(); {
 		case oldest == nil:
-		case queue.taken && oldest.since != s.sweeps:
+		case queue.taken && oldest.queuedAtSweep != s.sweeps:
 			s.close(queue)
 		default:
 			s.sweepLater()

@@ -19,7 +19,7 @@ type ReportFigures struct {
 type ReportTurn struct {
 	Kind string `pb:"1"`
 	Key  string `pb:"2"`
-	// KeyHidden is set if the caller has not proved to be an administrator, and is not told the Key.
+	// KeyHidden is set if the caller has not proved to be an administrator, and so the Key is omitted.
 	KeyHidden bool          `pb:"3"`
 	Method    string        `pb:"4"`
 	For       time.Duration `pb:"5,positive"` // since it began

@@ -76,7 +76,7 @@ type Calling struct {
 	Here func(root wire.BlockID, retry bool) (done bool, refused, err error)
 	// May is called before each attempt, and its error ends the call. It may be nil.
 	May func() error
-	// Effects is told what the call has done outside of the transaction In. It may be nil.
+	// Effects records what the call has done outside of the transaction In. It may be nil.
 	Effects wire.EffectRecorder
 	// Unsure reports whether the call was made before, and may have run.
 	Unsure bool

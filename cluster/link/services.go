@@ -135,7 +135,8 @@ func Fate(err error) error {
 	return wire.ErrUnknown
 }
 
-// Told wraps the error of a request in its [Fate], for callers that do not know package actor.
+// Told returns the result of a request, with any error wrapped in its classification ([Fate]). It is for callers that do not
+// import package actor.
 func Told(b []byte, err error) ([]byte, error) {
 	if err == nil {
 		return b, nil

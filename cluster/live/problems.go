@@ -126,9 +126,9 @@ func (s *Snapshot) checkMajority() (stopped bool) {
 }
 
 func (s *Snapshot) checkLeases() {
-	if cut := s.addrsWhere(func(x *Silo) bool { return x.Condition == NoLease }); len(cut) > 0 {
-		s.addProblem(Critical, cut, "Without a lease a silo serves no grains. Check both of its ports, and whether its process stalls.",
-			"%s cut off from the majority.", formatSubject(cut, "is", "are"))
+	if unleased := s.addrsWhere(func(x *Silo) bool { return x.Condition == NoLease }); len(unleased) > 0 {
+		s.addProblem(Critical, unleased, "Without a lease a silo serves no grains. Check both of its ports, and whether its process stalls.",
+			"%s cut off from the majority.", formatSubject(unleased, "is", "are"))
 	}
 }
 
@@ -254,7 +254,7 @@ func (s *Snapshot) checkWarnings() (flowWarnings map[string]trouble.Trouble) {
 }
 
 func (s *Snapshot) checkFlows(flowWarnings map[string]trouble.Trouble) {
-	var late, where []string
+	var laggingFlows, addrs []string
 	lag := 0.0
 	failed := 0
 	for _, f := range s.Flows {
@@ -269,8 +269,8 @@ func (s *Snapshot) checkFlows(flowWarnings map[string]trouble.Trouble) {
 				s.addProblem(Critical, f.Where, advice, "The flow %s has failed on %s.", f.Name, formatList(f.Where))
 			}
 		case CutOff, Lagging:
-			late = append(late, f.Name)
-			where = append(where, f.Where...)
+			laggingFlows = append(laggingFlows, f.Name)
+			addrs = append(addrs, f.Where...)
 			lag = max(lag, f.Lag)
 		}
 	}
@@ -279,29 +279,29 @@ func (s *Snapshot) checkFlows(flowWarnings map[string]trouble.Trouble) {
 		s.addProblem(Critical, nil, "The table of flows lists them.", "%s failed too.", formatCount(failed-maxNamed, "more flow has", "more flows have"))
 	}
 
-	if len(late) == 0 {
+	if len(laggingFlows) == 0 {
 		return
 	}
 
-	where = slices.Compact(slices.Sorted(slices.Values(where)))
+	addrs = slices.Compact(slices.Sorted(slices.Values(addrs)))
 	format := "The flow %s lags by %.0f s on %s."
-	if len(late) > 1 {
+	if len(laggingFlows) > 1 {
 		format = "The flows %s lag by up to %.0f s on %s."
 	}
 
-	s.addProblem(Warning, where, "Views there are stale. If no link is faulty, an operator is too slow.", format, formatList(late), lag, formatList(where))
+	s.addProblem(Warning, addrs, "Views there are stale. If no link is faulty, an operator is too slow.", format, formatList(laggingFlows), lag, formatList(addrs))
 }
 
 func (s *Snapshot) checkVariables() {
-	long := slices.DeleteFunc(slices.Clone(s.Diverged), func(d Divergence) bool { return d.Seconds < divergedWarnAfter })
-	if len(long) == 0 {
+	persistent := slices.DeleteFunc(slices.Clone(s.Diverged), func(d Divergence) bool { return d.Seconds < divergedWarnAfter })
+	if len(persistent) == 0 {
 		return
 	}
 
-	d := long[0]
+	d := persistent[0]
 	more := ""
-	if len(long) > 1 {
-		more = fmt.Sprintf(" %s too.", formatCount(len(long)-1, "more replica lags", "more replicas lag"))
+	if len(persistent) > 1 {
+		more = fmt.Sprintf(" %s too.", formatCount(len(persistent)-1, "more replica lags", "more replicas lag"))
 	}
 
 	s.addProblem(Warning, []string{d.From, d.To}, "Reads there may be stale. Replicas converge once they reach each other.",

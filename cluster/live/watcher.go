@@ -235,7 +235,7 @@ func (s *watchedSilo) recordAnswer(f *Figures, now time.Time) {
 
 	differs := map[string]time.Time{}
 	for id, p := range f.Peers {
-		if since, before := s.differsSince[id]; p.Differing > 0 && before {
+		if since, wasDiffering := s.differsSince[id]; p.Differing > 0 && wasDiffering {
 			differs[id] = since
 		} else if p.Differing > 0 {
 			differs[id] = now
@@ -263,12 +263,12 @@ func (s *watchedSilo) rate(counter func(*Figures) uint64) float64 {
 		return 0
 	}
 
-	grown := 0.0
+	increase := 0.0
 	for i, f := range s.samples[1:] {
 		if before, now := counter(s.samples[i]), counter(f); now > before {
-			grown += float64(now - before)
+			increase += float64(now - before)
 		}
 	}
 
-	return grown / max(s.newest().Clock-s.samples[0].Clock, 0.1)
+	return increase / max(s.newest().Clock-s.samples[0].Clock, 0.1)
 }

@@ -89,18 +89,18 @@ func (rl *relay) forward(w http.ResponseWriter, r *http.Request, fields []string
 	}
 
 	unavailable := tokenResponse{Error: "temporarily_unavailable", Description: "The server does not reach the identity provider. Try again"}
-	known := rl.provider.metadata.Load()
-	if known.Keys == "" {
+	metadata := rl.provider.metadata.Load()
+	if metadata.Keys == "" {
 		writeJSON(w, http.StatusServiceUnavailable, unavailable)
 		return
 	}
 
-	if !isSecureURL(endpoint(known)) {
+	if !isSecureURL(endpoint(metadata)) {
 		writeJSON(w, http.StatusNotImplemented, tokenResponse{Error: "server_error", Description: "The identity provider has no such endpoint with https"})
 		return
 	}
 
-	status, response, err := rl.postWithSecret(ctx, endpoint(known), form)
+	status, response, err := rl.postWithSecret(ctx, endpoint(metadata), form)
 	switch {
 	case r.Context().Err() != nil: // The page has left, which says nothing about the provider.
 	case err != nil:

@@ -26,7 +26,7 @@
 // nodes.
 //
 // An invariant's action also runs again at a node that restarts without its store, or from an old copy. A node that has
-// not heard of a raised threshold acts on the old one.
+// not received a raised threshold acts on the old one.
 //
 // If a process fails, panics or hangs, only its key waits. Its context ends after a minute. It is retried indefinitely,
 // with a backoff of up to 30 seconds.

@@ -166,12 +166,12 @@ func (e engine) Keys(ctx context.Context, family string) (keys []string, err err
 	err = e.checkAccess(ctx, family)
 	if err == nil {
 		err = n.locked(func() error {
-			held := n.interestIn(family)
-			if len(held) == 0 || e.inProcess && n.completeKinds[family] == 0 {
+			interest := n.interestIn(family)
+			if len(interest) == 0 || e.inProcess && n.completeKinds[family] == 0 {
 				return ErrNoInterest
 			}
 
-			for _, id := range n.machine.IDs(held) {
+			for _, id := range n.machine.IDs(interest) {
 				if !n.machine.State(id).Empty() {
 					keys = append(keys, id.Key())
 				}

@@ -94,12 +94,12 @@ func (n *Node) setScope(ctx context.Context, scope spread.Scope) error {
 				return ErrClosed
 			}
 
-			before := n.machine.Interest()
+			oldInterest := n.machine.Interest()
 			err := n.applyInterest(scope, stored)
 			n.scheduler.catchUp()
 
 			for _, id := range n.machine.IDs(scope) {
-				if !before.Has(id) { // the node may only have forwarded it so far, and then the store lacks it
+				if !oldInterest.Has(id) { // the node may only have forwarded it so far, and then the store lacks it
 					n.journal.rewrite(id, n.machine.State(id))
 				}
 			}

@@ -68,11 +68,11 @@ func (n *Node) warnings() []error {
 
 // logWarnings logs the health warnings that are new since the last tick. The caller holds mu.
 func (n *Node) logWarnings() {
-	before := n.loggedWarnings
+	previous := n.loggedWarnings
 	n.loggedWarnings = map[string]bool{}
 	for _, err := range n.warnings() {
 		n.loggedWarnings[err.Error()] = true
-		if !before[err.Error()] {
+		if !previous[err.Error()] {
 			n.config.Logger.Warn("mesh: health warning", "error", err)
 		}
 	}

@@ -165,8 +165,8 @@ func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVar
 // loadDormant reads the stored variables that are in a scope, but not in the current interest. The caller holds storeLock.
 func (n *Node) loadDormant(ctx context.Context, scope spread.Scope) ([]storedVariable, error) {
 	n.mu.Lock()
-	held := n.machine.Interest()
-	dormant := n.journal.storedOutside(held)
+	interest := n.machine.Interest()
+	dormant := n.journal.storedOutside(interest)
 	n.mu.Unlock()
 
 	if !slices.ContainsFunc(dormant, scope.Has) {
@@ -178,7 +178,7 @@ func (n *Node) loadDormant(ctx context.Context, scope spread.Scope) ([]storedVar
 		return nil, err
 	}
 
-	c, err := n.load(ctx, func(id wire.ID, _ bool) bool { return scope.Has(id) && !held.Has(id) })
+	c, err := n.load(ctx, func(id wire.ID, _ bool) bool { return scope.Has(id) && !interest.Has(id) })
 	return c.variables, err
 }
 
@@ -313,8 +313,8 @@ func (n *Node) Prune(ctx context.Context) error {
 			}
 
 			n.machine.Abandon()
-			j, held := &n.journal, n.machine.Interest()
-			for _, id := range j.storedOutside(held) {
+			j, interest := &n.journal, n.machine.Interest()
+			for _, id := range j.storedOutside(interest) {
 				j.deleteRecords(id, 0)
 				j.setDelivered(id, false)
 				delete(j.storedSizes, id)
@@ -322,7 +322,7 @@ func (n *Node) Prune(ctx context.Context) error {
 			}
 
 			for id := range j.crossings {
-				if p := n.kinds[id.Kind()].Process(); p == nil || !held.Has(wire.NewID(p.Of, id.Key())) {
+				if p := n.kinds[id.Kind()].Process(); p == nil || !interest.Has(wire.NewID(p.Of, id.Key())) {
 					j.setCrossing(id, nil)
 				}
 			}

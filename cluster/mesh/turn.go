@@ -162,7 +162,8 @@ func (s *scheduler) outdated(v *sharedValue) bool {
 
 // Shared implements wire.Sharer: the runs of a process, one for each key, share a single computation of the named value. Each run
 // that uses the value then depends on the kinds that it was computed from. An outdated value is computed again only when it is as
-// old as the process's Round. A job that gets an outdated value is run again at that time. A failed computation is not kept.
+// old as the process's Round (its minimum interval between runs). A job that gets an outdated value is run again at that time. A
+// failed computation is not kept.
 func (t *turn) Shared(ctx context.Context, name string, compute func(context.Context, wire.Engine) (any, error)) (value any, err error) {
 	p := t.job.process
 	var v *sharedValue

@@ -43,7 +43,7 @@ func (c *contents) Frontier() wire.Frontier {
 }
 
 // Watch implements wire.Followed.
-func (c *contents) Watch(ctx context.Context, changed func(born, died any, reset bool) bool) error {
+func (c *contents) Watch(ctx context.Context, changed func(added, removed any, reset bool) bool) error {
 	all, w := c.Tap()
 	return w.Run(ctx, all, nil, func() error {
 		c.mu.RLock()

@@ -126,7 +126,7 @@ func (f *follower) handleFailure(err error) {
 	}
 }
 
-// leave tells the silo to send no more. If that fails, the session has ended or soon will.
+// leave tells the silo to stop sending changes. If that fails, the session has ended or soon will.
 func (f *follower) leave() {
 	if f.link.ctx.Err() == nil {
 		_, _ = request(f.link.ctx, f.link, session.Changes, &exchange.Message{Type: exchange.Leave, View: f.view.name, Subscription: f.subscription})

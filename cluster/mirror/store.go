@@ -164,9 +164,9 @@ func (c *Copies) saveChange(v *view, batch []byte) {
 	}
 }
 
-// deleteRecords deletes the records of a view whose numbers are less than before.
-func (c *Copies) deleteRecords(v *view, before uint64) {
-	for ; v.stored.first < before; v.stored.first++ {
+// deleteRecords deletes the records of a view whose numbers are less than end.
+func (c *Copies) deleteRecords(v *view, end uint64) {
+	for ; v.stored.first < end; v.stored.first++ {
 		c.save(recordKey(v.name, v.stored.first), nil)
 	}
 }

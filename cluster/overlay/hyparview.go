@@ -20,7 +20,7 @@ const (
 
 	shuffleBeats  = 10
 	fillBeats     = 5  // the interval between requests for the last missing link
-	leaderBeats   = 20 // a leader that was not heard of for this long is forgotten
+	leaderBeats   = 20 // a leader with no sign of life for this long is forgotten
 	settledBeats  = 6  // how long a node must have had its leader before it treats a different leader as a sign of a partition
 	minProbeBeats = 4
 	maxProbeBeats = 32
@@ -36,7 +36,7 @@ const (
 // In each quarter of a heartbeat, a contact admits 1.5 times as many newcomers as in the previous quarter. The others ask again.
 // If a thousand joined at once, all walks would end at the first few nodes, and the overlay would be long and thin.
 //
-// Heartbeats name the leader: the lowest id that is heard of. Nodes with different leaders are in different
+// Heartbeats name the leader: the lowest id that their sender knows. Nodes with different leaders are in different
 // components, and link when they meet. A leader has no other task than to advertise its group.
 type hyParView struct {
 	g             *group
@@ -53,7 +53,7 @@ type hyParView struct {
 	// The fields that end in In count down the heartbeats to the next probe or advert, and the fields that end in Interval are
 	// the current interval.
 	leader           machine.NodeID
-	leaderHeard      time.Duration // when the latest news of the leader originated
+	leaderSeenAt     time.Duration // when the latest heartbeat information about the leader originated
 	leaderSince      time.Duration
 	probeIn          int // in heartbeats
 	probeInterval    int
@@ -153,11 +153,11 @@ func (h *hyParView) beat() Message {
 	m := h.g.m
 	h.beats++
 	alone := len(g.peers(0)) == 0
-	if alone || m.now-h.leaderHeard > m.inBeats(leaderBeats) {
+	if alone || m.now-h.leaderSeenAt > m.inBeats(leaderBeats) {
 		h.setLeader(m.self.ID, m.now)
 	}
 	if h.leader == m.self.ID {
-		h.leaderHeard = m.now
+		h.leaderSeenAt = m.now
 	}
 
 	h.fill()
@@ -173,7 +173,7 @@ func (h *hyParView) beat() Message {
 		h.advertise(alone)
 	}
 
-	return Message{Kind: KindHeartbeat, Peer: Peer{ID: h.leader}, Age: m.now - h.leaderHeard}
+	return Message{Kind: KindHeartbeat, Peer: Peer{ID: h.leader}, Age: m.now - h.leaderSeenAt}
 }
 
 // fill asks passive peers for the missing links. It forces a link only while two or more are missing, because a forced request
@@ -218,7 +218,7 @@ func (h *hyParView) askContacts(alone bool) {
 	h.g.send(m.contacts[h.probes%len(m.contacts)], Message{Kind: KindProbe, Peer: Peer{ID: h.leader}})
 }
 
-func (h *hyParView) setLeader(leader machine.NodeID, heard time.Duration) {
+func (h *hyParView) setLeader(leader machine.NodeID, seenAt time.Duration) {
 	if leader != h.leader {
 		h.leader = leader
 		h.leaderSince = h.g.m.now
@@ -226,7 +226,7 @@ func (h *hyParView) setLeader(leader machine.NodeID, heard time.Duration) {
 		h.probeInterval = minProbeBeats
 	}
 
-	h.leaderHeard = heard
+	h.leaderSeenAt = seenAt
 }
 
 // settled reports whether the node has had its leader for settledBeats.
@@ -243,11 +243,11 @@ func (h *hyParView) handle(from Peer, msg *Message) {
 	m := h.g.m
 	switch msg.Kind {
 	case KindHeartbeat:
-		// Each hop adds to the age, so that news of a dead leader cannot circulate forever.
-		heard := m.now - msg.Age - m.cfg.Heartbeat/8
-		// Adopt a leader with a lower id, or fresher news of the current one, unless that news is too old.
-		if id := msg.Peer.ID; id != 0 && m.now-heard < m.inBeats(leaderBeats) && (id < h.leader || id == h.leader && heard > h.leaderHeard) {
-			h.setLeader(id, heard)
+		// Each hop adds to the age, so that the id of a dead leader cannot circulate forever.
+		seenAt := m.now - msg.Age - m.cfg.Heartbeat/8
+		// Adopt a leader with a lower id, or newer information about the current one, unless that information is too old.
+		if id := msg.Peer.ID; id != 0 && m.now-seenAt < m.inBeats(leaderBeats) && (id < h.leader || id == h.leader && seenAt > h.leaderSeenAt) {
+			h.setLeader(id, seenAt)
 		}
 	case KindJoin:
 		h.admit(from)
@@ -273,8 +273,8 @@ func (h *hyParView) handle(from Peer, msg *Message) {
 		h.addPassive(from)
 		h.learn(msg.Peers, msg.Kind)
 	case KindProbe:
-		// A different leader means a different component. Right after a change of leader, it may only be news that is still
-		// spreading.
+		// A different leader means a different component. Right after a change of leader, it may only mean that the change is
+		// still propagating.
 		if msg.Peer.ID != h.leader && h.settled() {
 			g.request(from, true)
 		}

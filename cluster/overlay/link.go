@@ -199,7 +199,7 @@ func (g *group) forgetLost(id machine.NodeID) {
 // onDisconnect handles the end of a link, or the refusal of a request. Force means that the sender has left, so it is not
 // retried. The message may list other nodes to link to.
 func (g *group) onDisconnect(from Peer, l *link, msg *Message) {
-	asked := g.clearRequest(from.ID)
+	wasRequested := g.clearRequest(from.ID)
 	reason := Replaced
 	if msg.Force {
 		reason = Left
@@ -209,7 +209,7 @@ func (g *group) onDisconnect(from Peer, l *link, msg *Message) {
 	switch {
 	case l != nil:
 		g.drop(l, reason)
-	case asked:
+	case wasRequested:
 		g.membership.unlinked(from, reason)
 	default:
 		return

@@ -40,8 +40,8 @@ func (l *log) end() uint64 { return l.first + uint64(len(l.entries)) }
 // backwards, so that find need not look at other streams: stream.logEnd is the position after the newest entry, and
 // entry.prevOffset leads to the previous one.
 func (l *log) add(e entry, limit int) {
-	if after := e.stream.logEnd; after > l.first {
-		e.prevOffset = uint32(l.end() + 1 - after)
+	if streamEnd := e.stream.logEnd; streamEnd > l.first {
+		e.prevOffset = uint32(l.end() + 1 - streamEnd)
 	}
 
 	l.entries = append(l.entries, e)
@@ -78,8 +78,8 @@ func (l *log) displaces(size, limit int, after time.Duration) bool {
 // find returns the entries of a stream with the numbers first to last, oldest first.
 func (l *log) find(s *stream, first, last uint64) []*entry {
 	var found []*entry
-	for after := s.logEnd; after > l.first && uint64(len(found)) <= last-first; {
-		e := &l.entries[after-1-l.first]
+	for entryEnd := s.logEnd; entryEnd > l.first && uint64(len(found)) <= last-first; {
+		e := &l.entries[entryEnd-1-l.first]
 		if first <= e.number && e.number <= last {
 			found = append(found, e)
 		}
@@ -88,7 +88,7 @@ func (l *log) find(s *stream, first, last uint64) []*entry {
 			break
 		}
 
-		after -= uint64(e.prevOffset)
+		entryEnd -= uint64(e.prevOffset)
 	}
 
 	slices.Reverse(found)
@@ -139,16 +139,16 @@ func (s *numberSet) add(n uint64) {
 // gaps returns the parts of a range that are not in the set.
 func (s numberSet) gaps(r numberRange) []numberRange {
 	var gaps []numberRange
-	for _, have := range s[s.search(r.first):] {
-		if have.first > r.last {
+	for _, present := range s[s.search(r.first):] {
+		if present.first > r.last {
 			break
 		}
 
-		if have.first > r.first {
-			gaps = append(gaps, numberRange{r.first, have.first - 1})
+		if present.first > r.first {
+			gaps = append(gaps, numberRange{r.first, present.first - 1})
 		}
 
-		r.first = have.last + 1
+		r.first = present.last + 1
 	}
 
 	if r.first <= r.last {

@@ -215,15 +215,15 @@ func (o *monitor) keepSnapshot(s Snapshot) {
 	}
 
 	o.snapshots = append(o.snapshots, s)
-	kept, size := 1, s.size()
-	for ; kept < min(len(o.snapshots), o.cfg.Snapshots); kept++ {
-		size += o.snapshots[len(o.snapshots)-1-kept].size()
+	keepCount, size := 1, s.size()
+	for ; keepCount < min(len(o.snapshots), o.cfg.Snapshots); keepCount++ {
+		size += o.snapshots[len(o.snapshots)-1-keepCount].size()
 		if size > maxWatched {
 			break
 		}
 	}
 
-	o.snapshots = slices.Delete(o.snapshots, 0, len(o.snapshots)-kept)
+	o.snapshots = slices.Delete(o.snapshots, 0, len(o.snapshots)-keepCount)
 }
 
 func (s Snapshot) size() int {

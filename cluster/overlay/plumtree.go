@@ -10,8 +10,8 @@ import (
 )
 
 // This file is the fast path of a broadcast: pushing it down its sender's tree. A node's own broadcasts (originate) and
-// those of others (onGossip) both go to spread. A neighbour that pushes a payload without being the parent is pruned. A
-// neighbour that sends a graft becomes a child. repair.go announces broadcasts to all neighbours, and decides when to graft.
+// those of others (onGossip) both go to disseminate. A neighbour that pushes a payload without being the parent is pruned.
+// A neighbour that sends a graft becomes a child. repair.go announces broadcasts to all neighbours, and decides when to graft.
 
 // stream is a node's state for one sender in one group: the node's position in the sender's tree, and which broadcasts have
 // arrived.
@@ -151,7 +151,7 @@ func (g *group) originate(kind Kind, payload []byte) {
 		g.startHinting(s)
 	}
 
-	g.spread(entry{stream: s, number: m.lastNumbers[g.id], sentAt: m.now, payload: bytes.Clone(payload), kind: kind})
+	g.disseminate(entry{stream: s, number: m.lastNumbers[g.id], sentAt: m.now, payload: bytes.Clone(payload), kind: kind})
 }
 
 // onGossip handles a pushed payload. l is nil if this node has no link to the message's sender; the payload is accepted anyway. A
@@ -187,12 +187,12 @@ func (g *group) onGossip(l *link, msg *Message) {
 	}
 
 	hops := uint16(min(msg.Span.Hops+1, maxHops))
-	g.spread(entry{stream: s, number: number, sentAt: m.now - msg.Age, from: from, payload: bytes.Clone(msg.Payload), hops: hops, kind: msg.Kind})
+	g.disseminate(entry{stream: s, number: number, sentAt: m.now - msg.Age, from: from, payload: bytes.Clone(msg.Payload), hops: hops, kind: msg.Kind})
 	g.markArrived(s, number)
 }
 
-// spread delivers a new broadcast, keeps it, pushes it to the children, and schedules its announcement.
-func (g *group) spread(e entry) {
+// disseminate delivers a new broadcast, keeps it, pushes it to the children, and schedules its announcement.
+func (g *group) disseminate(e entry) {
 	m := g.m
 	s := e.stream
 	s.seen.add(e.number)

@@ -80,7 +80,7 @@ func (g *group) announce(l *link) bool {
 	for i := l.announced; i < end; i++ {
 		e := &g.log.entries[i-g.log.first]
 		// An entry that came over an earlier link may have come from an earlier incarnation of the peer.
-		if has := e.from == l.ID && i >= l.logStart || e.stream.Sender == (Sender{l.ID, l.incarnation}); !has && !g.isExpired(e) {
+		if peerHasIt := e.from == l.ID && i >= l.logStart || e.stream.Sender == (Sender{l.ID, l.incarnation}); !peerHasIt && !g.isExpired(e) {
 			spans = append(spans, e.span())
 		}
 	}

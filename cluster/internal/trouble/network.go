@@ -13,8 +13,8 @@ const CertificateName = "certificate"
 
 const linkSeparator = " to "
 
-// LinkName returns the Name of a warning in AreaNetwork, which the silo at the address from reports about the silo at the address
-// to.
+// LinkName returns the Name of a warning in AreaNetwork. from is the address of the reporting silo, and to is the address of the
+// silo that does not answer.
 func LinkName(from, to string) string { return from + linkSeparator + to }
 
 // Unreached returns the address of the silo that does not answer, for a warning in AreaNetwork.

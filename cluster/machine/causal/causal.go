@@ -164,7 +164,7 @@ func checkProgress(before, r Read) error {
 
 	transactions := r.Blocks()
 	for _, n := range before.Blocks() {
-		if _, has := slices.BinarySearch(transactions, n); !has {
+		if _, found := slices.BinarySearch(transactions, n); !found {
 			return fmt.Errorf("%w: it has shown transaction %d", ErrBack, n)
 		}
 	}
@@ -178,7 +178,7 @@ func (h *History) checkFinal(r Read) error {
 	first := h.Final[0]
 
 	for n, b := range h.Blocks {
-		if _, has := slices.BinarySearch(transactions, n); !has && b.Outcome == Committed {
+		if _, found := slices.BinarySearch(transactions, n); !found && b.Outcome == Committed {
 			return fmt.Errorf("%w: transaction %d", ErrLost, n)
 		}
 	}

@@ -30,8 +30,8 @@ func (r *Run[M]) lineage(o outcome) Set {
 			m := h.Messages[arrived]
 
 			// The sender had the fact before it sent the message, so the path by which it learned the fact counts too.
-			if had, ok := r.reached[outcome{m.From, o.fact}]; ok && had.past <= m.Past {
-				follow(had.event)
+			if senderPoint, ok := r.reached[outcome{m.From, o.fact}]; ok && senderPoint.past <= m.Past {
+				follow(senderPoint.event)
 			}
 
 			// A timer or a write sent the message. The last message that its sender had received from the receiver may have
@@ -44,8 +44,8 @@ func (r *Run[M]) lineage(o outcome) Set {
 		}
 	}
 
-	if at, ok := r.reached[o]; ok {
-		follow(at.event)
+	if point, ok := r.reached[o]; ok {
+		follow(point.event)
 	}
 
 	return r.omittableSet(found)
@@ -67,8 +67,8 @@ func (r *Run[M]) causalPast() Set {
 	h := r.history
 	found := map[int]bool{}
 	past := map[machine.NodeID]int{} // for each node, its events before this index are in the causal past
-	for o, at := range r.reached {
-		past[o.node] = max(past[o.node], at.past)
+	for o, point := range r.reached {
+		past[o.node] = max(past[o.node], point.past)
 	}
 
 	// If the arrival of a message is in the causal past, so are the sender's events before the message was sent. Those events are

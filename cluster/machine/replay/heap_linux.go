@@ -13,7 +13,7 @@ import (
 // heapFile is an in-memory file that backs the heap of one process at a time.
 type heapFile struct {
 	*os.File
-	huge int64 // how many bytes at its start were merged into huge pages
+	hugePageBytes int64 // how many bytes at its start were merged into huge pages
 }
 
 // newHeapFile returns a sparse file in memory. Unlike one in /dev/shm, it is not limited by a container's small file system.
@@ -40,12 +40,12 @@ func (f *heapFile) mergePages() {
 	var stat unix.Stat_t
 	err := unix.Fstat(int(f.Fd()), &stat)
 	used := stat.Blocks * blockSize / hugePage * hugePage
-	if err != nil || used <= f.huge {
+	if err != nil || used <= f.hugePageBytes {
 		return
 	}
 
 	// The mapping must be aligned like the offset in the file, so it goes into a larger reservation.
-	size := uintptr(used - f.huge)
+	size := uintptr(used - f.hugePageBytes)
 	reserved, err := unix.MmapPtr(-1, 0, nil, size+hugePage, unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
 	if err != nil {
 		return
@@ -53,11 +53,11 @@ func (f *heapFile) mergePages() {
 	defer unix.MunmapPtr(reserved, size+hugePage)
 
 	aligned := unsafe.Add(reserved, -uintptr(reserved)%hugePage)
-	_, err = unix.MmapPtr(int(f.Fd()), f.huge, aligned, size, unix.PROT_READ, unix.MAP_SHARED|unix.MAP_FIXED)
+	_, err = unix.MmapPtr(int(f.Fd()), f.hugePageBytes, aligned, size, unix.PROT_READ, unix.MAP_SHARED|unix.MAP_FIXED)
 	if err != nil {
 		return
 	}
 
 	_ = unix.Madvise(unsafe.Slice((*byte)(aligned), size), unix.MADV_COLLAPSE)
-	f.huge = used
+	f.hugePageBytes = used
 }

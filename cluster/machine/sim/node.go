@@ -181,9 +181,9 @@ func (s *Sim[M]) Crash(id machine.NodeID) {
 	n.paused = false
 	n.deferred = nil
 	n.handler = nil
-	kept := s.randOf(id).IntN(len(n.disk.pending) + 1)
+	survivorCount := s.randOf(id).IntN(len(n.disk.pending) + 1)
 	records := n.disk.records
-	for _, p := range n.disk.pending[:kept] {
+	for _, p := range n.disk.pending[:survivorCount] {
 		records = append(records, p.record)
 	}
 

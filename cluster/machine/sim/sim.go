@@ -124,7 +124,7 @@ func (s *Sim[M]) Step() bool {
 
 	s.eventsRun++
 	if s.eventsRun > s.cfg.MaxEvents {
-		panic(fmt.Sprintf("sim: seed %d: more than %d events at %v: the protocol does not come to rest",
+		panic(fmt.Sprintf("sim: seed %d: more than %d events at %v: the protocol does not become idle",
 			s.seed, s.cfg.MaxEvents, s.now))
 	}
 

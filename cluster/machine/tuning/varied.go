@@ -52,7 +52,7 @@ func apply(values reflect.Value, word string) (err error) {
 
 	seed, seedErr := strconv.ParseUint(text, 10, 64)
 	if word != "off" && (name != "random" || seedErr != nil) {
-		return fmt.Errorf("say off, random=SEED, or FIELD=VALUE for a field of %v", values.Type())
+		return fmt.Errorf("use off, random=SEED, or FIELD=VALUE for a field of %v", values.Type())
 	}
 
 	random := rand.New(rand.NewPCG(seed, 0))

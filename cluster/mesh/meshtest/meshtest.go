@@ -85,11 +85,11 @@ func (m *Mesh) start(n *overlaytest.Node) {
 		c.Store = store.NewMemory()
 	}
 
-	if before := m.worlds[n.ID()]; before != nil {
-		if before.disk != nil && before.diskNumber == r.diskNumber {
-			c.Store = before.disk.Copy() // copied first, so that it excludes what Close still writes
+	if previous := m.worlds[n.ID()]; previous != nil {
+		if previous.disk != nil && previous.diskNumber == r.diskNumber {
+			c.Store = previous.disk.Copy() // copied first, so that it excludes what Close still writes
 		}
-		_ = before.node.Close() // it has crashed
+		_ = previous.node.Close() // it has crashed
 	}
 
 	if m.Configure != nil {

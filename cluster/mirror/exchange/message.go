@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Type is the type of a guest's request. The numbers are part of the wire protocol.
+// Type is the type of a request from a guest (the client or device that has the copy). The numbers are part of the wire protocol.
 type Type uint64
 
 // The requests.

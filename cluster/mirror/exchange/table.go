@@ -16,7 +16,7 @@ import (
 // look up on which side a name is.
 
 const (
-	// FirstCells is how many cells a guest sends at first if both sets have the same size.
+	// FirstCells is how many cells a client or device sends at first if both sets have the same size.
 	FirstCells = 64
 	// MaxCells is how many cells a comparison may use. That is enough for about 45,000 differences.
 	MaxCells = 1 << 16
@@ -139,27 +139,27 @@ func (t Table) Differing(other Table) (names []uint64, ok bool) {
 
 // Encoder computes the table of a set, as far as it is needed. It holds 16 bytes for each name.
 type Encoder struct {
-	walks []walk
-	made  int
+	walks     []walk
+	cellCount int
 }
 
 // Add adds a name to the set. All calls of Add must precede Upto.
 func (e *Encoder) Add(name uint64) { e.walks = append(e.walks, walk{name: name}) }
 
 // Made is how many cells Upto has returned.
-func (e *Encoder) Made() int { return e.made }
+func (e *Encoder) Made() int { return e.cellCount }
 
 // Upto returns the cells from Made up to n, which is at most MaxCells.
 func (e *Encoder) Upto(n int) []Cell {
-	cells := make([]Cell, n-e.made)
+	cells := make([]Cell, n-e.cellCount)
 	for i := range e.walks {
 		w := &e.walks[i]
 		for c := cellOf(w.name); int(w.index) < n; w.next() {
-			cells[int(w.index)-e.made].flip(c)
+			cells[int(w.index)-e.cellCount].flip(c)
 		}
 	}
 
-	e.made = n
+	e.cellCount = n
 	return cells
 }
 

@@ -260,14 +260,14 @@ func (m *Machine[L]) serve(l *link[L]) error {
 
 		return l.WriteLarge(recordFirst, body, entries)
 	case l.State.wanted:
-		lacking, err := m.cfg.State.Since(l.State.digest)
+		missingDelta, err := m.cfg.State.Since(l.State.digest)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 
 		l.State.wanted, l.State.digest, l.State.encoder = false, nil, m.cfg.Coder()
 		kind = recordFirst
-		deltas = []L{lacking}
+		deltas = []L{missingDelta}
 	case l.State.encoder != nil:
 		for _, n := range m.novelties {
 			if n.from != l.Peer {

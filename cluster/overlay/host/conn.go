@@ -85,10 +85,10 @@ func (n *Node) transmit(to overlay.Peer, packet []byte) {
 		quarters = 5
 	}
 
-	before := len(c.out)
-	if before+len(packet) <= maxConnQueue/4*quarters && n.queued+len(packet) <= maxNodeQueue/4*quarters {
+	oldLen := len(c.out)
+	if oldLen+len(packet) <= maxConnQueue/4*quarters && n.queued+len(packet) <= maxNodeQueue/4*quarters {
 		c.out = append(binary.AppendUvarint(c.out, uint64(len(packet))), packet...)
-		n.queued += len(c.out) - before
+		n.queued += len(c.out) - oldLen
 		c.wake()
 	}
 }

@@ -117,7 +117,7 @@ func classifyError(err error, addr string) error {
 	case isForeign(err):
 		return err
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || op != nil && op.Op != "remote error":
-		return fmt.Errorf("%s did not say hello: it is busy, is not an overlay node, or only one of the two has TLS: %w", addr, err)
+		return fmt.Errorf("%s did not send a hello: it is busy, is not an overlay node, or only one of the two has TLS: %w", addr, err)
 	}
 
 	return &Foreign{Addr: addr, Reason: "TLS failed: give both nodes certificates of the same CA", Cause: err}

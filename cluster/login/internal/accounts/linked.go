@@ -95,25 +95,25 @@ func (s *subject) Drop(ctx context.Context, principal string, at int64, unshared
 			return err
 		}
 
-		when := cmp.Or(at, time.Now().Unix())
+		erasedAt := cmp.Or(at, time.Now().Unix())
 		if unshared {
-			err := s.listUnshared(ctx, principal, when)
+			err := s.listUnshared(ctx, principal, erasedAt)
 			if err != nil {
 				return err
 			}
 		}
 
-		note := func(erased *int64) error {
-			*erased = when
+		setTime := func(erased *int64) error {
+			*erased = erasedAt
 			return nil
 		}
 
-		err := s.erased.Update(ctx, note)
+		err := s.erased.Update(ctx, setTime)
 		if err == nil && at == 0 {
-			err = s.estimated.Update(ctx, note)
+			err = s.estimated.Update(ctx, setTime)
 		}
 		if err == nil && unshared {
-			err = s.unshared.Update(ctx, note)
+			err = s.unshared.Update(ctx, setTime)
 		}
 		if err == nil {
 			err = s.principal.Delete(ctx)
@@ -202,12 +202,12 @@ func dropErased(ctx context.Context, s Subject, d *logins.Directory, key, princi
 		return err
 	}
 
-	how, err := shared.PrepareDrop(ctx, key, principal, 0)
+	dropping, err := shared.PrepareDrop(ctx, key, principal, 0)
 	if err != nil {
 		return err
 	}
 
-	return s.Drop(ctx, principal, how.At, how.Unshared)
+	return s.Drop(ctx, principal, dropping.At, dropping.Unshared)
 }
 
 // checkSignIn returns ErrErased if any region has erased the person since a token's sign-in.
@@ -223,13 +223,13 @@ func checkSignIn(ctx context.Context, shared logins.Shared, key string, t Token)
 // LastErasure is like Subject.LastErasure, but includes the erasures of linked regions, so that all regions report the same time.
 // d may be nil.
 func LastErasure(ctx context.Context, c grains.Caller, d *logins.Directory, key string) (int64, error) {
-	here, err := GetSubject(c, key).LastErasure(ctx)
+	localErasure, err := GetSubject(c, key).LastErasure(ctx)
 	if err != nil || !d.InUse() {
-		return here, err
+		return localErasure, err
 	}
 
-	_, _, anywhere, err := d.AwaitOffer(ctx, key)
-	return max(here, anywhere), err
+	_, _, globalErasure, err := d.AwaitOffer(ctx, key)
+	return max(localErasure, globalErasure), err
 }
 
 // SubjectOf implements wire.Lookup.Find.

@@ -79,7 +79,7 @@ func (m *Machine) handOver(v *variable) bool {
 	return true
 }
 
-// absorb joins other into state.
+// joinInto joins other into state.
 func joinInto(state, other wire.Object) error {
 	return catchPanic(func() error {
 		pieces, err := piecesOf(other, nil)
@@ -134,7 +134,7 @@ func (m *Machine) Stop() {
 func (m *Machine) Undelivered() int { return len(m.undelivered) }
 
 // OldestUndelivered returns the variable that has waited longest for a receipt.
-func (m *Machine) OldestUndelivered() (id wire.ID, waits bool) {
+func (m *Machine) OldestUndelivered() (id wire.ID, found bool) {
 	if all := m.pendingDeliveries(); len(all) > 0 {
 		return all[0].id, true
 	}

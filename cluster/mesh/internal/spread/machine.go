@@ -205,13 +205,13 @@ func (m *Machine) advance() {
 
 // push sends a link's pending records, without waiting for a tick.
 func (m *Machine) push(l *link) {
-	m.greet(l)
+	m.sendHandshake(l)
 	m.sendPending(l)
 	m.net.Flush(l)
 }
 
-// greet tells a neighbour this node's width whenever that changes, and the hash of its build once.
-func (m *Machine) greet(l *link) {
+// sendHandshake sends a neighbour this node's width whenever that changes, and the hash of its build once.
+func (m *Machine) sendHandshake(l *link) {
 	if l.State.sentWidth != m.width { // sent first, so that the peer knows the width by the time it has agreed
 		l.State.sentWidth = m.width
 		write(l, recordWidth, message{Number: uint64(m.width)})
@@ -224,7 +224,7 @@ func (m *Machine) greet(l *link) {
 }
 
 func (m *Machine) serve(l *link) error {
-	m.greet(l)
+	m.sendHandshake(l)
 	if len(l.State.pending) == 0 {
 		m.queueStates(l)
 	}
@@ -298,9 +298,9 @@ func (m *Machine) describe() (kinds message) {
 }
 
 // agree finds the kinds that this node can exchange with a neighbour of another build.
-func (m *Machine) agree(l *link, theirs []item) {
+func (m *Machine) agree(l *link, peerKinds []item) {
 	var common []Region
-	for _, i := range theirs {
+	for _, i := range peerKinds {
 		kind := i.ID.Kind()
 		if m.variables[kind] == nil {
 			l.State.setWarning(kind,

@@ -131,10 +131,10 @@ func (m *Machine) wantedOnThisSide(l *link, used []*link) Scope {
 // rescope recomputes a link's scope, and compares the part that is new. It must be called after each change of sentInterest or
 // peerInterest, because a region that was outside the scope even for a moment may have missed deltas.
 func (m *Machine) rescope(l *link) {
-	before := l.State.scope
+	oldScope := l.State.scope
 	l.State.scope = l.State.sentInterest.intersect(l.State.peerInterest)
-	if grown := l.State.scope.notCoveredBy(before); len(grown) > 0 && !m.cfg.noComparing.On() {
-		m.compare(l, grown)
+	if newRegions := l.State.scope.notCoveredBy(oldScope); len(newRegions) > 0 && !m.cfg.noComparing.On() {
+		m.compare(l, newRegions)
 	}
 }
 

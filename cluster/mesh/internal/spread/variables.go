@@ -146,7 +146,7 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 			return err
 		}
 
-		delta, own, err := v.effect(m.cfg.Kinds[id.Kind()].Lattice, prepared)
+		delta, actorState, err := v.effect(m.cfg.Kinds[id.Kind()].Lattice, prepared)
 		if err != nil {
 			return err
 		}
@@ -157,7 +157,7 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 			return err
 		}
 
-		v.actorState = own
+		v.actorState = actorState
 		v.responsible = true
 		m.closeGaps(v)
 
@@ -166,7 +166,7 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 }
 
 // effect turns an operation into a delta. It refuses an amount that the node's row of a counter cannot hold.
-func (v *variable) effect(l wire.Lattice, op []byte) (delta, own []byte, err error) {
+func (v *variable) effect(l wire.Lattice, op []byte) (delta, actorState []byte, err error) {
 	if exact, ok := l.(wire.ExactLattice); ok {
 		return exact.EffectExactly(v.actor, v.actorState, op, nil, nil)
 	}
@@ -256,7 +256,7 @@ func (m *Machine) sendNovelties() {
 		return
 	}
 
-	var all, wanting []*batch
+	var all, recipients []*batch
 	for _, l := range m.net.Links() {
 		if len(l.State.scope) > 0 && m.cfg.Mode != deltasync.State {
 			all = append(all, &batch{link: l, kind: recordDeltas})
@@ -264,18 +264,18 @@ func (m *Machine) sendNovelties() {
 	}
 
 	for _, v := range m.changed {
-		wanting = wanting[:0]
+		recipients = recipients[:0]
 		for _, b := range all {
 			lacks := slices.ContainsFunc(v.novelties, func(n novelty) bool { return n.from != b.link.Peer })
 			if lacks && b.link.State.scope.Has(v.id) {
-				wanting = append(wanting, b)
+				recipients = append(recipients, b)
 			}
 		}
 
 		if kind := m.cfg.Kinds[v.id.Kind()]; kind.Counter {
-			v.sendRows(wanting)
+			v.sendRows(recipients)
 		} else {
-			m.sendDeltas(v, wanting, kind.Lattice)
+			m.sendDeltas(v, recipients, kind.Lattice)
 		}
 
 		v.novelties = nil
