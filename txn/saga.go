@@ -290,11 +290,11 @@ func (s StepOf[T]) Named(name string) StepOf[T] {
 	return s
 }
 
-// Retry sets the maximum number of attempts of a failing step to tries; 0 means no limit. pause is the delay between the first
+// Retry sets the maximum number of attempts of a failing step; 0 means no limit. delay is the time between the first
 // two attempts, one second by default. The delay doubles after each attempt, up to five minutes. A compensation uses the same
 // backoff, and has no limit.
-func (s StepOf[T]) Retry(tries int, pause time.Duration) StepOf[T] {
-	s.maxAttempts, s.retryDelay, s.hasRetry = tries, pause, true
+func (s StepOf[T]) Retry(attempts int, delay time.Duration) StepOf[T] {
+	s.maxAttempts, s.retryDelay, s.hasRetry = attempts, delay, true
 	return s
 }
 

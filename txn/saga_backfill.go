@@ -37,8 +37,8 @@ func sagaStore(s wire.Store, value func(*sagaRecord) ([]byte, bool), convert fun
 	s.Number = recordStateNumber
 	s.Older = func(record []byte, version uint32) bool {
 		r, err := decodeStoredRun(record)
-		stored, has := value(&r)
-		return err != nil || has && wire.VersionOf(stored) < version
+		stored, present := value(&r)
+		return err != nil || present && wire.VersionOf(stored) < version
 	}
 
 	s.Convert = func(record []byte, _ uint32) ([]byte, error) {

@@ -29,8 +29,8 @@ func (m startMethod) ExamineRuns(ctx context.Context, e wire.Engine, f *wire.Fin
 		return err
 	}
 
-	f.Figure("martinelli_saga_runs_unfinished", "Unfinished runs of the saga in the cluster. One silo tells them.", float64(unfinished), "saga", p.name)
-	f.Figure("martinelli_saga_runs_stuck", "Runs of the saga in the cluster that are stuck. One silo tells them.", float64(stuck), "saga", p.name)
+	f.Figure("martinelli_saga_runs_unfinished", "Unfinished runs of the saga in the cluster. Only one silo reports them.", float64(unfinished), "saga", p.name)
+	f.Figure("martinelli_saga_runs_stuck", "Runs of the saga in the cluster that are stuck. Only one silo reports them.", float64(stuck), "saga", p.name)
 	if stuck > 0 {
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaSaga, Name: p.name, What: "runs are stuck", Count: stuck,

@@ -243,14 +243,14 @@ func (g *sagaGrain) admit(ctx context.Context) error {
 // checkLeases asks the runs that hold the given leases whether they still use them, and revokes the leases whose attempts have
 // ended. A run that does not answer keeps its lease. So does a run on a silo of release 0.5, which lacks the method.
 func (g *sagaGrain) checkLeases(ctx context.Context, leases []limiter.Lease) error {
-	var asked []limiter.Lease
+	var queried []limiter.Lease
 	var runs []runRef
 	for _, lease := range leases {
 		if lease.ID == "" {
 			g.recordUnconfirmed(lease, errUnknownHolder)
 			continue
 		}
-		asked = append(asked, lease)
+		queried = append(queried, lease)
 		runs = append(runs, runRef{g, g.program.name, lease.ID})
 	}
 
@@ -260,7 +260,7 @@ func (g *sagaGrain) checkLeases(ctx context.Context, leases []limiter.Lease) err
 	}
 
 	var ended []limiter.Lease
-	for i, lease := range asked {
+	for i, lease := range queried {
 		switch {
 		case errs[i] != nil:
 			g.recordUnconfirmed(lease, errs[i])

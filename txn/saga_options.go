@@ -37,7 +37,7 @@ func (s StepOf[T]) PauseOnFailure() StepOf[T] {
 	return s
 }
 
-// BackTo creates a loop. After this step was executed or skipped, the run goes back to the named step if again returns true. The
+// BackTo creates a loop. After this step was executed or skipped, the run goes back to the named step if repeat returns true. The
 // named step must be this step or an earlier one. A run needs the same storage after any number of rounds.
 //
 // In each round the steps of the loop have new idempotency keys, and await new signals: see [SignalOf.InRound]. A round from which
@@ -45,8 +45,8 @@ func (s StepOf[T]) PauseOnFailure() StepOf[T] {
 // Loops may be nested. Each step counts its own rounds from 1 for the whole run.
 //
 // Loops are a part of the saga's [SagaOf.Version].
-func (s StepOf[T]) BackTo(step string, again func(*T) bool) StepOf[T] {
-	s.backTo, s.shouldRepeat = step, eraseDataType(again)
+func (s StepOf[T]) BackTo(step string, repeat func(*T) bool) StepOf[T] {
+	s.backTo, s.shouldRepeat = step, eraseDataType(repeat)
 	return s
 }
 

@@ -25,12 +25,12 @@ func (q sagaRequest) Carried(k wire.Kind) (encoded []byte, codec any) {
 // IsAsked is for the hook Config.Authorize, when the hook authorizes a call of a run's Signal method. It reports whether the call
 // sends this signal. Give it the hook's context.
 func (s SignalOf[V]) IsAsked(ctx context.Context) bool {
-	asked := wire.AskedOf(ctx)
-	if asked == nil {
+	call := wire.AskedOf(ctx)
+	if call == nil {
 		return false
 	}
 
-	args, _ := asked.Arguments() // nil after an error
+	args, _ := call.Arguments() // nil after an error
 	request, ok := args.(sagaRequest)
 	return ok && request.Name == s.name
 }

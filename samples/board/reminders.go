@@ -49,6 +49,7 @@ type duty struct {
 	Due        int64
 }
 
+// alarm remembers in its state told which notices it has already sent.
 type alarm struct {
 	grains.Implements[Alarm]
 	told txn.State[[]duty]
@@ -90,9 +91,9 @@ func (a *alarm) Rearm(ctx context.Context) error {
 // notify sends the notices that have not been sent yet. It remembers each one until the card is deleted, or gets another assignee
 // or due date.
 func (a *alarm) notify(ctx context.Context, overdue []duty, cards map[string]Card) error {
-	return a.told.Update(ctx, func(told *[]duty) error {
-		*told = slices.DeleteFunc(*told, func(d duty) bool { return d != duty{d.Card, cards[d.Card].Assignee, cards[d.Card].Due} })
-		known := setOf(slices.Values(*told))
+	return a.told.Update(ctx, func(notified *[]duty) error {
+		*notified = slices.DeleteFunc(*notified, func(d duty) bool { return d != duty{d.Card, cards[d.Card].Assignee, cards[d.Card].Due} })
+		known := setOf(slices.Values(*notified))
 		for _, d := range overdue {
 			if known[d] {
 				continue
@@ -101,7 +102,7 @@ func (a *alarm) notify(ctx context.Context, overdue []duty, cards map[string]Car
 				return err
 			}
 
-			*told = append(*told, d)
+			*notified = append(*notified, d)
 		}
 
 		return nil

@@ -69,11 +69,11 @@ func (u *user) Rate(ctx context.Context, ratings []Rating) error {
 		return nil
 	}
 
-	on, err := tracked.At(u, u.Key()).On(ctx)
+	isTracked, err := tracked.At(u, u.Key()).On(ctx)
 	if err != nil {
 		return err
 	}
-	if !on {
+	if !isTracked {
 		return Favorites.At(u, u.Key()).Add(ctx, liked...)
 	}
 
@@ -90,7 +90,7 @@ func (u *user) RemoveFavorite(ctx context.Context, wine WineID) error {
 // trackRatings runs in the transaction of each upload, and starts tracking at the first one. At that point no favourite comes
 // from a photograph, so all of them count as rated.
 func (u *user) trackRatings(ctx context.Context) error {
-	if on, err := tracked.At(u, u.Key()).On(ctx); err != nil || on {
+	if isTracked, err := tracked.At(u, u.Key()).On(ctx); err != nil || isTracked {
 		return err
 	}
 

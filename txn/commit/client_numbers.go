@@ -142,8 +142,8 @@ func (l *Ledger) Owner(client uint64) (o Owner, next uint64) {
 	return c.owner, l.outcomes.nextClient
 }
 
-// Knows reports whether a client number is live. sure is false if this replica has not seen the number yet.
-func (l *Ledger) Knows(number uint64) (live, sure bool) {
+// Knows reports whether a client number is live. isCertain is false if this replica has not seen the number yet.
+func (l *Ledger) Knows(number uint64) (live, isCertain bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	_, live = l.outcomes.clients.get(number)

@@ -204,11 +204,11 @@ func (b *Block) Participants() []Participant {
 	return participants
 }
 
-// AppendNodes appends the addresses of the participants that are not in nodes yet. If holding is set, it omits the participants
+// AppendNodes appends the addresses of the participants that are not in nodes yet. If lockedOnly is set, it omits the participants
 // whose locks were released early.
-func (b *Block) AppendNodes(nodes []string, holding bool) []string {
+func (b *Block) AppendNodes(nodes []string, lockedOnly bool) []string {
 	for i := range b.records.All {
-		if r := &b.records.All[i]; !(holding && r.Passed) && !slices.Contains(nodes, r.Participant.Node) {
+		if r := &b.records.All[i]; !(lockedOnly && r.Passed) && !slices.Contains(nodes, r.Participant.Node) {
 			nodes = append(nodes, r.Participant.Node)
 		}
 	}

@@ -69,7 +69,7 @@ type device struct {
 // opening is what the ledger remembers of an [Opening].
 type opening struct {
 	name          crdt.Actor
-	born, touched int64 // touched is the time of the last push, from deviceTimes.adjusted
+	born, touched int64 // born is Opening.Born, the start time; touched is the time of the last push, from deviceTimes.adjusted
 	shared        bool
 	bytes, denied int64 // quota used by its receipts: see chargeReceipt
 }
@@ -180,8 +180,8 @@ func (l *Ledger) Counted(owner Owner, s Sequence) bool {
 		s.Variable = hiddenName(s.Variable)
 	}
 
-	_, has := l.devices.liveReceipt(receiptKey{owner, s})
-	return has
+	_, found := l.devices.liveReceipt(receiptKey{owner, s})
+	return found
 }
 
 // Became translates a run of a device's dots as a push would, and calls each with the corresponding runs of the ledger's dots. It

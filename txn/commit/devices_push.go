@@ -145,7 +145,7 @@ func (h *pendingPush) finish() Handed {
 // returns false.
 func (h *pendingPush) receipt(s Sequence) (_ receiptRecord, ok bool) {
 	k := receiptKey{h.Owner, s}
-	if r, has := h.devices.receipt(k); has && !h.devices.purge(r.deviceKey()) {
+	if r, found := h.devices.receipt(k); found && !h.devices.purge(r.deviceKey()) {
 		return r, true
 	}
 	return receiptRecord{receiptKey: k}, false

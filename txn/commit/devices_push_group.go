@@ -138,10 +138,10 @@ func (h *pendingPush) tryGroup(group []Change) (effects []effect, refusal effect
 		}
 	}
 
-	owns := map[wire.ID][]byte{}
+	ownStates := map[wire.ID][]byte{}
 	for i := range group {
 		c := &group[i]
-		own, changed := owns[c.Variable]
+		own, changed := ownStates[c.Variable]
 		if !changed {
 			own = h.variables.ownOf(c.Variable)
 		}
@@ -158,7 +158,7 @@ func (h *pendingPush) tryGroup(group []Change) (effects []effect, refusal effect
 		r.addFold(e.fold)
 		r.advance(c)
 		effects = append(effects, e)
-		owns[c.Variable] = e.own
+		ownStates[c.Variable] = e.own
 	}
 
 	return effects, effect{}

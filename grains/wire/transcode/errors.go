@@ -18,7 +18,7 @@ const (
 	entryNumber, entryPayload = 1, 2
 )
 
-// Error takes an error as wire.AppendError has encoded it. If that contains one of the errors that the kind's package declares,
+// Error inspects an error that wire.AppendError has encoded. If that contains one of the errors that the kind's package declares,
 // Error returns its name, and otherwise "". For an error struct, it also returns the struct as JSON.
 func (k *Kind) Error(encoded []byte) (name string, value []byte) {
 	known, payload, err := knownError(k.Errors, encoded)

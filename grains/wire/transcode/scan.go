@@ -124,7 +124,7 @@ func (s *scanner) peek() byte {
 	return 0
 }
 
-func (s *scanner) take(c byte) bool {
+func (s *scanner) consume(c byte) bool {
 	if s.peek() != c {
 		return false
 	}
@@ -167,7 +167,7 @@ func (s *scanner) literal(word string) bool {
 
 // sequence reads an object or an array. visit reads one member or element.
 func (s *scanner) sequence(what string, opening, closing byte, visit func(index int) *Error) *Error {
-	if !s.take(opening) {
+	if !s.consume(opening) {
 		return s.expected(what)
 	}
 
@@ -176,8 +176,8 @@ func (s *scanner) sequence(what string, opening, closing byte, visit func(index 
 		return s.fail("the value is nested more than " + strconv.Itoa(s.maxDepth) + " levels deep")
 	}
 
-	for n := 0; !s.take(closing); n++ {
-		if n > 0 && !s.take(',') {
+	for n := 0; !s.consume(closing); n++ {
+		if n > 0 && !s.consume(',') {
 			return s.expected("a comma or " + string(rune(closing)))
 		}
 		if err := visit(n); err != nil {
@@ -200,7 +200,7 @@ func (s *scanner) object(visit func(name []byte) *Error) *Error {
 		if err != nil {
 			return err
 		}
-		if !s.take(':') {
+		if !s.consume(':') {
 			return s.expected("a colon").inField(truncateInput(name))
 		}
 		if err := visit(name); err != nil {
@@ -250,7 +250,7 @@ func (s *scanner) numeral(what string) ([]byte, *Error) {
 
 // text reads a string. The result is part of the input unless it has escapes.
 func (s *scanner) text(what string) ([]byte, *Error) {
-	if !s.take('"') {
+	if !s.consume('"') {
 		return nil, s.expected(what)
 	}
 

@@ -121,14 +121,14 @@ func (t *Type) isOneArgument() bool { return t.Class == Arguments && len(t.Field
 // FieldIndex returns the index of the field that a name in JSON means, or -1.
 func (t *Type) FieldIndex(name string) int { return t.findField([]byte(name), 0) }
 
-// findField implements FieldIndex. Most writers keep the order of the fields, so it tries the index likely first.
-func (t *Type) findField(name []byte, likely int) int {
+// findField implements FieldIndex. Most writers keep the order of the fields, so the search starts at likelyIndex.
+func (t *Type) findField(name []byte, likelyIndex int) int {
 	if string(name) == Hidden {
 		return -1
 	}
 
 	for n := range t.Fields {
-		if i := (likely + n) % len(t.Fields); t.Fields[i].Name == string(name) {
+		if i := (likelyIndex + n) % len(t.Fields); t.Fields[i].Name == string(name) {
 			return i
 		}
 	}
@@ -174,9 +174,9 @@ func LowerCamel(name string) string {
 }
 
 // DefaultName returns the JSON name of a field without a tag. It comes from the field's original name, so a rename keeps it.
-func DefaultName(name string, was []string) string {
-	if len(was) > 0 {
-		name = was[0]
+func DefaultName(name string, formerNames []string) string {
+	if len(formerNames) > 0 {
+		name = formerNames[0]
 	}
 	return LowerCamel(name)
 }
@@ -302,8 +302,8 @@ func (r resolver) resolveBasic(t *Type) {
 	}
 }
 
-func pairFields(first, second string, of []*Type) []Field {
-	return []Field{{Number: 1, Name: first, Type: of[0]}, {Number: 2, Name: second, Type: of[1]}}
+func pairFields(first, second string, types []*Type) []Field {
+	return []Field{{Number: 1, Name: first, Type: types[0]}, {Number: 2, Name: second, Type: types[1]}}
 }
 
 func (r resolver) fields(all []wire.FieldSchema) (fields []Field) {

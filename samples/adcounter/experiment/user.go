@@ -74,7 +74,7 @@ func (u *user) await(ctx context.Context, o adcounter.Offer, offered bool) error
 		if err != nil {
 			return err
 		}
-		if has, err := view.Contains(ctx, o); err != nil || has == offered {
+		if contains, err := view.Contains(ctx, o); err != nil || contains == offered {
 			return err
 		}
 	}

@@ -68,7 +68,7 @@ func charge(ctx context.Context, _ grains.Caller, o *Order) error {
 	return txn.Dependency[Payments](ctx).Charge(ctx, grains.CallKey(ctx), o.run(), o.Cents)
 }
 
-// giveUp frees the item first, because the refund waits for as long as the provider is down.
+// giveUp is the compensation of charge. It frees the item first, because the refund waits for as long as the provider is down.
 func giveUp(ctx context.Context, c grains.Caller, o *Order) error {
 	if err := o.setStatus(ctx, c, Cancelled); err != nil {
 		return err

@@ -40,8 +40,8 @@ func (s Sample) isFinished() bool {
 }
 
 type phone struct {
-	taps    io.Writer
-	answers *json.Decoder
+	requests io.Writer
+	answers  *json.Decoder
 }
 
 var errLate = errors.New("the phones have not counted all impressions and withdrawn all advertisements in time")
@@ -77,7 +77,7 @@ func Run(ctx context.Context, size int, orders []int) (samples []Sample, err err
 		processes = append(processes, process)
 	}
 
-	s, err := tap(phones, nil) // phones answer once they have joined
+	s, err := showPages(phones, nil) // phones answer once they have joined
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +90,7 @@ func Run(ctx context.Context, size int, orders []int) (samples []Sample, err err
 
 	err = errors.Join(err, advertiser.Sync(ctx), advertiser.Close())
 	for start := time.Now(); err == nil && !s.isFinished(); backoff.Sleep(ctx, tick) {
-		s, err = tap(phones, s.Ads)
+		s, err = showPages(phones, s.Ads)
 		s.Seconds = time.Since(start).Seconds()
 		samples = append(samples, s)
 	}
@@ -106,7 +106,7 @@ func (p *phone) start(ctx context.Context, join string) (*exec.Cmd, error) {
 
 	process := exec.CommandContext(ctx, program, "--node", join)
 	process.Stderr = os.Stderr
-	p.taps, err = process.StdinPipe()
+	p.requests, err = process.StdinPipe()
 	if err != nil {
 		return nil, err
 	}
@@ -120,8 +120,8 @@ func (p *phone) start(ctx context.Context, join string) (*exec.Cmd, error) {
 	return process, process.Start()
 }
 
-// tap makes each phone show a page.
-func tap(phones []phone, previous []Ad) (s Sample, err error) {
+// showPages makes each phone show a page, and collects their answers.
+func showPages(phones []phone, previous []Ad) (s Sample, err error) {
 	for _, ad := range previous {
 		ad.Counted = math.MaxUint64
 		ad.Showing = 0
@@ -129,7 +129,7 @@ func tap(phones []phone, previous []Ad) (s Sample, err error) {
 	}
 
 	for _, p := range phones {
-		fmt.Fprintln(p.taps) // a phone that has exited gives no answer, which is detected below
+		fmt.Fprintln(p.requests) // a phone that has exited gives no answer, which is detected below
 	}
 
 	for number, p := range phones {

@@ -25,8 +25,8 @@ type answer struct {
 	Sent    int
 }
 
-// Serve runs one phone. It joins the mesh at an address. Then it shows a page for each line of taps, and answers in JSON.
-func Serve(ctx context.Context, join string, taps io.Reader, answers io.Writer) error {
+// Serve runs one phone. It joins the mesh at an address. Then it shows a page for each line of requests, and answers in JSON.
+func Serve(ctx context.Context, join string, requests io.Reader, answers io.Writer) error {
 	node, err := open(ctx, join)
 	if err != nil {
 		return err
@@ -37,7 +37,7 @@ func Serve(ctx context.Context, join string, taps io.Reader, answers io.Writer) 
 		return err
 	}
 
-	for lines := bufio.NewScanner(taps); lines.Scan(); {
+	for lines := bufio.NewScanner(requests); lines.Scan(); {
 		a := answer{Counted: map[adcounter.AdID]uint64{}, Sent: node.Status().Overlay.Bytes}
 		a.Page, err = adcounter.Show(ctx, node)
 		if err != nil {

@@ -28,7 +28,7 @@ import (
 var (
 	// Regulars are the customers that each shop has at present.
 	Regulars = variable.By[string](variable.Set[string]("regulars"))
-	// Custom counts the regulars of each shop.
+	// Custom counts the regular customers of each shop.
 	Custom = flow.CountBy("custom", flow.Each(Regulars), func(e flow.Entry[string, string]) string { return e.Key })
 	// Crowded lists the shops that have many regulars.
 	Crowded = flow.Filter("crowded", Custom, func(e flow.Entry[string, int64]) bool { return e.Value >= 10 })

@@ -7,7 +7,7 @@
 //	bank statement ACCOUNT
 //	bank live [--silos N] [--page ADDR] [--calm]
 //
-// SCHEDULE is a period such as 24h, or the fields of a cron table such as "0 6 1 * *", or "never".
+// SCHEDULE is a period such as 24h, or a cron expression such as "0 6 1 * *", or "never".
 package main
 
 import (

@@ -15,7 +15,8 @@ func who(r *http.Request) (string, error) {
 	return name, board.CheckName(name)
 }
 
-// newSite serves the built page from dir, and the endpoints that the page calls.
+// newSite serves the built page from dir, and the endpoints that the page calls. NoBlocks keeps devices from starting
+// transactions of their own.
 func newSite(s *silo.Silo, dir string) http.Handler {
 	api := s.API(who, silo.APIConfig{Serve: []string{
 		"board.Account", "board.Board", "saga:purchase", "boards", "roles", "offers", "candidates", "plans", "inbox", "open-cards",

@@ -66,7 +66,7 @@ func actions(s *shopper.Shopper) map[string]any {
 	}
 }
 
-// meeting converts an edge.Meeting to an object for the script.
+// meeting converts an edge.Meeting, which is the handshake of a direct connection to another device, to an object for the script.
 func meeting(m *edge.Meeting, err error) (any, error) {
 	if err != nil {
 		return nil, err

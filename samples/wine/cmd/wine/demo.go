@@ -228,7 +228,7 @@ func (d *demo) settle(ctx context.Context, name string, want *expectation) (map[
 // measure loads all ratings except the held-out ones, and measures how many held-out wines are recommended.
 func (d *demo) measure(ctx context.Context) error {
 	expected := make(chan *expectation, 1)
-	go func() { expected <- expect(d.album.favorites(d.in.kept), nil) }() // while the cluster computes the same
+	go func() { expected <- expect(d.album.favorites(d.in.training), nil) }() // while the cluster computes the same
 	if err := d.rate(ctx, "load ratings but those held out", d.in.first); err != nil {
 		return err
 	}
@@ -239,8 +239,8 @@ func (d *demo) measure(ctx context.Context) error {
 		return err
 	}
 
-	hits := walk.HitRate(d.in.kept, d.in.held, func(user string, _ []string) []string { return recs[user] })
-	popular := walk.HitRate(d.in.kept, d.in.held, func(_ string, favorites []string) []string {
+	hits := walk.HitRate(d.in.training, d.in.heldOut, func(user string, _ []string) []string { return recs[user] })
+	popular := walk.HitRate(d.in.training, d.in.heldOut, func(_ string, favorites []string) []string {
 		return want.graph.Popular(favorites, nil, wine.Recommended)
 	})
 	d.report.recordHitRates(hits, popular)

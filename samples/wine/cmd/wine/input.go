@@ -97,8 +97,8 @@ type input struct {
 	catalogue *catalogue.Catalogue
 	users     []string            // the users who have ratings, sorted
 	favorites map[string][]string // by user
-	// kept and held split favorites for the hit rate.
-	kept, held map[string][]string
+	// training and heldOut split favorites for measuring the hit rate.
+	training, heldOut map[string][]string
 	// first holds the ratings that are loaded before the measurement, and rest holds the held-out ratings.
 	first, rest map[string][]wine.Rating
 }
@@ -118,16 +118,16 @@ func load(dir string, seed uint64, maxUsers int) (*input, error) {
 	if maxUsers > 0 && maxUsers < len(in.users) {
 		in.users = in.users[:maxUsers]
 		maps.DeleteFunc(in.favorites, func(user string, _ []string) bool {
-			_, taken := slices.BinarySearch(in.users, user)
-			return !taken
+			_, included := slices.BinarySearch(in.users, user)
+			return !included
 		})
 	}
 
-	in.kept, in.held = walk.HoldOut(in.favorites, seed)
+	in.training, in.heldOut = walk.HoldOut(in.favorites, seed)
 	for _, user := range in.users {
 		for _, r := range ratings[user] {
 			part := in.first
-			if slices.Contains(in.held[user], r.Wine) {
+			if slices.Contains(in.heldOut[user], r.Wine) {
 				part = in.rest
 			}
 			part[user] = append(part[user], wine.Rating{Wine: wine.WineID(r.Wine), Stars: r.Stars})

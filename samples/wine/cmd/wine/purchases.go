@@ -313,7 +313,7 @@ func (m *market) resolve(ctx context.Context, a *account, txID txn.ID,
 	useOutcome := a.rng.IntN(2) == 0
 	for err = inDoubtErr; ; {
 		if sleep(ctx, 20*time.Millisecond) != nil {
-			return order, true, fmt.Errorf("not cleared up in time: %w", err)
+			return order, true, fmt.Errorf("transaction in doubt was not resolved in time: %w", err)
 		}
 
 		if useOutcome {

@@ -232,7 +232,7 @@ func compareReplicas(ctx context.Context, audit auditor) (variables int, diff st
 	addrs := slices.Sorted(maps.Keys(flat))
 	for _, addr := range addrs[1:] {
 		if d := differences(flat[addr], flat[addrs[0]]); d != "" {
-			return 0, fmt.Sprintf("silo %s beside %s: %s", addr, addrs[0], d), nil
+			return 0, fmt.Sprintf("silo %s differs from %s: %s", addr, addrs[0], d), nil
 		}
 	}
 

@@ -58,7 +58,7 @@ func runSilo(ctx context.Context, o siloOptions, stdin io.Reader, stdout, stderr
 	}
 
 	s, err := silo.Start(ctx, config)
-	if taken := (*actor.PortInUse)(nil); errors.As(err, &taken) {
+	if inUse := (*actor.PortInUse)(nil); errors.As(err, &inUse) {
 		return fmt.Errorf("--listen %s: %w (a silo uses that port and the next: give --listen another)", o.listen, err)
 	}
 	if err != nil {

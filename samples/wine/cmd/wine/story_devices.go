@@ -49,7 +49,7 @@ func playDevices(ctx context.Context, w *webShop, shots string) error {
 		{"meet again offline", s.meetAgain},
 		{"start the silos again", s.startSilos},
 		{"buy a bottle", s.buyOnline},
-		{"take a new build", s.takeNewBuild},
+		{"take a new build", s.loadNewBuild},
 	})
 }
 
@@ -274,8 +274,8 @@ func (s *devicesStory) checkAtSilos(ctx context.Context, bought []string) {
 	s.forEachDevice(func(d *device) { d.awaitRows(ctx, "recs", want.recs[string(s.customer)]) })
 }
 
-// takeNewBuild changes the catalogue. The reload finds the new build, and the next one runs it.
-func (s *devicesStory) takeNewBuild(ctx context.Context) string {
+// loadNewBuild changes the catalogue. The reload finds the new build, and the next one runs it.
+func (s *devicesStory) loadNewBuild(ctx context.Context) string {
 	const name = "Cuvée <b>Nouvelle</b>" // the markup must be shown literally
 	s.do(func() error {
 		return site.Write(s.siteDir(), append(slices.Clone(s.wines), site.Wine{ID: "new", Name: name, Winery: "The wine shop"}))

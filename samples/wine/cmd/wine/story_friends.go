@@ -117,15 +117,15 @@ func (p *friendsStory) signIn(ctx context.Context) string {
 	p.forEachDevice(func(d *device) {
 		d.awaitText(ctx, "#connection", "Online")
 		d.awaitRows(ctx, "recs", p.recommended(d))
-		d.eval(ctx, keepReceived, nil)
+		d.eval(ctx, recordReceived, nil)
 	})
 
 	p.awaitList(ctx, p.alice, p.bob)
 	return "Alice and Bob have joined a list, and Carol has not"
 }
 
-// keepReceived is a script that records all data that a page receives from other devices.
-const keepReceived = `globalThis.received = "";
+// recordReceived is a script that records all data that a page receives from other devices.
+const recordReceived = `globalThis.received = "";
 void (RTCPeerConnection = class extends RTCPeerConnection {
 	createDataChannel(...options) {
 		const channel = super.createDataChannel(...options);

@@ -56,8 +56,8 @@ func withoutPath(err error) error {
 }
 
 // open reads a table. A missing table is reported as a DirError.
-func open(dir, name string, need ...string) (*table.Table, error) {
-	t, err := table.Open(dir, name, need...)
+func open(dir, name string, requiredColumns ...string) (*table.Table, error) {
+	t, err := table.Open(dir, name, requiredColumns...)
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		err = &DirError{Dir: dir, Missing: name + ".csv", Err: withoutPath(err)}
 	}

@@ -61,9 +61,9 @@ type Server struct {
 	refundedKeys map[string]bool   // keys that were refunded
 }
 
-// NewServer returns a service that mishandles the fraction faulty of its requests, from 0 to 1.
-func NewServer(seed uint64, faulty float64) *Server {
-	return &Server{rng: rand.New(rand.NewPCG(seed, 0x706179)), faultRate: faulty, charges: map[string]Charge{}, refundedKeys: map[string]bool{}}
+// NewServer returns a service that mishandles the fraction faultRate of its requests, from 0 to 1.
+func NewServer(seed uint64, faultRate float64) *Server {
+	return &Server{rng: rand.New(rand.NewPCG(seed, 0x706179)), faultRate: faultRate, charges: map[string]Charge{}, refundedKeys: map[string]bool{}}
 }
 
 // ServeHTTP serves both paths.

@@ -62,18 +62,18 @@ func (a *album) all() map[wine.PhotoID]entry {
 	return maps.Clone(a.entries)
 }
 
-// move durably replaces the entry of a photograph, but only if it is still in the stage from. Stage zero stands for no entry.
-func (a *album) move(ctx context.Context, id wine.PhotoID, from stage, to entry) error {
+// move durably replaces the entry of a photograph, but only if it is still in oldStage. Stage zero stands for no entry.
+func (a *album) move(ctx context.Context, id wine.PhotoID, oldStage stage, newEntry entry) error {
 	a.writeMu.Lock()
 	defer a.writeMu.Unlock()
 
-	if a.all()[id].stage != from {
+	if a.all()[id].stage != oldStage {
 		return nil
 	}
 
 	record := store.Record{Key: string(id)}
-	if to.stage != 0 {
-		record.Value = append([]byte{byte(to.stage)}, to.data...)
+	if newEntry.stage != 0 {
+		record.Value = append([]byte{byte(newEntry.stage)}, newEntry.data...)
 	}
 
 	if err := a.store.Write(ctx, []store.Record{record}, true); err != nil {
@@ -83,8 +83,8 @@ func (a *album) move(ctx context.Context, id wine.PhotoID, from stage, to entry)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	a.entries[id] = to
-	if to.stage == 0 {
+	a.entries[id] = newEntry
+	if newEntry.stage == 0 {
 		delete(a.entries, id)
 	}
 

@@ -54,7 +54,7 @@ func (s *Shopper) RemovePhoto(ctx context.Context, id wine.PhotoID) error {
 // returns.
 func (s *Shopper) shopHasPhoto(ctx context.Context, id wine.PhotoID) bool {
 	if verdicts := wine.Verdicts.At(s.node, s.user); holds(s.node, verdicts) {
-		if _, has, err := verdicts.Get(ctx, id); err == nil && has {
+		if _, found, err := verdicts.Get(ctx, id); err == nil && found {
 			return true
 		}
 	}
@@ -74,10 +74,10 @@ func (s *Shopper) syncPhotos(ctx context.Context) error {
 	atShop := slices.Collect(all)
 	local := s.album.all()
 	for id, e := range local {
-		switch has := slices.Contains(atShop, id); {
-		case has && (e.stage == waiting || e.stage == sent):
+		switch isAtShop := slices.Contains(atShop, id); {
+		case isAtShop && (e.stage == waiting || e.stage == sent):
 			err = errors.Join(err, s.album.move(ctx, id, e.stage, entry{listed, e.data}))
-		case !has && e.stage == listed:
+		case !isAtShop && e.stage == listed:
 			err = errors.Join(err, s.album.move(ctx, id, listed, entry{}))
 		case e.stage == waiting:
 			err = errors.Join(err, s.upload(ctx, id, e.data))

@@ -90,7 +90,7 @@ func (s *Shopper) photos(ctx context.Context) (all []Photo) {
 		}
 
 		if holds(s.node, verdicts) {
-			if v, has, err := verdicts.Get(ctx, id); err == nil && has {
+			if v, found, err := verdicts.Get(ctx, id); err == nil && found {
 				p.Verdict = &v
 				p.Waiting = false
 			}

@@ -92,9 +92,9 @@ func findPage(words string) (codePage, bool) {
 	return latinPages[best], true
 }
 
-func count(text string, is func(rune) bool) (n int) {
+func count(text string, matches func(rune) bool) (n int) {
 	for _, r := range text {
-		if is(r) {
+		if matches(r) {
 			n++
 		}
 	}

@@ -20,11 +20,11 @@ import (
 const Max = 256 << 20
 
 // Open reads the table NAME.csv or NAME.csv.gz of a directory. If both are there, they must hold the same
-// bytes. The header must have the columns that are needed.
+// bytes. The header must have the required columns.
 // Errors: [*Error], [*GzipError], and [*fs.PathError], which wraps [fs.ErrNotExist] if there is neither.
 //
 // Time and memory grow with the uncompressed size of the file.
-func Open(dir, name string, need ...string) (*Table, error) {
+func Open(dir, name string, required ...string) (*Table, error) {
 	files, err := find(dir, name)
 	if err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func Open(dir, name string, need ...string) (*Table, error) {
 		return nil, err
 	}
 
-	return parse(file, charset.Newlines(text), encodingHint, need)
+	return parse(file, charset.Newlines(text), encodingHint, required)
 }
 
 // find lists the files with that name, ignoring case.

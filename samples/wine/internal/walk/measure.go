@@ -11,17 +11,17 @@ import (
 const MinFavorites = 5
 
 // HoldOut splits each user's favourites for a measurement. For a user with n ≥ [MinFavorites] favourites, max(1, n/10) of them,
-// chosen by seed, go to held, and the rest to kept. For other users, everything is kept. Both lists are sorted and have no
+// chosen by seed, go to heldOut, and the rest to training. For other users, all go to training. Both lists are sorted and have no
 // duplicates. A user's split depends only on the seed, the user's id and the user's favourites.
-func HoldOut(favorites map[string][]string, seed uint64) (kept, held map[string][]string) {
-	kept = make(map[string][]string, len(favorites))
-	held = make(map[string][]string)
+func HoldOut(favorites map[string][]string, seed uint64) (training, heldOut map[string][]string) {
+	training = make(map[string][]string, len(favorites))
+	heldOut = make(map[string][]string)
 	for user, wines := range favorites {
 		wines = slices.Clone(wines)
 		slices.Sort(wines)
 		wines = slices.Compact(wines)
 		if len(wines) < MinFavorites {
-			kept[user] = wines
+			training[user] = wines
 			continue
 		}
 
@@ -32,10 +32,10 @@ func HoldOut(favorites map[string][]string, seed uint64) (kept, held map[string]
 		n := max(1, len(wines)/10)
 		slices.Sort(wines[:n])
 		slices.Sort(wines[n:])
-		held[user], kept[user] = wines[:n:n], wines[n:]
+		heldOut[user], training[user] = wines[:n:n], wines[n:]
 	}
 
-	return kept, held
+	return training, heldOut
 }
 
 // Rate is the outcome of a measurement.
@@ -52,15 +52,15 @@ func (r Rate) Value() float64 {
 	return float64(r.Hits) / float64(r.Held)
 }
 
-// HitRate calls recommend for every user in held, and counts the held-out wines among the recommendations. recommend receives the
-// user and the kept favourites. It is called from one goroutine, in the order of the user ids.
-func HitRate(kept, held map[string][]string, recommend func(user string, favorites []string) []string) Rate {
+// HitRate calls recommend for every user in heldOut, and counts the held-out wines among the recommendations. recommend receives the
+// user and the training favourites. It is called from one goroutine, in the order of the user ids.
+func HitRate(training, heldOut map[string][]string, recommend func(user string, favorites []string) []string) Rate {
 	var r Rate
-	for _, user := range slices.Sorted(maps.Keys(held)) {
-		recommended := recommend(user, kept[user])
-		r.Held += len(held[user])
+	for _, user := range slices.Sorted(maps.Keys(heldOut)) {
+		recommended := recommend(user, training[user])
+		r.Held += len(heldOut[user])
 
-		for _, wine := range held[user] {
+		for _, wine := range heldOut[user] {
 			if slices.Contains(recommended, wine) {
 				r.Hits++
 			}

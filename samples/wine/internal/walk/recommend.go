@@ -103,7 +103,7 @@ func (g *Graph) iterate(v *vectors) {
 
 	feedback := redundancy / g.norm
 	for range steps {
-		g.spread(v.y, v.x)
+		g.multiply(v.y, v.x)
 		for i, inflow := range v.y {
 			v.x[i] -= float64(relaxation * (v.x[i] + float64(feedback*inflow)))
 		}
@@ -113,12 +113,12 @@ func (g *Graph) iterate(v *vectors) {
 		}
 	}
 
-	g.spread(v.y, v.x)
+	g.multiply(v.y, v.x)
 }
 
-// spread sets y to S·x. Zeros are skipped, which makes the first step cheap and
+// multiply sets y to S·x. Zeros are skipped, which makes the first step cheap and
 // changes no sum.
-func (g *Graph) spread(y, x []float64) {
+func (g *Graph) multiply(y, x []float64) {
 	clear(y)
 	for w, mass := range x {
 		if mass == 0 {
