@@ -90,6 +90,7 @@ func (w *bulkWriter) pending() (bytes int) {
 	return bytes
 }
 
+// rest frees the writer's buffer while the connection is idle.
 func (w *bulkWriter) rest() { w.buf = nil }
 
 // admit moves envelopes from the link's queue to the active transfers, up to maxActiveTransfers. It refuses envelopes that are

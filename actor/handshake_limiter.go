@@ -41,7 +41,7 @@ func (p *handshakeLimiter) enter(remote string, maxWait time.Duration) (leave fu
 		host = remote
 	}
 
-	full := &LimitReached{What: "connections that have not said who they are, one more from " + host, Limit: p.limit}
+	full := &LimitReached{What: "connections that have not finished the handshake, one more from " + host, Limit: p.limit}
 	leave = func() { p.leave(host) }
 	p.mu.Lock()
 	if p.activeByHost == nil {

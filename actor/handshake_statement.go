@@ -84,7 +84,7 @@ func decodeStatement(b []byte) (s statement, err error) {
 	b = b[2:]
 	for _, text := range []*string{&s.Cluster, &s.Store, &run, &s.addr, &s.destination.store, &s.remote} {
 		if len(b) < 2 || len(b)-2 < int(binary.BigEndian.Uint16(b)) {
-			return s, errors.New("a statement that ends early")
+			return s, errors.New("truncated handshake statement")
 		}
 
 		n := 2 + int(binary.BigEndian.Uint16(b))

@@ -346,7 +346,7 @@ func (in *incoming) readBegin(id, size uint32) error {
 func (in *incoming) readData(id, size uint32) error {
 	x := in.open[id]
 	if x == nil || uint64(size) > x.remaining || size == 0 {
-		return fmt.Errorf("data of a transfer that is not open, or more than it said")
+		return fmt.Errorf("data for a transfer that is not open, or beyond its declared size")
 	}
 
 	b := in.buf[:size]

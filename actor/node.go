@@ -305,8 +305,8 @@ func (n *Node) FailLater(addr string) (fail func()) {
 func (n *Node) Clients() map[string]uint64 {
 	clients := map[string]uint64{}
 	n.peers.Range(func(addr, p any) bool {
-		if asked := p.(*peer).clientRequests.Load(); asked > 0 {
-			clients[addr.(string)] = asked
+		if requests := p.(*peer).clientRequests.Load(); requests > 0 {
+			clients[addr.(string)] = requests
 		}
 		return true
 	})

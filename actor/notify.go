@@ -119,7 +119,7 @@ func (dispatcher) Schedule(run func()) {
 func (dispatcher) Throughput() int { return 300 }
 
 // put queues a notification for its handler, or drops it. It reports whether it keeps env.
-func (b *inboxes) put(env *Envelope, from origin) (kept bool) {
+func (b *inboxes) put(env *Envelope, from origin) (retained bool) {
 	n := b.node
 	h, ok := lookup(&n.notifyHandlers, Service(env.Service))
 	size := int64(len(env.Payload) + notifyOverhead)

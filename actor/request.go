@@ -72,8 +72,8 @@ type answer struct {
 	replied bool // the result came from the peer
 }
 
-func (c *call) error(fate error, reason string, cause error) error {
-	return &CallError{To: c.to.Addr, Service: c.service, Fate: fate, Reason: reason, Cause: cause}
+func (c *call) error(outcome error, reason string, cause error) error {
+	return &CallError{To: c.to.Addr, Service: c.service, Fate: outcome, Reason: reason, Cause: cause}
 }
 
 // Request sends payload to service s of the node at the address to, and waits for the reply, which the caller may keep. payload
@@ -205,10 +205,10 @@ func (n *Node) NotifyPeer(peer Peer, s Service, payload []byte) error {
 // NotifyCopy is [Node.Notify] with a copy of payload. It costs one allocation in total if payload has at most 40 bytes.
 func (n *Node) NotifyCopy(to string, s Service, payload []byte) error {
 	message := new(struct {
-		env  Envelope
-		room [40]byte
+		env Envelope
+		buf [40]byte
 	})
-	return n.notify(Peer{Addr: to}, s, &message.env, append(message.room[:0], payload...))
+	return n.notify(Peer{Addr: to}, s, &message.env, append(message.buf[:0], payload...))
 }
 
 func (n *Node) notify(peer Peer, s Service, env *Envelope, payload []byte) error {
@@ -330,11 +330,11 @@ func (t *callTable) takeIf(id uint64, match func(*call) bool) *call {
 // fail ends the calls to addr that have begun. Calls that still wait for a connection are left for the transport to send or
 // refuse. It scans all calls of the node.
 func (t *callTable) fail(addr string, ch Channel, reason string, delivered bool) {
-	fate := ErrUnknown
+	outcome := ErrUnknown
 	if !delivered {
-		fate = ErrNotExecuted
+		outcome = ErrNotExecuted
 	}
-	t.end(fate, reason, func(c *call) bool { return c.to.Addr == addr && c.service.Channel() == ch && c.begun.Load() })
+	t.end(outcome, reason, func(c *call) bool { return c.to.Addr == addr && c.service.Channel() == ch && c.begun.Load() })
 }
 
 // failUpTo fails, with ErrUnknown, the calls to addr that have begun and whose id is at most last.
@@ -359,14 +359,14 @@ func (t *callTable) failAll(reason string) {
 
 var errGone = errors.New("no answer will come")
 
-func (t *callTable) end(fate error, reason string, match func(*call) bool) {
+func (t *callTable) end(outcome error, reason string, match func(*call) bool) {
 	t.deleteIf(func(_ uint64, c *call) bool {
 		if !match(c) {
 			return false
 		}
 
 		c.finished.Store(true)
-		c.answer <- answer{err: c.error(fate, reason, errGone)} // never blocks: the table was the call's only owner
+		c.answer <- answer{err: c.error(outcome, reason, errGone)} // never blocks: the table was the call's only owner
 		return true
 	})
 }

@@ -32,9 +32,9 @@ type incomingMessage struct {
 	served served // used only for a request
 }
 
-// receive handles an envelope from the transport. It never blocks, and trusts nothing in the envelope. Unless kept is true, the
+// receive handles an envelope from the transport. It never blocks, and trusts nothing in the envelope. Unless retained is true, the
 // transport may reuse a. It must never reuse the bytes of the payload.
-func (n *Node) receive(a *incomingMessage, from origin) (kept bool) {
+func (n *Node) receive(a *incomingMessage, from origin) (retained bool) {
 	env := &a.env
 	if from.peer == nil {
 		from.peer = n.peer(env.Sender)
@@ -135,7 +135,7 @@ func (n *Node) countDropped(description string, env *Envelope) {
 
 // admit queues a request for its handler, or refuses it. It reports whether it retains a, which the transport must then not
 // reuse.
-func (n *Node) admit(a *incomingMessage, from origin) (kept bool) {
+func (n *Node) admit(a *incomingMessage, from origin) (retained bool) {
 	env := &a.env
 	if !from.silo && from.channel == Calls {
 		from.peer.clientRequests.Add(1)

@@ -32,7 +32,7 @@ func (b *backupRun) chooseForFiles(captured []*link.BackupReply) {
 // writeFiles writes the bytes of the files of package grains/files. It returns nil if the cluster has never had one.
 func (b *backupRun) writeFiles(ctx context.Context, w *backup.Writer) (*backup.Stored, error) {
 	if b.filesSilo == "" { // After a rollback to a release without files, the ledger may still have their records.
-		if has, err := w.HasFiles(); err != nil || !has {
+		if hasFiles, err := w.HasFiles(); err != nil || !hasFiles {
 			return nil, err
 		}
 	}

@@ -162,8 +162,8 @@ type Client struct {
 // stateOf returns a client's state. No field or method of Client mentions that type, and no method that uses it is inlined.
 // Otherwise each package that uses a Client would compile the generic code of its engines again.
 func stateOf(c *Client) *clientState {
-	if held, ok := c.state.(*clientState); ok {
-		return held
+	if state, ok := c.state.(*clientState); ok {
+		return state
 	}
 	return &clientState{Client: c} // c is the zero Client
 }

@@ -103,7 +103,7 @@ type RegionErasure struct {
 //
 // So a call that committed before the erasure and is repeated after it gets txn.ErrReplyLost. So does a repeated HTTP
 // request to an erased grain, unless it had failed: then it gets a plain error that says so. None runs again. A device
-// that has yet to hear of a denial gets grains.ErrDenied without the reason.
+// that has yet to learn of a denial gets grains.ErrDenied without the reason.
 //
 // An element that the application has removed from another variable is not erased. The ledger keeps the latest changes of
 // transactions and devices until newer changes displace them.

@@ -189,8 +189,8 @@ func (all flowNodes) connect(e FlowEdge, complete map[string]bool) {
 		}
 	}
 
-	if to := all[e.To]; e.State == FlowCutOff || e.State == FlowBehind && to.State == FlowRunning {
-		to.State = e.State
+	if target := all[e.To]; e.State == FlowCutOff || e.State == FlowBehind && target.State == FlowRunning {
+		target.State = e.State
 	}
 }
 
@@ -208,8 +208,8 @@ func (f *Flow) assignLayers(nodes flowNodes) {
 		n := nodes[id]
 		if !seen[id] {
 			seen[id] = true // mark it first, because different builds can form a cycle
-			for _, from := range inputs[id] {
-				n.Layer = max(n.Layer, min(layer(from)+1, len(nodes)))
+			for _, input := range inputs[id] {
+				n.Layer = max(n.Layer, min(layer(input)+1, len(nodes)))
 			}
 		}
 

@@ -23,7 +23,7 @@ func (s *SiloReport) describeHandover() string {
 	return ""
 }
 
-// hasHandoverFailed reports whether any silo knows that a store's last handover has failed.
+// hasHandoverFailed reports whether any silo knows that a store's last handover has failed, which reports call Stranded.
 func (in *inspection) hasHandoverFailed(id view.SiloID) bool {
 	for _, r := range in.reports {
 		for _, m := range r.Members {

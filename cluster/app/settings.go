@@ -276,12 +276,12 @@ func (e *environment) silo(c silo.Config) silo.Config {
 }
 
 // region puts the variables that are set into a copy of a silo's Region, which may be nil.
-func (e *environment) region(given *silo.Region) *silo.Region {
+func (e *environment) region(configured *silo.Region) *silo.Region {
 	if e.get("REGION")+e.get("REGIONS")+e.get("REGION_SECRET")+e.get("REGION_LOG_BYTES") == "" {
-		return given
+		return configured
 	}
 
-	r := *cmp.Or(given, &silo.Region{})
+	r := *cmp.Or(configured, &silo.Region{})
 	r.Name, r.LogBytes = cmp.Or(e.get("REGION"), r.Name), e.count("REGION_LOG_BYTES", r.LogBytes)
 	if secrets := e.secret("REGION_SECRET"); secrets != "" {
 		r.Secrets = strings.Fields(strings.ReplaceAll(secrets, ",", " "))

@@ -36,12 +36,12 @@ func (e *environment) list(name string, fallback []string) (entries []string) {
 }
 
 // staff puts the variables that are set into a copy of a silo's Staff, which may be nil.
-func (e *environment) staff(given *silo.Staff) *silo.Staff {
+func (e *environment) staff(configured *silo.Staff) *silo.Staff {
 	if e.get("LIVE_STAFF_READERS")+e.get("LIVE_STAFF_EDITORS")+e.get("LIVE_STAFF_DOMAINS") == "" {
-		return given
+		return configured
 	}
 
-	staff := *cmp.Or(given, &silo.Staff{})
+	staff := *cmp.Or(configured, &silo.Staff{})
 	staff.Readers = e.list("LIVE_STAFF_READERS", staff.Readers)
 	staff.Editors = e.list("LIVE_STAFF_EDITORS", staff.Editors)
 	staff.Domains = e.list("LIVE_STAFF_DOMAINS", staff.Domains)

@@ -28,7 +28,8 @@ import (
 // old id. So no second cluster can be bootstrapped beside one that may already exist. At worst, bootstrapping stops with an error
 // that identifies the lost directory. The cluster's id is a hash of the initial members, so they all compute the same id.
 
-// Answer is the state that a store reports to other stores that want to bootstrap a cluster.
+// Answer is the state that a store reports to other stores that want to bootstrap a cluster. Its Founding is the result of the
+// bootstrap: the cluster's id, and the initial members (Founders).
 type Answer struct {
 	StoreID string   `json:"store"`
 	Addrs   []string `json:"addrs,omitempty"` // the list that it was started with; nil while it starts

@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A follower starts an election when it has heard from no leader for Config.Heartbeat. A group that has just been bootstrapped
+// A follower starts an election when it has had no contact with a leader for Config.Heartbeat. A group that has just been bootstrapped
 // has no leader to wait for, and neither has a group with one voter. So Open starts their elections at once, with the functions
 // in this file. If that fails, the usual timeout still starts an election.
 

@@ -115,8 +115,8 @@ type waiter struct {
 }
 
 func newMachine(fsm FSM) *machine {
-	due := newSnapshotSchedule(tuning.Get().SnapshotAfter)
-	return &machine{fsm: fsm, schedule: due, waiters: map[*waiter]struct{}{}, caughtUp: make(chan struct{})}
+	schedule := newSnapshotSchedule(tuning.Get().SnapshotAfter)
+	return &machine{fsm: fsm, schedule: schedule, waiters: map[*waiter]struct{}{}, caughtUp: make(chan struct{})}
 }
 
 // attachRoster makes the machine report configurations to the roster. It is called before raft runs.

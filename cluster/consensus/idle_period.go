@@ -56,8 +56,9 @@ func (g *Group) postponeElection() {
 	_ = g.raft.ReloadConfig(usual)
 }
 
-// endIdlePeriod ends an idle period, because raft's main loop is needed. With Config.Routine, the next period may begin after
-// idle.Moment. Otherwise it does not begin until the periodic work that follows a write has had time to run (idle.Clock.Wrote).
+// endIdlePeriod ends an idle period, because raft's main loop is needed. With Config.Routine, the next period may begin after the
+// short delay idle.Moment (idle.Clock.Stir). Otherwise it does not begin until the periodic work that follows a write has had time
+// to run (idle.Clock.Wrote).
 func (g *Group) endIdlePeriod() {
 	if g.cfg.Routine {
 		g.cfg.Lull.Stir(idle.Moment)

@@ -44,7 +44,7 @@ type Application struct {
 	Settings string `json:"settings,omitempty"`
 }
 
-// Admission is the leader's response to an Application.
+// Admission is the leader's response to an Application (a join request).
 type Admission struct {
 	ClusterID string `json:"cluster"`
 	// Standing is the store's membership status. It is Waiting if the store is not a member.

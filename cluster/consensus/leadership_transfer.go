@@ -40,7 +40,7 @@ func (g *Group) transferLeadership(eligible func(raft.ServerID) bool) error {
 		return nil
 	}
 
-	g.cfg.Lull.Stir(idle.AfterChange)
+	g.cfg.Lull.Stir(idle.AfterChange) // in tests, keeps the clock from skipping idle time for a while
 	ctx, cancel := context.WithTimeout(context.Background(), g.cfg.Election)
 	defer cancel()
 

@@ -77,7 +77,7 @@ type Members struct {
 type Member struct {
 	Server
 	Voter bool
-	// LastContact is when this replica last heard from the member. The leader knows it for every member, and other replicas only
+	// LastContact is when the member's last message reached this replica. The leader knows it for every member, and others only
 	// for the leader. It is zero if there was no contact, and for this replica itself.
 	LastContact time.Time
 	// Behind is the number of Raft log entries by which the member's log was shorter than the leader's at its last response. It

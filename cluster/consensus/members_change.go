@@ -196,7 +196,7 @@ func (g *Group) changeMembers(ctx context.Context, baseVersion uint64, plan func
 
 // submitChange submits a change and waits for raft's answer. If the wait ends first, the change is in doubt.
 func (g *Group) submitChange(ctx context.Context, baseVersion uint64, submit changeRequest) error {
-	g.cfg.Lull.Stir(idle.AfterChange)
+	g.cfg.Lull.Stir(idle.AfterChange) // in tests, keeps the clock from skipping idle time for a while
 	timeout := enqueueTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = max(min(timeout, time.Until(deadline)), time.Millisecond)

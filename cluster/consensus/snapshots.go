@@ -472,14 +472,14 @@ func (s *diskSink) Cancel() error {
 // reap removes all snapshots except the two newest intact ones. A snapshot with files stays while it is being read
 // (beginRemoval).
 func (s *diskSnapshots) reap() error {
-	kept, err := s.List()
+	retained, err := s.List()
 	if err != nil {
 		return err
 	}
 
 	names, err := s.ids()
 	for _, name := range names {
-		if !slices.ContainsFunc(kept, func(m *raft.SnapshotMeta) bool { return m.ID == name }) && s.beginRemoval(name) {
+		if !slices.ContainsFunc(retained, func(m *raft.SnapshotMeta) bool { return m.ID == name }) && s.beginRemoval(name) {
 			err = errors.Join(err, s.fsys.RemoveAll(s.path(name)))
 		}
 	}

@@ -88,7 +88,7 @@ func (s storeState) check() error {
 	case isInitialMember && s.ClusterID == "",
 		!isInitialMember && s.ClusterID != "" && s.ClusterID != s.Joining,
 		s.Removed && s.ClusterID == "":
-		return fmt.Errorf("%s names a cluster and not how the store came to it, or the reverse", storeFile)
+		return fmt.Errorf("%s names a cluster but not how the store joined it, or the reverse", storeFile)
 	}
 
 	return nil

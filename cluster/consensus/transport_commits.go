@@ -22,14 +22,14 @@ type commitFeed struct {
 	expectBatch atomic.Pointer[func() bool] // see Group.Expect
 }
 
-// Expect tells a group with Config.Prompt how to find out that entries are about to be proposed. While coming returns true,
+// Expect tells a group with Config.Prompt how to find out that entries are about to be proposed. While isExpected returns true,
 // their batch carries the last commit to the followers, and no separate request does. If they fail to come, followers learn
-// of the commit after Config.CommitLag. coming must return at once.
-func (g *Group) Expect(coming func() bool) { g.transport.commits.expectBatch.Store(&coming) }
+// of the commit after Config.CommitLag. isExpected must return at once.
+func (g *Group) Expect(isExpected func() bool) { g.transport.commits.expectBatch.Store(&isExpected) }
 
 func (c *commitFeed) isBatchExpected() bool {
-	coming := c.expectBatch.Load()
-	return coming != nil && (*coming)()
+	isExpected := c.expectBatch.Load()
+	return isExpected != nil && (*isExpected)()
 }
 
 func (c *commitFeed) last() *commit {

@@ -79,8 +79,8 @@ func (p *pipeline) isRedundant(r *raft.AppendEntriesRequest) bool {
 	}
 
 	// Repeat after 2.5 times Config.Heartbeat, at a moment when the process wakes for a heartbeat anyway.
-	untilBeat := now.Add(p.transport.repeatInterval).Round(p.transport.beat).Sub(now)
-	p.lastNotice, p.repeatAt = notice, now.Add(untilBeat) // with the monotonic clock
+	untilHeartbeat := now.Add(p.transport.repeatInterval).Round(p.transport.beat).Sub(now)
+	p.lastNotice, p.repeatAt = notice, now.Add(untilHeartbeat) // with the monotonic clock
 	return false
 }
 

@@ -51,17 +51,17 @@ func (t *transport) deliver(rpc raft.RPC) {
 // voted for a later leader.
 func (t *transport) handleHeartbeat(rpc raft.RPC) {
 	r := t.raft.Load()
-	beat := rpc.Command.(*raft.AppendEntriesRequest)
-	if r == nil || r.State() != raft.Follower || r.CurrentTerm() != beat.Term {
+	heartbeat := rpc.Command.(*raft.AppendEntriesRequest)
+	if r == nil || r.State() != raft.Follower || r.CurrentTerm() != heartbeat.Term {
 		t.deliver(rpc)
 		return
 	}
 
 	select {
-	case t.requests <- raft.RPC{Command: beat, RespChan: make(chan raft.RPCResponse, 1)}: // postpones an election; the response is discarded
+	case t.requests <- raft.RPC{Command: heartbeat, RespChan: make(chan raft.RPCResponse, 1)}: // postpones an election; the response is discarded
 	default: // the loop is busy, and will take another request next
 	}
 
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
-	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header, Term: beat.Term, LastLog: r.LastIndex(), Success: true}, nil)
+	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header, Term: heartbeat.Term, LastLog: r.LastIndex(), Success: true}, nil)
 }

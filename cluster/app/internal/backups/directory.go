@@ -223,8 +223,8 @@ func (d Directory) prune(kind, clusterID string, newest finishedBackup, keep int
 // newest first.
 func lastCopies(all []finishedBackup, latest backup.Stored) map[string]bool {
 	paths := map[string]bool{}
-	keepFirst := func(has func(finishedBackup) bool) (first finishedBackup) {
-		if i := slices.IndexFunc(all, has); i >= 0 {
+	keepFirst := func(matches func(finishedBackup) bool) (first finishedBackup) {
+		if i := slices.IndexFunc(all, matches); i >= 0 {
 			first = all[i]
 			paths[all[i].path] = true
 		}
