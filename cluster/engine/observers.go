@@ -7,8 +7,8 @@ import (
 )
 
 // Observe implements wire.ObserverHost.
-func (e *Engine) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
-	return e.Observers.Observe(hear)
+func (e *Engine) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
+	return e.Observers.Observe(handler)
 }
 
 // Tell implements wire.ObserverHost.
@@ -17,12 +17,12 @@ func (e *Engine) Tell(ctx context.Context, observer wire.ObserverRef, t wire.Tol
 }
 
 // Observe implements wire.ObserverHost.
-func (d *Door) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
+func (d *Door) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
 	e, err := d.enter()
 	if err != nil {
 		return ref, nil, err
 	}
-	return e.Observers.Observe(hear)
+	return e.Observers.Observe(handler)
 }
 
 // Tell implements wire.ObserverHost.

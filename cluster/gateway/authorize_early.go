@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file asks the rules before the silo spends work on a request. Weighing a request may decode it, so a request of more than
-// maxSmallBody bytes is weighed only after a rule has admitted its sender. Likewise, the silo writes to the ledger on behalf of a
-// request only after the rules have allowed it.
+// This file asks the rules before the silo spends work on a request. Checking a request's decoded size may decode it, so a
+// request of more than maxSmallBody bytes gets that check only after a rule has admitted its sender. Likewise, the silo writes to
+// the ledger on behalf of a request only after the rules have allowed it.
 //
 // An early check (wire.Asked.Early) considers only the sender, without the body. Its refusal counts only if no rule tried to read
 // the body. A request that passes is authorized again as a whole.
@@ -92,20 +92,21 @@ func (v *Visitor) MayBegin(ctx context.Context, access wire.Access, key string) 
 	return err
 }
 
-// lazyWeighing weighs an operation at most once: when a rule first looks at the operation, or else when result is called.
-type lazyWeighing struct {
-	once  sync.Once
-	weigh func() error
-	err   error
+// lazySizeCheck checks an operation's decoded size at most once: when a rule first looks at the operation, or else when result is
+// called.
+type lazySizeCheck struct {
+	once             sync.Once
+	checkDecodedSize func() error
+	err              error
 }
 
-func (l *lazyWeighing) result() error {
-	l.once.Do(func() { l.err = l.weigh() })
+func (l *lazySizeCheck) result() error {
+	l.once.Do(func() { l.err = l.checkDecodedSize() })
 	return l.err
 }
 
-// errIfWeighed returns the error of the weighing, if the operation was weighed. It prevents any later weighing.
-func (l *lazyWeighing) errIfWeighed() error {
+// errIfChecked returns the error of the check, if the check has run. It prevents any later check.
+func (l *lazySizeCheck) errIfChecked() error {
 	l.once.Do(func() {})
 	return l.err
 }

@@ -15,8 +15,8 @@ import (
 // guardedCall is the handler of ServiceCalls, and serves the calls of visitors too. Before it forwards a call, it does this:
 //
 //  1. It refuses methods that only silos may call, because the grain's silo may run a release that does not refuse them.
-//  2. It weighs the arguments. For large arguments it first asks the rules, because weighing costs work. It also decodes the
-//     arguments of a visitor's one-way call, because the caller would never learn that the grain rejects them.
+//  2. It checks the decoded size of the arguments. For large arguments it first asks the rules, because that check costs work. It
+//     also decodes the arguments of a visitor's one-way call, because the caller would never learn that the grain rejects them.
 //  3. It counts a published event against Quota.Written.
 //  4. It replaces the names by which retries are recognized (PublishOnce, grains.CallKey) with scopedName.
 func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.Reply {
@@ -32,10 +32,10 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 			}
 		}
 
-		w := &weight{guest: c.guest, body: len(r.Body)}
+		w := &decodedMemory{guest: c.guest, body: len(r.Body)}
 		defer w.release()
 
-		if err := w.weighCall(kind, r, c.silo.MaxMessage); err != nil {
+		if err := w.checkCallSize(kind, r, c.silo.MaxMessage); err != nil {
 			return protocol.Reply{Error: err}
 		}
 
@@ -56,7 +56,7 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 		var fits bool
 		r.Values, fits = r.Values.Renamed(c.scopedName)
 		if !fits {
-			return protocol.Reply{Error: fmt.Errorf("the values leave no room for the key of the call. Send fewer: %w: %w",
+			return protocol.Reply{Error: fmt.Errorf("the values leave no space for the key of the call. Send fewer: %w: %w",
 				wire.ErrTooLarge, wire.ErrNotExecuted)}
 		}
 

@@ -30,8 +30,9 @@
 //   - The hooks are Authorize and AuthorizeRead. Here they include the rules: package guard combines both. A hook allows,
 //     refuses, or is undecided because it failed or ran out of time. Its answer is a verdict. Only a refusal is final.
 //   - A recheck (Silo.Recheck) makes the silo ask the hooks again about one variable or view.
-//   - To weigh a request is to compute the memory that it will decode to. A small request has at most 1 KiB.
-//   - A request's fate is whether it has run: it has, it has not, or that is unknown.
+//   - A request's decoded size is the memory that it will decode to. Functions named Weigh compute it. A small request has at
+//     most 1 KiB.
+//   - Fate, as in wire.WithoutFate, is a request's execution status: it has run, it has not, or that is unknown.
 //   - An attempt is one execution of a transaction's function. A transaction that loses a conflict makes another attempt.
 //   - An id identifies a call or a transaction, so that its outcome can be queried. It begins with a number from the ledger.
 //   - A holder is the silo's state for one connected device. It has a hold for each variable that the device has fetched.
@@ -83,7 +84,7 @@
 //
 //	Op, Args  the encoded operation or arguments. They are decoded only if a rule or a hook looks at them
 //	Looked    a rule or a hook has looked at them, so the verdict applies to this request only
-//	Weigh     called before Op is decoded; an error prevents that
+//	Weigh     checks the decoded size before Op is decoded; an error prevents the decoding
 //	Names     translates the device's dots to the ledger's, for rules
 //	Reads     called with each variable that a rule or a hook reads
 //	Written   the variables that must be read at all replicas (fresh_reads.go)

@@ -28,7 +28,7 @@ func (o *friendRequest) Vet(p *friend.Opened) error {
 		if err := o.checkShareable(c.Variable); err != nil {
 			return asFinal(err)
 		}
-		if err := weighOperation(config.Kinds[c.Variable.Kind()], c.Op, meter.For(config.MaxMessage)); err != nil {
+		if err := checkOperationSize(config.Kinds[c.Variable.Kind()], c.Op, meter.For(config.MaxMessage)); err != nil {
 			return friend.Refusal{Why: err}
 		}
 	}

@@ -79,8 +79,8 @@ func NewHandler(who func(*http.Request) (string, error), host func() *Host, logg
 	return newHandler("Silo.Edges", who, host, logger, configs...)
 }
 
-func newHandler(name string, who func(*http.Request) (string, error), host func() *Host, logger *slog.Logger, configs ...Config) *Handler {
-	h := &Handler{name: name, loginFunc: who, logger: logger}
+func newHandler(name string, loginFunc func(*http.Request) (string, error), host func() *Host, logger *slog.Logger, configs ...Config) *Handler {
+	h := &Handler{name: name, loginFunc: loginFunc, logger: logger}
 	h.errors.Store(conceal.New(new(view.Holder), logger))
 
 	h.host = func() *Host {

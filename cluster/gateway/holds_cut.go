@@ -17,7 +17,7 @@ import (
 
 // This file makes sure that a device never shows a part of a group. Replicas apply a group variable by variable, each at its own
 // time, so their novelties alone would show parts. But every silo has a replica of the ledger. So from the cluster's first group
-// on, the silo sends devices the ledger's deltas itself, entry by entry. This is called feeding them. Each flush ends with a cut
+// on, the silo sends devices the ledger's deltas itself, entry by entry. This stream is called the feed. Each flush ends with a cut
 // (device.Cut): the position up to which the device was sent all groups completely.
 //
 // A variable's replica may be ahead of this silo's ledger. If groups change that kind of variable, its novelty therefore waits
@@ -35,7 +35,7 @@ const (
 
 // CutsConfig is what sending whole groups requires of a silo.
 type CutsConfig struct {
-	// Feed is the method Feed of the silo's commit.Ledger, which calls tell for each entry that the ledger applies. It is bound
+	// Feed is the method Feed of the silo's commit.Ledger, which calls its argument for each entry that the ledger applies. It is bound
 	// to the ledger's record that lists the grouped kinds.
 	Feed func(tell func(commit.Fed)) (cancel func())
 	// Announce adds a kind to that record. It returns when all live silos have applied the addition.

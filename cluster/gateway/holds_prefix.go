@@ -340,7 +340,7 @@ func (f *heldPrefix) announceKeys(ctx context.Context, keys []string) (undecided
 // errUndecidedKey replaces the hook's error, which would reveal the key.
 var errUndecidedKey = errors.New("authorization has not decided about one of its keys")
 
-// chargeAndWait charges the principal for work that is not charged as part of a request, and waits for as long as pacing
+// chargeAndWait charges the principal for work that is not charged as part of a request, and waits for as long as throttling
 // requires. Work is measured in bytes: see quota_session.go.
 func (s *sessionQuota) chargeAndWait(ctx context.Context, work int) {
 	if s != nil && work > 0 {

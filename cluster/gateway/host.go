@@ -115,7 +115,7 @@ func (h *Host) serve(ctx context.Context, c session.Conn, checked checkedLogin) 
 	g.activity = h.Activity
 	g.claims.Store(checked.claims)
 
-	if full := checked.sessionLimiter.admit(g); full != nil { // After the quota, so that a session that is refused or paced evicts no other session.
+	if full := checked.sessionLimiter.admit(g); full != nil { // After the quota, so that a session that is refused or throttled evicts no other session.
 		session.Refuse(ctx, c, full)
 		return nil, full
 	}

@@ -50,13 +50,13 @@ var errAnonymous = fmt.Errorf("a session without a principal has no peers. Log i
 
 // Attach implements [Part].
 func (p *Peers) Attach(g *Guest) (detach func()) {
-	g.Session.Handle(session.ServiceTicket, func(ctx context.Context, listens []byte) ([]byte, error) {
+	g.Session.Handle(session.ServiceTicket, func(ctx context.Context, acceptsNotify []byte) ([]byte, error) {
 		if g.Principal == "" {
 			return nil, errAnonymous
 		}
 
 		// A non-empty request means that the device understands the notification that renew sends.
-		p.addTicketHolder(g, len(listens) > 0) // Before the epoch is read, so that the guest is notified of the next epoch.
+		p.addTicketHolder(g, len(acceptsNotify) > 0) // Before the epoch is read, so that the guest is notified of the next epoch.
 		key, err := p.keyOf(ctx, g.Principal)
 		if err != nil {
 			return nil, fmt.Errorf("the cluster's key for peers: %w", err)
@@ -88,7 +88,7 @@ func (p *Peers) keyOf(ctx context.Context, principal string) ([]byte, error) {
 	return slices.Concat(key, epoch), err
 }
 
-func (p *Peers) addTicketHolder(g *Guest, listens bool) {
+func (p *Peers) addTicketHolder(g *Guest, acceptsNotify bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -103,7 +103,7 @@ func (p *Peers) addTicketHolder(g *Guest, listens bool) {
 		p.ticketHolders[g.Principal] = map[*Guest]bool{}
 	}
 
-	p.ticketHolders[g.Principal][g] = listens
+	p.ticketHolders[g.Principal][g] = acceptsNotify
 }
 
 // dropTicketHolder records that a session has ended. If its login was refused, its ticket is revoked too.
@@ -139,8 +139,8 @@ func (p *Peers) renew(principal string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	for g, listens := range p.ticketHolders[principal] {
-		if s := g.Session; listens {
+	for g, acceptsNotify := range p.ticketHolders[principal] {
+		if s := g.Session; acceptsNotify {
 			go func() { _ = s.Notify(s.Context(), session.ServiceTicket, session.Control, []byte{1}) }() // The goroutine ends with the session.
 		} else {
 			s.Close(errNewTicket)

@@ -16,7 +16,7 @@ import (
 )
 
 // A push (commit.HandIn) brings a batch of a device's changes into the ledger. handleMessage (holds.go) starts servePush on a
-// goroutine of its own, one at a time per device. Each change goes through the quotas (quota_push.go), weighing, the hooks
+// goroutine of its own, one at a time per device. Each change goes through the quotas (quota_push.go), a size check, the hooks
 // (push_authorize.go) and a check by the variable's replicas (push_admit.go).
 //
 // A change then has one of three outcomes. The ledger applies it. Or the ledger counts its refusal, which is final. Or it is left
@@ -84,7 +84,7 @@ func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 // that the ledger counts the refusal. A change that has to wait is left out. The steps are:
 //
 //  1. Remove the changes that a quota delays.
-//  2. Weigh the small changes. A large change is weighed only when a rule looks at it or allows it.
+//  2. Check the decoded size of the small changes. A large change is checked only when a rule looks at it or allows it.
 //  3. Ask the hook about the first change of each variable (authorize). An error in pushAuth.verdicts applies to all changes of
 //     that variable.
 //  4. Go through the changes in order, and collect them for an entry. If the hook of a change has read a variable that the
@@ -97,11 +97,11 @@ func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit
 		d.postponed.record(a.Variable, true)
 	}
 
-	changes, weighErrs := push.Changes, map[int]error{} // by index, the result of each weighing so far
-	weigh := func(i int) {
-		if _, done := weighErrs[i]; !done {
-			weighErrs[i] = d.weigh(changes[i].Variable, changes[i].Op)
-			if weighErrs[i] != nil {
+	changes, sizeErrs := push.Changes, map[int]error{} // by index, the result of each size check so far
+	checkSize := func(i int) {
+		if _, done := sizeErrs[i]; !done {
+			sizeErrs[i] = d.checkDecodedSize(changes[i].Variable, changes[i].Op)
+			if sizeErrs[i] != nil {
 				device.MakeVoid(&changes[i]) // so that nothing decodes it
 			}
 		}
@@ -109,7 +109,7 @@ func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit
 
 	for i, c := range changes {
 		if len(c.Op) <= maxSmallBody {
-			weigh(i)
+			checkSize(i)
 		}
 	}
 
@@ -117,17 +117,17 @@ func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit
 	verdicts := auth.verdicts
 	abandoned := d.abandonedSequences(push.Changes, verdicts)
 
-	// MayApply makes a change wait while some silo's build lacks a field that it writes. It decodes the change, so weigh
-	// first.
+	// MayApply makes a change wait while some silo's build lacks a field that it writes. It decodes the change, so check
+	// the decoded size first.
 	mayApply := func(i int) error {
-		weigh(i)
+		checkSize(i)
 		if verdicts[changes[i].Variable] == nil && config.MayApply != nil {
 			verdicts[changes[i].Variable] = config.MayApply(changes[i].Variable, changes[i].Op)
 		}
 		return verdicts[changes[i].Variable]
 	}
 
-	deferred := map[int]bool{} // large changes that will probably be refused, so weighing them can wait
+	deferred := map[int]bool{} // large changes that will probably be refused, so their size check can wait
 	for i, c := range changes {
 		if len(c.Op) > maxSmallBody && auth.results[c.Variable].verdict != nil {
 			deferred[i] = true
@@ -160,7 +160,7 @@ func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit
 		}
 
 		if errors.Is(verdict, errChangeTooLarge) {
-			weigh(i)
+			checkSize(i)
 		} else if verdict == nil && deferred[i] {
 			verdict = mayApply(i)
 		}
@@ -172,8 +172,8 @@ func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit
 		switch {
 		case abandoned[c.Sequence()] || errors.Is(verdict, errDropped): // CauseInvalid, because earlier releases could not read a new commit.Cause
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrDropped.Error()
-		case weighErrs[i] != nil && (verdict == nil || isRefusal(verdict)):
-			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, wire.WithoutFate(weighErrs[i].Error())
+		case sizeErrs[i] != nil && (verdict == nil || isRefusal(verdict)):
+			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, wire.WithoutFate(sizeErrs[i].Error())
 			// A void change stands for a change that the device has lost.
 		case verdict == nil && device.Void(&c):
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrLost.Error()
@@ -215,11 +215,11 @@ func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit
 // errChangeTooLarge is part of the verdict on a change that would decode to too much memory for a rule to look at it.
 var errChangeTooLarge = errors.New("the change takes too much memory")
 
-// weigh returns an error if an operation would decode to too much memory. It counts nothing against the quota: a device that is
+// checkDecodedSize returns an error if an operation would decode to too much memory. It counts nothing against the quota: a device that is
 // told to wait would resend the same change forever.
-func (d *holder) weigh(id wire.ID, op []byte) error {
+func (d *holder) checkDecodedSize(id wire.ID, op []byte) error {
 	config := &d.holds.config
-	return weighOperation(config.Kinds[id.Kind()], op, meter.For(config.MaxMessage))
+	return checkOperationSize(config.Kinds[id.Kind()], op, meter.For(config.MaxMessage))
 }
 
 // admitAndAppend lets replicas check the changes, and appends them to the ledger as one entry. It also returns the answers for

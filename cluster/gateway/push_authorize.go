@@ -228,14 +228,14 @@ func (d *holder) authorizeChangeAfter(ctx context.Context, id wire.ID, op []byte
 		asked.Admits = nil
 	}
 
-	// To weigh an operation is to compute the memory that it will decode to. The caller has already done that for small ones.
-	weighing := &lazyWeighing{weigh: func() error { return d.weigh(id, op) }}
+	// Asked.Weigh checks the memory that the operation will decode to. The caller has already checked small operations.
+	sizeCheck := &lazySizeCheck{checkDecodedSize: func() error { return d.checkDecodedSize(id, op) }}
 	if len(op) > maxSmallBody {
-		asked.Weigh = weighing.result
+		asked.Weigh = sizeCheck.result
 	}
 
 	result := authResult{verdict: undecidedIfTimedOut(ctx, d.mayChange(wire.Asking(ctx, asked), id)), op: op}
-	if weighing.errIfWeighed() != nil {
+	if sizeCheck.errIfChecked() != nil {
 		result.verdict = wire.Denied(id, errChangeTooLarge)
 	}
 

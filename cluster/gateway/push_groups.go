@@ -197,16 +197,17 @@ func (o *orderedPush) checkChange(ctx context.Context, c commit.Change, earlier 
 		return &refusal{commit.CauseInvalid, device.ErrLost.Error()}
 	}
 
-	weighing := &lazyWeighing{weigh: func() error { return o.weigh(c.Variable, c.Op) }}
+	sizeCheck := &lazySizeCheck{checkDecodedSize: func() error { return o.checkDecodedSize(c.Variable, c.Op) }}
 	var result authResult
 
-	// A small change is weighed before a rule can decode it. A large change is weighed only if it is read or allowed.
-	if len(c.Op) > maxSmallBody || weighing.result() == nil {
+	// The decoded size of a small change is checked before a rule can decode it, and that of a large change only if the change is
+	// read or allowed.
+	if len(c.Op) > maxSmallBody || sizeCheck.result() == nil {
 		result = o.authorizeChangeAfter(ctx, c.Variable, c.Op, earlier)
 	}
 
 	if result.verdict == nil || errors.Is(result.verdict, errChangeTooLarge) {
-		if err := weighing.result(); err != nil {
+		if err := sizeCheck.result(); err != nil {
 			return &refusal{commit.CauseInvalid, wire.WithoutFate(err.Error())}
 		}
 	}

@@ -16,9 +16,9 @@ import (
 
 // This file charges everything that a session does to the account of its principal (package quota). The session calls a
 // sessionQuota as its session.Meter and session.Budget; a Visitor calls it directly. There are two mechanisms. A limit refuses a
-// request with a *wire.OverQuota. Pacing only delays, and only while other principals compete: work, counted in bytes, waits for
-// its turn, the time at which it may proceed (quota.Turn, unrelated to the turn of a grain), and a request waits for one of a few
-// permits (quota.Place).
+// request with a *wire.OverQuota. Pacing (throttling) only delays, and only while other principals compete: work, counted in
+// bytes, waits for its turn, the time at which it may proceed (quota.Turn, unrelated to the turn of a grain), and a request waits
+// for one of a few permits (quota.Place).
 //
 // Account.Begin gives a request a permit only if it must be paced. The request waits for the permit and then for its turn, and
 // runs. It releases the permit when it ends, or after Place.Time if that is sooner. The size of the answer is known only

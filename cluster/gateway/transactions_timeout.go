@@ -104,13 +104,13 @@ func (t *txnTimer) tick() {
 	a := t.running
 	var amount, limit time.Duration
 
-	// The cases decide who is responsible for the delay. Nothing is owed between attempts, during the commit, or while the
+	// The cases decide who is responsible for the delay. No debt accrues between attempts, during the commit, or while the
 	// attempt waits for its first result.
 	switch {
 	case a != nil && a.requests == 0: // The silo waits for the guest's function.
 		amount = step
 		limit = 2 * t.timeout
-	case a != nil && a.answered: // The attempt may be waiting for another transaction's lock, or pretending to, so it owes half.
+	case a != nil && a.answered: // The attempt may be waiting for another transaction's lock, or pretending to, so half counts as debt.
 		amount = step / 2
 		limit = t.timeout / 2
 	}

@@ -67,19 +67,19 @@ func withConsistency(ctx context.Context, consistency wire.Consistency) context.
 //   - With r.Only, the first attempt is made at that replica alone.
 //   - With r.Silo, the write is retried at that replica.
 func (c *client) mutate(ctx context.Context, r *protocol.Request, consistency wire.Consistency) (reply protocol.Reply) {
-	w := &weight{guest: c.guest, body: len(r.Body)}
+	w := &decodedMemory{guest: c.guest, body: len(r.Body)}
 	defer w.release()
 
-	weighing := &lazyWeighing{weigh: func() error { return weighOperation(c.silo.Kinds[r.To.Kind()], r.Body, w.scale(c.silo.MaxMessage)) }}
-	asked := &wire.Asked{Op: r.Body, Weigh: weighing.result}
+	sizeCheck := &lazySizeCheck{checkDecodedSize: func() error { return checkOperationSize(c.silo.Kinds[r.To.Kind()], r.Body, w.scale(c.silo.MaxMessage)) }}
+	asked := &wire.Asked{Op: r.Body, Weigh: sizeCheck.result}
 	if branch := link.BranchOf(wire.BlockOf(ctx)); branch != nil {
 		asked.Before = branch.Changes
 	}
 
 	if err := c.guest.MayWrite(wire.Asking(ctx, asked), r.To); err != nil {
-		return protocol.Reply{Error: cmp.Or(weighing.errIfWeighed(), err)}
+		return protocol.Reply{Error: cmp.Or(sizeCheck.errIfChecked(), err)}
 	}
-	if err := weighing.result(); err != nil {
+	if err := sizeCheck.result(); err != nil {
 		return protocol.Reply{Error: err}
 	}
 	defer c.guest.written.add(r.To)

@@ -123,11 +123,11 @@ func (v *Visitor) Hold(bytes int) (release func(), err error) { return v.guest.S
 // Weigh returns a function that counts the memory that a request decodes to, until release. The argument of reserve is the total
 // so far. The parameter body is the size of the request, which is counted already.
 func (v *Visitor) Weigh(body int) (reserve func(total int) error, release func()) {
-	w := &weight{guest: v.guest, body: body}
+	w := &decodedMemory{guest: v.guest, body: body}
 	return w.reserve, w.release
 }
 
-// Pace counts a message that the handler transfers. It waits if other principals need the silo.
+// Pace counts a message that the handler transfers, and throttles the caller: it waits if other principals need the silo.
 func (v *Visitor) Pace(ctx context.Context, bytes int) {
 	s := v.guest.sessionQuota
 	s.await(ctx, s.account.Work(int64(bytes+chunkWork), time.Now()))
@@ -263,11 +263,11 @@ func (v *Visitor) callWithID(ctx context.Context, r *protocol.Request) protocol.
 // mayCallNow asks the rules about a call, with its arguments, before its idempotency key is claimed. A refusal stops only a new
 // key, not a retry.
 func (v *Visitor) mayCallNow(ctx context.Context, r *protocol.Request) error {
-	w := &weight{guest: v.guest, body: len(r.Body)}
+	w := &decodedMemory{guest: v.guest, body: len(r.Body)}
 	defer w.release()
 
 	if kind := v.silo.Kinds[r.To.Kind()]; kind.Grain() != nil && v.guest.Authorize != nil {
-		if err := w.weighCall(kind, r, v.silo.MaxMessage); err != nil {
+		if err := w.checkCallSize(kind, r, v.silo.MaxMessage); err != nil {
 			return err
 		}
 	}
@@ -377,13 +377,13 @@ func (v *Visitor) Hosted(name string) (wire.Kind, bool) {
 }
 
 // Observe implements the method Observe of wire.ObserverHost.
-func (v *Visitor) Observe(hear wire.Hear) (wire.ObserverRef, func(), error) {
+func (v *Visitor) Observe(handler wire.Hear) (wire.ObserverRef, func(), error) {
 	sessionQuota := v.guest.sessionQuota
 	if err := sessionQuota.acquire(quota.Readers); err != nil {
 		return wire.ObserverRef{}, nil, err
 	}
 
-	ref, stop, err := v.silo.Observers.Observe(hear)
+	ref, stop, err := v.silo.Observers.Observe(handler)
 	if err != nil {
 		sessionQuota.release(quota.Readers)
 		return ref, nil, err

@@ -125,7 +125,7 @@ func inDoubtError(err error) error {
 // context.
 func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID bool) (_ *idempotency.Claim, err error) {
 	once := front.OnceOf(caller)
-	keeping := caller.Value(keepingKey{}).(Keeping)
+	retention := caller.Value(keepingKey{}).(Keeping)
 	sessionQuota := v.guest.sessionQuota
 
 	if len(once.Key) > maxIdempotencyKey {
@@ -133,7 +133,7 @@ func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID 
 	}
 
 	request := idempotency.Request{
-		Principal: v.guest.Principal, Key: once.Key, To: r.To, Keep: keeping.Time, Gone: caller.Done(),
+		Principal: v.guest.Principal, Key: once.Key, To: r.To, Keep: retention.Time, Gone: caller.Done(),
 		Content: []string{r.To.Kind(), r.To.Key(), strconv.FormatUint(uint64(r.Method.Number), 10), string(once.Content)},
 		Admit: func(ownBytes, totalBytes int64) error {
 			if once.Refusal != nil {
@@ -168,7 +168,7 @@ func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID 
 	case refusal != nil:
 		return nil, front.KeyUnused{Err: refusal}
 	case claim.Answer != nil:
-		keeping.Replayed()
+		retention.Replayed()
 	}
 
 	return claim, nil
@@ -225,10 +225,10 @@ func (v *Visitor) mayMutateNow(ctx context.Context, r *protocol.Request) error {
 		return nil
 	}
 
-	w := &weight{guest: v.guest, body: len(r.Body)}
+	w := &decodedMemory{guest: v.guest, body: len(r.Body)}
 	defer w.release()
 
-	if err := weighOperation(v.silo.Kinds[r.To.Kind()], r.Body, w.scale(v.silo.MaxMessage)); err != nil {
+	if err := checkOperationSize(v.silo.Kinds[r.To.Kind()], r.Body, w.scale(v.silo.MaxMessage)); err != nil {
 		return err
 	}
 

@@ -24,7 +24,7 @@ type localServers struct {
 
 func newLocalServers(v *Visitor) (servers localServers) {
 	servers.serve = func(ctx context.Context, request []byte) ([]byte, error) {
-		c := v.host.callPool.take(v.host.KeepWorkers)
+		c := v.host.callPool.get(v.host.KeepWorkers)
 		c.encoded = request
 
 		return v.serveUntilDeadline(ctx, c)
@@ -35,7 +35,7 @@ func newLocalServers(v *Visitor) (servers localServers) {
 	}
 
 	servers.serveRequest = func(ctx context.Context, request link.CallRequest) ([]byte, error) {
-		c := v.host.callPool.take(v.host.KeepWorkers)
+		c := v.host.callPool.get(v.host.KeepWorkers)
 		c.request = request
 
 		return v.serveUntilDeadline(ctx, c)
@@ -164,8 +164,8 @@ type callPool struct {
 	closed bool
 }
 
-// take returns an unused call. The parameter withWorker applies only if take has to create one.
-func (s *callPool) take(withWorker bool) *localCall {
+// get returns an unused call. The parameter withWorker applies only if get has to create one.
+func (s *callPool) get(withWorker bool) *localCall {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

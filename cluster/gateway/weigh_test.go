@@ -28,15 +28,15 @@ func TestOnlySoManyLightCallsPassTheBudget(t *testing.T) {
 	guest := &Guest{Session: session.New(unused, session.Config{Budget: spentBudget{}}), visitor: &Visitor{host: &Host{}}}
 	defer guest.Session.Close(nil)
 
-	weigh := func(pages int, want error) *weight {
-		w := &weight{guest: guest, body: pages}
-		require.ErrorIs(t, w.weighCall(kind, &protocol.Request{Method: method.Info(), Body: make([]byte, pages)}, 1<<20), want)
+	weigh := func(pages int, want error) *decodedMemory {
+		w := &decodedMemory{guest: guest, body: pages}
+		require.ErrorIs(t, w.checkCallSize(kind, &protocol.Request{Method: method.Info(), Body: make([]byte, pages)}, 1<<20), want)
 		return w
 	}
 
 	const small, heavy = 32, 512
 	weigh(heavy, wire.ErrOverloaded).release()
-	var last *weight
+	var last *decodedMemory
 	for range maxSmallCalls {
 		last = weigh(small, nil)
 	}

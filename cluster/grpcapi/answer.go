@@ -127,7 +127,7 @@ func (a *answer) errorOf(body []byte) error {
 	return errorOf(a.status, body)
 }
 
-// problem is an error of the API.
+// problem is an error of the API. Fate states whether the method has run.
 type problem struct {
 	Status                                int
 	Name, Detail, Fate, ID, Field, Reason string

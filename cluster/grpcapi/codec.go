@@ -165,13 +165,13 @@ func (c *conversion) inflate(compressed []byte) ([]byte, error) {
 
 func (c *conversion) fromJSON(json []byte) ([]byte, error) {
 	objects, values := front.Count(json)
-	weight := 2*len(json) + objects*objectBytes + values*valueBytes
+	decodedSize := 2*len(json) + objects*objectBytes + values*valueBytes
 
 	// This is the silo's limit for what any request may decode to.
-	if weight > meter.PerByte*len(json)+meter.For(c.MaxMessage).Spare {
+	if decodedSize > meter.PerByte*len(json)+meter.For(c.MaxMessage).Spare {
 		return nil, front.Refuse(front.TooLarge, "the message takes too much memory for its size. Send fewer elements at a time, or protobuf in place of JSON")
 	}
-	if err := c.reserve(weight); err != nil {
+	if err := c.reserve(decodedSize); err != nil {
 		return nil, err
 	}
 

@@ -70,7 +70,7 @@ package grpcapi
 //	codec.go     the request, from protobuf to the API's JSON
 //	answer.go    the API's result, events or problem, for Connect
 //
-// A problem is an error of the API in JSON. Its fate states whether the method has run. A front.Inner in the context tells the
+// A problem is an error of the API in JSON. Its field "fate" states whether the method has run. A front.Inner in the context tells the
 // API that a request comes from this package, and lets the two share limits and the deadline. Before it reads its body, the API
 // sets Inner.MaxBody and Inner.Reserve. Reserve gets the total of bytes so far, and counts it as the principal's Memory. This
 // package sets Inner.Deadline, and Inner.Refusal for an error that the API must return once it has checked the login.

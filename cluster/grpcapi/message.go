@@ -25,11 +25,11 @@ type ownMethod struct {
 // It encodes the message again, as the grain's own codec would. Clients write the entries of a map in any order, so a retry would
 // otherwise look like a different request under the same idempotency key.
 func (c *conversion) arguments(encoded []byte) ([]byte, error) {
-	weight := 2*len(encoded) + estimateMemory(encoded, c.own.request.Descriptor(), maxDepth)
-	if weight > meter.PerByte*len(encoded)+meter.For(c.MaxMessage).Spare {
+	decodedSize := 2*len(encoded) + estimateMemory(encoded, c.own.request.Descriptor(), maxDepth)
+	if decodedSize > meter.PerByte*len(encoded)+meter.For(c.MaxMessage).Spare {
 		return nil, front.Refuse(front.TooLarge, "the message takes too much memory for its size. Send fewer elements at a time")
 	}
-	if err := c.reserve(weight); err != nil {
+	if err := c.reserve(decodedSize); err != nil {
 		return nil, err
 	}
 
@@ -58,7 +58,7 @@ const messageBytes, fieldBytes = 48, 16
 
 // estimateMemory estimates the memory of a decoded message, without its strings. It leaves invalid bytes to the decoder.
 func estimateMemory(encoded []byte, message protoreflect.MessageDescriptor, depth int) int {
-	weight := messageBytes + fieldBytes*message.Fields().Len()
+	decodedSize := messageBytes + fieldBytes*message.Fields().Len()
 
 	for len(encoded) > 0 && depth > 0 {
 		number, wireType, size := protowire.ConsumeField(encoded)
@@ -76,14 +76,14 @@ func estimateMemory(encoded []byte, message protoreflect.MessageDescriptor, dept
 		switch field := message.Fields().ByNumber(number); {
 		case field == nil: // An unknown field stays encoded.
 		case field.Message() != nil:
-			weight += estimateMemory(content, field.Message(), depth-1)
+			decodedSize += estimateMemory(content, field.Message(), depth-1)
 		case field.IsList() && field.Kind() != protoreflect.StringKind && field.Kind() != protoreflect.BytesKind:
-			weight += 8 * len(content) // A number that is encoded in one byte may take eight in memory.
+			decodedSize += 8 * len(content) // A number that is encoded in one byte may take eight in memory.
 		default:
-			weight += fieldBytes
+			decodedSize += fieldBytes
 		}
 	}
-	return weight
+	return decodedSize
 }
 
 // unwrapResult returns the message in an encoded result. A nil message is empty, as in any gRPC server.

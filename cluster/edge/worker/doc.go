@@ -21,7 +21,7 @@ package worker
 //   - A tab is one open page of the application. All tabs use one worker. When the worker ends together with the tab that started
 //     it, the next worker opens the same database, and the other tabs retry their unanswered requests there.
 //   - A receipt is the stored number of a tab's last write.
-//   - A problem is an error as JSON. Its fate reports whether the request has had an effect.
+//   - A problem is an error as JSON. Its field "fate" reports whether the request has had an effect.
 //   - A local view is one that the node computes from the variables that it holds. It is partial while the node lacks an input
 //     that it has requested (partial.go).
 //   - A meeting (edge.Meeting) is one side of an invitation, by which two browsers connect without a silo.

@@ -51,7 +51,7 @@ const (
 
 // Log is the activity of one silo. Its methods may be called from any goroutine. A nil Log does nothing.
 type Log struct {
-	keeps bool
+	keepsRequests bool
 	history
 
 	mu                  sync.Mutex
@@ -73,10 +73,10 @@ func (r *ring) add(request Request) {
 }
 
 // New returns a Log. If keepsRequests is false, the Log only counts requests.
-func New(keepsRequests bool) *Log { return &Log{keeps: keepsRequests} }
+func New(keepsRequests bool) *Log { return &Log{keepsRequests: keepsRequests} }
 
 // Keeps reports whether Add does anything.
-func (l *Log) Keeps() bool { return l != nil && l.keeps }
+func (l *Log) Keeps() bool { return l != nil && l.keepsRequests }
 
 // Add stores a request, and evicts the oldest if the log is full. It copies the strings, which may be parts of a large message.
 func (l *Log) Add(r Request) {
@@ -145,7 +145,7 @@ func (l *Log) Report(q *Query) *Report {
 	// A denial has two entries, so twice as many entries are needed. They are joined first, because a word may be in only one of
 	// them.
 	all = slices.DeleteFunc(joinDenials(all), func(r Request) bool { return !r.matches(q.Search) })
-	return &Report{Keeps: l.keeps, Requests: all[:min(len(all), 2*Shown)]}
+	return &Report{Keeps: l.keepsRequests, Requests: all[:min(len(all), 2*Shown)]}
 }
 
 func (r Request) matches(search string) bool {

@@ -56,15 +56,15 @@ func (a *Administrator) Do(ctx context.Context, r *front.Request, emit front.Emi
 // encodedCalls is a silo's engine for calls whose arguments are encoded already. A grain on the same silo needs them decoded.
 type encodedCalls struct{ wire.Engine }
 
-func (e encodedCalls) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
-	hosted, _ := e.Hosted(to.Kind())
+func (e encodedCalls) Call(ctx context.Context, target wire.ID, inv wire.Invocation) error {
+	hosted, _ := e.Hosted(target.Kind())
 	method := hosted.Grain().Method(inv.Method().Info().Number)
 	if method == nil || wire.IsAboutReminders(method) { // The methods for reminders use types of the framework.
-		return e.Engine.Call(ctx, to, inv)
+		return e.Engine.Call(ctx, target, inv)
 	}
 
-	err := e.Engine.Call(ctx, to, encodedCall{inv, method})
-	if refused, ok := errors.AsType[*wire.CallError](err); err == nil || ok && refused.To == to {
+	err := e.Engine.Call(ctx, target, encodedCall{inv, method})
+	if refused, ok := errors.AsType[*wire.CallError](err); err == nil || ok && refused.To == target {
 		return err
 	}
 

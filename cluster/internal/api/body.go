@@ -42,7 +42,7 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, rt *route) (rel
 		}
 	}
 
-	held := &countedMemory{hold: c.visitor.Hold}
+	memory := &countedMemory{hold: c.visitor.Hold}
 
 	// Package grpcapi generates the body while it is read. The memory for that counts as the principal's too.
 	if inner := front.InnerOf(r.Context()); inner != nil {
@@ -51,7 +51,7 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, rt *route) (rel
 		inner.Reserve, inner.MaxBody = reserve, c.MaxBody
 	}
 
-	body, err := held.read(http.MaxBytesReader(w, r.Body, int64(c.MaxBody)), nil, int(r.ContentLength), c.MaxBody+1)
+	body, err := memory.read(http.MaxBytesReader(w, r.Body, int64(c.MaxBody)), nil, int(r.ContentLength), c.MaxBody+1)
 	switch {
 	case err == nil:
 		rt.Body, err = toUTF8(r.Header, body)
@@ -62,7 +62,7 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, rt *route) (rel
 	}
 
 	if err != nil {
-		held.release()
+		memory.release()
 		return nil, err
 	}
 
@@ -73,7 +73,7 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, rt *route) (rel
 		c.visitor.Pace(r.Context(), len(body))
 	}
 
-	return held.release, nil
+	return memory.release, nil
 }
 
 // countedMemory is the memory that a message takes while it arrives.

@@ -162,7 +162,7 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_
 	generated := hosted.Grain().Method(m.Number)
 	defer func() { err = c.classifyArgumentError(err, hosted, m, args) }()
 
-	ref, of, table := wire.NewRef(wire.NewCaller(c.data.Engine), k.Name, r.Key), generated.Info().Of, generated.ErrorTable()
+	ref, iface, table := wire.NewRef(wire.NewCaller(c.data.Engine), k.Name, r.Key), generated.Info().Of, generated.ErrorTable()
 	key := r.Once
 	if m.ReadOnly {
 		key = ""
@@ -177,7 +177,7 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_
 			Number:  m.Number,
 			Name:    m.Name,
 			Traits:  m.Traits,
-			Of:      of,
+			Of:      iface,
 			Args:    encodedCodec,
 			Element: encodedCodec,
 			Errors:  table,
@@ -199,7 +199,7 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_
 			Number: m.Number,
 			Name:   m.Name,
 			Traits: m.Traits,
-			Of:     of,
+			Of:     iface,
 			Args:   encodedCodec,
 			Result: encodedCodec,
 			Errors: table,

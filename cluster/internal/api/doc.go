@@ -12,11 +12,11 @@
 //     request.
 //   - A visitor (gateway.Visitor) represents one principal at the silo. A caller is this package's wrapper of it. The reception
 //     (gateway.Reception) checks logins, and creates visitors.
-//   - A problem (front.Problem) is an error as JSON. Its fate is whether the request has run: it has, it has not, or that is
-//     unknown.
+//   - A problem (front.Problem) is an error as JSON. Its field Fate is the execution status: the request has run, it has
+//     not, or that is unknown.
 //   - An inner request (front.Inner) comes from another handler in this process, such as that of package grpcapi.
-//   - To hold bytes is to count them against the principal's Memory. To weigh a value is to compute the memory that it decodes
-//     to. To pace is to throttle a principal while other principals need the silo.
+//   - Visitor.Hold counts bytes against the principal's Memory, and Visitor.Weigh counts the memory that a value decodes to.
+//     Visitor.Pace throttles a principal while other principals need the silo.
 //   - The group of a view is the key by which its rows are selected. A store is a named collection of files.
 //   - A kind is a named declaration of the application: a grain type, a variable, a view, a stream, a saga or a store. A kind is
 //     served if Config.Serve names it.
@@ -24,8 +24,8 @@
 //     message.
 //   - A front.Request is any request, whichever transport delivered it. Op is the operation, such as "call" or "watch". Name and
 //     Key are the kind and the key of its target, and Body is JSON. Once is the idempotency key.
-//   - A front.Ran wraps the error of a request that has run. front.Run, NotRun and Unknown are the three fates. A problem with
-//     Retry set may be sent again.
+//   - A front.Ran wraps the error of a request that has run. front.Run, NotRun and Unknown are the three values of Fate. A
+//     problem with Retry set may be sent again.
 //   - An update (front.Update) is one message of a watch, of events or of an iterator. Its Position is where a client resumes.
 //   - A transcode.Kind describes a kind's types, so that JSON can be turned into the encoding of grains and back. A wire.Encoded
 //     is a value that stays in that encoding. A wire.Kind, which Hosted returns, is the application's generated declaration.
@@ -56,7 +56,7 @@
 //   - Readonly methods ignore a key, and other iterators refuse it.
 //   - An answer of more than 64 KiB is not kept. A retry gets ReplyLost, or a plain error if the request had failed.
 //   - An increment counts once for a Counter, a GCounter and a CounterStore. If the ledger has forgotten the outcome of the first
-//     attempt, the fate stays unknown, and nothing runs twice.
+//     attempt, the outcome stays unknown, and nothing runs twice.
 //
 // Package idempotency has the mechanism.
 //

@@ -55,9 +55,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // minLegacyKey is the length that distinguishes a generated key from a date with a serial number.
 const minLegacyKey = 28
 
-// hasLegacyKey recognizes an idempotency key that release 0.4 of the TypeScript client generated. That client needs the fate of
-// the current attempt, because after an unknown fate it retries only for a limited time. Clients after release 0.4 need no
-// exception.
+// hasLegacyKey recognizes an idempotency key that release 0.4 of the TypeScript client generated. That client needs the execution
+// status (Problem.Fate) of the current attempt, because after an unknown status it retries only for a limited time. Clients after
+// release 0.4 need no exception.
 //
 // Nothing marks such a key, so this function matches everything that is known about it: four 32-bit numbers without leading
 // zeros, sent by fetch. Browsers send Origin with each POST, and Node.js sends Sec-Fetch-Mode.
@@ -207,7 +207,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, rt *route) err
 		c.setTokenHeader(w, r, rt.isPost)
 	}
 
-	// A read can be repeated, so report why it was ended. A write keeps its own error, which states its fate.
+	// A read can be repeated, so report why it was ended. A write keeps its own error, which states whether it has run.
 	if err != nil && ctx.Err() != nil && !rt.isPost {
 		return explainEnd(ctx)
 	} else if err != nil {

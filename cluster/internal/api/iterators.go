@@ -89,11 +89,11 @@ func (c *caller) startIterator(r *front.Request) *resumableIterator {
 
 		// After its end the iterator stays until it expires, if the handler is within maxEndedBytes. The last elements may not
 		// have reached the client.
-		kept := t.end(c.fill(ctx, r, t))
-		size := int64(kept + streamBytes)
+		keptBytes := t.end(c.fill(ctx, r, t))
+		size := int64(keptBytes + streamBytes)
 		defer c.endedBytes.Add(-size)
 
-		if c.endedBytes.Add(size) <= maxEndedBytes && kept > 0 { // The reader may still miss the kept elements.
+		if c.endedBytes.Add(size) <= maxEndedBytes && keptBytes > 0 { // The reader may still miss the kept elements.
 			<-ctx.Done()
 		}
 

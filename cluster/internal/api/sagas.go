@@ -96,8 +96,8 @@ func (c *caller) startAndWait(ctx context.Context, start front.Request) ([]byte,
 		p = explainEnd(ctx)
 	}
 
-	// The run is stored, so the fate cannot be "not-run". Clients retry a request after an unknown fate, so a permanent refusal
-	// must not have that fate either.
+	// The run is stored, so the execution status (Fate) cannot be "not-run". Clients retry a request after an unknown status, so
+	// a permanent refusal must not have that status either.
 	if p.Fate == front.NotRun && p.Retry {
 		p.Fate = front.Unknown
 	} else if p.Fate == front.NotRun {

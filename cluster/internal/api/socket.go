@@ -107,8 +107,8 @@ func (s *socket) run(r *http.Request, v *gateway.Visitor) *front.Problem {
 
 	c := s.newCaller(v)
 	c.observers = new(sync.Map)
-	keeping := gateway.Keeping{Time: min(s.KeepKeys, socketKeyTTL), Replayed: func() { s.Metrics.replays.Add(1) }}
-	conn := front.NewConn(keeping.In(ctx), front.ConnConfig{
+	retention := gateway.Keeping{Time: min(s.KeepKeys, socketKeyTTL), Replayed: func() { s.Metrics.replays.Add(1) }}
+	conn := front.NewConn(retention.In(ctx), front.ConnConfig{
 		Data: &c.data, Other: c.do, Explain: func(err error) *front.Problem { return s.concealProblem(explain(err)) },
 		Ended: func(r *front.Request, p *front.Problem) {
 			s.Metrics.count(r, p)
@@ -193,10 +193,10 @@ func (s *socket) read(conn *front.Conn, v *gateway.Visitor) error {
 	// A longer message is read under the quota, up to maxBytes. Up to half of readLimit more is discarded before the refusal is
 	// sent, and any remainder after it.
 	if len(message) == smallBody {
-		held := &countedMemory{hold: v.Hold}
+		memory := &countedMemory{hold: v.Hold}
 		maxBytes := smallBody + s.MaxBody + maxEnvelope
-		message, refusal = held.read(r, slices.Clip(message), -1, maxBytes)
-		held.release()
+		message, refusal = memory.read(r, slices.Clip(message), -1, maxBytes)
+		memory.release()
 
 		if refusal != nil && !errors.Is(refusal, wire.ErrNotExecuted) { // Otherwise a quota has refused it.
 			return refusal
@@ -256,7 +256,7 @@ func (s *socket) requestToken(ctx context.Context) (string, error) {
 	}
 }
 
-// sendBye tells the client why the socket ends. Open requests may have run, whatever fate the problem states for the socket.
+// sendBye tells the client why the socket ends. Open requests may have run, whatever execution status the problem states.
 func (s *socket) sendBye(problem *front.Problem) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()

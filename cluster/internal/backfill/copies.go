@@ -57,7 +57,7 @@ func (s *Service) newCopying(c Copying) *job {
 			provider: provider,
 			name:     c.Field.Name,
 			field:    number,
-			has:      func(record uint32) bool { return record == number },
+			matches:  func(record uint32) bool { return record == number },
 		}
 	}
 	j.plan = func(ctx context.Context) (plan, error) {
@@ -134,8 +134,8 @@ func (c copySource) process(ctx context.Context, sh share, records []state.Entry
 	before := sync.OnceValue(c.progress)
 	isUp := sync.OnceValue(func() bool {
 		return !slices.ContainsFunc(c.all, func(d *durableSource) bool {
-			p, pings := d.provider.(state.Pinger)
-			return pings && p.Ping(ctx) != nil
+			p, canPing := d.provider.(state.Pinger)
+			return canPing && p.Ping(ctx) != nil
 		})
 	})
 

@@ -26,7 +26,7 @@ type durableSource struct {
 	provider state.Provider
 	name     string // the field's name
 	field    uint32 // the field's number; 0 for several fields
-	has      func(record uint32) bool
+	matches  func(record uint32) bool
 	// isOld and convert are nil for a move: loading a record moves it.
 	isOld   func(record []byte) bool
 	convert func(record []byte) ([]byte, error)
@@ -94,7 +94,7 @@ func (d *durableSource) list(ctx context.Context, sh share, each func(int, state
 		}
 
 		idleTimer.Reset(listIdleTimeout)
-		if e.Grain.Kind() == d.kind && d.has(e.Field) {
+		if e.Grain.Kind() == d.kind && d.matches(e.Field) {
 			found(e)
 		}
 	}
@@ -107,11 +107,11 @@ func (d *durableSource) scan(ctx context.Context, sh share, each func(state.Entr
 	// Unless view.Ledgers.Whole is set, ledger 0 has the saved states (grains.State) of all grains, and this silo has a replica
 	// of it.
 	if !d.Ledgers.Whole {
-		return scan(ctx, d.States.Ledger, d.kind, d.has, each)
+		return scan(ctx, d.States.Ledger, d.kind, d.matches, each)
 	}
 
 	return d.States.Blocks.ScanSaved(ctx, d.kind, d.field, sh.slots, func(key commit.StateKey, record []byte) {
-		if d.has(key.State) {
+		if d.matches(key.State) {
 			each(state.Entry{Grain: key.Grain, Field: key.State}, record)
 		}
 	})

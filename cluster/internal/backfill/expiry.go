@@ -21,7 +21,7 @@ func (s *Service) newExpiring(kind string, store wire.Store) *job {
 
 	j.plan = func(ctx context.Context) (plan, error) {
 		provider, err := s.States.Of(ctx, kind)
-		if m, moves := provider.(*txnhost.Move); moves {
+		if m, isMove := provider.(*txnhost.Move); isMove {
 			if !m.Done() {
 				return waitFor("the move of the states to the new provider"), nil
 			}
@@ -33,7 +33,7 @@ func (s *Service) newExpiring(kind string, store wire.Store) *job {
 		}
 
 		return plan{goal: Goal{1, 1}, source: expirySource{&durableSource{
-			Service: s, kind: kind, provider: provider, name: store.Name, field: store.Number, has: store.Has,
+			Service: s, kind: kind, provider: provider, name: store.Name, field: store.Number, matches: store.Has,
 			visit: func(ctx context.Context, grain wire.ID, record []byte) error {
 				if _, end := wire.CutExpiry(record); !end.IsZero() {
 					return s.States.Host.SetExpiry(ctx, grain, store, end, false)

@@ -139,7 +139,7 @@ func (s *Service) newMigration(kind wire.Kind, part wire.PartSchema) *job {
 		}
 
 		p.source = &durableSource{
-			Service: s, kind: name, provider: provider, name: part.Name, field: store.Number, has: store.Has,
+			Service: s, kind: name, provider: provider, name: part.Name, field: store.Number, matches: store.Has,
 			isOld:   func(record []byte) bool { return store.Older(record, version) },
 			convert: func(record []byte) ([]byte, error) { return store.Convert(record, version) },
 		}
@@ -176,8 +176,8 @@ func (s *Service) newMove(kind string) *job {
 	}
 	j.plan = func(ctx context.Context) (plan, error) {
 		provider, err := s.States.Of(ctx, kind)
-		m, moves := provider.(*txnhost.Move)
-		if err != nil || !moves {
+		m, isMove := provider.(*txnhost.Move)
+		if err != nil || !isMove {
 			return plan{phase: link.MigrationDone}, err
 		}
 
@@ -194,9 +194,9 @@ func (s *Service) newMove(kind string) *job {
 			}, nil
 		}
 
-		oldRecords := &durableSource{Service: s, kind: kind, provider: m.From(), name: "of the move", has: func(uint32) bool { return true }}
+		oldRecords := &durableSource{Service: s, kind: kind, provider: m.From(), name: "of the move", matches: func(uint32) bool { return true }}
 		if inLedger(m.From()) {
-			oldRecords.has = declared
+			oldRecords.matches = declared
 		}
 
 		return plan{goal: Goal{1, stage.Round}, source: oldRecords, finish: func(ctx context.Context) error { return m.Finish(ctx, stage.Round) }}, nil
@@ -211,8 +211,8 @@ func inLedger(p state.Provider) bool {
 }
 
 func canList(p state.Provider) bool {
-	_, lists := p.(state.Lister)
-	return lists || inLedger(p)
+	_, isLister := p.(state.Lister)
+	return isLister || inLedger(p)
 }
 
 // replan recomputes the plan, and finishes the job if all slots are finished.

@@ -225,7 +225,7 @@ func (s *Service) migrate(ctx context.Context, key any, f func() ([]byte, error)
 	if s.running.Load() >= maxHung {
 		return nil, fmt.Errorf("it was not tried, because the migrations of %d other values have not returned", maxHung)
 	}
-	if _, runs := s.hung.LoadOrStore(key, true); runs {
+	if _, stillRunning := s.hung.LoadOrStore(key, true); stillRunning {
 		return nil, errHangs
 	}
 

@@ -96,14 +96,14 @@ func (t *transactionalSource) list(ctx context.Context, sh share, each func(int,
 	})
 }
 
-// scan calls each with those records of a kind for which the function has returns true, from one consistent snapshot. It holds no
+// scan calls each with those records of a kind for which matches returns true, from one consistent snapshot. It holds no
 // lock, and uses half of a CPU.
-func scan(ctx context.Context, ledger *commit.Ledger, kind string, has func(record uint32) bool, each func(state.Entry, []byte)) error {
+func scan(ctx context.Context, ledger *commit.Ledger, kind string, matches func(record uint32) bool, each func(state.Entry, []byte)) error {
 	const chunk = 4096
 	scanned := 0
 	since := time.Now()
 	err := ledger.Scan(commit.OfKind(kind), func(w commit.Write) bool {
-		if has(w.Key.State) {
+		if matches(w.Key.State) {
 			each(state.Entry{Grain: w.Key.Grain, Field: w.Key.State}, w.Value)
 		}
 

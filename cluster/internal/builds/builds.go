@@ -154,10 +154,10 @@ func (k Known) Ran(kind string) (all []schema.Kind) {
 	return all
 }
 
-// Of returns the schema of a kind in the build that a store ran last. It is nil if that build has none. The result has is false
-// if the build certainly lacks the kind. The membership table t shows the incarnations that the Record lacks so far, because
-// their release predates it.
-func (k Known) Of(store view.SiloID, kind schema.Kind, t *view.Table) (s *schema.Kind, has bool) {
+// Of returns the schema of a kind in the build that a store ran last. It is nil if that build has none. The result hasKind is
+// false if the build certainly lacks the kind. The membership table t shows the incarnations that the Record lacks so far,
+// because their release predates it.
+func (k Known) Of(store view.SiloID, kind schema.Kind, t *view.Table) (s *schema.Kind, hasKind bool) {
 	run := k.Stores[store]
 	m, member := t.Member(store)
 	if run.Build == "" || member && m.Incarnation > run.Incarnation {
@@ -165,12 +165,12 @@ func (k Known) Of(store view.SiloID, kind schema.Kind, t *view.Table) (s *schema
 		return nil, !member || !hasSlots || m.Hosts(kind.Name)
 	}
 
-	id, has := k.Builds[run.Build][kind.Name]
+	id, hasKind := k.Builds[run.Build][kind.Name]
 	if found, ok := k.Schemas[id]; ok {
 		return &found, true
 	}
 
-	return nil, has
+	return nil, hasKind
 }
 
 // Lowest returns the lowest version of a part that any of the given stores has. Stores without the part do not count. Pass

@@ -24,13 +24,13 @@ var (
 // Outbox limits and counts a node's one-way calls that are in flight. The zero value is ready to use, and its methods may be
 // called from any goroutine.
 type Outbox struct {
-	mu     sync.Mutex
-	counts wire.OneWayCounts
-	bytes  int
-	idle   chan struct{} // closed when no call is in flight; nil while there is no waiter
-	life   context.Context
-	cancel context.CancelFunc
-	closed bool
+	mu       sync.Mutex
+	counts   wire.OneWayCounts
+	bytes    int
+	idle     chan struct{} // closed when no call is in flight; nil while there is no waiter
+	lifetime context.Context
+	cancel   context.CancelFunc
+	closed   bool
 
 	// Deliveries are counted without mu, which the senders contend for. collect moves these counters into counts and bytes.
 	_                         [64]byte // padding that gives the counters their own cache line
@@ -49,13 +49,13 @@ func (o *Outbox) Begin(ctx context.Context, size, maxCalls, maxBytes int) (conte
 		return nil, nil, err
 	}
 
-	callCtx, cancel := context.WithDeadline(o.life, deadline)
+	callCtx, cancel := context.WithDeadline(o.lifetime, deadline)
 	return callCtx, cancel, nil
 }
 
 // Life returns a context that is cancelled when the outbox abandons its calls. It may be called only for a call that was
 // admitted.
-func (o *Outbox) Life() context.Context { return o.life }
+func (o *Outbox) Life() context.Context { return o.lifetime }
 
 // Admit is like Begin, for a caller that creates the context itself. It returns the deadline.
 func (o *Outbox) Admit(ctx context.Context, size, maxCalls, maxBytes int) (time.Time, error) {
@@ -85,8 +85,8 @@ func (o *Outbox) Reserve(size, maxCalls, maxBytes int) error {
 			o.counts.Pending, o.bytes, maxCalls, maxBytes)
 	}
 
-	if o.life == nil {
-		o.life, o.cancel = context.WithCancel(context.Background())
+	if o.lifetime == nil {
+		o.lifetime, o.cancel = context.WithCancel(context.Background())
 	}
 	o.counts.Pending++
 	o.bytes += size

@@ -44,31 +44,31 @@ type Ledger interface {
 
 // Resolve returns the id under which a call must be retried, or zero if ctx does not request a retry. If it returns an error, the
 // call must not be made: either ctx is for the retry of another call, or the first call may have taken effect.
-func (r *Retries) Resolve(ctx context.Context, ledger Ledger, to wire.ID, inv wire.Invocation) (wire.BlockID, error) {
+func (r *Retries) Resolve(ctx context.Context, ledger Ledger, target wire.ID, inv wire.Invocation) (wire.BlockID, error) {
 	id, retry := wire.RetryOf(ctx)
 	if !retry || !NeedsID(inv.Traits()) {
 		return wire.BlockID{}, nil
 	}
 	if wire.BlockOf(ctx) != nil {
-		return wire.BlockID{}, wire.RefuseRetry(to, inv, "a call inside a transaction cannot be retried by itself")
+		return wire.BlockID{}, wire.RefuseRetry(target, inv, "a call inside a transaction cannot be retried by itself")
 	}
 	if id.IsZero() {
 		return id, nil
 	}
 
 	info := inv.Method().Info()
-	call := r.bind(id, boundCall{grain: to, method: info.Number, name: info.Name, id: id, mayArrive: true})
+	call := r.bind(id, boundCall{grain: target, method: info.Number, name: info.Name, id: id, mayArrive: true})
 	switch {
 	case call.grain.IsZero():
-		return wire.BlockID{}, wire.RefuseRetry(to, inv, fmt.Sprintf("%v is the id of a transaction, so ask txn.Outcome for it", id))
-	case call.grain != to || call.method != info.Number:
-		return wire.BlockID{}, wire.RefuseRetry(to, inv, fmt.Sprintf("%v is the id of a call of %s.%s", id, call.grain, call.name))
+		return wire.BlockID{}, wire.RefuseRetry(target, inv, fmt.Sprintf("%v is the id of a transaction, so ask txn.Outcome for it", id))
+	case call.grain != target || call.method != info.Number:
+		return wire.BlockID{}, wire.RefuseRetry(target, inv, fmt.Sprintf("%v is the id of a call of %s.%s", id, call.grain, call.name))
 	case call.succeeded && call.args != checksumArgs(inv):
-		return wire.BlockID{}, wire.RefuseRetry(to, inv, fmt.Sprintf("%v is the id of a call with other arguments", id))
+		return wire.BlockID{}, wire.RefuseRetry(target, inv, fmt.Sprintf("%v is the id of a call with other arguments", id))
 	}
 
 	if call.id != id && !inv.Traits().Idempotent {
-		if err := requireAborted(ctx, ledger, to, info.Name, id); err != nil {
+		if err := requireAborted(ctx, ledger, target, info.Name, id); err != nil {
 			return wire.BlockID{}, err
 		}
 	}
@@ -79,18 +79,18 @@ func (r *Retries) Resolve(ctx context.Context, ledger Ledger, to wire.ID, inv wi
 // requireAborted returns nil if a write that a method has reported as in doubt has not taken effect, and never will. The id of
 // the method's call does not cover all such writes: a Save is not part of the call, nor is a call that the method has made
 // through a session.
-func requireAborted(ctx context.Context, ledger Ledger, to wire.ID, method string, write wire.BlockID) error {
+func requireAborted(ctx context.Context, ledger Ledger, target wire.ID, method string, write wire.BlockID) error {
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
 
 	outcome, err := ledger.Outcome(ctx, write)
 	switch {
 	case err != nil:
-		return &wire.CallError{To: to, Method: method, Cause: wire.ErrUnknown, Call: write, Detail: wire.WithoutFate(err.Error()), Ended: ctx.Err()}
+		return &wire.CallError{To: target, Method: method, Cause: wire.ErrUnknown, Call: write, Detail: wire.WithoutFate(err.Error()), Ended: ctx.Err()}
 	case outcome == wire.Committed:
-		return &wire.CallError{To: to, Method: method, Cause: wire.ErrReplyLost}
+		return &wire.CallError{To: target, Method: method, Cause: wire.ErrReplyLost}
 	case outcome != wire.Aborted:
-		return &wire.CallError{To: to, Method: method, Cause: wire.ErrUnknown, Call: write, Detail: "the ledger no longer knows the outcome of this call"}
+		return &wire.CallError{To: target, Method: method, Cause: wire.ErrUnknown, Call: write, Detail: "the ledger no longer knows the outcome of this call"}
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func (r *Retries) recordSuccess(ctx context.Context, inv wire.Invocation) {
 
 // recordFailure binds the id that err contains to a call that was made under id. It reports whether err contains an id, which the
 // application may then use for a retry.
-func (r *Retries) recordFailure(to wire.ID, inv wire.Invocation, id wire.BlockID, err error, mayArrive bool) bool {
+func (r *Retries) recordFailure(target wire.ID, inv wire.Invocation, id wire.BlockID, err error, mayArrive bool) bool {
 	reportedID, ok := wire.IDOf(err)
 	if !ok || id.IsZero() {
 		return false
@@ -123,7 +123,7 @@ func (r *Retries) recordFailure(to wire.ID, inv wire.Invocation, id wire.BlockID
 	info := inv.Method().Info()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.store(reportedID, boundCall{grain: to, method: info.Number, name: info.Name, id: id, mayArrive: mayArrive})
+	r.store(reportedID, boundCall{grain: target, method: info.Number, name: info.Name, id: id, mayArrive: mayArrive})
 	return true
 }
 
@@ -149,21 +149,21 @@ func (r *Retries) PartFailed(err error) {
 
 // Settle ends a call that was made under id, and has returned err. It binds the id that err gives to the application, or else
 // releases the call's id. It returns the error for the application.
-func (r *Retries) Settle(ctx context.Context, ledger Ledger, ids IDs, earlier Earlier, to wire.ID, inv wire.Invocation, id wire.BlockID, err error) error {
+func (r *Retries) Settle(ctx context.Context, ledger Ledger, ids IDs, earlier Earlier, target wire.ID, inv wire.Invocation, id wire.BlockID, err error) error {
 	if err == nil && earlier == None && !id.IsZero() { // nearly every call
 		ids.Answer(id)
 		return nil
 	}
 
 	mayArrive := earlier != None
-	if r.earlierRetryMayCommit(ctx, to, id, err) {
-		mayArrive, err = abortLateRetries(ctx, ledger, to, inv, id, err)
+	if r.earlierRetryMayCommit(ctx, target, id, err) {
+		mayArrive, err = abortLateRetries(ctx, ledger, target, inv, id, err)
 	}
 
 	switch {
 	case err == nil && earlier == Known:
 		r.recordSuccess(ctx, inv)
-	case err != nil && r.recordFailure(to, inv, id, err, mayArrive) && !errors.Is(err, wire.ErrClientGone):
+	case err != nil && r.recordFailure(target, inv, id, err, mayArrive) && !errors.Is(err, wire.ErrClientGone):
 		return err
 	}
 
@@ -174,14 +174,14 @@ func (r *Retries) Settle(ctx context.Context, ledger Ledger, ids IDs, earlier Ea
 
 // earlierRetryMayCommit reports whether the retry of ctx has ended with a definite failure, although an earlier retry may
 // still commit.
-func (r *Retries) earlierRetryMayCommit(ctx context.Context, to wire.ID, id wire.BlockID, err error) bool {
+func (r *Retries) earlierRetryMayCommit(ctx context.Context, target wire.ID, id wire.BlockID, err error) bool {
 	retryID, retry := wire.RetryOf(ctx)
 	if err == nil || !retry || id.IsZero() {
 		return false
 	}
 
 	_, inDoubt := wire.IDOf(err)
-	if inDoubt || errors.Is(err, wire.ErrUnknown) || errors.Is(err, wire.ErrReplyLost) || isRefusalOf(to, err) {
+	if inDoubt || errors.Is(err, wire.ErrUnknown) || errors.Is(err, wire.ErrReplyLost) || isRefusalOf(target, err) {
 		return false
 	}
 
@@ -195,7 +195,7 @@ func (r *Retries) earlierRetryMayCommit(ctx context.Context, to wire.ID, id wire
 
 // abortLateRetries makes the failure of a retry final, and returns it. If another retry has committed, or the ledger does not answer,
 // it returns a wire.ErrUnknown instead. mayArrive reports whether a late retry could still change the outcome.
-func abortLateRetries(ctx context.Context, ledger Ledger, to wire.ID, inv wire.Invocation, id wire.BlockID, failure error) (mayArrive bool, _ error) {
+func abortLateRetries(ctx context.Context, ledger Ledger, target wire.ID, inv wire.Invocation, id wire.BlockID, failure error) (mayArrive bool, _ error) {
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
 
@@ -205,7 +205,7 @@ func abortLateRetries(ctx context.Context, ledger Ledger, to wire.ID, inv wire.I
 	}
 
 	return err != nil, &wire.CallError{
-		To: to, Method: inv.Method().Info().Name, Cause: wire.ErrUnknown, Call: id, Ended: ctx.Err(),
+		To: target, Method: inv.Method().Info().Name, Cause: wire.ErrUnknown, Call: id, Ended: ctx.Err(),
 		Detail: "an earlier retry may have committed, and the last one failed: " + wire.WithoutFate(failure.Error()),
 	}
 }

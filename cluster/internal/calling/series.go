@@ -54,8 +54,8 @@ type Series struct {
 // NewSeries returns a series that has no client number yet.
 func NewSeries() *Series { return &Series{registering: make(chan struct{}, 1)} }
 
-// take returns the next id, or zero if a client number is needed first.
-func (s *Series) take(registrar Registrar) wire.BlockID {
+// nextID returns the next id, or zero if a client number is needed first.
+func (s *Series) nextID(registrar Registrar) wire.BlockID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -76,7 +76,7 @@ func (s *Series) HasNumber() bool {
 
 // Next returns a new id.
 func (s *Series) Next(ctx context.Context, registrar Registrar) (wire.BlockID, error) {
-	if id := s.take(registrar); !id.IsZero() {
+	if id := s.nextID(registrar); !id.IsZero() {
 		return id, nil
 	}
 
@@ -87,7 +87,7 @@ func (s *Series) Next(ctx context.Context, registrar Registrar) (wire.BlockID, e
 		return wire.BlockID{}, fmt.Errorf("getting a number from the ledger: %w", ctx.Err())
 	}
 
-	if id := s.take(registrar); !id.IsZero() {
+	if id := s.nextID(registrar); !id.IsZero() {
 		return id, nil
 	}
 
@@ -116,7 +116,7 @@ func (s *Series) Next(ctx context.Context, registrar Registrar) (wire.BlockID, e
 // OfCall returns the id for a new call, or zero if the ledger does not respond. The outcome of a call without an id cannot be
 // queried.
 func (s *Series) OfCall(ctx context.Context, registrar Registrar) wire.BlockID {
-	id := s.take(registrar)
+	id := s.nextID(registrar)
 	if !id.IsZero() {
 		return id
 	}

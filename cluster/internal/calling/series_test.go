@@ -23,20 +23,20 @@ func TestIDsAreAnsweredInOrder(t *testing.T) {
 
 	n := known{as: Identity{Cluster: "c", Principal: "alice"}}
 	s := Series{owner: n.Identity(), number: 7, answeredAbove: map[uint64]struct{}{}}
-	first, second := s.take(n), s.take(n)
+	first, second := s.nextID(n), s.nextID(n)
 	s.Answer(second)
 	require.Zero(t, s.Answered(first), "the ledger would forget an id that may be asked about")
 
 	s.Answer(first)
 	require.EqualValues(t, 2, s.Answered(first))
-	require.Zero(t, s.take(known{as: Identity{Cluster: "c", Principal: "bob"}}))
-	require.Zero(t, s.take(known{as: Identity{Cluster: "d", Principal: "alice"}}))
+	require.Zero(t, s.nextID(known{as: Identity{Cluster: "c", Principal: "bob"}}))
+	require.Zero(t, s.nextID(known{as: Identity{Cluster: "d", Principal: "alice"}}))
 
 	for range window {
-		require.NotZero(t, s.take(n))
+		require.NotZero(t, s.nextID(n))
 	}
 
-	require.Zero(t, s.take(n), "a crowded series goes on")
+	require.Zero(t, s.nextID(n), "a crowded series goes on")
 }
 
 type silentLedger struct{ known }

@@ -61,7 +61,7 @@ func (s *Schedule) Next(t time.Time) time.Time {
 // constant.
 func (s *Schedule) offsetAt(at int64) (offset, end int64) {
 	t := time.Unix(at, 0).In(s.zone)
-	_, ahead := t.Zone()
+	_, seconds := t.Zone()
 
 	switch _, until := t.ZoneBounds(); {
 	case until.IsZero():
@@ -72,7 +72,7 @@ func (s *Schedule) offsetAt(at int64) (offset, end int64) {
 		end = at - at%oneDay + oneDay
 	}
 
-	return int64(ahead), end
+	return int64(seconds), end
 }
 
 // firstReading returns the first reading at or after from that matches all fields.

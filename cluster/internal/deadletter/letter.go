@@ -49,21 +49,21 @@ func idOf(l *wire.Letter) string {
 	return hex.EncodeToString(sum[:10])
 }
 
-// callKey returns the two parts of a durable call's key: a hash of its keeper, the grain that stores the call, and the call's id
-// in that grain.
-func callKey(ctx context.Context) (keeper, call string) {
-	keeper, call, _ = strings.Cut(wire.CallKeyOf(ctx), "-")
-	return keeper, call
+// callKey returns the two parts of a durable call's key: a hash of the grain that stores the call, and the call's id in that
+// grain.
+func callKey(ctx context.Context) (grainHash, call string) {
+	grainHash, call, _ = strings.Cut(wire.CallKeyOf(ctx), "-")
+	return grainHash, call
 }
 
-// wasStoredBy reports whether l was a durable call that one of the grains in keepers had stored. keepers is indexed by the hashes
+// wasStoredBy reports whether l was a durable call that one of the grains in byHash had stored. byHash is indexed by the hashes
 // that callKey returns. The key alone is not conclusive, because other work may inherit a call's key. So wasStoredBy rebuilds the
 // name that package reminder gives such a letter, and compares the ids.
-func (l *letter) wasStoredBy(keepers map[string][]wire.ID) bool {
+func (l *letter) wasStoredBy(byHash map[string][]wire.ID) bool {
 	hash, call := callKey(wire.WithValues(context.Background(), l.Values))
-	return slices.ContainsFunc(keepers[hash], func(keeper wire.ID) bool {
+	return slices.ContainsFunc(byHash[hash], func(grain wire.ID) bool {
 		named := l.Letter
-		named.Name = keeper.String() + "/" + call
+		named.Name = grain.String() + "/" + call
 		return idOf(&named) == l.id
 	})
 }

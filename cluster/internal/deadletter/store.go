@@ -369,8 +369,8 @@ func (s *Store) catchUp(ctx context.Context) error {
 
 // Keep stores a letter, and returns once it is durable. It does nothing if the letter already exists. After an error, such as
 // wire.ErrNoRoom, the caller is still responsible for the work.
-func (s *Store) Keep(ctx context.Context, given wire.Letter) error {
-	l := &letter{Letter: given, id: idOf(&given), givenUp: time.Now()}
+func (s *Store) Keep(ctx context.Context, work wire.Letter) error {
+	l := &letter{Letter: work, id: idOf(&work), givenUp: time.Now()}
 	return s.swap(ctx, func() (int, []byte, error) {
 		switch {
 		case s.byID[l.id] != nil:
@@ -404,15 +404,15 @@ func (s *Store) Of(grains []wire.ID) (calls, others []string) {
 	all := maps.Clone(s.byID)
 	s.mu.Unlock()
 
-	keepers := map[string][]wire.ID{}
+	byHash := map[string][]wire.ID{}
 	for _, id := range grains {
 		hash, _ := callKey(wire.WithPost(context.Background(), id, wire.Reminder{}))
-		keepers[hash] = append(keepers[hash], id)
+		byHash[hash] = append(byHash[hash], id)
 	}
 
 	for id, l := range all {
 		switch isTarget := slices.Contains(grains, l.Grain); {
-		case isTarget && l.Source == wire.FromCall, l.wasStoredBy(keepers):
+		case isTarget && l.Source == wire.FromCall, l.wasStoredBy(byHash):
 			calls = append(calls, id)
 		case isTarget:
 			others = append(others, id)

@@ -37,7 +37,7 @@
 //     output of Pull, which sets its Novelties or its Reset.
 //   - A batch is an encoded list of elements with weights: positive for added elements, negative for removed ones.
 //   - A copy (wire.Materialized) holds the current elements of a view. Applying a batch to it returns the elements that were
-//     added (born) and removed (died).
+//     added and removed, which package follow calls Born and Died.
 //   - A group of a view is its rows with one key, as opposed to a device's group of changes.
 //   - A frontier identifies the updates that a copy contains. Only frontiers with the same Ingress can be compared, so a view
 //     that is computed here draws a random Ingress whenever it starts from scratch.

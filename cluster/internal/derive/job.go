@@ -46,7 +46,7 @@ type job struct {
 
 	reads       map[dependency]bool         // true if a change triggers a run even while the node is settled
 	writeHashes map[wire.ID]uint64          // for each variable, a hash of the last run's operations
-	output      map[wire.ID]map[string]bool // the job's additions to package record's family: true if written, false if doubtful (see turn.Outputs)
+	output      map[wire.ID]map[string]bool // the job's additions to package record's family: true if written, false if uncertain (see turn.Outputs)
 }
 
 // dependency is something that a run has read: a variable, a view, or the keys of a family. For the last two, id has only a kind.

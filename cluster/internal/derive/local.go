@@ -166,12 +166,12 @@ func (v *localView) compute() error {
 		return v.plan.wrapError(err)
 	}
 
-	var born, died any
+	var added, removed any
 	if whole {
-		born, died, err = v.all.Replace([][]byte{change})
+		added, removed, err = v.all.Replace([][]byte{change})
 		v.frontier = wire.Frontier{Ingress: rand.Uint64() | 1}
 	} else {
-		born, died, err = v.all.Apply(change)
+		added, removed, err = v.all.Apply(change)
 	}
 
 	if err != nil {
@@ -180,8 +180,8 @@ func (v *localView) compute() error {
 	}
 
 	v.frontier.Number++
-	v.watchers.Tell(born, died, false)
-	return v.index(born, died)
+	v.watchers.Tell(added, removed, false)
+	return v.index(added, removed)
 }
 
 // pull returns a batch for each source. All batches reflect the same moment, so they contain either all changes of a group or
@@ -256,13 +256,13 @@ func (s *source) pullHeld(puller Puller, ids []wire.ID) ([]byte, error) {
 }
 
 // index applies a change of the view to byKey, if byKey is in use.
-func (v *localView) index(born, died any) error {
+func (v *localView) index(added, removed any) error {
 	if v.byKey == nil {
 		return nil
 	}
 
 	changes := map[string][]flow.Weighted[string]{}
-	for _, item := range follow.Weigh(follow.Weigh(nil, v.kind, died, -1), v.kind, born, +1) {
+	for _, item := range follow.Weigh(follow.Weigh(nil, v.kind, removed, -1), v.kind, added, +1) {
 		key := string(wire.KeyOfEntry([]byte(item.Elem)))
 		changes[key] = append(changes[key], item)
 	}
@@ -320,7 +320,7 @@ func (r localRows) Frontier() wire.Frontier {
 }
 
 // Watch implements wire.Followed. After the initial rows, it reports the changes of all keys.
-func (r localRows) Watch(ctx context.Context, changed func(born, died any, reset bool) bool) error {
+func (r localRows) Watch(ctx context.Context, changed func(added, removed any, reset bool) bool) error {
 	r.mu.Lock()
 	initial := r.copy().All()
 	w := r.watchers.Add()

@@ -27,8 +27,8 @@ func (r refusingEngine) refuse(action string) error {
 	return fmt.Errorf("%s %s: %w: %s", r.subject, action, wire.ErrUnsupported, r.explanation)
 }
 
-func (r refusingEngine) Call(_ context.Context, to wire.ID, _ wire.Invocation) error {
-	return r.refuse("calls grain " + to.String())
+func (r refusingEngine) Call(_ context.Context, target wire.ID, _ wire.Invocation) error {
+	return r.refuse("calls grain " + target.String())
 }
 
 func (r refusingEngine) Mutate(_ context.Context, variable wire.ID, _ []byte) error {
@@ -195,8 +195,8 @@ func (t *turn) markOverlay(variable wire.ID) map[string]bool {
 
 // Outputs implements wire.Recorder. It returns the silos' record, updated with what the runs on this device have done since. A
 // set's Assign calls it in order to write only the difference from the last run. written holds the elements that the job has
-// added. doubtful holds the elements that may or may not be in the set, which Assign removes unless the run outputs them.
-func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, doubtful map[string]struct{}, err error) {
+// added. uncertain holds the elements that may or may not be in the set, which Assign removes unless the run outputs them.
+func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, uncertain map[string]struct{}, err error) {
 	if err := t.hold(ctx, variable); err != nil {
 		return nil, nil, err
 	}
@@ -206,13 +206,13 @@ func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, doubtful
 		return nil, nil, err
 	}
 
-	written, doubtful = record.Outputs(entries, variable)
-	return written, doubtful, t.locked(func() {
+	written, uncertain = record.Outputs(entries, variable)
+	return written, uncertain, t.locked(func() {
 		for elem, isWritten := range t.job.output[variable] {
 			if isWritten {
 				written[elem] = struct{}{}
 			} else {
-				doubtful[elem] = struct{}{}
+				uncertain[elem] = struct{}{}
 				delete(written, elem)
 			}
 		}
@@ -220,7 +220,7 @@ func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, doubtful
 }
 
 // RecordOutputs implements wire.Recorder. Before Assign writes the set, it reports the elements that it will add (Begun) and
-// remove (Doubted), which become doubtful. Afterwards it reports the elements that it has added (Written). The device stores this
+// remove (Doubted), which become uncertain. Afterwards it reports the elements that it has added (Written). The device stores this
 // information only in job.output, which is discarded with the overlay.
 func (t *turn) RecordOutputs(_ context.Context, variable wire.ID, c wire.OutputChange) error {
 	return t.locked(func() {

@@ -57,7 +57,7 @@ func (v *view) Frontier() wire.Frontier {
 }
 
 // Watch implements wire.Followed.
-func (v *view) Watch(ctx context.Context, changed func(born, died any, reset bool) bool) error {
+func (v *view) Watch(ctx context.Context, changed func(added, removed any, reset bool) bool) error {
 	v.mu.Lock()
 	all := v.copy.All()
 	w := v.watchers.Add()
@@ -221,14 +221,14 @@ func (v *view) setNetwork(n *network) {
 
 // apply applies a change to the copy, or replaces the copy if the batch is the whole view.
 func (v *view) apply(batch []byte, whole, reset bool) (err error) {
-	var born, died any
+	var added, removed any
 	if whole {
-		born, died, err = v.copy.Replace([][]byte{batch})
+		added, removed, err = v.copy.Replace([][]byte{batch})
 	} else {
-		born, died, err = v.copy.Apply(batch)
+		added, removed, err = v.copy.Apply(batch)
 	}
 
-	v.watchers.Tell(born, died, whole || reset)
+	v.watchers.Tell(added, removed, whole || reset)
 	return v.plan.wrapError(err)
 }
 

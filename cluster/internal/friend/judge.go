@@ -62,7 +62,7 @@ type Judge struct {
 	Faults
 	Authority []byte
 	Bulletin  grant.Bulletin
-	// atSilo is true if the application's hooks are consulted after the judge. The judge then ignores the revocation of a
+	// atSilo is true if the application's hooks run after the judge. The judge then ignores the revocation of a
 	// variable, because only the hooks know which principals it was meant for.
 	atSilo bool
 

@@ -182,8 +182,8 @@ type Inventory struct {
 	Haves []Have `pb:"1,limit=MaxHaves"`
 }
 
-// Have says that a device has the changes of Alias up to Number. If Alias is 0, it says that the device has the statement of
-// Version.
+// Have is an entry of an Inventory: a device has the changes of Alias up to Number. If Alias is 0, the device has the statement
+// of Version.
 type Have struct {
 	Variable wire.ID    `pb:"1=Kind 2=Key"`
 	Alias    crdt.Actor `pb:"3,fixed"`

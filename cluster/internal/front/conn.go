@@ -122,10 +122,10 @@ func (c *Conn) Receive(message []byte) {
 // Refuse ends the connection instead.
 func (c *Conn) Refuse(r *Request, err error) {
 	c.mu.Lock()
-	taken := c.open[r.ID] != nil
+	idInUse := c.open[r.ID] != nil
 	c.mu.Unlock()
 
-	if r.ID <= 0 || taken {
+	if r.ID <= 0 || idInUse {
 		c.cancel(err)
 		return
 	}

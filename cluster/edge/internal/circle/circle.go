@@ -1,6 +1,6 @@
-// Package circle is the interface between an edge node and package friends. Friends are devices of other principals, with which
-// the node shares variables. Package friends implements [Driver], and the node calls only that interface. So a web page that does
-// not import friends links none of its code.
+// Package circle (as in "circle of friends") is the interface between an edge node and package friends. Friends are devices of
+// other principals, with which the node shares variables. Package friends implements [Driver], and the node calls only that
+// interface. So a web page that does not import friends links none of its code.
 package circle
 
 import (
