@@ -42,11 +42,11 @@ type Hook struct {
 
 // HookOf returns the Hook for the context of a hook. With any other context, its reads and calls fail.
 func HookOf(ctx context.Context) Hook {
-	asked := wire.AskedOf(ctx)
-	if asked == nil {
+	request := wire.AskedOf(ctx)
+	if request == nil {
 		return Hook{}
 	}
-	return Hook{wire.NewCaller(asked.Place), asked.InBlock}
+	return Hook{wire.NewCaller(request.Place), request.InBlock}
 }
 
 // ErrNoArguments is the error of [Arguments] for a request that has no arguments: a request that is not a call, that sets a
@@ -65,12 +65,12 @@ var ErrNoArguments = wire.ErrNoArguments
 // publishes an event or starts a saga. It sees the arguments of a durable call when the call is delivered.
 func Arguments[A any](ctx context.Context) (args A, err error) {
 	var decoded any
-	asked := wire.AskedOf(ctx)
+	request := wire.AskedOf(ctx)
 	switch intercepted := wire.InterceptionOf(ctx); {
 	case intercepted != nil:
 		decoded, err = intercepted.Arguments()
-	case asked != nil:
-		decoded, err = asked.Arguments()
+	case request != nil:
+		decoded, err = request.Arguments()
 	default:
 		err = ErrNoArguments
 	}
@@ -80,7 +80,7 @@ func Arguments[A any](ctx context.Context) (args A, err error) {
 	}
 
 	if carrier, ok := decoded.(wire.Carrier); ok {
-		encoded, codec := carrier.Carried(asked.Kind)
+		encoded, codec := carrier.Carried(request.Kind)
 		if codec, ok := codec.(wire.Codec[A]); ok {
 			return codec.Decode(encoded)
 		}

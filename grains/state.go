@@ -6,6 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// keeper connects a State to its storage. It is an alias so that the embedded field is not exported.
+//
 //lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
 type keeper[T any] = wire.Keeper[T]
 

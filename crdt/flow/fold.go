@@ -33,9 +33,9 @@ func FoldBy[K comparable, E any, V comparable](name string, in Node[E], by func(
 }
 
 //go:noinline
-func buildFold(by, of func(any) any, join func(a, b any) any, entry twoParts) builder {
+func buildFold(by, valueOf func(any) any, join func(a, b any) any, entry twoParts) builder {
 	return buildCore(func(in, out codec) core {
-		newGroup := func() group { return &foldTrie{of: of, join: join, codec: in} }
+		newGroup := func() group { return &foldTrie{valueOf: valueOf, join: join, codec: in} }
 		return &groupFold{
 			op: "FoldBy", by: by, newGroup: newGroup, entry: entry, indexed: true, records: holdsRecords(out),
 			seen: weights{codec: in}, groups: make(map[any]group),
@@ -46,11 +46,11 @@ func buildFold(by, of func(any) any, join func(a, b any) any, entry twoParts) bu
 // foldTrie is one group of a FoldBy: a binary trie over the hashes of its elements, without nodes that have one child.
 // groupFold (group.go) calls enter and leave, which recompute the values on the path to the root.
 type foldTrie struct {
-	of    func(any) any
-	join  func(a, b any) any
-	codec codec
-	root  *trieNode
-	buf   []byte
+	valueOf func(any) any
+	join    func(a, b any) any
+	codec   codec
+	root    *trieNode
+	buf     []byte
 
 	hash func([]byte) uint64 // set by tests to force collisions, nil for the real hash function
 }
@@ -82,7 +82,7 @@ func (f *foldTrie) empty() bool { return f.root == nil }
 func (f *foldTrie) value() any  { return f.root.value }
 
 func (f *foldTrie) enter(e any, steps *int64) {
-	f.root = f.insert(f.root, &trieNode{hash: f.hashOf(e), bit: leafBit, elem: e, value: f.of(e)}, steps)
+	f.root = f.insert(f.root, &trieNode{hash: f.hashOf(e), bit: leafBit, elem: e, value: f.valueOf(e)}, steps)
 }
 
 func (f *foldTrie) leave(e any, steps *int64) bool {
@@ -183,7 +183,7 @@ func (f *foldTrie) updateInner(inner *trieNode) *trieNode {
 
 // updateLeaf recomputes the value of a leaf from its element and the leaves that are chained after it, and returns the leaf.
 func (f *foldTrie) updateLeaf(leaf *trieNode) *trieNode {
-	leaf.value = f.of(leaf.elem)
+	leaf.value = f.valueOf(leaf.elem)
 	if leaf.next != nil {
 		leaf.value = f.join(leaf.value, leaf.next.value)
 	}

@@ -30,7 +30,7 @@ func newFoldTrie(hash func([]byte) uint64) *foldTrie {
 }
 
 func foldOf[V any](of func(int) V, join func(a, b V) V) *foldTrie {
-	return &foldTrie{of: boxedFunc(of), join: func(a, b any) any { return join(a.(V), b.(V)) }, codec: boxedCodec(intCodec)}
+	return &foldTrie{valueOf: boxedFunc(of), join: func(a, b any) any { return join(a.(V), b.(V)) }, codec: boxedCodec(intCodec)}
 }
 
 // shape is the tree without the order of what happened to it.

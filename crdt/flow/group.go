@@ -19,7 +19,7 @@ type group interface {
 type groupFold struct {
 	op       string // the operator's name, for messages
 	by       func(any) any
-	of       func(any) int128 // the amount of an element in a sum; nil in other folds
+	valueOf  func(any) int128 // returns the amount that an element adds to a sum; nil in other folds
 	newGroup func() group
 	entry    twoParts
 	indexed  bool // groups hold each of their elements. Otherwise they get only the amounts
@@ -96,8 +96,8 @@ func (f *groupFold) move(e any, enters bool, touched *touchedGroups, steps *int6
 	key, amount := f.by(e), any(nil)
 	g := f.touch(key, touched)
 
-	if f.of != nil {
-		amount = f.of(e)
+	if f.valueOf != nil {
+		amount = f.valueOf(e)
 	}
 
 	if !f.indexed {

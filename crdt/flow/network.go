@@ -93,7 +93,7 @@ func (n *Network) Push(source string, number uint64, batch []byte) error {
 		return fmt.Errorf("flow: source %q: numbers begin at 1", source)
 	}
 
-	return n.take(node, 0, Change{Frontier{source: number - 1}, Frontier{source: number}, batch})
+	return n.feedNode(node, 0, Change{Frontier{source: number - 1}, Frontier{source: number}, batch})
 }
 
 // checkIntact returns ErrBroken, wrapped, when a change was lost.
@@ -111,7 +111,7 @@ func (n *Network) deliver(e *edge) error {
 	e.queue = e.queue[1:]
 	n.brokenAt = e.dest.gate.op.node.Name
 
-	if err := n.take(e.dest, e.port, c); err != nil {
+	if err := n.feedNode(e.dest, e.port, c); err != nil {
 		return err
 	}
 
@@ -119,7 +119,7 @@ func (n *Network) deliver(e *edge) error {
 	return nil
 }
 
-func (n *Network) take(node *netNode, port int, c Change) error {
+func (n *Network) feedNode(node *netNode, port int, c Change) error {
 	out, fired, err := node.gate.Take(port, c)
 	if err != nil || !fired {
 		return err

@@ -28,11 +28,11 @@ type Panicked struct {
 
 // Error names the node and the element. The stack trace of the panic shows where the function itself panicked.
 func (p *Panicked) Error() string {
-	at := ""
+	location := ""
 	if p.Element != nil {
-		at = fmt.Sprintf(" at the element %.200s", fmt.Sprintf("%+v", p.Element))
+		location = fmt.Sprintf(" at the element %.200s", fmt.Sprintf("%+v", p.Element))
 	}
-	return fmt.Sprintf("flow: a function of node %q at %s panicked%s: %v", p.Node, p.Place, at, p.Value)
+	return fmt.Sprintf("flow: a function of node %q at %s panicked%s: %v", p.Node, p.Place, location, p.Value)
 }
 
 // Unwrap returns the value of the panic if it is an error.

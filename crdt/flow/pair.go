@@ -118,8 +118,8 @@ var errNotTwoFields = errors.New("not two fields of bytes in canonical form")
 
 func splitTwo(b []byte) (first, second []byte, err error) {
 	if len(b) >= 2*shortHeader && b[0] == tagFirst && b[1] < 0x80 { // fast path: both lengths usually take one byte
-		if at := shortHeader + int(b[1]); at+shortHeader <= len(b) && b[at] == tagSecond && b[at+1] < 0x80 && at+shortHeader+int(b[at+1]) == len(b) {
-			return b[shortHeader:at], b[at+shortHeader:], nil
+		if end := shortHeader + int(b[1]); end+shortHeader <= len(b) && b[end] == tagSecond && b[end+1] < 0x80 && end+shortHeader+int(b[end+1]) == len(b) {
+			return b[shortHeader:end], b[end+shortHeader:], nil
 		}
 	}
 

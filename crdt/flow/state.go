@@ -22,12 +22,12 @@ type StateError struct {
 }
 
 func (e *StateError) Error() string {
-	of := "a network"
+	subject := "a network"
 	if e.Node != "" {
-		of = fmt.Sprintf("node %q", e.Node)
+		subject = fmt.Sprintf("node %q", e.Node)
 	}
 
-	text := fmt.Sprintf("flow: invalid state of %s at byte %d: %s", of, e.Offset, e.Reason)
+	text := fmt.Sprintf("flow: invalid state of %s at byte %d: %s", subject, e.Offset, e.Reason)
 	if e.Err != nil {
 		text += ": " + e.Err.Error()
 	}

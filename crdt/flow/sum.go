@@ -59,8 +59,8 @@ func AverageBy[K comparable, E any, N Integer](name string, in Node[E], by func(
 }
 
 //go:noinline
-func widened[E any, N Integer](of func(E) N) func(any) int128 {
-	return func(e any) int128 { return widen(of(as[E](e))) }
+func widened[E any, N Integer](amountOf func(E) N) func(any) int128 {
+	return func(e any) int128 { return widen(amountOf(as[E](e))) }
 }
 
 func total[N Integer](sum int128, _ int64) any { return narrow[N](sum) }
@@ -68,10 +68,10 @@ func total[N Integer](sum int128, _ int64) any { return narrow[N](sum) }
 func mean(sum int128, count int64) any { return Average{narrow[int64](sum), count} }
 
 //go:noinline
-func buildSum(s *Spec, op string, by func(any) any, of func(any) int128, valueOf func(sum int128, count int64) any, entry twoParts) builder {
+func buildSum(s *Spec, op string, by func(any) any, amountOf func(any) int128, valueOf func(sum int128, count int64) any, entry twoParts) builder {
 	newGroup := func() group { return &sum{valueOf: valueOf} }
 	return buildTotal(s, func() *groupFold {
-		return &groupFold{op: op, by: by, of: of, newGroup: newGroup, entry: entry, groups: make(map[any]group)}
+		return &groupFold{op: op, by: by, valueOf: amountOf, newGroup: newGroup, entry: entry, groups: make(map[any]group)}
 	})
 }
 

@@ -29,7 +29,7 @@ const PerByte = 12
 // ErrTooMuch reports that decoding the bytes takes more memory than a Scale allows.
 var ErrTooMuch = errors.New("it takes too much memory for its size")
 
-// Scale is the allocation limit of a trial.
+// Scale is the allocation limit of a trial (a dry run of the decoder).
 type Scale struct {
 	// Spare is the number of bytes that are allowed in addition to PerByte per byte of input.
 	Spare int
@@ -57,8 +57,9 @@ var (
 	runningMu sync.Mutex
 )
 
-// Weigh calls decode with a copy of b, and stops it before it allocates too much. The error is ErrTooMuch, or the error from
-// Reserve. Weigh ignores other decoding errors and panics, and leaves them to the code that does the real decoding.
+// Weigh runs a trial: it calls decode with a copy of b, and stops it before it allocates too much. The error is ErrTooMuch, or
+// the error from Reserve. Weigh ignores other decoding errors and panics, and leaves them to the code that does the real
+// decoding.
 func (s Scale) Weigh(b []byte, decode func([]byte)) (err error) {
 	inputCopy := append(make([]byte, 0, len(b)+1), b...) // the extra byte gives an empty slice at the end an address inside the copy too
 	t := &trial{start: address(inputCopy), limit: PerByte*int64(len(b)) + int64(s.Spare), reserve: s.Reserve}

@@ -24,12 +24,12 @@ import (
 // variables that are unreachable, the set keeps its last value.
 //
 // The set also keeps its last value while an operator has failed. In both cases the silo logs the error.
-func Bind[E comparable](name string, n flow.Node[E], to variable.Var[*variable.SetHandle[E]]) Rule {
+func Bind[E comparable](name string, n flow.Node[E], dest variable.Var[*variable.SetHandle[E]]) Rule {
 	r := Process(name, func(ctx context.Context, t *Turn) error {
 		c := wire.NewPlace(t.engine.(wire.Fenced).Caller())
 		view := On(c, n)
 		view.requireComplete = true
-		return bind(ctx, view, to.On(c))
+		return bind(ctx, view, dest.On(c))
 	})
 
 	r.kind.Stays = true
@@ -80,9 +80,9 @@ func (d *difference[E]) add(side int, plus, minus []E) {
 	}
 }
 
-// take returns the differences that have not been written yet or, if all is true, every difference. It returns nothing until both
+// takePending returns the differences that have not been written yet or, if all is true, every difference. It returns nothing until both
 // watches have delivered their first change.
-func (d *difference[E]) take(all bool) (add, remove []E) {
+func (d *difference[E]) takePending(all bool) (add, remove []E) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -138,7 +138,7 @@ func bind[E comparable](ctx context.Context, view *View[E], set *variable.SetHan
 			isRetry = true
 		}
 
-		add, remove := d.take(isRetry)
+		add, remove := d.takePending(isRetry)
 		add, remove, err := filterByView(ctx, view, add, remove)
 		if err != nil {
 			return err

@@ -46,7 +46,7 @@ func (g *Group[K, E]) Local() bool { return isLocal(g.engine) }
 // view returns a view that contains the group, and the context to read it with. With that context, a node with a session follows
 // only the group. Other nodes return the whole view, so callers must filter by the key.
 func (g *Group[K, E]) view(ctx context.Context) (context.Context, *View[flow.Entry[K, E]]) {
-	_, requireComplete := g.engine.(wholeReader)
+	_, requireComplete := g.engine.(completeReader)
 	return wire.WithGroup(ctx, g.ID().Kind()), &View[flow.Entry[K, E]]{g.engine, g.spec.Name, requireComplete}
 }
 
@@ -98,22 +98,22 @@ func (g *Group[K, E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 // GroupOf returns the key of the group of n that Config.AuthorizeRead is asked about. Pass it the hook's context. It returns
 // false if the whole view is read, or if the request is for something else.
 func GroupOf[K comparable, E any](ctx context.Context, n flow.Node[flow.Entry[K, E]]) (key K, ok bool) {
-	asked := wire.AskedOf(ctx)
-	if asked == nil || asked.Group == nil || asked.View != n.Spec().Name {
+	request := wire.AskedOf(ctx)
+	if request == nil || request.Group == nil || request.View != n.Spec().Name {
 		return key, false
 	}
 
-	kind, _ := asked.Place.Hosted(asked.View)
+	kind, _ := request.Place.Hosted(request.View)
 	codec, hosted := wire.NodeCodec[flow.Entry[K, E]](kind)
 	if !hosted {
 		return key, false
 	}
 
-	// asked.Group is an encoded key, and the codec decodes only whole entries. An entry is a tag of one byte, the key with its
+	// request.Group is an encoded key, and the codec decodes only whole entries. An entry is a tag of one byte, the key with its
 	// length, and the value. So take the zero entry, and replace its key.
 	zero := codec.Append(nil, flow.Entry[K, E]{})
 	value := zero[1+protowire.SizeBytes(len(wire.KeyOfEntry(zero))):]
-	e, err := codec.Decode(append(protowire.AppendBytes(zero[:1:1], asked.Group), value...))
+	e, err := codec.Decode(append(protowire.AppendBytes(zero[:1:1], request.Group), value...))
 
 	return e.Key, err == nil
 }

@@ -49,10 +49,10 @@ func CrossingOf(ctx context.Context) Crossing { return Crossing(wire.WorkOf(ctx)
 //
 // A crossing is saved like a grain's state: with the fencing token of its key's slot, so that a silo that has lost the slot
 // cannot save.
-func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, of variable.Family[K, H],
+func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, family variable.Family[K, H],
 	threshold L, action func(ctx context.Context, c grains.Caller, k K) error) Rule {
-	r := ForEach(name, of, func(ctx context.Context, t *Turn, k K) error {
-		amount, err := of.At(t, k).Amount(ctx)
+	r := ForEach(name, family, func(ctx context.Context, t *Turn, k K) error {
+		amount, err := family.At(t, k).Amount(ctx)
 		if err != nil {
 			return err
 		}

@@ -44,11 +44,11 @@ func Round(d time.Duration) Option { return func(k *wire.ProcessKind) { k.Round 
 // variable changes, and when anything else changes that its last run has read. A run that returns an error is retried with
 // increasing backoff. Runs for one key do not overlap on a silo. While the key moves, the former silo may still be in a run, but
 // replicas refuse its writes. Runs must be idempotent.
-func ForEach[K comparable, H any](name string, of variable.Family[K, H], f func(ctx context.Context, t *Turn, k K) error, options ...Option) Rule {
-	return newRule(name, of.Name, options, func(ctx context.Context, t *Turn, key string) error {
-		k, err := of.ParseKey(key)
+func ForEach[K comparable, H any](name string, family variable.Family[K, H], f func(ctx context.Context, t *Turn, k K) error, options ...Option) Rule {
+	return newRule(name, family.Name, options, func(ctx context.Context, t *Turn, key string) error {
+		k, err := family.ParseKey(key)
 		if err != nil {
-			return fmt.Errorf("process %s, key %q of %s: %w", name, key, of.Name, err)
+			return fmt.Errorf("process %s, key %q of %s: %w", name, key, family.Name, err)
 		}
 		return f(ctx, t, k)
 	})

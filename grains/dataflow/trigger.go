@@ -34,21 +34,21 @@ import (
 // Nothing polls. After an action has succeeded, the ledger records the hash of the variable's state. That takes one entry each
 // time, and one record for each key, which is kept permanently. A silo compares the two hashes when the variable changes, and
 // when it takes over the key. So it misses no change after a silo's death, a move or a restore.
-func TriggerEach[K comparable, H any](name string, of variable.Family[K, H], action func(ctx context.Context, c grains.Caller, k K) error) Rule {
-	r := ForEach(name, of, func(ctx context.Context, t *Turn, k K) error {
-		return trigger(ctx, t, wire.NewID(of.Name, t.key), func(c grains.Caller) error { return action(wire.WithCause(ctx, 0), c, k) })
+func TriggerEach[K comparable, H any](name string, family variable.Family[K, H], action func(ctx context.Context, c grains.Caller, k K) error) Rule {
+	r := ForEach(name, family, func(ctx context.Context, t *Turn, k K) error {
+		return trigger(ctx, t, wire.NewID(family.Name, t.key), func(c grains.Caller) error { return action(wire.WithCause(ctx, 0), c, k) })
 	})
 	r.kind.Acts = true
 	return r
 }
 
 // Trigger is [TriggerEach] for a single variable.
-func Trigger[H any](name string, of variable.Var[H], action func(ctx context.Context, c grains.Caller) error) Rule {
+func Trigger[H any](name string, source variable.Var[H], action func(ctx context.Context, c grains.Caller) error) Rule {
 	r := Process(name, func(ctx context.Context, t *Turn) error {
-		return trigger(ctx, t, wire.NewID(of.Name, ""), func(c grains.Caller) error { return action(wire.WithCause(ctx, 0), c) })
+		return trigger(ctx, t, wire.NewID(source.Name, ""), func(c grains.Caller) error { return action(wire.WithCause(ctx, 0), c) })
 	})
 	r.kind.Acts = true
-	r.kind.Watches = of.Name
+	r.kind.Watches = source.Name
 
 	return r
 }

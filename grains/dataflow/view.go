@@ -48,9 +48,9 @@ type View[E any] struct {
 	requireComplete bool // reads fail while variables of its sources are unreachable
 }
 
-// wholeReader marks the engine of a process on a silo. Its reads of a view fail while variables are unreachable, because the
+// completeReader marks the engine of a process on a silo. Its reads of a view fail while variables are unreachable, because the
 // process would otherwise store that their elements are gone.
-type wholeReader interface{ ReadsWhole() }
+type completeReader interface{ ReadsWhole() }
 
 // localReader is the engine of a device that computes all views from the variables that it holds.
 type localReader interface{ ComputesLocally() }
@@ -66,14 +66,14 @@ type clusterGuard interface {
 	UntilBarred(ctx context.Context) (_ context.Context, done func())
 }
 
-// wholeCopy is a copy of a view whose UseWhole fails while variables of its sources are unreachable.
-type wholeCopy interface {
+// completeCopy is a copy of a view whose UseWhole fails while variables of its sources are unreachable.
+type completeCopy interface {
 	UseWhole(use func(materialized any)) error
 }
 
 // On returns the view of n for use at p. It makes no call.
 func On[E any](p variable.Place, n flow.Node[E]) *View[E] {
-	_, requireComplete := wire.Of(p).(wholeReader)
+	_, requireComplete := wire.Of(p).(completeReader)
 	return &View[E]{wire.Of(p), n.Spec().Name, requireComplete}
 }
 
@@ -208,7 +208,7 @@ func useCopy(ctx context.Context, engine wire.Engine, name string, requireComple
 
 	typed := func(m any) { use(m.(viewCopy)) }
 	stamped, isStamped := followed.(wire.Stamped)
-	checked, isChecked := followed.(wholeCopy)
+	checked, isChecked := followed.(completeCopy)
 	switch s := wire.ConsistencyOf(ctx).Session; {
 	case isStamped && s != nil:
 		// A read with a session token must not show an older state than the token has recorded. UseIn checks that. If the view

@@ -190,7 +190,7 @@ func (e exploration) runSeed(t, outer *testing.T, seed uint64, disks *disks) *fa
 	if seed%2 == 1 {
 		e.config.Grains = slices.Clone(e.config.Grains)
 		for i, k := range e.config.Grains {
-			e.config.Grains[i] = wire.Spread(k)
+			e.config.Grains[i] = wire.Spread(k) // removes the effect of //grain:place ledger
 		}
 	}
 	c := startOn(t, e.config, silo.NewNetwork(), nil, disks)

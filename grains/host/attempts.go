@@ -52,8 +52,8 @@ type attempt struct {
 	submitted     bool
 	wounded       bool      // an older transaction needs something that it holds here
 	queryPending  bool      // a query about it has been sent to its coordinator
-	lastHeard     time.Time // when this silo last heard from the attempt or its coordinator
-	missedQueries int       // the number of unanswered queries since lastHeard
+	lastContact   time.Time // when this silo last heard from the attempt or its coordinator
+	missedQueries int       // the number of unanswered queries since lastContact
 
 	snapshot *snapshotReads // nil unless it has read without a lock
 }
@@ -104,7 +104,7 @@ func (p *attemptTable) get(id commit.Attempt, coordinator string) *attempt {
 			entry = new(attempt)
 		}
 
-		entry.coordinator, entry.lastHeard, entry.visits = coordinator, time.Now(), entry.visitsBuffer[:0]
+		entry.coordinator, entry.lastContact, entry.visits = coordinator, time.Now(), entry.visitsBuffer[:0]
 		p.attempts[id] = entry
 	}
 
@@ -125,7 +125,7 @@ func (p *attemptTable) join(id commit.Attempt, coordinator string, act *activati
 	if entry == nil {
 		entry = p.get(id, coordinator)
 	} else if coordinator != p.config.Addr {
-		entry.lastHeard = time.Now()
+		entry.lastContact = time.Now()
 		entry.missedQueries = 0
 	}
 
@@ -375,7 +375,7 @@ func (p *attemptTable) handleNotice(n link.Notice) {
 		p.evict(entry, func(commit.Loaded) bool { return true })
 		isFinished = true
 	default:
-		entry.lastHeard = time.Now()
+		entry.lastContact = time.Now()
 		entry.missedQueries = 0
 		applies = n.Kind == link.NoticeSubmitted && !entry.submitted
 		entry.submitted = entry.submitted || applies
@@ -457,7 +457,7 @@ func (p *attemptTable) overdue(since time.Time) (silent, missed, wounded map[com
 			missed[a] = entry.coordinator
 		}
 
-		if entry.lastHeard.Before(since) && !entry.queryPending {
+		if entry.lastContact.Before(since) && !entry.queryPending {
 			entry.queryPending = true
 			silent[a] = entry.coordinator
 		}
@@ -486,7 +486,7 @@ func (p *attemptTable) silence(id commit.Attempt) (silent time.Duration, missed 
 	defer p.mu.Unlock()
 
 	if entry := p.attempts[id]; entry != nil {
-		return time.Since(entry.lastHeard), entry.missedQueries
+		return time.Since(entry.lastContact), entry.missedQueries
 	}
 
 	return 0, 0

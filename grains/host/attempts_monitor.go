@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// attemptMonitor handles attempts that have not been heard from: a notice may have been lost, or the coordinator may be gone.
+// attemptMonitor handles attempts that have not been heard from: a notice may have been lost, or the coordinator may be dead.
 // Such an attempt would hold its locks forever. The monitor queries the coordinator, and never ends an attempt that the
 // coordinator reports as running.
 type attemptMonitor struct {
@@ -30,7 +30,7 @@ func (m *attemptMonitor) run() {
 	tick := time.NewTicker(m.config.AskAfter / 2)
 	defer tick.Stop()
 
-	expiryTicker := time.NewTicker(tuning.Get().OverFor)
+	expiryTicker := time.NewTicker(tuning.Get().OverFor) // OverFor is how long aborted attempts are remembered
 	defer expiryTicker.Stop()
 
 	for {
@@ -56,7 +56,7 @@ func (m *attemptMonitor) run() {
 		}
 
 		for a, coordinator := range missed {
-			m.markLostIfGone(a, coordinator)
+			m.markLostIfDead(a, coordinator)
 		}
 
 		for a, coordinator := range silent {
@@ -82,7 +82,7 @@ func (m *attemptMonitor) queryCoordinator(a commit.Attempt, coordinator string) 
 	case errors.Is(err, syscall.ECONNREFUSED) && m.isClient(coordinator): // its process has ended: no need to wait
 		m.markLost(a, coordinator)
 	case m.lifeCtx.Err() == nil:
-		m.markLostIfGone(a, coordinator)
+		m.markLostIfDead(a, coordinator)
 	}
 }
 
@@ -97,27 +97,27 @@ func (m *attemptMonitor) isClient(addr string) bool {
 	return !silo
 }
 
-// markLostIfGone abandons an attempt whose coordinator did not answer, if that coordinator is gone. Such a coordinator will
+// markLostIfDead abandons an attempt whose coordinator did not answer, if that coordinator is dead. Such a coordinator will
 // submit nothing more, and anything that it has already submitted shows up in the ledger.
 //
-// A silo is gone when the newest membership lists it as dead. A later incarnation at its address answers the query itself.
-// Clients are not in the membership: a client is gone when it has not been heard from for Config.Silence, and has left two
+// A silo counts as dead when the newest membership lists it so. A later incarnation at its address answers the query itself.
+// Clients are not in the membership: a client counts as dead when it has not been heard from for Config.Silence, and has left two
 // queries unanswered.
-func (m *attemptMonitor) markLostIfGone(a commit.Attempt, coordinator string) {
+func (m *attemptMonitor) markLostIfDead(a commit.Attempt, coordinator string) {
 	silent, missed := m.attempts.silence(a)
-	gone := silent > m.config.Silence && missed > 1
+	isDead := silent > m.config.Silence && missed > 1
 	if t := m.config.Views.Current(); t != nil {
 		if member, silo := t.At(coordinator); silo {
-			gone = !member.Alive()
+			isDead = !member.Alive()
 		}
 	}
 
-	if gone || m.faults.lostIfNoAnswer.On() {
+	if isDead || m.faults.lostIfNoAnswer.On() {
 		m.markLost(a, coordinator)
 	}
 }
 
-// markLost releases everything that an attempt holds here, because its coordinator is gone.
+// markLost releases everything that an attempt holds here, because its coordinator is dead.
 func (m *attemptMonitor) markLost(a commit.Attempt, coordinator string) {
 	if m.attempts.coordinates(coordinator, a) {
 		m.config.Logger.Info("the locks of a transaction are freed: the node that began it is gone", slog.String("node", coordinator))

@@ -99,15 +99,15 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.K
 		return &link.CallReply{Status: link.StatusNotOwner, Number: h.ownership.newestMembership().Number, Holder: h.Addr}, nil
 	}
 
-	asked := &wire.Asked{
+	hookRequest := &wire.Asked{
 		Origin: req.Values.Origin(), Written: req.Values.Written(), InBlock: !req.Block.IsPlain(), Kind: kind, Method: called, Args: req.Args,
 		Claims: req.Claims,
 	}
 
-	switch err := h.Authorize(wire.Asking(ctx, asked), wire.Access{Principal: req.Principal, Grain: req.To, Method: method}); {
+	switch err := h.Authorize(wire.Asking(ctx, hookRequest), wire.Access{Principal: req.Principal, Grain: req.To, Method: method}); {
 	case err == nil:
 		return nil, nil
-	case asked.Doubt.Load() && errors.Is(err, wire.ErrNotExecuted): // a read by the Authorize hook has failed, so the call may be retried
+	case hookRequest.Doubt.Load() && errors.Is(err, wire.ErrNotExecuted): // a read by the Authorize hook has failed, so the call may be retried
 		return &link.CallReply{Status: link.StatusRefused, Detail: err.Error()}, nil
 	default:
 		return &link.CallReply{Status: link.StatusDenied, Detail: err.Error()}, nil

@@ -62,8 +62,8 @@ func (a usage) plus(calls, bytes int) usage { return usage{a.calls + calls, a.by
 
 // durableCall identifies a durable call by the grain that stores it, and its id there.
 type durableCall struct {
-	keeper wire.ID
-	id     uint64
+	owner wire.ID
+	id    uint64
 }
 
 // enter takes capacity for a delivery from another silo. size is the size of its request in bytes, and maxDeliveries is how many
@@ -223,7 +223,7 @@ func (a *activation) isWanted(t *turn, impl any, b wire.Background) (bool, error
 		reminders, err = wire.RemindersOf(ctx, impl.(wire.Implementation))
 		isStored = slices.ContainsFunc(reminders, func(r wire.Reminder) bool { return r.ID == b.ID })
 	} else {
-		isStored, err = isWorkKept(ctx, a, b)
+		isStored, err = isWorkStored(ctx, a, b)
 	}
 
 	if !isStored || err != nil {

@@ -29,7 +29,7 @@ func (a *activation) runSeries(ctx context.Context, r request) (verdict, error) 
 
 		// The method of a series returns a bool, and the next event runs only after true. first has the result of the last
 		// event that has run, and series.Passed counts the events before that one.
-		if taken, _ := wire.TakeBool[bool](first.result); !taken || !a.continuesSeries(ctx, start) {
+		if mayContinue, _ := wire.TakeBool[bool](first.result); !mayContinue || !a.continuesSeries(ctx, start) {
 			break
 		}
 

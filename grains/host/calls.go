@@ -366,7 +366,7 @@ func (h *Host) afterNotRun(a *activation, err error) error {
 	return errEnded
 }
 
-// awaitSuccessor waits until an ending activation is gone, or its slot has moved. It waits for 50 milliseconds at most, because
+// awaitSuccessor waits until an ending activation has terminated, or its slot has moved. It waits for 50 milliseconds at most, because
 // each retry of a transaction's call wounds the younger transactions that keep the activation from ending. It returns false if
 // that timeout expires or ctx ends first.
 func (h *Host) awaitSuccessor(ctx context.Context, a *activation) bool {
@@ -381,11 +381,11 @@ func (h *Host) awaitSuccessor(ctx context.Context, a *activation) bool {
 		}
 	})()
 
-	gone := a.gate.gone()
+	terminated := a.gate.terminated()
 	for h.ownership.holds(a.id()) {
 		select {
 		case <-moved:
-		case <-gone:
+		case <-terminated:
 			return true
 		case <-ctx.Done():
 			return false

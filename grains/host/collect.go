@@ -141,7 +141,7 @@ func (h *Host) discard(a *activation, reason string) {
 		h.logDeactivated(a, reason)
 		a.gate.endStreams()
 		h.table.remove(a)
-		a.markGone()
+		a.markTerminated()
 	}
 }
 

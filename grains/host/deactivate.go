@@ -114,7 +114,7 @@ func (a *activation) stop(ctx context.Context, opts stopOptions) error {
 	if !first {
 		return nil
 	}
-	defer a.markGone()
+	defer a.markTerminated()
 	defer a.host.table.remove(a)
 
 	a.host.logDeactivated(a, opts.reason)
@@ -138,9 +138,9 @@ func (a *activation) stop(ctx context.Context, opts stopOptions) error {
 	return a.runFinalHook(hookCtx, opts, onDeactivateHook, hook.OnDeactivate)
 }
 
-// markGone lets another activation replace this one, and releases everything that the host keeps for it.
-func (a *activation) markGone() {
-	a.gate.markGone()
+// markTerminated lets another activation replace this one, and releases everything that the host keeps for it.
+func (a *activation) markTerminated() {
+	a.gate.markTerminated()
 	a.host.timers.end(a)
 	a.host.durable.rewritten.end(a)
 	a.host.observers.end(a)

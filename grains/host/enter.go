@@ -127,6 +127,7 @@ func (a *activation) awaitTurn(ctx context.Context, t *turn, r *request, w *wait
 	}
 
 	a.host.counts.waiting.Add(1)
+	// KeepTray keeps the queue of one-way calls that this call came from open during the wait.
 	err := a.gate.await(link.KeepTray(ctx), t.call, w, maxWait)
 	a.host.counts.waiting.Add(-1)
 

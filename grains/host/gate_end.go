@@ -17,15 +17,15 @@ import (
 //	empty          no turn is left, and no goroutine has claimed the deactivation
 //	stopping       the deactivation is claimed, and turns are left
 //	deactivating   the deactivation is claimed, and no turn is left
-//	gone           another activation may replace this one
+//	terminated     another activation may replace this one
 //
 // Fencing is independent of these phases: it keeps the turns from having effects, but does not wait for them to end.
 
 // endSignals lets goroutines wait for the steps of a deactivation.
 type endSignals struct {
-	refusing chan struct{} // closed when it refuses calls
-	drained  chan struct{} // closed when it refuses calls and no turn is left
-	gone     chan struct{} // closed when another activation may replace it
+	refusing   chan struct{} // closed when it refuses calls
+	drained    chan struct{} // closed when it refuses calls and no turn is left
+	terminated chan struct{} // closed when another activation may replace it
 
 	// These two fields are for a slot that winds down (winddown.go).
 	waits            map[chan struct{}]*turn // see leaveSignal
@@ -35,26 +35,26 @@ type endSignals struct {
 // endSignals returns the signals, which are created on first use. mu is held.
 func (g *gate) endSignals() *endSignals {
 	if g.signals == nil {
-		g.signals = &endSignals{refusing: make(chan struct{}), drained: make(chan struct{}), gone: make(chan struct{})}
+		g.signals = &endSignals{refusing: make(chan struct{}), drained: make(chan struct{}), terminated: make(chan struct{})}
 		if g.phase != serving {
 			close(g.signals.refusing)
 		}
 		if !g.phase.hasTurns() {
 			close(g.signals.drained)
 		}
-		if g.phase == gone {
-			close(g.signals.gone)
+		if g.phase == terminated {
+			close(g.signals.terminated)
 		}
 	}
 
 	return g.signals
 }
 
-// gone returns a channel that is closed when another activation may replace this one.
-func (g *gate) gone() <-chan struct{} {
+// terminated returns a channel that is closed when another activation may replace this one.
+func (g *gate) terminated() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.endSignals().gone
+	return g.endSignals().terminated
 }
 
 // refuseCalls refuses the waiting calls, and all future calls. Turns that are running or given up continue. The gate is locked.
@@ -115,8 +115,8 @@ func (g *gate) drop() (wounds []commit.Attempt) {
 }
 
 // beginStop refuses calls, and reports whether the caller is the first to stop the activation. The first caller deactivates the
-// grain when ready is closed. For later callers, ready is closed when the activation is gone. ready is nil if there is nothing to
-// wait for. moves is true if the grain is leaving this silo.
+// grain when ready is closed. For later callers, ready is closed when the activation has terminated. ready is nil if there is
+// nothing to wait for. moves is true if the grain is leaving this silo.
 func (g *gate) beginStop(moves bool) (first bool, ready <-chan struct{}) {
 	g.lock()
 
@@ -132,7 +132,7 @@ func (g *gate) beginStop(moves bool) (first bool, ready <-chan struct{}) {
 	first = g.claim()
 	streams := g.streams
 	if !first {
-		ready = g.endSignals().gone
+		ready = g.endSignals().terminated
 	} else if g.phase.hasTurns() { // millions of idle activations may end, and need no channel
 		ready = g.endSignals().drained
 	}
@@ -160,14 +160,14 @@ func (g *gate) claim() bool {
 	return true
 }
 
-// markGone notes that another activation may take the place of this one.
-func (g *gate) markGone() {
+// markTerminated notes that another activation may take the place of this one.
+func (g *gate) markTerminated() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	g.phase.advanceTo(gone)
+	g.phase.advanceTo(terminated)
 	if g.signals != nil {
-		close(g.signals.gone)
+		close(g.signals.terminated)
 	}
 }
 
@@ -310,9 +310,9 @@ func (g *gate) isStopping() bool {
 	return g.phase.isClaimed()
 }
 
-// isPresent reports whether the activation is not gone yet.
+// isPresent reports whether the activation has not terminated yet.
 func (g *gate) isPresent() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.phase != gone
+	return g.phase != terminated
 }

@@ -9,7 +9,7 @@ import "slices"
 //	serving ──► refusing ──► empty
 //	               │           │
 //	               ▼           ▼
-//	            stopping ──► deactivating ──► gone
+//	            stopping ──► deactivating ──► terminated
 type phase uint8
 
 const (
@@ -18,7 +18,7 @@ const (
 	empty                     // no turn is left
 	stopping                  // turns are left, and a goroutine waits for them
 	deactivating              // no turn is left, and a goroutine deactivates the grain
-	gone                      // the activation is no longer in the table, and another may replace it
+	terminated                // the activation is no longer in the table, and another may replace it
 )
 
 // nextPhases lists the transitions of the diagram.
@@ -27,8 +27,8 @@ var nextPhases = [...][]phase{
 	refusing:     {empty, stopping},
 	empty:        {deactivating},
 	stopping:     {deactivating},
-	deactivating: {gone},
-	gone:         nil,
+	deactivating: {terminated},
+	terminated:   nil,
 }
 
 // advanceTo makes a transition. It ignores a transition that is not in the diagram, and calls onBadStep instead.

@@ -161,17 +161,17 @@ func (s *handovers) put(m handover) error {
 		return fmt.Errorf("the memory of %s: %d bytes, and the remaining capacity is %d", m.id, len(m.memory), s.config.HandoverRoom-s.bytes)
 	}
 
-	kept := &storedHandover{slot: m.grant.Slot, senderToken: m.grant.Token, seal: m.seal, memory: m.memory}
-	kept.timer = time.AfterFunc(handoverTTL, func() {
+	entry := &storedHandover{slot: m.grant.Slot, senderToken: m.grant.Token, seal: m.seal, memory: m.memory}
+	entry.timer = time.AfterFunc(handoverTTL, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.byGrain[m.id] == kept {
+		if s.byGrain[m.id] == entry {
 			s.drop(m.id)
 		}
 	})
 
-	s.byGrain[m.id] = kept
-	s.bytes += len(kept.memory)
+	s.byGrain[m.id] = entry
+	s.bytes += len(entry.memory)
 	return nil
 }
 

@@ -110,7 +110,7 @@ type observerCall struct {
 func (h observerCall) Run(ctx context.Context, _ any) error { return h.handler(ctx, h.message) }
 
 // Tell implements wire.ObserverHost. An activation whose silo has lost the grain calls no observer.
-func (a *activation) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told) error {
+func (a *activation) Tell(ctx context.Context, observer wire.ObserverRef, t wire.Told) error {
 	if a.host.Observers == nil {
 		return wire.ErrUnsupported
 	}
@@ -118,7 +118,7 @@ func (a *activation) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told)
 		return err
 	}
 
-	err := a.host.Observers.Tell(ctx, to, t)
+	err := a.host.Observers.Tell(ctx, observer, t)
 
 	// Inside a transaction the call is buffered until the attempt ends. If the notice of its end is lost, the attemptMonitor
 	// queries the coordinator.

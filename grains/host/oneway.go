@@ -17,7 +17,7 @@ import (
 // From then on it is in the outbox too, and this silo must deliver it, even if the grain moves.
 
 // send begins a one-way call. caller is the activation of the calling grain, or nil. Calls that cannot run concurrently share one
-// queue and one goroutine per grain. Other calls get a goroutine each.
+// queue and one goroutine per grain, unless the maximum time in that queue (TrayTime) is 0. Other calls get a goroutine each.
 func (h *Host) send(ctx context.Context, caller *activation, target wire.ID, inv wire.Invocation, traits *wire.Traits) error {
 	if wire.IsOrdered(inv.Method()) {
 		return h.sendOrdered(ctx, caller, target, inv)

@@ -245,9 +245,9 @@ func (s *orderedQueues) copyToTarget(ctx context.Context, leaving leavingQueue) 
 	}
 }
 
-func (s *orderedQueues) sendParts(ctx context.Context, to view.SiloID, parts [][]byte) error {
+func (s *orderedQueues) sendParts(ctx context.Context, dest view.SiloID, parts [][]byte) error {
 	for _, part := range parts {
-		if _, err := s.host.HandOver(ctx, to, part); err != nil {
+		if _, err := s.host.HandOver(ctx, dest, part); err != nil {
 			return err
 		}
 	}

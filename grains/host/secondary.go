@@ -232,7 +232,7 @@ func (a *activation) runAtSecondary(ctx context.Context, r *request) (verdict, e
 	return s.run(ctx, r)
 }
 
-// AwaitRoom applies backpressure: it slows callers down to the pace of a full backlog, so that a loop can store more durable
+// AwaitRoom applies backpressure: it slows callers down to the rate of a full backlog, so that a loop can store more durable
 // calls than a grain can hold. It returns true when one of the reminders has finished. Only a secondary activation waits, because
 // no durable call can run during a turn of the primary.
 func (a *activation) AwaitRoom(ctx context.Context, reminders wire.Reminders) bool {

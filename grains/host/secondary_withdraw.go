@@ -13,11 +13,11 @@ import (
 
 var errBeingWithdrawn = errors.New("a transaction is withdrawing it")
 
-// isWorkKept is Work.Kept, except that it also sees the changes that the secondary activation makes while the query runs.
-func isWorkKept(ctx context.Context, a *activation, b wire.Background) (bool, error) {
-	kept, err := a.host.Work.Kept(ctx, b)
-	if !kept || err != nil || b.Keeper != a.id() {
-		return kept, err
+// isWorkStored is Work.Kept, except that it also sees the changes that the secondary activation makes while the query runs.
+func isWorkStored(ctx context.Context, a *activation, b wire.Background) (bool, error) {
+	exists, err := a.host.Work.Kept(ctx, b)
+	if !exists || err != nil || b.Keeper != a.id() {
+		return exists, err
 	}
 
 	a.gate.lock()

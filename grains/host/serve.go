@@ -158,7 +158,7 @@ func (h *Host) forward(ctx context.Context, holder view.Member, req *link.CallRe
 	switch {
 	case err == nil:
 		return b, true
-	case link.Fate(err) == wire.ErrNotExecuted:
+	case link.Fate(err) == wire.ErrNotExecuted: // Fate classifies the error by whether the request may have run
 		return nil, false
 	}
 

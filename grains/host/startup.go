@@ -85,7 +85,7 @@ func (a *activation) activate(ctx context.Context, t *turn, r *request) (impl an
 
 	select {
 	case <-s.done:
-	case <-link.KeepTray(ctx).Done():
+	case <-link.KeepTray(ctx).Done(): // KeepTray keeps the queue of one-way calls that this call came from open
 		a.host.limits.detachStartup(s)
 		a.host.counts.expired.Add(1)
 		detail := wire.NoTurn + "the grain is still being activated: " + ctx.Err().Error()

@@ -162,18 +162,18 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 	}
 
 	attempt := branch.Holder.Attempt
-	var holds, taken bool
+	var hasLock, accepted bool
 	a.gate.lock()
 	c := a.states.find(d.Number())
 	if c != nil {
-		holds, taken = c.takeDraft(&a.gate, attempt, d, deletes)
+		hasLock, accepted = c.acceptDraft(&a.gate, attempt, d, deletes)
 	}
 
 	a.gate.unlock()
 	switch {
-	case !holds:
+	case !hasLock:
 		return a.doom(branch, d, errAttemptOver)
-	case !taken:
+	case !accepted:
 		return fmt.Errorf("state %s of %s: %w", d.Name(), a.id(), wire.ErrNestedUpdate)
 	}
 

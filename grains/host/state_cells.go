@@ -189,19 +189,19 @@ func patchBase(value []byte) []byte {
 	return value
 }
 
-// takeDraft makes d the cell's draft. holds reports whether the attempt still has the lock and the cell. taken is false if holds
-// is false, or if another update of the field is in progress. The gate is locked.
-func (c *cell) takeDraft(g *gate, attempt commit.Attempt, d wire.Draft, deletes bool) (holds, taken bool) {
+// acceptDraft makes d the cell's draft. hasLock reports whether the attempt still has the lock and the cell. accepted is false if
+// hasLock is false, or if another update of the field is in progress. The gate is locked.
+func (c *cell) acceptDraft(g *gate, attempt commit.Attempt, d wire.Draft, deletes bool) (hasLock, accepted bool) {
 	holder, _ := g.turnstile.Held()
-	holds = holder.Attempt == attempt && c.owner == attempt
-	taken = holds && d.Take()
-	if taken {
+	hasLock = holder.Attempt == attempt && c.owner == attempt
+	accepted = hasLock && d.Take()
+	if accepted {
 		c.dirty = true
 		c.deletes = deletes
 		c.draft = nil
 	}
 
-	return holds, taken
+	return hasLock, accepted
 }
 
 // write encodes the draft for the ledger: as a patch, if that is much smaller. limit is Config.Limit.

@@ -22,7 +22,7 @@ func (a *activation) Streams() *wire.Streams {
 
 	return a.gate.openStreams(func() *wire.Streams {
 		streams := wire.NewStreams(a.host.ReaderPause, a.endUnread)
-		streams.Room = &a.host.streams
+		streams.Room = &a.host.streams // the silo's capacity for open iterators
 		return streams
 	})
 }

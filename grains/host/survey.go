@@ -66,7 +66,7 @@ func (s *Survey) add(t Turn, maxTurns int) {
 // a turn without making that larger. It is always odd, so that 0 can stand for none.
 type stamp uint32
 
-func stampOf(at time.Duration) stamp { return stamp(uint32(at/time.Millisecond)) | 1 }
+func stampOf(now time.Duration) stamp { return stamp(uint32(now/time.Millisecond)) | 1 }
 
 // since returns the time that has passed since s.
 func (s stamp) since(now time.Duration) time.Duration {

@@ -142,7 +142,7 @@ func (t *turn) RecordEffects(e wire.Effects) {
 	}
 
 	t.flags.set(hasCommitted)
-	if t.hasKeptReply() { // A retry would get that reply even if this transaction had not run.
+	if t.hasStoredReply() { // A retry would get that reply even if this transaction had not run.
 		t.flags.set(replyDiffers)
 	}
 }
@@ -167,14 +167,14 @@ func (t *turn) lastEnding() *Ending {
 	return nil
 }
 
-func (t *turn) hasKeptReply() bool {
+func (t *turn) hasStoredReply() bool {
 	last := t.lastEnding()
 	return last != nil && last.HasReply
 }
 
 // CompareReply implements wire.KeptReply.
 func (t *turn) CompareReply(result []byte) {
-	if t.hasKeptReply() && !bytes.Equal(result, t.lastEnding().Reply) {
+	if t.hasStoredReply() && !bytes.Equal(result, t.lastEnding().Reply) {
 		t.flags.set(replyDiffers)
 	}
 }
@@ -196,7 +196,7 @@ func (t *turn) reportEffects(r *request, err error) error {
 		return err
 	}
 
-	t.checkKeptReply(r, err)
+	t.checkStoredReply(r, err)
 	if err == nil || r.traits.Idempotent || r.traits.ReadOnly || mutations.Is(mutations.Retry) {
 		return err
 	}
@@ -211,9 +211,9 @@ func (t *turn) reportEffects(r *request, err error) error {
 	})
 }
 
-// checkKeptReply stops storing a method's replies if the stored reply differs from what the method has returned.
-func (t *turn) checkKeptReply(r *request, err error) {
-	if !t.hasKeptReply() || t.fenceError() != nil {
+// checkStoredReply stops storing a method's replies if the stored reply differs from what the method has returned.
+func (t *turn) checkStoredReply(r *request, err error) {
+	if !t.hasStoredReply() || t.fenceError() != nil {
 		return
 	}
 

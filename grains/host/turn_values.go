@@ -25,7 +25,7 @@ func (t *turn) value(key any, parent context.Context) any {
 	case turnKey, wire.EffectsKey:
 		return t
 	case wire.KeptReplyKey:
-		if !t.hasKeptReply() {
+		if !t.hasStoredReply() {
 			return nil
 		}
 		return t

@@ -38,9 +38,9 @@ type watching struct {
 //pb:options decode=decodeNews
 type news struct {
 	Version uint64   `pb:"1"`
-	Whole   bool     `pb:"2"` // Peers is the complete list, so all other members are gone
+	Whole   bool     `pb:"2"` // Peers is the complete list, so all other members have left
 	Peers   []peer   `pb:"3"`
-	Gone    []string `pb:"4"`
+	Gone    []string `pb:"4"` // the IDs of the members that have left, or hidden their values
 }
 
 type peer struct {
@@ -50,9 +50,9 @@ type peer struct {
 }
 
 var (
-	showingCodec  = wire.Codec[showing]{Append: func(b []byte, v showing) []byte { return putShowing(b, &v) }, Decode: decodeShowing}
-	watchingCodec = wire.Codec[watching]{Append: func(b []byte, v watching) []byte { return putWatching(b, &v) }, Decode: decodeWatching}
-	newsCodec     = wire.Codec[news]{Append: func(b []byte, v news) []byte { return putNews(b, &v) }, Decode: decodeNews}
+	showingCodec    = wire.Codec[showing]{Append: func(b []byte, v showing) []byte { return putShowing(b, &v) }, Decode: decodeShowing}
+	watchingCodec   = wire.Codec[watching]{Append: func(b []byte, v watching) []byte { return putWatching(b, &v) }, Decode: decodeWatching}
+	watchReplyCodec = wire.Codec[news]{Append: func(b []byte, v news) []byte { return putNews(b, &v) }, Decode: decodeNews}
 )
 
 // server is implemented by *room. The methods reach the room through this interface, so that WebAssembly bundles do not link it.
@@ -77,7 +77,7 @@ var (
 		},
 	}
 	watch = wire.Method[watching, news]{
-		Number: 3, Name: "Watch", Traits: wire.Traits{ReadOnly: true}, Args: watchingCodec, Result: newsCodec,
+		Number: 3, Name: "Watch", Traits: wire.Traits{ReadOnly: true}, Args: watchingCodec, Result: watchReplyCodec,
 		Do: func(ctx context.Context, r any, w watching) (news, error) { return r.(server).watch(ctx, w) },
 	}
 )

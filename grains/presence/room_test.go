@@ -35,7 +35,7 @@ func TestSeatsAreBoundedAndFreed(t *testing.T) {
 		n, err := r.watch(as("late"), watching{})
 		require.NoError(t, err)
 		require.Len(t, n.Peers, maxEntries)
-		require.Less(t, len(newsCodec.Append(nil, n)), 1<<20)
+		require.Less(t, len(watchReplyCodec.Append(nil, n)), 1<<20)
 
 		held := maxEntries / 2
 		for range 40 {

@@ -13,7 +13,8 @@ import (
 // A silo builds its Book when it starts. cluster/internal/guard then calls MayAccess or MayRead for each request of a client or a
 // device, from any goroutine. These methods look up the rules for the request's kind and action. One rule may allow the whole
 // request, or several rules may each allow some parts of a write, such as some of the elements that it adds. The rules Admin and
-// Others are tried last.
+// Others are tried last. wire.AskedOf returns the request that is being authorized, and its field Early is true while the
+// request is not decoded yet.
 
 // Book is the index of a silo's authorization rules. It is exported for silos, with no compatibility promise.
 type Book struct {

@@ -16,6 +16,7 @@ import (
 
 // This file contains the rules about calls to grains, including the framework's grains that implement streams and sagas. The
 // action of such a rule is the name of a method. A Which gets the call's decoded arguments as the request's only part.
+// wire.AskedOf returns the request that is being authorized.
 
 // Grain is a grain interface.
 type Grain interface{ GrainID() grains.ID }

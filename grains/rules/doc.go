@@ -86,7 +86,7 @@ package rules
 
 // For maintainers: each exported constructor returns a Rule about one kind (a declared grain, variable, view, stream, saga,
 // presence room or file store). rules.go contains the code that the constructors share. When a silo starts, it indexes its rules
-// in a Book (book.go), which it then consults for each request. The details of a request are in its context, as a wire.Asked.
+// in a Book (book.go), in which it then looks up each request. The details of a request are in its context, as a wire.Asked.
 //
 // # Terms
 //

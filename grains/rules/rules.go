@@ -10,7 +10,8 @@ import (
 
 // This file contains the types that applications write rules with, and newRule, which all constructors call. newRule erases the
 // types of the key and the parts, so that a Book (book.go) can keep all rules together. Rule.admit parses the key and evaluates
-// the Who. It returns a function that evaluates each Which for one part.
+// the Who. It returns a function that evaluates each Which for one part. wire.AskedOf returns the request that is being
+// authorized.
 
 type caller = wire.AtCaller
 
@@ -103,14 +104,14 @@ const (
 	actionFollow action = " follow"
 	actionGroup  action = " group"
 	actionWrite  action = " write"
-	actionAdd    action = " give"
-	actionRemove action = " take"
+	actionAdd    action = " add"
+	actionRemove action = " remove"
 	actionUpdate action = " update"
 	actionCommit action = " commit"
 	actionLock   action = " lock"
 
-	actionAdmin  action = " everything"
-	actionOthers action = " unruled"
+	actionAdmin  action = " admin"
+	actionOthers action = " others"
 )
 
 // fixedActions returns a Rule.actions function that returns the same actions for any kind.

@@ -157,8 +157,8 @@ func (t *attemptCounter) write(ctx context.Context) error {
 	}
 
 	var value []byte
-	for _, at := range slices.Sorted(maps.Keys(t.failed)) {
-		value = wire.AppendBytes(value, 1, putFailedAt(nil, &failedAt{at, t.failed[at]}))
+	for _, position := range slices.Sorted(maps.Keys(t.failed)) {
+		value = wire.AppendBytes(value, 1, putFailedAt(nil, &failedAt{position, t.failed[position]}))
 	}
 
 	if !bytes.Equal(value, t.value) {

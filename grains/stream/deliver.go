@@ -39,13 +39,13 @@ type brought struct {
 	Values *wire.Values `pb:"15,put=.Append,get=wire.DecodeValues,type=wire.Values"`
 }
 
-var broughtCodec = wire.Codec[brought]{Append: func(b []byte, v brought) []byte { return putBrought(b, &v) }, Decode: decodeBrought}
+var deliveryCodec = wire.Codec[brought]{Append: func(b []byte, v brought) []byte { return putBrought(b, &v) }, Decode: decodeBrought}
 
 // deliveryMethod creates ReceiveEvent, which runs in the grain's turn and calls the subscribed method that the event names. Its
 // result is false if this build has no method of that name.
 func deliveryMethod(handlers []Handler) *wire.Method[brought, bool] {
 	return &wire.Method[brought, bool]{
-		Number: wire.DeliverNumber, Name: "ReceiveEvent", Args: broughtCodec, Result: wire.BoolCodec[bool](),
+		Number: wire.DeliverNumber, Name: "ReceiveEvent", Args: deliveryCodec, Result: wire.BoolCodec[bool](),
 		Do: func(ctx context.Context, impl any, e brought) (bool, error) {
 			ctx = wire.WithOrigin(ctx, e.Origin)
 			if e.Again {

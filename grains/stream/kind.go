@@ -103,6 +103,7 @@ var publishMethod = wire.Method[event, uint64]{
 
 		position, err := impl.(*publisher).publish(storeCtx, e)
 		if err != nil && storeCtx.Err() != nil && !errors.Is(err, wire.ErrUnknown) { // an earlier copy of this call may have stored it
+			// WithoutFate strips the part of the text that states whether the call was executed.
 			err = fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), errDeadlineInDoubt{})
 		}
 

@@ -179,7 +179,7 @@ func (f *partDelivery) enqueue(ctx context.Context, e wire.Event, timer *time.Ti
 	for ctx.Err() == nil {
 		now := time.Now()
 		f.mu.Lock()
-		wait := f.tracker.makeRoom(now)
+		wait := f.tracker.freeWindowSpace(now)
 		if wait == 0 {
 			q := f.tracker.add(e, now)
 			f.mu.Unlock()
@@ -408,6 +408,7 @@ func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
 	}
 }
 
+// argsOf returns the argument with which ReceiveEvent delivers e.
 func (f *partDelivery) argsOf(e wire.Event) brought {
 	if len(e.Data) > f.events.MaxMessage() {
 		return brought{Method: f.Handler.method, At: e.Position, Large: true, Origin: e.Origin}
@@ -434,7 +435,7 @@ func (f *partDelivery) giveUp(ctx context.Context, q *keyQueue, e wire.Event, at
 	args.Again = true
 	letter := wire.Letter{
 		Grain: wire.NewID(f.kind, e.Key), Method: f.Handler.method, Number: wire.DeliverNumber, Timeout: f.limits.Timeout,
-		Args: broughtCodec.Append(nil, args),
+		Args: deliveryCodec.Append(nil, args),
 	}
 
 	return storeDeadLetter(ctx, f.events, letter, f.stream, e, attempts, cause, func() bool { return f.skipIfDeleted(q, e) }, func(err error) {

@@ -115,8 +115,8 @@ func decodeProgress(plain, full []byte) (progress, error) {
 func (p *progress) add(record []byte) (upTo uint64, _ error) {
 	var r progressRecord
 	err := takeProgressRecord(record, &r)
-	if at := r.newestAt &^ highBit; at > p.newest.at {
-		p.newest = newest{at, time.Unix(0, int64(r.newestTime&^highBit))}
+	if position := r.newestAt &^ highBit; position > p.newest.at {
+		p.newest = newest{position, time.Unix(0, int64(r.newestTime&^highBit))}
 	}
 
 	for _, n := range r.had {

@@ -103,7 +103,7 @@ func (f *partDelivery) seriesOf(q *keyQueue) (_ *wire.Series, last uint64) {
 		if start := len(buf); i > 0 {
 			next := f.argsOf(e)
 			next.Values = e.Values
-			buf = broughtCodec.Append(buf, next)
+			buf = deliveryCodec.Append(buf, next)
 			args = append(args, buf[start:])
 			last = e.Position
 		}

@@ -158,6 +158,7 @@ func (t Topic[E]) send(ctx context.Context, e event) error {
 		// stored the event, the error must be an ErrUnknown, whatever the last call returns.
 		if deadline, _ := ctx.Deadline(); ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) || time.Until(deadline) < 2*replyTime {
 			if unknownErr != nil && !errors.Is(err, wire.ErrUnknown) {
+				// WithoutFate strips the part of the text that states whether the call was executed.
 				return fmt.Errorf("%w; the last attempt: %s", unknownErr, wire.WithoutFate(err.Error()))
 			}
 			return err
@@ -208,27 +209,27 @@ func (t Topic[E]) Events(ctx context.Context, after Position) iter.Seq2[Event[E]
 
 		var resolvedNow Position // the position that Now has resolved to, until the first event
 		fromNow := after == Now
-		fail := func(at Position, err error) { yield(Event[E]{At: at}, fmt.Errorf("stream %s: %w", t, err)) }
+		fail := func(position Position, err error) { yield(Event[E]{At: position}, fmt.Errorf("stream %s: %w", t, err)) }
 		for e, err := range t.read(ctx, after) {
-			at := Position(e.Position)
+			position := Position(e.Position)
 			var value E
 			switch {
 			case err != nil:
-				at = resolvedNow
+				position = resolvedNow
 			case e.Mark == 0 || e.Mark == wire.MarkTooLarge:
 				resolvedNow = 0
 				value, err = decode(codec, e)
-				if err == nil && !yield(Event[E]{value, at, e.Time}, nil) {
+				if err == nil && !yield(Event[E]{value, position, e.Time}, nil) {
 					return
 				}
 			case e.Mark == wire.MarkPassed:
-				if fromNow && at != Now {
-					resolvedNow = at
+				if fromNow && position != Now {
+					resolvedNow = position
 				}
 				// The remaining marks mean that events have expired.
 			case t.onExpired != nil:
-				err = (*t.onExpired)(ctx, at)
-				at = resolvedNow
+				err = (*t.onExpired)(ctx, position)
+				position = resolvedNow
 			case t.reportsExpiry(e.Mark) && e.OrDeleted:
 				err = fmt.Errorf("%w (%s)", ErrExpired, orDeletedText)
 			case t.reportsExpiry(e.Mark):
@@ -237,7 +238,7 @@ func (t Topic[E]) Events(ctx context.Context, after Position) iter.Seq2[Event[E]
 
 			fromNow = false
 			if err != nil {
-				fail(at, err)
+				fail(position, err)
 				return
 			}
 		}

@@ -28,7 +28,7 @@ type Subscription struct{ cancel context.CancelFunc }
 // Stop ends the subscription. A turn that has begun continues. Stop may be called more than once and from any goroutine.
 func (s *Subscription) Stop() { s.cancel() }
 
-// Subscribe calls the function on with each event of a topic after a position, in turns of the grain g, one after the other.
+// Subscribe calls handler with each event of a topic after a position, in turns of the grain g, one after the other.
 // Subscribe in OnActivate, and begin at the position that the grain has stored:
 //
 //	func (r *report) OnActivate(ctx context.Context) (err error) {
@@ -36,14 +36,14 @@ func (s *Subscription) Stop() { s.cancel() }
 //		return err
 //	}
 //
-// An event is retried until the function on returns nil, or has failed 16 times, which takes about seven minutes. Attempts of
+// An event is retried until handler returns nil, or has failed 16 times, which takes about seven minutes. Attempts of
 // earlier activations count, and the context of an attempt ends after 24 hours. After the last attempt the event becomes a dead
 // letter, and the next event follows. An event that cannot be decoded also becomes a dead letter. A retry of the dead letter
-// reaches the function on if the grain is subscribed at that time; see [Retried]. Until a later event has succeeded, a
+// reaches handler if the grain is subscribed at that time; see [Retried]. Until a later event has succeeded, a
 // subscription that would begin with that event skips it. To read earlier events again, stop the subscription, and subscribe from
 // an earlier position. The silo logs events that expire unread: see [Topic.OnExpired].
 //
-// From [Now], the function on gets all events that are published after Subscribe has returned. Subscribe asks the provider for
+// From [Now], handler gets all events that are published after Subscribe has returned. Subscribe asks the provider for
 // its last position then, and fails if the provider does not answer within 30 seconds.
 //
 // The subscription ends with the activation. It does not keep the grain in memory, nor reactivate it: see grains.KeepAlive. A
@@ -53,7 +53,7 @@ func (s *Subscription) Stop() { s.cancel() }
 // again. An activation that begins before the last attempt is recorded makes one extra attempt. A crash may lose the count of the
 // first seven attempts. The retry of a dead letter needs a subscription with the same function too. To limit an attempt to less
 // than 24 hours, use context.WithTimeout.
-func Subscribe[E any](g grains.Implementation, t Topic[E], after Position, on func(ctx context.Context, e E, at Position) error) (*Subscription, error) {
+func Subscribe[E any](g grains.Implementation, t Topic[E], after Position, handler func(ctx context.Context, e E, at Position) error) (*Subscription, error) {
 	codec, err := t.codec()
 	if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func Subscribe[E any](g grains.Implementation, t Topic[E], after Position, on fu
 		}
 	}
 
-	s := &subscriber[E]{Topic: t, grain: g, ctx: ctx, codec: codec, handler: on, function: funcName(on), silo: wire.EventServiceOf(g)}
+	s := &subscriber[E]{Topic: t, grain: g, ctx: ctx, codec: codec, handler: handler, function: funcName(handler), silo: wire.EventServiceOf(g)}
 	if s.silo != nil {
 		// Register the subscription, so that the retry of a dead letter finds it. Add and WatchDeletions return functions that
 		// undo the registration.
@@ -170,7 +170,7 @@ func (s *subscriber[E]) run(after Position) {
 
 // handle handles one event or mark. It returns false if the subscription has ended before that was done.
 func (s *subscriber[E]) handle(e wire.Event) bool {
-	at := Position(e.Position)
+	position := Position(e.Position)
 	switch {
 	case e.Mark == 0 || e.Mark == wire.MarkTooLarge:
 		value, err := decode(s.codec, e)
@@ -182,13 +182,13 @@ func (s *subscriber[E]) handle(e wire.Event) bool {
 			if e.Position <= s.deleted.Load() { // the previous turn may have deleted the event
 				return nil
 			}
-			return s.handler(wire.WithOrigin(wire.WithEventValues(ctx, e.Values), e.Origin), value, at)
+			return s.handler(wire.WithOrigin(wire.WithEventValues(ctx, e.Values), e.Origin), value, position)
 		})
 		// Nothing to do for this mark. The remaining marks mean that events have expired.
 	case e.Mark == wire.MarkPassed:
 	case s.onExpired != nil:
 		for attempt := 0; s.ctx.Err() == nil; attempt++ {
-			if _, err := s.runInTurn(func(ctx context.Context) error { return (*s.onExpired)(ctx, at) }); err == nil {
+			if _, err := s.runInTurn(func(ctx context.Context) error { return (*s.onExpired)(ctx, position) }); err == nil {
 				return true
 			}
 			backoff.Sleep(s.ctx, backoffAfter(attempt))
@@ -281,7 +281,7 @@ func (s *subscriber[E]) redeliver(ctx context.Context, r wire.Redelivery) (err e
 // report has the silo log an error, by returning it from a turn of the grain.
 func (s *subscriber[E]) report(err error) {
 	if s.ctx.Err() == nil {
-		// fails if the activation has ended
+		// The timer does not run if the activation has ended.
 		_, _ = wire.BeginTimer(s.grain, wire.Ticking{Name: "reading " + s.turnName(), Do: func(context.Context) error { return err }})
 	}
 }
@@ -385,7 +385,7 @@ func HandleBy[K comparable, G grain, E any](f Family[K, E], method string, do fu
 }
 
 func handle[G grain, E any](stream, method string, do func(G, context.Context, E, Position) error) Handler {
-	return Handler{stream: stream, method: method, do: func(ctx context.Context, impl any, data []byte, at Position) error {
+	return Handler{stream: stream, method: method, do: func(ctx context.Context, impl any, data []byte, position Position) error {
 		g := impl.(G)
 		codec, err := codecAt[E](wire.Of(g), stream)
 		if err != nil {
@@ -394,9 +394,9 @@ func handle[G grain, E any](stream, method string, do func(G, context.Context, E
 
 		e, err := codec.Decode(data)
 		if err != nil {
-			return fmt.Errorf("event %d of stream %s is no %T: %w", at, stream, e, err)
+			return fmt.Errorf("event %d of stream %s is no %T: %w", position, stream, e, err)
 		}
 
-		return do(g, ctx, e, at)
+		return do(g, ctx, e, position)
 	}}
 }

@@ -118,10 +118,10 @@ func (t *tracker) addUsage(q *keyQueue, e wire.Event, n int) {
 	sum.events, sum.bytes, q.bytes = sum.events+n, sum.bytes+n*eventSize(e), q.bytes+n*eventSize(e)
 }
 
-// makeRoom returns 0 if the window can take an event. To get there, it lets the queue of the oldest event fall behind if that
-// event has failed, has waited for windowWait, or has been overtaken by most other events. Otherwise it returns how long to wait
-// for a delivery, or a negative duration if too many keys are behind.
-func (t *tracker) makeRoom(now time.Time) time.Duration {
+// freeWindowSpace returns 0 if the window can take an event. To get there, it lets the queue of the oldest event fall behind if
+// that event has failed, has waited for windowWait, or has been overtaken by most other events. Otherwise it returns how long to
+// wait for a delivery, or a negative duration if too many keys are behind.
+func (t *tracker) freeWindowSpace(now time.Time) time.Duration {
 	for len(t.window) >= windowEvents || t.windowUsage.bytes >= windowBytes {
 		oldest := t.window[0]
 		q := oldest.queue

@@ -59,7 +59,7 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 			require.Less(t, step, 100_000, "seed %d: it is stuck", seed)
 			now = now.Add(10 * time.Millisecond)
 			for _, e := range after(tracker.readUpTo) {
-				if tracker.makeRoom(now) != 0 || random.IntN(20) == 0 {
+				if tracker.freeWindowSpace(now) != 0 || random.IntN(20) == 0 {
 					break
 				}
 				tracker.add(e, now)
@@ -127,7 +127,7 @@ func TestTheKeysThatAreBehindAreBounded(t *testing.T) {
 
 	tracker := newTracker(progress{})
 	now := time.Now()
-	for at := uint64(1 << 51); tracker.makeRoom(now) == 0; at++ {
+	for at := uint64(1 << 51); tracker.freeWindowSpace(now) == 0; at++ {
 		q := tracker.add(wire.Event{Position: at, Key: fmt.Sprint(at % 100_000)}, now)
 		q.attempts = 15
 		q.warning = &warning{}

@@ -20,7 +20,7 @@ import (
 type Tapped interface {
 	// Tap returns the whole copy, as a slice of the element type, and a watcher of the changes after that.
 	Tap() (all any, w *Watcher)
-	// Drain removes and returns the queued changes of w. Applying them leads to the frontier at. err is the error that a reader
+	// Drain removes and returns the queued changes of w. Applying them leads to the returned frontier. err is the error that a reader
 	// of the copy would get.
 	Drain(w *Watcher) (changes []Change, at wire.Frontier, err error)
 }

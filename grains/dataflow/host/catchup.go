@@ -23,7 +23,7 @@ import (
 const (
 	// takeoverTime is how long after the move of a slot its jobs catch up with all live replicas. After that a majority suffices,
 	// so that one broken connection does not stop a process. By then each replica with a lease knows the new token, and
-	// replication has spread what the previous silo had read.
+	// replication has delivered what the previous silo had read.
 	takeoverTime = 30 * time.Second
 	// takeoverLeases extends takeoverTime in a cluster with long leases.
 	takeoverLeases = 4

@@ -103,7 +103,7 @@
 // An outputCopy is the copy of one node's output that the readers on a silo or client share. Its channel ready is closed at the
 // first snapshot. Its field local is true while a local instance feeds it.
 //
-// All messages use one struct (message.go). A message type named ask… is a request, answer… is a reply, and tell… is a
+// All messages use one struct (message.go). A message type named request… is a request, answer… is a reply, and notify… is a
 // notification. The flag named restarted or reset marks a change that may drop elements merely because an instance has restarted,
 // and not because they were removed.
 //

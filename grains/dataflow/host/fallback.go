@@ -111,8 +111,8 @@ func (b *fallback) publishFailure() {
 }
 
 // applyIfActive calls apply if this sink's link feeds the copy. The first snapshot of the local instance switches the copy to the
-// local link. at is the frontier that the snapshot or change leads to.
-func (s fallbackSink) applyIfActive(at frontiers, apply func(switched bool) error) (err error) {
+// local link. next is the frontier that the snapshot or change leads to.
+func (s fallbackSink) applyIfActive(next frontiers, apply func(switched bool) error) (err error) {
 	c := s.copy
 	c.switching.Lock()
 	defer c.switching.Unlock()
@@ -135,15 +135,15 @@ func (s fallbackSink) applyIfActive(at frontiers, apply func(switched bool) erro
 
 	// While the local link feeds the copy, only the frontier of the placed instance is kept.
 	if !s.local && err == nil {
-		s.placedFrontier = at
+		s.placedFrontier = next
 	}
 
 	s.switchBackIfEqual()
 	return err
 }
 
-func (s fallbackSink) replace(batches [][]byte, at frontiers, restarted bool) error {
-	return s.applyIfActive(at, func(switched bool) error { return s.copy.replace(batches, at, restarted || switched) })
+func (s fallbackSink) replace(batches [][]byte, next frontiers, restarted bool) error {
+	return s.applyIfActive(next, func(switched bool) error { return s.copy.replace(batches, next, restarted || switched) })
 }
 
 func (s fallbackSink) change(c *change) error {

@@ -281,8 +281,8 @@ func (f *Follower) routeToLink(m *message) {
 	l := f.links[m.Subscription]
 	f.mu.Unlock()
 
-	if l != nil && siteOf(l.node).node == siteOf(m.Node).node && (m.Type == tellChange || m.Type == tellUnknown) {
-		if m.Type == tellChange {
+	if l != nil && siteOf(l.node).node == siteOf(m.Node).node && (m.Type == notifyChange || m.Type == notifyUnknown) {
+		if m.Type == notifyChange {
 			l.reachability.recordMessage(m, f.messenger.now())
 		}
 

@@ -63,13 +63,13 @@ func (l *link) feedsRelay() bool {
 const maxInstances = 1 << 14
 
 // answerOlderRelease answers a reader of an older release that asks the owner of a slot for an instance of another build.
-func (h *Host) answerOlderRelease(ctx context.Context, from subscriber, t target, m *message) *message {
+func (h *Host) answerOlderRelease(ctx context.Context, sender subscriber, t target, m *message) *message {
 	if err := h.checkOwner(t.name); err != nil {
 		return refusalFor(err)
 	}
 
-	if m.Type == askQuery {
-		answer, err := h.askPlaced(ctx, t, *m)
+	if m.Type == requestQuery {
+		answer, err := h.queryPlaced(ctx, t, *m)
 		if err != nil {
 			return refusalFor(errorForOlderRelease(err))
 		}
@@ -86,14 +86,14 @@ func (h *Host) answerOlderRelease(ctx context.Context, from subscriber, t target
 		if len(h.instances) >= maxInstances {
 			return nil, errors.New("the silo relays too many views of other builds")
 		}
-		at := siteOf(t.name)
-		return h.startInstance(&operatorInstance{key: key, node: flow.NodeInfo{Name: at.node}, site: at, relay: &t})
+		instanceSite := siteOf(t.name)
+		return h.startInstance(&operatorInstance{key: key, node: flow.NodeInfo{Name: instanceSite.node}, site: instanceSite, relay: &t})
 	})
 	if err != nil {
 		return refusalFor(err)
 	}
 
-	return s.subscribe(ctx, from, m)
+	return s.subscribe(ctx, sender, m)
 }
 
 // errorForOlderRelease converts an error to the form that readers of older releases understand.

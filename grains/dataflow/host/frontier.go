@@ -39,13 +39,13 @@ const positionKey = ""
 // common order, so their operator starts its own history.
 func (f frontiers) position() wire.Frontier {
 	if len(f) == 1 {
-		for _, at := range f {
-			return wire.Frontier{Ingress: at.Ingress, Number: at.Number}
+		for _, entry := range f {
+			return wire.Frontier{Ingress: entry.Ingress, Number: entry.Number}
 		}
 	}
 
-	if at, ok := f[positionKey]; ok {
-		return wire.Frontier{Ingress: at.Ingress, Number: at.Number}
+	if entry, ok := f[positionKey]; ok {
+		return wire.Frontier{Ingress: entry.Ingress, Number: entry.Number}
 	}
 
 	return f.combined() // the frontiers come from a build that does not send positionKey

@@ -319,9 +319,9 @@ func (h *Host) ownInstance(name string, role role) (*operatorInstance, error) {
 	}
 
 	s, err := h.instanceOf(name, func() (*operatorInstance, error) {
-		at := siteOf(name)
-		info, _ := h.graph.Node(at.node)
-		s, err := h.startInstance(&operatorInstance{key: name, node: info, site: at})
+		instanceSite := siteOf(name)
+		info, _ := h.graph.Node(instanceSite.node)
+		s, err := h.startInstance(&operatorInstance{key: name, node: info, site: instanceSite})
 		if err != nil && !errors.Is(err, ErrStopped) {
 			h.recordBroken(name, err, 0)
 		}
@@ -393,14 +393,14 @@ func (h *Host) findRunning(m *message) *operatorInstance {
 // startInstance starts an instance whose key, node and site are set. The caller holds instancesMu, under which Follower.mu may be
 // taken.
 func (h *Host) startInstance(s *operatorInstance) (_ *operatorInstance, err error) {
-	at := s.site
+	instanceSite := s.site
 	s.host, s.lastUsed = h, h.messenger.now()
 	s.ready = make(chan struct{})
 	s.failed = make(chan struct{})
 	s.failureChanged = make(chan struct{})
 
 	s.out = publisher{
-		node: at.name(), limit: h.limit, timing: h.timing, send: h.messenger.notify,
+		node: instanceSite.name(), limit: h.limit, timing: h.timing, send: h.messenger.notify,
 		incarnation: xxh3.HashStringSeed(string(h.config.Self), h.config.Incarnation<<32+h.startCount.Add(1)) | 1, // never 0
 		subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
 	}
@@ -414,7 +414,7 @@ func (h *Host) startInstance(s *operatorInstance) (_ *operatorInstance, err erro
 
 	// The instance that merges the parts of a split source, and a relay, have no inputs in the graph either. They run as
 	// operators that pass their input on.
-	if len(s.node.Inputs) == 0 && !h.plan.mergesParts(at) && s.relay == nil {
+	if len(s.node.Inputs) == 0 && !h.plan.mergesParts(instanceSite) && s.relay == nil {
 		err = s.startIngress(ctx)
 	} else {
 		err = s.startOperator(ctx)
@@ -444,8 +444,8 @@ func (s *operatorInstance) startOperator(ctx context.Context) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for input, from := range s.inputs {
-		l := h.open(ctx, from, portSink{s, len(s.ports)})
+	for input, upstream := range s.inputs {
+		l := h.open(ctx, upstream, portSink{s, len(s.ports)})
 		if l == nil {
 			return ErrStopped
 		}
@@ -469,8 +469,8 @@ func (s *operatorInstance) inputs(yield func(int, target) bool) {
 	}
 
 	for i, name := range names {
-		for _, from := range h.plan.inputSites(s.site, name) {
-			if !yield(i, h.target(from.name())) {
+		for _, upstream := range h.plan.inputSites(s.site, name) {
+			if !yield(i, h.target(upstream.name())) {
 				return
 			}
 		}
@@ -488,23 +488,23 @@ func (h *Host) ServeRequest(ctx context.Context, from string, payload []byte) ([
 
 // answer handles a request: a reachability probe, a subscription, a query, a refresh, or a request for the next page of a
 // snapshot. If an instance has just started, answer waits for its first output.
-func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message {
+func (h *Host) answer(ctx context.Context, sender subscriber, m *message) *message {
 	switch m.Type {
-	case askReachable:
+	case requestReachable:
 		s := h.findRunning(m)
 		// The sender is cut off if the instance does not belong here, or if one of the instance's inputs is unreachable
 		// (reachability.go).
 		return &message{Type: answerCurrent, Cut: m.Role != asSubstitute && h.checkOwner(m.Node) != nil || s != nil && s.cutOff()}
-	case askSubscribe, askQuery:
+	case requestSubscribe, requestQuery:
 		// Time out before the subscriber does, so that it receives an error that explains the wait.
 		ctx, cancel := context.WithTimeout(ctx, h.timing.request*4/5)
 		defer cancel()
 
-		if t := (target{m.Node, m.Build}); !h.serves(t, h.messenger.isSilo(from.addr)) {
+		if t := (target{m.Node, m.Build}); !h.serves(t, h.messenger.isSilo(sender.addr)) {
 			// A request without a role is from a release whose readers ask only the owner of the slot (foreign.go). Any other
 			// reader asks the next silo when it sees Lacks (placement.go).
-			if at := siteOf(t.name); m.Role == 0 && !at.local && at.name() == t.name {
-				return h.answerOlderRelease(ctx, from, t, m)
+			if instanceSite := siteOf(t.name); m.Role == 0 && !instanceSite.local && instanceSite.name() == t.name {
+				return h.answerOlderRelease(ctx, sender, t, m)
 			}
 			return &message{Type: answerRefused, Lacks: true, Text: "this silo's build does not have the operator"}
 		}
@@ -515,13 +515,13 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 			}
 		}
 
-		if m.Type == askQuery && h.config.Unready != nil {
+		if m.Type == requestQuery && h.config.Unready != nil {
 			if err := h.config.Unready(siteOf(m.Node).node); err != nil {
 				return refusalFor(err)
 			}
 		}
 
-		if node := siteOf(m.Node).node; m.Type == askQuery && h.config.Stored != nil && h.config.Stored.Has(node) {
+		if node := siteOf(m.Node).node; m.Type == requestQuery && h.config.Stored != nil && h.config.Stored.Has(node) {
 			return h.storedPage(ctx, node, m)
 		}
 
@@ -530,13 +530,13 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 			return refusalFor(err)
 		}
 
-		return s.subscribe(ctx, from, m)
-	case askRefresh:
-		if !h.messenger.isSilo(from.addr) {
+		return s.subscribe(ctx, sender, m)
+	case requestRefresh:
+		if !h.messenger.isSilo(sender.addr) {
 			return refusal("only silos refresh views")
 		}
 		return h.answerRefresh(ctx, m)
-	case askPage:
+	case requestPage:
 		s := h.findRunning(m)
 		if s == nil {
 			return refusal("the operator has moved or ended")
@@ -566,7 +566,7 @@ func (h *Host) routeNotification(from string, payload []byte, fromSilo bool) {
 	}
 
 	switch m.Type {
-	case tellAlive, tellGone:
+	case notifyAlive, notifyUnsubscribed:
 		s := h.findRunning(m)
 		sender := subscriber{from, m.Sender, m.Subscription}
 		m = &message{Type: m.Type, Node: m.Node, Subscription: m.Subscription, Incarnation: m.Incarnation} // so that the mailbox keeps only these fields
@@ -577,10 +577,10 @@ func (h *Host) routeNotification(from string, payload []byte, fromSilo bool) {
 
 		box.put(m, func() {
 			switch {
-			case m.Type == tellGone && s != nil:
+			case m.Type == notifyUnsubscribed && s != nil:
 				s.unsubscribe(sender)
-			case m.Type == tellAlive && (s == nil || !s.markAlive(sender, m)):
-				unknown := message{Type: tellUnknown, Node: m.Node, Subscription: m.Subscription, Incarnation: m.Incarnation}
+			case m.Type == notifyAlive && (s == nil || !s.markAlive(sender, m)):
+				unknown := message{Type: notifyUnknown, Node: m.Node, Subscription: m.Subscription, Incarnation: m.Incarnation}
 				h.messenger.notify(from, unknown.append(nil))
 			}
 		})

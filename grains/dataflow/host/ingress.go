@@ -145,11 +145,11 @@ type origin interface {
 func (s *operatorInstance) startIngress(ctx context.Context) error {
 	h := s.host
 	info := s.node
-	var from origin
+	var dataOrigin origin
 	switch v, n := h.kinds[info.Source].Variable(), h.kinds[info.Name].Node(); {
 	case info.Source == "" && n != nil && n.Index != nil:
 		feed := &indexFeed{index: n.Index, rows: map[string]string{}}
-		s.source, from = feed, indexOrigin{h.config.Indexes, feed, &s.unreadable}
+		s.source, dataOrigin = feed, indexOrigin{h.config.Indexes, feed, &s.unreadable}
 	case info.Source == "":
 		return fmt.Errorf("node %q (%s) is an input that no variable feeds", info.Name, info.Place)
 	case v == nil:
@@ -159,15 +159,15 @@ func (s *operatorInstance) startIngress(ctx context.Context) error {
 		return fmt.Errorf("source %q (%s) is a variable whose type is not a collection that graphs read: sets, counters, registers, maps, texts and lists are",
 			info.Source, info.Place)
 	default:
-		s.source, from = v.NewFeed(), variableOriginOf(s)
+		s.source, dataOrigin = v.NewFeed(), variableOriginOf(s)
 	}
 
 	s.sourceFrontiers(0) // the first call makes the feed start hashing
-	s.origin = from
+	s.origin = dataOrigin
 	s.drain = make(chan chan struct{})
 
 	h.tasks.TryGo(func() {
-		if err := s.runIngress(ctx, from); err != nil && ctx.Err() == nil {
+		if err := s.runIngress(ctx, dataOrigin); err != nil && ctx.Err() == nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.fail(fmt.Errorf("following %s: %w", info.Name, err))
@@ -192,15 +192,15 @@ const busyThreshold = 16
 // complete is true if nothing seems to be unreachable. If the output started as partial, the channel completed signals when the
 // rest has arrived, and all states are then joined again. ingest joins items and, if rescan is set, the state of every key.
 // number counts the updates, for the frontier.
-func (s *operatorInstance) runIngress(ctx context.Context, from origin) error {
+func (s *operatorInstance) runIngress(ctx context.Context, dataOrigin origin) error {
 	q := &changeQueue{lag: s.host.config.Lag, wake: make(chan struct{}, 1)}
-	cancel, err := from.watch(q)
+	cancel, err := dataOrigin.watch(q)
 	if err != nil {
 		return err
 	}
 	defer cancel()
 
-	missing, complete := from.expectedKeys(ctx)
+	missing, complete := dataOrigin.expectedKeys(ctx)
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -239,7 +239,7 @@ func (s *operatorInstance) runIngress(ctx context.Context, from origin) error {
 		}
 
 		if rescan {
-			if err := from.all(ctx, q, join); err != nil {
+			if err := dataOrigin.all(ctx, q, join); err != nil {
 				return err
 			}
 		}
@@ -257,7 +257,7 @@ func (s *operatorInstance) runIngress(ctx context.Context, from origin) error {
 	var completed chan struct{} // nil unless the output has started as partial; receives one value when the rest has arrived
 	for err = ingest(nil, true); err == nil; {
 		if len(missing) == 0 && !fetched {
-			complete = from.fetchMissing(ctx) && complete
+			complete = dataOrigin.fetchMissing(ctx) && complete
 			fetched = true
 			if ctx.Err() != nil {
 				return nil
@@ -268,7 +268,7 @@ func (s *operatorInstance) runIngress(ctx context.Context, from origin) error {
 		}
 
 		if published && !complete && completed == nil {
-			completed = s.watchCompletion(ctx, from)
+			completed = s.watchCompletion(ctx, dataOrigin)
 		}
 
 		rejoin := false
@@ -309,11 +309,11 @@ func (s *operatorInstance) runIngress(ctx context.Context, from origin) error {
 
 // sourceFrontiers returns the frontier of a source's instance after number updates.
 func (s *operatorInstance) sourceFrontiers(number uint64) frontiers {
-	at := frontier{Ingress: s.out.incarnation, Number: number, Partial: s.partial}
+	current := frontier{Ingress: s.out.incarnation, Number: number, Partial: s.partial}
 	if feed, ok := s.source.(flow.HashedFeed); ok {
-		at.Hash, at.Exact = feed.Hash()*(xxh3.HashString(s.node.Name)|1), true // the hashes of a source's parts add up to the hash of the source
+		current.Hash, current.Exact = feed.Hash()*(xxh3.HashString(s.node.Name)|1), true // the hashes of a source's parts add up to the hash of the source
 	}
-	return frontiers{s.site.name(): at}
+	return frontiers{s.site.name(): current}
 }
 
 // variableOrigin is the origin of a variable, a family, or one part of a split family. It reads this silo's replicas.

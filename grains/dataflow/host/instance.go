@@ -287,8 +287,8 @@ func (s *operatorInstance) fail(err error) {
 }
 
 // subscribe answers a subscription request or a query, as soon as there is an output.
-func (s *operatorInstance) subscribe(ctx context.Context, from subscriber, m *message) *message {
-	if m.Type == askQuery {
+func (s *operatorInstance) subscribe(ctx context.Context, sender subscriber, m *message) *message {
+	if m.Type == requestQuery {
 		s.queries.Add(1)
 		defer s.queries.Add(-1)
 	}
@@ -309,11 +309,11 @@ func (s *operatorInstance) subscribe(ctx context.Context, from subscriber, m *me
 
 	now := s.host.messenger.now()
 	s.lastUsed = now
-	if m.Type == askQuery {
+	if m.Type == requestQuery {
 		return s.query(m)
 	}
 
-	return s.out.subscribe(from, m.Incarnation, m.To, s.snapshot, now)
+	return s.out.subscribe(sender, m.Incarnation, m.To, s.snapshot, now)
 }
 
 // await waits for the first output. The error explains why there is none.
@@ -360,22 +360,22 @@ func (s *operatorInstance) page(m *message) *message {
 }
 
 // markAlive records a keepalive from a subscriber. It returns false if the subscriber is not known here.
-func (s *operatorInstance) markAlive(from subscriber, m *message) bool {
+func (s *operatorInstance) markAlive(sender subscriber, m *message) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if _, known := s.out.subscribers[from]; !known || m.Incarnation != s.out.incarnation {
+	if _, known := s.out.subscribers[sender]; !known || m.Incarnation != s.out.incarnation {
 		return false
 	}
 
-	s.out.subscribers[from] = s.host.messenger.now()
+	s.out.subscribers[sender] = s.host.messenger.now()
 	return true
 }
 
-func (s *operatorInstance) unsubscribe(from subscriber) {
+func (s *operatorInstance) unsubscribe(sender subscriber) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.out.subscribers, from)
+	delete(s.out.subscribers, sender)
 }
 
 // tick sends the heartbeats that are due, and reports whether the instance has been unused for timing.expire.

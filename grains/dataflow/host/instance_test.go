@@ -137,7 +137,7 @@ func TestAStationStaysWhileAQueryWaitsForItsFirstOutput(t *testing.T) {
 		s := twoInputs(t)
 		s.ports = nil
 		ctx, cancel := context.WithCancel(t.Context())
-		go s.subscribe(ctx, subscriber{}, &message{Type: askQuery})
+		go s.subscribe(ctx, subscriber{}, &message{Type: requestQuery})
 		time.Sleep(2 * quick.expire)
 		require.False(t, s.tick(time.Now()))
 

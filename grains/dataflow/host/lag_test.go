@@ -26,7 +26,7 @@ func TestLags(t *testing.T) {
 		f := &Follower{messenger: p, links: map[uint64]*link{1: l}}
 		tell := func(from, to uint64) {
 			time.Sleep(400 * time.Millisecond)
-			l.handleNotification(&message{Type: tellChange, Incarnation: 7, From: from, To: to, Last: true})
+			l.handleNotification(&message{Type: notifyChange, Incarnation: 7, From: from, To: to, Last: true})
 		}
 
 		for range 10 {

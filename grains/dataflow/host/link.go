@@ -25,7 +25,7 @@ import (
 // sink is the consumer that a link feeds: an input of an operator, or a copy for readers. The link holds its lock while it calls
 // replace, change and setUpstreamFailure.
 type sink interface {
-	// replace replaces the sink's content with a snapshot. began is true if the instance has restarted, so elements may be
+	// replace replaces the sink's content with a snapshot. The flag began is true if the instance has restarted, so elements may be
 	// missing although they were never removed.
 	replace(batches [][]byte, f frontiers, began bool) error
 	// change applies a change. After an error the link fetches a snapshot.
@@ -51,10 +51,10 @@ type link struct {
 	log        *slog.Logger
 	wakeup     chan struct{} // capacity 1, because one pending wake-up is enough
 
-	mu        sync.Mutex
-	rx        receiver
-	lastHeard time.Time           // when the instance last sent something
-	failure   *wire.OperatorError // the failure that was last passed to the sink
+	mu          sync.Mutex
+	rx          receiver
+	lastContact time.Time           // when the instance last sent something
+	failure     *wire.OperatorError // the failure that was last passed to the sink
 
 	reachability reachability
 	counts       linkCounts
@@ -64,7 +64,7 @@ type link struct {
 
 	upToDateAt atomic.Int64 // when the link was last known to be up to date, in Unix nanoseconds
 
-	upstreamMu sync.Mutex         // guards at and abort; nothing else is done under it
+	upstreamMu sync.Mutex         // guards the fields at and abort; nothing else is done under it
 	at         location           // where the link last subscribed
 	abort      context.CancelFunc // cancels the current sync
 }
@@ -102,7 +102,7 @@ func (l *link) handleNotification(m *message) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if m.Type == tellUnknown {
+	if m.Type == notifyUnknown {
 		if m.Incarnation == 0 || m.Incarnation == l.rx.incarnation {
 			l.gap.Store(true)
 			l.wake()
@@ -111,7 +111,7 @@ func (l *link) handleNotification(m *message) {
 	}
 
 	if m.Incarnation == l.rx.incarnation {
-		l.lastHeard = l.messenger.now()
+		l.lastContact = l.messenger.now()
 	}
 
 	l.apply(l.rx.receive(m))
@@ -125,7 +125,7 @@ func (l *link) handleNotification(m *message) {
 // markUpToDate sets l.upToDateAt, if the link has the whole output and no operator upstream has failed. The caller holds l.mu.
 func (l *link) markUpToDate() {
 	if l.rx.synced && l.failure == nil {
-		l.upToDateAt.Store(l.lastHeard.UnixNano())
+		l.upToDateAt.Store(l.lastContact.UnixNano())
 	}
 }
 
@@ -232,7 +232,7 @@ func (l *link) sync(ctx context.Context) error {
 
 	l.mu.Lock()
 	l.rx.unsync()
-	request := message{Type: askSubscribe, Subscription: l.id, Sender: l.sender}
+	request := message{Type: requestSubscribe, Subscription: l.id, Sender: l.sender}
 
 	// A request without an incarnation is always answered with a snapshot.
 	if !force && !l.rx.invalid {
@@ -280,7 +280,7 @@ func (l *link) sync(ctx context.Context) error {
 
 	l.rx.markSynced(first.Incarnation, first.To, first.Frontier)
 	l.setUpstreamFailure(first.Failure)
-	l.lastHeard = l.messenger.now()
+	l.lastContact = l.messenger.now()
 
 	for {
 		c, gap := l.rx.nextBuffered()
@@ -305,7 +305,7 @@ func (l *link) fetchPages(ctx context.Context, owner location, first *message) (
 		}
 
 		request := message{
-			Type: askPage, Subscription: l.id, Sender: l.sender,
+			Type: requestPage, Subscription: l.id, Sender: l.sender,
 			Incarnation: first.Incarnation, From: first.To, To: first.To, Part: m.Part + 1,
 		}
 
@@ -324,7 +324,7 @@ func (l *link) fetchPages(ctx context.Context, owner location, first *message) (
 func (l *link) request(ctx context.Context, owner location, m message) (*message, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.timing.request)
 	defer cancel()
-	return l.messenger.ask(ctx, owner, m)
+	return l.messenger.call(ctx, owner, m)
 }
 
 // await returns when the link has to subscribe again. Until then it sends a keepalive to the instance at each heartbeat interval.
@@ -335,7 +335,7 @@ func (l *link) await(ctx context.Context) {
 	for {
 		needsSnapshot := l.sink.wanted()
 		l.mu.Lock()
-		due := needsSnapshot || l.gap.Load() || l.messenger.now().Sub(l.lastHeard) > l.timing.silence
+		due := needsSnapshot || l.gap.Load() || l.messenger.now().Sub(l.lastContact) > l.timing.silence
 		l.mu.Unlock()
 
 		if due {
@@ -347,25 +347,25 @@ func (l *link) await(ctx context.Context) {
 			return
 		case <-l.wakeup:
 		case <-l.messenger.views.Lull.Tick(ticker):
-			l.notify(tellAlive)
+			l.notify(notifyAlive)
 		}
 	}
 }
 
-// notify sends tellAlive or tellGone to the instance.
+// notify sends notifyAlive or notifyUnsubscribed to the instance.
 func (l *link) notify(messageType uint64) {
 	l.mu.Lock()
 	m := message{Type: messageType, Subscription: l.id, Sender: l.sender, Incarnation: l.rx.incarnation}
 	l.mu.Unlock()
 
 	l.upstreamMu.Lock()
-	at := l.at
+	upstream := l.at
 	l.upstreamMu.Unlock()
 
-	if at.ID != "" {
-		m.Node = at.name
-		l.messenger.notify(at.Addr, m.append(nil))
+	if upstream.ID != "" {
+		m.Node = upstream.name
+		l.messenger.notify(upstream.Addr, m.append(nil))
 	}
 }
 
-func (l *link) unsubscribe() { l.notify(tellGone) }
+func (l *link) unsubscribe() { l.notify(notifyUnsubscribed) }

@@ -81,12 +81,12 @@ func TestClientsFeedNoView(t *testing.T) {
 	}
 
 	l.mu.Lock()
-	forged := message{Type: tellChange, Node: "extra", Subscription: l.id, Incarnation: l.rx.incarnation, From: l.rx.seq, To: l.rx.seq + 1, Last: true}
+	forged := message{Type: notifyChange, Node: "extra", Subscription: l.id, Incarnation: l.rx.incarnation, From: l.rx.seq, To: l.rx.seq + 1, Last: true}
 	l.mu.Unlock()
 
 	h.ServeClientNotify("a client", forged.append(nil))
 	require.Equal(t, forged.From, seq(), "it is not believed")
-	unknown := message{Type: tellUnknown, Node: "extra", Subscription: l.id}
+	unknown := message{Type: notifyUnknown, Node: "extra", Subscription: l.id}
 	h.ServeClientNotify("a client", unknown.append(nil))
 	require.False(t, l.gap.Load(), "nor that the view is gone")
 

@@ -9,26 +9,26 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file defines the protocol between links and operator instances. One struct serves all message types. An ask… is a request
-// from a subscriber or a query, and gets an answer…. A tell… is a notification, which may be lost. The encoding is generated from
-// the pb tags.
+// This file defines the protocol between links and operator instances. One struct serves all message types. A request… comes
+// from a subscriber or a query, and gets an answer…. A notify… is a notification, which may be lost. The encoding is generated
+// from the pb tags.
 
 // The types of messages.
 const (
-	askSubscribe  = iota + 1 // request: the changes after sequence number To of Incarnation, or else a snapshot; and all later changes
-	askPage                  // request: page Part of the snapshot at To; From equals To
-	tellChange               // a part of a change, or a heartbeat if From equals To
-	tellAlive                // keepalive from the subscriber
-	tellGone                 // the subscriber has left
-	tellUnknown              // sent to a subscriber that the instance does not know
-	answerPage               // a page of a snapshot; Last marks the last page
-	answerCurrent            // the subscriber is up to date
-	answerChange             // the changes that the subscriber lacks, combined into one
-	answerRefused            // Text holds the reason
-	askReachable             // request: whether the instance is cut off; see the field Cut
-	askQuery                 // request: Part entries of a group, starting at the entry Batch, or after it if Last is set
-	answerQuery              // Entries holds the page; To is the size of the group, and Last is set if no entry follows
-	askRefresh               // request from a silo: see refresh.go. In its answerCurrent, Incarnation and To are a position
+	requestSubscribe   = iota + 1 // request: the changes after sequence number To of Incarnation, or else a snapshot; and all later changes
+	requestPage                   // request: page Part of the snapshot at To; From equals To
+	notifyChange                  // a part of a change, or a heartbeat if From equals To
+	notifyAlive                   // keepalive from the subscriber
+	notifyUnsubscribed            // the subscriber has left
+	notifyUnknown                 // sent to a subscriber that the instance does not know
+	answerPage                    // a page of a snapshot; Last marks the last page
+	answerCurrent                 // the subscriber is up to date
+	answerChange                  // the changes that the subscriber lacks, combined into one
+	answerRefused                 // Text holds the reason
+	requestReachable              // request: whether the instance is cut off; see the field Cut
+	requestQuery                  // request: Part entries of a group, starting at the entry Batch, or after it if Last is set
+	answerQuery                   // Entries holds the page; To is the size of the group, and Last is set if no entry follows
+	requestRefresh                // request from a silo: see refresh.go. In its answerCurrent, Incarnation and To are a position
 )
 
 // message represents every message between hosts. The few message types share many fields.

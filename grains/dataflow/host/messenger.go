@@ -95,8 +95,8 @@ func (p *messenger) isDeadSilo(addr string) bool {
 	return found && !member.Alive()
 }
 
-// ask sends a request to the instance at a location. It returns errOtherBuild if the silo's build turns out to lack the instance.
-func (p *messenger) ask(ctx context.Context, dest location, request message) (*message, error) {
+// call sends a request to the instance at a location. It returns errOtherBuild if the silo's build turns out to lack the instance.
+func (p *messenger) call(ctx context.Context, dest location, request message) (*message, error) {
 	m := dest.address(request)
 	var b []byte
 	var err error

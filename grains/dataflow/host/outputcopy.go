@@ -67,15 +67,15 @@ func (f *outputCopy) Frontier() wire.Frontier {
 }
 
 // replace implements sink.
-func (f *outputCopy) replace(batches [][]byte, at frontiers, restarted bool) error {
+func (f *outputCopy) replace(batches [][]byte, next frontiers, restarted bool) error {
 	f.mu.Lock()
 	added, removed, err := f.copy.Replace(batches)
 	first := false
 	if err == nil {
 		// If an ingress has another incarnation, a source has started again, even if the instance that feeds the copy has
 		// not.
-		restarted = restarted || f.frontier.combined().Ingress != at.combined().Ingress
-		f.advance(at)
+		restarted = restarted || f.frontier.combined().Ingress != next.combined().Ingress
+		f.advance(next)
 		f.watchers.Tell(added, removed, restarted)
 
 		select {

@@ -146,12 +146,12 @@ func (r variableOrigin) awaitComplete(ctx context.Context) bool {
 }
 
 // watchCompletion returns a channel that receives one value when all the data of a source is on this silo.
-func (s *operatorInstance) watchCompletion(ctx context.Context, from origin) chan struct{} {
+func (s *operatorInstance) watchCompletion(ctx context.Context, dataOrigin origin) chan struct{} {
 	s.host.log.Warn("a source starts without variables that may be unreachable: its views lack them, and processes that read those views wait",
 		"source", s.node.Name)
 	completed := make(chan struct{}, 1)
 	s.host.tasks.TryGo(func() {
-		if from.awaitComplete(ctx) {
+		if dataOrigin.awaitComplete(ctx) {
 			completed <- struct{}{}
 		}
 	})
@@ -166,8 +166,8 @@ func (f *outputCopy) UseWhole(use func(materialized any)) error {
 	defer f.mu.RUnlock()
 
 	partialSource := ""
-	for source, at := range f.frontier {
-		if at.Partial {
+	for source, entry := range f.frontier {
+		if entry.Partial {
 			partialSource = max(partialSource, siteOf(source).node) // a deterministic choice keeps the log message stable
 		}
 	}

@@ -89,7 +89,7 @@ var errOtherBuild = errors.New("the silo has another build")
 
 // recordAnswer records a silo's answer if it shows that the silo's build lacks the target, and returns errOtherBuild in that
 // case.
-func (vs *buildRefusals) recordAnswer(at location, answer *message) error {
+func (vs *buildRefusals) recordAnswer(dest location, answer *message) error {
 	if answer.Type != answerRefused || answer.Failure != nil || answer.Denied || !answer.Lacks {
 		return nil
 	}
@@ -101,7 +101,7 @@ func (vs *buildRefusals) recordAnswer(at location, answer *message) error {
 		vs.all = map[refusalKey]bool{}
 	}
 
-	vs.all[at.refusalKeyAt(at.Run)] = true
+	vs.all[dest.refusalKeyAt(dest.Run)] = true
 	return errOtherBuild
 }
 
@@ -216,8 +216,8 @@ func (h *Host) serves(t target, fromSilo bool) bool {
 // placedHere returns the role in which this silo should run an instance of its own build. It returns 0 if, as far as this silo
 // knows, the instance belongs elsewhere.
 func (h *Host) placedHere(name string) role {
-	if at, err := h.messenger.locate(h.target(name)); err == nil && at.ID == h.config.Self {
-		return at.role
+	if dest, err := h.messenger.locate(h.target(name)); err == nil && dest.ID == h.config.Self {
+		return dest.role
 	}
 	return 0
 }
@@ -231,17 +231,17 @@ func (h *Host) probePaginated() {
 	for backoff.Sleep(h.lifetime, h.timing.heartbeat) {
 		h.config.Views.Lull.Await(h.lifetime.Done())
 		for _, node := range h.plan.paginated {
-			at, err := h.messenger.locate(h.target(node))
-			if err != nil || at.ID == h.config.Self || found[node] == at.Run || h.onDemand(node) {
+			dest, err := h.messenger.locate(h.target(node))
+			if err != nil || dest.ID == h.config.Self || found[node] == dest.Run || h.onDemand(node) {
 				continue
 			}
 
 			ctx, cancel := context.WithTimeout(h.lifetime, h.timing.silence)
-			answer, err := h.messenger.ask(ctx, at, message{Type: askQuery, Part: 1})
+			answer, err := h.messenger.call(ctx, dest, message{Type: requestQuery, Part: 1})
 			cancel()
 
 			if err == nil && (answer.Type == answerQuery || answer.Failure != nil) {
-				found[node] = at.Run
+				found[node] = dest.Run
 			}
 		}
 	}

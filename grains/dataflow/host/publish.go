@@ -69,7 +69,7 @@ func (p *publisher) emit(batch []byte, f frontiers, reset bool, now time.Time) {
 		return
 	}
 
-	m := message{Type: tellChange, Node: p.node, Incarnation: p.incarnation, From: p.seq, To: p.seq + 1, Frontier: f, Reset: reset, Failure: p.failure}
+	m := message{Type: notifyChange, Node: p.node, Incarnation: p.incarnation, From: p.seq, To: p.seq + 1, Frontier: f, Reset: reset, Failure: p.failure}
 	p.seq++
 	p.remember(change{p.incarnation, m.From, m.To, batch, nil, reset})
 
@@ -130,7 +130,7 @@ func (p *publisher) changesSince(seq uint64) *message {
 // sendHeartbeat sends the current sequence number and frontier to all subscribers.
 func (p *publisher) sendHeartbeat(now time.Time) {
 	p.broadcast(&message{
-		Type:        tellChange,
+		Type:        notifyChange,
 		Node:        p.node,
 		Incarnation: p.incarnation,
 		From:        p.seq,
@@ -154,12 +154,12 @@ func (p *publisher) broadcast(m *message) {
 
 // announceEnd informs the subscribers that there is no longer an output. They then resubscribe, and receive the reason.
 func (p *publisher) announceEnd() {
-	p.broadcast(&message{Type: tellUnknown, Node: p.node, Incarnation: p.incarnation})
+	p.broadcast(&message{Type: notifyUnknown, Node: p.node, Incarnation: p.incarnation})
 }
 
 // tick sends heartbeats, and drops silent subscribers and unused snapshots.
 func (p *publisher) tick(now time.Time) {
-	maps.DeleteFunc(p.subscribers, func(_ subscriber, lastHeard time.Time) bool { return now.Sub(lastHeard) > p.timing.expire })
+	maps.DeleteFunc(p.subscribers, func(_ subscriber, lastContact time.Time) bool { return now.Sub(lastContact) > p.timing.expire })
 	maps.DeleteFunc(p.snapshots, func(_ uint64, s *snapshot) bool { return now.Sub(s.lastUsed) > p.timing.expire })
 	if len(p.subscribers) > 0 && (p.heartbeatDue || now.Sub(p.lastSent) >= p.timing.heartbeat) {
 		p.sendHeartbeat(now)

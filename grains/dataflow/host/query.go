@@ -13,9 +13,9 @@ import (
 )
 
 // A query asks for one page of the sorted rows of a key (dataflow.Group.Page). It needs no copy and no subscription. The
-// reader's Follower sends askQuery to the silo of the operator, and the instance there answers from its output.
+// reader's Follower sends requestQuery to the silo of the operator, and the instance there answers from its output.
 //
-// The messages use their fields as follows. In askQuery, Batch is the encoded entry to start at, which includes the key. If Last
+// The messages use their fields as follows. In requestQuery, Batch is the encoded entry to start at, which includes the key. If Last
 // is set, the page starts after that entry. Part is the page size. In answerQuery, To is the total number of rows of the key, and
 // Last is set if no row follows.
 
@@ -25,9 +25,9 @@ func (f *Follower) query(ctx context.Context, t target, q *wire.Query) error {
 	defer cancel()
 
 	node := t.name
-	request := message{Type: askQuery, Batch: q.From, Last: q.After, Part: uint64(q.Size)}
+	request := message{Type: requestQuery, Batch: q.From, Last: q.After, Part: uint64(q.Size)}
 	for wait := 5 * time.Millisecond; f.lifetime.Err() == nil; wait = backoff.Next(wait, f.timing.heartbeat) {
-		answer, err := f.askPlaced(ctx, t, request)
+		answer, err := f.queryPlaced(ctx, t, request)
 		switch {
 		case err == nil && answer.Text != "":
 			return fmt.Errorf("view %s: %s", node, answer.Text)
@@ -50,26 +50,26 @@ func (f *Follower) query(ctx context.Context, t target, q *wire.Query) error {
 
 // AskedGroup returns the encoded key of the group from which a request asks for a page, and nil for any other request.
 func AskedGroup(payload []byte) []byte {
-	if m, err := decodeMessage(payload); err == nil && m.Type == askQuery {
+	if m, err := decodeMessage(payload); err == nil && m.Type == requestQuery {
 		return wire.KeyOfEntry(m.Batch)
 	}
 	return nil
 }
 
-// askPlaced sends a query to the silo that runs the target.
-func (f *Follower) askPlaced(ctx context.Context, t target, request message) (*message, error) {
+// queryPlaced sends a query to the silo that runs the target.
+func (f *Follower) queryPlaced(ctx context.Context, t target, request message) (*message, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.timing.request)
 	defer cancel()
 
 	for {
-		at, err := f.messenger.locate(t)
+		dest, err := f.messenger.locate(t)
 		if err != nil {
 			return nil, err
 		}
 
-		answer, err := f.messenger.ask(ctx, at, request)
+		answer, err := f.messenger.call(ctx, dest, request)
 		if err == nil && answer.Type != answerQuery {
-			err = answer.refusalError(at.Member)
+			err = answer.refusalError(dest.Member)
 		}
 
 		if !errors.Is(err, errOtherBuild) {
@@ -78,7 +78,7 @@ func (f *Follower) askPlaced(ctx context.Context, t target, request message) (*m
 	}
 }
 
-// query answers askQuery. If the query is invalid, the Text of the answer explains why. The caller holds mu.
+// query answers requestQuery. If the query is invalid, the Text of the answer explains why. The caller holds mu.
 func (s *operatorInstance) query(m *message) *message {
 	if s.out.failure != nil {
 		return refusalFor(s.out.failure)

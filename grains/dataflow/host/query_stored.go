@@ -20,7 +20,7 @@ type StoredPages interface {
 // ErrStart means that the From of a query is not a valid start of a page.
 var ErrStart = errors.New("the start of a page")
 
-// storedPage answers askQuery as an instance would.
+// storedPage answers requestQuery as an instance would.
 func (h *Host) storedPage(ctx context.Context, node string, m *message) *message {
 	q := &wire.Query{From: m.Batch, After: m.Last, Size: int(min(max(m.Part, 1), math.MaxInt32))}
 	switch err := h.config.Stored.Answer(ctx, node, q, maxBatchBytes(h.limit, "", nil)); {

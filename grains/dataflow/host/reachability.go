@@ -15,18 +15,18 @@ import (
 // reachability tracks whether the instances upstream of a link can be reached. It uses atomics, because the link's lock is held
 // while an operator is busy.
 type reachability struct {
-	lastHeard  atomic.Int64 // when the instance was last heard from, in Unix nanoseconds
-	cutOff     atomic.Bool
-	seedOffset atomic.Uint64 // varies the seed for messenger.locateLocal; it changes after each failure
+	lastContact atomic.Int64 // when the instance was last heard from, in Unix nanoseconds
+	cutOff      atomic.Bool
+	seedOffset  atomic.Uint64 // varies the seed for messenger.locateLocal; it changes after each failure
 }
 
 func (r *reachability) recordMessage(m *message, now time.Time) {
-	r.lastHeard.Store(now.UnixNano())
+	r.lastContact.Store(now.UnixNano())
 	r.cutOff.Store(m.Cut)
 }
 
 func (r *reachability) silentFor(now time.Time) time.Duration {
-	return time.Duration(now.UnixNano() - r.lastHeard.Load())
+	return time.Duration(now.UnixNano() - r.lastContact.Load())
 }
 
 // upstream returns where the link's instance is.
@@ -48,11 +48,11 @@ func (l *link) probe(ctx context.Context) {
 			continue
 		}
 
-		at, err := l.upstream()
+		dest, err := l.upstream()
 		var answer *message
 		if err == nil {
 			probeCtx, cancel := context.WithTimeout(ctx, l.timing.silence/2)
-			answer, err = l.messenger.ask(probeCtx, at, message{Type: askReachable})
+			answer, err = l.messenger.call(probeCtx, dest, message{Type: requestReachable})
 			cancel()
 		}
 

@@ -19,17 +19,17 @@ func TestReceiver(t *testing.T) {
 	t.Parallel()
 
 	change := func(from, to uint64) *message {
-		return &message{Type: tellChange, Incarnation: 1, From: from, To: to, Batch: []byte{byte(to)}, Last: true}
+		return &message{Type: notifyChange, Incarnation: 1, From: from, To: to, Batch: []byte{byte(to)}, Last: true}
 	}
 	beat := func(at, number uint64) *message {
-		return &message{Type: tellChange, Incarnation: 1, From: at, To: at, Last: true,
+		return &message{Type: notifyChange, Incarnation: 1, From: at, To: at, Last: true,
 			Frontier: frontiers{"s": {Ingress: 1, Number: number}}}
 	}
 
 	old := change(5, 6)
 	old.Incarnation = 9
 	part := func(from, to, n uint64, last bool, b string) *message {
-		return &message{Type: tellChange, Incarnation: 1, From: from, To: to, Part: n, Last: last, Batch: []byte(b)}
+		return &message{Type: notifyChange, Incarnation: 1, From: from, To: to, Part: n, Last: last, Batch: []byte(b)}
 	}
 	for _, c := range []struct {
 		name    string
@@ -325,7 +325,7 @@ func TestFrontiers(t *testing.T) {
 
 func FuzzDecodeMessage(f *testing.F) {
 	m := message{
-		Type: tellChange, Node: "likes", Subscription: 7, Incarnation: 1 << 63, From: 4, To: 5, Batch: []byte("batch"), Part: 1,
+		Type: notifyChange, Node: "likes", Subscription: 7, Incarnation: 1 << 63, From: 4, To: 5, Batch: []byte("batch"), Part: 1,
 		Last: true, Reset: true, Build: wire.Build{Fingerprint: 9, Code: 19}, Role: asSubstitute,
 		Lacks: true, Text: "why", Sender: 3, Frontier: frontiers{"s": {Ingress: 1, Number: 2}},
 	}

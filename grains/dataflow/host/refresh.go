@@ -261,11 +261,11 @@ func awaitProgress(ctx context.Context, t timing, progress func() (reached, rest
 // up when the link moves, or when abandoned reports true. A silo whose format is older than view.CausalFormat cannot refresh, so
 // the result is then the zero position.
 func (l *link) refresh(ctx context.Context, abandoned func() bool) (wire.Frontier, error) {
-	at := l.location()
-	if at.ID == "" {
+	upstream := l.location()
+	if upstream.ID == "" {
 		return wire.Frontier{}, errNoOwner
 	}
-	if at.ID != l.messenger.self && at.Format() < view.CausalFormat {
+	if upstream.ID != l.messenger.self && upstream.Format() < view.CausalFormat {
 		return wire.Frontier{}, nil
 	}
 
@@ -281,18 +281,18 @@ func (l *link) refresh(ctx context.Context, abandoned func() bool) (wire.Frontie
 
 	watcher.Go(func() {
 		for backoff.Sleep(ctx, l.timing.tick) {
-			if !l.location().same(at) || abandoned() {
+			if !l.location().same(upstream) || abandoned() {
 				cancel(errRestarted)
 			}
 		}
 	})
 
-	answer, err := l.messenger.ask(ctx, at, message{Type: askRefresh, Incarnation: incarnation})
+	answer, err := l.messenger.call(ctx, upstream, message{Type: requestRefresh, Incarnation: incarnation})
 	if err != nil {
-		return wire.Frontier{}, fmt.Errorf("operator %s at silo %s: %w", siteOf(l.node).node, at.Addr, err)
+		return wire.Frontier{}, fmt.Errorf("operator %s at silo %s: %w", siteOf(l.node).node, upstream.Addr, err)
 	}
 	if answer.Type != answerCurrent {
-		return wire.Frontier{}, answer.refusalError(at.Member)
+		return wire.Frontier{}, answer.refusalError(upstream.Member)
 	}
 
 	return wire.Frontier{Ingress: answer.Incarnation, Number: answer.To}, nil
@@ -306,7 +306,7 @@ func (l *link) location() location {
 	return l.at
 }
 
-// answerRefresh answers askRefresh.
+// answerRefresh answers requestRefresh.
 func (h *Host) answerRefresh(ctx context.Context, m *message) *message {
 	s := h.findRunning(m)
 	if s == nil || s.out.incarnation != m.Incarnation {

@@ -27,15 +27,15 @@ const sessionWaitTimeout = 2 * time.Second
 const maxEarlierPositions = 8
 
 // continueAt gives the copy the frontiers of another instance, if their hash shows that the two outputs are equal.
-func (f *outputCopy) continueAt(at frontiers) bool {
+func (f *outputCopy) continueAt(next frontiers) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	if at.hash() == 0 || at.hash() != f.frontier.hash() {
+	if next.hash() == 0 || next.hash() != f.frontier.hash() {
 		return false
 	}
 
-	f.advance(at)
+	f.advance(next)
 	return true
 }
 
@@ -76,7 +76,7 @@ func (f *outputCopy) tryUseIn(s *wire.Session, use func(any)) error {
 
 	current := wire.ViewStamp{Frontier: f.frontier.position(), Hash: f.frontier.hash()}
 	contains := func(seen wire.ViewStamp) bool {
-		coversSeen := func(at wire.Frontier) bool { return covers(at, seen.Frontier) }
+		coversSeen := func(position wire.Frontier) bool { return covers(position, seen.Frontier) }
 		return seen.Ingress == 0 || coversSeen(current.Frontier) ||
 			slices.ContainsFunc(f.earlierPositions, coversSeen) || seen.Hash != 0 && seen.Hash == current.Hash
 	}

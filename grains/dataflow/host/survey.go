@@ -70,9 +70,9 @@ func (h *Host) Survey() (survey Survey) {
 
 	for name, b := range broken {
 		if instances[name] == nil && h.shouldReport(name, b) {
-			at := siteOf(name)
-			survey.Stations = append(survey.Stations, SurveyedStation{Site: at.describe(), Kind: h.kindAt(at), Code: h.codeAt(at), Failure: b.cause})
-			survey.Links = append(survey.Links, h.closedLinks(at)...)
+			loc := siteOf(name)
+			survey.Stations = append(survey.Stations, SurveyedStation{Site: loc.describe(), Kind: h.kindAt(loc), Code: h.codeAt(loc), Failure: b.cause})
+			survey.Links = append(survey.Links, h.closedLinks(loc)...)
 		}
 	}
 
@@ -108,9 +108,9 @@ func (s *operatorInstance) describe() SurveyedStation {
 }
 
 func (l *link) describe() SurveyedLink {
-	from, _ := l.upstream() // without an owner there is no address
+	upstream, _ := l.upstream() // without an owner there is no address
 	described := SurveyedLink{
-		ID: l.sender + l.id, From: siteOf(l.node).describe(), Silo: from.Addr, Cut: l.reachability.cutOff.Load(),
+		ID: l.sender + l.id, From: siteOf(l.node).describe(), Silo: upstream.Addr, Cut: l.reachability.cutOff.Load(),
 		Elements: l.counts.elements.Load(), Delay: time.Duration(l.counts.delay.Load()),
 		Queued: l.mailbox != nil && l.mailbox.bytes.Load() > 0,
 	}
@@ -123,34 +123,34 @@ func (l *link) describe() SurveyedLink {
 }
 
 // closedLinks returns the inputs that a failed operator had, so that it keeps its place in the graph.
-func (h *Host) closedLinks(at site) (links []SurveyedLink) {
-	info, _ := h.graph.Node(at.node)
-	if h.plan.mergesParts(at) {
-		info.Inputs = []string{at.node}
+func (h *Host) closedLinks(instanceSite site) (links []SurveyedLink) {
+	info, _ := h.graph.Node(instanceSite.node)
+	if h.plan.mergesParts(instanceSite) {
+		info.Inputs = []string{instanceSite.node}
 	}
 
 	for _, input := range info.Inputs {
-		for _, from := range h.plan.inputSites(at, input) {
+		for _, upstream := range h.plan.inputSites(instanceSite, input) {
 			addr := h.messenger.selfAddr()
-			if !from.local {
-				owner, _ := h.messenger.locate(h.target(from.name())) // without an owner there is no address
+			if !upstream.local {
+				owner, _ := h.messenger.locate(h.target(upstream.name())) // without an owner there is no address
 				addr = owner.Addr
 			}
 
-			links = append(links, SurveyedLink{From: from.describe(), To: at.describe(), Silo: addr})
+			links = append(links, SurveyedLink{From: upstream.describe(), To: instanceSite.describe(), Silo: addr})
 		}
 	}
 
 	return links
 }
 
-func (h *Host) codeAt(at site) uint64 {
-	return cmp.Or(h.builds[at.node].Code, h.builds[at.node].Fingerprint)
+func (h *Host) codeAt(instanceSite site) uint64 {
+	return cmp.Or(h.builds[instanceSite.node].Code, h.builds[instanceSite.node].Fingerprint)
 }
 
-func (h *Host) kindAt(at site) string {
-	switch info, _ := h.graph.Node(at.node); {
-	case h.plan.mergesParts(at):
+func (h *Host) kindAt(instanceSite site) string {
+	switch info, _ := h.graph.Node(instanceSite.node); {
+	case h.plan.mergesParts(instanceSite):
 		return "gather"
 	case len(info.Inputs) == 0:
 		return "source"

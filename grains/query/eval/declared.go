@@ -23,7 +23,7 @@ type declaredOrder struct {
 // the order's fields.
 func (q *Query) setDeclared(hosted wire.Kind, grouped bool, json []byte) error {
 	const loc = "declaredOrder"
-	if keeps, err := boolean(loc, json); !keeps {
+	if keepsOrder, err := boolean(loc, json); !keepsOrder {
 		return err
 	}
 

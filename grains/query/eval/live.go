@@ -22,8 +22,8 @@ const (
 type Live struct {
 	// Result is nil until the first update.
 	*Result
-	// Pace is called before work is done, with the amount as [Query.Work] estimates it, and may block. Reserve is called
-	// periodically while the result grows, and its error stops the update. Both may be nil.
+	// Pace throttles the query. It is called before work is done, with the amount as [Query.Work] estimates it, and may block.
+	// Reserve is called periodically while the result grows, and its error stops the update. Both may be nil.
 	Pace    func(ctx context.Context, work int)
 	Reserve func() error
 

@@ -28,6 +28,7 @@
 // The [glossary] defines the common terms. This package also uses these:
 //   - A store is a declared collection of files. The provider keeps their bytes, in a directory or a bucket.
 //   - A name is the random name of one upload's bytes at the provider, and not a file's key. Callers see it as the file's tag.
+//   - A note is a marker in the ledger for bytes that no record refers to.
 //   - Bytes are released when their record is replaced or deleted.
 //   - A change is one transaction over the values above.
 //   - Tidy removes the bytes that this silo has just released. The sweep removes the bytes that any silo has left behind.

@@ -66,14 +66,14 @@ func (h *Host) open(ctx context.Context, id wire.ID) (*reader, seam.Info, error)
 // recheck verifies the hash of a file that this silo has found to be corrupt before: it reads the whole file, and rewinds it. It
 // fails unless the file was repaired. This is needed because clients resume a failed download with a range request, whose hash
 // cannot be checked. They would otherwise get the rest of the corrupt bytes.
-func (r *reader) recheck(pace func(bytes int)) error {
+func (r *reader) recheck(throttle func(bytes int)) error {
 	if _, found := r.corrupt.Load(r.record.Name); !found {
 		return nil
 	}
 
 	for buffer := make([]byte, maxWriteBytes); r.offset < int64(r.record.Size); {
 		n, err := r.Read(buffer)
-		pace(n)
+		throttle(n)
 		if err != nil {
 			return err
 		}

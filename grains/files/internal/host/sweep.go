@@ -19,7 +19,7 @@ import (
 // This file removes bytes that no longer belong to any file. There are three callers of remove. Tidy runs on one goroutine of
 // each silo, for the bytes that this silo has just released. Sweep runs periodically on one silo, over all notes. Erase runs for
 // one key. remove skips the names that any silo uses. For each other name it deletes the bytes at the provider, and only then the
-// note.
+// note, which is the ledger's marker for those bytes.
 
 const (
 	// Silos are asked about inUseBatchSize names at a time, and up to removeConcurrency names are removed in parallel.

@@ -19,10 +19,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An upload has three steps, of which the first two run on the caller's goroutine. reserve commits a note for a new random name,
-// and reserves space in the owner's quota. write streams the bytes to the provider. commit replaces the note with the file's
-// record, and releases the bytes of the old file. If write or commit fails, finish removes the bytes, or leaves them to the
-// sweep, which finds them by their note. An upload of unknown size extends its reservation as its bytes arrive.
+// An upload has three steps, of which the first two run on the caller's goroutine. reserve commits a note (a marker in the
+// ledger) for a new random name, and reserves space in the owner's quota. write streams the bytes to the provider. commit
+// replaces the note with the file's record, and releases the bytes of the old file. If write or commit fails, finish removes the
+// bytes, or leaves them to the sweep, which finds them by their note. An upload of unknown size extends its reservation as its
+// bytes arrive.
 
 const (
 	// maxType is the maximum length of a media type, in bytes.
@@ -238,7 +239,7 @@ func (u *upload) reserve(ctx context.Context, received int64) (reserved int64, e
 
 		return nil
 	})
-	if errors.Is(err, wire.ErrUnknown) { // at most a note was stored
+	if errors.Is(err, wire.ErrUnknown) { // at most a note was stored, so WithoutFate strips the text about an unknown outcome
 		err = fmt.Errorf("%s: the upload could not reserve space: %s: %w", fileLabel(u.id), wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
 

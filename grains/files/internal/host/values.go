@@ -15,7 +15,7 @@ import (
 
 // This file reads and writes the records, notes, accounts and checksums in the ledger, inside Host.change. That method runs a
 // function as a transaction, possibly several times. All writes of notes go through setNote, which keeps the owner's account and
-// the file's checksum consistent with them.
+// the file's checksum consistent with them. A note is a marker for bytes that no record refers to.
 
 // minCharge is the minimum size that a file counts as, so that a quota also limits the number of records.
 const minCharge = 4 << 10
