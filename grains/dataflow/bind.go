@@ -80,8 +80,8 @@ func (d *difference[E]) add(side int, plus, minus []E) {
 	}
 }
 
-// takePending returns the differences that have not been written yet or, if all is true, every difference. It returns nothing until both
-// watches have delivered their first change.
+// takePending returns the differences that have not been written yet or, if all is true, every difference. It returns nothing
+// until both watches have delivered their first change.
 func (d *difference[E]) takePending(all bool) (add, remove []E) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
