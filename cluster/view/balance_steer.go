@@ -6,9 +6,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Steer gives slots new targets. Their holders then hand them over, as they do when a silo joins. The outcome is Outdated unless
-// View is the newest view. It is Unknown if a move names an unknown pool, a silo that is not an active host of the pool, or a
-// pool that is placed with the ledger. In those cases nothing moves.
+// Steer is the command that rebalances slots by giving them new targets. Their holders then hand them over, as they do when a
+// silo joins. The outcome is Outdated unless View is the newest view. It is Unknown if a move names an unknown pool, a silo that
+// is not an active host of the pool, or a pool that is placed with the ledger. In those cases nothing moves.
 //
 // A table does not record that a Steer was applied, so the next membership change undoes it, and gives all silos the same number
 // of slots again.

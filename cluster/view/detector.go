@@ -148,7 +148,7 @@ type Detector struct {
 	table        *Table
 	targets      []*probeTarget
 	relays       []relay
-	lastHeard    map[Run]time.Duration // when a probe last arrived from each member
+	lastContact  map[Run]time.Duration // when a probe last arrived from each member
 	seq          uint64
 	slowness     int           // this silo's estimate of its own slowness, from 0 to maxSlowness: see Slow
 	lastSlowdown time.Duration // when slowness was last raised
@@ -172,11 +172,11 @@ type pendingProbe struct {
 }
 
 // relay is a Ping that this silo has sent as a helper. seq is the sequence number of that Ping, and helpSeq is the number of the
-// requester's Help. If the pinged member (the field "about") has not answered by the deadline, the requester gets a Nack.
+// requester's Help. If the pinged member (target) has not answered by the deadline, the requester gets a Nack.
 type relay struct {
 	seq, helpSeq uint64
 	requester    Member
-	about        Run
+	target       Run
 	deadline     time.Duration
 }
 
@@ -188,7 +188,7 @@ const (
 
 // NewDetector returns the Detector of a silo that has no view yet.
 func NewDetector(cfg DetectorConfig, rnd *rand.Rand) *Detector {
-	return &Detector{cfg: cfg.withDefaults(), rand: rnd, table: NewRegistry().Table(), lastHeard: map[Run]time.Duration{}}
+	return &Detector{cfg: cfg.withDefaults(), rand: rnd, table: NewRegistry().Table(), lastContact: map[Run]time.Duration{}}
 }
 
 // Slow returns the silo's estimate of its own slowness, from 0 to 8. Its timeouts are multiplied by 1 + Slow.
@@ -225,7 +225,7 @@ func (d *Detector) handleApplied(now time.Duration, t *Table) {
 	}
 
 	d.table = t
-	maps.DeleteFunc(d.lastHeard, func(r Run, _ time.Duration) bool {
+	maps.DeleteFunc(d.lastContact, func(r Run, _ time.Duration) bool {
 		_, isMember := t.Has(r)
 		return !isMember
 	})
@@ -294,12 +294,12 @@ func (d *Detector) advanceProbe(now time.Duration, t *probeTarget, out []Effect)
 	return out
 }
 
-// chooseHelpers picks the members to ask for help, preferring those that this silo has heard from most recently. If several silos
+// chooseHelpers picks the members to ask for help, preferring those whose probes have arrived most recently. If several silos
 // have died at once, dead helpers would stay silent, and this silo would wrongly consider itself slow.
 func (d *Detector) chooseHelpers(neighbour *probeTarget) []Member {
 	all := slices.DeleteFunc(ring(d.table), func(m Member) bool { return m.Run == d.cfg.Self || m.Run == neighbour.member.Run })
 	d.rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	slices.SortStableFunc(all, func(a, b Member) int { return cmp.Compare(d.lastHeard[b.Run], d.lastHeard[a.Run]) })
+	slices.SortStableFunc(all, func(a, b Member) int { return cmp.Compare(d.lastContact[b.Run], d.lastContact[a.Run]) })
 	return all[:min(len(all), d.cfg.Helpers)]
 }
 
@@ -331,12 +331,12 @@ func (d *Detector) handleProbe(now time.Duration, p Probe, out []Effect) []Effec
 		return out
 	}
 
-	d.lastHeard[p.From] = now
+	d.lastContact[p.From] = now
 	switch p.Kind {
 	case Ping:
 		return d.send(out, from, Probe{Kind: Ack, Seq: p.Seq, About: d.cfg.Self})
 	case Help:
-		about, ok := d.table.Has(p.About)
+		target, ok := d.table.Has(p.About)
 		if !ok || len(d.relays) == maxRelays {
 			return out
 		}
@@ -346,7 +346,7 @@ func (d *Detector) handleProbe(now time.Duration, p Probe, out []Effect) []Effec
 		// The Nack must arrive before the requester's probe ends, although both silos act only on ticks. Lifeguard also uses four
 		// fifths.
 		d.relays = append(d.relays, relay{d.seq, p.Seq, from, p.About, now + d.cfg.Timeout*4/5})
-		return d.send(out, about, Probe{Kind: Ping, Seq: d.seq})
+		return d.send(out, target, Probe{Kind: Ping, Seq: d.seq})
 	case Ack:
 		return d.handleAck(now, p, out)
 	case Nack:
@@ -363,9 +363,9 @@ func (d *Detector) handleProbe(now time.Duration, p Probe, out []Effect) []Effec
 // handleAck passes an Ack on to the silo that asked for help, or ends this silo's own probe and withdraws its vote.
 func (d *Detector) handleAck(now time.Duration, p Probe, out []Effect) []Effect {
 	for i, r := range d.relays {
-		if r.seq == p.Seq && r.about == p.About && p.From == p.About {
+		if r.seq == p.Seq && r.target == p.About && p.From == p.About {
 			d.relays = slices.Delete(d.relays, i, i+1)
-			return d.send(out, r.requester, Probe{Kind: Ack, Seq: r.helpSeq, About: r.about})
+			return d.send(out, r.requester, Probe{Kind: Ack, Seq: r.helpSeq, About: r.target})
 		}
 	}
 
@@ -391,7 +391,7 @@ func (d *Detector) handleAck(now time.Duration, p Probe, out []Effect) []Effect 
 func (d *Detector) expireRelays(now time.Duration, out []Effect) []Effect {
 	d.relays = slices.DeleteFunc(d.relays, func(r relay) bool {
 		if now >= r.deadline {
-			out = d.send(out, r.requester, Probe{Kind: Nack, Seq: r.helpSeq, About: r.about})
+			out = d.send(out, r.requester, Probe{Kind: Nack, Seq: r.helpSeq, About: r.target})
 		}
 		return now >= r.deadline
 	})

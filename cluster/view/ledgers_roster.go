@@ -214,7 +214,7 @@ func (r Roster) add() (VoterChange, bool) {
 	}
 
 	for _, id := range r.Wanted {
-		if _, has := r.server(id); !has {
+		if _, exists := r.server(id); !exists {
 			if c, ok := r.addAtCurrentAddress(id); ok {
 				return c, true
 			}

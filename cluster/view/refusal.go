@@ -14,7 +14,7 @@ type Reason uint8
 const (
 	// NoLease: the silo's lease has expired, because the silo is cut off or the log has no leader. Try another silo.
 	NoLease Reason = iota + 1
-	// Behind: the silo has heard of a newer view than it has applied. Try again in a moment.
+	// Behind: the silo knows of a newer view than it has applied. Try again in a moment.
 	Behind
 	// Elsewhere: another silo holds the slot. Try that one.
 	Elsewhere

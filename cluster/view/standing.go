@@ -123,7 +123,7 @@ func (s *Standing) Reply(now time.Duration, g Grant) error {
 }
 
 // checkRunning is the check for a turn that has already begun. Unlike Begin, it ignores seals, and newer views that the silo has
-// only heard of. skipChecks is a test hook that lets everything pass.
+// not applied yet. skipChecks is a test hook that lets everything pass.
 func (s *Standing) checkRunning(now time.Duration, g Grant, skipChecks bool) error {
 	if !s.Leased(now) && !skipChecks {
 		return s.refuse(NoLease, g)

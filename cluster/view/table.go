@@ -195,12 +195,12 @@ func (t *Table) At(addr string) (found Member, ok bool) {
 }
 
 // Row returns the row at a place, or false if the pool does not exist or no longer exists.
-func (t *Table) Row(at Place) (Row, bool) {
-	p := t.pool(at.Pool)
-	if p == nil || at.Slot < 0 || at.Slot >= Slots {
+func (t *Table) Row(place Place) (Row, bool) {
+	p := t.pool(place.Pool)
+	if p == nil || place.Slot < 0 || place.Slot >= Slots {
 		return Row{}, false
 	}
-	return t.row(p, at.Slot), true
+	return t.row(p, place.Slot), true
 }
 
 func (t *Table) pool(id uint64) *pool {

@@ -39,11 +39,11 @@ var (
 // malformed.
 func withoutUnknown(b []byte, s shape) []byte {
 	rest := b
-	if _, is := s[hasFormatByte]; is && len(b) > 0 {
+	if _, isKnown := s[hasFormatByte]; isKnown && len(b) > 0 {
 		rest = b[1:]
 	}
 
-	kept := append(make([]byte, 0, len(b)), b[:len(b)-len(rest)]...)
+	result := append(make([]byte, 0, len(b)), b[:len(b)-len(rest)]...)
 	_, keepUnknown := s[rejectUnknown]
 	for len(rest) > 0 {
 		number, typ, tagLen := protowire.ConsumeTag(rest)
@@ -56,23 +56,23 @@ func withoutUnknown(b []byte, s shape) []byte {
 			return b
 		}
 
-		inner, is := s[number]
+		inner, isKnown := s[number]
 		switch {
 		case inner != nil && typ == protowire.BytesType:
 			body, _ := protowire.ConsumeBytes(rest[tagLen:])
-			kept = protowire.AppendBytes(append(kept, rest[:tagLen]...), withoutUnknown(body, inner))
-		case is || keepUnknown:
-			kept = append(kept, rest[:tagLen+valueLen]...)
+			result = protowire.AppendBytes(append(result, rest[:tagLen]...), withoutUnknown(body, inner))
+		case isKnown || keepUnknown:
+			result = append(result, rest[:tagLen+valueLen]...)
 		}
 
 		rest = rest[tagLen+valueLen:]
 	}
 
-	if len(kept) == len(b) {
+	if len(result) == len(b) {
 		return b
 	}
 
-	return kept
+	return result
 }
 
 // decodeKnown decodes b. If that fails, it tries again without the unknown fields, and keeps the first error if that fails

@@ -53,8 +53,8 @@ type Electorate struct {
 	Addr func(Member) string
 	// CaughtUp reports whether a replica responds and its log is close to the leader's, so that its vote would count immediately.
 	CaughtUp func(SiloID) bool
-	// Gone reports whether a store will not come back. Either an administrator has expelled it, or the leaders have heard nothing
-	// from it for the configured time, which is an hour by default. That time starts no earlier than when the store is added, so
+	// Gone reports whether a store will not come back. Either an administrator has expelled it, or the leaders have had no contact
+	// with it for the configured time, which is an hour by default. That time starts no earlier than when the store is added, so
 	// a store that has just been admitted, and whose Join is still in flight, is not gone. If Gone is nil, no store is ever gone.
 	Gone func(SiloID) bool
 	// Departed reports whether a silo has left in a scale-down: see [Absence]. If it is nil, no silo has.

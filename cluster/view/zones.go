@@ -124,7 +124,7 @@ func (t *Table) indexZones() {
 	indexes := map[failureDomain]int{}
 	for _, k := range t.keeperEntries {
 		d := t.domainOf(t.Members[k.index].ID)
-		if _, has := indexes[d]; !has {
+		if _, exists := indexes[d]; !exists {
 			indexes[d], zoneKeepers = len(zoneKeepers), append(zoneKeepers, nil)
 		}
 		zoneKeepers[indexes[d]] = append(zoneKeepers[indexes[d]], k)
@@ -133,7 +133,7 @@ func (t *Table) indexZones() {
 	t.zoneKeepers = zoneKeepers
 	for i := range t.Members {
 		var own []keeperEntry
-		if n, has := indexes[t.domainOf(t.Members[i].ID)]; has {
+		if n, exists := indexes[t.domainOf(t.Members[i].ID)]; exists {
 			own = zoneKeepers[n]
 		}
 		t.zoneKeepersOf = append(t.zoneKeepersOf, own)

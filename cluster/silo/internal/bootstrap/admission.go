@@ -93,7 +93,7 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 	if a.Format < view.Oldest || s.Self.IsOldApplicant(a.ID) {
 		err := &view.TooOld{Addr: from.Addr}
 		if s.lastTooOld.Swap(a.ID) != a.ID { // the applicant keeps retrying, so log only once
-			s.Self.Log.Warn("a silo is not let in", "error", err)
+			s.Self.Log.Warn("a silo was refused admission", "error", err)
 		}
 		return nil, actor.Refuse(err.Error())
 	}

@@ -134,7 +134,7 @@ func (s *Joiner) BelongToLedger(ctx context.Context, cluster string, initialMemb
 
 	id, err := s.join(ctx, giveUp, part, ledgers.LedgerGroup)
 	if err == nil && id != consensus.PartOf(cluster, ledgers.LedgerPart) {
-		err = fmt.Errorf("it is that of another cluster, %s", id)
+		err = fmt.Errorf("it belongs to another cluster, %s", id)
 	}
 
 	return part, id, err

@@ -52,12 +52,12 @@ func (s *Joiner) probeSeeds(ctx context.Context, seeds []string, cluster string)
 				requestCtx, cancel := context.WithTimeout(probeCtx, identity.AskTimeout)
 				defer cancel()
 
-				h := probeResult{addr: seeds[i], err: probeCtx.Err()}
-				if h.err == nil {
-					h.answer, h.err = s.askSeed(requestCtx, seeds[i])
+				result := probeResult{addr: seeds[i], err: probeCtx.Err()}
+				if result.err == nil {
+					result.answer, result.err = s.askSeed(requestCtx, seeds[i])
 				}
 
-				results <- h
+				results <- result
 				return nil
 			})
 		}
@@ -68,20 +68,20 @@ func (s *Joiner) probeSeeds(ctx context.Context, seeds []string, cluster string)
 	var members, others, otherClusters []string
 	var foreign *actor.Foreign
 	reasons := map[string]string{}
-	for h := range results {
+	for result := range results {
 		switch {
-		case h.err != nil:
-			reasons[h.addr] = "does not answer (" + h.err.Error() + ")"
-			_ = errors.As(h.err, &foreign)
-		case h.answer.ClusterID != "" && cluster != "" && h.answer.ClusterID != cluster:
-			otherClusters = append(otherClusters, h.addr)
-		case h.answer.ClusterID != "":
-			members = append(members, h.addr)
+		case result.err != nil:
+			reasons[result.addr] = "does not answer (" + result.err.Error() + ")"
+			_ = errors.As(result.err, &foreign)
+		case result.answer.ClusterID != "" && cluster != "" && result.answer.ClusterID != cluster:
+			otherClusters = append(otherClusters, result.addr)
+		case result.answer.ClusterID != "":
+			members = append(members, result.addr)
 			if len(members) == 1 {
 				time.AfterFunc(seedGrace, stopProbing) // unless all seeds have answered before
 			}
 		default:
-			others = append(others, h.addr)
+			others = append(others, result.addr)
 		}
 	}
 

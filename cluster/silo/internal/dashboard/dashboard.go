@@ -203,7 +203,7 @@ func statusOf(err error) int {
 	return http.StatusServiceUnavailable
 }
 
-// withStatus returns the error of a call or of a change, with the HTTP status for its fate: whether it has run, has not run, or
+// withStatus returns the error of a call or of a change, with the HTTP status for its outcome: whether it has run, has not run, or
 // may have run.
 func withStatus(err error) error {
 	if err == nil {

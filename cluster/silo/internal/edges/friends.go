@@ -60,8 +60,8 @@ func (s *Edges) signerAndBulletin(ctx context.Context) (authority grant.Signer, 
 }
 
 func (s *Edges) hasBulletin() bool {
-	_, _, has := s.Ledger.Get(bulletinRecord)
-	return has
+	_, _, exists := s.Ledger.Get(bulletinRecord)
+	return exists
 }
 
 // lineage returns the restore epoch of a position that this silo has applied, and the end positions of the earlier epochs, newest

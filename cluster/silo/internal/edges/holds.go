@@ -24,7 +24,7 @@ func (s *Edges) newHolds(clients *gateway.Clients) *gateway.Holds {
 		MayApply: s.Builds.MayApply,
 		MayGroup: func() error {
 			if s.Membership.Format() < versions.FormatOfGroups {
-				return errors.New("the ledger takes groups of changes when all silos have been upgraded")
+				return errors.New("the ledger accepts groups of changes when all silos have been upgraded")
 			}
 			return nil
 		},

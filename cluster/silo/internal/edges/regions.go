@@ -316,7 +316,7 @@ func (s *Edges) endForeignTickets(ctx context.Context) error {
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
-	if _, _, has := s.Ledger.Get(ledgers.PeerKeyRecord); !has && !s.HasStaff { // no ticket or grant has ever been issued
+	if _, _, hasKey := s.Ledger.Get(ledgers.PeerKeyRecord); !hasKey && !s.HasStaff { // no ticket or grant has ever been issued
 		return nil
 	}
 

@@ -68,7 +68,7 @@ func (t *Trial) serve(_ context.Context, from actor.Peer, payload []byte) ([]byt
 		return nil, identity.ErrSilosOnly
 	}
 
-	theirs, err := variablehost.DecodeSeen(payload)
+	remote, err := variablehost.DecodeSeen(payload)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (t *Trial) serve(_ context.Context, from actor.Peer, payload []byte) ([]byt
 	state := byte(stateStarting)
 
 	// A silo that asks is not verified yet, so it does not serve.
-	if t.compare(from, theirs, false) {
+	if t.compare(from, remote, false) {
 		state = stateServing
 	}
 
@@ -85,7 +85,7 @@ func (t *Trial) serve(_ context.Context, from actor.Peer, payload []byte) ([]byt
 
 // compare fails the startup if this silo loses the comparison with another silo. It reports whether the variables were already
 // trusted.
-func (t *Trial) compare(other actor.Peer, theirs variablehost.Seen, otherServes bool) (wasTrusted bool) {
+func (t *Trial) compare(other actor.Peer, remote variablehost.Seen, otherServes bool) (wasTrusted bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -98,10 +98,10 @@ func (t *Trial) compare(other actor.Peer, theirs variablehost.Seen, otherServes 
 		return false
 		// This directory is the older one. If it has written since and the other silo is starting too, the other silo finds itself
 		// outdated.
-	case own.Lacks(t.Self.ID, theirs), otherServes && own.Repeats(t.Self.ID, theirs):
+	case own.Lacks(t.Self.ID, remote), otherServes && own.Repeats(t.Self.ID, remote):
 		t.refusal = Misfit(t.Dir, other.Addr, true)
 		// This directory is the newer one: it has a write that the cluster has lost.
-	case own.Outdated(theirs), otherServes && theirs.Lacks(view.SiloID(other.Store), own):
+	case own.Outdated(remote), otherServes && remote.Lacks(view.SiloID(other.Store), own):
 		t.refusal = Misfit(t.Dir, other.Addr, false)
 	default:
 		return false
@@ -186,10 +186,10 @@ func (t *Trial) askOthers(ctx context.Context, own variablehost.Seen, stores con
 			return err
 		}
 
-		theirs, err := variablehost.DecodeSeen(b[1:])
+		remote, err := variablehost.DecodeSeen(b[1:])
 		if err == nil {
 			answered.Store(true)
-			t.compare(other, theirs, b[0] == stateServing)
+			t.compare(other, remote, b[0] == stateServing)
 		}
 
 		return err

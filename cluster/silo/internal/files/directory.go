@@ -104,7 +104,7 @@ func (d *Directory) writeChunk(f disk.File, content io.Reader, buffer []byte) (i
 	defer d.reserved.Add(-writeBytes)
 
 	if u, err := d.FS.GetDiskUsage(d.Path); err == nil && u.AvailBytes < min(u.TotalBytes/reserveDivisor, maxReserve)+reserved {
-		return 0, fmt.Errorf("%w: %s has only %d bytes left, which files do not take. Make room", errDiskFull, d.Path, u.AvailBytes)
+		return 0, fmt.Errorf("%w: %s has only %d bytes left, which files may not use. Free up space", errDiskFull, d.Path, u.AvailBytes)
 	}
 
 	return io.CopyBuffer(struct{ io.Writer }{f}, io.LimitReader(content, writeBytes), buffer)

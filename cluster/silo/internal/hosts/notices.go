@@ -22,7 +22,7 @@ func (s *Hosts) sendNotice(addr string, n link.Notice) {
 	_ = s.Self.Node.NotifyCopy(addr, link.ServiceBlocks, n.Append(buf[:0]))
 }
 
-// Told handles a notice received from the node at the given address.
+// Told is the handler of incoming notices. It dispatches a notice received from the node at the given address.
 func (s *Hosts) Told(from string, n link.Notice) {
 	if n.Kind == link.NoticeWound {
 		s.Blocks.Wounded(from, n.Attempt)

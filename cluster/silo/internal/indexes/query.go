@@ -90,7 +90,7 @@ func (p *Pages) Answer(ctx context.Context, name string, q *wire.Query, maxBytes
 	}
 
 	// Copies are valid only if their current round is finished.
-	if commit.IsCopy(o.index.State) { // this silo may not have heard of a new round
+	if commit.IsCopy(o.index.State) { // this silo may not know of a new round yet
 		if err := cmp.Or(p.Copies.Providers.CatchUp(ctx), p.Copies.CheckView(name)); err != nil {
 			o.readFailure.NoteFor(err, slowThreshold)
 			return err

@@ -118,7 +118,7 @@ func read(db *pebble.DB, k commit.StateKey) (e entry, err error) {
 // batchBytes is well below the size of pebble's memtable. A larger batch would become a file by itself.
 const batchBytes = 64 << 10
 
-// maxUnmergedTables is how many uncompacted tables a read may have to consult. At that limit, writes wait for a compaction. They
+// maxUnmergedTables is how many uncompacted tables a read may have to search. At that limit, writes wait for a compaction. They
 // do not wait inside pebble, which would never return if the compaction failed.
 const maxUnmergedTables = 20
 

@@ -83,16 +83,16 @@ func (s *store) purge(ctx context.Context, mixed, deleted []pebble.KeyRange) err
 	return p.Run(ctx)
 }
 
-func (s *store) hasRows(prefix string) (has bool) {
+func (s *store) hasRows(prefix string) (found bool) {
 	rows := s.CaptureRows()
 	defer rows.Release()
 
 	_ = rows.Scan(prefix, "", func(_, _ string) bool {
-		has = true
+		found = true
 		return false
 	}) // a failure closes the store
 
-	return has
+	return found
 }
 
 // writeAll returns once all earlier changes have been written to pebble.

@@ -98,7 +98,7 @@ func (s *store) changeRow(r row) {
 		s.sealRows()
 	}
 
-	if _, old, had := newest.rows.Get(r.key); had {
+	if _, old, exists := newest.rows.Get(r.key); exists {
 		newest.addRowBytes(r.key, -old.cost())
 		r.isNew = old.isNew // only the first change in a generation knows what came before it
 	}

@@ -72,7 +72,7 @@ type keyTree = btreemap.BTreeMap[commit.StateKey, struct{}]
 const entryCost = 250
 
 func (g *generation) put(k commit.StateKey, e entry) {
-	old, had := g.entries[k]
+	old, exists := g.entries[k]
 	if old.dirty {
 		for _, c := range g.captures {
 			c.preserve(k, old)
@@ -82,7 +82,7 @@ func (g *generation) put(k commit.StateKey, e entry) {
 	}
 
 	g.bytes += int64(len(e.Bytes) - len(old.Bytes))
-	if !had {
+	if !exists {
 		g.bytes += int64(entryCost + len(k.Grain.Key()))
 	}
 

@@ -32,7 +32,7 @@ func (g *Gate) beforeApply(pos uint64) {
 	g.lastStarted.Store(pos)
 	for g.held.Load() {
 		g.mu.Lock()
-		wait := g.changed
+		changed := g.changed
 		mayApply := !g.held.Load() || pos <= g.upTo
 		g.mu.Unlock()
 
@@ -40,7 +40,7 @@ func (g *Gate) beforeApply(pos uint64) {
 			return
 		}
 
-		<-wait
+		<-changed
 	}
 }
 

@@ -288,8 +288,8 @@ func (c *indexCopy) merge(ledger int, changes map[string][]byte, isSnapshot bool
 	}
 
 	for key, state := range changes {
-		switch old, had := states[key]; {
-		case had == (state != nil) && bytes.Equal(old, state):
+		switch old, exists := states[key]; {
+		case exists == (state != nil) && bytes.Equal(old, state):
 			delete(changes, key)
 		case state == nil:
 			delete(states, key)

@@ -28,8 +28,8 @@ import (
 // files of a closed replica stay on disk, and the store may be added again. So a recall carries a version of the member list that
 // includes this store, and the replica ignores removals before that version.
 //
-// The Keeper also runs Blocks.Tend for each ledger. On a leader, it finishes the cross-ledger transactions whose router has died.
-// The router is the silo that drives their two-phase commit.
+// The Keeper also runs Blocks.Tend, the recovery loop, for each ledger. On a leader, it finishes the cross-ledger transactions
+// whose router has died. The router is the silo that drives their two-phase commit.
 
 // KeeperConfig is what [Keeper] depends on.
 type KeeperConfig struct {
@@ -146,7 +146,7 @@ const orphanCheckInterval = 3 * time.Second
 
 // awaitOrphaned reports whether the leader has removed a replica before the replica applied its own addition. Such a replica may
 // know no members, so nobody tells it of its removal. It counts as orphaned if the placement does not include this silo, and it
-// hears of no leader although the ledger answers. A false positive does no harm while the ledger has a leader, because the leader
+// knows no leader although the ledger answers. A false positive does no harm while the ledger has a leader, because the leader
 // recalls its silent members.
 func (s *Keeper) awaitOrphaned(ctx context.Context, r *Replica) bool {
 	for backoff.Sleep(ctx, orphanCheckInterval) {
@@ -175,7 +175,7 @@ func (s *Keeper) awaitOrphaned(ctx context.Context, r *Replica) bool {
 	return false
 }
 
-// followElections sends this silo's requests to each new leader of a ledger, as soon as the local replica has heard of it.
+// followElections sends this silo's requests to each new leader of a ledger, as soon as the local replica learns of it.
 func (s *Keeper) followElections(ctx context.Context, number int, group *consensus.Group) {
 	for {
 		_, changed := group.Leadership()

@@ -48,7 +48,7 @@ func (s *Keeper) ConfirmLogged() {
 		s.releaseDeparted(pos)
 
 		// Silos lists the stores that the ledger keeps changes for. Such a store sends nothing if the ledger holds no change
-		// newer than the store's last confirmation. So an idle cluster appends no entries.
+		// newer than the store's last confirmation, which Owes reports. So an idle cluster appends no entries.
 		if known := slices.Contains(s.Ledgers.Ledger.Silos(), string(s.Self.ID)); pos == 0 || known && (pos == confirmed || !s.Ledgers.Ledger.Owes(confirmed)) {
 			failing.Note(nil)
 			continue

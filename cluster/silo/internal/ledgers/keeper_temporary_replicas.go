@@ -75,7 +75,7 @@ func (s *Set) Visit(ctx context.Context) ([]*Replica, error) {
 			return all, nil
 		}
 		if time.Since(start) > link.DefaultTimeout || !backoff.Sleep(ctx, membership.GovernEvery) {
-			return nil, fmt.Errorf("it has old files of ledger %d, whose leader does not take it back: see siloctl status", onDisk[missing])
+			return nil, fmt.Errorf("it has old files of ledger %d, whose leader has not added it as a temporary replica: see siloctl status", onDisk[missing])
 		}
 	}
 }

@@ -39,10 +39,10 @@ func (m *Membership) silences(members consensus.Members) map[view.SiloID]time.Du
 
 	now := time.Now()
 	silences := make(map[view.SiloID]time.Duration, len(members.List))
-	lastHeard := make(map[view.SiloID]time.Time, len(members.List))
+	lastContact := make(map[view.SiloID]time.Time, len(members.List))
 	for _, store := range members.List {
 		id := view.SiloID(store.ID)
-		last, known := m.lastHeard[id]
+		last, known := m.lastContact[id]
 		if !known {
 			last = now.Add(-m.registry.Absence(id).Silence())
 		}
@@ -50,10 +50,10 @@ func (m *Membership) silences(members consensus.Members) map[view.SiloID]time.Du
 			last = store.LastContact
 		}
 
-		lastHeard[id] = last
+		lastContact[id] = last
 		silences[id] = now.Sub(last)
 	}
-	m.lastHeard = lastHeard
+	m.lastContact = lastContact
 
 	return silences
 }
@@ -63,8 +63,8 @@ func (m *Membership) restartSilence(id view.SiloID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if m.lastHeard != nil { // it is nil if a new term has just begun
-		m.lastHeard[id] = time.Now()
+	if m.lastContact != nil { // it is nil if a new term has just begun
+		m.lastContact[id] = time.Now()
 	}
 }
 

@@ -27,7 +27,7 @@ func proposedAbsences(t *testing.T, format int) []view.Effect {
 	require.NoError(t, err)
 
 	m.lead = view.NewLead(view.LeadConfig{}, 0, m.registry.Current())
-	m.lastHeard = map[view.SiloID]time.Time{other.ID: time.Now().Add(-10 * time.Minute)}
+	m.lastContact = map[view.SiloID]time.Time{other.ID: time.Now().Add(-10 * time.Minute)}
 	m.pending = nil
 
 	driver := NewDriver(DriverConfig{Membership: m, HandedOver: func(view.Member) bool { return true }})

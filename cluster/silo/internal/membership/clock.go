@@ -14,7 +14,7 @@ import (
 // The boot clock includes suspension, but costs a system call. time.Now reads both the monotonic clock, which excludes
 // suspension, and the wall clock, which includes it. So read compares these two. If the wall clock has moved relative to the
 // monotonic clock by more than maxWallJump, the machine may have been suspended, or the clock may have been set. Only then does
-// read consult the boot clock.
+// read query the boot clock.
 type clock struct {
 	start time.Time
 	now   func() time.Time
@@ -28,7 +28,7 @@ type calibration struct {
 	boot time.Duration // the offset to add to the process's monotonic time
 }
 
-// maxWallJump is how far the wall clock may move relative to the monotonic clock before the boot clock is consulted again. A
+// maxWallJump is how far the wall clock may move relative to the monotonic clock before the boot clock is read again. A
 // suspension that goes unnoticed is at most a hundredth of a lease.
 const maxWallJump = 20 * time.Millisecond
 

@@ -28,7 +28,7 @@
 //     leadership.
 //   - A store is gone when it will not come back: an administrator has expelled it, or it was silent for silo.Config.Forget.
 //   - A silo has departed when it has handed over its variables, and has been away for five minutes (absence.go).
-//   - The silence of a store is the time since the leader last heard from it.
+//   - The silence of a store is the time since the leader's last contact with it.
 //   - An idle period is a time during which an in-memory test skips periodic work: see package idle. Views.Lull is the clock of
 //     those periods.
 //   - A leader is unreachable when most voters answer its heartbeats, but none of their messages arrive (unreachable.go).

@@ -159,7 +159,7 @@ func (d *Driver) followLeadership(ctx context.Context) {
 			m.lead = view.NewLead(m.leadConfig(), m.now(), m.registry.Current())
 			m.lead.Inherit(m.ages)
 			m.term = state.Term
-			m.lastHeard = nil
+			m.lastContact = nil
 			m.leaderSince = time.Now()
 		}
 		m.mu.Unlock()

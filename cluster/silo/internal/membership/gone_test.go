@@ -27,7 +27,7 @@ func TestAStoreThatWasLetInIsNotGone(t *testing.T) {
 	require.Empty(t, m.goneStores(stores("b")), "it does not lead")
 	m.lead = view.NewLead(view.LeadConfig{}, 0, m.registry.Current())
 	require.False(t, m.goneStores(stores("b"))["b"])
-	m.lastHeard["b"] = m.lastHeard["b"].Add(-2 * time.Hour) // so long ago
+	m.lastContact["b"] = m.lastContact["b"].Add(-2 * time.Hour) // so long ago
 
 	gone := m.goneStores(stores("b", "new"))
 	require.True(t, gone["b"])

@@ -54,7 +54,7 @@ type Membership struct {
 	lead        *view.Lead                // nil while this silo does not lead
 	term        uint64                    // the Raft term for which lead was created
 	leaderSince time.Time                 // when this silo became the leader
-	lastHeard   map[view.SiloID]time.Time // when the silence of each store began, as this leader counts it
+	lastContact map[view.SiloID]time.Time // when the silence of each store began, as this leader counts it
 	expelled    map[view.SiloID]bool      // the stores that an administrator has expelled, as far as this leader knows
 	leaving     map[view.Run]bool         // the incarnations in the view that have begun a graceful shutdown
 	lastLoss    memberLoss                // when a silo last died or began to leave
@@ -243,7 +243,7 @@ func (m *Membership) Asked(from actor.Peer, payload []byte) {
 
 	run, addr, ok := m.senderOf(commands[0])
 	if !ok || addr != from.Addr || run.Incarnation != from.Incarnation || from.Store != "" && from.Store != string(run.ID) {
-		m.logRefusal("a request for the membership in another's name", from, nil)
+		m.logRefusal("a membership request on behalf of another silo", from, nil)
 		return
 	}
 
@@ -324,10 +324,10 @@ func (m *Membership) logRefusal(what string, from actor.Peer, err error) {
 }
 
 // LedAt reports whether this silo is the leader, and has been since before the given time.
-func (m *Membership) LedAt(then time.Time) bool {
+func (m *Membership) LedAt(since time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.lead != nil && m.leaderSince.Before(then)
+	return m.lead != nil && m.leaderSince.Before(since)
 }
 
 // Expel makes the leader remove a store permanently. It first removes the store's incarnation, if one is alive, once its lease

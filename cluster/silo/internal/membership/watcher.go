@@ -65,7 +65,7 @@ func (s *Watcher) logMemberChanges(before, after *view.Table) {
 		if m.State == view.Dead && known {
 			event = "is gone: the others serve its grains"
 			if oldState != view.Leaving {
-				event = "was not heard for longer than its lease, and is removed: the others serve its grains"
+				event = "was unreachable for longer than its lease, and is removed: the others serve its grains"
 			}
 		}
 

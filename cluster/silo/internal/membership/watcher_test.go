@@ -40,7 +40,7 @@ func TestTheLogTellsOfMembers(t *testing.T) {
 		{table(2, view.Active, view.Active, view.Active), "this silo serves"},
 		{table(3, view.Active, view.Leaving, view.Active, view.Joining), "another silo leaves: it gives its grains to the others b:1"},
 		{table(4, view.Active, view.Dead, view.Dead, view.Active), "another silo is gone: the others serve its grains b:1\n" +
-			"another silo was not heard for longer than its lease, and is removed: the others serve its grains c:1\n" +
+			"another silo was unreachable for longer than its lease, and is removed: the others serve its grains c:1\n" +
 			"another silo serves d:1"},
 		{table(5, view.Active, view.Dead, view.Dead, view.Active), ""},
 		{table(6, view.Leaving, view.Dead, view.Dead, view.Active), "this silo leaves: it gives its grains to the others"},

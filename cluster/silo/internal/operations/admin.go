@@ -112,7 +112,7 @@ func (s *Admin) drain(from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 		return rejection
 	}
 
-	s.Self.Log.Info("an administrator has this silo leave", "from", from.Addr, "principal", from.Principal)
+	s.Self.Log.Info("an administrator drains this silo", "from", from.Addr, "principal", from.Principal)
 	s.Drain()
 	return &link.AdminReply{Status: link.AdminOK}
 }
@@ -188,18 +188,18 @@ func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminR
 		return access.Refused(link.AdminLater, "silo %s does not lead the membership log any more", s.Self.Addr)
 	}
 
-	s.Self.Log.Info("an administrator has a store removed", "store", string(r.Silo), "from", from.Addr, "principal", from.Principal)
+	s.Self.Log.Info("an administrator removes a store", "store", string(r.Silo), "from", from.Addr, "principal", from.Principal)
 	return &link.AdminReply{Status: link.AdminOK}
 }
 
 // checkMajority reports whether the membership log or ledger 0 would lack a live majority without one store. It also lists the
 // voters that have been silent since the given time. It runs on the leader of the membership log, which hears from all members of
 // that log, but may not lead the ledger. So a voter that is only in the ledger may count as missing.
-func checkMajority(self, without string, since time.Time, logMembers, ledger consensus.Members) (missing []string, lacksMajority bool) {
+func checkMajority(self, excluded string, since time.Time, logMembers, ledger consensus.Members) (missing []string, lacksMajority bool) {
 	for _, log := range []consensus.Members{logMembers, ledger} {
 		voters, lost := 0, 0
 		for _, m := range log.List {
-			if !m.Voter || m.ID == without {
+			if !m.Voter || m.ID == excluded {
 				continue
 			}
 

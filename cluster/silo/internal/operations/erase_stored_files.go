@@ -16,7 +16,7 @@ func (e *erasure) deleteFile(ctx context.Context, id wire.ID, onlyCheck bool) er
 
 	keepsVersions, err := e.Files.Storage.KeepsDeleted(ctx)
 	if err != nil {
-		return fmt.Errorf("the storage of files does not say whether it keeps versions: %w", err)
+		return fmt.Errorf("cannot determine whether the storage of files keeps versions: %w", err)
 	}
 	if onlyCheck {
 		return nil

@@ -68,7 +68,7 @@ func (s *Admin) askForFailures(ctx context.Context, id view.SiloID, grains recor
 	case err != nil:
 		return nil, "its silo does not answer"
 	case reply.Status != link.AdminOK:
-		return nil, "its silo has refused to tell them: " + reply.Detail
+		return nil, "its silo has refused to report them: " + reply.Detail
 	case reply.Known != nil: // The silo has mistaken the request for a request for the schemas.
 		return nil, "its silo has an earlier release"
 	}

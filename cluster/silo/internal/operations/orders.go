@@ -37,7 +37,7 @@ func (s *Orders) Serve(ctx context.Context, from actor.Peer, payload []byte) ([]
 	}
 
 	if !s.Administrators.Include(from) {
-		s.Self.Log.Warn("refused: an order by somebody who has not proved to be an administrator", "from", from.Addr, "principal", from.Principal)
+		s.Self.Log.Warn("refused: a command from somebody who has not proved to be an administrator", "from", from.Addr, "principal", from.Principal)
 		return (&link.AdminReply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)}).Append(nil), nil
 	}
 

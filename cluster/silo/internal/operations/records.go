@@ -347,7 +347,7 @@ func (s *Admin) listProviders(ctx context.Context, p *keyPage) error {
 func (s *Admin) loadVariable(ctx context.Context, id wire.ID) (reply records.Reply, err error) {
 	err = s.Hosts.Engine.Read(atMajority(ctx), id, func(o wire.Object) { reply.Values = [][]byte{o.State()} })
 	if err == nil {
-		err = s.Hosts.Leaders.CatchUp(ctx) // the replicas may have heard of a deletion first
+		err = s.Hosts.Leaders.CatchUp(ctx) // the replicas may have learned of a deletion first
 	}
 
 	reply.Deleted = s.Ledgers.Ledger.IsDeleted(id)

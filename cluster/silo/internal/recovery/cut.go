@@ -15,8 +15,8 @@ import (
 // ahead, so the step is repeated. The result is the latest consistent cut, as in rollback recovery (Elnozahy et al., ACM
 // Computing Surveys 2002).
 //
-// A ledger is also ahead if it has committed a transaction that a participant has aborted, or that another ledger has never heard
-// of. The hashes in the tallies show that from format 8 on. For earlier transactions, see parts.go.
+// A ledger is also ahead if it has committed a transaction that a participant has aborted, or that another ledger has never
+// seen. The hashes in the tallies show that from format 8 on. For earlier transactions, see parts.go.
 
 // rollBackToConsistentCut rolls ledgers back until none is ahead.
 func (r *recovery) rollBackToConsistentCut(ctx context.Context) error {
@@ -104,19 +104,19 @@ func (r *recovery) firstAhead(tallies map[int]commit.Tallies) (number int, found
 
 // isAhead reports whether a ledger, whose tallies are own, has its part of a transaction that one of the other ledgers lacks.
 func (r *recovery) isAhead(number int, own commit.Tallies, others map[int]commit.Tallies) bool {
-	for _, ours := range own.All {
-		if slices.ContainsFunc(ours.Decided, func(sum uint64) bool { return r.aborted[sum] }) {
+	for _, ownTally := range own.All {
+		if slices.ContainsFunc(ownTally.Decided, func(sum uint64) bool { return r.aborted[sum] }) {
 			return true
 		}
 
-		other, exists := others[ours.Other]
+		other, exists := others[ownTally.Other]
 		if !exists {
 			continue
 		}
 
-		theirs := other.With(number)
-		asHome, _ := commit.Ahead(ours, theirs)
-		_, asParticipant := commit.Ahead(theirs, ours)
+		otherTally := other.With(number)
+		asHome, _ := commit.Ahead(ownTally, otherTally)
+		_, asParticipant := commit.Ahead(otherTally, ownTally)
 		if asHome || asParticipant {
 			return true
 		}

@@ -174,6 +174,6 @@ func (s *Regions) Writes(kind string) map[string]uint64 {
 // IsCaughtUp reports whether this region has all writes that the others have reported.
 func (s *Regions) IsCaughtUp() bool {
 	r := s.Ledger.Region() // The cached state may lag behind the deletions of a transfer.
-	has := r.Has()
-	return r.Stage.Sender == "" && !slices.ContainsFunc(r.Others, func(other commit.LinkedRegion) bool { return !has.Covers(other.Has) })
+	applied := r.Has()
+	return r.Stage.Sender == "" && !slices.ContainsFunc(r.Others, func(other commit.LinkedRegion) bool { return !applied.Covers(other.Has) })
 }

@@ -69,7 +69,7 @@ func (s *Regions) writeRecord(rec region.Record, version commit.Attempt) error {
 // leads. Each leader begins a new epoch of the ledger, and a review stores that epoch in the record. So the other silos notice
 // the missing review, and then serve too.
 func (s *Regions) maintainRecord() {
-	failing := s.Health.Chore("region-record", "the ledger does not take the record of the region, so a new region stays unready and lost data is not fetched",
+	failing := s.Health.Chore("region-record", "the ledger rejects the record of the region, so a new region stays unready and lost data is not fetched",
 		"See the cause, and whether the ledger has a leader")
 	reviewed := time.Now()
 	s.Life.Repeat(region.TickEvery, func() {

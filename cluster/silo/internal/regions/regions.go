@@ -145,7 +145,7 @@ func (s *Regions) Start() {
 		return
 	}
 
-	failing := s.Health.Chore("region", "the ledger does not take the settings of the region, so global variables may not work",
+	failing := s.Health.Chore("region", "the ledger does not accept the settings of the region, so global variables may not work",
 		"See the cause, and whether the ledger has a leader")
 	s.Health.Watch(s.examine)
 	s.Health.Watch(s.examineWatches)

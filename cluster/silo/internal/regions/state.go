@@ -139,8 +139,8 @@ func vectorOf(seen []wire.Stamp) (v commit.Vector) {
 	return v
 }
 
-// visibleWrites caches the last success of AwaitEverywhere: in that membership view, the writes in has are visible on all live
-// silos.
+// visibleWrites caches the last success of AwaitEverywhere: in that membership view, the writes in the version vector "has" are
+// visible on all live silos.
 type visibleWrites struct {
 	view uint64
 	has  commit.Vector

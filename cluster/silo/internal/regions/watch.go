@@ -39,7 +39,7 @@ var stallTimeout = switchTimeout + region.TimeFor(region.MaxFrame)
 // senderWatch is what a receiver has learned from the statuses of one region. Its times are read from Views.Lull, the clock by
 // which tests skip idle time.
 type senderWatch struct {
-	heardAt time.Time
+	lastStatusAt time.Time
 	// awaited is a vector that this region had at some point, and lacking is how many of its entries the sender's region lacks.
 	// New writes do not increase that number.
 	awaited commit.Vector
@@ -60,20 +60,20 @@ func (w *senderWatch) update(now, clock time.Time, status senderStatus, own *com
 		w.aheadAt = now
 	}
 
-	has := own.Has()
+	applied := own.Has()
 	origin := own.ID.Origin()
 
 	// A copy of this cluster's disks has its id, but makes different writes.
-	knowsUs := status.Fetches == own.ID.Cluster && status.Has.Of(origin) <= has.Of(origin) && own.Contradicts(status.Has) == nil
+	knowsUs := status.Fetches == own.ID.Cluster && status.Has.Of(origin) <= applied.Of(origin) && own.Contradicts(status.Has) == nil
 	lacking := status.Has.Lacks(w.awaited)
 	fetches := knowsUs && (lacking == 0 || lacking < w.lacking || status.InTransfer)
 
 	// Silence proves nothing. A region that has removed this one refuses the link, and the link reports that itself.
-	if fetches || now.Sub(w.heardAt) > statusTTL || !status.Linked {
+	if fetches || now.Sub(w.lastStatusAt) > statusTTL || !status.Linked {
 		w.fetchedAt = now
 	}
 	if lacking == 0 {
-		w.awaited, lacking = has, status.Has.Lacks(has)
+		w.awaited, lacking = applied, status.Has.Lacks(applied)
 	}
 
 	timeout := switchTimeout
@@ -81,11 +81,11 @@ func (w *senderWatch) update(now, clock time.Time, status senderStatus, own *com
 		timeout = stallTimeout
 	}
 
-	w.heardAt, w.lacking, w.unfetched = now, lacking, now.Sub(w.fetchedAt) >= timeout
+	w.lastStatusAt, w.lacking, w.unfetched = now, lacking, now.Sub(w.fetchedAt) >= timeout
 }
 
 func (w *senderWatch) problems(now time.Time) (all []string) {
-	if w.unfetched && now.Sub(w.heardAt) <= statusTTL {
+	if w.unfetched && now.Sub(w.lastStatusAt) <= statusTTL {
 		all = append(all, unfetched)
 	}
 	if now.Sub(w.aheadAt) <= statusTTL {
@@ -153,15 +153,15 @@ func (s *Regions) examineWatches(f *wire.Findings) {
 		}
 
 		w := s.watches.senders[name]
-		made := w.problems(now)
+		detected := w.problems(now)
 		received := func(problem string) bool { return now.Sub(s.watches.received[linkProblem{name, problem}]) <= statusTTL }
-		report(slices.Contains(made, unfetched), "it does not fetch the writes of this cluster",
+		report(slices.Contains(detected, unfetched), "it does not fetch the writes of this cluster",
 			"If this cluster is a copy, stop it, or start it without Config.Region. Otherwise see siloctl status in that region, "+
 				"and whether its address for this region leads here")
 		report(received(unfetched), "a cluster that uses its name and the secret reports that its writes are not fetched here",
 			"Repair the link from that region if it does not work. If this lasts for a minute while it works, there are two such clusters: "+
 				"stop the copy and rotate the secret, or correct the address")
-		report(slices.Contains(made, clockAhead), "its clock is ahead of this region's",
+		report(slices.Contains(detected, clockAhead), "its clock is ahead of this region's",
 			fmt.Sprintf("They differ by at least %.1f s. %s", w.ahead.Seconds(), setClocks))
 		report(received(clockAhead), "its clock is behind this region's", fmt.Sprintf("They differ by more than %v. %s", maxSkew, setClocks))
 	}

@@ -55,8 +55,8 @@ func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit
 			hash := xxh3.HashString128(once)
 			key := commit.StateKey{Grain: wire.NewID(idsKind, strconv.FormatUint(hash.Hi%idRecords, 10)), State: wire.PlaceState}
 			version, ids, _ := s.Ledger.Get(key)
-			ids, had := withID(ids, hash.Lo, now)
-			if had {
+			ids, exists := withID(ids, hash.Lo, now)
+			if exists {
 				return s.Ledger.Pos(), nil
 			}
 			if len(ids) > maxIDsPerRecord*idBytes {
@@ -82,8 +82,8 @@ func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit
 }
 
 // withID returns the record with the id added, and with the expired ids removed. If the record already contains the id, it only
-// reports had.
-func withID(record []byte, hash uint64, now time.Time) (next []byte, had bool) {
+// sets exists.
+func withID(record []byte, hash uint64, now time.Time) (next []byte, exists bool) {
 	minute := func(t time.Time) uint32 { return uint32(t.Unix() / 60) }
 	added := binary.BigEndian.AppendUint64(nil, hash)
 	for id := range slices.Chunk(record[:len(record)/idBytes*idBytes], idBytes) {

@@ -69,7 +69,7 @@ type stallNotice struct {
 	at    time.Time
 }
 
-// HeardOfStall is the handler of link.ServiceStalled.
+// HeardOfStall is the handler of link.ServiceStalled. It records another silo's notice that its disk has stalled.
 func (s *Reporter) HeardOfStall(from actor.Peer, cause []byte) {
 	if id := s.Self.SiloAt(from); id != "" {
 		s.stalled.Store(id, &stallNotice{from, string(cause), time.Now()})

@@ -45,8 +45,8 @@ func (s *Restore) split(ledger *commit.Ledger) (map[int]*consensus.Seed, error) 
 func (s *Restore) ledgerOfStates(known builds.Known) func(commit.StateKey) int {
 	groupings := map[string]wire.Grouping{} // taken from the backup, because a kind may exist only on other silos
 	for name := range known.Kinds {
-		if ran := known.Ran(name); len(ran) > 0 {
-			groupings[name] = ran[0].Group
+		if schemas := known.Ran(name); len(schemas) > 0 {
+			groupings[name] = schemas[0].Group
 		}
 	}
 

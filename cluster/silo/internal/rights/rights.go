@@ -100,7 +100,7 @@ type withheldStore struct {
 }
 
 func (h withheldStore) Error() string {
-	return fmt.Sprintf("store %s was removed, but its silo at %s may still run and take. Make sure that it has stopped, then run siloctl return-rights %[1]s",
+	return fmt.Sprintf("store %s was removed, but its silo at %s may still use its rights. Make sure that it has stopped, then run siloctl return-rights %[1]s",
 		h.Store, cmp.Or(h.Addr, "an unknown address"))
 }
 

@@ -107,9 +107,9 @@ func (s *Exchange) JudgeByOthers(ctx context.Context, addrs []string) error {
 	for i, addr := range addrs {
 		wg.Go(func() {
 			a, err := s.requestPage(ctx, addr, request)
-			theirs := builds.Known{}
+			remoteCopy := builds.Known{}
 			if err == nil && len(a.Page) > 0 {
-				theirs, err = s.fetchRemainingPages(ctx, addr, request, a)
+				remoteCopy, err = s.fetchRemainingPages(ctx, addr, request, a)
 			}
 
 			if err != nil { // the silo is down
@@ -126,7 +126,7 @@ func (s *Exchange) JudgeByOthers(ctx context.Context, addrs []string) error {
 			if a.Serial > known.Serial || a.Serial == known.Serial && a.Serves != "" {
 				isCurrent = a.Serves != ""
 				if len(a.Page) > 0 {
-					known = theirs
+					known = remoteCopy
 				}
 			}
 		})

@@ -261,7 +261,8 @@ func (s *Record) writeKnown(ctx context.Context, version commit.Attempt, known b
 	return flush()
 }
 
-// Tend keeps the silo's copy up to date, and registers the incarnations of earlier releases, until the incarnation ends.
+// Tend is the background loop that keeps the silo's copy up to date, and registers the incarnations of earlier releases. It runs
+// until the incarnation ends.
 func (s *Record) Tend() {
 	defer s.Self.Views.Subscribe(func(t *view.Table) {
 		// A member without builds.Shown runs an earlier release.

@@ -97,7 +97,7 @@ func (d *Deletions) Delete(ctx context.Context, streamName, key string) (deleted
 	request.Done = true
 	request.UpTo = deleted.UpTo
 	if err := d.askAllWithRetry(ctx, request); err != nil {
-		return deleted, fmt.Errorf("telling the subscribers: %w", err)
+		return deleted, fmt.Errorf("notifying the subscribers: %w", err)
 	}
 
 	return deleted, d.deadLetters().DropEvents(ctx, wire.NewID(streamName, key), deleted.UpTo)

@@ -68,7 +68,7 @@ func New(c Config) *Offers {
 	return &Offers{Config: c}
 }
 
-// Spread keeps undeclared variables on their replicas, until the incarnation ends.
+// Spread replicates undeclared variables to their current replicas, until the incarnation ends.
 func (s *Offers) Spread() {
 	s.Health.Watch(func(f *wire.Findings) {
 		s.failing.Report(f, wire.Trouble{

@@ -133,8 +133,8 @@ func (s *Builds) hasVariable(m *view.Member, kind string) bool {
 	if listed {
 		return false
 	}
-	if has, known := s.inferVariable(m, kind); known {
-		return has
+	if found, known := s.inferVariable(m, kind); known {
+		return found
 	}
 
 	return s.Ledger.Changed(kind) // this member has applied those transactions too
@@ -143,7 +143,7 @@ func (s *Builds) hasVariable(m *view.Member, kind string) bool {
 // inferVariable reports whether a member that does not list its variables has the given variable. Such a member advertises the
 // hash of all its kinds, and the names of its grains and processes. inferVariable adds this build's other kinds to those names,
 // leaves out up to two of them, and compares the hashes. known is false if no combination matches.
-func (s *Builds) inferVariable(m *view.Member, kind string) (has, known bool) {
+func (s *Builds) inferVariable(m *view.Member, kind string) (found, known bool) {
 	want := Setting(*m, SettingKinds)
 	names := slices.DeleteFunc(slices.Clone(m.Kinds), func(k string) bool { return k == flowhost.NodeKind })
 	others := slices.DeleteFunc(KindNames(s.Kinds), func(name string) bool {
@@ -152,10 +152,10 @@ func (s *Builds) inferVariable(m *view.Member, kind string) (has, known bool) {
 	})
 
 	slices.Sort(others)
-	matches := func(without ...string) bool {
+	matches := func(omitted ...string) bool {
 		all := slices.Clone(names)
 		for _, name := range others {
-			if !slices.Contains(without, name) {
+			if !slices.Contains(omitted, name) {
 				all = append(all, name)
 			}
 		}
@@ -234,7 +234,7 @@ func (s *Builds) MayChange(kind string) error {
 	case r.IsDropped(kind):
 		return Dropped(kind)
 	case !r.IsGlobal(kind):
-		return fmt.Errorf("variable %s is global, and the cluster takes its writes only when the builds of all silos have it. Finish the upgrade: %w",
+		return fmt.Errorf("variable %s is global, and the cluster accepts its writes only when the builds of all silos have it. Finish the upgrade: %w",
 			kind, wire.ErrUnsupported)
 	}
 

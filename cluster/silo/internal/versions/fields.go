@@ -203,13 +203,13 @@ func hasField(k schema.Kind, path string) bool {
 // checkMissingFields returns an error that halts the ledger if a change touches a field that this build lacks and another build
 // has had, because that build has applied the change. A change to a field that no build has had is refused by all builds, and
 // does not halt the ledger. t is nil until the first view has arrived.
-func checkMissingFields(t *view.Table, ran func(kind string) []schema.Kind, variable wire.ID, ownFields, changed []string) error {
+func checkMissingFields(t *view.Table, schemasOf func(kind string) []schema.Kind, variable wire.ID, ownFields, changed []string) error {
 	for _, path := range changed {
 		if slices.Contains(ownFields, path) {
 			continue
 		}
 
-		existed := slices.ContainsFunc(ran(variable.Kind()), func(k schema.Kind) bool { return hasField(k, path) })
+		existed := slices.ContainsFunc(schemasOf(variable.Kind()), func(k schema.Kind) bool { return hasField(k, path) })
 		if !existed && t != nil {
 			existed, _ = findField(t, variable.Kind(), path)
 		}

@@ -77,8 +77,8 @@ func (p Profile) IsNewer(other Profile) bool {
 // conflicts returns the differences that would make a build with the given schema misread what the region has written. A narrower
 // integer is not a conflict: it causes an error for a value that does not fit, as it does on the old silos of a rolling upgrade.
 func (p Profile) conflicts(current schema.Kind) (differences []schema.Difference) {
-	for _, theirs := range p.Schemas[current.Name] {
-		for _, d := range schema.Compare(theirs, current) {
+	for _, remoteSchema := range p.Schemas[current.Name] {
+		for _, d := range schema.Compare(remoteSchema, current) {
 			d.Text = fmt.Sprintf("in region %q, %s", p.ID.Name, d.Text)
 			if (d.Class == schema.Misreads || d.Class == schema.TooNew) && !slices.ContainsFunc(differences, sameText(d)) {
 				differences = append(differences, d)

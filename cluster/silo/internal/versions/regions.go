@@ -89,8 +89,8 @@ func (s *Builds) encodeProfile(l *regionCache) ([]byte, error) {
 	}
 
 	for name := range known.Kinds {
-		if ran := slices.DeleteFunc(known.Ran(name), func(k schema.Kind) bool { return !k.Global }); len(ran) > 0 {
-			p.Schemas[name] = ran
+		if schemas := slices.DeleteFunc(known.Ran(name), func(k schema.Kind) bool { return !k.Global }); len(schemas) > 0 {
+			p.Schemas[name] = schemas
 		}
 	}
 
@@ -206,7 +206,7 @@ func (s *Builds) RegionsLacking(kind string) (names []string) {
 	r := s.Ledger.Region()
 	l := s.currentCache(&r)
 	for _, other := range r.Others {
-		if _, has := l.declaredBy(other)[kind]; !has && !other.Removed {
+		if _, declared := l.declaredBy(other)[kind]; !declared && !other.Removed {
 			names = append(names, other.ID.Name)
 		}
 	}
@@ -223,7 +223,7 @@ func (s *Builds) checkRegions(variable wire.ID, changed []string) error {
 	for _, path := range changed {
 		var lacking []string
 		for _, other := range r.Others {
-			if fields, has := l.declaredBy(other)[variable.Kind()]; has && !other.Removed && !slices.Contains(fields, path) {
+			if fields, declared := l.declaredBy(other)[variable.Kind()]; declared && !other.Removed && !slices.Contains(fields, path) {
 				lacking = append(lacking, "in region "+other.ID.Name)
 			}
 		}
