@@ -78,7 +78,7 @@ type HookPlace interface {
 
 type askedKey struct{}
 
-// Asking makes a a child context of ctx, and returns it.
+// Asking makes the request a into a child context of ctx, and returns it.
 func Asking(ctx context.Context, a *Asked) context.Context {
 	a.Context = ctx
 	return a

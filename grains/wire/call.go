@@ -60,13 +60,13 @@ type Traits struct {
 func (t Traits) String() string {
 	var names []string
 	for _, trait := range []struct {
-		is   bool
-		name string
+		isSet bool
+		name  string
 	}{
 		{t.ReadOnly, "readonly"}, {t.Reentrant, "reentrant"}, {t.OneWay, "oneway"}, {t.Idempotent,
 			"idempotent"}, {t.Stream, "stream"}, {t.Reminder, "reminder"}, {t.Durable, "durable"},
 	} {
-		if trait.is {
+		if trait.isSet {
 			names = append(names, trait.name)
 		}
 	}
@@ -219,8 +219,8 @@ func (c *call[A, R]) Run(ctx context.Context, impl any) error {
 		return MethodError(err, c.m.Errors)
 	}
 
-	if kept := keptReplyOf(ctx); kept != nil {
-		kept.CompareReply(c.m.Result.Append(nil, c.result))
+	if reply := keptReplyOf(ctx); reply != nil {
+		reply.CompareReply(c.m.Result.Append(nil, c.result))
 	}
 
 	return nil

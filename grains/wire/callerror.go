@@ -39,8 +39,8 @@ const (
 func (e *CallError) Error() string { return e.text(advice) }
 
 // sentText returns the text that goes into the encoding of err.
-func sentText(err error, f fate) string {
-	if call, ok := err.(*CallError); ok && f == fateAsStated {
+func sentText(err error, outcome knownOutcome) string {
+	if call, ok := err.(*CallError); ok && outcome == outcomeAsStated {
 		return call.text(sentAdvice)
 	}
 	return err.Error()
@@ -147,11 +147,11 @@ type sentCall struct {
 const endedCanceled, endedDeadline = 1, 2
 
 // append appends the encoding. own is true if e is the failure of the call that is being answered, and not of one that the method
-// made. t and f are passed on to the encoder of Cause. depth is the number of CallErrors that wrap e.
-func (e *CallError) append(b []byte, own bool, t *ErrorTable, f fate, depth int) []byte {
+// made. t and outcome are passed on to the encoder of Cause. depth is the number of CallErrors that wrap e.
+func (e *CallError) append(b []byte, own bool, t *ErrorTable, outcome knownOutcome, depth int) []byte {
 	m := sentCall{to: e.To, method: e.Method, detail: truncateErrorText(e.Detail), call: e.Call, own: own}
 	if e.Cause != nil {
-		m.cause = appendErrorAt(nil, e.Cause, t, f, depth+1)
+		m.cause = appendErrorAt(nil, e.Cause, t, outcome, depth+1)
 	}
 
 	switch {

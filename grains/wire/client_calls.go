@@ -8,8 +8,8 @@ import "errors"
 // those names to the sender.
 
 var (
-	errBringsEvents = errors.New("only silos bring events to grains: publish the event")
-	errSealed       = errors.New("only silos run, list and change the reminders and durable calls of a saga or a stream: " +
+	errEventDelivery = errors.New("only silos bring events to grains: publish the event")
+	errSealed        = errors.New("only silos run, list and change the reminders and durable calls of a saga or a stream: " +
 		"use the functions of its package")
 	errOnlySilos           = errors.New("only silos call this method of a saga: use the functions of package txn")
 	errExpiry              = errors.New("only silos let a state expire, and only its writes set the time: call a method of the grain")
@@ -24,7 +24,7 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 	case m == nil: // the call will fail anyway
 		return nil
 	case BringsEvents(method):
-		return errBringsEvents
+		return errEventDelivery
 	case isExpiry(method):
 		return errExpiry
 	case method == alwaysActiveMethod:

@@ -61,8 +61,8 @@ func AppendMap[K comparable, V any](b []byte, n protowire.Number, v map[K]V, app
 	}
 
 	type entry struct {
-		appendKey K
-		from, to  int // bounds of the encoded key in arena
+		key      K
+		from, to int // bounds of the encoded key in arena
 	}
 
 	s := NewScratch()
@@ -79,7 +79,7 @@ func AppendMap[K comparable, V any](b []byte, n protowire.Number, v map[K]V, app
 		b = append(protowire.AppendTag(b, n, protowire.BytesType), 0)
 		entryStart := len(b)
 		b = AppendText(append(b, 1<<3|2), arena[e.from:e.to])
-		b = Sealed(appendValue(append(b, 2<<3|2, 0), v[e.appendKey]), len(b)+2)
+		b = Sealed(appendValue(append(b, 2<<3|2, 0), v[e.key]), len(b)+2)
 		b = Sealed(b, entryStart)
 	}
 

@@ -111,8 +111,9 @@
 //   - A post ([Post]) is a durable call. It is stored together with the reminders of a grain. A tick is one firing of a reminder
 //     or a timer.
 //
-//   - The fate of a call is its outcome: it ran, it did not run (ErrNotExecuted), or that is unknown (ErrUnknown). The type fate
-//     tells the error encoder what is known about the outcome, so that it drops inner errors that would contradict it.
+//   - The outcome of a call ("fate" in [WithoutFate]) is that it ran, that it did not run (ErrNotExecuted), or unknown
+//     (ErrUnknown). The type knownOutcome tells the error encoder what is known about the outcome, so that it drops inner errors
+//     that would contradict it.
 //
 //   - A request's [Values] are named strings and its [Origin], which identifies who started it. They propagate to the calls that
 //     the request causes.

@@ -191,15 +191,15 @@ func WithoutCallKey(ctx context.Context) context.Context {
 	return WithValues(ctx, &rest)
 }
 
-// Deliver makes one attempt of the durable call r to the grain to. keeper is the grain that has stored the call.
-func Deliver(ctx context.Context, e Engine, keeper, to ID, h Handler, r Reminder) error {
-	return e.Call(WithPost(ctx, keeper, r), to, &encodedCall{h: h, args: r.Args})
+// Deliver makes one attempt of the durable call r to the grain to. owner is the grain that has stored the call.
+func Deliver(ctx context.Context, e Engine, owner, to ID, h Handler, r Reminder) error {
+	return e.Call(WithPost(ctx, owner, r), to, &encodedCall{h: h, args: r.Args})
 }
 
-// WithPost returns a context with the values and the call key of the durable call r, which the grain keeper has stored.
-func WithPost(ctx context.Context, keeper ID, r Reminder) context.Context {
+// WithPost returns a context with the values and the call key of the durable call r, which the grain owner has stored.
+func WithPost(ctx context.Context, owner ID, r Reminder) context.Context {
 	grain := fnv.New64a()
-	_, _ = fmt.Fprintf(grain, "%s/%s", keeper.Kind(), keeper.Key())
+	_, _ = fmt.Fprintf(grain, "%s/%s", owner.Kind(), owner.Key())
 	return WithValue(WithValues(ctx, r.Values), callKeyName, formatCallKey(grain.Sum64(), r.ID))
 }
 

@@ -157,14 +157,14 @@ func (e embeddedEngine) MaxChange() int { return MaxChangeOf(e.Engine) }
 
 // notEmbedded is the error of a call through an interface that the grain's silo does not associate with the grain's kind.
 func notEmbedded(to ID, method MethodInfo) error {
-	through := "another interface"
+	interfaceName := "another interface"
 	if method.Of != nil {
-		through = method.Of.Kind
+		interfaceName = method.Of.Kind
 	}
 
 	const advice = "the grain's build cannot call this method through %s. Embed that interface in %s, run go generate, and upgrade the silos"
 
-	return &CallError{To: to, Method: method.Name, Cause: ErrNoSuchMethod, Detail: fmt.Sprintf(advice, through, to.kind)}
+	return &CallError{To: to, Method: method.Name, Cause: ErrNoSuchMethod, Detail: fmt.Sprintf(advice, interfaceName, to.kind)}
 }
 
 // embeddedCall is an invocation under its derived number.

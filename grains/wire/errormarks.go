@@ -246,8 +246,8 @@ func (e *receivedError) readMark(f Field) error {
 		return err
 
 	case f.Number == errNoRights:
-		lack, err := DecodeMessage(f, decodeNoRights)
-		e.causes = append(e.causes, lack)
+		noRights, err := DecodeMessage(f, decodeNoRights)
+		e.causes = append(e.causes, noRights)
 		return err
 
 	case f.Number == errInvalid:
@@ -336,7 +336,7 @@ func (o Origin) isSessionCall() bool { return o.Session && o.Direct }
 func withoutMarks(encoded []byte) []byte {
 	const callCause = 5 // the field number of the cause in an encoded CallError
 
-	var kept []byte
+	var filtered []byte
 	eachRawField(encoded, func(f Field, raw []byte) {
 		switch {
 		case f.Number == errCallError:
@@ -348,13 +348,13 @@ func withoutMarks(encoded []byte) []byte {
 				call = append(call, raw...)
 			})
 
-			kept = appendMessage(kept, errCallError, call)
+			filtered = appendMessage(filtered, errCallError, call)
 		case f.Number < errMark || f.Number > errInvalid:
-			kept = append(kept, raw...)
+			filtered = append(filtered, raw...)
 		}
 	})
 
-	return kept
+	return filtered
 }
 
 // eachRawField calls do with each field of a well-formed message, and with its raw bytes, including the tag.

@@ -16,8 +16,8 @@ import (
 // location transparency, more information is sent (errormarks.go).
 //
 // The central rule is that a caller may retry a call after ErrNotExecuted. So if a method has run and returns the ErrNotExecuted
-// of a nested call, that identity must not reach the method's caller (see fate). In a transaction a retry is safe nevertheless,
-// once the transaction has been rolled back. So within a transaction the information is sent as a different error:
+// of a nested call, that identity must not reach the method's caller (see knownOutcome). In a transaction a retry is safe
+// nevertheless, once the transaction has been rolled back. So within a transaction the information is sent as a different error:
 //
 //  1. markInnerNotExecuted marks the method's error with errInnerNotExecuted.
 //  2. The encoding drops ErrNotExecuted, and keeps that mark.
@@ -241,24 +241,24 @@ const (
 // limit also bounds how deeply a sender can nest errors inside errors.
 const maxErrorStruct = 64 << 10
 
-// fate is what the encoder of an error knows about the call's outcome, that is, whether the call ran. It filters out framework
-// errors that would contradict that outcome.
-type fate uint8
+// knownOutcome is what the encoder of an error knows about whether the call ran. It filters out framework errors that would
+// contradict that outcome.
+type knownOutcome uint8
 
 const (
-	fateAsStated  fate = iota // nothing is known, so the error is encoded in full
-	methodRan                 // the method ran: an ErrNotExecuted inside belongs to a nested call, and is dropped
-	methodNotRun              // the method certainly did not run: an ErrUnknown inside is dropped too
-	methodChanged             // the method ran, and has changed something: an ErrAborted inside is dropped too
+	outcomeAsStated knownOutcome = iota // nothing is known, so the error is encoded in full
+	methodRan                           // the method ran: an ErrNotExecuted inside belongs to a nested call, and is dropped
+	methodNotRun                        // the method certainly did not run: an ErrUnknown inside is dropped too
+	methodChanged                       // the method ran, and has changed something: an ErrAborted inside is dropped too
 )
 
 // allows reports whether a framework error keeps its identity in the encoding. Errors that wrap ErrNotExecuted, such as
 // ErrOverloaded, are dropped with it.
-func (f fate) allows(known error) bool {
+func (o knownOutcome) allows(known error) bool {
 	switch {
-	case f == fateAsStated:
+	case o == outcomeAsStated:
 		return true
-	case f == methodNotRun && known == ErrUnknown, f == methodChanged && known == ErrAborted:
+	case o == methodNotRun && known == ErrUnknown, o == methodChanged && known == ErrAborted:
 		return false
 	}
 
@@ -270,22 +270,22 @@ func (f fate) allows(known error) bool {
 // a nested call is wrapped in the result, and is never the result itself. MethodError panics if a method of err panics.
 func MethodError(err error, t *ErrorTable) error { return errorForCaller(err, t, methodRan) }
 
-// errorForCaller filters err according to f. If there is anything to filter, and always with location transparency, it encodes
+// errorForCaller filters err by the outcome. If there is anything to filter, and always with location transparency, it encodes
 // and decodes err, so that a local caller sees what a remote one would.
-func errorForCaller(err error, t *ErrorTable, f fate) error {
+func errorForCaller(err error, t *ErrorTable, outcome knownOutcome) error {
 	_ = err.Error() // it may panic for a nil pointer, and must do so while that still counts as the method's panic
 
 	// errors.Is might never return on an error that wraps too many others, so local callers also get it flattened (errortree.go).
 	if t.convertsLocalErrors() || hasTooManyParts(err) {
-		return DecodeError(appendError(nil, err, t, f), t)
+		return DecodeError(appendError(nil, err, t, outcome), t)
 	}
 
 	// Most errors have no CallError to mark as passed on and no outcome to drop, and are returned unchanged.
 	_, passedOn := errors.AsType[*CallError](err)
-	if !passedOn && !errors.Is(err, ErrNotExecuted) && (f != methodNotRun || !errors.Is(err, ErrUnknown)) {
+	if !passedOn && !errors.Is(err, ErrNotExecuted) && (outcome != methodNotRun || !errors.Is(err, ErrUnknown)) {
 		return err
 	}
-	return DecodeError(appendError(nil, err, t, f), t)
+	return DecodeError(appendError(nil, err, t, outcome), t)
 }
 
 // Undone converts the error that an atomic block has returned, and that has rolled its transaction back. If the cause is a call
@@ -347,17 +347,17 @@ func AppendMethodError(b []byte, err error, t *ErrorTable) []byte {
 // AppendError appends the encoding of err: its text, and the identity of every error in it that t or this package knows. A
 // *CallError is decoded as a *CallError again.
 func AppendError(b []byte, err error, t *ErrorTable) []byte {
-	return appendError(b, err, t, fateAsStated)
+	return appendError(b, err, t, outcomeAsStated)
 }
 
-func appendError(b []byte, err error, t *ErrorTable, f fate) []byte {
-	return appendErrorAt(b, err, t, f, 0)
+func appendError(b []byte, err error, t *ErrorTable, outcome knownOutcome) []byte {
+	return appendErrorAt(b, err, t, outcome, 0)
 }
 
 // appendErrorAt encodes an error that is nested inside depth CallErrors.
-func appendErrorAt(b []byte, err error, t *ErrorTable, f fate, depth int) []byte {
+func appendErrorAt(b []byte, err error, t *ErrorTable, outcome knownOutcome, depth int) []byte {
 	b = protowire.AppendTag(b, errText, protowire.BytesType)
-	b = protowire.AppendString(b, truncateErrorText(sentText(err, f)))
+	b = protowire.AppendString(b, truncateErrorText(sentText(err, outcome)))
 
 	original := err
 	if hasTooManyParts(err) {
@@ -365,24 +365,24 @@ func appendErrorAt(b []byte, err error, t *ErrorTable, f fate, depth int) []byte
 	}
 
 	if callErr, ok := errors.AsType[*CallError](err); ok && depth < maxCallDepth {
-		own := f == fateAsStated && err == error(callErr)
-		b = appendMessage(b, errCallError, callErr.append(nil, own, t, f, depth))
+		own := outcome == outcomeAsStated && err == error(callErr)
+		b = appendMessage(b, errCallError, callErr.append(nil, own, t, outcome, depth))
 	}
 	for n, known := range frameworkErrors {
-		if known == nil || !f.allows(known) {
+		if known == nil || !outcome.allows(known) {
 			continue
 		}
 		if errors.Is(err, known) {
 			b = AppendUint(b, errFramework, uint64(n))
 		}
 	}
-	if inDoubt := (*InDoubt)(nil); f != methodNotRun && errors.As(err, &inDoubt) {
+	if inDoubt := (*InDoubt)(nil); outcome != methodNotRun && errors.As(err, &inDoubt) {
 		b = appendMessage(b, errDoubt, putBlockID(nil, &inDoubt.ID))
 	}
 	if callErr := (*CallError)(nil); errors.As(err, &callErr) && !callErr.Call.IsZero() {
 		b = appendMessage(b, errCall, putBlockID(nil, &callErr.Call))
 	}
-	if overQuota := (*OverQuota)(nil); f.allows(ErrOverloaded) && errors.As(err, &overQuota) {
+	if overQuota := (*OverQuota)(nil); outcome.allows(ErrOverloaded) && errors.As(err, &overQuota) {
 		b = appendMessage(b, errQuota, overQuota.Append(nil))
 	}
 	if d, ok := errors.AsType[reasonedError](err); ok && errors.Is(err, ErrDenied) {
@@ -522,7 +522,7 @@ func (e *receivedError) equivalentTo(cause error) (equivalent bool) {
 
 // hasText reports whether text is the text of err. It recovers from panics, because the Error method of an error struct may panic
 // on values that were decoded from hostile input.
-func hasText(err error, text string) (has bool) {
+func hasText(err error, text string) (matches bool) {
 	defer func() { _ = recover() }()
 	return err.Error() == text
 }

@@ -139,7 +139,7 @@ func MustKey[K any](k K, err error) K {
 func ParseInt64Key(s string) (int64, error) {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || strconv.FormatInt(n, 10) != s {
-		return 0, &KeyError{"int64", quoteEmpty(s), "it is no decimal number of 64 bits in its shortest form"}
+		return 0, &KeyError{"int64", quoteEmpty(s), "it is not a 64-bit decimal number in its shortest form"}
 	}
 	return n, nil
 }

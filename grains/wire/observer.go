@@ -48,8 +48,8 @@ type Hear func(ctx context.Context, t Told) error
 
 // ObserverHost is implemented by nodes that support observers.
 type ObserverHost interface {
-	// Observe registers an observer, and returns its reference. The node calls hear for each call, one at a time, until stop is
-	// called.
+	// Observe registers an observer, and returns its reference. The node calls hear, the handler, for each call, one at a time,
+	// until stop is called.
 	Observe(hear Hear) (ref ObserverRef, stop func(), err error)
 	// Tell starts sending a call. Inside a transaction, the call is sent after the commit. An error means that the call was not
 	// sent: ErrObserverGone, ErrOverloaded or ErrTooLarge.
@@ -75,12 +75,12 @@ type ObserverMethod[A any] struct {
 // ObserverHandler is an ObserverMethod, independent of its argument type.
 type ObserverHandler interface {
 	number() uint32
-	hear(ctx context.Context, e Engine, impl any, args []byte) error
+	deliver(ctx context.Context, e Engine, impl any, args []byte) error
 }
 
 func (m *ObserverMethod[A]) number() uint32 { return m.Number }
 
-func (m *ObserverMethod[A]) hear(ctx context.Context, e Engine, impl any, args []byte) error {
+func (m *ObserverMethod[A]) deliver(ctx context.Context, e Engine, impl any, args []byte) error {
 	a, err := m.Args.Decode(args)
 	if err != nil {
 		return &BadArguments{m.Name, err}
@@ -136,7 +136,7 @@ func Observe(c Caller, impl any, methods ...ObserverHandler) (ref ObserverRef, s
 	return host.Observe(func(ctx context.Context, t Told) error {
 		for _, m := range methods {
 			if m.number() == t.Method {
-				return m.hear(ctx, e, impl, t.Args)
+				return m.deliver(ctx, e, impl, t.Args)
 			}
 		}
 

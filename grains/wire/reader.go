@@ -18,7 +18,7 @@ import (
 // maps will take, while untrusted bytes are decoded in a dry run (decode_limits.go).
 
 // Fields lists the fields that a decoder knows: the tag of each, which is its number and wire type, and the path that errors
-// show. The list is consulted only for an error or an unknown field.
+// show. The list is used only for an error or an unknown field.
 type Fields []struct {
 	Tag  uint64
 	Path string

@@ -180,7 +180,7 @@ func (k *GrainKind) Subject(method Handler, args []byte) (name string, err error
 type ReminderKeeper interface {
 	// Finished reports whether a reminder needs no more delivery.
 	Finished(r Reminder) bool
-	// Takes returns an error if r cannot be stored in addition to all.
+	// Takes is the admission check. It returns an error if r cannot be stored in addition to all.
 	Takes(all Reminders, r Reminder) error
 }
 
@@ -216,8 +216,8 @@ func changeReminders(ctx context.Context, id ID, activation Activation, c remind
 	listCell, ok := activation.Field(ReminderState, func() Cell {
 		return cell[Reminders]{&Slot[Reminders]{grain: &Core{id: id, activation: activation}, number: ReminderState, name: "reminders", codec: ReminderCodec}}
 	}).(cell[Reminders])
-	keeper, isKeeper := activation.(ReminderKeeper)
-	if !ok || !isKeeper {
+	tracker, isTracker := activation.(ReminderKeeper)
+	if !ok || !isTracker {
 		return nil, ErrUnsupported
 	}
 	if err := c.normalize(activation, id); err != nil {
@@ -251,7 +251,7 @@ func changeReminders(ctx context.Context, id ID, activation Activation, c remind
 
 			if c.Method == 0 {
 				all, err = ReadSlot[Reminders](ctx, listCell)
-				all = slices.DeleteFunc(all.forListing(), keeper.Finished)
+				all = slices.DeleteFunc(all.forListing(), tracker.Finished)
 				return err
 			}
 
@@ -261,15 +261,15 @@ func changeReminders(ctx context.Context, id ID, activation Activation, c remind
 					return errNothingToClear
 				}
 
-				*r = slices.DeleteFunc(*r, keeper.Finished).withoutReplaced(c)
+				*r = slices.DeleteFunc(*r, tracker.Finished).withoutReplaced(c)
 				if !c.clear {
-					err := keeper.Takes(*r, c.Reminder)
+					err := tracker.Takes(*r, c.Reminder)
 
 					// The wait for capacity is inside the transaction, and not between two transactions, because only a call's
 					// first transaction is protected against running twice.
 					for w, canWait := activation.(capacityWaiter); canWait && err == errTooManyDurableCalls && w.AwaitRoom(ctx, *r); {
-						*r = slices.DeleteFunc(*r, keeper.Finished)
-						err = keeper.Takes(*r, c.Reminder)
+						*r = slices.DeleteFunc(*r, tracker.Finished)
+						err = tracker.Takes(*r, c.Reminder)
 					}
 
 					if err != nil {

@@ -101,8 +101,8 @@ type KeptReply interface {
 }
 
 func keptReplyOf(ctx context.Context) KeptReply {
-	kept, _ := ctx.Value(KeptReplyKey{}).(KeptReply)
-	return kept
+	reply, _ := ctx.Value(KeptReplyKey{}).(KeptReply)
+	return reply
 }
 
 // StillUnknown returns the ErrUnknown of a call that may have run in an earlier attempt, and whose last attempt was refused.

@@ -31,8 +31,8 @@ type Saved interface {
 	Lost()
 }
 
-// Keeper holds everything of a grains.State except its value, to which it points. grains.State embeds it under an unexported
-// name.
+// Keeper connects a grains.State to its storage. It holds everything of the state except its value, to which it points.
+// grains.State embeds it under an unexported name.
 type Keeper[T any] struct {
 	grain   *Core
 	number  uint32

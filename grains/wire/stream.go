@@ -291,7 +291,7 @@ const (
 	batchGood batchStatus = iota
 	batchLost
 	batchOverloaded
-	batchCut // the context of the call ended; older readers treat it as batchLost
+	batchContextEnded // the context of the call ended; older readers treat it as batchLost
 )
 
 const batchElement, batchError = 2, 3
@@ -333,7 +333,7 @@ func (b *batch[R]) statusError(to ID, method string) error {
 		return nil
 	case batchOverloaded:
 		return &CallError{To: to, Method: method, Cause: ErrOverloaded, Detail: b.detail}
-	case batchCut:
+	case batchContextEnded:
 		return &CallError{To: to, Method: method, Cause: ErrStreamLost, Detail: b.detail, Ended: context.DeadlineExceeded}
 	}
 
@@ -344,11 +344,11 @@ func (b *batch[R]) statusError(to ID, method string) error {
 // from the method.
 func appendItem[R any](b []byte, v R, err error, fromHost bool, element Codec[R], t *ErrorTable) []byte {
 	if err != nil {
-		f := methodRan
+		outcome := methodRan
 		if fromHost {
-			f = fateAsStated
+			outcome = outcomeAsStated
 		}
-		return appendMessage(b, batchError, appendError(nil, err, t, f))
+		return appendMessage(b, batchError, appendError(nil, err, t, outcome))
 	}
 
 	return AppendElement(b, batchElement, v, element.Append)

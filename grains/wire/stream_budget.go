@@ -10,9 +10,9 @@ type StreamRoom struct {
 	// not lock others out. Bytes must not change once the StreamRoom is in use.
 	Bytes int64
 
-	mu            sync.Mutex
-	taken         int64
-	takenByReader *map[readerID]int64 // a pointer, so that a StreamRoom can be compared
+	mu               sync.Mutex
+	reservedBytes    int64
+	reservedByReader *map[readerID]int64 // a pointer, so that a StreamRoom can be compared
 }
 
 // readerID identifies who opened a stream: a principal, or the silos.
@@ -26,11 +26,11 @@ func (r *StreamRoom) Readers() (principals []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.takenByReader == nil {
+	if r.reservedByReader == nil {
 		return nil
 	}
 
-	for reader := range *r.takenByReader {
+	for reader := range *r.reservedByReader {
 		if reader.client {
 			principals = append(principals, reader.principal)
 		}
@@ -46,12 +46,12 @@ func (r *StreamRoom) IsRead(principal string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.takenByReader == nil {
+	if r.reservedByReader == nil {
 		return false
 	}
 
-	_, has := (*r.takenByReader)[readerID{principal, true}]
-	return has
+	_, ok := (*r.reservedByReader)[readerID{principal, true}]
+	return ok
 }
 
 // reserve reserves n bytes for a reader until release frees them. It returns false if they do not fit.
@@ -63,22 +63,22 @@ func (r *StreamRoom) reserve(reader readerID, n int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.takenByReader == nil {
-		r.takenByReader = &map[readerID]int64{}
+	if r.reservedByReader == nil {
+		r.reservedByReader = &map[readerID]int64{}
 	}
 
 	limit := r.Bytes
-	takenByReader := *r.takenByReader
-	if takenByReader[reader]+n <= r.Bytes/64 {
+	reservedByReader := *r.reservedByReader
+	if reservedByReader[reader]+n <= r.Bytes/64 {
 		limit += r.Bytes / 4
 	}
 
-	if r.taken+n > limit {
+	if r.reservedBytes+n > limit {
 		return false
 	}
 
-	r.taken += n
-	takenByReader[reader] += n
+	r.reservedBytes += n
+	reservedByReader[reader] += n
 	return true
 }
 
@@ -90,12 +90,12 @@ func (r *StreamRoom) release(reader readerID, n int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.taken -= n
-	takenByReader := *r.takenByReader
-	takenByReader[reader] -= n
+	r.reservedBytes -= n
+	reservedByReader := *r.reservedByReader
+	reservedByReader[reader] -= n
 
-	if takenByReader[reader] == 0 {
-		delete(takenByReader, reader)
+	if reservedByReader[reader] == 0 {
+		delete(reservedByReader, reader)
 	}
 }
 
@@ -106,5 +106,5 @@ func (r *StreamRoom) isHalfFree() bool { return r == nil || r.Taken() <= r.Bytes
 func (r *StreamRoom) Taken() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.taken
+	return r.reservedBytes
 }

@@ -241,7 +241,7 @@ func (s *source[A, R]) answer(ctx context.Context, p pull, forget bool) (b *batc
 			s.end(ctx, reason)
 		}
 
-		b = &batch[R]{status: batchCut, detail: "the context of the call that asked for more elements has ended: " + reason.Error()}
+		b = &batch[R]{status: batchContextEnded, detail: "the context of the call that asked for more elements has ended: " + reason.Error()}
 		err = nil
 	}
 

@@ -85,8 +85,8 @@ func (ad *admitter) newAdmission(ctx context.Context, t target, maker crdt.Actor
 	return a
 }
 
-// isMember reports whether an actor is the ledger or the store of a silo. A silo that is down counts as long as it is a keeper,
-// or may have writes that have not reached the others.
+// isMember reports whether an actor is the ledger or the store of a silo. A silo that is down counts as long as it is a storage
+// silo, or may have writes that have not reached the others.
 func (ad *admitter) isMember(actor crdt.Actor) bool {
 	if actor == ledgerActor || actor == ad.cfg.Actor {
 		return true
@@ -139,19 +139,19 @@ func (ad *admitter) prepare(o wire.Object, op []byte, a *admission) ([]byte, err
 	case r.Fault == crdt.Full, r.Fault == crdt.TooMuch:
 		return nil, fmt.Errorf("%w: %w", r, wire.ErrTooLarge)
 	case r.Fault == crdt.Hopeless:
-		return nil, hopelessError{r}
+		return nil, neverAdmissibleError{r}
 	}
 
 	return nil, a.Refused
 }
 
-// hopelessError is the error of a write that no replica will admit (the fault crdt.Hopeless). A remote caller receives its text,
-// with errHopeless as the cause.
-type hopelessError struct{ error }
+// neverAdmissibleError is the error of a write that no replica will admit (the fault crdt.Hopeless). A remote caller receives its
+// text, with errNeverAdmissible as the cause.
+type neverAdmissibleError struct{ error }
 
-var errHopeless = &crdt.Inadmissible{Fault: crdt.Hopeless, Reason: "no replica admits the write"}
+var errNeverAdmissible = &crdt.Inadmissible{Fault: crdt.Hopeless, Reason: "no replica admits the write"}
 
-func (e hopelessError) Unwrap() []error { return []error{e.error, errHopeless} }
+func (e neverAdmissibleError) Unwrap() []error { return []error{e.error, errNeverAdmissible} }
 
 // promises sums, per counter, the large amounts from untrusted users that this replica has admitted recently. An amount appears
 // in the state only later, so without these sums many concurrent writes could claim the same part of the counter's remaining
@@ -277,10 +277,10 @@ func (h *Host) AdmitAfter(ctx context.Context, id wire.ID, now int64, inserted *
 		return 0, nil
 	}
 
-	at := h.placement.Load()
+	p := h.placement.Load()
 
 	// A silo that does not serve the variable checks what it can without the state, and asks only about the rest.
-	if isServing := at.view != nil && h.placer.checkServes(target{at, k, id}) == nil; !isServing {
+	if isServing := p.view != nil && h.placer.checkServes(target{p, k, id}) == nil; !isServing {
 		changes = h.admitter.stateDependentChanges(k, now, changes)
 	}
 
@@ -290,8 +290,8 @@ func (h *Host) AdmitAfter(ctx context.Context, id wire.ID, now int64, inserted *
 
 	// The amount field carries the timestamp. The request changes nothing, so sendToReplica may retry it at another replica.
 	r := request{op: opAdmit, kind: id.Kind(), key: id.Key(), amount: uint64(now), applied: h.remote.recent.positionOf(id), body: *inserted}
-	local := func(at *placement) error {
-		answer, err := h.admitHere(ctx, target{at, k, id}, r.withChanges(changes))
+	local := func(p *placement) error {
+		answer, err := h.admitHere(ctx, target{p, k, id}, r.withChanges(changes))
 		work = work + int(answer.version)
 		*inserted = answer.body
 		return firstError(err, answer.applyVerdicts(changes))

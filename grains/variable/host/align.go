@@ -62,10 +62,10 @@ func hashDownReplicas(replicas []view.Member) (hash uint64) {
 func (x *exchange) alignReplicas(ctx context.Context, t target) (hash uint64, err error) {
 	id := t.id
 	err = x.forEachLiveReplica(t, func(silo view.SiloID) error {
-		ctx, cancel := context.WithTimeout(ctx, spreadTimeout)
+		ctx, cancel := context.WithTimeout(ctx, replicateTimeout)
 		defer cancel()
 		// At the level One a replica answers even if it has not caught up.
-		_, err := x.consult(ctx, t, silo, wire.One, x.table.hash(id))
+		_, err := x.pullFrom(ctx, t, silo, wire.One, x.table.hash(id))
 		return err
 	})
 	if err != nil {
@@ -78,7 +78,7 @@ func (x *exchange) alignReplicas(ctx context.Context, t target) (hash uint64, er
 	}
 
 	return hash, x.forEachLiveReplica(t, func(silo view.SiloID) error {
-		ctx, cancel := context.WithTimeout(ctx, spreadTimeout)
+		ctx, cancel := context.WithTimeout(ctx, replicateTimeout)
 		defer cancel()
 
 		if err := x.syncTo(ctx, silo, id.Kind(), []string{id.Key()}); err != nil {
@@ -86,7 +86,7 @@ func (x *exchange) alignReplicas(ctx context.Context, t target) (hash uint64, er
 		}
 
 		// This request only asks for the number of the replica's view, which may be newer than the local view.
-		answer, err := x.remote.ask(ctx, silo, request{op: opConsult, kind: id.Kind(), key: id.Key()}.append(nil))
+		answer, err := x.remote.ask(ctx, silo, request{op: opCompareHash, kind: id.Kind(), key: id.Key()}.append(nil))
 		if answer.view > t.at.view.Number {
 			return errNewerView
 		}

@@ -7,17 +7,18 @@ import (
 )
 
 // assemble creates a host and connects its parts. Open calls it, and then starts the goroutines. The last four arguments come
-// from the store: settled has the keepers with which this silo last caught up, past lists the earlier epochs that levels still
-// need (level_history.go), seen has the states on which its variables depend, and oldestLate is explained in global_late.go.
+// from the store: settled has the storage silos with which this silo last caught up, epochHistory lists the earlier epochs that
+// levels still need (level_history.go), seen has the states on which its variables depend, and oldestLate is explained in
+// global_late.go.
 //
 // A part uses only parts that are created before it. Two callbacks lead back to the host: fail and readUnloaded.
-func assemble(config Config, store storeRef, settled *view.Table, past *history, seen Seen, oldestLate uint64) *Host {
+func assemble(config Config, store storeRef, settled *view.Table, epochHistory *history, seen Seen, oldestLate uint64) *Host {
 	h := &Host{
 		cfg: config, store: store, lifetime: newLifetime(), placement: &placementPointer{},
 		queue: newQueue(config.Self), position: &position{}, receipts: &receipts{}, watchers: &watchers{},
 	}
 	cfg, handoverDue := &h.cfg, newSignal()
-	h.placement.Store(&placement{self: cfg.Self, history: past})
+	h.placement.Store(&placement{self: cfg.Self, history: epochHistory})
 
 	// The in-memory state, and the progress of the store.
 	h.table = newTable(h.readUnloaded)
@@ -55,7 +56,7 @@ func assemble(config Config, store storeRef, settled *view.Table, past *history,
 	h.announcer = &announcer{cfg: cfg, placement: h.placement, remote: h.remote, due: newSignal()}
 	h.placer = &placer{
 		cfg: cfg, lifetime: h.lifetime, queue: h.queue, replicator: h.replicator, handoverDue: handoverDue, announce: h.announcer.due, fence: h.fence,
-		placement: h.placement, settled: settled, keepersChanged: newSignal(), installed: newSignal(), wanted: make(chan wire.ID, maxWanted),
+		placement: h.placement, settled: settled, storageSilosChanged: newSignal(), installed: newSignal(), wanted: make(chan wire.ID, maxWanted),
 	}
 	h.handover = &handover{
 		cfg: cfg, placement: h.placement, table: h.table, changed: changed, transfer: newTransfer(*h.exchange, bulkRequestTimeout), handoverDue: handoverDue,

@@ -103,8 +103,8 @@ func (a *auditor) audit(ctx context.Context, silo view.SiloID, kind string) erro
 	k := a.cfg.Kinds[kind].Variable()
 	l := hashListing
 	l.include = func(id wire.ID) bool {
-		at := a.placement.Load()
-		return at.holds(k, id) && at.isHeldBy(silo, k, id)
+		placement := a.placement.Load()
+		return placement.holds(k, id) && placement.isHeldBy(silo, k, id)
 	}
 
 	for r, more := (request{kind: kind}), true; more; r.resumed = true {
@@ -197,15 +197,15 @@ func (a *auditor) auditOne(ctx context.Context, silo view.SiloID, v *variable) e
 
 // sendState sends the whole state of a variable to all silos that share it and are up.
 func (a *auditor) sendState(ctx context.Context, id wire.ID) (err error) {
-	at := a.placement.Load()
+	placement := a.placement.Load()
 	k := a.cfg.Kinds[id.Kind()].Variable()
 	v := a.table.peek(id)
-	if v == nil || at.view == nil {
+	if v == nil || placement.view == nil {
 		return a.table.err()
 	}
 
-	for _, m := range at.view.Members {
-		if m.ID == a.cfg.Self || !m.Alive() || !at.isHeldBy(m.ID, k, id) {
+	for _, m := range placement.view.Members {
+		if m.ID == a.cfg.Self || !m.Alive() || !placement.isHeldBy(m.ID, k, id) {
 			continue
 		}
 

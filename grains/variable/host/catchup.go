@@ -15,9 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A new replica catches up with the earlier keepers, and refuses to serve each variable until it has done so (catchup_newcomer.go). A
-// keeperChange has the view before the change (from), the view after it (to), and a fetchState for each earlier keeper. For each
-// earlier keeper that is up (keeperChange.pendingSilos), a goroutine takes these steps:
+// A new replica catches up with the earlier storage silos, and refuses to serve each variable until it has done so
+// (catchup_newcomer.go). A placementChange has the view before the change (from), the view after it (to), and a fetchState for
+// each earlier storage silo. For each earlier storage silo that is up (placementChange.pendingSilos), a goroutine takes these
+// steps:
 //
 //  1. compare asks the silo to list its hashes (catchup_hashes.go). The variables that are newly placed here and whose hashes differ go
 //     into fetchState.behind, and fetchState.listed is set.
@@ -49,7 +50,7 @@ const (
 )
 
 // catchUp fetches the variables of which this silo has become a replica, and answers other silos that are catching up. It records
-// its progress in the keeperChanges of the placement.
+// its progress in the placementChanges of the placement.
 type catchUp struct {
 	cfg        *Config
 	placement  *placementPointer
@@ -64,7 +65,7 @@ type catchUp struct {
 // run fetches from all silos that still have something to fetch, until ctx ends.
 func (cu *catchUp) run(ctx context.Context) {
 	type task struct {
-		change *keeperChange
+		change *placementChange
 		silo   view.SiloID
 		id     wire.ID // zero for all variables
 	}
@@ -96,7 +97,7 @@ func (cu *catchUp) run(ctx context.Context) {
 
 	for {
 		var retry <-chan time.Time
-		if len(cu.placement.Load().keeperChanges) > 0 {
+		if len(cu.placement.Load().placementChanges) > 0 {
 			retry = time.After(catchUpInterval)
 		}
 
@@ -105,58 +106,58 @@ func (cu *catchUp) run(ctx context.Context) {
 			return
 		case id := <-cu.placer.wanted:
 			startOnce(task{id: id}, func() { cu.fetchOne(ctx, id) })
-		case <-cu.placer.keepersChanged:
+		case <-cu.placer.storageSilosChanged:
 		case <-retry:
 		}
 
-		at := cu.placement.Load()
-		for _, kc := range at.keeperChanges {
-			for _, silo := range kc.pendingSilos(at.view, cu.cfg.Self) {
-				startOnce(task{change: kc, silo: silo}, func() { cu.catchUpWith(ctx, kc, silo) })
+		placement := cu.placement.Load()
+		for _, pc := range placement.placementChanges {
+			for _, silo := range pc.pendingSilos(placement.view, cu.cfg.Self) {
+				startOnce(task{change: pc, silo: silo}, func() { cu.catchUpWith(ctx, pc, silo) })
 			}
 		}
 	}
 }
 
-// catchUpWith makes one attempt to fetch from a silo the variables that a change of the keepers has placed here.
-func (cu *catchUp) catchUpWith(ctx context.Context, kc *keeperChange, silo view.SiloID) {
-	delay, err := cu.fetchFrom(ctx, kc, silo)
+// catchUpWith makes one attempt to fetch from a silo the variables that a change of the storage silos has placed here.
+func (cu *catchUp) catchUpWith(ctx context.Context, pc *placementChange, silo view.SiloID) {
+	delay, err := cu.fetchFrom(ctx, pc, silo)
 	if err != nil {
 		cu.cfg.Logger.Debug("variable: fetching from an earlier replica", "silo", string(silo), "error", err)
-		kc.noteLag(silo, err)
+		pc.noteLag(silo, err)
 	}
 
-	kc.noteAsked(silo)
+	pc.noteAsked(silo)
 	cu.placer.dropCaughtUp()
 	backoff.Sleep(ctx, delay)
 }
 
 // noteAsked records that a silo was asked, so that the machine may compare with it too: see replicator.isFetching. If the silo
 // has not listed its hashes, this takes effect only after listTimeout, because the silo may not have the view yet.
-func (kc *keeperChange) noteAsked(silo view.SiloID) {
-	kc.mu.Lock()
-	state := kc.states[silo]
+func (pc *placementChange) noteAsked(silo view.SiloID) {
+	pc.mu.Lock()
+	state := pc.states[silo]
 	listed := state != nil && state.listed
-	kc.mu.Unlock()
+	pc.mu.Unlock()
 
-	if listed || time.Since(kc.start) >= listTimeout {
-		kc.asked.Store(silo, nil)
+	if listed || time.Since(pc.start) >= listTimeout {
+		pc.asked.Store(silo, nil)
 	}
 }
 
 // fetchFrom asks a silo to list its hashes, unless it has already done so. It then fetches the variables that are newly placed
 // here and differ. It returns how long to wait before asking again for the variables that the silo has not sent.
-func (cu *catchUp) fetchFrom(ctx context.Context, kc *keeperChange, silo view.SiloID) (delay time.Duration, err error) {
+func (cu *catchUp) fetchFrom(ctx context.Context, pc *placementChange, silo view.SiloID) (delay time.Duration, err error) {
 	var stale []staleVariable
-	kc.mu.Lock()
-	state := kc.states[silo]
+	pc.mu.Lock()
+	state := pc.states[silo]
 	if state != nil && state.listed {
 		stale = staleVariablesOf(state.behind) // left over from the previous attempt
 	}
-	kc.mu.Unlock()
+	pc.mu.Unlock()
 
 	if state == nil || !state.listed {
-		stale, err = cu.compare(ctx, kc, silo)
+		stale, err = cu.compare(ctx, pc, silo)
 		if err == nil {
 			err = cu.queue.awaitDurable(ctx) // the local states that were found equal may not be durable yet
 		}
@@ -166,24 +167,24 @@ func (cu *catchUp) fetchFrom(ctx context.Context, kc *keeperChange, silo view.Si
 		}
 
 		faults.Pause("variables/catch-up-listed")
-		behind := make(map[wire.ID]uint64, len(stale)) // filled before kc.mu is taken, because reads and writes wait for that lock
+		behind := make(map[wire.ID]uint64, len(stale)) // filled before pc.mu is taken, because reads and writes wait for that lock
 		for _, v := range stale {
 			behind[v.id] = v.hash
 		}
 
-		kc.mu.Lock()
-		state = kc.states[silo]
+		pc.mu.Lock()
+		state = pc.states[silo]
 		if state != nil {
 			for id := range state.early {
 				faults.Probe("variables/catch-up-fetched-before-listing")
 				delete(behind, id)
 			}
 		}
-		kc.setState(silo, &fetchState{listed: true, behind: behind})
-		kc.mu.Unlock()
+		pc.setState(silo, &fetchState{listed: true, behind: behind})
+		pc.mu.Unlock()
 	}
 
-	return cu.fetchAll(ctx, kc, silo, stale)
+	return cu.fetchAll(ctx, pc, silo, stale)
 }
 
 // staleVariable is a variable of which another silo has changes that this silo lacks, together with its hash at that silo.
@@ -222,25 +223,25 @@ func chunksOf(stale []staleVariable) (chunks [][]staleVariable) {
 }
 
 // setState replaces the fetchState of a silo. The caller holds mu.
-func (kc *keeperChange) setState(silo view.SiloID, state *fetchState) {
-	if kc.states == nil {
-		kc.states = map[view.SiloID]*fetchState{}
+func (pc *placementChange) setState(silo view.SiloID, state *fetchState) {
+	if pc.states == nil {
+		pc.states = map[view.SiloID]*fetchState{}
 	}
-	kc.states[silo] = state
+	pc.states[silo] = state
 }
 
 // noteFetched records that a silo's states of the given variables are durable here.
-func (kc *keeperChange) noteFetched(silo view.SiloID, ids []wire.ID) {
-	kc.mu.Lock()
-	defer kc.mu.Unlock()
+func (pc *placementChange) noteFetched(silo view.SiloID, ids []wire.ID) {
+	pc.mu.Lock()
+	defer pc.mu.Unlock()
 
-	state := kc.states[silo]
+	state := pc.states[silo]
 	if state == nil {
 		state = &fetchState{early: map[wire.ID]bool{}}
-		kc.setState(silo, state)
+		pc.setState(silo, state)
 	}
 
-	delete(kc.awaited, silo)
+	delete(pc.awaited, silo)
 	for _, id := range ids {
 		if state.listed {
 			delete(state.behind, id)
@@ -251,9 +252,9 @@ func (kc *keeperChange) noteFetched(silo view.SiloID, ids []wire.ID) {
 }
 
 // compare returns, grouped by kind, the variables that are newly placed here and have a different hash at the given silo.
-func (cu *catchUp) compare(ctx context.Context, kc *keeperChange, silo view.SiloID) (behind []staleVariable, _ error) {
-	err := cu.listHashes(ctx, kc, silo, func(k *wire.VariableKind, id wire.ID, hash uint64) {
-		if !cu.table.hasHash(id, hash) && kc.mayAddReplica(k, id, cu.cfg.Self) {
+func (cu *catchUp) compare(ctx context.Context, pc *placementChange, silo view.SiloID) (behind []staleVariable, _ error) {
+	err := cu.listHashes(ctx, pc, silo, func(k *wire.VariableKind, id wire.ID, hash uint64) {
+		if !cu.table.hasHash(id, hash) && pc.mayAddReplica(k, id, cu.cfg.Self) {
 			behind = appendDoubling(behind, staleVariable{id, hash})
 		}
 	})
@@ -262,7 +263,7 @@ func (cu *catchUp) compare(ctx context.Context, kc *keeperChange, silo view.Silo
 }
 
 // fetchAll fetches variables from a silo. It requests the next batch while the previous one is being written to disk.
-func (cu *catchUp) fetchAll(ctx context.Context, kc *keeperChange, silo view.SiloID, stale []staleVariable) (delay time.Duration, err error) {
+func (cu *catchUp) fetchAll(ctx context.Context, pc *placementChange, silo view.SiloID, stale []staleVariable) (delay time.Duration, err error) {
 	awaitPrevious := func() error { return nil } // waits until the previous batch is durable
 	for _, chunk := range chunksOf(stale) {
 		batch := &fetchBatch{kind: chunk[0].id.Kind()}
@@ -285,7 +286,7 @@ func (cu *catchUp) fetchAll(ctx context.Context, kc *keeperChange, silo view.Sil
 			}
 
 			delay = max(delay, batch.retryDelay)
-			awaitBatch, err := cu.noteWhenDurable(ctx, kc, silo, batch.fetched)
+			awaitBatch, err := cu.noteWhenDurable(ctx, pc, silo, batch.fetched)
 			if err == nil {
 				err = awaitPrevious()
 			}
@@ -304,7 +305,7 @@ func (cu *catchUp) fetchAll(ctx context.Context, kc *keeperChange, silo view.Sil
 
 // noteWhenDurable returns a function that waits until everything that other replicas have sent so far is durable, and then calls
 // noteFetched.
-func (cu *catchUp) noteWhenDurable(ctx context.Context, kc *keeperChange, silo view.SiloID, ids []wire.ID) (wait func() error, err error) {
+func (cu *catchUp) noteWhenDurable(ctx context.Context, pc *placementChange, silo view.SiloID, ids []wire.ID) (wait func() error, err error) {
 	e, err := cu.queue.putBulkMarker()
 	if err != nil {
 		return nil, err
@@ -313,7 +314,7 @@ func (cu *catchUp) noteWhenDurable(ctx context.Context, kc *keeperChange, silo v
 	return func() error {
 		err := cu.queue.wait(ctx, e)
 		if err == nil {
-			kc.noteFetched(silo, ids)
+			pc.noteFetched(silo, ids)
 		}
 		return err
 	}, nil
@@ -411,24 +412,24 @@ func (cu *catchUp) enqueue(from view.SiloID, id wire.ID, delta []byte) error {
 	return cu.queue.put(e, true)
 }
 
-// fetchOne fetches a variable that a caller is waiting for, from its earlier replicas or else from all keepers.
+// fetchOne fetches a variable that a caller is waiting for, from its earlier replicas or else from all storage silos.
 func (cu *catchUp) fetchOne(ctx context.Context, id wire.ID) {
-	at := cu.placement.Load()
+	placement := cu.placement.Load()
 	k, err := kindOf(cu.cfg.Kinds, id.Kind())
 	if err != nil {
 		return
 	}
 	applied := cu.position.upTo.Load()
 	var wg sync.WaitGroup
-	for _, kc := range at.keeperChanges {
-		if !kc.mayAddReplica(k, id, cu.cfg.Self) {
+	for _, pc := range placement.placementChanges {
+		if !pc.mayAddReplica(k, id, cu.cfg.Self) {
 			continue
 		}
 
-		r := request{before: kc.from.Number, after: kc.to.Number, applied: applied}
-		sources, _, orphaned := kc.sources(at, kc.from.Replicas(id, k.Replicas), id)
-		if orphaned && time.Since(kc.start) >= keeperTimeout {
-			r = request{resumed: true} // even a lagging keeper has the variables that were handed over to it
+		r := request{before: pc.from.Number, after: pc.to.Number, applied: applied}
+		sources, _, orphaned := pc.sources(placement, pc.from.Replicas(id, k.Replicas), id)
+		if orphaned && time.Since(pc.start) >= storageSiloTimeout {
+			r = request{resumed: true} // even a lagging storage silo has the variables that were handed over to it
 		}
 
 		for _, silo := range sources {
@@ -437,17 +438,17 @@ func (cu *catchUp) fetchOne(ctx context.Context, id wire.ID) {
 				b := &fetchBatch{kind: id.Kind(), ids: []wire.ID{id}}
 				err := cu.ask(ctx, silo, b, r)
 				if err == nil && len(b.fetched) > 0 {
-					kc.noteSkippedViews(silo, b.consecutiveFrom)
+					pc.noteSkippedViews(silo, b.consecutiveFrom)
 
 					var wait func() error
-					wait, err = cu.noteWhenDurable(ctx, kc, silo, b.fetched)
+					wait, err = cu.noteWhenDurable(ctx, pc, silo, b.fetched)
 					if err == nil {
 						err = wait()
 					}
 				}
 				if err != nil {
 					cu.cfg.Logger.Debug("variable: fetching from an earlier replica", "variable", id.String(), "silo", string(silo), "error", err)
-					kc.noteLag(silo, err)
+					pc.noteLag(silo, err)
 
 					// A lagging silo may send a request back to this one. Without a delay, the two would wake each other in a
 					// busy loop.
@@ -462,7 +463,7 @@ func (cu *catchUp) fetchOne(ctx context.Context, id wire.ID) {
 // checkReached returns an error if this silo cannot answer a new replica yet. caughtUp reports whether this silo has itself
 // caught up with the changes that precede the requester's change. A silo that lags refuses with errOtherEpoch or errStaleReplica.
 func (cu *catchUp) checkReached(ctx context.Context, r request, caughtUp func(*placement) bool) error {
-	if at := cu.placement.Load(); at.view == nil || at.view.Number < r.after || !caughtUp(at) {
+	if current := cu.placement.Load(); current.view == nil || current.view.Number < r.after || !caughtUp(current) {
 		faults.Probe("variables/earlier-replica-lacks-view")
 		return fmt.Errorf("silo %s has not reached version %d of the membership yet: %w", cu.cfg.Self, r.after, errOtherEpoch)
 	}
@@ -478,7 +479,7 @@ func (cu *catchUp) checkReached(ctx context.Context, r request, caughtUp func(*p
 // serveAll answers opAll with a page of the hashes of a kind. It includes variables that this silo no longer holds.
 func (cu *catchUp) serveAll(ctx context.Context, r request) (reply, error) {
 	if !r.resumed {
-		err := cu.checkReached(ctx, r, func(at *placement) bool { return at.caughtUpBefore(r.before) })
+		err := cu.checkReached(ctx, r, func(p *placement) bool { return p.caughtUpBefore(r.before) })
 		if err != nil {
 			return reply{}, err
 		}
@@ -491,11 +492,11 @@ func (cu *catchUp) serveAll(ctx context.Context, r request) (reply, error) {
 // request without resumed comes from fetchOne and was not preceded by an opAll, so this silo calls checkReached first.
 func (cu *catchUp) serveSinceMany(ctx context.Context, from view.SiloID, k *wire.VariableKind, r request) (reply, error) {
 	if !r.resumed {
-		err := cu.checkReached(ctx, r, func(at *placement) bool {
+		err := cu.checkReached(ctx, r, func(p *placement) bool {
 			caughtUp := true
 			for _, i := range r.items {
-				if id := wire.NewID(r.kind, i.key); !at.caughtUp(k, id, r.before) {
-					cu.placer.want(id) // a caller of the other silo waits for it
+				if id := wire.NewID(r.kind, i.key); !p.caughtUp(k, id, r.before) {
+					cu.placer.requestFetch(id) // a caller of the other silo waits for it
 					caughtUp = false
 				}
 			}

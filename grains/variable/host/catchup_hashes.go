@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// After a change of the keepers, each silo asks every store for the hashes of the variables of which the requester is a replica
-// (catchup.go, level_collector.go). With opShared, that takes one request per pair of silos, and the reply lists only the requester's
-// variables.
+// After a change of the storage silos, each silo asks every store for the hashes of the variables of which the requester is a
+// replica (catchup.go, level_collector.go). With opShared, that takes one request per pair of silos, and the reply lists only the
+// requester's variables.
 //
 // The request has the views and the ledger position, as for opAll. Its items are the kinds: key is the name, and hash is the
 // number of replicas in the requester's build. The reply lists the variables kind by kind in that order, and the first item of
@@ -25,9 +25,9 @@ import (
 
 // listHashes calls each with a silo's hashes of the variables of which this silo is a replica after a change. It may list other
 // variables too.
-func (cu *catchUp) listHashes(ctx context.Context, kc *keeperChange, silo view.SiloID, each func(*wire.VariableKind, wire.ID, uint64)) error {
+func (cu *catchUp) listHashes(ctx context.Context, pc *placementChange, silo view.SiloID, each func(*wire.VariableKind, wire.ID, uint64)) error {
 	// This silo may have omitted deltas of the ledger up to its position, from the time when it was not a replica.
-	r := request{before: kc.from.Number, after: kc.to.Number, applied: cu.position.upTo.Load()}
+	r := request{before: pc.from.Number, after: pc.to.Number, applied: cu.position.upTo.Load()}
 
 	var kinds []item
 	for _, name := range slices.Sorted(maps.Keys(cu.cfg.Kinds)) {
@@ -42,7 +42,7 @@ func (cu *catchUp) listHashes(ctx context.Context, kc *keeperChange, silo view.S
 	if member.Format() >= view.CausalFormat {
 		r.op = opShared
 		r.items = kinds
-		return cu.listShared(ctx, kc, silo, r, found)
+		return cu.listShared(ctx, pc, silo, r, found)
 	}
 
 	r.op = opAll
@@ -60,7 +60,7 @@ func (cu *catchUp) listHashes(ctx context.Context, kc *keeperChange, silo view.S
 }
 
 // listShared sends an opShared, page by page, and calls each with every item and its kind.
-func (cu *catchUp) listShared(ctx context.Context, kc *keeperChange, silo view.SiloID, r request, each func(kind string, i item)) error {
+func (cu *catchUp) listShared(ctx context.Context, pc *placementChange, silo view.SiloID, r request, each func(kind string, i item)) error {
 	for more := len(r.items) > 0; more; {
 		answer, err := cu.bulk.ask(ctx, silo, r.append(nil))
 		if err == nil {
@@ -70,7 +70,7 @@ func (cu *catchUp) listShared(ctx context.Context, kc *keeperChange, silo view.S
 			return fmt.Errorf("silo %s: %w", silo, err)
 		}
 
-		kc.noteSkippedViews(silo, answer.view)
+		pc.noteSkippedViews(silo, answer.view)
 		more = answer.more
 	}
 
@@ -113,20 +113,20 @@ func readSharedPage(r request, answer reply, each func(kind string, i item)) (ne
 
 // serveShared answers opShared. Like serveAll, it also lists variables that this silo no longer holds.
 func (cu *catchUp) serveShared(ctx context.Context, from view.SiloID, r request) (reply, error) {
-	err := cu.checkReached(ctx, r, func(at *placement) bool { return at.caughtUpBefore(r.before) })
+	err := cu.checkReached(ctx, r, func(p *placement) bool { return p.caughtUpBefore(r.before) })
 	if err != nil {
 		return reply{}, err
 	}
 
-	at := cu.placement.Load()
-	keepers := at.history.keepersAt(r.after)
+	p := cu.placement.Load()
+	storageSilos := p.history.storageSilosAt(r.after)
 
-	answer := reply{view: at.consecutiveFrom}
+	answer := reply{view: p.consecutiveFrom}
 	size := messageOverhead
 	for n, kind := range r.items {
 		shared := hashListing
-		if keepers != nil { // otherwise the requester's variables are unknown here, and all variables are listed
-			shared.include = func(id wire.ID) bool { return keepers.IsReplica(id, int(kind.hash), from) }
+		if storageSilos != nil { // otherwise the requester's variables are unknown here, and all variables are listed
+			shared.include = func(id wire.ID) bool { return storageSilos.IsReplica(id, int(kind.hash), from) }
 		}
 
 		start := request{kind: kind.key}
@@ -152,14 +152,14 @@ func (cu *catchUp) serveShared(ctx context.Context, from view.SiloID, r request)
 	return answer, nil
 }
 
-// caughtUpBefore reports whether this silo has caught up with all changes of the keepers that began before a view.
+// caughtUpBefore reports whether this silo has caught up with all changes of the storage silos that began before a view.
 func (p *placement) caughtUpBefore(number uint64) bool {
-	return !slices.ContainsFunc(p.keeperChanges, func(kc *keeperChange) bool { return kc.from.Number < number })
+	return !slices.ContainsFunc(p.placementChanges, func(pc *placementChange) bool { return pc.from.Number < number })
 }
 
-// keepersAt returns a view with the same keepers as the view with the given number, or nil if the history does not include that
-// view.
-func (h *history) keepersAt(number uint64) *view.Table {
+// storageSilosAt returns a view with the same storage silos as the view with the given number, or nil if the history does not
+// include that view.
+func (h *history) storageSilosAt(number uint64) *view.Table {
 	for _, e := range h.epochs {
 		if e.first <= number && number <= e.last.Number {
 			return e.last

@@ -35,7 +35,7 @@ func TestAListingHasTheAskersShareOfAllKinds(t *testing.T) {
 	require.Less(t, len(share), len(stored)/2)
 
 	list := func(to *view.Table) (listed []wire.ID) {
-		change := &keeperChange{from: &view.Table{}, to: to}
+		change := &placementChange{from: &view.Table{}, to: to}
 		err := hosts[0].catchUp.listHashes(t.Context(), change, other, func(_ *wire.VariableKind, id wire.ID, hash uint64) {
 			require.Equal(t, hosts[1].table.hash(id), hash)
 			listed = append(listed, id)

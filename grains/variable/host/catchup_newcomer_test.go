@@ -211,7 +211,7 @@ func TestAnOperationWaitsForTheOnlyReplica(t *testing.T) {
 		}
 	}
 
-	require.Empty(t, hosts[1].placement.Load().keeperChanges)
+	require.Empty(t, hosts[1].placement.Load().placementChanges)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
 
@@ -240,7 +240,7 @@ func TestANewReplicaWaitsForAQuorumOfThoseThatAreThere(t *testing.T) {
 	}
 
 	w.eventually("one of three is heard", func() bool {
-		a := hosts[3].placement.Load().keeperChanges
+		a := hosts[3].placement.Load().placementChanges
 		return len(a) == 1 && len(a[0].pendingSilos(w.views.Current(), hosts[3].cfg.Self)) == 2
 	})
 
@@ -265,17 +265,17 @@ func TestOneThatIsNewItselfIsNotHeard(t *testing.T) {
 	w.partition(0)
 	w.keep(0, 1)
 	w.keep(0, 1, 2)
-	first, second := hosts[1].placement.Load().keeperChanges, hosts[2].placement.Load().keeperChanges
+	first, second := hosts[1].placement.Load().placementChanges, hosts[2].placement.Load().placementChanges
 	require.Len(t, first, 1)
 	require.Len(t, second, 1)
 
-	ask := func(a *keeperChange) error {
+	ask := func(a *placementChange) error {
 		_, err := hosts[1].catchUp.serveAll(t.Context(), request{kind: "test.Bag", before: a.from.Number, after: a.to.Number})
 		return err
 	}
 	require.ErrorIs(t, ask(second[0]), wire.ErrNotExecuted)
 	require.NoError(t, ask(first[0]))
-	require.ErrorIs(t, ask(&keeperChange{from: first[0].from, to: view.Frozen(w.views.Current().Number+1, nil)}),
+	require.ErrorIs(t, ask(&placementChange{from: first[0].from, to: view.Frozen(w.views.Current().Number+1, nil)}),
 		wire.ErrNotExecuted, "a view that it has not seen")
 
 	refused(t, hosts[1], theBag)
@@ -295,7 +295,7 @@ func TestNewnessOutlivesARestart(t *testing.T) {
 	require.NoError(t, hosts[0].Mutate(t.Context(), theBag, add("a")))
 	w.synced()
 	w.eventually("it is known who kept variables", func() bool {
-		k, err := storeOf(hosts[2].store).keepers()
+		k, err := storeOf(hosts[2].store).storageSilos()
 		return err == nil && len(k.Keepers()) == 2
 	})
 
@@ -309,7 +309,7 @@ func TestNewnessOutlivesARestart(t *testing.T) {
 	w.partition()
 	w.serves(again, theBag, "a")
 	w.eventually("all is heard", func() bool {
-		k, err := storeOf(again.store).keepers()
+		k, err := storeOf(again.store).storageSilos()
 		return err == nil && len(k.Keepers()) == 3
 	})
 
@@ -320,7 +320,7 @@ func TestNewnessOutlivesARestart(t *testing.T) {
 	w.partition(2)
 	for i := range hosts {
 		h := w.start(i)
-		require.Empty(t, h.placement.Load().keeperChanges)
+		require.Empty(t, h.placement.Load().placementChanges)
 		got, err := at(t, h, opRead, theBag, nil)
 		require.NoError(t, err, "it is not new")
 		require.Equal(t, "a", got)
@@ -355,7 +355,7 @@ func TestLargeVariablesMove(t *testing.T) {
 				w.partition(old)
 				w.keep(0, 1, 2, 3, 4)
 				w.die(old)
-				w.eventually("it counts without", func() bool { return len(hosts[4].placement.Load().keeperChanges) == 0 })
+				w.eventually("it counts without", func() bool { return len(hosts[4].placement.Load().placementChanges) == 0 })
 				w.partition()
 			}
 

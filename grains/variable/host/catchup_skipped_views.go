@@ -18,35 +18,35 @@ import (
 
 // noteSkippedViews records whether a silo that has answered may have skipped the last view before the change. Call it before
 // anything counts as fetched from that silo. Earlier releases send 0 as consecutiveFrom.
-func (kc *keeperChange) noteSkippedViews(silo view.SiloID, consecutiveFrom uint64) {
-	if consecutiveFrom <= kc.from.Number {
+func (pc *placementChange) noteSkippedViews(silo view.SiloID, consecutiveFrom uint64) {
+	if consecutiveFrom <= pc.from.Number {
 		return
 	}
 
 	faults.Probe("variables/earlier-replica-skipped-views")
 
-	kc.mu.Lock()
-	defer kc.mu.Unlock()
+	pc.mu.Lock()
+	defer pc.mu.Unlock()
 
-	if kc.unaware == nil {
-		kc.unaware = map[view.SiloID]bool{}
+	if pc.skippedViews == nil {
+		pc.skippedViews = map[view.SiloID]bool{}
 	}
-	kc.unaware[silo] = true
+	pc.skippedViews[silo] = true
 }
 
-// isUnaware reports whether a silo may not know that it was a replica before the change, as recorded in this attempt or an
+// hasSkippedViews reports whether a silo may not know that it was a replica before the change, as recorded in this attempt or an
 // earlier one.
-func (kc *keeperChange) isUnaware(silo view.SiloID) bool {
-	kc.mu.Lock()
-	unaware := kc.unaware[silo]
-	kc.mu.Unlock()
+func (pc *placementChange) hasSkippedViews(silo view.SiloID) bool {
+	pc.mu.Lock()
+	skipped := pc.skippedViews[silo]
+	pc.mu.Unlock()
 
-	return unaware || kc.earlier != nil && kc.earlier.isUnaware(silo)
+	return skipped || pc.earlier != nil && pc.earlier.hasSkippedViews(silo)
 }
 
-// mayHaveUnknownKeepers reports whether the views that self has skipped between before and after may have had a keeper that
-// neither of those two views has. It returns false unless self is a keeper in after.
-func mayHaveUnknownKeepers(before, after *view.Table, self view.SiloID) bool {
+// mayHaveUnknownStorageSilos reports whether the views that self has skipped between before and after may have had a storage silo
+// that neither of those two views has. It returns false unless self is a storage silo in after.
+func mayHaveUnknownStorageSilos(before, after *view.Table, self view.SiloID) bool {
 	own, _ := after.Member(self)
 	if after.Number <= before.Number+1 || !own.Keeps() {
 		return false

@@ -54,7 +54,7 @@ func (w *world) leaveWhileSuccessorIsDown(t *testing.T, id wire.ID) {
 func (w *world) requireRefusedUntilHealed(t *testing.T, h *Host, id wire.ID) {
 	for range 10 {
 		refused(t, h, id)
-		time.Sleep(keeperTimeout / 20)
+		time.Sleep(storageSiloTimeout / 20)
 	}
 
 	w.partition()
@@ -121,7 +121,7 @@ func TestANewReplicaThatSkippedViewsStillWaitsForTheEarlierReplicas(t *testing.T
 		returned := w.reopen(2)
 
 		refused(t, returned, id)
-		time.Sleep(2 * keeperTimeout)
+		time.Sleep(2 * storageSiloTimeout)
 		w.requireRefusedUntilHealed(t, returned, id)
 	})
 }

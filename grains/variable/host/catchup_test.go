@@ -67,7 +67,7 @@ func TestANewReplicaFetchesInBatches(t *testing.T) {
 	w.mu.Unlock()
 
 	w.keep(0, 1, 2, 3)
-	w.eventually("all is heard", func() bool { return len(hosts[3].placement.Load().keeperChanges) == 0 })
+	w.eventually("all is heard", func() bool { return len(hosts[3].placement.Load().placementChanges) == 0 })
 	w.silent(false)
 	w.synced()
 	w.equal(count.Name)
@@ -105,9 +105,9 @@ func TestAnOperationWaitsForItsVariableAlone(t *testing.T) {
 		require.Equal(t, "a b", of(t, hosts[0], id))
 	}
 
-	require.Len(t, hosts[1].placement.Load().keeperChanges, 1)
+	require.Len(t, hosts[1].placement.Load().placementChanges, 1)
 	w.refuse(nil)
-	w.eventually("all is heard", func() bool { return len(hosts[1].placement.Load().keeperChanges) == 0 })
+	w.eventually("all is heard", func() bool { return len(hosts[1].placement.Load().placementChanges) == 0 })
 }
 
 // What thousands of variables bring from other replicas does not stand before a write.

@@ -62,12 +62,12 @@ func (c *Client) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 }
 
 // Prepare completes an operation with the state that it observes at a replica. See Host.Prepare.
-func (c *Client) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64) (prepared []byte, at uint64, err error) {
+func (c *Client) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64) (prepared []byte, appliedPos uint64, err error) {
 	err = retryWhileNew(ctx, func() (err error) {
-		prepared, at, err = c.prepare(ctx, id, op, "", after, freshness{})
+		prepared, appliedPos, err = c.prepare(ctx, id, op, "", after, freshness{})
 		return err
 	})
-	return prepared, at, err
+	return prepared, appliedPos, err
 }
 
 // Read calls use with a copy of the object at a replica.
@@ -77,27 +77,27 @@ func (c *Client) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 }
 
 // ReadAt is like Read, for a transaction. See Host.ReadAt.
-func (c *Client) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (at uint64, err error) {
+func (c *Client) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (appliedPos uint64, err error) {
 	err = c.ensureFresh(ctx, id, "", 0, func(f freshness) error {
 		return retryWhileNew(ctx, func() (err error) {
-			at, err = c.read(ctx, id, after, f, use, "")
+			appliedPos, err = c.read(ctx, id, after, f, use, "")
 			return err
 		})
 	})
 
-	return at, err
+	return appliedPos, err
 }
 
 // ReadAtLeast is ReadAt at a replica that has reached the position. See Host.ReadAtLeast.
-func (c *Client) ReadAtLeast(ctx context.Context, id wire.ID, position uint64, use func(wire.Object)) (at uint64, err error) {
+func (c *Client) ReadAtLeast(ctx context.Context, id wire.ID, position uint64, use func(wire.Object)) (appliedPos uint64, err error) {
 	err = c.require(ctx, id, "", position, func(f freshness) error {
 		return retryWhileNew(ctx, func() (err error) {
-			at, err = c.read(ctx, id, position, f, use, "")
+			appliedPos, err = c.read(ctx, id, position, f, use, "")
 			return err
 		})
 	})
 
-	return at, err
+	return appliedPos, err
 }
 
 // Keys returns the sorted keys of a family's non-empty variables. See Host.Keys.
@@ -332,13 +332,13 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, caus
 		unavailable []view.SiloID // the silos that are down or do not answer
 	)
 
-	keepers := v.Keepers()
+	storageSilos := v.Keepers()
 	r := request{op: opKeys, kind: family, applied: c.recent.positionOfFamily(family), demands: demands{required: cause}}
 	if k.Global {
 		r.stamps = wire.ConsistencyOf(ctx).Session.RegionStamps()
 	}
 
-	for _, s := range keepers {
+	for _, s := range storageSilos {
 		isHere := s.ID == self && here != nil
 		switch {
 		case !isHere && !s.Alive():
@@ -379,7 +379,7 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, caus
 	if len(errs) > 0 && mayHoldAllReplicas(v, k, unavailable) {
 		return nil, fmt.Errorf("keys of %s: %w", family, errors.Join(errs...))
 	}
-	if len(unavailable) == len(keepers) {
+	if len(unavailable) == len(storageSilos) {
 		return nil, fmt.Errorf("keys of %s: no silo is up: %w", family, wire.ErrNotExecuted)
 	}
 
@@ -393,8 +393,8 @@ func mayHoldAllReplicas(v *view.Table, k *wire.VariableKind, silos []view.SiloID
 	if replicas == 0 {
 		replicas = view.DefaultReplicas
 	}
-	if keepers := len(v.Keepers()); replicas < 0 || replicas > keepers {
-		replicas = keepers
+	if storageSilos := len(v.Keepers()); replicas < 0 || replicas > storageSilos {
+		replicas = storageSilos
 	}
 
 	return v.MostReplicas(replicas, silos) >= replicas

@@ -151,8 +151,8 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 	var key []byte
 	for _, e := range batch {
 		v := e.variable
-		if e.keepers != nil {
-			_ = b.Set(keepersKey, e.keepers, nil)
+		if e.storageSilos != nil {
+			_ = b.Set(storageSilosKey, e.storageSilos, nil)
 		}
 		if e.history != nil {
 			_ = b.Set(historyKey, e.history, nil)

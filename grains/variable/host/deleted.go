@@ -44,8 +44,8 @@ func (d *deletedTags) hasInFamily(kind string, tag commit.Tag) bool {
 func (d *deletedTags) hasTag(tag commit.Tag) bool {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
-	_, has := d.all[tag]
-	return has
+	_, ok := d.all[tag]
+	return ok
 }
 
 func (d *deletedTags) add(tag commit.Tag) {

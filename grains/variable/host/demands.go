@@ -174,7 +174,7 @@ func (h *Host) writeWithDemands(ctx context.Context, t target, d demands, op []b
 	}
 
 	if err == nil && d.redirected {
-		h.spreadRedirected(ctx, t)
+		h.replicateRedirected(ctx, t)
 	}
 
 	if err != nil || !d.any() {
@@ -183,7 +183,7 @@ func (h *Host) writeWithDemands(ctx context.Context, t target, d demands, op []b
 
 	stamps, err := h.stamp(ctx, t, d)
 	if err == nil {
-		err = h.exchange.spread(ctx, t, d.level, delta, equal)
+		err = h.exchange.replicate(ctx, t, d.level, delta, equal)
 	}
 
 	if err != nil { // not wrapped, because err may be a wire.ErrNotExecuted
@@ -195,7 +195,7 @@ func (h *Host) writeWithDemands(ctx context.Context, t target, d demands, op []b
 
 // readWithDemands calls read once the local state meets the demands. It also waits briefly for the ledger position after: see
 // awaitOwnCommit. It returns the stamps for the session, and the ledger position that the state reflects.
-func (h *Host) readWithDemands(ctx context.Context, t target, d demands, after uint64, read func() error) (_ []wire.Stamp, at uint64, _ error) {
+func (h *Host) readWithDemands(ctx context.Context, t target, d demands, after uint64, read func() error) (_ []wire.Stamp, appliedPos uint64, _ error) {
 	if err := h.awaitRegion(ctx, t.kind, t.id, d); err != nil {
 		return nil, 0, err
 	}
@@ -206,27 +206,27 @@ func (h *Host) readWithDemands(ctx context.Context, t target, d demands, after u
 		return nil, 0, err
 	}
 
-	at = max(h.position.now(), d.required) // position.now can decrease while a later entry is being joined.
+	appliedPos = max(h.position.now(), d.required) // position.now can decrease while a later entry is being joined.
 	if d.validated || after > d.required {
 		if err := h.fetchCommitted(ctx, t); err != nil && d.validated {
-			return nil, at, err
+			return nil, appliedPos, err
 		} else if err != nil {
-			at = min(at, 1) // An operation that a transaction derives from this state is treated as having missed all commits.
+			appliedPos = min(appliedPos, 1) // An operation that a transaction derives from this state is treated as having missed all commits.
 		}
 	}
 
 	if err := h.catchUpForProcess(ctx, t, d); err != nil {
-		return nil, at, err
+		return nil, appliedPos, err
 	}
 	if _, err := h.satisfy(ctx, t, d); err != nil {
-		return nil, at, err
+		return nil, appliedPos, err
 	}
 	if err := read(); err != nil {
-		return nil, at, err
+		return nil, appliedPos, err
 	}
 
 	stamps, err := h.stamp(ctx, t, d)
-	return stamps, at, err
+	return stamps, appliedPos, err
 }
 
 // stamp returns the stamps that a session records for the local state.
@@ -251,7 +251,7 @@ func (h *Host) satisfy(ctx context.Context, t target, d demands) (equal []view.S
 		return nil, err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, consultTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
 
 	defer func() {

@@ -45,11 +45,11 @@ func (p *placement) forgetFollowers(before *view.Table) {
 	})
 }
 
-// onlyKeepers returns a reduced copy of v that has the same number, and the same replicas for every variable. It omits the slots
-// and all other members, which account for nearly all of a view's memory. Use it for views that are retained after they were
-// replaced.
-func onlyKeepers(v *view.Table) *view.Table {
-	number, keepers, _ := decodeKeepers(appendKeepers(nil, v)) // its own encoding always decodes
+// onlyStorageSilos returns a reduced copy of v that has the same number, and the same replicas for every variable. It omits the
+// slots and all other members, which account for nearly all of a view's memory. Use it for views that are retained after they
+// were replaced.
+func onlyStorageSilos(v *view.Table) *view.Table {
+	number, storageSilos, _ := decodeStorageSilos(appendStorageSilos(nil, v)) // its own encoding always decodes
 
-	return view.Frozen(number, nil, keepers...)
+	return view.Frozen(number, nil, storageSilos...)
 }

@@ -43,7 +43,7 @@ func TestOnlyKeepersHasTheSameReplicas(t *testing.T) {
 			members = append(members, view.Member{Run: view.Run{ID: view.SiloID(fmt.Sprint(i))}, Versions: []view.Pair{view.ZoneVersion(zone, "")}})
 		}
 		whole := view.Frozen(7, []string{"grain"}, members...)
-		reduced := onlyKeepers(whole)
+		reduced := onlyStorageSilos(whole)
 
 		require.Equal(t, whole.Number, reduced.Number)
 		require.Zero(t, reduced.Pools())

@@ -77,9 +77,9 @@ func (h *Host) HandOver(ctx context.Context) error {
 
 // SoleCopies returns the number of variables that [Host.HandOver] failed to hand over, and that have no other active replica.
 func (h *Host) SoleCopies() (n int) {
-	at := h.placement.Load()
+	placement := h.placement.Load()
 	for id := range h.departure.transfer.pending {
-		if h.table.hash(id) != 0 && h.departure.routeOf(at, h.cfg.Kinds[id.Kind()].Variable(), id).sole {
+		if h.table.hash(id) != 0 && h.departure.routeOf(placement, h.cfg.Kinds[id.Kind()].Variable(), id).sole {
 			n++
 		}
 	}
@@ -287,14 +287,14 @@ func (d *departure) flush(ctx context.Context) error {
 
 // routeOf returns the route for a variable of a leaving silo: its active replicas, followed by the next active silos in its
 // ranking. Such a silo forwards the variable to a replica, or soon becomes a replica itself.
-func (d *departure) routeOf(at *placement, k *wire.VariableKind, id wire.ID) route {
-	if len(at.view.Members) == 1 {
+func (d *departure) routeOf(p *placement, k *wire.VariableKind, id wire.ID) route {
+	if len(p.view.Members) == 1 {
 		return route{unneeded: true}
 	}
 
-	replicas := activeOthers(at.view.Replicas(id, k.Replicas), at.self)
+	replicas := activeOthers(p.view.Replicas(id, k.Replicas), p.self)
 	if len(replicas) > 0 && len(d.transfer.failures) == 0 {
-		return route{receivers: replicas} // the usual case, which need not sort all keepers
+		return route{receivers: replicas} // the usual case, which need not sort all storage silos
 	}
 
 	lacksKind := func(m view.Member) bool { return d.transfer.lacksKind[destination{m.ID, id.Kind()}] }
@@ -302,10 +302,10 @@ func (d *departure) routeOf(at *placement, k *wire.VariableKind, id wire.ID) rou
 
 	r := route{receivers: replicas, sole: len(replicas) == 0}
 	refused := false
-	for _, m := range at.view.Replicas(id, wire.Everywhere) {
+	for _, m := range p.view.Replicas(id, wire.Everywhere) {
 		listed := slices.ContainsFunc(replicas, func(replica view.Member) bool { return replica.ID == m.ID })
 		switch {
-		case m.State != view.Active || m.ID == at.self || listed:
+		case m.State != view.Active || m.ID == p.self || listed:
 		case lacksKind(m):
 			refused = true
 		case len(r.receivers) < len(replicas)+spareReceivers:

@@ -15,19 +15,20 @@
 //     here. A voter is a silo that votes in the membership's Raft group.
 //   - An incarnation is one run of a silo. In a view it is Joining, Active, Leaving or Dead. "Up" means not Dead. Fields named
 //     Run hold an incarnation.
-//   - A keeper is a silo on which the membership places variables, because it serves or still votes. A dead voter counts because
-//     it may come back with its data. A dead silo that is not a keeper still has data until it is retired, which means that it
-//     has handed its variables over or that its store was removed.
-//   - An epoch is a sequence of consecutive views with the same keepers.
-//   - The ranking of a variable is the order of the keepers that a view computes for it: first the best of each zone, then the
-//     second best of each. The replicas of the variable are the first keepers in its ranking, whether they are up or down. A
-//     follower keeps an additional copy, for which no write waits.
+//   - A storage silo is a silo on which the membership places variables, because it serves or still votes (view.Member.Keeps,
+//     listed by view.Table.Keepers). A dead voter counts because it may come back with its data. A dead silo that is not a
+//     storage silo still has data until it is retired, which means that it has handed its variables over or that its store was
+//     removed.
+//   - An epoch is a sequence of consecutive views with the same storage silos.
+//   - The ranking of a variable is the order of the storage silos that a view computes for it: first the best of each zone, then
+//     the second best of each. The replicas of the variable are the first storage silos in its ranking, whether they are up or
+//     down. A follower keeps an additional copy, for which no write waits.
 //   - To catch up is to fetch the changes that this silo lacks, above all when it has become a replica of a variable. To hand a
 //     variable over is to send it to the silos that keep it from now on. A leaving silo is frozen during its last handover, and
 //     then refuses reads and writes (departure.go).
 //   - The history lists the epochs whose replicas may have writes that this silo lacks. It is settled when only the current epoch
 //     is left (level_history.go).
-//   - A stage is like an epoch, but also ends when a keeper changes its state (ledger_marks.go).
+//   - A stage is like an epoch, but also ends when a storage silo changes its state (ledger_marks.go).
 //   - A mark is a ledger entry that holds the number of a view. It orders the two logs against each other (ledger_marks.go).
 //   - A region is one of several linked clusters. Regions share the variables that are declared global.
 //
@@ -62,11 +63,11 @@
 // Replication, reads and writes:
 //   - The machine is the replica.Machine: the protocol, without I/O, that keeps replicas equal. A peer is another silo that is
 //     up, not a device as in the glossary.
-//   - To consult a silo is to compare the hashes of one variable with it, and to fetch the changes that are missing here.
+//   - To pull from a silo is to compare the hashes of one variable with it, and to fetch the changes that are missing here.
 //   - The demands of a read or a write are its requirements: its level (wire.One, wire.Majority or wire.All), its session token
 //     and its idempotency id. A receipt records that the write with a given id was made.
 //   - The freshness of a read or a write is the ledger position that the replica must have applied (ledger_freshness.go).
-//   - To spread a write is to send it to other replicas, and to wait until they have logged it.
+//   - To replicate a write is to send it to other replicas, and to wait until they have logged it.
 //   - A stamp identifies a state that a replica has served. Session tokens consist of stamps. A replica vouches for its stamps by
 //     confirming to another replica that the other now has the stamped states.
 //   - A trail is a buffer of the latest novelties of one variable, for callers of Watch. Their wire.Tail is a cursor into it.
@@ -143,12 +144,12 @@
 // reports whether an error is the other silo's reply, as opposed to a failure to reach it. firstError returns the first error
 // that is not nil.
 //
-// A placement is an immutable snapshot of which silos keep which variables. Locals and fields of that type are usually named at.
-// Its view is nil until the first view arrives. This silo holds a variable if it is a replica or a follower. It serves the
-// variable if it is a replica that has caught up. placement.keeperChanges lists the changes of the keepers with which the silo
-// has yet to catch up. A target is one variable together with its kind and a placement. placer.runAtNearest calls its first
-// function if this silo serves the variable. Otherwise, or if the first function has executed nothing, it calls the second, which
-// asks other silos.
+// A placement is an immutable snapshot of which silos keep which variables. The fields target.at and entry.at hold one. Its view
+// is nil until the first view arrives. This silo holds a variable if it is a replica or a follower. It serves the variable if it
+// is a replica that has caught up. placement.placementChanges lists the changes of the storage silos with which the silo has yet
+// to catch up. A target is one variable together with its kind and a placement. placer.runAtNearest calls its first function if
+// this silo serves the variable. Otherwise, or if the first function has executed nothing, it calls the second, which asks other
+// silos.
 //
 // The table has a value of type variable for each variable in memory:
 //
@@ -215,11 +216,11 @@
 // A membership change loses no write. A silo that ceases to be a replica hands over the changes that the other replicas lack
 // (handover.go). A silo that leaves hands over everything before it ceases to be a replica (departure.go). A new replica refuses
 // to serve a variable until it has fetched it from a quorum of the earlier replicas, or from all of them that are up. If none is
-// up, it asks all keepers (catchup_newcomer.go). A keeper that moves to another zone also counts as a membership change. Clients of
-// earlier releases are not aware of zones, so silos forward their requests (serve_substitute.go).
+// up, it asks all storage silos (catchup_newcomer.go). A storage silo that moves to another zone also counts as a membership
+// change. Clients of earlier releases are not aware of zones, so silos forward their requests (serve_substitute.go).
 //
 // Levels are guaranteed because the nearest replica first fetches the changes of enough other replicas, and after a write waits
-// until enough of them have logged its state (level.go). After a change of the keepers it also asks the earlier replicas, and
+// until enough of them have logged its state (level.go). After a change of the storage silos it also asks the earlier replicas, and
 // fails if a majority of them is unreachable (level_history.go). The level All also requires the silo's lease. Session tokens are
 // guaranteed because a replica serves a session only once it has the stamped states (session.go).
 //

@@ -12,7 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the steps by which two silos synchronise one variable while a caller waits. To pull, consult compares hashes,
+// This file has the steps by which two silos synchronise one variable while a caller waits. To pull, pullFrom compares hashes,
 // sends a digest, and logs the delta that comes back. To push, sendMissing asks for the other silo's digest, and sends the
 // missing changes in pieces, which the receiver passes to logDelta. Levels, sessions, the handover, audits and the borrowing of
 // rights are built on these steps. They run on the caller's goroutine. When they return, the transferred delta is durable at its
@@ -30,22 +30,22 @@ type exchange struct {
 	bulk   *Client // for large transfers
 
 	epoch   viewRange  // set only in the copy of the exchange that sends the requests for a level
-	applied uint64     // set only in the copy that fetchCommitted uses: a consulted silo first applies the ledger up to here
-	grant   view.Grant // set only in the copy that catchUpForProcess uses: a consulted silo then refuses older fencing tokens
+	applied uint64     // set only in the copy that fetchCommitted uses: the other silo first applies the ledger up to here
+	grant   view.Grant // set only in the copy that catchUpForProcess uses: the other silo then refuses older fencing tokens
 }
 
-// consult fetches and logs the changes to a variable that another silo has and this silo lacks. hash is the hash of the local
+// pullFrom fetches and logs the changes to a variable that another silo has and this silo lacks. hash is the hash of the local
 // state, and equal reports whether the other silo has the same. For a level above One, the other silo must serve the variable as
 // a replica. It refuses if it has lost the state of one of the stamps.
-func (x *exchange) consult(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64, stamps ...wire.Stamp) (equal bool, err error) {
-	answer, err := x.consultForReply(ctx, t, silo, level, hash, stamps...)
+func (x *exchange) pullFrom(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64, stamps ...wire.Stamp) (equal bool, err error) {
+	answer, err := x.pullWithReply(ctx, t, silo, level, hash, stamps...)
 	return err == nil && !answer.more, err
 }
 
-// consultForReply is like consult, but returns the silo's reply to opConsult.
-func (x *exchange) consultForReply(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64, stamps ...wire.Stamp) (reply, error) {
+// pullWithReply is like pullFrom, but returns the silo's reply to opCompareHash.
+func (x *exchange) pullWithReply(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64, stamps ...wire.Stamp) (reply, error) {
 	r := request{
-		op:      opConsult,
+		op:      opCompareHash,
 		kind:    t.id.Kind(),
 		key:     t.id.Key(),
 		hash:    hash,
@@ -88,12 +88,12 @@ func (x *exchange) logDelta(ctx context.Context, from view.SiloID, k *wire.Varia
 		return err
 	}
 
-	at := x.placement.Load()
-	sender, _ := memberOf(at.view, from)
+	placement := x.placement.Load()
+	sender, _ := memberOf(placement.view, from)
 
 	// handoverDue wakes the handover if the variable belongs elsewhere. noRelay prevents the delta from being relayed.
-	e := &entry{variable: x.table.getOrCreate(id, k.Lattice), delta: bytes.Clone(delta), done: make(chan error, 1), handoverDue: !at.holds(k, id),
-		noRelay: len(delta) > maxRelayBytes && sender.State == view.Active && isReplica(at.view, k, id, from)}
+	e := &entry{variable: x.table.getOrCreate(id, k.Lattice), delta: bytes.Clone(delta), done: make(chan error, 1), handoverDue: !placement.holds(k, id),
+		noRelay: len(delta) > maxRelayBytes && sender.State == view.Active && isReplica(placement.view, k, id, from)}
 
 	// The sender has omitted the changes that were already visible here. They may still be waiting for the disk, in the queue's
 	// bulk list.
@@ -193,7 +193,7 @@ func (x *exchange) sendSince(ctx context.Context, dest view.SiloID, v *variable,
 		return fmt.Errorf("%w: its digest: %w", errPermanent, err)
 	}
 
-	r := request{op: opTake, kind: v.id.Kind(), key: v.id.Key()}
+	r := request{op: opSendDelta, kind: v.id.Kind(), key: v.id.Key()}
 	for r.body = range pieces {
 		if limit := x.cfg.RepairLimit - messageOverhead; len(r.body) > limit { // a piece that cannot be split further
 			return fmt.Errorf("%w: %d bytes, the limit of a message is %d: %w", errPermanent, len(r.body), limit, wire.ErrTooLarge)

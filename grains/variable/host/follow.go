@@ -195,7 +195,7 @@ func (x *exchange) gatherFrom(ctx context.Context, silo view.SiloID, k *wire.Var
 
 	for id, hash := range differing {
 		if err == nil && !x.table.hasHash(id, hash) { // it may have arrived from another silo meanwhile
-			_, err = x.consult(ctx, target{id: id, kind: k}, silo, wire.One, x.table.hash(id))
+			_, err = x.pullFrom(ctx, target{id: id, kind: k}, silo, wire.One, x.table.hash(id))
 		}
 	}
 
@@ -292,17 +292,17 @@ func (an *announcer) run(ctx context.Context) {
 		}
 
 		needsRetry = false
-		at := an.placement.Load()
-		if at.view == nil || at.follows.version == 0 {
+		placement := an.placement.Load()
+		if placement.view == nil || placement.follows.version == 0 {
 			continue
 		}
 
-		maps.DeleteFunc(announced, func(silo view.SiloID, _ announcement) bool { return !isUp(at.view, silo) })
+		maps.DeleteFunc(announced, func(silo view.SiloID, _ announcement) bool { return !isUp(placement.view, silo) })
 		var wg sync.WaitGroup
 		var errs error
-		message := at.follows.request(an.cfg.Incarnation).append(nil)
-		for _, s := range at.view.Members {
-			latest := announcement{s.Incarnation, at.follows.version}
+		message := placement.follows.request(an.cfg.Incarnation).append(nil)
+		for _, s := range placement.view.Members {
+			latest := announcement{s.Incarnation, placement.follows.version}
 			mu.Lock()
 			known := announced[s.ID] == latest
 			mu.Unlock()

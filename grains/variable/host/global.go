@@ -80,15 +80,16 @@ func (h *Host) awaitLedger(ctx context.Context, pos uint64) error {
 	return nil
 }
 
-// AwaitSilos waits briefly until the variables of this silo, and of all keepers that are up in v, reflect the ledger up to pos.
+// AwaitSilos waits briefly until the variables of this silo, and of all storage silos that are up in v, reflect the ledger up to
+// pos.
 func (h *Host) AwaitSilos(ctx context.Context, v *view.Table, pos uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, 4*lagTimeout)
 	defer cancel()
 
-	keepers := v.Keepers()
-	errs := make([]error, len(keepers))
+	storageSilos := v.Keepers()
+	errs := make([]error, len(storageSilos))
 	var wg sync.WaitGroup
-	for i, s := range keepers {
+	for i, s := range storageSilos {
 		if s.Alive() && s.ID != h.cfg.Self {
 			wg.Go(func() { _, errs[i] = h.remote.ask(ctx, s.ID, request{op: opApplied, applied: pos}.append(nil)) })
 		}
@@ -102,7 +103,7 @@ func (h *Host) AwaitSilos(ctx context.Context, v *view.Table, pos uint64) error 
 func (h *Host) writeGlobal(ctx context.Context, t target, d demands, op []byte) error {
 	pos, err := h.region.Write(ctx, d.once, func() (commit.Operation, error) {
 		// The position is 0 because awaitRegion has already waited for the ledger. The write is not part of a transaction.
-		prepared, at, err := h.prepareForLedger(ctx, t.kind, t.id, op, 0, false)
+		prepared, appliedPos, err := h.prepareForLedger(ctx, t.kind, t.id, op, 0, false)
 		if err == nil { // An addition that needs no preparation skips admission, so its fencing token has not been checked.
 			err = h.fence.admit(d.grant)
 		}
@@ -110,7 +111,7 @@ func (h *Host) writeGlobal(ctx context.Context, t target, d demands, op []byte) 
 			err = fmt.Errorf("%w: one change has %d bytes, the limit is %d: make it in several", wire.ErrTooLarge, len(prepared), limit)
 		}
 
-		return commit.Operation{Variable: t.id, Op: prepared, At: at}, err
+		return commit.Operation{Variable: t.id, Op: prepared, At: appliedPos}, err
 	})
 	if err != nil {
 		return fmt.Errorf("writing a global variable of %s: %w", t.id.Kind(), err)
@@ -148,14 +149,14 @@ func (h *Host) Export(ctx context.Context, id wire.ID, pos uint64, limit int) (d
 
 	var splitErr error
 	split := func(o wire.Object) { deltas, splitErr = o.Pieces(nil, limit) }
-	err = h.placer.runAtNearest(ctx, k, id, func(at *placement) error {
+	err = h.placer.runAtNearest(ctx, k, id, func(p *placement) error {
 		if err := h.awaitApplied(ctx, id, pos); err != nil {
 			return err
 		}
 		if err := h.placer.checkStillServes(k, id); err != nil {
 			return err
 		}
-		if err := h.fetchCommitted(ctx, target{at, k, id}); err != nil {
+		if err := h.fetchCommitted(ctx, target{p, k, id}); err != nil {
 			return err
 		}
 

@@ -19,9 +19,10 @@ import (
 // ledger, and so does a silo that is added. Meanwhile the region may have sent its states to other regions without those writes.
 // Their vectors count the writes, so no link would ever deliver them.
 //
-// A delta of the ledger is called late if a silo applies it while it starts, from a snapshot, or after a change of the keepers
-// that the delta precedes. The host remembers which global variables have had late deltas. If such a delta is from before the
-// region's last loss, the silo republishes its copy of the variable: it appends the copy to the region's log (commit.Republish).
+// A delta of the ledger is called late if a silo applies it while it starts, from a snapshot, or after a change of the storage
+// silos that the delta precedes. The host remembers which global variables have had late deltas. If such a delta is from before
+// the region's last loss, the silo republishes its copy of the variable: it appends the copy to the region's log
+// (commit.Republish).
 //
 // The names are only in memory. The store has the position of the oldest late delta, under lateKey. A silo that finds that record
 // when it starts was stopped before it was done, and treats all its global variables as having had a late delta at that position.
@@ -88,8 +89,8 @@ func (l *LateDeltas) tracks(kind string) bool {
 }
 
 // note records the deltas of the ledger from a position on, if they are late. It must be called before they are queued.
-func (l *LateDeltas) note(at *placement, pos, mark uint64, deltas []Delta) {
-	if !l.hasGlobal || mark != unknownMark && mark >= at.stages.wantedMark() && !l.cfg.isReplaying(at) {
+func (l *LateDeltas) note(p *placement, pos, mark uint64, deltas []Delta) {
+	if !l.hasGlobal || mark != unknownMark && mark >= p.stages.wantedMark() && !l.cfg.isReplaying(p) {
 		return
 	}
 
@@ -213,9 +214,9 @@ func (l *LateDeltas) Republish(ctx context.Context, r Republisher) error {
 	return l.republishCopies(ctx, r, due)
 }
 
-// republishCopies appends the local copies of variables, in batches that fit into a message. It removes each variable from left
+// republishCopies appends the local copies of variables, in batches that fit into a message. It removes each variable from pending
 // once all its pieces are committed.
-func (l *LateDeltas) republishCopies(ctx context.Context, r Republisher, left map[wire.ID]uint64) error {
+func (l *LateDeltas) republishCopies(ctx context.Context, r Republisher, pending map[wire.ID]uint64) error {
 	limit := min(maxRepublishBytes, l.cfg.Limit/4)
 	var batch []commit.GlobalChange
 	var completed []wire.ID // the variables that have no piece after the batch
@@ -229,7 +230,7 @@ func (l *LateDeltas) republishCopies(ctx context.Context, r Republisher, left ma
 		}
 
 		for _, id := range completed {
-			delete(left, id)
+			delete(pending, id)
 		}
 
 		batch = nil
@@ -239,7 +240,7 @@ func (l *LateDeltas) republishCopies(ctx context.Context, r Republisher, left ma
 		return nil
 	}
 
-	for id := range left {
+	for id := range pending {
 		pieces, err := l.piecesOfCopy(id, limit)
 		if err != nil {
 			return err

@@ -17,8 +17,8 @@ func TestGoldenBytes(t *testing.T) {
 		return view.Member{Run: view.Run{ID: id}, Versions: []view.Pair{view.ZoneVersion(zone, "")}}
 	}
 	decodetest.Golden(t, "Keepers", func() []byte {
-		return appendKeepers(nil, view.Frozen(9, nil, member("a", "x"), member("b", "y"), member("c", "z")))
-	}, decodeKeepers)
+		return appendStorageSilos(nil, view.Frozen(9, nil, member("a", "x"), member("b", "y"), member("c", "z")))
+	}, decodeStorageSilos)
 	decodetest.Golden(t, "History", func() []byte {
 		return newHistory().with(view.Frozen(1, nil, member("a", "x"), member("b", "y"), member("c", "z"))).append(nil)
 	}, decodeHistory)
@@ -51,7 +51,7 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Reply/NoRights", func(e *crdt.NoRights) []byte { return reply{err: e}.append(nil) }, decodeRefusal[*crdt.NoRights])
 	decodetest.Golden(t, "Reply/NotCounted", func(e *NotCounted) []byte { return reply{err: e}.append(nil) }, decodeRefusal[*NotCounted])
 	decodetest.Golden(t, "Reply/NotEverywhere", func(e *wire.NotEverywhere) []byte { return reply{err: e}.append(nil) }, decodeRefusal[*wire.NotEverywhere])
-	decodetest.Golden(t, "NewsList", news.append, func(b []byte, to *news) error { return eachNews(b, func(n news) { *to = n }) })
+	decodetest.Golden(t, "NewsList", news.append, func(b []byte, to *news) error { return eachNotification(b, func(n news) { *to = n }) })
 }
 
 func decodeRefusal[E error](b []byte) (E, bool) {

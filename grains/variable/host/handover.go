@@ -19,8 +19,8 @@ import (
 // others. The sending silo drives the whole process, whichever views the other silos have seen, and resumes it after a restart. A
 // silo that leaves does the same for all its variables (departure.go).
 //
-// Only a change of the keepers or of their states requires a scan of all variables. In between, the committer records the keys
-// that change.
+// Only a change of the storage silos or of their states requires a scan of all variables. In between, the committer records the
+// keys that change.
 
 // handoverRetryDelay is the delay before a failed handover is retried.
 const handoverRetryDelay = time.Second
@@ -69,19 +69,19 @@ func (ho *handover) run(ctx context.Context) {
 			return
 		}
 
-		at := ho.placement.Load()
-		if own, _ := memberOf(at.view, at.self); own.State != view.Active && own.State != view.Leaving {
+		placement := ho.placement.Load()
+		if own, _ := memberOf(placement.view, placement.self); own.State != view.Active && own.State != view.Leaving {
 			ho.failing.Note(nil)
 			continue // the silo is about to become a replica again, which causes a scan
 		}
 
 		if needsScan {
-			ho.scan(at)
-			scanned = at.view
+			ho.scan(placement)
+			scanned = placement.view
 		}
 		maps.Copy(ho.transfer.pending, changed)
 
-		err := ho.transfer.round(ctx, at, ho.routeOf)
+		err := ho.transfer.round(ctx, placement, ho.routeOf)
 		ho.failing.Note(err)
 		if err != nil {
 			retry = time.After(handoverRetryDelay)
@@ -92,12 +92,12 @@ func (ho *handover) run(ctx context.Context) {
 }
 
 // scan marks all variables that this silo does not hold as pending.
-func (ho *handover) scan(at *placement) {
+func (ho *handover) scan(p *placement) {
 	ho.postponed = false
 	clear(ho.transfer.receivers) // only a departure uses them
 
 	for id := range ho.table.ids {
-		if at.holds(ho.cfg.Kinds[id.Kind()].Variable(), id) {
+		if p.holds(ho.cfg.Kinds[id.Kind()].Variable(), id) {
 			delete(ho.transfer.confirmed, id)
 		} else {
 			ho.transfer.pending[id] = struct{}{}
@@ -107,14 +107,14 @@ func (ho *handover) scan(at *placement) {
 
 // routeOf returns the route for a variable that this silo may no longer hold. Replicas that are joining or leaving receive
 // nothing. Their next state change causes another scan.
-func (ho *handover) routeOf(at *placement, k *wire.VariableKind, id wire.ID) route {
-	if at.holds(k, id) {
+func (ho *handover) routeOf(p *placement, k *wire.VariableKind, id wire.ID) route {
+	if p.holds(k, id) {
 		return route{unneeded: true}
 	}
 
-	replicas := at.view.Replicas(id, k.Replicas)
+	replicas := p.view.Replicas(id, k.Replicas)
 	anyUp := slices.ContainsFunc(replicas, func(m view.Member) bool { return m.Alive() })
-	active := activeOthers(replicas, at.self)
+	active := activeOthers(replicas, p.self)
 	if anyUp && len(active) == 0 {
 		ho.postponed = true
 		return route{unneeded: true}

@@ -382,7 +382,7 @@ func TestNoAnswerThatPromisesTheDiskOvertakesAStep(t *testing.T) {
 	require.NoError(t, err)
 
 	delta := op.Effect(&crdt.Minter{Actor: 900}).Append(nil, text)
-	for _, r := range []request{{op: opDiffer, kind: id.Kind()}, {op: opTake, kind: id.Kind(), key: id.Key(), body: delta}} {
+	for _, r := range []request{{op: opDiffer, kind: id.Kind()}, {op: opSendDelta, kind: id.Kind(), key: id.Key(), body: delta}} {
 		w := newWorld(t, 2, 1)
 		hosts := w.startAll()
 		w.synced()
@@ -467,7 +467,7 @@ func TestALeavingSiloCopiesInBulkAndThenOnlyWhatHasChanged(t *testing.T) {
 		w.leave(0)
 
 		require.NoError(t, h.CopyOut(t.Context()))
-		require.Equal(t, 3, w.timesAsked(opTakeMany))
+		require.Equal(t, 3, w.timesAsked(opSendStates))
 		require.NoError(t, h.Mutate(t.Context(), ids[0], add("b")), "it still serves")
 
 		compared := w.timesAsked(opDiffer)
@@ -492,7 +492,7 @@ func TestAnEarlierReleaseGetsVariablesOneByOne(t *testing.T) {
 		w.leave(0)
 
 		require.NoError(t, w.host(0).HandOver(t.Context()))
-		require.Zero(t, w.timesAsked(opTakeMany))
+		require.Zero(t, w.timesAsked(opSendStates))
 
 		w.close(0)
 		w.die(0)
@@ -565,13 +565,13 @@ func TestANewReplicaWithoutAnEarlierOneAsksAllKeepers(t *testing.T) {
 				w.die(0)
 				began := time.Now()
 				if reachable {
-					time.AfterFunc(keeperTimeout/2, func() { w.partition() })
+					time.AfterFunc(storageSiloTimeout/2, func() { w.partition() })
 				}
 
 				var empty bool
 				require.NoError(t, w.host(next).Read(t.Context(), id, func(o wire.Object) { empty = o.Empty() }))
 				require.Equal(t, !reachable, empty)
-				require.LessOrEqual(t, time.Since(began), keeperTimeout+maxRetryDelay)
+				require.LessOrEqual(t, time.Since(began), storageSiloTimeout+maxRetryDelay)
 			})
 		})
 	}
@@ -593,7 +593,7 @@ func TestANewReplicaGetsWhatWasHandedToAKeeperThatLags(t *testing.T) {
 		empty := true
 		require.NoError(t, w.host(next).Read(t.Context(), id, func(o wire.Object) { empty = o.Empty() }))
 		require.False(t, empty)
-		require.LessOrEqual(t, time.Since(began), keeperTimeout+lagTimeout+2*maxRetryDelay)
+		require.LessOrEqual(t, time.Since(began), storageSiloTimeout+lagTimeout+2*maxRetryDelay)
 	})
 }
 

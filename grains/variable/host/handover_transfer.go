@@ -20,7 +20,7 @@ import (
 // A transfer hands variables to other silos, in batches of maxPerRequest. Each batch takes three steps:
 //
 //  1. opDiffer sends the hashes. The receiver returns the keys of the variables that differ.
-//  2. opTakeMany sends the states of the small variables. Large ones are sent one by one, as differences (exchange.sendMissing).
+//  2. opSendStates sends the states of the small variables. Large ones are sent one by one, as differences (exchange.sendMissing).
 //  3. An empty opDiffer asks the receiver to take responsibility for the batch. A frozen silo refuses.
 //
 // The receiver answers each request only once the data on which the answer relies is durable.
@@ -99,7 +99,7 @@ func (p transferTransport) Request(ctx context.Context, dest view.SiloID, payloa
 	defer cancel()
 
 	answer, err := p.Transport.Request(ctx, dest, payload)
-	if err == nil && len(payload) > largeBytes && firstOp(payload) == opTake {
+	if err == nil && len(payload) > largeBytes && firstOp(payload) == opSendDelta {
 		if _, refusal := decodeReply(answer); refusal == nil {
 			p.transfer.pieces.Add(1)
 		}
@@ -110,14 +110,14 @@ func (p transferTransport) Request(ctx context.Context, dest view.SiloID, payloa
 
 // round makes one attempt for each pending variable, starting with those that have no other replica (route.sole). It returns nil
 // if none is left pending.
-func (t *transfer) round(ctx context.Context, at *placement, routeOf router) error {
-	sole, others, err := t.plan(at, routeOf)
+func (t *transfer) round(ctx context.Context, p *placement, routeOf router) error {
+	sole, others, err := t.plan(p, routeOf)
 
 	failed := map[destination]error{}
 	for _, byDestination := range []map[destination][]wire.ID{sole, others} {
 		var senders sync.WaitGroup
 		for dest, ids := range byDestination {
-			senders.Go(func() { t.sendAll(ctx, at, dest, ids, failed) })
+			senders.Go(func() { t.sendAll(ctx, p, dest, ids, failed) })
 		}
 		senders.Wait()
 	}
@@ -146,7 +146,7 @@ var errRefusedPermanently = errors.New("a receiver cannot take some variables: t
 
 // plan chooses a receiver for each pending variable: the first of those that have failed least often. It drops the variables that
 // need no transfer. The error names a variable that has no receiver.
-func (t *transfer) plan(at *placement, routeOf router) (sole, others map[destination][]wire.ID, err error) {
+func (t *transfer) plan(p *placement, routeOf router) (sole, others map[destination][]wire.ID, err error) {
 	sole = map[destination][]wire.ID{}
 	others = map[destination][]wire.ID{}
 
@@ -156,7 +156,7 @@ func (t *transfer) plan(at *placement, routeOf router) (sole, others map[destina
 			continue
 		}
 
-		r := routeOf(at, t.cfg.Kinds[id.Kind()].Variable(), id)
+		r := routeOf(p, t.cfg.Kinds[id.Kind()].Variable(), id)
 		if r.unneeded {
 			delete(t.pending, id)
 			continue
@@ -184,8 +184,8 @@ func (t *transfer) plan(at *placement, routeOf router) (sole, others map[destina
 }
 
 // sendAll sends variables to one destination, until a batch fails. It records the failure in failed, which t.mu guards.
-func (t *transfer) sendAll(ctx context.Context, at *placement, dest destination, ids []wire.ID, failed map[destination]error) {
-	receiver, _ := at.view.Member(dest.silo)
+func (t *transfer) sendAll(ctx context.Context, p *placement, dest destination, ids []wire.ID, failed map[destination]error) {
+	receiver, _ := p.view.Member(dest.silo)
 	batches := t.batchesOf(ids)
 
 	next := func(err error) []wire.ID {
@@ -291,7 +291,7 @@ func (t *transfer) sendSmall(ctx context.Context, dest view.SiloID, ids []wire.I
 	maxBytes := min(maxReplyBytes, t.cfg.RepairLimit-messageOverhead)
 
 	for len(ids) > 0 {
-		r := request{op: opTakeMany, kind: ids[0].Kind()}
+		r := request{op: opSendStates, kind: ids[0].Kind()}
 		var sent []wire.ID
 		for size := 0; len(ids) > 0; ids = ids[1:] {
 			v := t.table.peek(ids[0])
@@ -357,14 +357,14 @@ func isRefusedPermanently(err error) bool {
 	return errors.Is(err, errPermanent) && !errors.Is(err, wire.ErrNoSuchKind)
 }
 
-// serveTakeMany answers opTakeMany once its states are durable. It accepts them whether or not this silo holds the variables,
+// serveSendStates answers opSendStates once its states are durable. It accepts them whether or not this silo holds the variables,
 // because the sender may have no active replica to send them to. This silo then forwards them.
-func (x *exchange) serveTakeMany(ctx context.Context, from view.SiloID, k *wire.VariableKind, r request) error {
+func (x *exchange) serveSendStates(ctx context.Context, from view.SiloID, k *wire.VariableKind, r request) error {
 	if from == "" {
 		return fmt.Errorf("request %d to a host of variables: %w: only silos make it", r.op, wire.ErrUnsupported)
 	}
 
-	at := x.placement.Load()
+	placement := x.placement.Load()
 	queued := make([]*entry, 0, len(r.items))
 	for _, state := range r.items {
 		id := wire.NewID(r.kind, state.key)
@@ -378,8 +378,8 @@ func (x *exchange) serveTakeMany(ctx context.Context, from view.SiloID, k *wire.
 		}
 
 		e.variable = x.table.getOrCreate(id, k.Lattice)
-		e.at = at
-		e.handoverDue = !at.holds(k, id)
+		e.at = placement
+		e.handoverDue = !placement.holds(k, id)
 		e.done = make(chan error, 1)
 		if err := x.queue.put(e, true); err != nil {
 			return err

@@ -12,6 +12,6 @@ func (h *Host) Examine(f *wire.Findings) {
 		checkNetwork+". Keep this silo's directory meanwhile")
 	warn(&h.announcer.failing, "other silos cannot be told which of them this one follows, so its views and processes may miss changes", checkNetwork)
 	h.replicator.eachTransfer(func(failing *wire.Failing) {
-		warn(failing, "a large one cannot be brought to another replica", checkNetwork)
+		warn(failing, "a large one cannot be transferred to another replica", checkNetwork)
 	})
 }

@@ -20,11 +20,12 @@ import (
 // A silo's gateway notifies its devices of changes to the variables that they hold. The silo is seldom a replica of those
 // variables, and keeps no copy. Instead it registers an interest in each variable at one replica, which is called the source.
 //
-//  1. The first interest at another silo starts a goroutine (listen). It opens a subscription with an opNews request, and then
-//     long-polls with further ones. Each request has the subscription's id in request.version. A source on this silo needs only a
-//     watcher.
-//  2. Lacks begins the interest, and returns the changes that the device's state lacks (opLacks, with the interest's serial
-//     number in request.from). The source registers the interest before it reads its state, so no novelty is missed in between.
+//  1. The first interest at another silo starts a goroutine (listen). It opens a subscription with an opSubscription request, and
+//     then long-polls with further ones. Each request has the subscription's id in request.version. A source on this silo needs
+//     only a watcher.
+//  2. Lacks begins the interest, and returns the changes that the device's state lacks (opMissingChanges, with the interest's
+//     serial number in request.from). The source registers the interest before it reads its state, so no novelty is missed in
+//     between.
 //  3. From then on, the polls return every novelty. They also tell the source which interests have ended. The serial number
 //     prevents such a notice from ending a later interest in the same variable.
 //
@@ -240,7 +241,7 @@ func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest,
 	}
 
 	r := request{
-		op:      opLacks,
+		op:      opMissingChanges,
 		kind:    c.Variable.Kind(),
 		key:     c.Variable.Key(),
 		hash:    c.Hash,
@@ -324,7 +325,7 @@ func (in *Interests) listen(s *source) {
 	ask := func(r request) (reply, error) {
 		ctx, cancel := context.WithTimeout(in.ctx, 2*tailTimeout)
 		defer cancel()
-		r.op = opNews
+		r.op = opSubscription
 		r.version = s.id
 		return in.host.remote.ask(ctx, s.silo, r.append(nil))
 	}
@@ -345,7 +346,7 @@ func (in *Interests) listen(s *source) {
 		answer, err = ask(request{resumed: true, body: ended})
 		if err == nil {
 			in.noteProgress(answer)
-			err = eachNews(answer.body, func(n news) {
+			err = eachNotification(answer.body, func(n news) {
 				switch {
 				case n.ofPrefix && n.id.IsZero(): // the source has ended the interests in all prefixes
 					in.reportMissed()
@@ -386,13 +387,13 @@ func (in *Interests) watchReplicas() {
 			backoff.Align(t, time.Second)
 		}
 
-		// placement.since changes whenever the keepers do. A new keeper knows none of the interests in prefixes
+		// placement.since changes whenever the storage silos do. A new storage silo knows none of the interests in prefixes
 		// (interest_prefix.go).
-		if at := in.host.placement.Load(); at.since != since {
-			since = at.since
+		if placement := in.host.placement.Load(); placement.since != since {
+			since = placement.since
 			in.reportMissed()
 			in.lose(func(i *interest) bool {
-				return !isReplica(at.view, in.host.cfg.Kinds[i.id.Kind()].Variable(), i.id, i.source.silo)
+				return !isReplica(placement.view, in.host.cfg.Kinds[i.id.Kind()].Variable(), i.id, i.source.silo)
 			})
 		}
 	}

@@ -15,10 +15,10 @@ import (
 )
 
 // A device may hold all variables of a family whose keys begin with a prefix. In this file, a prefix is a wire.ID whose key is
-// that prefix. Such keys are spread over all silos, so the gateway's KeysUnder subscribes at every keeper (opPrefix). Each keeper
-// lists its keys, and from then on reports the name of each variable under the prefix that changes. It does not send the
-// novelties, which require an interest in the individual variable (interest.go). This file has both sides of the protocol, and
-// Written, which only lists keys.
+// that prefix. Such keys are spread over all silos, so the gateway's KeysUnder subscribes at every storage silo (opPrefix). Each
+// storage silo lists its keys, and from then on reports the name of each variable under the prefix that changes. It does not send
+// the novelties, which require an interest in the individual variable (interest.go). This file has both sides of the protocol,
+// and Written, which only lists keys.
 //
 // An opPrefix request has the prefix in key, the maximum number of keys in amount, and the lowest key of the page in body.
 // version is the id of the requester's subscription at that silo. from is the serial of the interest, or 0 for none. Serials
@@ -52,7 +52,7 @@ func (p *Prefixes[T]) Put(prefix wire.ID, value T) {
 
 // Delete removes a prefix.
 func (p *Prefixes[T]) Delete(prefix wire.ID) {
-	if _, has := p.values[prefix]; !has {
+	if _, ok := p.values[prefix]; !ok {
 		return
 	}
 
@@ -75,7 +75,7 @@ func (p *Prefixes[T]) Of(id wire.ID) iter.Seq[T] {
 			if n > len(id.Key()) {
 				continue
 			}
-			if value, has := p.values[wire.NewID(id.Kind(), id.Key()[:n])]; has && !yield(value) {
+			if value, ok := p.values[wire.NewID(id.Kind(), id.Key()[:n])]; ok && !yield(value) {
 				return
 			}
 		}
@@ -155,9 +155,9 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, maxKeys int,
 		err  error
 	}
 
-	keepers := v.Keepers()
+	storageSilos := v.Keepers()
 	answers := make(chan answer)
-	for _, m := range keepers {
+	for _, m := range storageSilos {
 		go func() {
 			keys, err := in.keysAt(ctx, m, k, r)
 			answers <- answer{m.ID, keys, err}
@@ -165,7 +165,7 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, maxKeys int,
 	}
 
 	var unavailable []view.SiloID
-	for range keepers {
+	for range storageSilos {
 		a := <-answers
 		keys = mergeSorted(keys, a.keys, strings.Compare)
 		if a.err != nil {

@@ -12,9 +12,9 @@ import (
 )
 
 // This file is the replica's side of the interests of other silos (interest.go). A silo opens a subscription with its first
-// opNews, adds a variable with opLacks or a prefix with opPrefix, and then polls with opNews. The committer passes each novelty
-// to subscriber.notify, which queues it. If a novelty is too large or the queue is full, the interest in that variable ends, and
-// the silo is informed. A subscriber that stops polling expires.
+// opSubscription, adds a variable with opMissingChanges or a prefix with opPrefix, and then polls with opSubscription. The
+// committer passes each novelty to subscriber.notify, which queues it. If a novelty is too large or the queue is full, the
+// interest in that variable ends, and the silo is informed. A subscriber that stops polling expires.
 //
 // In these requests, request.version is the subscriber's id, and request.from is the serial of an interest. A later interest has
 // a higher serial. The body of a poll lists the interests that the silo has ended. Such a notice may arrive after a new interest
@@ -23,9 +23,9 @@ import (
 const (
 	// subscriberTTL is how long a subscriber is kept without polling.
 	subscriberTTL = 3 * tailTimeout
-	// maxNewsBytes limits the novelties that are queued for one subscriber. A novelty that does not fit ends the interest in its
-	// variable.
-	maxNewsBytes = 8 << 20
+	// maxNotificationBytes limits the novelties that are queued for one subscriber. A novelty that does not fit ends the interest
+	// in its variable.
+	maxNotificationBytes = 8 << 20
 	// pieceBytes is the size of the deltas into which a large state is split for a device.
 	pieceBytes = 256 << 10
 )
@@ -51,10 +51,10 @@ type subscriber struct {
 	expiry *time.Timer
 	wake   signal // raised when a notification is queued
 
-	mu      sync.Mutex
-	serials map[wire.ID]uint64 // the serials of its interests
-	news    []news
-	bytes   int
+	mu            sync.Mutex
+	serials       map[wire.ID]uint64 // the serials of its interests
+	notifications []news
+	bytes         int
 
 	prefixes Prefixes[uint64] // the serials of its interests in prefixes
 }
@@ -80,7 +80,7 @@ func (n news) append(b []byte) []byte {
 	return wire.AppendElement(b, 1, n, func(b []byte, n news) []byte { return putNews(b, &n) })
 }
 
-func eachNews(b []byte, each func(news)) error {
+func eachNotification(b []byte, each func(news)) error {
 	return wire.EachField(b, func(f wire.Field) error {
 		n, err := wire.DecodeMessage(f, decodeNews)
 		if err == nil {
@@ -147,7 +147,7 @@ func (s *subscriber) notify(n news, limit int) {
 		notice := news{id: n.id, ofPrefix: true}
 
 		// The queue is full. End the interests in all prefixes, and report that with a notification without an id.
-		if s.bytes > maxNewsBytes {
+		if s.bytes > maxNotificationBytes {
 			notice.id = wire.ID{}
 			s.prefixes = Prefixes[uint64]{}
 		}
@@ -161,7 +161,7 @@ func (s *subscriber) notify(n news, limit int) {
 
 	// The variable is deleted, or its novelty does not fit. End the interest, and report that with a notification without a
 	// novelty.
-	if n.novelty == nil || len(n.novelty) > limit || s.bytes+n.size() > maxNewsBytes {
+	if n.novelty == nil || len(n.novelty) > limit || s.bytes+n.size() > maxNotificationBytes {
 		n.novelty = nil
 		delete(s.serials, n.id)
 	}
@@ -171,7 +171,7 @@ func (s *subscriber) notify(n news, limit int) {
 
 // add queues a notification. The caller holds mu.
 func (s *subscriber) add(n news) {
-	s.news, s.bytes = append(s.news, n), s.bytes+n.size()
+	s.notifications, s.bytes = append(s.notifications, n), s.bytes+n.size()
 	s.wake.raise()
 }
 
@@ -180,17 +180,18 @@ func (s *subscriber) take(limit int) (b []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for len(s.news) > 0 && (b == nil || len(b)+s.news[0].size() <= limit) {
-		b = s.news[0].append(b)
-		s.bytes = s.bytes - s.news[0].size()
-		s.news[0], s.news = news{}, s.news[1:]
+	for len(s.notifications) > 0 && (b == nil || len(b)+s.notifications[0].size() <= limit) {
+		b = s.notifications[0].append(b)
+		s.bytes = s.bytes - s.notifications[0].size()
+		s.notifications[0], s.notifications = news{}, s.notifications[1:]
 	}
 
 	return b
 }
 
-// serveNews answers opNews. The first request creates the subscriber, and later requests wait for its notifications.
-func (subs *subscribers) serveNews(ctx context.Context, r request) (reply, error) {
+// serveSubscription answers opSubscription. The first request creates the subscriber, and later requests wait for its
+// notifications.
+func (subs *subscribers) serveSubscription(ctx context.Context, r request) (reply, error) {
 	// A closed replica refuses to wait, so it must not accept subscribers either. Otherwise devices would fetch from it in a busy
 	// loop.
 	if subs.lifetime.hasEnded() {
@@ -208,7 +209,7 @@ func (subs *subscribers) serveNews(ctx context.Context, r request) (reply, error
 	}
 
 	s.expiry.Reset(subscriberTTL)
-	err = eachNews(r.body, func(n news) {
+	err = eachNotification(r.body, func(n news) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 
@@ -241,9 +242,9 @@ func (subs *subscribers) serveNews(ctx context.Context, r request) (reply, error
 	return reply{}, err
 }
 
-// serveLacks answers opLacks. The interest begins before the state is read, so nothing is missed in between. reply.more stands
-// for ErrLarge, or for errLagging if reply.at holds the position that the replica has not reached.
-func (subs *subscribers) serveLacks(ctx context.Context, k *wire.VariableKind, r request) (answer reply, err error) {
+// serveMissingChanges answers opMissingChanges. The interest begins before the state is read, so nothing is missed in between.
+// reply.more stands for ErrLarge, or for errLagging if reply.at holds the position that the replica has not reached.
+func (subs *subscribers) serveMissingChanges(ctx context.Context, k *wire.VariableKind, r request) (answer reply, err error) {
 	s, err := subs.get(r.version)
 	if err != nil {
 		return reply{}, err

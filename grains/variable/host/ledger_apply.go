@@ -41,12 +41,12 @@ const unknownMark = math.MaxUint64
 
 // apply implements ApplyAt for the deltas of the entries between first and pos. mark is 0 if the ledger has none.
 func (h *Host) apply(first, pos, mark uint64, deltas []Delta) error {
-	at := h.placement.Load()
+	placement := h.placement.Load()
 	if pos > 0 {
-		h.Late.note(at, first, mark, deltas)
+		h.Late.note(placement, first, mark, deltas)
 
-		defer h.unlogged.noteApplied(at, pos, deltas) // deferred so that omissions are recorded first
-		deltas = deltas[h.unlogged.deferDeltas(at, deltas):]
+		defer h.unlogged.noteApplied(placement, pos, deltas) // deferred so that omissions are recorded first
+		deltas = deltas[h.unlogged.deferDeltas(placement, deltas):]
 	}
 
 	var entries []*entry
@@ -56,12 +56,12 @@ func (h *Host) apply(first, pos, mark uint64, deltas []Delta) error {
 			continue
 		}
 
-		holds := at.holds(k, d.Variable)
+		holds := placement.holds(k, d.Variable)
 		if !holds && pos > 0 {
 			h.unlogged.omit(pos, d.Variable.Kind())
 		}
 
-		if !holds && !h.cfg.keepsForOthers(at, mark, k, d.Variable) {
+		if !holds && !h.cfg.keepsForOthers(placement, mark, k, d.Variable) {
 			continue
 		}
 
@@ -79,8 +79,8 @@ func (h *Host) apply(first, pos, mark uint64, deltas []Delta) error {
 		if hasChanges {
 			// If all silos keep the variable, the delta needs no fsync of its own, because the ledger delivers it again after a
 			// crash.
-			entries = append(entries, &entry{variable: h.table.getOrCreate(d.Variable, k.Lattice), delta: d.Bytes, at: at, handoverDue: !holds,
-				fromLedger: pos > 0, noSync: pos > 0 && at.keptEverywhere(k)})
+			entries = append(entries, &entry{variable: h.table.getOrCreate(d.Variable, k.Lattice), delta: d.Bytes, at: placement, handoverDue: !holds,
+				fromLedger: pos > 0, noSync: pos > 0 && placement.keptEverywhere(k)})
 		}
 	}
 
@@ -126,7 +126,7 @@ func logSkippedDelta(logger *slog.Logger, id wire.ID, err error) {
 // isReplaying reports whether the placement's view does not list this incarnation yet. In that case the membership log is being
 // replayed, and the view describes a placement from long ago. During the replay all deltas of the ledger are kept, because all
 // replicas may have lost them in a power failure. Deltas that turn out to belong elsewhere are handed over.
-func (c *Config) isReplaying(at *placement) bool {
-	own, _ := memberOf(at.view, c.Self)
+func (c *Config) isReplaying(p *placement) bool {
+	own, _ := memberOf(p.view, c.Self)
 	return own.Incarnation < c.Incarnation && !c.hooks.trustOldViews.On()
 }

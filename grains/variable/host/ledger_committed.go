@@ -16,7 +16,7 @@ import (
 // which a transaction relies (demands.validated), a transaction's writes that replace or remove something, accesses to a
 // global variable with a session or a level, and exports to other regions.
 //
-// Each replica of an epoch applies all commits of that epoch, even after a crash, so it suffices to consult one replica of each
+// Each replica of an epoch applies all commits of that epoch, even after a crash, so it suffices to pull from one replica of each
 // epoch in the history. Usually this silo is such a replica, or its collector has fetched from one, and then no other silo is
 // asked. The exception is a replica that has left gracefully: see hasCommitsOf.
 
@@ -34,9 +34,9 @@ func (h *Host) fetchCommitted(ctx context.Context, t target) error {
 
 		x := *h.exchange
 		x.applied = h.position.upTo.Load()
-		timeoutCtx, cancel := context.WithTimeout(ctx, consultTimeout)
-		err := x.fetchEarlierWrites(timeoutCtx, t, nil, func(consulted []view.SiloID, base uint64) bool {
-			return t.hasCommits(consulted, base, h.cfg.storesWithData(t.at.view))
+		timeoutCtx, cancel := context.WithTimeout(ctx, pullTimeout)
+		err := x.fetchEarlierWrites(timeoutCtx, t, nil, func(pulledFrom []view.SiloID, base uint64) bool {
+			return t.hasCommits(pulledFrom, base, h.cfg.storesWithData(t.at.view))
 		})
 		cancel()
 
@@ -49,82 +49,82 @@ func (h *Host) fetchCommitted(ctx context.Context, t target) error {
 	}
 }
 
-// hasCommits reports whether this silo has all commits to the variable, once it has consulted the given silos. It is an
-// earlierCheck, which describes consulted and base. stores lists all members that may have data.
-func (t target) hasCommits(consulted []view.SiloID, base uint64, stores []view.Member) bool {
+// hasCommits reports whether this silo has all commits to the variable, once it has pulled from the given silos. It is an
+// earlierCheck, which describes pulledFrom and base. stores lists all members that may have data.
+func (t target) hasCommits(pulledFrom []view.SiloID, base uint64, stores []view.Member) bool {
 	h := t.at.history
 	base = max(base, h.upgradedAt) // An earlier release kept no record of the commits that it could not fetch.
 	for i := range len(h.epochs) - 1 {
-		if h.epochs[i+1].first > base && !t.hasCommitsOf(i, consulted) {
+		if h.epochs[i+1].first > base && !t.hasCommitsOf(i, pulledFrom) {
 			return false
 		}
 	}
 
-	isConsulted := func(m view.Member) bool { return slices.Contains(consulted, m.ID) }
-	if present := t.replicas(); len(present) > 0 && !slices.ContainsFunc(present, isConsulted) {
+	wasPulledFrom := func(m view.Member) bool { return slices.Contains(pulledFrom, m.ID) }
+	if currentReplicas := t.replicas(); len(currentReplicas) > 0 && !slices.ContainsFunc(currentReplicas, wasPulledFrom) {
 		return false
 	}
 
 	if h.isBase(base) || t.hasBase() {
 		return true
 	}
-	// Some epochs are unknown. If the cluster had data before those epochs, the stores that were not consulted must be too few to
+	// Some epochs are unknown. If the cluster had data before those epochs, the stores that were not pulled from must be too few to
 	// be all replicas in one of them. Otherwise the cluster may have had only one silo at that time, so all stores are needed.
-	unconsulted := t.countUnconsulted(stores, consulted, h.epochs[0].first)
-	return unconsulted == 0 || max(base, h.epochs[0].first) > 0 && unconsulted < len(t.replicas())
+	notPulled := t.countNotPulled(stores, pulledFrom, h.epochs[0].first)
+	return notPulled == 0 || max(base, h.epochs[0].first) > 0 && notPulled < len(t.replicas())
 }
 
 // hasCommitsOf reports whether this silo has fetched from a store that has all commits to a variable of an earlier epoch, which
 // is given by its index in the history. If the replicas that it has fetched from may have been released by the ledger (see
 // mayBeReleased), it must also have fetched from the first active silo of that time (ledger_marks.go). That silo can be any
-// keeper.
-func (t target) hasCommitsOf(index int, consulted []view.SiloID) bool {
+// storage silo.
+func (t target) hasCommitsOf(index int, pulledFrom []view.SiloID) bool {
 	h := t.at.history
 	last := h.epochs[index].last
 	end := h.epochs[index+1].first
 
 	replicas := last.Replicas(t.id, t.kind.Replicas)
-	if len(replicas) == 0 || t.countUnconsulted(last.Keepers(), consulted, end) == 0 {
+	if len(replicas) == 0 || t.countNotPulled(last.Keepers(), pulledFrom, end) == 0 {
 		return true
 	}
 
 	replicas = slices.DeleteFunc(replicas, func(m view.Member) bool { return h.mayBeReleased(m, index) })
 
-	return t.countUnconsulted(replicas, consulted, end) < len(replicas)
+	return t.countNotPulled(replicas, pulledFrom, end) < len(replicas)
 }
 
-// mayBeReleased reports whether a keeper of an earlier epoch may never receive some commits of that epoch. The ledger releases a
-// store, and stops retaining deltas for it, once the store has handed over and is no longer a keeper. If such a store returns, a
-// snapshot may make it skip the commits from the time in which it was leaving or down.
-func (h *history) mayBeReleased(keeper view.Member, index int) bool {
-	lacksKeeper := func(e epoch) bool {
-		m, _ := e.last.Member(keeper.ID)
+// mayBeReleased reports whether a storage silo of an earlier epoch may never receive some commits of that epoch. The ledger
+// releases a store, and stops retaining deltas for it, once the store has handed over and is no longer a storage silo. If such a
+// store returns, a snapshot may make it skip the commits from the time in which it was leaving or down.
+func (h *history) mayBeReleased(silo view.Member, index int) bool {
+	lacksSilo := func(e epoch) bool {
+		m, _ := e.last.Member(silo.ID)
 		return !m.Keeps()
 	}
 
-	return keeper.State != view.Active && slices.ContainsFunc(h.epochs[index+1:], lacksKeeper)
+	return silo.State != view.Active && slices.ContainsFunc(h.epochs[index+1:], lacksSilo)
 }
 
 // mayLackCommits is the counterpart of hasCommits for a listing, which cannot ask about single variables. It reports whether all
 // earlier replicas of some variable of a kind may be among the silos from which the collector has not fetched yet.
 func (ls *lister) mayLackCommits(kind string) bool {
-	at := ls.placement.Load()
+	placement := ls.placement.Load()
 	k := ls.cfg.Kinds[kind].Variable()
-	past := at.history
-	if k == nil || past.isSettled() {
+	epochHistory := placement.history
+	if k == nil || epochHistory.isSettled() {
 		return false
 	}
-	if at.view == nil {
+	if placement.view == nil {
 		return true
 	}
 
 	mayHoldAll := func(v *view.Table, silos []view.Member, index int) bool {
 		var uncollected, released []view.SiloID
 		for _, m := range silos {
-			collected, ok := past.collected[m.ID]
-			if m.ID != at.self && !(ok && at.inEpoch(collected)) {
+			collected, ok := epochHistory.collected[m.ID]
+			if m.ID != placement.self && !(ok && placement.inEpoch(collected)) {
 				uncollected = append(uncollected, m.ID)
-			} else if past.mayBeReleased(m, index) {
+			} else if epochHistory.mayBeReleased(m, index) {
 				released = append(released, m.ID)
 			}
 		}
@@ -132,16 +132,16 @@ func (ls *lister) mayLackCommits(kind string) bool {
 		return len(uncollected) > 0 && mayHoldAllReplicas(v, k, append(uncollected, released...))
 	}
 
-	for i, e := range past.epochs[:len(past.epochs)-1] {
-		if past.epochs[i+1].first > past.upgradedAt && mayHoldAll(e.last, e.last.Keepers(), i) {
+	for i, e := range epochHistory.epochs[:len(epochHistory.epochs)-1] {
+		if epochHistory.epochs[i+1].first > epochHistory.upgradedAt && mayHoldAll(e.last, e.last.Keepers(), i) {
 			return true
 		}
 	}
 
 	// The replicas of epochs before the history are unknown, so any store may have been one.
-	knowsAllEpochs := past.complete && past.epochs[0].first == 0
+	knowsAllEpochs := epochHistory.complete && epochHistory.epochs[0].first == 0
 
-	return !knowsAllEpochs && mayHoldAll(at.view, ls.cfg.storesWithData(at.view), len(past.epochs)-1)
+	return !knowsAllEpochs && mayHoldAll(placement.view, ls.cfg.storesWithData(placement.view), len(epochHistory.epochs)-1)
 }
 
 // observesPast reports whether the effect of a transaction's operation depends on earlier commits. The effect of an addition to a
@@ -156,7 +156,7 @@ func observesPast(l wire.Lattice, op []byte) bool {
 	return errors.Is(err, wire.ErrMissed)
 }
 
-// unknownPast is a wire.Past that fails every operation which consults it.
+// unknownPast is a wire.Past that fails every operation which reads it.
 type unknownPast struct{}
 
 func (unknownPast) States() ([]wire.Object, error) { return nil, wire.ErrMissed }

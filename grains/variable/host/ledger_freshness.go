@@ -80,10 +80,10 @@ func (c *Client) ensureFreshWrite(ctx context.Context, id wire.ID, op []byte, se
 	return c.ensureFresh(ctx, id, self, cause, attempt)
 }
 
-// spreadRedirected sends a write to the other replicas, if it was made here because the writer's nearest replica lags. The
+// replicateRedirected sends a write to the other replicas, if it was made here because the writer's nearest replica lags. The
 // writer's next read goes to its nearest replica again. If that replica does not answer in time, it gets the write in the
 // background.
-func (h *Host) spreadRedirected(ctx context.Context, t target) {
+func (h *Host) replicateRedirected(ctx context.Context, t target) {
 	ctx, cancel := withHalfTheTime(ctx, lagTimeout)
 	defer cancel()
 
@@ -168,7 +168,7 @@ func (h *Host) requirePosition(ctx context.Context, t target, position uint64) e
 	}
 
 	// The caller may fall back to an older state, and needs time for that.
-	ctx, cancel := withHalfTheTime(ctx, consultTimeout)
+	ctx, cancel := withHalfTheTime(ctx, pullTimeout)
 	defer cancel()
 
 	if err := h.fetchCommitted(ctx, t); err != nil {

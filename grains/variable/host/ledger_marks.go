@@ -20,13 +20,13 @@ import (
 // catches up.
 const maxStages = 16
 
-// stage is a run of consecutive views with the same keepers, in the same states. It is immutable.
+// stage is a run of consecutive views with the same storage silos, in the same states. It is immutable.
 type stage struct {
 	view *view.Table // the first view of the stage
-	// afterGap is set if this silo has not seen the view that precedes the stage, which may have had any keepers.
+	// afterGap is set if this silo has not seen the view that precedes the stage, which may have had any storage silos.
 	afterGap bool
-	// keepers and active count the keepers, and those of them that are active.
-	keepers, active int
+	// storageSilos and active count the storage silos, and those of them that are active.
+	storageSilos, active int
 }
 
 // stages are the latest stages that this silo has seen, oldest first.
@@ -41,7 +41,7 @@ func (all stages) with(before, v *view.Table) stages {
 
 	next := stage{view: v, afterGap: afterGap}
 	for _, m := range v.Keepers() {
-		next.keepers++
+		next.storageSilos++
 		if m.State == view.Active {
 			next.active++
 		}
@@ -50,7 +50,7 @@ func (all stages) with(before, v *view.Table) stages {
 	return append(slices.Clone(all[max(0, len(all)+1-maxStages):]), next)
 }
 
-// sameStage reports whether two views have the same keepers, in the same states.
+// sameStage reports whether two views have the same storage silos, in the same states.
 func sameStage(a, b *view.Table) bool {
 	sameState := func(x, y view.Member) bool { return x.Run == y.Run && x.State == y.State }
 
@@ -86,7 +86,7 @@ func (s stage) isStandby(self view.SiloID, id wire.ID) bool {
 	if s.active == 0 {
 		return true
 	}
-	if s.active == s.keepers {
+	if s.active == s.storageSilos {
 		return false // the first active silo is the first replica
 	}
 
@@ -108,7 +108,7 @@ func (h *Host) ApplyMark(version uint64) {
 // [view.CausalFormat].
 func (h *Host) Mark() uint64 { return h.position.mark.Load() }
 
-// WantedMark returns the mark that this silo's view calls for: the number of the first view since which the keepers and their
+// WantedMark returns the mark that this silo's view calls for: the number of the first view since which the storage silos and their
 // states are known to be unchanged. It is 0 before the first view. The ledger needs a new mark while its latest mark is lower.
 func (h *Host) WantedMark() uint64 { return h.placement.Load().stages.wantedMark() }
 

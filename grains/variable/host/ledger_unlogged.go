@@ -126,11 +126,11 @@ type lastKind struct {
 }
 
 // commonKind returns the kind of a variable if all silos keep it, and nil otherwise. Only the ledger's goroutine calls it.
-func (u *unlogged) commonKind(at *placement, id wire.ID) *wire.VariableKind {
+func (u *unlogged) commonKind(p *placement, id wire.ID) *wire.VariableKind {
 	last := &u.lastKind
-	if last.at != at || last.name != id.Kind() {
-		*last = lastKind{at: at, name: id.Kind()}
-		if k := u.cfg.Kinds[id.Kind()].Variable(); at.keptEverywhere(k) {
+	if last.at != p || last.name != id.Kind() {
+		*last = lastKind{at: p, name: id.Kind()}
+		if k := u.cfg.Kinds[id.Kind()].Variable(); p.keptEverywhere(k) {
 			last.kind = k
 		}
 	}
@@ -141,13 +141,13 @@ func (u *unlogged) commonKind(at *placement, id wire.ID) *wire.VariableKind {
 // deferDeltas adds a leading run of the deltas to the lists of their variables, without joining them, and returns how many it has
 // taken. It stops at a delta whose variable is watched, locked or not on all silos, or when too much is unlogged. The caller
 // queues the rest, so the order is preserved. It runs on the ledger's goroutine.
-func (u *unlogged) deferDeltas(at *placement, deltas []Delta) (n int) {
+func (u *unlogged) deferDeltas(p *placement, deltas []Delta) (n int) {
 	// While earlier deltas of the ledger are queued (joined is below queued), these must not overtake them.
 	if !tuning.Get().JoinLate || u.position.joined.Load() < u.position.queued.Load() || u.watchers.any() || !u.queue.isOpen() {
 		return 0
 	}
 
-	all := u.variablesOf(at, deltas)
+	all := u.variablesOf(p, deltas)
 
 	// A watcher that registers meanwhile reads the state afterwards, and finds these deltas in it.
 	u.watchers.mu.Lock()
@@ -165,16 +165,16 @@ func (u *unlogged) deferDeltas(at *placement, deltas []Delta) (n int) {
 			break
 		}
 
-		kept, ok := d.variable.tryKeep(d)
+		link, ok := d.variable.tryAddUnlogged(d)
 		if !ok {
 			break
 		}
 
-		u.add(kept)
+		u.add(link)
 	}
 
 	clear(all[n:]) // the unused links share their allocation with links that are in use
-	if u.placement.Load() != at {
+	if u.placement.Load() != p {
 		u.handoverDue.raise() // the view has changed meanwhile
 	}
 
@@ -182,9 +182,9 @@ func (u *unlogged) deferDeltas(at *placement, deltas []Delta) (n int) {
 }
 
 // variablesOf returns a link with its variable for each delta, up to the first delta that may not stay unlogged.
-func (u *unlogged) variablesOf(at *placement, deltas []Delta) []unloggedDelta {
+func (u *unlogged) variablesOf(p *placement, deltas []Delta) []unloggedDelta {
 	if n := slices.IndexFunc(deltas, func(d Delta) bool {
-		return u.commonKind(at, d.Variable) == nil || len(d.Bytes) == 0 || CheckID(d.Variable) != nil
+		return u.commonKind(p, d.Variable) == nil || len(d.Bytes) == 0 || CheckID(d.Variable) != nil
 	}); n >= 0 {
 		deltas = deltas[:n]
 	}
@@ -197,21 +197,21 @@ func (u *unlogged) variablesOf(at *placement, deltas []Delta) []unloggedDelta {
 	u.links = u.links[len(deltas):]
 
 	for i, d := range deltas {
-		all[i] = unloggedDelta{variable: u.table.getOrCreate(d.Variable, u.commonKind(at, d.Variable).Lattice), delta: d.Bytes}
+		all[i] = unloggedDelta{variable: u.table.getOrCreate(d.Variable, u.commonKind(p, d.Variable).Lattice), delta: d.Bytes}
 	}
 
 	return all
 }
 
-// tryKeep puts a delta into the variable's list, unless the variable is in use or unloaded. It returns a copy of the link.
-func (v *variable) tryKeep(d *unloggedDelta) (kept unloggedDelta, ok bool) {
+// tryAddUnlogged puts a delta into the variable's list, unless the variable is in use or unloaded. It returns a copy of the link.
+func (v *variable) tryAddUnlogged(d *unloggedDelta) (link unloggedDelta, ok bool) {
 	if !v.mu.TryLock() {
-		return kept, false
+		return link, false
 	}
 	defer v.mu.Unlock()
 
 	if v.unloaded.Load() {
-		return kept, false
+		return link, false
 	}
 
 	d.previous = v.unlogged
@@ -234,12 +234,12 @@ func (v *variable) dropUnlogged() {
 }
 
 // noteApplied records the deltas that all silos get from the ledger, for the machine, which sends them to any silo that lags.
-func (u *unlogged) noteApplied(at *placement, pos uint64, deltas []Delta) {
+func (u *unlogged) noteApplied(p *placement, pos uint64, deltas []Delta) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 
 	for _, d := range deltas {
-		if u.commonKind(at, d.Variable) != nil && len(d.Bytes) <= u.cfg.Limit-messageOverhead && CheckID(d.Variable) == nil {
+		if u.commonKind(p, d.Variable) != nil && len(d.Bytes) <= u.cfg.Limit-messageOverhead && CheckID(d.Variable) == nil {
 			u.applied = append(u.applied, replica.Delta{Pos: pos, Key: d.Variable, Bytes: d.Bytes})
 		}
 	}

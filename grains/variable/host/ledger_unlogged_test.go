@@ -297,7 +297,7 @@ func TestWrittenLinksReferToNothing(t *testing.T) {
 		delta, _, err := v.lattice.Effect(crdt.Actor(i+1), nil, add("element"))
 		require.NoError(t, err)
 		links[i] = unloggedDelta{variable: v, delta: delta}
-		_, ok := v.tryKeep(&links[i])
+		_, ok := v.tryAddUnlogged(&links[i])
 		require.True(t, ok)
 	}
 

@@ -16,20 +16,20 @@ import (
 )
 
 // The nearest replica coordinates a read or a write whose level is above One. Before either, fetchForLevel fetches from enough
-// other replicas the changes that this replica lacks. After a write, spread sends this replica's state to them, and waits until
+// other replicas the changes that this replica lacks. After a write, replicate sends this replica's state to them, and waits until
 // enough of them have logged it. Any two majorities share a replica, so a read at Majority sees every write that has succeeded at
-// Majority. demands.go calls both functions on the request's goroutine. exchange.go does the transfers: consult fetches from one
+// Majority. demands.go calls both functions on the request's goroutine. exchange.go does the transfers: pullFrom fetches from one
 // silo, and syncTo sends to one silo.
 //
 // Majorities intersect only while the replicas stay the same. All silos of a quorum must therefore be in the coordinator's epoch,
-// and the coordinator starts again if that epoch ends. It also consults the replicas of earlier epochs, as far as its history
+// and the coordinator starts again if that epoch ends. It also pulls from the replicas of earlier epochs, as far as its history
 // requires (level_history.go). That finds their writes, and ensures that no majority still believes an earlier epoch to be current.
 
 const (
-	// consultTimeout bounds the wait for other replicas before a read or a write.
-	consultTimeout = 2 * time.Second
-	// spreadTimeout bounds the wait for other replicas after a write.
-	spreadTimeout = 10 * time.Second
+	// pullTimeout bounds the wait for other replicas before a read or a write.
+	pullTimeout = 2 * time.Second
+	// replicateTimeout bounds the wait for other replicas after a write.
+	replicateTimeout = 10 * time.Second
 )
 
 // errOtherEpoch means that the two silos of a request may not agree on the replicas.
@@ -48,7 +48,7 @@ func (v viewRange) encode(r request) []byte {
 // checkEpoch refuses a request that is made for a level, unless the coordinator's epoch shares a view with the current epoch
 // here.
 func (p *placement) checkEpoch(r request) error {
-	if r.after == 0 || r.op != opConsult && r.op != opTake && r.op != opDiffer {
+	if r.after == 0 || r.op != opCompareHash && r.op != opSendDelta && r.op != opDiffer {
 		return nil
 	}
 	if e := p.history.current(); r.after < e.first || r.before > e.last.Number {
@@ -83,13 +83,13 @@ type quorumCall func(ctx context.Context, x *exchange, silo view.SiloID) error
 // callInEpoch retries a call while the other silo is in another epoch, or is still catching up. It stops when e has ended here.
 func (x *exchange) callInEpoch(ctx context.Context, e epoch, m view.Member, call quorumCall) error {
 	for delay := firstRetryDelay; ; delay = backoff.Next(delay, maxRetryDelay) {
-		at := x.placement.Load()
+		placement := x.placement.Load()
 		inEpoch := *x
-		if !at.inEpoch(e) {
+		if !placement.inEpoch(e) {
 			return errOtherEpoch
 		}
 
-		inEpoch.epoch = viewRange{e.first, at.view.Number}
+		inEpoch.epoch = viewRange{e.first, placement.view.Number}
 		err := call(ctx, &inEpoch, m.ID)
 		if err == nil {
 			return nil
@@ -163,7 +163,7 @@ func (x *exchange) quorum(ctx context.Context, t target, level wire.Level, call 
 	return silos, nil
 }
 
-// fetchForLevel consults as many replicas as the level requires. It returns the replicas whose states were equal to the local
+// fetchForLevel pulls from as many replicas as the level requires. It returns the replicas whose states were equal to the local
 // state, or none if the local state has changed meanwhile.
 func (x *exchange) fetchForLevel(ctx context.Context, t target, level wire.Level) ([]view.SiloID, error) {
 	if level == wire.One {
@@ -198,8 +198,8 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 	var mu sync.Mutex
 	var equal []view.SiloID
 	hash := x.table.hash(t.id)
-	consulted, err := x.quorum(ctx, t, level, func(ctx context.Context, x *exchange, silo view.SiloID) error {
-		same, err := x.consult(ctx, t, silo, level, hash)
+	pulledFrom, err := x.quorum(ctx, t, level, func(ctx context.Context, x *exchange, silo view.SiloID) error {
+		same, err := x.pullFrom(ctx, t, silo, level, hash)
 		mu.Lock()
 		defer mu.Unlock()
 
@@ -210,7 +210,7 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 		return err
 	})
 	if err == nil {
-		err = x.fetchEarlierWrites(ctx, t, consulted, func(silos []view.SiloID, base uint64) bool { return t.hasEarlierWrites(level, silos, base) })
+		err = x.fetchEarlierWrites(ctx, t, pulledFrom, func(silos []view.SiloID, base uint64) bool { return t.hasEarlierWrites(level, silos, base) })
 	}
 
 	if err != nil || x.table.hash(t.id) != hash {
@@ -223,12 +223,12 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 	return slices.Clone(equal), nil
 }
 
-// earlierCheck reports whether this silo has the earlier writes that a caller needs, once it has consulted the given silos.
-// consulted includes this silo, and base is the highest view number that target.baseView returns at any of them.
+// earlierCheck reports whether this silo has the earlier writes that a caller needs, once it has pulled from the given silos.
+// Those silos include this one, and base is the highest view number that target.baseView returns at any of them.
 type earlierCheck func(consulted []view.SiloID, base uint64) bool
 
-// fetchEarlierWrites consults more silos if the ones that were already consulted may lack a write of an earlier epoch.
-func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted []view.SiloID, hasWrites earlierCheck) error {
+// fetchEarlierWrites pulls from more silos if those in pulledFrom may lack a write of an earlier epoch.
+func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, pulledFrom []view.SiloID, hasWrites earlierCheck) error {
 	if t.isSettled() {
 		return nil
 	}
@@ -237,11 +237,11 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted [
 	}
 
 	stores := x.cfg.storesWithData(t.at.view)
-	suffice := func(silos []view.SiloID, base uint64) bool {
-		isUnconsulted := func(m view.Member) bool { return !slices.Contains(silos, m.ID) }
-		return !slices.ContainsFunc(stores, isUnconsulted) || hasWrites(silos, base)
+	isSufficient := func(silos []view.SiloID, base uint64) bool {
+		isNotPulled := func(m view.Member) bool { return !slices.Contains(silos, m.ID) }
+		return !slices.ContainsFunc(stores, isNotPulled) || hasWrites(silos, base)
 	}
-	if suffice(append(consulted, x.cfg.Self), 0) {
+	if isSufficient(append(pulledFrom, x.cfg.Self), 0) {
 		return nil
 	}
 
@@ -255,16 +255,16 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted [
 		for _, silo := range silos {
 			base, answered := bases.Load(silo)
 			if !answered {
-				return suffice(silos, math.MaxUint64)
+				return isSufficient(silos, math.MaxUint64)
 			}
 			highest = max(highest, base.(uint64))
 		}
 
-		return suffice(silos, highest)
+		return isSufficient(silos, highest)
 	}
 
 	_, err := x.callUntil(ctx, t, stores, enough, func(ctx context.Context, x *exchange, silo view.SiloID) error {
-		answer, err := x.consultForReply(ctx, t, silo, wire.One, x.table.hash(t.id))
+		answer, err := x.pullWithReply(ctx, t, silo, wire.One, x.table.hash(t.id))
 		if isErrorReply(err) && errors.Is(err, wire.ErrNoSuchKind) { // its build does not have the variable
 			answer = reply{}
 			err = nil
@@ -283,10 +283,10 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted [
 	return nil
 }
 
-// serveConsult answers opConsult, after waiting for the ledger position in the request. reply.more is set if the local hash
+// serveCompareHash answers opCompareHash, after waiting for the ledger position in the request. reply.more is set if the local hash
 // differs from the requester's. Above the level One, only a replica that has caught up answers, because the requester counts it
-// towards a quorum. serveConsult refuses a stamp whose state this store has lost.
-func (h *Host) serveConsult(ctx context.Context, t target, r request) (reply, error) {
+// towards a quorum. serveCompareHash refuses a stamp whose state this store has lost.
+func (h *Host) serveCompareHash(ctx context.Context, t target, r request) (reply, error) {
 	if !h.position.await(ctx, r.applied) {
 		return reply{}, fmt.Errorf("silo %s has not applied the ledger up to %d yet: %w", h.cfg.Self, r.applied, wire.ErrNotExecuted)
 	}
@@ -314,14 +314,14 @@ func (h *Host) serveConsult(ctx context.Context, t target, r request) (reply, er
 	return answer, nil
 }
 
-// spread returns once enough replicas for the level have logged the local state. Replicas that were equal before the write need
+// replicate returns once enough replicas for the level have logged the local state. Replicas that were equal before the write need
 // only its delta.
-func (x *exchange) spread(ctx context.Context, t target, level wire.Level, delta []byte, equal []view.SiloID) error {
+func (x *exchange) replicate(ctx context.Context, t target, level wire.Level, delta []byte, equal []view.SiloID) error {
 	if level == wire.One || x.cfg.hooks.ignoreDemands.On() {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, spreadTimeout)
+	ctx, cancel := context.WithTimeout(ctx, replicateTimeout)
 	defer cancel()
 
 	id := t.id
@@ -329,7 +329,7 @@ func (x *exchange) spread(ctx context.Context, t target, level wire.Level, delta
 		if len(delta) == 0 || !slices.Contains(equal, silo) {
 			return x.syncTo(ctx, silo, id.Kind(), []string{id.Key()})
 		}
-		_, err := x.remote.ask(ctx, silo, x.epoch.encode(request{op: opTake, kind: id.Kind(), key: id.Key(), body: delta}))
+		_, err := x.remote.ask(ctx, silo, x.epoch.encode(request{op: opSendDelta, kind: id.Kind(), key: id.Key(), body: delta}))
 		return err
 	}
 

@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// After each change of the keepers, the collector fetches from every store the changes to this silo's variables that are missing
-// here. It uses the same requests as a new replica (catchup.go), so a store answers only once it knows the current epoch. From
-// then on, that store is not counted towards any write of an earlier epoch. When all stores have answered, this silo has all
+// After each change of the storage silos, the collector fetches from every store the changes to this silo's variables that are
+// missing here. It uses the same requests as a new replica (catchup.go), so a store answers only once it knows the current epoch.
+// From then on, that store is not counted towards any write of an earlier epoch. When all stores have answered, this silo has all
 // writes of earlier epochs, and its history is settled. A store that is down delays this until it returns or is retired. Nothing
 // waits for the collector: until it has finished, reads and writes with a level just ask more silos.
 
@@ -42,10 +42,10 @@ func (c *Config) storesWithData(v *view.Table) []view.Member {
 func (co *collector) run(ctx context.Context) {
 	for ctx.Err() == nil && !co.cfg.hooks.ignoreDemands.On() {
 		// Catching up has priority, because callers wait for it.
-		at := co.placement.Load()
-		own, _ := memberOf(at.view, at.self)
-		if own.Incarnation == co.cfg.Incarnation && own.Keeps() && len(at.keeperChanges) == 0 && !at.history.isSettled() {
-			co.collect(ctx, at)
+		placement := co.placement.Load()
+		own, _ := memberOf(placement.view, placement.self)
+		if own.Incarnation == co.cfg.Incarnation && own.Keeps() && len(placement.placementChanges) == 0 && !placement.history.isSettled() {
+			co.collect(ctx, placement)
 			continue
 		}
 
@@ -58,19 +58,19 @@ func (co *collector) run(ctx context.Context) {
 
 // collect fetches from all stores, and settles the history. It gives up if the epoch ends. It also gives up if a store is retired
 // meanwhile, because that store may have handed its writes to a store that has already answered.
-func (co *collector) collect(ctx context.Context, at *placement) {
+func (co *collector) collect(ctx context.Context, p *placement) {
 	var fetches sync.WaitGroup
 	defer fetches.Wait()
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	present := at.history.current()
-	stores := co.cfg.storesWithData(at.view)
+	currentEpoch := p.history.current()
+	stores := co.cfg.storesWithData(p.view)
 	fetched := make(chan view.SiloID, len(stores)) // one slot per store, so that no sender blocks
 	for _, m := range stores {
 		fetches.Go(func() {
-			if m.ID == at.self || co.fetchFrom(ctx, m.ID, present) {
+			if m.ID == p.self || co.fetchFrom(ctx, m.ID, currentEpoch) {
 				fetched <- m.ID
 			}
 		})
@@ -84,13 +84,13 @@ func (co *collector) collect(ctx context.Context, at *placement) {
 			return
 		case store := <-fetched:
 			remaining--
-			co.placer.noteCollected(store, present, remaining == 0)
+			co.placer.noteCollected(store, currentEpoch, remaining == 0)
 		case <-co.placer.installed:
 		case <-time.After(maxCollectDelay): // retiring a store creates no new view, so poll
 		}
 
 		latest := co.placement.Load()
-		if !latest.inEpoch(present) || !slices.EqualFunc(stores, co.cfg.storesWithData(latest.view), sameStore) {
+		if !latest.inEpoch(currentEpoch) || !slices.EqualFunc(stores, co.cfg.storesWithData(latest.view), sameStore) {
 			return
 		}
 	}
@@ -98,7 +98,7 @@ func (co *collector) collect(ctx context.Context, at *placement) {
 
 // fetchFrom fetches from a store all variables of which this silo is a replica in an epoch. It returns false if ctx ends first.
 func (co *collector) fetchFrom(ctx context.Context, store view.SiloID, e epoch) bool {
-	change := &keeperChange{from: &view.Table{}, to: e.last} // as if this silo had kept nothing before
+	change := &placementChange{from: &view.Table{}, to: e.last} // as if this silo had kept nothing before
 	for delay := catchUpInterval; ; delay = backoff.Next(delay, maxCollectDelay) {
 		if isUp(co.placement.Load().view, store) {
 			if _, err := co.catchUp.fetchFrom(ctx, change, store); err != nil {

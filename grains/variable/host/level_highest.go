@@ -10,19 +10,19 @@ import (
 // a silo that the level All needs is down: a replica, or an earlier replica that may still have writes. In that case it is
 // Majority, and a write that has reached only such a silo is not visible.
 func (h *Host) HighestLevel(id wire.ID) wire.Level {
-	at := h.placement.Load()
+	p := h.placement.Load()
 	k := h.cfg.Kinds[id.Kind()].Variable()
-	if at.view == nil || k == nil {
+	if p.view == nil || k == nil {
 		return wire.All
 	}
 
-	for _, m := range at.view.Members {
+	for _, m := range p.view.Members {
 		if m.Alive() {
 			continue
 		}
 
 		wasReplica := func(e epoch) bool { return isReplica(e.last, k, id, m.ID) }
-		if isReplica(at.view, k, id, m.ID) || h.cfg.hasData(m) && (!at.history.complete || slices.ContainsFunc(at.history.epochs, wasReplica)) {
+		if isReplica(p.view, k, id, m.ID) || h.cfg.hasData(m) && (!p.history.complete || slices.ContainsFunc(p.history.epochs, wasReplica)) {
 			return wire.Majority
 		}
 	}

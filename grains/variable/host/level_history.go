@@ -42,15 +42,15 @@ func (h *history) isSettled() bool { return h.complete && len(h.epochs) == 1 }
 
 // with returns the history after the view v. Views that are replayed after a restart change nothing.
 func (h *history) with(v *view.Table) *history {
-	present := h.current()
+	currentEpoch := h.current()
 	next := *h
-	if v.Number <= present.last.Number {
+	if v.Number <= currentEpoch.last.Number {
 		return h
 	}
 
-	// A snapshot of the membership log skips views, which may have had any keepers.
-	skipped := v.Number > present.last.Number+1
-	if !skipped && v.SameKeepers(present.last) {
+	// A snapshot of the membership log skips views, which may have had any storage silos.
+	skipped := v.Number > currentEpoch.last.Number+1
+	if !skipped && v.SameKeepers(currentEpoch.last) {
 		next.epochs = slices.Clone(h.epochs)
 		next.epochs[len(h.epochs)-1].last = v
 		return &next
@@ -98,11 +98,11 @@ func (t target) hasCollected(store view.SiloID, number uint64) bool {
 	return ok && e.first >= number && isReplica(e.last, t.kind, t.id, t.at.self)
 }
 
-// countUnconsulted counts the members that this silo has neither consulted, nor collected from since the view with the number
+// countNotPulled counts the members that this silo has neither just pulled from, nor collected from since the view with the number
 // since.
-func (t target) countUnconsulted(members []view.Member, consulted []view.SiloID, since uint64) (n int) {
+func (t target) countNotPulled(members []view.Member, pulledFrom []view.SiloID, since uint64) (n int) {
 	for _, m := range members {
-		if !slices.Contains(consulted, m.ID) && !t.hasCollected(m.ID, since) {
+		if !slices.Contains(pulledFrom, m.ID) && !t.hasCollected(m.ID, since) {
 			n++
 		}
 	}
@@ -111,13 +111,13 @@ func (t target) countUnconsulted(members []view.Member, consulted []view.SiloID,
 }
 
 // hasEarlierWrites reports whether this silo has every write to a variable that succeeded at Majority before the current epoch.
-// The level All also needs the writes at One, which only a single replica may have. consulted lists this silo and the silos from
+// The level All also needs the writes at One, which only a single replica may have. pulledFrom lists this silo and the silos from
 // which it has just fetched the variable. base is the highest of their baseViews.
-func (t target) hasEarlierWrites(level wire.Level, consulted []view.SiloID, base uint64) bool {
+func (t target) hasEarlierWrites(level wire.Level, pulledFrom []view.SiloID, base uint64) bool {
 	epochs := t.at.history.epochs
 	for i, e := range epochs[:len(epochs)-1] {
 		replicas := e.last.Replicas(t.id, t.kind.Replicas)
-		if n := t.countUnconsulted(replicas, consulted, epochs[i+1].first); n > len(replicas)/2 || n > 0 && level == wire.All {
+		if n := t.countNotPulled(replicas, pulledFrom, epochs[i+1].first); n > len(replicas)/2 || n > 0 && level == wire.All {
 			return false
 		}
 	}
@@ -129,11 +129,11 @@ func (t target) hasEarlierWrites(level wire.Level, consulted []view.SiloID, base
 	// The replicas of the epochs that the history does not list are unknown. Any store may have the only copy of a write, because
 	// it was the only silo, or because the other silo with a copy has handed over to it. Retired stores count too, because they
 	// may have handed over to a store after the collector fetched from it.
-	return t.countUnconsulted(t.at.view.Members, consulted, epochs[0].first) == 0
+	return t.countNotPulled(t.at.view.Members, pulledFrom, epochs[0].first) == 0
 }
 
-// append encodes a history. Each epoch is the number of its first view, the ids of the keepers that are not active in
-// its last view, and the keepers of that view.
+// append encodes a history. Each epoch is the number of its first view, the ids of the storage silos that are not active in
+// its last view, and the storage silos of that view.
 //
 //pb:message History - 1=complete,type=bool 2=first,type=[]uint64 3=keepers,type=[]Keepers 4=upgradedAt,type=uint64 5=inactive,type=[]string
 func (h *history) append(b []byte) []byte {
@@ -146,7 +146,7 @@ func (h *history) append(b []byte) []byte {
 			}
 		}
 
-		b = wire.AppendElement(b, 3, e.last, appendKeepers)
+		b = wire.AppendElement(b, 3, e.last, appendStorageSilos)
 	}
 
 	return b
@@ -165,7 +165,7 @@ func decodeHistory(b []byte) (*history, error) {
 		case 3:
 			var last *view.Table
 			last, err = wire.DecodeMessage(f, func(b []byte) (*view.Table, error) {
-				number, members, err := decodeKeepers(b)
+				number, members, err := decodeStorageSilos(b)
 				for i, m := range members {
 					if slices.Contains(inactive, string(m.ID)) {
 						members[i].State = view.Leaving
@@ -195,12 +195,12 @@ func decodeHistory(b []byte) (*history, error) {
 }
 
 // history returns the stored history. A release that does not know this record leaves it unchanged, so the views that such a
-// release has seen are later replayed, or count as skipped. keepers is the stored list of keepers.
-func (s *store) history(keepers *view.Table) (*history, error) {
+// release has seen are later replayed, or count as skipped. storage silos is the stored list of storage silos.
+func (s *store) history(storageSilos *view.Table) (*history, error) {
 	b, closer, err := s.db.Get(historyKey)
 	if errors.Is(err, pebble.ErrNotFound) {
 		h := newHistory()
-		h.upgradedAt = keepers.Number
+		h.upgradedAt = storageSilos.Number
 		return h, nil
 	}
 

@@ -54,7 +54,7 @@ func TestTheErrorOfALevelSaysWhetherTheWriteWasMade(t *testing.T) {
 			require.ErrorContains(t, err, "requires 3 of 3 replicas")
 
 			w.partition()
-			w.refuse(func(r request) bool { return r.op == opTake || r.op == opDiffer })
+			w.refuse(func(r request) bool { return r.op == opSendDelta || r.op == opDiffer })
 			requireUnknown(t, n.Add(ctx, 1))
 			w.synced()
 			require.EqualValues(t, made+1, value(t, w.host(1), n.ID()))

@@ -44,11 +44,11 @@ type lister struct {
 // filterHeld returns a filter that accepts the variables of a kind that this silo currently holds, or nil if it holds all. The
 // filter rejects copies from a time when the silo followed the kind, because those are no longer kept up to date.
 func (ls *lister) filterHeld(k *wire.VariableKind, kind string) func(wire.ID) bool {
-	at := ls.placement.Load()
-	if at.keepsAll(ls.cfg.Self, k, kind) {
+	placement := ls.placement.Load()
+	if placement.keepsAll(ls.cfg.Self, k, kind) {
 		return nil
 	}
-	return func(id wire.ID) bool { return at.holds(k, id) }
+	return func(id wire.ID) bool { return placement.holds(k, id) }
 }
 
 // restrictToHeld restricts a list to the variables that this silo holds. If includeMoving is set, the list also has the variables
@@ -60,12 +60,12 @@ func (ls *lister) restrictToHeld(l list, k *wire.VariableKind, kind string, incl
 		return l
 	}
 
-	at := ls.placement.Load()
+	placement := ls.placement.Load()
 	before := ls.handover.handedOver.Load()
-	anyLeaving := at.view != nil && slices.ContainsFunc(at.view.Members, func(m view.Member) bool { return m.State == view.Leaving })
+	anyLeaving := placement.view != nil && slices.ContainsFunc(placement.view.Members, func(m view.Member) bool { return m.State == view.Leaving })
 
 	l.include = func(id wire.ID) bool {
-		return filter(id) || isReplica(before, k, id, ls.cfg.Self) || anyLeaving && at.isStandby(id)
+		return filter(id) || isReplica(before, k, id, ls.cfg.Self) || anyLeaving && placement.isStandby(id)
 	}
 
 	return l
@@ -129,8 +129,8 @@ func (l list) items(loaded []*variable, unloaded []item) iter.Seq[item] {
 				continue
 			}
 
-			i, shown := l.itemOf(v)
-			if !shown {
+			i, included := l.itemOf(v)
+			if !included {
 				continue
 			}
 

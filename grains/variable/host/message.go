@@ -24,7 +24,7 @@ const (
 	opHashes    = 5 // like opKeys, with hashes
 	opFollowing = 6
 	opDigest    = 7  // the digest of a variable, for a silo that hands it over: see handover.go
-	opTake      = 8  // carries the delta that the digest lacks: see handover.go
+	opSendDelta = 8  // carries the delta that the digest lacks: see handover.go
 	opAll       = 9  // a page of the hashes of all variables here, for a new replica: see catchup.go
 	opSince     = 10 // the delta that a digest lacks: see replicator_large.go
 	opSinceMany = 11 // like opSince, for many variables of a kind: see catchup.go
@@ -35,13 +35,13 @@ const (
 	opMutateWith = 12
 	opReadWith   = 13
 
-	opConsult = 14 // whether another replica has a different state: see level.go
-	opDiffer  = 15 // which of the given variables have different hashes: see exchange.go
-	opVouch   = 16 // confirms that the receiver has the states of a range of stamps: see session.go
-	opBorrow  = 17 // asks for rights to a bounded counter: see rights.go
-	opTail    = 18 // the novelties after a position on a trail: see watch_trail.go
-	opLacks   = 19 // the changes that a device's state lacks: see subscribers.serveLacks for the fields
-	opNews    = 20 // opens a subscription to novelties, or polls it: see interest_subscriber.go
+	opCompareHash    = 14 // whether another replica has a different state: see level.go
+	opDiffer         = 15 // which of the given variables have different hashes: see exchange.go
+	opVouch          = 16 // confirms that the receiver has the states of a range of stamps: see session.go
+	opBorrow         = 17 // asks for rights to a bounded counter: see rights.go
+	opTail           = 18 // the novelties after a position on a trail: see watch_trail.go
+	opMissingChanges = 19 // the changes that a device's state lacks: see subscribers.serveMissingChanges for the fields
+	opSubscription   = 20 // opens a subscription to novelties, or polls it: see interest_subscriber.go
 
 	opAudit    = 21 // which of the given variables have different checksums: see audit.go
 	opAuditOne = 22 // the delta that a digest lacks, and the Summary of the state: see audit.go
@@ -55,7 +55,7 @@ const (
 	opReadNow = 27 // opRead that does not wait for the region: see global.go
 	opApplied = 28 // answered once the variables reflect the ledger up to applied: see global.go
 
-	opTakeMany = 29 // the states of small variables, as the deltas of items: see handover_transfer.go
+	opSendStates = 29 // the states of small variables, as the deltas of items: see handover_transfer.go
 )
 
 // maxFollowed bounds the kinds that one silo follows.
@@ -79,15 +79,15 @@ type request struct {
 	from        uint64   `pb:"13"`
 	question    []byte   `pb:"14"`       // for opRead: a wire.Question (a partial read) to answer instead of sending the state
 	items       []item   `pb:"15,roomy"` // for opSinceMany: keys and digests
-	applied     uint64   `pb:"10"`       // for opMutate, opPrepare, opRead, opKeys and opConsult: the ledger position that the replica waits for first
+	applied     uint64   `pb:"10"`       // for opMutate, opPrepare, opRead, opKeys and opCompareHash: the ledger position that the replica waits for first
 
 	demands `pb:"16=level 17=session 18=stamps,put=wire.AppendStamps,add=addStamp,type=bytes 19=once,max=maxReceipt 20=again 28=validated 35=required 36=redirected 40=grant.Kind 41=grant.Slot 42=grant.Token 43=catchUp"`
-	hash    uint64       `pb:"21"`                 // for opConsult
+	hash    uint64       `pb:"21"`                 // for opCompareHash
 	actor   crdt.Actor   `pb:"22"`                 // for opBorrow: the actor that lacks rights
 	amount  uint64       `pb:"23"`                 // for opBorrow: how many rights it lacks
 	shares  []view.Share `pb:"24,dec=decodeShare"` // for opFollowing: only these shares of their kinds are followed
 
-	summarise bool `pb:"25"` // for opLacks: the reply must have a Summary of the state
+	summarise bool `pb:"25"` // for opMissingChanges: the reply must have a Summary of the state
 	stranger  bool `pb:"26"` // for opMutate, opPrepare and opTail: the caller is an untrusted user
 	emptied   bool `pb:"27"` // for opPrefix: also list the variables that were written but are empty
 
@@ -179,15 +179,16 @@ type reply struct {
 	body  []byte `pb:"2"`
 	items page   `pb:"3,put=.append,get=page(b).whole,type=[]Item"`
 	more  bool   `pb:"4"`
-	// For opRead: the version of the state of which body is a page, or 0 if body is the whole state. For opConsult: see baseView.
+	// For opRead: the version of the state of which body is a page, or 0 if body is the whole state. For opCompareHash: see
+	// baseView.
 	version  uint64 `pb:"6"`
 	answered bool   `pb:"7"` // for opRead: body is the answer to the question
 	// For opPrepare and opRead: the ledger position that the replica had applied. For opMutate: the position of a global write.
 	at uint64 `pb:"5"`
 	// For a session: one stamp, or none if the variable is empty. For a global variable: the stamps of the regions.
 	stamps  []wire.Stamp `pb:"8,put=wire.AppendStamps,add=addStamp,type=bytes"`
-	summary Summary      `pb:"9=Hash 10=Checksum"` // for opLacks and opAuditOne
-	// For opConsult: the number of the silo's view. For opShared and opSinceMany: see consecutiveFrom. Earlier releases send 0.
+	summary Summary      `pb:"9=Hash 10=Checksum"` // for opMissingChanges and opAuditOne
+	// For opCompareHash: the number of the silo's view. For opShared and opSinceMany: see consecutiveFrom. Earlier releases send 0.
 	view uint64 `pb:"11"`
 }
 
@@ -208,7 +209,7 @@ var refusals = &wire.ErrorTable{Errors: []wire.ErrorEntry{
 	wire.ErrorStruct(1, wire.Codec[*crdt.NoRights]{Append: putNoRights, Decode: decodeNoRights}),
 	wire.ErrorStruct(2, wire.Codec[*NotCounted]{Append: putNotCounted, Decode: decodeNotCounted}),
 	wire.ErrorStruct(3, wire.Codec[*wire.NotEverywhere]{Append: putNotEverywhere, Decode: decodeNotEverywhere}),
-	wire.Sentinel(4, wire.ErrBehind), wire.Sentinel(5, wire.ErrSessionLost), wire.Sentinel(6, errHopeless),
+	wire.Sentinel(4, wire.ErrBehind), wire.Sentinel(5, wire.ErrSessionLost), wire.Sentinel(6, errNeverAdmissible),
 	wire.Sentinel(7, errOtherEpoch), wire.Sentinel(10, errStaleReplica),
 }}
 

@@ -193,7 +193,7 @@ func (s *pagedReads) read(k *wire.VariableKind, id wire.ID, r request) (reply, e
 // replica must have the states of the stamps in minStamps. If ctx has a wire.Tail, read waits for novelties instead: see
 // watch_trail.go.
 func (c *Client) read(ctx context.Context, id wire.ID, after uint64, f freshness,
-	use func(wire.Object), self view.SiloID, minStamps ...wire.Stamp) (at uint64, err error) {
+	use func(wire.Object), self view.SiloID, minStamps ...wire.Stamp) (appliedPos uint64, err error) {
 	consistency := wire.ConsistencyOf(ctx)
 	d, err := demandsOf(consistency, id)
 	if err != nil {
@@ -225,9 +225,9 @@ func (c *Client) read(ctx context.Context, id wire.ID, after uint64, f freshness
 	})
 }
 
-// readState fetches the answer to the question of ctx, or else the state, page by page. at is the position of the ledger
+// readState fetches the answer to the question of ctx, or else the state, page by page. appliedPos is the position of the ledger
 // that the replica had applied.
-func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d demands, use func(wire.Object), self view.SiloID) (at uint64, err error) {
+func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d demands, use func(wire.Object), self view.SiloID) (appliedPos uint64, err error) {
 	k, err := kindOf(c.kinds, id.Kind())
 	if err != nil {
 		return 0, err
@@ -272,7 +272,7 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 		}
 
 		if r.from == 0 || answer.version != r.version {
-			at = answer.at
+			appliedPos = answer.at
 			state = slices.Clip(answer.body)
 		} else {
 			state = append(state, answer.body...)
@@ -284,7 +284,7 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 
 		if r.amount > 0 && uint64(len(state)) > r.amount { // Earlier releases send a state of any size.
 			raw.Withheld = len(state)
-			return at, nil
+			return appliedPos, nil
 		}
 
 		if len(answer.body) == 0 {
@@ -298,7 +298,7 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 
 	if raw != nil && len(state) > 0 {
 		use(encodedState{state: state})
-		return at, nil
+		return appliedPos, nil
 	}
 
 	object := k.Lattice.New()
@@ -309,7 +309,7 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 	}
 
 	use(object)
-	return at, nil
+	return appliedPos, nil
 }
 
 // encodedState is the object that is passed to a reader that needs only the encoded state (wire.RawRead). Only its State method

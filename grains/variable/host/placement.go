@@ -15,18 +15,18 @@ import (
 type placement struct {
 	self        view.SiloID
 	view        *view.Table               // nil before the first view
-	since       uint64                    // the number of the first view that had the current keepers
-	epochs      []epoch                   // the earlier sets of keepers, oldest first; for sessions
+	since       uint64                    // the number of the first view that had the current storage silos
+	epochs      []epoch                   // the earlier sets of storage silos, oldest first; for sessions
 	follows     following                 // what this silo follows
 	peerFollows map[view.SiloID]following // what the other silos follow
 
 	// consecutiveFrom is the number of the view since which this host has not skipped any view. See catchup_skipped_views.go.
 	consecutiveFrom uint64
 
-	keeperChanges []*keeperChange // the changes with which this silo has yet to catch up: see catchup_newcomer.go
-	formerViews   []formerView    // oldest first
-	stages        stages          // for the marks of the ledger: see ledger_marks.go
-	history       *history        // the epochs that levels still need; ahead of view while the membership log is replayed
+	placementChanges []*placementChange // the changes with which this silo has yet to catch up: see catchup_newcomer.go
+	formerViews      []formerView       // oldest first
+	stages           stages             // for the marks of the ledger: see ledger_marks.go
+	history          *history           // the epochs that levels still need; ahead of view while the membership log is replayed
 }
 
 // inEpoch reports whether e is the current epoch of the history.
@@ -35,7 +35,7 @@ func (p *placement) inEpoch(e epoch) bool { return p.history.current().first == 
 // placementPointer holds the current placement. Any goroutine may load it, but only the placer stores it.
 type placementPointer struct{ atomic.Pointer[placement] }
 
-// formerView is a view that was replaced by one with different keepers.
+// formerView is a view that was replaced by one with different storage silos.
 type formerView struct {
 	view *view.Table
 	end  time.Time
@@ -49,7 +49,7 @@ const formerViewTTL = time.Minute
 func (p *placement) formerViewsAt(now time.Time) []formerView {
 	all := slices.Clone(p.formerViews)
 	if p.view != nil {
-		all = append(all, formerView{onlyKeepers(p.view), now})
+		all = append(all, formerView{onlyStorageSilos(p.view), now})
 	}
 	return slices.DeleteFunc(all, func(f formerView) bool { return now.Sub(f.end) > formerViewTTL })
 }
@@ -92,10 +92,10 @@ func (p *placement) isHeldBy(silo view.SiloID, k *wire.VariableKind, id wire.ID)
 // accepts reports whether this silo logs the deltas of a variable that other silos send, because it holds the variable or is
 // catching up with it.
 func (p *placement) accepts(k *wire.VariableKind, id wire.ID) bool {
-	return p.holds(k, id) || slices.ContainsFunc(p.keeperChanges, func(kc *keeperChange) bool { return isReplica(kc.to, k, id, p.self) })
+	return p.holds(k, id) || slices.ContainsFunc(p.placementChanges, func(pc *placementChange) bool { return isReplica(pc.to, k, id, p.self) })
 }
 
-// keepsAll reports whether a silo is a replica of all variables of a kind, as all other keepers are. Following the kind then
+// keepsAll reports whether a silo is a replica of all variables of a kind, as all other storage silos are. Following the kind then
 // changes nothing for it.
 func (p *placement) keepsAll(silo view.SiloID, k *wire.VariableKind, kind string) bool {
 	m, _ := memberOf(p.view, silo)

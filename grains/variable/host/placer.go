@@ -30,13 +30,13 @@ type placer struct {
 	fence      *fence
 
 	placement *placementPointer
-	settled   *view.Table // the keepers when this silo had last caught up; guarded by replicator.mu
+	settled   *view.Table // the storage silos when this silo had last caught up; guarded by replicator.mu
 
-	handoverDue    signal       // to the handover: there may be something to hand over
-	announce       signal       // to the announcer: there may be something to announce
-	keepersChanged signal       // to the catchUp: there may be something to fetch
-	installed      signal       // to the collector: there is a new placement
-	wanted         chan wire.ID // to the catchUp: a variable that a caller waits for; capacity maxWanted
+	handoverDue         signal       // to the handover: there may be something to hand over
+	announce            signal       // to the announcer: there may be something to announce
+	storageSilosChanged signal       // to the catchUp: there may be something to fetch
+	installed           signal       // to the collector: there is a new placement
+	wanted              chan wire.ID // to the catchUp: a variable that a caller waits for; capacity maxWanted
 }
 
 // onView handles a new view. It ignores a view that it has already seen.
@@ -67,14 +67,14 @@ func (pl *placer) onView(v *view.Table) {
 		next.consecutiveFrom = v.Number
 	}
 
-	keepersDiffer := old.view == nil || !old.view.SameKeepers(v)
-	if keepersDiffer {
+	storageSilosDiffer := old.view == nil || !old.view.SameKeepers(v)
+	if storageSilosDiffer {
 		next.formerViews = old.formerViewsAt(time.Now())
 		next.since = v.Number
 	}
 
-	if keepersDiffer && old.view != nil {
-		next.epochs = appendBounded(old.epochs, epoch{old.since, onlyKeepers(old.view)}, maxEpochs)
+	if storageSilosDiffer && old.view != nil {
+		next.epochs = appendBounded(old.epochs, epoch{old.since, onlyStorageSilos(old.view)}, maxEpochs)
 	}
 
 	next.history = old.history.with(v)
@@ -83,15 +83,15 @@ func (pl *placer) onView(v *view.Table) {
 	}
 
 	next.stages = old.stages.with(old.view, v)
-	next.keeperChanges = pl.keeperChangesAt(old, v)
+	next.placementChanges = pl.placementChangesAt(old, v)
 	pl.install(&next)
 
-	if keepersDiffer {
+	if storageSilosDiffer {
 		pl.replicator.step(replica.Replaced{})
 	}
 
-	// The handover waits for this silo and for the receivers to be active, so it also depends on the states of the keepers.
-	if keepersDiffer || !sameStage(old.view, v) {
+	// The handover waits for this silo and for the receivers to be active, so it also depends on the states of the storage silos.
+	if storageSilosDiffer || !sameStage(old.view, v) {
 		pl.handoverDue.raise()
 	}
 
@@ -99,54 +99,55 @@ func (pl *placer) onView(v *view.Table) {
 	pl.announce.raise()
 }
 
-// keeperChangesAt returns the changes with which this silo has yet to catch up, as of a newer view.
-func (pl *placer) keeperChangesAt(old *placement, v *view.Table) []*keeperChange {
+// placementChangesAt returns the changes with which this silo has yet to catch up, as of a newer view.
+func (pl *placer) placementChangesAt(old *placement, v *view.Table) []*placementChange {
 	before := old.view
-	// After a start, the views may be older than the stored keepers (pl.settled), because the membership log is replayed. Only
-	// changes since the stored keepers count. A change with nothing left to fetch from silos that are up is dropped.
+	// After a start, the views may be older than the stored storage silos (pl.settled), because the membership log is replayed.
+	// Only changes since the stored storage silos count. A change with nothing left to fetch from silos that are up is dropped.
 	if before == nil || before.Number < pl.settled.Number {
 		before = pl.settled
 	}
 
-	changes := slices.Clone(old.keeperChanges)
-	for i, kc := range changes {
-		if kc.mayMissHandover(old.view, v, pl.cfg.Self) {
+	changes := slices.Clone(old.placementChanges)
+	for i, pc := range changes {
+		if pc.mayMissHandover(old.view, v, pl.cfg.Self) {
 			faults.Probe("variables/catch-up-begins-again")
-			changes[i] = kc.restart()
+			changes[i] = pc.restart()
 		}
 	}
 
-	hidden := mayHaveUnknownKeepers(before, v, pl.cfg.Self)
-	if hidden || v.Number > before.Number && mayAddVariables(before, v, pl.cfg.Self) {
-		changes = append(changes, &keeperChange{from: before, to: v, start: time.Now(), unknownKeepers: hidden})
+	hasUnknownSilos := mayHaveUnknownStorageSilos(before, v, pl.cfg.Self)
+	if hasUnknownSilos || v.Number > before.Number && mayAddVariables(before, v, pl.cfg.Self) {
+		changes = append(changes, &placementChange{from: before, to: v, start: time.Now(), unknownStorageSilos: hasUnknownSilos})
 	}
-	return slices.DeleteFunc(changes, func(kc *keeperChange) bool { return len(kc.pendingSilos(v, pl.cfg.Self)) == 0 })
+	return slices.DeleteFunc(changes, func(pc *placementChange) bool { return len(pc.pendingSilos(v, pl.cfg.Self)) == 0 })
 }
 
-// install makes next the current placement. If nothing is left to fetch, it stores the keepers. The caller holds replicator.mu.
+// install makes next the current placement. If nothing is left to fetch, it stores the storage silos. The caller holds
+// replicator.mu.
 func (pl *placer) install(next *placement) {
 	before := pl.placement.Load()
 
 	// Spreads reports whether the replicas differ from those that a build without zones would compute. See Config.Zoned.
-	if zoned := next.view.Spreads(); pl.cfg.Zoned != nil && next.view.Number >= pl.settled.Number && (zoned || len(next.keeperChanges) == 0) {
+	if zoned := next.view.Spreads(); pl.cfg.Zoned != nil && next.view.Number >= pl.settled.Number && (zoned || len(next.placementChanges) == 0) {
 		pl.cfg.Zoned(zoned) // true from the first view with zones, until this silo has caught up after the last such view
 	}
 
 	pl.placement.Store(next)
 	pl.installed.raise()
-	if len(next.keeperChanges) > 0 {
-		pl.keepersChanged.raise()
+	if len(next.placementChanges) > 0 {
+		pl.storageSilosChanged.raise()
 		return
 	}
 
-	// Store the keepers if a catch-up has just ended or if they have changed, but never those of an older view.
-	same := len(before.keeperChanges) == 0 && next.view.SameKeepers(pl.settled)
+	// Store the storage silos if a catch-up has just ended or if they have changed, but never those of an older view.
+	same := len(before.placementChanges) == 0 && next.view.SameKeepers(pl.settled)
 	if same || next.view.Number <= pl.settled.Number {
 		return
 	}
 
 	pl.settled = next.view
-	_ = pl.queue.put(&entry{keepers: appendKeepers(nil, next.view)}, false) // if this fails, the change is detected again after a restart
+	_ = pl.queue.put(&entry{storageSilos: appendStorageSilos(nil, next.view)}, false) // if this fails, the change is detected again after a restart
 }
 
 // storeHistory queues a history for the store. If that fails, the store keeps an older history, and levels ask more silos after a
@@ -161,9 +162,9 @@ func (pl *placer) dropCaughtUp() {
 	defer pl.replicator.mu.Unlock()
 
 	next := *pl.placement.Load()
-	done := func(kc *keeperChange) bool { return len(kc.pendingSilos(next.view, pl.cfg.Self)) == 0 }
-	if slices.ContainsFunc(next.keeperChanges, done) {
-		next.keeperChanges = slices.DeleteFunc(slices.Clone(next.keeperChanges), done)
+	done := func(pc *placementChange) bool { return len(pc.pendingSilos(next.view, pl.cfg.Self)) == 0 }
+	if slices.ContainsFunc(next.placementChanges, done) {
+		next.placementChanges = slices.DeleteFunc(slices.Clone(next.placementChanges), done)
 		pl.install(&next)
 	}
 }
@@ -172,17 +173,17 @@ func (pl *placer) dropCaughtUp() {
 // before this host is notified of it. If the host's own view does not make this silo a replica, it therefore installs the newest
 // view first.
 func (pl *placer) placementFor(k *wire.VariableKind, id wire.ID) *placement {
-	at := pl.placement.Load()
-	if isReplica(at.view, k, id, pl.cfg.Self) {
-		return at
+	current := pl.placement.Load()
+	if isReplica(current.view, k, id, pl.cfg.Self) {
+		return current
 	}
 
-	if v := pl.cfg.Views.Current(); v != nil && (at.view == nil || at.view.Number < v.Number) {
+	if v := pl.cfg.Views.Current(); v != nil && (current.view == nil || current.view.Number < v.Number) {
 		pl.onView(v)
-		at = pl.placement.Load()
+		current = pl.placement.Load()
 	}
 
-	return at
+	return current
 }
 
 // checkServes returns an error if this silo does not serve a variable.
@@ -202,22 +203,22 @@ func (pl *placer) checkStillServes(k *wire.VariableKind, id wire.ID) error {
 
 // checkReady returns an error if this silo, which is a replica, does not serve a variable. If the silo has not caught up with the
 // variable yet, checkReady asks the catchUp to fetch it immediately.
-func (pl *placer) checkReady(at *placement, k *wire.VariableKind, id wire.ID) error {
+func (pl *placer) checkReady(p *placement, k *wire.VariableKind, id wire.ID) error {
 	if pl.queue.frozen.Load() { // a reader here would miss its own writes, which go elsewhere
 		return &NotCounted{id, pl.cfg.Self}
 	}
 
-	// math.MaxUint64 includes all changes of the keepers.
-	if pl.cfg.hooks.serveWithoutCatchUp.On() || at.caughtUp(k, id, math.MaxUint64) {
+	// math.MaxUint64 includes all changes of the storage silos.
+	if pl.cfg.hooks.serveWithoutCatchUp.On() || p.caughtUp(k, id, math.MaxUint64) {
 		return nil
 	}
 
-	pl.want(id)
+	pl.requestFetch(id)
 	return &NotCounted{id, pl.cfg.Self}
 }
 
-// want asks the catchUp to fetch a variable immediately.
-func (pl *placer) want(id wire.ID) {
+// requestFetch asks the catchUp to fetch a variable immediately.
+func (pl *placer) requestFetch(id wire.ID) {
 	select {
 	case pl.wanted <- id:
 	default: // the channel is full, and the caller will retry
@@ -237,14 +238,14 @@ func (pl *placer) runAtChosen(ctx context.Context, k *wire.VariableKind, id wire
 // the operation. It retries while replicas refuse because they are new.
 func (pl *placer) runAtNearest(ctx context.Context, k *wire.VariableKind, id wire.ID, local func(*placement) error, remote func() error) error {
 	return retryWhileNew(ctx, func() error {
-		at := pl.placementFor(k, id)
+		current := pl.placementFor(k, id)
 		var localErr error
-		if isReplica(at.view, k, id, pl.cfg.Self) {
-			localErr = pl.checkReady(at, k, id)
+		if isReplica(current.view, k, id, pl.cfg.Self) {
+			localErr = pl.checkReady(current, k, id)
 			if localErr == nil {
 				// Three refusals are not forwarded to other replicas. After errReplicasUnresponsive they would not answer, and a
 				// lost session is lost there too. After errStaleReplica the caller chooses a replica itself.
-				localErr = local(at)
+				localErr = local(current)
 				if !notExecuted(localErr) || errors.Is(localErr, errReplicasUnresponsive) ||
 					errors.Is(localErr, wire.ErrSessionLost) || errors.Is(localErr, errStaleReplica) {
 					return localErr

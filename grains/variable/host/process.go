@@ -23,8 +23,8 @@ import (
 //  3. A state that a job reads at another silo is joined into this silo's copy (readForProcess). Every later read includes that
 //     copy, whichever replica serves it.
 
-// processFetchTimeout bounds the wait of a process for other silos. It allows for the two round trips of a consultation on a slow link.
-const processFetchTimeout = 2 * consultTimeout
+// processFetchTimeout bounds the wait of a process for other silos. It allows for the two round trips of pullFrom on a slow link.
+const processFetchTimeout = 2 * pullTimeout
 
 // catchUpForProcess fetches a variable from other silos if a process requires it, and sends them the fencing token of the process.
 // The error is a wire.ErrNotExecuted.
@@ -63,7 +63,7 @@ func (h *Host) catchUpForProcess(ctx context.Context, t target, d demands) error
 
 var errRestarting = errors.New("most silos are still starting")
 
-// fetchFromAll consults every silo that is up and may have changes that a process has read or written.
+// fetchFromAll pulls from every silo that is up and may have changes that a process has read or written.
 func (x *exchange) fetchFromAll(ctx context.Context, t target) error {
 	if t.at.view.IsRestarting() { // The first silo to serve after a restart gets all processes, and may lack the most changes.
 		return errRestarting
@@ -82,7 +82,7 @@ func (x *exchange) fetchFromAll(ctx context.Context, t target) error {
 	return x.fetchFrom(ctx, t, silos, len(silos))
 }
 
-// fetchFromMajority consults a majority of the replicas that are up. If only two are, it proceeds even if the other does not
+// fetchFromMajority pulls from a majority of the replicas that are up. If only two are, it proceeds even if the other does not
 // answer, because one broken link must not stop a process.
 func (x *exchange) fetchFromMajority(ctx context.Context, t target) error {
 	silos := liveMembers(t.replicas())
@@ -95,14 +95,14 @@ func (x *exchange) fetchFromMajority(ctx context.Context, t target) error {
 	return err
 }
 
-// fetchFrom consults silos until the required number has answered.
+// fetchFrom pulls from silos until the required number has answered.
 func (x *exchange) fetchFrom(ctx context.Context, t target, silos []view.Member, required int) error {
 	ctx, cancel := context.WithTimeout(ctx, processFetchTimeout)
 	defer cancel()
 
-	enough := func(consulted []view.SiloID) bool { return len(consulted) >= required }
+	enough := func(pulledFrom []view.SiloID) bool { return len(pulledFrom) >= required }
 	_, err := x.callUntil(ctx, t, silos, enough, func(ctx context.Context, x *exchange, silo view.SiloID) error {
-		_, err := x.consult(ctx, t, silo, wire.One, x.table.hash(t.id))
+		_, err := x.pullFrom(ctx, t, silo, wire.One, x.table.hash(t.id))
 		if isErrorReply(err) && errors.Is(err, wire.ErrNoSuchKind) { // Its build does not have the variable.
 			return nil
 		}
@@ -126,7 +126,7 @@ func (t target) isOrWasReplica(silo view.SiloID) bool {
 
 // readForProcess reads a variable at another silo, and joins the state that was read into this silo's copy. served reports
 // whether a state was passed to use, even if there is an error.
-func (h *Host) readForProcess(ctx context.Context, t target, after uint64, d demands, use func(wire.Object)) (at uint64, served bool, err error) {
+func (h *Host) readForProcess(ctx context.Context, t target, after uint64, d demands, use func(wire.Object)) (appliedPos uint64, served bool, err error) {
 	consistency := wire.ConsistencyOf(ctx)
 	d.stamps = slices.Concat(d.stamps, h.followedStamp(consistency, t.id))
 	d.pin = new(string)
@@ -139,22 +139,22 @@ func (h *Host) readForProcess(ctx context.Context, t target, after uint64, d dem
 		use(o)
 	}
 
-	at, err = h.remote.readState(ctx, t.id, after, d, compareAndUse, h.cfg.Self)
+	appliedPos, err = h.remote.readState(ctx, t.id, after, d, compareAndUse, h.cfg.Self)
 	if err != nil {
 		return 0, false, err
 	}
 	if sameAsCopy || h.IsDeleted(t.id) {
-		return at, true, nil
+		return appliedPos, true, nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, processFetchTimeout)
 	defer cancel()
 
-	if _, err := h.exchange.consult(ctx, t, d.pinned(), wire.One, h.table.hash(t.id)); err != nil {
+	if _, err := h.exchange.pullFrom(ctx, t, d.pinned(), wire.One, h.table.hash(t.id)); err != nil {
 		return 0, true, fmt.Errorf("variable %v: copying it from silo %s (%v): %w", t.id, d.pinned(), err, wire.ErrNotExecuted)
 	}
 
-	return at, true, nil
+	return appliedPos, true, nil
 }
 
 // keysForProcess returns the keys of a family for a process whose silo follows it. listed has the keys that any silo has. A
@@ -170,7 +170,7 @@ func (h *Host) keysForProcess(ctx context.Context, family string, listed []strin
 		return own, nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, spreadTimeout)
+	ctx, cancel := context.WithTimeout(ctx, replicateTimeout)
 	defer cancel()
 
 	unanswered := h.Gather(ctx, family, func(id wire.ID) bool { return catchUp != wire.One || containsSorted(missing, id.Key()) })
@@ -204,7 +204,7 @@ func (h *Host) AwaitSpread(ctx context.Context) error {
 	}
 	rep.mu.Unlock()
 
-	for delay := time.Millisecond; ; delay = backoff.Next(delay, maxSpreadPollInterval) {
+	for delay := time.Millisecond; ; delay = backoff.Next(delay, maxAckPollInterval) {
 		rep.mu.Lock()
 		marks = slices.DeleteFunc(marks, rep.machine.Delivered)
 		rep.mu.Unlock()
@@ -218,5 +218,5 @@ func (h *Host) AwaitSpread(ctx context.Context) error {
 	}
 }
 
-// maxSpreadPollInterval is the longest delay between two checks in AwaitSpread.
-const maxSpreadPollInterval = 20 * time.Millisecond
+// maxAckPollInterval is the longest delay between two checks in AwaitSpread.
+const maxAckPollInterval = 20 * time.Millisecond

@@ -47,26 +47,26 @@ type queue struct {
 
 // entry is one item that is waiting to be written to disk, usually a delta of a variable.
 type entry struct {
-	variable    *variable // nil for a marker, which has no delta and is done when all earlier entries of its list are durable
-	delta       []byte
-	packed      summary    // the summary of delta as a state, if it may stay encoded: see variable_packed.go
-	own         []byte     // the variable's new own record, or nil if it is unchanged
-	receipt     string     // the idempotency id of the write, or ""
-	ticket      uint64     // the machine's number for a novelty that it has already joined; if 0, the delta is joined once it is durable
-	noRelay     bool       // other replicas are assumed to have the delta, so it is not sent to them; comparisons repair any that do not
-	original    bool       // the write originates here, so no other replica and no ledger has it
-	fromLedger  bool       // the delta is from the ledger, which the other replicas apply too
-	noSync      bool       // the entry needs no fsync of its own: see committer.write
-	flush       bool       // the unlogged deltas must be written with this entry
-	wasUnlogged bool       // the delta was unlogged, so it is already visible and watchers were notified
-	keepers     []byte     // the record for keepersKey, or nil if it is unchanged
-	history     []byte     // the record for historyKey, or nil if it is unchanged
-	late        []byte     // the record for lateKey, or nil if it is unchanged
-	at          *placement // the placement under which this silo accepted the delta, or nil if none was consulted
-	handoverDue bool       // this silo does not hold the variable, whose replicas may lack the delta
-	done        chan error // receives the result once, and has capacity 1; nil if no caller waits
-	pos         uint64     // on the last delta of a ledger entry, that entry's position; otherwise 0
-	bulk        bool       // the delta is from another replica and no writer waits for it, so it goes into queue.bulk
+	variable     *variable // nil for a marker, which has no delta and is done when all earlier entries of its list are durable
+	delta        []byte
+	packed       summary    // the summary of delta as a state, if it may stay encoded: see variable_packed.go
+	own          []byte     // the variable's new own record, or nil if it is unchanged
+	receipt      string     // the idempotency id of the write, or ""
+	ticket       uint64     // the machine's number for a novelty that it has already joined; if 0, the delta is joined once it is durable
+	noRelay      bool       // other replicas are assumed to have the delta, so it is not sent to them; comparisons repair any that do not
+	original     bool       // the write originates here, so no other replica and no ledger has it
+	fromLedger   bool       // the delta is from the ledger, which the other replicas apply too
+	noSync       bool       // the entry needs no fsync of its own: see committer.write
+	flush        bool       // the unlogged deltas must be written with this entry
+	wasUnlogged  bool       // the delta was unlogged, so it is already visible and watchers were notified
+	storageSilos []byte     // the record for storageSilosKey, or nil if it is unchanged
+	history      []byte     // the record for historyKey, or nil if it is unchanged
+	late         []byte     // the record for lateKey, or nil if it is unchanged
+	at           *placement // the placement under which this silo accepted the delta, or nil if none was checked
+	handoverDue  bool       // this silo does not hold the variable, whose replicas may lack the delta
+	done         chan error // receives the result once, and has capacity 1; nil if no caller waits
+	pos          uint64     // on the last delta of a ledger entry, that entry's position; otherwise 0
+	bulk         bool       // the delta is from another replica and no writer waits for it, so it goes into queue.bulk
 
 	afterBatch func() error // called after the entry's batch; an error fails the host
 
@@ -76,7 +76,9 @@ type entry struct {
 	err           error
 }
 
-func (e *entry) size() int { return len(e.delta) + len(e.own) + len(e.keepers) + len(e.history) + 64 }
+func (e *entry) size() int {
+	return len(e.delta) + len(e.own) + len(e.storageSilos) + len(e.history) + 64
+}
 
 func newQueue(self view.SiloID) *queue {
 	q := &queue{self: self}

@@ -19,8 +19,8 @@ func (h *Host) Read(ctx context.Context, id wire.ID, use func(wire.Object)) erro
 }
 
 // ReadAt is like Read, for a transaction. The replica first waits briefly until it reflects the ledger up to the position after.
-// at is the position that it actually reflects, which may be lower.
-func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (at uint64, err error) {
+// appliedPos is the position that it actually reflects, which may be lower.
+func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (appliedPos uint64, err error) {
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
 	if err != nil {
 		return 0, err
@@ -28,33 +28,33 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 
 	err = h.afterCause(ctx, id, causeOf(ctx), func(cause uint64) error {
 		return h.remote.ensureFresh(ctx, id, h.cfg.Self, cause, func(f freshness) (err error) {
-			at, err = h.readOnce(ctx, k, id, after, f, use)
+			appliedPos, err = h.readOnce(ctx, k, id, after, f, use)
 			return err
 		})
 	})
 
-	return at, err
+	return appliedPos, err
 }
 
 // ReadAtLeast is like ReadAt, but reads at a replica that has reached the position. It looks for such a replica until ctx ends.
 // The position must be one that the ledger's leader has reported since the caller's work began, so that it includes the cause of
 // that work.
-func (h *Host) ReadAtLeast(ctx context.Context, id wire.ID, position uint64, use func(wire.Object)) (at uint64, err error) {
+func (h *Host) ReadAtLeast(ctx context.Context, id wire.ID, position uint64, use func(wire.Object)) (appliedPos uint64, err error) {
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
 	if err != nil {
 		return 0, err
 	}
 
 	err = h.remote.require(ctx, id, h.cfg.Self, position, func(f freshness) (err error) {
-		at, err = h.readOnce(ctx, k, id, position, f, use)
+		appliedPos, err = h.readOnce(ctx, k, id, position, f, use)
 		return err
 	})
 
-	return at, err
+	return appliedPos, err
 }
 
 // readOnce is one attempt of ReadAt.
-func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, after uint64, f freshness, use func(wire.Object)) (at uint64, err error) {
+func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, after uint64, f freshness, use func(wire.Object)) (pos uint64, err error) {
 	consistency := wire.ConsistencyOf(ctx)
 	d, err := demandsOf(consistency, id)
 	if err != nil {
@@ -64,7 +64,7 @@ func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, a
 	err = h.placer.runAtChosen(ctx, k, id, f, func(current *placement) error {
 		read := func() (err error) {
 			var stamps []wire.Stamp
-			stamps, at, err = h.readWithDemands(ctx, target{current, k, id}, d.withFreshness(f).forReplica(h.cfg.Self), after, func() error {
+			stamps, pos, err = h.readWithDemands(ctx, target{current, k, id}, d.withFreshness(f).forReplica(h.cfg.Self), after, func() error {
 				return h.readHere(k, id, use)
 			})
 			d.recordStamps(id, stamps)
@@ -91,9 +91,9 @@ func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, a
 		t := target{h.placement.Load(), k, id}
 		served := false
 		if consistency.Process != nil {
-			at, served, err = h.readForProcess(ctx, t, after, d.withFreshness(f), use)
+			pos, served, err = h.readForProcess(ctx, t, after, d.withFreshness(f), use)
 		} else {
-			at, err = h.remote.read(ctx, id, after, f, use, h.cfg.Self, h.followedStamp(consistency, id)...)
+			pos, err = h.remote.read(ctx, id, after, f, use, h.cfg.Self, h.followedStamp(consistency, id)...)
 		}
 
 		if served {
@@ -120,7 +120,7 @@ func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, a
 		return err
 	})
 
-	return at, err
+	return pos, err
 }
 
 // ReadCopy reads this silo's local copy, whether or not the silo is a replica. The copy includes every change of which local

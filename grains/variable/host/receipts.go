@@ -34,10 +34,10 @@ const (
 	generationLength = wire.OnceTime + 10*time.Minute
 	// maxReceipt is the maximum length of an id, in bytes.
 	maxReceipt = 32
-	// renewable is the prefix of the ids of callers that switch to a new id when a refusal contains the text refusedForGood,
+	// renewableIDPrefix begins the ids of callers that switch to a new id when a refusal contains finalRefusalText,
 	// which marks the refusal as final. Callers of earlier releases keep their id, and continue to retry. Package variable has
 	// the same two strings.
-	renewable, refusedForGood = ".", "no earlier try will take anything"
+	renewableIDPrefix, finalRefusalText = ".", "no earlier try will take anything"
 )
 
 // receipts holds the ids of the writes that this store has made recently. Its lock is a leaf.
@@ -153,7 +153,7 @@ func (ln *lender) mutateOnce(ctx context.Context, t target, op []byte, d demands
 	}
 
 	// Only bounded counters get receipts of refusals, and only for callers that can switch to a new id afterwards.
-	if _, lends := t.kind.Lattice.(wire.LendingLattice); !lends || !strings.HasPrefix(d.once, renewable) || ln.cfg.hooks.ignoreDemands.On() {
+	if _, lends := t.kind.Lattice.(wire.LendingLattice); !lends || !strings.HasPrefix(d.once, renewableIDPrefix) || ln.cfg.hooks.ignoreDemands.On() {
 		return ln.mutate(ctx, t, op, d.once)
 	}
 
@@ -173,7 +173,7 @@ func (ln *lender) mutateOnce(ctx context.Context, t target, op []byte, d demands
 		if failure := ln.writer.logRefusal(ctx, d.once); failure != nil { // not wrapped, because the failure may be a wire.ErrNotExecuted
 			return nil, fmt.Errorf("variable %v: %w: an earlier attempt may still arrive: %v", t.id, wire.ErrUnknown, failure)
 		}
-		err = fmt.Errorf("%w; %s", err, refusedForGood)
+		err = fmt.Errorf("%w; %s", err, finalRefusalText)
 	}
 
 	return delta, err
@@ -193,19 +193,19 @@ func (w *writer) logRefusal(ctx context.Context, id string) error {
 
 // enqueueOnce is like enqueue, for a write with an id, for which the caller has called receipts.acquire. If the write was already
 // made, it queues only a marker, so that the caller waits until the first attempt is durable.
-func (w *writer) enqueueOnce(v *variable, op []byte, at *placement, id string, a *admission) (*entry, error) {
-	made, err := w.hasReceipt(id)
+func (w *writer) enqueueOnce(v *variable, op []byte, p *placement, id string, a *admission) (*entry, error) {
+	isDuplicate, err := w.hasReceipt(id)
 	if err != nil {
 		return nil, err
 	}
 
-	if made && !w.cfg.hooks.ignoreDemands.On() {
+	if isDuplicate && !w.cfg.hooks.ignoreDemands.On() {
 		e := &entry{done: make(chan error, 1)}
 		return e, w.queue.put(e, false)
 	}
 
 	w.receipts.markQueued(id)
-	e, err := w.enqueue(v, op, at, id, a)
+	e, err := w.enqueue(v, op, p, id, a)
 	if e == nil {
 		w.receipts.unmarkQueued(id)
 	}

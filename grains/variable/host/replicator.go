@@ -165,20 +165,20 @@ func (rep *replicator) shares(id wire.ID, node machine.NodeID) bool {
 		return false
 	}
 
-	at := rep.placement.Load()
-	isLocalReplica := isReplica(at.view, k, id, rep.cfg.Self)
-	isPeerReplica := isReplica(at.view, k, id, p.silo)
+	placement := rep.placement.Load()
+	isLocalReplica := isReplica(placement.view, k, id, rep.cfg.Self)
+	isPeerReplica := isReplica(placement.view, k, id, p.silo)
 
-	return isLocalReplica && isPeerReplica || isLocalReplica && at.isFollowing(p.silo, id) || isPeerReplica && at.isFollowing(rep.cfg.Self, id)
+	return isLocalReplica && isPeerReplica || isLocalReplica && placement.isFollowing(p.silo, id) || isPeerReplica && placement.isFollowing(rep.cfg.Self, id)
 }
 
 // isFetching reports whether the catchUp is making its first attempt with a peer. The machine need not compare with that peer
 // meanwhile. If the attempt fails, the machine's comparisons fetch what they can.
 func (rep *replicator) isFetching(node machine.NodeID) bool {
-	p, at := rep.peers[node], rep.placement.Load()
-	return p != nil && slices.ContainsFunc(at.keeperChanges, func(kc *keeperChange) bool {
-		_, asked := kc.asked.Load(p.silo)
-		return !asked && slices.Contains(kc.pendingSilos(at.view, rep.cfg.Self), p.silo)
+	p, placement := rep.peers[node], rep.placement.Load()
+	return p != nil && slices.ContainsFunc(placement.placementChanges, func(pc *placementChange) bool {
+		_, asked := pc.asked.Load(p.silo)
+		return !asked && slices.Contains(pc.pendingSilos(placement.view, rep.cfg.Self), p.silo)
 	})
 }
 
@@ -446,8 +446,8 @@ func (rep *replicator) eachTransfer(f func(*wire.Failing)) {
 func (rep *replicator) synced() bool {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
-	at := rep.placement.Load()
-	return at.view != nil && len(at.keeperChanges) == 0 && rep.unlogged.isIdle() && rep.queue.isIdle() && rep.machine.Idle()
+	placement := rep.placement.Load()
+	return placement.view != nil && len(placement.placementChanges) == 0 && rep.unlogged.isIdle() && rep.queue.isIdle() && rep.machine.Idle()
 }
 
 // lags implements Host.Lags.

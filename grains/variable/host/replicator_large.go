@@ -48,7 +48,8 @@ func (p *peer) isTransferring(v *variable) bool {
 
 // sendAllInPieces sends a silo one variable after another, as long as it is up.
 func (rep *replicator) sendAllInPieces(p *peer) {
-	// next removes the variable done from the list, unless done is nil, and returns the variable to send next.
+	// next removes the variable done from the list, unless done is nil, and returns the variable to send next. replica.Brought
+	// tells the machine that the transfer is complete.
 	next := func(done *variable, err error) *variable {
 		rep.mu.Lock()
 		defer rep.mu.Unlock()

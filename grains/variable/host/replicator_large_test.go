@@ -62,7 +62,7 @@ func TestALargeStateReachesANewReplica(t *testing.T) {
 	room := beyond * 3 / 4
 	w.mu.Lock()
 	w.refused = func(r request) bool {
-		if r.op != opTake {
+		if r.op != opSendDelta {
 			return false
 		}
 		room-- // a piece has one element

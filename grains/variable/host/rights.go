@@ -58,23 +58,23 @@ func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) 
 	for start, delay := time.Now(), time.Duration(0); ; delay = max(backoff.Next(delay, maxBorrowDelay), time.Millisecond) {
 		delta, err := ln.writer.mutate(ctx, t, op, once)
 
-		// lack.Want is what the write needs. lack.Have is this store's rights after all queued writes.
-		lack, lacks := errors.AsType[*crdt.NoRights](err)
-		if !lacks || !l.Spends(op) {
+		// shortage.Want is what the write needs. shortage.Have is this store's rights after all queued writes.
+		shortage, isShortage := errors.AsType[*crdt.NoRights](err)
+		if !isShortage || !l.Spends(op) {
 			return delta, err
 		}
 
-		own, total := ln.rights(l, t.id) // own differs from lack.Have while writes are waiting for the disk
+		own, total := ln.rights(l, t.id) // own differs from shortage.Have while writes are waiting for the disk
 		// The whole counter seems to hold too little. On the first attempt, check whether other replicas know of more.
-		if total < lack.Want && delay == 0 {
+		if total < shortage.Want && delay == 0 {
 			ln.refresh(ctx, t)
 			own, total = ln.rights(l, t.id)
 		}
 
 		// Borrowing is stuck if the last round has changed nothing and no write waits for the disk, or if the time is up.
-		stuck := own == lack.Have && ln.table.hasHash(t.id, lastHash) || time.Since(start) > maxBorrowTime
+		stuck := own == shortage.Have && ln.table.hasHash(t.id, lastHash) || time.Since(start) > maxBorrowTime
 		// The counter holds enough, but no silo lends any rights. Departed stores may have them.
-		if stuck && total >= lack.Want && !reclaimed {
+		if stuck && total >= shortage.Want && !reclaimed {
 			reclaimed, reclaimErr = ln.reclaim(ctx, t)
 			if reclaimed {
 				start = time.Now()
@@ -83,38 +83,38 @@ func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) 
 			}
 		}
 
-		if stuck || total < lack.Want {
-			return nil, &shortageError{lack, total, reclaimErr}
+		if stuck || total < shortage.Want {
+			return nil, &shortageError{shortage, total, reclaimErr}
 		}
 
 		if backoff.Sleep(ctx, rand.N(delay+1)) {
 			lastHash = ln.table.hash(t.id)
-			ln.borrow(ctx, t, l, lack)
+			ln.borrow(ctx, t, l, shortage)
 		}
 	}
 }
 
 // shortageError is the error of a write that still lacks rights after trying to borrow them.
 type shortageError struct {
-	lack       *crdt.NoRights
+	shortage   *crdt.NoRights
 	count      uint64 // the value of the counter
 	reclaimErr error  // why the rights of departed stores were not reclaimed
 }
 
 func (e *shortageError) Error() string {
-	if e.count < e.lack.Want {
-		return fmt.Sprintf("cannot take %d: the counter holds %d", e.lack.Want, e.count)
+	if e.count < e.shortage.Want {
+		return fmt.Sprintf("cannot take %d: the counter holds %d", e.shortage.Want, e.count)
 	}
 	if e.reclaimErr != nil {
-		return fmt.Sprintf("cannot take %d: the counter holds %d, but some rights are with a store that is gone: %v", e.lack.Want, e.count, e.reclaimErr)
+		return fmt.Sprintf("cannot take %d: the counter holds %d, but some rights are with a store that is gone: %v", e.shortage.Want, e.count, e.reclaimErr)
 	}
 
 	return fmt.Sprintf("cannot take %d: the counter holds %d, but this silo got rights to only %d; the rest belongs to transactions, "+
 		"or to silos that are busy or out of reach",
-		e.lack.Want, e.count, e.lack.Have)
+		e.shortage.Want, e.count, e.shortage.Have)
 }
 
-func (e *shortageError) Unwrap() error { return e.lack }
+func (e *shortageError) Unwrap() error { return e.shortage }
 
 // refresh fetches the counter from the reachable replicas, in case it was increased there.
 func (ln *lender) refresh(ctx context.Context, t target) {
@@ -124,7 +124,7 @@ func (ln *lender) refresh(ctx context.Context, t target) {
 	var wg sync.WaitGroup
 	for _, m := range t.replicas() {
 		if m.ID != ln.cfg.Self && m.Alive() {
-			wg.Go(func() { _, _ = ln.exchange.consult(ctx, t, m.ID, wire.One, ln.table.hash(t.id)) }) // a replica that does not answer would not lend either
+			wg.Go(func() { _, _ = ln.exchange.pullFrom(ctx, t, m.ID, wire.One, ln.table.hash(t.id)) }) // a replica that does not answer would not lend either
 		}
 	}
 
@@ -140,21 +140,21 @@ func (ln *lender) rights(l wire.LendingLattice, id wire.ID) (own, total uint64) 
 }
 
 // borrow asks the replicas, and if that changes nothing, the other silos, which may have been replicas.
-func (ln *lender) borrow(ctx context.Context, t target, l wire.LendingLattice, lack *crdt.NoRights) {
+func (ln *lender) borrow(ctx context.Context, t target, l wire.LendingLattice, shortage *crdt.NoRights) {
 	before := ln.table.hash(t.id)
-	ln.borrowFrom(ctx, t, l, lack, t.replicas())
+	ln.borrowFrom(ctx, t, l, shortage, t.replicas())
 	if ln.table.hasHash(t.id, before) {
 		isCurrentReplica := func(m view.Member) bool { return isReplica(t.at.view, t.kind, t.id, m.ID) }
-		ln.borrowFrom(ctx, t, l, lack, slices.DeleteFunc(slices.Clone(t.at.view.Members), isCurrentReplica))
+		ln.borrowFrom(ctx, t, l, shortage, slices.DeleteFunc(slices.Clone(t.at.view.Members), isCurrentReplica))
 	}
 }
 
 // borrowFrom asks the given silos concurrently, until the local rights suffice.
-func (ln *lender) borrowFrom(ctx context.Context, t target, l wire.LendingLattice, lack *crdt.NoRights, silos []view.Member) {
+func (ln *lender) borrowFrom(ctx context.Context, t target, l wire.LendingLattice, shortage *crdt.NoRights, silos []view.Member) {
 	ctx, cancel := context.WithTimeout(ctx, borrowRoundTimeout)
 	defer cancel()
 
-	r := request{op: opBorrow, kind: t.id.Kind(), key: t.id.Key(), actor: ln.cfg.Actor, amount: lack.Want - lack.Have}
+	r := request{op: opBorrow, kind: t.id.Kind(), key: t.id.Key(), actor: ln.cfg.Actor, amount: shortage.Want - shortage.Have}
 	if v := ln.table.get(t.id); v != nil {
 		r.body = v.State()
 	}
@@ -173,7 +173,7 @@ func (ln *lender) borrowFrom(ctx context.Context, t target, l wire.LendingLattic
 
 			if err != nil {
 				ln.cfg.Logger.Debug("variable: borrowing rights", "variable", t.id.String(), "from", m.Addr, "error", err)
-			} else if own, _ := ln.rights(l, t.id); own >= lack.Want {
+			} else if own, _ := ln.rights(l, t.id); own >= shortage.Want {
 				cancel()
 			}
 		})
@@ -198,8 +198,8 @@ func (ln *lender) lend(ctx context.Context, from view.SiloID, t target, r reques
 			_, err = ln.writer.mutate(ctx, t, op, "")
 		}
 
-		if lack, ok := errors.AsType[*crdt.NoRights](err); ok { // writes that are waiting for the disk have used some of the rights
-			own = lack.Have
+		if shortage, ok := errors.AsType[*crdt.NoRights](err); ok { // writes that are waiting for the disk have used some of the rights
+			own = shortage.Have
 			continue
 		}
 
@@ -228,11 +228,11 @@ func (ln *lender) receive(ctx context.Context, from view.SiloID, t target, l wir
 		return nil
 	}
 
-	theirs := l.New()
-	if _, err := theirs.Join(r.body); err != nil {
+	borrowerState := l.New()
+	if _, err := borrowerState.Join(r.body); err != nil {
 		return fmt.Errorf("variable %v: the state of a borrower: %w", t.id, err)
 	}
-	if granted, _ := l.Rights(theirs, ln.cfg.Actor); granted <= own {
+	if granted, _ := l.Rights(borrowerState, ln.cfg.Actor); granted <= own {
 		return nil
 	}
 

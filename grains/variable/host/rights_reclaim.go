@@ -109,8 +109,8 @@ func (ln *lender) fetchFromAll(ctx context.Context, t target, stores []string) e
 			if !isUp(t.at.view, view.SiloID(store)) {
 				return fmt.Errorf("store %s at %s is down, and may know what was taken: start it, or remove it", store, m.Addr)
 			}
-			if _, err := ln.exchange.consult(ctx, t, m.ID, wire.One, hash); err != nil {
-				return fmt.Errorf("silo %s does not say what it knows to be taken: %v", m.Addr, err)
+			if _, err := ln.exchange.pullFrom(ctx, t, m.ID, wire.One, hash); err != nil {
+				return fmt.Errorf("cannot fetch the counter from silo %s:  %v", m.Addr, err)
 			}
 
 			return nil

@@ -64,7 +64,7 @@ func (s *store) beginIncarnation(p *progress, incarnation uint64) error {
 	}
 
 	if err != nil {
-		return &StoreError{Dir: s.dir, What: "cannot read how far it has come", Err: err}
+		return &StoreError{Dir: s.dir, What: "cannot read the positions of its earlier incarnations", Err: err}
 	}
 
 	b := s.db.NewBatch()

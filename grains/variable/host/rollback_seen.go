@@ -127,7 +127,7 @@ func (s *store) seen() (all Seen, _ error) {
 	}
 
 	if err != nil && !errors.Is(err, pebble.ErrNotFound) {
-		return all, &StoreError{Dir: s.dir, What: "cannot read on what its variables depend", Err: err}
+		return all, &StoreError{Dir: s.dir, What: "cannot read the dependencies of its variables", Err: err}
 	}
 
 	return all, nil
@@ -251,19 +251,19 @@ func (d *dependencies) record(hasOwnWrites bool) (record []byte, onDurable func(
 		return record, func() {}
 	}
 
-	at := d.progress.now()
+	currentProgress := d.progress.now()
 
 	// The record has the position that the batch's fsync will get. d.now, which is sent to other silos, gets that position only
 	// afterwards. The first write of an incarnation also records the last write that the incarnation has found in the store.
-	own := d.now.of(at.Store)
-	if own.Run != at.Run {
+	own := d.now.of(currentProgress.Store)
+	if own.Run != currentProgress.Run {
 		own.RunBefore, own.PositionBefore = own.Run, own.Position
 	}
 
-	own.Run = at.Run
-	own.Position = at.Position + 1
+	own.Run = currentProgress.Run
+	own.Position = currentProgress.Position + 1
 	next := d.now
-	next.Writes = append(slices.DeleteFunc(slices.Clone(next.Writes), func(w LastWrite) bool { return w.Store == at.Store }), own)
+	next.Writes = append(slices.DeleteFunc(slices.Clone(next.Writes), func(w LastWrite) bool { return w.Store == currentProgress.Store }), own)
 
 	return next.Append(nil), func() {
 		d.mu.Lock()
@@ -326,7 +326,7 @@ func appendSeen(message []byte, seen Seen) []byte {
 // isStateless reports whether neither the requests of an operation nor its replies carry a delta.
 func isStateless(op uint64) bool {
 	switch op {
-	case opKeys, opHashes, opAll, opShared, opFollowing, opDigest, opConsult, opDiffer, opVouch, opAudit, opLost, opApplied:
+	case opKeys, opHashes, opAll, opShared, opFollowing, opDigest, opCompareHash, opDiffer, opVouch, opAudit, opLost, opApplied:
 		return true
 	default:
 		return false
@@ -343,10 +343,10 @@ func (d *dependencies) mergeSeen(from view.SiloID, message []byte) (hasSeen bool
 		return false, errUnverified
 	}
 
-	var theirs Seen
+	var peerSeen Seen
 	_ = wire.EachField(message, func(f wire.Field) (err error) { // the message's own decoder reports any errors
 		if f.Number == seenField && from != "" {
-			theirs, err = wire.DecodeMessage(f, DecodeSeen)
+			peerSeen, err = wire.DecodeMessage(f, DecodeSeen)
 			hasSeen = err == nil
 		}
 		return err
@@ -357,11 +357,11 @@ func (d *dependencies) mergeSeen(from view.SiloID, message []byte) (hasSeen bool
 	}
 
 	d.mu.Lock()
-	older := d.now.Lacks(d.cfg.Self, theirs) || d.now.Repeats(d.cfg.Self, theirs)
-	conflicts := older || d.now.Outdated(theirs)
+	older := d.now.Lacks(d.cfg.Self, peerSeen) || d.now.Repeats(d.cfg.Self, peerSeen)
+	conflicts := older || d.now.Outdated(peerSeen)
 	if !conflicts {
-		d.addEntry(theirs.Era, theirs.Position)
-		for _, w := range theirs.Writes {
+		d.addEntry(peerSeen.Era, peerSeen.Position)
+		for _, w := range peerSeen.Writes {
 			// Do not re-add a store that was dropped because the membership no longer lists it.
 			if d.versions[w.Store] != 0 || d.remembers(w.Store) {
 				d.addWrite(w)

@@ -108,7 +108,7 @@ func TestAComparisonProvesThatADirectoryIsACopy(t *testing.T) {
 	}
 	comparison := request{op: opHashes, kind: "test.Bag"}.append(nil)
 	short := witness.withSeenFor(opHashes, comparison, "store-0")
-	require.Less(t, len(short), len(witness.withSeenFor(opTake, comparison, "store-0")))
+	require.Less(t, len(short), len(witness.withSeenFor(opSendDelta, comparison, "store-0")))
 
 	answer, err := h.ServeRequest(t.Context(), other, short)
 	require.NoError(t, err)

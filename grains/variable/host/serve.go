@@ -33,7 +33,7 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 		err = h.table.err() // a variable that could not be read from the store appeared to be empty
 	}
 
-	isForDevices := r.op == opLacks || r.op == opNews || r.op == opPrefix
+	isForDevices := r.op == opMissingChanges || r.op == opSubscription || r.op == opPrefix
 	isReadBySilo := from != "" && (r.op == opRead || r.op == opReadNow || r.op == opTail)
 	if err == nil && (isForDevices || isReadBySilo) {
 		err = h.cfg.checkLiveMember(from) // checked last, because the request may have waited
@@ -97,7 +97,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	}
 
 	switch r.op {
-	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit,
+	case opFollowing, opCompareHash, opDiffer, opVouch, opBorrow, opMissingChanges, opSubscription, opAudit,
 		opAuditOne, opRepair, opLost, opAdmit, opPrefix, opReadNow, opApplied, opShared:
 		if from == "" {
 			return reply{}, fmt.Errorf("request %d to a host of variables: %w: only silos make it", r.op, wire.ErrUnsupported)
@@ -121,22 +121,22 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return reply{more: slices.ContainsFunc(r.stamps, h.progress.hasLost)}, nil
 	case opApplied:
 		return reply{}, h.awaitLedger(ctx, r.applied)
-	case opNews:
-		return h.subscribers.serveNews(ctx, r)
+	case opSubscription:
+		return h.subscribers.serveSubscription(ctx, r)
 	}
 
 	k, err := kindOf(h.cfg.Kinds, r.kind)
 	if err != nil {
 		return reply{}, fmt.Errorf("silo %s: %w", h.cfg.Self, err)
 	}
-	if r.op == opTakeMany {
-		return reply{}, h.exchange.serveTakeMany(ctx, from, k, r)
+	if r.op == opSendStates {
+		return reply{}, h.exchange.serveSendStates(ctx, from, k, r)
 	}
 	if r.op == opPrefix {
 		return h.subscribers.servePrefix(ctx, k, r)
 	}
-	if r.op == opLacks {
-		return h.subscribers.serveLacks(ctx, k, r)
+	if r.op == opMissingChanges {
+		return h.subscribers.serveMissingChanges(ctx, k, r)
 	}
 
 	if r.op == opKeys {
@@ -174,11 +174,11 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return h.replicator.serveSince(from, id, r.body)
 	}
 
-	at := h.placer.placementFor(k, id)
+	placement := h.placer.placementFor(k, id)
 	// Another silo is sending a variable to this one. It is accepted if this silo holds the variable or is catching up with it,
 	// or if the sender is leaving and may have no other receiver.
-	if (r.op == opDigest || r.op == opTake) && from != "" && (at.accepts(k, id) || at.isLeaving(from)) {
-		if r.op == opTake {
+	if (r.op == opDigest || r.op == opSendDelta) && from != "" && (placement.accepts(k, id) || placement.isLeaving(from)) {
+		if r.op == opSendDelta {
 			return reply{}, h.exchange.logDelta(ctx, from, k, id, r.body)
 		}
 
@@ -190,11 +190,11 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return boundedReply(id, digest, h.cfg.RepairLimit)
 	}
 
-	switch t := (target{at, k, id}); r.op {
-	case opDigest, opTake:
+	switch t := (target{placement, k, id}); r.op {
+	case opDigest, opSendDelta:
 		return reply{}, fmt.Errorf("variable %v: only silos may hand it over, and only to its replicas: %w", id, wire.ErrNotExecuted)
-	case opConsult:
-		return h.serveConsult(ctx, t, r)
+	case opCompareHash:
+		return h.serveCompareHash(ctx, t, r)
 	case opBorrow:
 		return h.lender.lend(ctx, from, t, r)
 	case opMutate, opPrepare, opRead, opReadNow, opTail, opAdmit:

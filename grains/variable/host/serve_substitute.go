@@ -35,7 +35,7 @@ func (h *Host) serveAsSubstitute(ctx context.Context, t target, r request) (repl
 	replicas := t.replicas()
 	if i := slices.IndexFunc(replicas, func(m view.Member) bool { return m.Alive() }); err == nil && i >= 0 {
 		// The client reads there next. If this fails, the write is handed over in the background.
-		ctx, cancel := context.WithTimeout(ctx, consultTimeout)
+		ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 		defer cancel()
 		_ = h.exchange.syncTo(ctx, replicas[i].ID, r.kind, []string{r.key})
 	}
@@ -46,7 +46,7 @@ func (h *Host) serveAsSubstitute(ctx context.Context, t target, r request) (repl
 // fetchForWrite fetches the state on which a write must be based, from the first replica that serves it. It fetches nothing if
 // the write was already made.
 func (h *Host) fetchForWrite(ctx context.Context, t target, r request) error {
-	if made, err := h.writer.hasReceipt(r.once); made && err == nil {
+	if isDuplicate, err := h.writer.hasReceipt(r.once); isDuplicate && err == nil {
 		return nil
 	}
 
@@ -56,10 +56,10 @@ func (h *Host) fetchForWrite(ctx context.Context, t target, r request) error {
 			continue
 		}
 
-		ctx, cancel := context.WithTimeout(ctx, consultTimeout)
+		ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 
 		// With a level above One, only a replica that has caught up answers. No quorum is asked.
-		_, err := h.exchange.consult(ctx, t, m.ID, wire.Majority, h.table.hash(t.id))
+		_, err := h.exchange.pullFrom(ctx, t, m.ID, wire.Majority, h.table.hash(t.id))
 		cancel()
 		if err == nil {
 			return nil

@@ -41,7 +41,7 @@ const (
 	// maxVouched limits the ranges of stamps that are remembered per silo. A new range begins when that silo restarts or abandons
 	// stamps.
 	maxVouched = 16
-	// maxEpochs is how many changes of the keepers a vouched stamp outlives.
+	// maxEpochs is how many changes of the storage silos a vouched stamp outlives.
 	maxEpochs = 16
 )
 
@@ -190,7 +190,7 @@ func (ss *sessions) vouchTo(silo view.SiloID, u *unvouched) {
 
 // vouch runs one round. It sends a silo the changes to the variables that it lacks, and then the opVouch request r.
 func (ss *sessions) vouch(silo view.SiloID, ids map[wire.ID]struct{}, r request) error {
-	ctx, cancel := context.WithTimeout(ss.lifetime.ctx, spreadTimeout)
+	ctx, cancel := context.WithTimeout(ss.lifetime.ctx, replicateTimeout)
 	defer cancel()
 
 	keys := map[string][]string{}
@@ -247,7 +247,7 @@ func (ss *sessions) ranConcurrently(s wire.Stamp) bool {
 	return slices.ContainsFunc(ss.vouchedByPeer[machine.NodeID(s.Silo)], func(v vouched) bool { return v.incarnation == s.Run })
 }
 
-// epoch is a sequence of consecutive views with the same keepers. It holds the number of the first view, and the last view.
+// epoch is a sequence of consecutive views with the same storage silos. It holds the number of the first view, and the last view.
 type epoch struct {
 	first uint64
 	last  *view.Table
@@ -298,7 +298,7 @@ func (ss *sessions) ensureIncludes(ctx context.Context, t target, s wire.Stamp) 
 	err := wire.ErrBehind
 	for _, m := range t.at.view.Members {
 		if uint64(nodeOf(m.ID)) == s.Silo && m.Alive() {
-			_, err = ss.exchange.consult(ctx, t, m.ID, wire.One, ss.table.hash(t.id), s)
+			_, err = ss.exchange.pullFrom(ctx, t, m.ID, wire.One, ss.table.hash(t.id), s)
 		}
 	}
 

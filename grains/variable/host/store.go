@@ -19,22 +19,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The layout of the store. Keys that begin with 0 describe the store itself: its actor (metaKey), the keepers with which it has
-// last caught up (keepersKey), the position of each incarnation (incarnationsFrom), its Seen (seenKey), and the tags of deleted
-// variables (deletedFrom).
+// The layout of the store. Keys that begin with 0 describe the store itself: its actor (metaKey), the storage silos with which it
+// has last caught up (storageSilosKey), the position of each incarnation (incarnationsFrom), its Seen (seenKey), and the tags of
+// deleted variables (deletedFrom).
 //
 // The variables follow. Under its prefix, each variable has a base (a state), a log of the later deltas by sequence number, and
 // its own record, which holds the data that is private to this store. Receipts come last.
 var (
-	metaKey       = []byte{0, 'a'}
-	keepersKey    = []byte{0, 'k'}
-	historyKey    = []byte{0, 'h'} // see level_history.go
-	lateKey       = []byte{0, 'l'} // see global_late.go
-	unloadedKey   = []byte{0, 'r'} // set once any variable was unloaded; Open then leaves all variables unloaded
-	variablesFrom = []byte{1}
-	variablesTo   = []byte{2}
-	receiptsFrom  = variablesTo
-	receiptsTo    = []byte{3}
+	metaKey         = []byte{0, 'a'}
+	storageSilosKey = []byte{0, 'k'}
+	historyKey      = []byte{0, 'h'} // see level_history.go
+	lateKey         = []byte{0, 'l'} // see global_late.go
+	unloadedKey     = []byte{0, 'r'} // set once any variable was unloaded; Open then leaves all variables unloaded
+	variablesFrom   = []byte{1}
+	variablesTo     = []byte{2}
+	receiptsFrom    = variablesTo
+	receiptsTo      = []byte{3}
 )
 
 const (
@@ -195,12 +195,12 @@ func (s *store) claim(actor crdt.Actor) error {
 	}
 
 	if err != nil {
-		return &StoreError{Dir: s.dir, What: "cannot read whose it is", Err: err}
+		return &StoreError{Dir: s.dir, What: "cannot read its replica id", Err: err}
 	}
 	defer closer.Close()
 
 	if len(b) != 8 {
-		return &StoreError{Dir: s.dir, What: "cannot read whose it is", Err: fmt.Errorf("%d bytes instead of 8", len(b))}
+		return &StoreError{Dir: s.dir, What: "cannot read its replica id", Err: fmt.Errorf("%d bytes instead of 8", len(b))}
 	}
 	if found := crdt.Actor(binary.BigEndian.Uint64(b)); found != actor {
 		return &ForeignStore{Dir: s.dir, Found: found, Want: actor}
@@ -209,11 +209,11 @@ func (s *store) claim(actor crdt.Actor) error {
 	return nil
 }
 
-// appendKeepers encodes the number of a view and its keepers. The id of a silo is followed by its zone, if its placement depends
-// on one.
+// appendStorageSilos encodes the number of a view and its storage silos. The id of a silo is followed by its zone, if its
+// placement depends on one.
 //
 //pb:message Keepers - 1=number,type=uint64 2=id,type=[]string 3=zone,type=[]string
-func appendKeepers(b []byte, t *view.Table) []byte {
+func appendStorageSilos(b []byte, t *view.Table) []byte {
 	b = wire.AppendUint(b, 1, t.Number)
 	for _, m := range t.Keepers() {
 		b = wire.AppendString(wire.AppendString(b, 2, string(m.ID)), 3, t.ZoneOf(m.ID))
@@ -221,7 +221,7 @@ func appendKeepers(b []byte, t *view.Table) []byte {
 	return b
 }
 
-func decodeKeepers(b []byte) (number uint64, members []view.Member, err error) {
+func decodeStorageSilos(b []byte) (number uint64, members []view.Member, err error) {
 	err = wire.EachField(b, func(f wire.Field) (err error) {
 		switch f.Number {
 		case 1:
@@ -244,9 +244,9 @@ func decodeKeepers(b []byte) (number uint64, members []view.Member, err error) {
 	return number, members, err
 }
 
-// keepers returns the stored view that appendKeepers encoded, or a view without members if none is stored.
-func (s *store) keepers() (*view.Table, error) {
-	b, closer, err := s.db.Get(keepersKey)
+// storageSilos returns the stored view that appendStorageSilos encoded, or a view without members if none is stored.
+func (s *store) storageSilos() (*view.Table, error) {
+	b, closer, err := s.db.Get(storageSilosKey)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return &view.Table{}, nil
 	}
@@ -255,11 +255,11 @@ func (s *store) keepers() (*view.Table, error) {
 	var members []view.Member
 	if err == nil {
 		defer closer.Close()
-		number, members, err = decodeKeepers(b)
+		number, members, err = decodeStorageSilos(b)
 	}
 
 	if err != nil {
-		return nil, &StoreError{Dir: s.dir, What: "cannot read who kept variables", Err: err}
+		return nil, &StoreError{Dir: s.dir, What: "cannot read the list of storage silos", Err: err}
 	}
 
 	return view.Frozen(number, nil, members...), nil

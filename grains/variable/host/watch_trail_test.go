@@ -161,7 +161,7 @@ func TestAnInterestStaysAwayFromAClosedReplica(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, w *world) {
 		closed := w.host(0)
 		require.NoError(t, closed.Close())
-		_, err := closed.subscribers.serveNews(t.Context(), request{op: opNews, version: 1})
+		_, err := closed.subscribers.serveSubscription(t.Context(), request{op: opSubscription, version: 1})
 		require.ErrorIs(t, err, errClosed)
 	})
 }

@@ -39,8 +39,8 @@ func (h *Host) attemptWrite(ctx context.Context, k *wire.VariableKind, id wire.I
 		return err
 	}
 
-	local := func(at *placement) error {
-		stamps, err := h.writeWithDemands(ctx, target{at, k, id}, d.withFreshness(f).forReplica(h.cfg.Self), op)
+	local := func(p *placement) error {
+		stamps, err := h.writeWithDemands(ctx, target{p, k, id}, d.withFreshness(f).forReplica(h.cfg.Self), op)
 		d.recordStamps(id, stamps)
 		if !notExecuted(err) {
 			d.pinTo(h.cfg.Self)
@@ -53,20 +53,20 @@ func (h *Host) attemptWrite(ctx context.Context, k *wire.VariableKind, id wire.I
 
 	// The retry of a write with an id must go to the silo that may have made the write, because only that silo has its receipt.
 	// d.pinTo has pinned the write to that silo.
-	switch at := h.placement.Load(); {
+	switch p := h.placement.Load(); {
 	case !d.again:
 		return h.placer.runAtChosen(ctx, k, id, f, local, remote)
-	case d.pinned() == h.cfg.Self && at.view != nil:
-		return local(at)
+	case d.pinned() == h.cfg.Self && p.view != nil:
+		return local(p)
 	}
 
 	return remote()
 }
 
 // Prepare completes a transaction's operation with the state that it observes, and changes nothing. It asks the nearest replica
-// that has applied the ledger up to the position after. at is the position that this replica had applied. Prepare refuses an
-// operation that no replica could accept when the transaction commits, with the same errors as Mutate.
-func (h *Host) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64) (prepared []byte, at uint64, err error) {
+// that has applied the ledger up to the position after. appliedPos is the position that this replica had applied. Prepare refuses
+// an operation that no replica could accept when the transaction commits, with the same errors as Mutate.
+func (h *Host) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64) (prepared []byte, appliedPos uint64, err error) {
 	k, err := h.cfg.writableKind(ctx, id)
 	if err != nil {
 		return nil, 0, err
@@ -78,11 +78,11 @@ func (h *Host) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64)
 				return err
 			}
 
-			prepared, at, err = h.prepareHere(ctx, k, id, op, max(after, h.remote.recent.positionOf(id)))
+			prepared, appliedPos, err = h.prepareHere(ctx, k, id, op, max(after, h.remote.recent.positionOf(id)))
 			return err
 		}
 		remote := func() (err error) {
-			prepared, at, err = h.remote.prepare(ctx, id, op, h.cfg.Self, after, f)
+			prepared, appliedPos, err = h.remote.prepare(ctx, id, op, h.cfg.Self, after, f)
 			return err
 		}
 
@@ -92,16 +92,16 @@ func (h *Host) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64)
 		return h.remote.atFreshReplica(ctx, id, h.cfg.Self, freshness{position: cause}, attempt)
 	})
 
-	return prepared, at, err
+	return prepared, appliedPos, err
 }
 
-func (h *Host) prepareHere(ctx context.Context, k *wire.VariableKind, id wire.ID, op []byte, after uint64) (prepared []byte, at uint64, err error) {
+func (h *Host) prepareHere(ctx context.Context, k *wire.VariableKind, id wire.ID, op []byte, after uint64) (prepared []byte, appliedPos uint64, err error) {
 	return h.prepareForLedger(ctx, k, id, op, after, true)
 }
 
 // prepareForLedger prepares an operation of a transaction, or a write to a global variable outside of transactions.
 func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wire.ID,
-	op []byte, after uint64, inTransaction bool) (prepared []byte, at uint64, err error) {
+	op []byte, after uint64, inTransaction bool) (prepared []byte, appliedPos uint64, err error) {
 	if err := CheckID(id); err != nil {
 		return nil, 0, err
 	}
@@ -122,7 +122,7 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 		return nil, 0, err
 	}
 
-	at = h.position.now()
+	appliedPos = h.position.now()
 	t := target{h.placement.Load(), k, id}
 	if inTransaction && !t.isSettled() && observesPast(k.Lattice, op) {
 		if err := h.fetchCommitted(ctx, t); err != nil {
@@ -137,7 +137,7 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 
 	// Some additions need no preparation. Skipping it leaves the variable's unlogged deltas unjoined.
 	if v != nil && v.isPlain(op) && h.table.err() == nil {
-		return bytes.Clone(op), at, nil
+		return bytes.Clone(op), appliedPos, nil
 	}
 
 	// The write will take effect in the name of the ledger's actor, or of the region's for a global variable.
@@ -160,7 +160,7 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 		return nil, 0, fmt.Errorf("variable %v: %w", id, err)
 	}
 
-	return prepared, at, nil
+	return prepared, appliedPos, nil
 }
 
 // tryEffect computes the delta of a prepared operation as a dry run, to find errors before its transaction is committed. It

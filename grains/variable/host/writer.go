@@ -56,7 +56,7 @@ func (w *writer) mutate(ctx context.Context, t target, op []byte, once string) (
 
 // enqueue turns an operation into a delta and queues it. The entry is nil if the operation changes nothing. enqueue holds the
 // variable's lock throughout, so the own records are queued in the order in which they were made.
-func (w *writer) enqueue(v *variable, op []byte, at *placement, receipt string, a *admission) (*entry, error) {
+func (w *writer) enqueue(v *variable, op []byte, p *placement, receipt string, a *admission) (*entry, error) {
 	v.lock()
 	defer v.mu.Unlock()
 
@@ -64,7 +64,7 @@ func (w *writer) enqueue(v *variable, op []byte, at *placement, receipt string, 
 		if w.table.deleted.has(v.id) {
 			return nil, wire.ErrDeleted
 		}
-		return w.enqueue(w.table.getOrCreate(v.id, v.lattice), op, at, receipt, a)
+		return w.enqueue(w.table.getOrCreate(v.id, v.lattice), op, p, receipt, a)
 	}
 
 	if err := w.table.err(); err != nil {
@@ -95,8 +95,8 @@ func (w *writer) enqueue(v *variable, op []byte, at *placement, receipt string, 
 		return nil, err
 	}
 
-	e := &entry{variable: v, delta: delta, own: own, at: at, original: true, receipt: receipt, done: make(chan error, 1)}
-	e.handoverDue = !at.holds(w.cfg.Kinds[v.id.Kind()].Variable(), v.id) // even a former replica lends rights, and accepts retries
+	e := &entry{variable: v, delta: delta, own: own, at: p, original: true, receipt: receipt, done: make(chan error, 1)}
+	e.handoverDue = !p.holds(w.cfg.Kinds[v.id.Kind()].Variable(), v.id) // even a former replica lends rights, and accepts retries
 	if bytes.Equal(own, v.own) {
 		e.own = nil
 	}

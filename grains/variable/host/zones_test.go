@@ -57,7 +57,7 @@ func TestASiloThatZonesMakeAReplicaCatchesUp(t *testing.T) {
 		}
 
 		w.eventually("the zones are stored", func() bool {
-			stored, err := storeOf(w.host(5).store).keepers()
+			stored, err := storeOf(w.host(5).store).storageSilos()
 			return err == nil && stored.SameKeepers(w.views.Current())
 		})
 	}
@@ -87,7 +87,7 @@ func TestClientsWithoutZonesAreServed(t *testing.T) {
 	w.eventually("all replicas serve, so all requests go to the same one", func() bool {
 		return !slices.ContainsFunc(w.views.Current().Living(), func(m view.Member) bool {
 			at := w.hostOf(m).placement.Load()
-			return at.view != w.views.Current() || len(at.keeperChanges) > 0
+			return at.view != w.views.Current() || len(at.placementChanges) > 0
 		})
 	})
 
@@ -130,7 +130,7 @@ func TestAStandInWritesOnTheStateOfAReplica(t *testing.T) {
 		require.NoError(t, write(set, remove("a"), demands{once: "1"}))
 		require.Equal(t, "b", of(t, first, set))
 
-		w.refuse(func(r request) bool { return r.op == opConsult })
+		w.refuse(func(r request) bool { return r.op == opCompareHash })
 		require.NoError(t, write(set, remove("a"), demands{once: "1", again: true}), "it was made")
 		err := write(set, remove("b"), demands{once: "2"})
 		require.True(t, notExecuted(err), "%v", err)
