@@ -111,7 +111,7 @@ func TestAStartOutlastsANetworkThatIsTooSlowForALease(t *testing.T) {
 type removalCount struct{ atomic.Int64 }
 
 func (n *removalCount) Write(line []byte) (int, error) {
-	n.Add(int64(strings.Count(string(line), "this silo was not heard")))
+	n.Add(int64(strings.Count(string(line), "this silo was unreachable")))
 	return len(line), nil
 }
 

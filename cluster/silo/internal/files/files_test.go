@@ -35,7 +35,7 @@ func (s *shrinking) GetDiskUsage(string) (vfs.DiskUsage, error) {
 func TestFilesLeaveRoomOnTheirDisk(t *testing.T) {
 	d := &Directory{FS: &shrinking{vfs.NewMem(), 70 << 20}, Path: "/files"}
 	require.NoError(t, d.Put(withCreateFolder(t.Context()), "c/small", strings.NewReader("bytes"), -1))
-	require.ErrorContains(t, d.Put(t.Context(), "c/large", bytes.NewReader(make([]byte, 9<<20)), -1), "Make room")
+	require.ErrorContains(t, d.Put(t.Context(), "c/large", bytes.NewReader(make([]byte, 9<<20)), -1), "Free up space")
 }
 
 // small is a disk of 400 MiB, of which files leave 20 MiB free.
