@@ -95,9 +95,9 @@ func ORMapCodec[K comparable, S DotStore[S]](keys Codec[K], values Codec[S]) Cod
 
 // GMapCodec is the Codec of grow-only maps. The value of a new key begins as the [EmptyState] of the argument values.
 func GMapCodec[K comparable, L Lattice[L]](keys Codec[K], values Codec[L]) Codec[*GMap[K, L]] {
-	least := func() L { return emptyPart(values) }
+	newEmpty := func() L { return emptyPart(values) }
 	return codecWith(func(b []byte, m *GMap[K, L]) []byte { return m.Append(b, keys, values) },
-		func(b []byte) (*GMap[K, L], error) { return DecodeGMap(b, keys, values, least) })
+		func(b []byte) (*GMap[K, L], error) { return DecodeGMap(b, keys, values, newEmpty) })
 }
 
 // EmptyState returns the empty state with which a replica begins. It encodes and decodes a nil state with codec, so that the

@@ -115,7 +115,7 @@ func decodePartDigests(message string, b []byte, n int) ([][]byte, error) {
 
 // partSince calls Since of a part. If the digest is invalid, the *DecodeError names the message and the part's field.
 func partSince[L Lattice[L]](message string, num int, part L, digest []byte) (L, error) {
-	lacking, err := part.Since(digest)
+	missing, err := part.Since(digest)
 	if err != nil {
 		var none L
 		r := reader{message: message, num: protowire.Number(num)}
@@ -123,7 +123,7 @@ func partSince[L Lattice[L]](message string, num int, part L, digest []byte) (L,
 		return none, r.err
 	}
 
-	return lacking, nil
+	return missing, nil
 }
 
 // partJSON returns a part's own JSON, or its String if the part has no MarshalJSON.

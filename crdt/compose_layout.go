@@ -109,15 +109,15 @@ func Field[S any, L Lattice[L]](num int, name string, addressOf func(*S) *L, cod
 		hash:        func(s *S) uint64 { return mixHash(num, get(s).Hash()) },
 		digest:      func(s *S, fine bool) []byte { return partDigest(get(s), fine) },
 		since: func(s *S, message string, digest []byte, dest *S) error {
-			lacking, err := partSince(message, num, get(s), digest)
+			missing, err := partSince(message, num, get(s), digest)
 			if err == nil {
-				*addressOf(dest) = orNil(lacking)
+				*addressOf(dest) = orNil(missing)
 			}
 			return err
 		},
-		parts: func(s *S, each func() *S) {
+		parts: func(s *S, newPart func() *S) {
 			for _, p := range get(s).Parts() {
-				*addressOf(each()) = p
+				*addressOf(newPart()) = p
 			}
 		},
 		text:   func(s *S) string { return get(s).String() },
@@ -142,7 +142,7 @@ func Field[S any, L Lattice[L]](num int, name string, addressOf func(*S) *L, cod
 			}
 			return err
 		},
-		summarise: func(s *S, theirs opaqueParts) *opaque { return summarise(n, get(s), codec, theirs) },
+		summarise: func(s *S, remoteParts opaqueParts) *opaque { return summarise(n, get(s), codec, remoteParts) },
 	}
 }
 
@@ -287,14 +287,14 @@ func (l *Layout[S]) digest(s *S, fine bool) []byte {
 func (l *Layout[S]) Since(s *S, digest []byte) (*S, error) {
 	message := l.name + "Digest"
 	r := reader{message: message, b: digest}
-	var theirs opaqueParts
+	var remoteParts opaqueParts
 	digests := make(map[protowire.Number][]byte, len(l.fields))
 	for r.version(); r.next(opaqueField); {
 		if r.num != opaqueField {
 			digests[r.num] = r.bytes()
 		} else if p := r.opaque(); r.err == nil {
 			p.state = slices.Clone(p.state)
-			theirs = theirs.with(p.id(), p)
+			remoteParts = remoteParts.with(p.id(), p)
 		}
 	}
 
@@ -312,12 +312,12 @@ func (l *Layout[S]) Since(s *S, digest []byte) (*S, error) {
 			if err := f.since(s, message, d, out); err != nil {
 				return nil, err
 			}
-		} else if p := f.summarise(s, theirs.ofField(f.num)); p != nil { // the digest's build lacks the field
+		} else if p := f.summarise(s, remoteParts.ofField(f.num)); p != nil { // the digest's build lacks the field
 			l.sideTable.add(out, opaqueParts{p.id(): p})
 		}
 	}
 
-	l.sideTable.add(out, l.sideTable.get(s).missingFrom(theirs))
+	l.sideTable.add(out, l.sideTable.get(s).missingFrom(remoteParts))
 	return l.Delta(out), nil
 }
 
@@ -383,15 +383,15 @@ func (l *Layout[S]) JSON(s *S) ([]byte, error) {
 // Append appends the canonical encoding: the version as field 1, and the fields that are not empty.
 func (l *Layout[S]) Append(b []byte, s *S) []byte {
 	b = appendVersion(b)
-	sole, rest := l.sideTable.get(s).split()
+	soleParts, rest := l.sideTable.get(s).split()
 	for _, f := range l.fields {
-		for ; len(sole) > 0 && sole[0].field < f.num; sole = sole[1:] {
-			b = appendBytes(b, sole[0].field, sole[0].state)
+		for ; len(soleParts) > 0 && soleParts[0].field < f.num; soleParts = soleParts[1:] {
+			b = appendBytes(b, soleParts[0].field, soleParts[0].state)
 		}
 		b = f.append(b, s)
 	}
 
-	for _, p := range sole {
+	for _, p := range soleParts {
 		b = appendBytes(b, p.field, p.state)
 	}
 

@@ -233,21 +233,21 @@ func (p *LexPair[A, B]) Since(digest []byte) (*LexPair[A, B], error) {
 		return nil, err
 	}
 
-	ahead, err := partSince(message, 2, p.First(), first)
+	missingFirst, err := partSince(message, 2, p.First(), first)
 	if err != nil {
 		return nil, err
 	}
 
 	// Since is called on both parts, so that an invalid digest is rejected regardless of the result for the first part.
-	lacking, err := partSince(message, 3, p.Second(), second)
+	missingSecond, err := partSince(message, 3, p.Second(), second)
 	switch {
 	case err != nil:
 		return nil, err
 	case p.IsEmpty():
 		return nil, nil
 	case p.First().Hash() == hash: // equal first parts: only the second may differ
-		return p.secondDelta(lacking), nil
-	case ahead.IsEmpty(): // the other first part is larger, and would ignore this state
+		return p.secondDelta(missingSecond), nil
+	case missingFirst.IsEmpty(): // the other first part is larger, and would ignore this state
 		return nil, nil
 	}
 

@@ -67,10 +67,10 @@ func (parts opaqueParts) lacks(id uint64, p *opaque) bool {
 	return true
 }
 
-// missingFrom returns the parts that theirs lacks, or nil.
-func (parts opaqueParts) missingFrom(theirs opaqueParts) (missing opaqueParts) {
+// missingFrom returns the parts that other lacks, or nil.
+func (parts opaqueParts) missingFrom(other opaqueParts) (missing opaqueParts) {
 	for id, p := range parts {
-		if theirs.lacks(id, p) {
+		if other.lacks(id, p) {
 			missing = missing.with(id, p)
 		}
 	}
@@ -205,23 +205,23 @@ func (r *reader) opaque() *opaque {
 	return p
 }
 
-// summarise runs in a build that has the field, whose state is mine. theirs has the opaque parts of that field in a build that
-// lacks it. summarise joins them all into one summary, which replaces theirs. It returns nil if mine is empty, the other build
-// has that summary already, or it would exceed maxSummaryBytes.
-func summarise[L Lattice[L]](field protowire.Number, mine L, codec Codec[L], theirs opaqueParts) *opaque {
-	if mine.IsEmpty() {
+// summarise runs in a build that has the field, whose state is localState. remoteParts has the opaque parts of that field in a
+// build that lacks it. summarise joins them all into one summary, which replaces remoteParts. It returns nil if localState is
+// empty, the other build has that summary already, or it would exceed maxSummaryBytes.
+func summarise[L Lattice[L]](field protowire.Number, localState L, codec Codec[L], remoteParts opaqueParts) *opaque {
+	if localState.IsEmpty() {
 		return nil
 	}
 
-	for _, p := range theirs {
-		if len(theirs) == 1 && p.summary && p.hash == mine.Hash() {
+	for _, p := range remoteParts {
+		if len(remoteParts) == 1 && p.summary && p.hash == localState.Hash() {
 			return nil
 		}
 	}
 
-	joined := mine.Clone()
+	joined := localState.Clone()
 	p := &opaque{field: field, summary: true}
-	for id, part := range theirs {
+	for id, part := range remoteParts {
 		if delta, err := codec.Decode(part.state); err == nil {
 			joined.Join(delta)
 			p.covers = append(p.covers, id)
@@ -233,7 +233,7 @@ func summarise[L Lattice[L]](field protowire.Number, mine L, codec Codec[L], the
 	p.covers = slices.DeleteFunc(p.covers, func(other uint64) bool { return other == id })
 	slices.Sort(p.covers)
 
-	if len(p.state) > maxSummaryBytes || !theirs.lacks(id, p) {
+	if len(p.state) > maxSummaryBytes || !remoteParts.lacks(id, p) {
 		return nil
 	}
 

@@ -220,11 +220,11 @@ func (c *Context) count() (n uint64) {
 // within calls f with the parts of c's runs that lie inside r, ascending.
 func (c *Context) within(r Run, f func(Run)) {
 	for i := c.seek(Dot{r.Actor, r.From}); i < len(c.runs); i++ {
-		mine := c.runs[i]
-		if mine.Actor != r.Actor || mine.From > r.To {
+		run := c.runs[i]
+		if run.Actor != r.Actor || run.From > r.To {
 			return
 		}
-		f(Run{r.Actor, max(mine.From, r.From), min(mine.To, r.To)})
+		f(Run{r.Actor, max(run.From, r.From), min(run.To, r.To)})
 	}
 }
 
@@ -256,10 +256,10 @@ func (c *Context) Equal(o *Context) bool {
 
 // LessOrEqual reports whether o contains every dot of c.
 func (c *Context) LessOrEqual(o *Context) bool {
-	have := o.runList()
+	otherRuns := o.runList()
 	for _, r := range c.runList() {
-		i := o.seekIn(have, r)
-		if i == len(have) || have[i].Actor != r.Actor || have[i].From > r.From || have[i].To < r.To {
+		i := o.seekIn(otherRuns, r)
+		if i == len(otherRuns) || otherRuns[i].Actor != r.Actor || otherRuns[i].From > r.From || otherRuns[i].To < r.To {
 			return false
 		}
 	}

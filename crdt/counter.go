@@ -152,7 +152,7 @@ func (c *Counter) Join(delta *Counter) *Counter {
 // LessOrEqual implements Lattice.
 func (c *Counter) LessOrEqual(o *Counter) bool {
 	for _, r := range c.rowList() {
-		if have := o.Row(r.actor); r.P > have.P || r.N > have.N {
+		if otherRow := o.Row(r.actor); r.P > otherRow.P || r.N > otherRow.N {
 			return false
 		}
 	}

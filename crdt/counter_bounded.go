@@ -310,7 +310,7 @@ func DecodeBoundedCounter(b []byte) (*BoundedCounter, error) {
 	return finished(&r, c)
 }
 
-// boundedRow reads fields 2 to 4 as the row of an actor.
+// boundedRow reads fields 2 to 4 as the row of an actor. The encoding and its error messages call a transfer a gift.
 func (r *reader) boundedRow(a Actor) (row tally) {
 	var receiver Actor
 	for r.next(4) {

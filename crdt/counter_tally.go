@@ -63,9 +63,9 @@ func (t *tally) raise(k tallyKey, n uint64) (increase uint64) {
 	return increase
 }
 
-// join raises each number to that of delta, and returns the entries that grew. It calls grew, which may be nil, with the
+// join raises each number to that of delta, and returns the entries that grew. It calls onIncrease, which may be nil, with the
 // increase of each.
-func (t *tally) join(delta tally, grew func(k tallyKey, increase uint64)) (novelty tally) {
+func (t *tally) join(delta tally, onIncrease func(k tallyKey, increase uint64)) (novelty tally) {
 	for _, a := range delta {
 		increase := t.raise(a.tallyKey, a.n)
 		if increase == 0 {
@@ -73,8 +73,8 @@ func (t *tally) join(delta tally, grew func(k tallyKey, increase uint64)) (novel
 		}
 
 		novelty = append(novelty, a)
-		if grew != nil {
-			grew(a.tallyKey, increase)
+		if onIncrease != nil {
+			onIncrease(a.tallyKey, increase)
 		}
 	}
 

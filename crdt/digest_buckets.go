@@ -51,8 +51,8 @@ type buckets struct {
 }
 
 // add adds all entries to the sums and to the table, with a sign of 1 or minusOne.
-func (d *buckets) add(each entryHashes, sign uint64) {
-	each(func(h entryHash) {
+func (d *buckets) add(entries entryHashes, sign uint64) {
+	entries(func(h entryHash) {
 		hash := h.hash()
 		d.sums[d.indexOf(h.key)] += sign * hash
 		if d.table != nil {
@@ -135,13 +135,13 @@ func (d *buckets) finish(r *reader, listed bool) error {
 	return r.finish()
 }
 
-// diff returns a predicate that selects the entries of mine which the digest's sender may lack. The digest must have sums. diff
-// subtracts mine from d, so call it only once.
-func (d *buckets) diff(mine entryHashes) func(entryHash) bool {
-	d.add(mine, minusOne)
+// diff returns a predicate that selects those of localEntries which the digest's sender may lack. The digest must have sums. diff
+// subtracts localEntries from d, so call it only once.
+func (d *buckets) diff(localEntries entryHashes) func(entryHash) bool {
+	d.add(localEntries, minusOne)
 	if d.table != nil {
-		if onlyMine, ok := d.table.peel(); ok {
-			return func(h entryHash) bool { return onlyMine[h.hash()] }
+		if onlyLocal, ok := d.table.peel(); ok {
+			return func(h entryHash) bool { return onlyLocal[h.hash()] }
 		}
 	}
 

@@ -207,8 +207,8 @@ func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
 
 	m.noteRowAddition()
 	for _, r := range c.rowList() {
-		have := own.Row(r.actor)
-		if err := m.checkRow(r.actor, r.P <= have.P && r.N <= have.N); err != nil {
+		ownRow := own.Row(r.actor)
+		if err := m.checkRow(r.actor, r.P <= ownRow.P && r.N <= ownRow.N); err != nil {
 			return nil, err
 		}
 	}
@@ -364,10 +364,10 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 // observed.
 func (c *ResetCounter) checkActors(m *Minter, own *ResetCounter) (err error) {
 	c.rowList().eachActor(func(a Actor, t tally) bool {
-		row, have := c.Row(a), own.Row(a)
+		row, ownRow := c.Row(a), own.Row(a)
 		total, _ := rowsOf(t)
 		if a == m.Actor || total != (CounterRow{}) {
-			err = m.checkRow(a, row.P <= have.P && row.N <= have.N)
+			err = m.checkRow(a, row.P <= ownRow.P && row.N <= ownRow.N)
 		}
 
 		return err == nil

@@ -44,15 +44,15 @@ func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], e
 
 	ownA := own.a
 	ownB := own.b
-	observing := *m
-	observing.rules.inLexFirst = true
-	a, err := effectPart(p.First(), &observing, &ownA)
+	firstMinter := *m
+	firstMinter.rules.inLexFirst = true
+	a, err := effectPart(p.First(), &firstMinter, &ownA)
 	if err != nil {
 		return nil, err
 	}
 
-	m.Next = observing.Next
-	m.clipped = observing.clipped
+	m.Next = firstMinter.Next
+	m.clipped = firstMinter.clipped
 	if m.rules.checkOnly {
 		_, err = effectPart(p.Second(), m, &ownB)
 		return nil, err

@@ -116,7 +116,7 @@ func (m *RegisterMap[K, V]) ObserveLate(op RegisterMapOp[K, V]) RegisterMapOp[K,
 
 	op.Set = sets
 	op.Remove = removes
-	op.Update = stampUpdates(m, op.Update, func(given int64) int64 { return given })
+	op.Update = stampUpdates(m, op.Update, func(previous int64) int64 { return previous })
 
 	return op
 }

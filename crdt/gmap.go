@@ -123,25 +123,25 @@ func (m *GMap[K, L]) Join(delta *GMap[K, L]) *GMap[K, L] {
 	}
 
 	var novelty *GMap[K, L]
-	for k, theirs := range delta.entries.all {
-		mine, ok := m.entries.get(k)
+	for k, deltaValue := range delta.entries.all {
+		value, ok := m.entries.get(k)
 		if !ok && m.least != nil {
-			mine = m.least() // it has the value's codecs, which the delta may lack
+			value = m.least() // it has the value's codecs, which the delta may lack
 		}
 
-		grown := joinPart(&mine, theirs)
-		if grown.IsEmpty() {
+		valueNovelty := joinPart(&value, deltaValue)
+		if valueNovelty.IsEmpty() {
 			continue
 		}
 
 		if !ok {
-			m.put(k, mine)
+			m.put(k, value)
 		}
 		if novelty == nil {
 			novelty = m.emptyLike()
 		}
 
-		novelty.put(k, grown)
+		novelty.put(k, valueNovelty)
 	}
 
 	return novelty
@@ -150,7 +150,7 @@ func (m *GMap[K, L]) Join(delta *GMap[K, L]) *GMap[K, L] {
 // LessOrEqual implements Lattice.
 func (m *GMap[K, L]) LessOrEqual(o *GMap[K, L]) bool {
 	for k, v := range m.entryMap().all {
-		if theirs, ok := o.entryMap().get(k); !ok || !v.LessOrEqual(theirs) {
+		if otherValue, ok := o.entryMap().get(k); !ok || !v.LessOrEqual(otherValue) {
 			return false
 		}
 	}
@@ -165,7 +165,7 @@ func (m *GMap[K, L]) Equal(o *GMap[K, L]) bool {
 	}
 
 	for k, v := range m.entryMap().all {
-		if theirs, ok := o.entryMap().get(k); !ok || !v.Equal(theirs) {
+		if otherValue, ok := o.entryMap().get(k); !ok || !v.Equal(otherValue) {
 			return false
 		}
 	}
@@ -228,15 +228,15 @@ func (m *GMap[K, L]) Since(digest []byte) (*GMap[K, L], error) {
 	byKey := make(map[uint64][]preserved[K])
 	m.eachKeyState(func(k preserved[K], s keyState) { byKey[s.key] = append(byKey[s.key], k) })
 	delta := m.emptyLike()
-	d.eachMissing(m.keyStates(), func(s keyState, theirs []byte) {
+	d.eachMissing(m.keyStates(), func(s keyState, valueDigest []byte) {
 		for _, k := range byKey[s.key] {
 			v, _ := m.entries.get(k)
-			if theirs == nil || len(byKey[s.key]) > 1 { // the digest has no digest of this value, or two keys have the same hash
+			if valueDigest == nil || len(byKey[s.key]) > 1 { // the digest has no digest of this value, or two keys have the same hash
 				delta.put(k, v.Clone())
 				continue
 			}
 
-			missing, sinceErr := v.Since(theirs)
+			missing, sinceErr := v.Since(valueDigest)
 			if sinceErr != nil {
 				err = fmt.Errorf("crdt: the digest's value of key %v: %w", k.v, sinceErr)
 			} else if !missing.IsEmpty() {

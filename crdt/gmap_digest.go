@@ -111,16 +111,16 @@ func decodeKeyDigest(b []byte) (*keyDigest, error) {
 	return d, d.finish(&r, d.listed != nil)
 }
 
-// eachMissing calls f with each entry that the digest's sender may lack. theirs is the digest that the sender lists for that
-// key's value, or nil if it lists none.
-func (d *keyDigest) eachMissing(each keyStates, f func(s keyState, theirs []byte)) {
+// eachMissing calls f with each entry that the digest's sender may lack. f also gets the digest that the sender lists for
+// that key's value, or nil if it lists none.
+func (d *keyDigest) eachMissing(states keyStates, f func(s keyState, theirs []byte)) {
 	if d.sums == nil {
-		each(func(s keyState) { f(s, d.listed[s.key]) })
+		states(func(s keyState) { f(s, d.listed[s.key]) })
 		return
 	}
 
-	differs := d.diff(each.hashes())
-	each(func(s keyState) {
+	differs := d.diff(states.hashes())
+	states(func(s keyState) {
 		if differs(s.entryHash) {
 			f(s, nil)
 		}

@@ -219,9 +219,9 @@ func (o *PartialOrder[E]) Before(a, b Position[E]) bool {
 	}
 
 	seen := map[E]struct{}{}
-	for todo := []E{a.e}; len(todo) > 0; {
-		e := todo[len(todo)-1]
-		todo = todo[:len(todo)-1]
+	for stack := []E{a.e}; len(stack) > 0; {
+		e := stack[len(stack)-1]
+		stack = stack[:len(stack)-1]
 		for _, n := range o.successors[e] {
 			if n == b.e {
 				return true
@@ -229,7 +229,7 @@ func (o *PartialOrder[E]) Before(a, b Position[E]) bool {
 
 			if _, ok := seen[n]; !ok {
 				seen[n] = struct{}{}
-				todo = append(todo, n)
+				stack = append(stack, n)
 			}
 		}
 	}

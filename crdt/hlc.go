@@ -51,7 +51,7 @@ func (e *ClockDrift) Error() string {
 	}
 
 	if e.Local {
-		return fmt.Sprintf("crdt: this clock is %v behind timestamps that were made or taken in before, allowed are %v: set the clock",
+		return fmt.Sprintf("crdt: this clock is %v behind timestamps that it has generated or observed, allowed are %v: set the clock",
 			ahead, e.MaxDrift)
 	}
 

@@ -74,8 +74,8 @@ func (m *GMap[K, L]) JoinTrace(delta *GMap[K, L], touched func(K)) (novelty *GMa
 				continue
 			}
 
-			for variant, theirs := range delta.entries.variants(k.v) {
-				if mine, ok := m.entryMap().get(variant); !ok || !theirs.LessOrEqual(mine) {
+			for variant, deltaValue := range delta.entries.variants(k.v) {
+				if value, ok := m.entryMap().get(variant); !ok || !deltaValue.LessOrEqual(value) {
 					touched(k.v)
 					break
 				}

@@ -139,9 +139,9 @@ func (r record) assemble() []byte {
 
 // join returns the join of r and delta, and the join of those parts of delta that r lacks. changed is false if there are none.
 func (r record) join(delta record) (joined, novelty record, changed bool) {
-	wins := cmp.Or(delta.stamp.compare(r.stamp), cmp.Compare(delta.hash, r.hash))
+	precedence := cmp.Or(delta.stamp.compare(r.stamp), cmp.Compare(delta.hash, r.hash))
 	joined = r
-	if wins > 0 {
+	if precedence > 0 {
 		joined = delta
 	}
 
@@ -157,15 +157,15 @@ func (r record) join(delta record) (joined, novelty record, changed bool) {
 
 	effective := joined.effectiveUpdates()
 	joined.base = withoutFields(joined.base, effective)
-	if wins == 0 { // Both have the same Set. One copy may lack more fields, if it came from split.
-		theirs := withoutFields(delta.base, effective)
-		wins = compareCompleteness(theirs, joined.base)
-		if wins > 0 {
-			joined.base = theirs
+	if precedence == 0 { // Both have the same Set. One copy may lack more fields, if it came from split.
+		deltaBase := withoutFields(delta.base, effective)
+		precedence = compareCompleteness(deltaBase, joined.base)
+		if precedence > 0 {
+			joined.base = deltaBase
 		}
 	}
 
-	if wins <= 0 && !slices.ContainsFunc(fresh, delta.owns) {
+	if precedence <= 0 && !slices.ContainsFunc(fresh, delta.owns) {
 		return joined, onlyUpdates(fresh...), len(fresh) > 0
 	}
 
@@ -175,14 +175,14 @@ func (r record) join(delta record) (joined, novelty record, changed bool) {
 	return joined, novelty, true
 }
 
-func filterUpdates(updates []fieldUpdate, keep func(fieldUpdate) bool) (kept []fieldUpdate) {
+func filterUpdates(updates []fieldUpdate, keep func(fieldUpdate) bool) (matching []fieldUpdate) {
 	for _, u := range updates {
 		if keep(u) {
-			kept = append(kept, u)
+			matching = append(matching, u)
 		}
 	}
 
-	return kept
+	return matching
 }
 
 // parts returns one record for each update of another Set, and then the Set or the removal with its own updates.

@@ -116,7 +116,7 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 		return nil
 	}
 
-	mine, theirs := &m.store.keys, &delta.store.keys
+	localKeys, deltaKeys := &m.store.keys, &delta.store.keys
 	if m.encode == nil {
 		m.encode = delta.encode
 	}
@@ -124,9 +124,9 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 	// First find all changes, then apply them. removed has the dots that are live here and dead in the delta. fresh has the dots
 	// that m has not seen, and added has the dots to copy from the delta. The novelty has all of these.
 	var removed []Dot
-	for _, run := range theirs.ctx.runs {
-		mine.live.within(run, func(d Dot, k K) {
-			if _, live := theirs.live.get(d); !live {
+	for _, run := range deltaKeys.ctx.runs {
+		localKeys.live.within(run, func(d Dot, k K) {
+			if _, live := deltaKeys.live.get(d); !live {
 				removed = append(removed, d)
 				if touched != nil {
 					touched(k)
@@ -135,13 +135,13 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 		})
 	}
 
-	fresh := theirs.ctx.minus(&mine.ctx)
+	fresh := deltaKeys.ctx.minus(&localKeys.ctx)
 	added := delta.moreCompleteDots(m) // live on both sides, with more complete bytes in the delta: these are dropped and copied again
 	for _, d := range added {
 		removed = append(removed, d)
 		if touched != nil {
-			oldKey, _ := mine.live.get(d)
-			newKey, _ := theirs.live.get(d)
+			oldKey, _ := localKeys.live.get(d)
+			newKey, _ := deltaKeys.live.get(d)
 			touched(oldKey)
 			touched(newKey)
 		}
@@ -153,7 +153,7 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 
 	// A dot that is live in the delta is either already live here, dead here (and stays dead), or fresh.
 	for _, run := range fresh.runs {
-		theirs.live.within(run, func(d Dot, k K) {
+		deltaKeys.live.within(run, func(d Dot, k K) {
 			added = append(added, d)
 			if touched != nil {
 				touched(k)
@@ -171,7 +171,7 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 		novelty.store.Take(&delta.store, d, d)
 	}
 
-	mine.ctx.Join(&fresh)
+	localKeys.ctx.Join(&fresh)
 	removedDots := contextOf(removed)
 	fresh.Join(&removedDots)
 	novelty.store.keys.ctx = fresh
@@ -198,18 +198,18 @@ func (m *ORMap[K, S]) moreCompleteDots(o *ORMap[K, S]) []Dot {
 		return encode(&part)
 	}
 
-	var both []Dot
+	var commonDots []Dot
 	for d := range m.store.Dots() {
 		if _, live := o.store.keys.live.get(d); live {
-			both = append(both, d)
+			commonDots = append(commonDots, d)
 		}
 	}
 
-	if len(both) == 0 || bytes.Equal(encoded(m, both...), encoded(o, both...)) {
+	if len(commonDots) == 0 || bytes.Equal(encoded(m, commonDots...), encoded(o, commonDots...)) {
 		return nil
 	}
 
-	return slices.DeleteFunc(both, func(d Dot) bool { return compareCompleteness(encoded(m, d), encoded(o, d)) <= 0 })
+	return slices.DeleteFunc(commonDots, func(d Dot) bool { return compareCompleteness(encoded(m, d), encoded(o, d)) <= 0 })
 }
 
 // IsEmpty reports whether the state has seen no dot at all. A map whose keys were all removed has Len 0, but is not

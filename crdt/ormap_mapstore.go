@@ -186,14 +186,14 @@ func (s *MapStore[K, S]) Take(src *MapStore[K, S], d, newDot Dot) {
 	}
 
 	key := src.keys.element(d, k)
-	theirs, _ := src.values.get(key)
+	srcValue, _ := src.values.get(key)
 	v, ok := s.values.get(key)
 	if !ok {
-		v = theirs.New()
+		v = srcValue.New()
 		s.values.put(key, v)
 	}
 
-	v.Take(theirs, d, newDot)
+	v.Take(srcValue, d, newDot)
 	putDot(&s.keys.live, newDot, k)
 	s.keys.setRaw(newDot, key.raw)
 }

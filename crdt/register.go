@@ -250,21 +250,21 @@ func (r *Register[V]) Digest() []byte {
 // Since implements Lattice. If the stamps are equal and the values differ, the answer is this register, even if the value of the
 // digest's sender would win by its bytes.
 func (r *Register[V]) Since(digest []byte) (*Register[V], error) {
-	var theirs stamp
+	var remoteStamp stamp
 	var hash uint64
-	set := false
+	hasValue := false
 	in := reader{message: "RegisterDigest", b: digest}
 	in.version()
 
 	for in.next() {
 		switch in.num {
 		case 2:
-			theirs.timestamp = unzigzag(in.uint())
+			remoteStamp.timestamp = unzigzag(in.uint())
 		case 3:
-			theirs.actor = Actor(in.uint())
+			remoteStamp.actor = Actor(in.uint())
 		case 4:
 			hash = in.fixed64()
-			set = true
+			hasValue = true
 		}
 	}
 
@@ -273,7 +273,7 @@ func (r *Register[V]) Since(digest []byte) (*Register[V], error) {
 	}
 
 	// The other replica lacks nothing if it has a later write, or exactly this write.
-	if r.IsEmpty() || set && (r.stamp.compare(theirs) < 0 || r.stamp == theirs && r.Hash() == hash) {
+	if r.IsEmpty() || hasValue && (r.stamp.compare(remoteStamp) < 0 || r.stamp == remoteStamp && r.Hash() == hash) {
 		return nil, nil
 	}
 

@@ -92,15 +92,15 @@ func (m *RegisterMap[K, V]) Since(digest []byte) (*RegisterMap[K, V], error) {
 		return nil, err
 	}
 
-	has := d.covers
+	remoteHas := d.covers
 	if d.sums != nil {
 		differs := d.diff(m.hashes())
-		has = func(id entryID) bool { return !differs(id.entryHash) }
+		remoteHas = func(id entryID) bool { return !differs(id.entryHash) }
 	}
 
 	var delta *RegisterMap[K, V]
 	m.ids(func(k preserved[K], id entryID) {
-		if has(id) {
+		if remoteHas(id) {
 			return
 		}
 
@@ -123,13 +123,13 @@ type mapDigest struct {
 
 // covers reports whether the digest's sender has the write id, or a later write of the same key.
 func (d *mapDigest) covers(id entryID) bool {
-	theirs, ok := d.listed[id.key]
+	remote, ok := d.listed[id.key]
 	if !ok {
 		return false
 	}
 
-	c := id.stamp.compare(theirs.stamp)
-	return c < 0 && !id.hasUpdates || c == 0 && id.value == theirs.value
+	c := id.stamp.compare(remote.stamp)
+	return c < 0 && !id.hasUpdates || c == 0 && id.value == remote.value
 }
 
 func decodeMapDigest(b []byte) (*mapDigest, error) {

@@ -73,9 +73,9 @@ type anchor struct {
 func chained(d Dot) anchor { return anchor{parent: Dot{d.Actor, d.Counter - 1}} }
 
 // anchorAt returns the anchor of the id d in a run of places.
-func anchorAt(in *span[anchor], d Dot) anchor {
-	if d.Counter == in.From {
-		return in.v
+func anchorAt(places *span[anchor], d Dot) anchor {
+	if d.Counter == places.From {
+		return places.v
 	}
 	return chained(d)
 }
@@ -212,32 +212,32 @@ func (c *comparison[E]) conflict(stateLoses bool) bool {
 // disagree about an id, the orders given at type sequence decide: the id moves to the root, or takes the greater element.
 func (s *sequence[E]) compareDelta(delta *sequence[E]) comparison[E] {
 	result := comparison[E]{sequence: &sequence[E]{}}
-	for theirs := range delta.places.all {
-		s.places.walk(theirs.Run, func(part Run, mine *span[anchor]) {
+	for deltaSpan := range delta.places.all {
+		s.places.walk(deltaSpan.Run, func(part Run, localSpan *span[anchor]) {
 			d := part.head() // the ids after it are chained on both sides
-			if a := anchorAt(theirs, d); mine == nil {
+			if a := anchorAt(deltaSpan, d); localSpan == nil {
 				result.place(part, a)
-			} else if existing := anchorAt(mine, d); a != existing && result.conflict(existing != anchor{}) { // two anchors join to the root
+			} else if existing := anchorAt(localSpan, d); a != existing && result.conflict(existing != anchor{}) { // two anchors join to the root
 				result.place(d.run(), anchor{})
 			}
 		})
 	}
 
-	for theirs := range delta.dead.all {
-		s.dead.outside(theirs.Run, result.markDead)
+	for deltaSpan := range delta.dead.all {
+		s.dead.outside(deltaSpan.Run, result.markDead)
 	}
 
-	for theirs := range delta.live.all {
-		s.live.walk(theirs.Run, func(part Run, mine *span[[]E]) {
-			if mine == nil {
-				s.dead.outside(part, func(r Run) { result.storeElements(r.head(), elementsOf(theirs, r)) })
+	for deltaSpan := range delta.live.all {
+		s.live.walk(deltaSpan.Run, func(part Run, localSpan *span[[]E]) {
+			if localSpan == nil {
+				s.dead.outside(part, func(r Run) { result.storeElements(r.head(), elementsOf(deltaSpan, r)) })
 				return
 			}
 
-			offered := elementsOf(theirs, part)
-			for i, e := range elementsOf(mine, part) {
-				if order := offered[i].compare(e); order != 0 && result.conflict(order > 0) {
-					result.storeElements(Dot{part.Actor, part.From + uint64(i)}, offered[i:i+1])
+			deltaElements := elementsOf(deltaSpan, part)
+			for i, e := range elementsOf(localSpan, part) {
+				if order := deltaElements[i].compare(e); order != 0 && result.conflict(order > 0) {
+					result.storeElements(Dot{part.Actor, part.From + uint64(i)}, deltaElements[i:i+1])
 				}
 			}
 		})

@@ -21,9 +21,9 @@ type loggedChange[E any] struct {
 }
 
 // add records that ids of s appear or disappear.
-func (l *changeLog[E]) add(s *sequence[E], r Run, at offset, inserts bool) {
-	if len(*l) == 0 || !(*l)[len(*l)-1].continues(r.head(), at.pos, inserts) {
-		*l = append(*l, loggedChange[E]{at: at, inserts: inserts, id: r.head()})
+func (l *changeLog[E]) add(s *sequence[E], r Run, start offset, inserts bool) {
+	if len(*l) == 0 || !(*l)[len(*l)-1].continues(r.head(), start.pos, inserts) {
+		*l = append(*l, loggedChange[E]{at: start, inserts: inserts, id: r.head()})
 	}
 	last := &(*l)[len(*l)-1]
 	last.elements = s.read(last.elements, r)
@@ -61,7 +61,7 @@ func (s *sequence[E]) changes(target *sequence[E]) (log changeLog[E]) {
 	newRuns := o.ids(0, o.len())
 	pos := 0
 
-	take := func(runs *[]Run, n int) Run {
+	popIDs := func(runs *[]Run, n int) Run {
 		first := &(*runs)[0]
 		r := runOf(first.head(), n)
 		first.From = r.To + 1
@@ -80,9 +80,9 @@ func (s *sequence[E]) changes(target *sequence[E]) (log changeLog[E]) {
 		switch {
 		case len(oldRuns) > 0 && len(newRuns) > 0 && oldRuns[0].head() == newRuns[0].head():
 			n := int(min(oldRuns[0].length(), newRuns[0].length(), chunkLength))
-			r := take(&oldRuns, n)
+			r := popIDs(&oldRuns, n)
 			oldElements = s.read(oldElements[:0], r)
-			newElements = target.read(newElements[:0], take(&newRuns, n))
+			newElements = target.read(newElements[:0], popIDs(&newRuns, n))
 			if slices.CompareFunc(oldElements, newElements, E.compare) != 0 {
 				log.add(s, r, o.offsetAt(pos), false)
 				log.add(target, r, o.offsetAt(pos), true)
@@ -90,9 +90,9 @@ func (s *sequence[E]) changes(target *sequence[E]) (log changeLog[E]) {
 
 			pos += n
 		case len(oldRuns) > 0 && !comesLater(oldRuns[0].head()):
-			log.add(s, take(&oldRuns, 1), o.offsetAt(pos), false)
+			log.add(s, popIDs(&oldRuns, 1), o.offsetAt(pos), false)
 		default:
-			log.add(target, take(&newRuns, 1), o.offsetAt(pos), true)
+			log.add(target, popIDs(&newRuns, 1), o.offsetAt(pos), true)
 			pos++
 		}
 	}

@@ -45,20 +45,20 @@ func (s *sequence[E]) since(digest []byte) (*sequence[E], error) {
 	}
 
 	out := &sequence[E]{}
-	for _, lacking := range s.places.ids().minus(&placed).runs {
-		s.places.inside(lacking, func(part Run, in *span[anchor]) { out.place(part, anchorAt(in, part.head())) })
+	for _, missing := range s.places.ids().minus(&placed).runs {
+		s.places.inside(missing, func(part Run, in *span[anchor]) { out.place(part, anchorAt(in, part.head())) })
 	}
 
-	for _, lacking := range s.dead.ids().minus(&dead).runs {
-		out.markDead(lacking)
+	for _, missing := range s.dead.ids().minus(&dead).runs {
+		out.markDead(missing)
 	}
 
-	for _, lacking := range s.live.ids().minus(&known).runs {
-		out.copyElements(s, lacking)
+	for _, missing := range s.live.ids().minus(&known).runs {
+		out.copyElements(s, missing)
 	}
 
 	if out.isEmpty() && hash != s.hash() {
-		if mine := s.digest(); slices.Equal(mine[:len(mine)-8], digest[:len(digest)-8]) { // the digests are equal except for their hashes
+		if localDigest := s.digest(); slices.Equal(localDigest[:len(localDigest)-8], digest[:len(digest)-8]) { // the digests are equal except for their hashes
 			out.apply(s)
 		}
 	}
@@ -126,7 +126,7 @@ func (s *sequence[E]) parts(pieceSize int) iter.Seq[*sequence[E]] {
 	}
 
 	var all []*sequence[E]
-	each := func(r Run, put func(part *sequence[E], d Dot)) {
+	addParts := func(r Run, put func(part *sequence[E], d Dot)) {
 		for d := r.head(); d.Counter <= r.To; d.Counter++ {
 			all = append(all, &sequence[E]{})
 			put(all[len(all)-1], d)
@@ -134,15 +134,15 @@ func (s *sequence[E]) parts(pieceSize int) iter.Seq[*sequence[E]] {
 	}
 
 	for p := range s.places.all {
-		each(p.Run, func(part *sequence[E], d Dot) { part.place(d.run(), anchorAt(p, d)) })
+		addParts(p.Run, func(part *sequence[E], d Dot) { part.place(d.run(), anchorAt(p, d)) })
 	}
 
 	for chunk := range s.live.all {
-		each(chunk.Run, func(part *sequence[E], d Dot) { part.copyElements(s, d.run()) })
+		addParts(chunk.Run, func(part *sequence[E], d Dot) { part.copyElements(s, d.run()) })
 	}
 
 	for dead := range s.dead.all {
-		each(dead.Run, func(part *sequence[E], d Dot) { part.markDead(d.run()) })
+		addParts(dead.Run, func(part *sequence[E], d Dot) { part.markDead(d.run()) })
 	}
 
 	return slices.Values(all)

@@ -82,11 +82,11 @@ func (e *editBuilder[E]) splice(pos, remove int, insert []E) {
 }
 
 // insert records an insertion at a cursor. It keeps the slice of elements.
-func (e *editBuilder[E]) insert(at Cursor, elements []E) {
-	switch a, ok := e.state.positionIndex().anchor(at); {
+func (e *editBuilder[E]) insert(cursor Cursor, elements []E) {
+	switch a, ok := e.state.positionIndex().anchor(cursor); {
 	case len(elements) == 0:
 	case !ok:
-		e.fail(unknownID(at.ID))
+		e.fail(unknownID(cursor.ID))
 	case e.count == 0:
 		e.first = insertion[E]{a, elements}
 	default:
@@ -132,16 +132,16 @@ func (e *editBuilder[E]) finish(m *Minter) (*sequence[E], error) {
 		return nil, &DotReused{d}
 	}
 
-	for in, more := e.first, e.rest; ; in, more = more[0], more[1:] {
-		e.delta.place(runOf(d, len(in.elements)), in.anchor)
-		if len(in.elements) <= chunkLength {
-			e.delta.adoptChunk(d, in.elements)
+	for current, remaining := e.first, e.rest; ; current, remaining = remaining[0], remaining[1:] {
+		e.delta.place(runOf(d, len(current.elements)), current.anchor)
+		if len(current.elements) <= chunkLength {
+			e.delta.adoptChunk(d, current.elements)
 		} else {
-			e.delta.storeElements(d, in.elements)
+			e.delta.storeElements(d, current.elements)
 		}
 
-		d.Counter += uint64(len(in.elements))
-		if len(more) == 0 {
+		d.Counter += uint64(len(current.elements))
+		if len(remaining) == 0 {
 			return e.delta, nil
 		}
 	}

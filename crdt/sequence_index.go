@@ -96,8 +96,8 @@ func (s *sequence[E]) newPositionIndex() *positionIndex {
 
 // leaf returns the leaf that contains an id, or nil if the id is not reachable.
 func (o *positionIndex) leaf(d Dot) *indexNode {
-	if in := o.leaves.at(d); in != nil {
-		return &o.nodes[in.v]
+	if entry := o.leaves.at(d); entry != nil {
+		return &o.nodes[entry.v]
 	}
 	return nil
 }
@@ -121,9 +121,9 @@ func (o *positionIndex) attach(run span[anchor], onInsert func(Run)) {
 		o.insertRun(run.Run, run.v)
 		onInsert(run.Run)
 
-		o.children.inside(run.Run, func(parent Run, in *span[*siblings]) {
-			for side := range in.v {
-				for child := range in.v[side].all {
+		o.children.inside(run.Run, func(parent Run, entry *span[*siblings]) {
+			for side := range entry.v {
+				for child := range entry.v[side].all {
 					queue = append(queue, span[anchor]{anchor{parent.head(), side == 1}, child.Run})
 				}
 			}
@@ -139,8 +139,8 @@ func (o *positionIndex) attach(run span[anchor], onInsert func(Run)) {
 // be the id that is chained to the parent.
 func (o *positionIndex) prevSibling(d Dot, a anchor) Dot {
 	prevSibling := o.initial.prevSibling(d, a)
-	if in := o.children.at(a.parent); in != nil {
-		if before := in.v[boolInt(a.left)].before(d); before != nil && prevSibling.Compare(before.head()) < 0 {
+	if entry := o.children.at(a.parent); entry != nil {
+		if before := entry.v[boolInt(a.left)].before(d); before != nil && prevSibling.Compare(before.head()) < 0 {
 			prevSibling = before.head()
 		}
 	}
@@ -158,11 +158,11 @@ func (o *positionIndex) prevSibling(d Dot, a anchor) Dot {
 // sibling, if there is one. Otherwise a left child goes before the parent's whole subtree, and a right child goes directly after
 // the parent.
 func (o *positionIndex) insertRun(r Run, a anchor) {
-	in := o.leaves.at(a.parent)
+	entry := o.leaves.at(a.parent)
 	prevSibling := o.prevSibling(r.head(), a)
-	parent := &o.nodes[in.v]
+	parent := &o.nodes[entry.v]
 	if prevSibling.IsZero() && a == chained(r.head()) {
-		in.To, parent.To = r.To, r.To
+		entry.To, parent.To = r.To, r.To
 		return
 	}
 
@@ -227,8 +227,8 @@ func (o *positionIndex) anchor(c Cursor) (anchor, bool) {
 // setVisible shows the ids r, which must be hidden, or hides them. It skips ids that are not reachable. It splits a leaf if an id
 // lies beyond the leaf's bitmap. A text passes its characters, so that UTF-16 code units are counted.
 func (o *positionIndex) setVisible(r Run, visible bool, chars []char) {
-	o.leaves.inside(r, func(rest Run, in *span[nodeID]) {
-		for leaf := &o.nodes[in.v]; rest.From <= rest.To; {
+	o.leaves.inside(r, func(rest Run, entry *span[nodeID]) {
+		for leaf := &o.nodes[entry.v]; rest.From <= rest.To; {
 			if rest.From-leaf.From >= leafBits {
 				leaf = o.split(leaf, rest.From)
 			}

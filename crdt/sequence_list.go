@@ -187,12 +187,12 @@ func (l *List[T]) Removed(delta *List[T]) []T {
 func (l *List[T]) Join(delta *List[T]) *List[T] { return l.JoinTrace(delta, nil) }
 
 // JoinTrace is like Join, but also reports what has changed, after the list has joined the delta. Each change refers to the
-// result of those before it. each may be nil.
-func (l *List[T]) JoinTrace(delta *List[T], each func(ListChange[T])) (novelty *List[T]) {
+// result of those before it. onChange may be nil.
+func (l *List[T]) JoinTrace(delta *List[T], onChange func(ListChange[T])) (novelty *List[T]) {
 	l.codec = codecOr(l.codec, delta.elementCodec())
-	newItems, changes := l.items.join(delta.core(), each != nil)
+	newItems, changes := l.items.join(delta.core(), onChange != nil)
 	for _, c := range changes {
-		each(listChange(l.codec, c))
+		onChange(listChange(l.codec, c))
 	}
 
 	return l.withItems(newItems)
@@ -257,8 +257,8 @@ func (l *List[T]) Digest() []byte { return l.core().digest() }
 // Since implements Lattice. The answer is exact. If a writer has used an id twice, repair takes a second digest, whose answer is
 // the whole state.
 func (l *List[T]) Since(digest []byte) (*List[T], error) {
-	lacking, err := l.core().since(digest)
-	return l.withItems(lacking), err
+	missing, err := l.core().since(digest)
+	return l.withItems(missing), err
 }
 
 // Parts implements Lattice. With over 4,096 parts, or long deleted runs, it returns larger pieces whose join is the state.

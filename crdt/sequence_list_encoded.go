@@ -53,10 +53,10 @@ func valueItems(values []string) []listItem {
 // visibleItems yields the items that readers see at n positions, starting at pos.
 func visibleItems(s *sequence[listItem], pos, n int) iter.Seq[listItem] {
 	return func(yield func(listItem) bool) {
-		var read []listItem
+		var buffer []listItem
 		s.positionIndex().each(pos, n, func(r Run) bool {
-			read = s.read(read[:0], r)
-			return !slices.ContainsFunc(read, func(i listItem) bool { return !yield(i) })
+			buffer = s.read(buffer[:0], r)
+			return !slices.ContainsFunc(buffer, func(i listItem) bool { return !yield(i) })
 		})
 	}
 }
@@ -288,8 +288,8 @@ func itemChange(c loggedChange[listItem]) ListChange[string] {
 }
 
 func (x items) since(digest []byte) (items, error) {
-	lacking, err := sequenceIn(x).since(digest)
-	return itemsOf(lacking), err
+	missing, err := sequenceIn(x).since(digest)
+	return itemsOf(missing), err
 }
 
 func (x items) effect(m *Minter) (items, error) {

@@ -82,8 +82,8 @@ func (l *MovableList[T]) Join(delta *MovableList[T]) *MovableList[T] {
 }
 
 // JoinTrace is like [List.JoinTrace].
-func (l *MovableList[T]) JoinTrace(delta *MovableList[T], each func(ListChange[T])) (novelty *MovableList[T]) {
-	return movableOf(l.asList().JoinTrace(delta.asList(), each))
+func (l *MovableList[T]) JoinTrace(delta *MovableList[T], onChange func(ListChange[T])) (novelty *MovableList[T]) {
+	return movableOf(l.asList().JoinTrace(delta.asList(), onChange))
 }
 
 // Changes is like [List.Changes].

@@ -173,10 +173,10 @@ func (f *Findings) OwnedBy(owner [16]byte, allowSecret bool) bool {
 	return true
 }
 
-// checkSequence admits the draft of a sequence. has reports whether the state has all ids of a run. contradicts is true if the
-// draft gives a known id a different anchor or element. The ids that the draft needs must already exist. Otherwise an insertion
-// would never become visible, and a deletion would remove text that is typed later.
-func (a *Admission) checkSequence(f Footprint, has func(Run) bool, contradicts bool) {
+// checkSequence admits the draft of a sequence. stateHas reports whether the state has all ids of a run. contradicts is true if
+// the draft gives a known id a different anchor or element. The ids that the draft needs must already exist. Otherwise an
+// insertion would never become visible, and a deletion would remove text that is typed later.
+func (a *Admission) checkSequence(f Footprint, stateHas func(Run) bool, contradicts bool) {
 	a.Depends = true
 	a.Work += f.Made.NumRuns() + f.Needs.NumRuns()
 	if err := f.checkWriter(); err != nil || contradicts {
@@ -189,20 +189,20 @@ func (a *Admission) checkSequence(f Footprint, has func(Run) bool, contradicts b
 		return
 	}
 
-	lacking := f.Needs.minus(&f.Made)
+	missing := f.Needs.minus(&f.Made)
 	if a.Earlier != nil {
-		lacking = lacking.minus(a.Earlier)
+		missing = missing.minus(a.Earlier)
 	}
 
 	// The state lacks the transaction's earlier writes, so an untrusted transaction may refer to any id of its own writer. This
 	// requires a signature without an owner, because signatures with an owner are known to other devices.
-	var own Actor
+	var ownWriter Actor
 	if a.InBlock && f.Owner == 0 {
-		own = f.Name()
+		ownWriter = f.Name()
 	}
 
-	for r := range lacking.Runs() {
-		if r.Actor != own && a.Refused == nil && !has(r) {
+	for r := range missing.Runs() {
+		if r.Actor != ownWriter && a.Refused == nil && !stateHas(r) {
 			a.refuseOrphan()
 		}
 	}

@@ -41,7 +41,7 @@ func (s *sequence[E]) reach(draft *sequence[E], hidden func(E) bool) (r Reach) {
 	checkUnfilled := func(ids Run) {
 		r.Lacks = r.Lacks || !draft.places.covers(ids) || s.places.firstOverlap(ids) != nil
 	}
-	cut := func(ids Run) {
+	inspectRemoval := func(ids Run) {
 		r.Cuts = true
 		s.live.inside(ids, func(part Run, chunk *span[[]E]) { inspect(elementsOf(chunk, part)) })
 		s.live.outside(ids, func(part Run) { s.dead.outside(part, checkUnfilled) })
@@ -57,11 +57,11 @@ func (s *sequence[E]) reach(draft *sequence[E], hidden func(E) bool) (r Reach) {
 	}
 
 	for d := range draft.dead.all {
-		cut(d.Run)
+		inspectRemoval(d.Run)
 	}
 
-	for _, id := range moved { // ids that cut appends meanwhile are not visited: a move of a move does nothing
-		cut(id.run())
+	for _, id := range moved { // ids that inspectRemoval appends meanwhile are not visited: a move of a move does nothing
+		inspectRemoval(id.run())
 	}
 
 	return r

@@ -198,17 +198,17 @@ func (t *Text) ToUTF16(pos int) int { return charsIn(t).positionIndex().offsetAt
 // FromUTF16 reverses ToUTF16. The error is a *BadEdit if the offset is outside the text, or inside a surrogate pair.
 func (t *Text) FromUTF16(units int) (pos int, err error) {
 	o := charsIn(t).positionIndex()
-	at := o.total()
-	if units >= 0 && units < at.units {
+	found := o.total()
+	if units >= 0 && units < found.units {
 		leaf, d := o.find(units, true)
-		at = o.offsetOf(leaf, d.Counter)
+		found = o.offsetOf(leaf, d.Counter)
 	}
 
-	if at.units != units {
+	if found.units != units {
 		return 0, badEdit("no character begins at unit %d of %d in UTF-16: use a position between characters", units, t.LenUTF16())
 	}
 
-	return at.pos, nil
+	return found.pos, nil
 }
 
 // Splice deletes remove characters at pos, inserts a text there, and returns the delta. Each inserted character takes one
@@ -287,9 +287,9 @@ func (t *Text) charsAt(ids []Run) string {
 func (t *Text) Join(delta *Text) *Text { return t.JoinTrace(delta, nil) }
 
 // JoinTrace is like Join, but also reports what has changed, after t has joined the delta. Each change refers to the result of
-// those before it. each may be nil.
-func (t *Text) JoinTrace(delta *Text, each func(TextChange)) (novelty *Text) {
-	if each == nil {
+// those before it. onChange may be nil.
+func (t *Text) JoinTrace(delta *Text, onChange func(TextChange)) (novelty *Text) {
+	if onChange == nil {
 		return textOf(mutableChars(t).join(charsIn(delta), nil))
 	}
 
@@ -297,7 +297,7 @@ func (t *Text) JoinTrace(delta *Text, each func(TextChange)) (novelty *Text) {
 	novelty = textOf(mutableChars(t).join(charsIn(delta), &log))
 
 	for _, c := range log {
-		each(textChange(c))
+		onChange(textChange(c))
 	}
 
 	return novelty
@@ -396,8 +396,8 @@ func (t *Text) Digest() []byte { return charsIn(t).digest() }
 // Since implements Lattice. The answer is exact. If a writer has used an id twice, repair takes a second digest, whose answer is
 // the whole state.
 func (t *Text) Since(digest []byte) (*Text, error) {
-	lacking, err := charsIn(t).since(digest)
-	return textOf(lacking), err
+	missing, err := charsIn(t).since(digest)
+	return textOf(missing), err
 }
 
 // Parts implements Lattice. With over 4,096 parts, or long deleted runs, it returns larger pieces whose join is the state.

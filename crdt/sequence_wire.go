@@ -15,7 +15,7 @@ import (
 // handle those. The live ids are usually not encoded, because they are the ids that are placed and not deleted. The decoder
 // refuses every form but the canonical one.
 
-// The fields of message Sequence.
+// The fields of message Sequence. filledField lists the live ids, which are those that hold an element.
 const (
 	signatureField protowire.Number = iota + 2
 	writersField

@@ -239,16 +239,16 @@ func (s *Set[E]) splitSince(digest []byte) (unseen, dead *Set[E], err error) {
 
 	for _, blk := range other.blocks {
 		// Dots that are live there and dead here can only be in blocks with live dots there.
-		both := s.ctx.bitmap(blk.actor, blk.prefix)
-		theirs := other.ctx.bitmap(blk.actor, blk.prefix)
-		both.and(&theirs)
+		seenByBoth := s.ctx.bitmap(blk.actor, blk.prefix)
+		remoteSeen := other.ctx.bitmap(blk.actor, blk.prefix)
+		seenByBoth.and(&remoteSeen)
 
-		if both == (bitmap{}) {
+		if seenByBoth == (bitmap{}) {
 			continue
 		}
 
-		mine := s.live.bitmap(blk.actor, blk.prefix)
-		toRemove := blk.missedRemovals(both, mine)
+		localLive := s.live.bitmap(blk.actor, blk.prefix)
+		toRemove := blk.missedRemovals(seenByBoth, localLive)
 		toRemove.each(func(pos uint8) bool {
 			c := blk.prefix<<blockBits | uint64(pos)
 			dead.ctx.AddRun(Run{blk.actor, c, c})
@@ -259,28 +259,28 @@ func (s *Set[E]) splitSince(digest []byte) (unseen, dead *Set[E], err error) {
 	return orNil(unseen.inheritRaw(s)), orNil(dead), nil
 }
 
-// missedRemovals returns the dots of a block that are dead here, and may be live at the digest's sender. both has the dots that
-// both replicas have seen, and mine has the dots that are live here. If the digest lists runs, the answer is exact. If it has a
-// hash, the answer is either empty or all dead dots.
-func (blk *liveBlock) missedRemovals(both, mine bitmap) bitmap {
-	mine.and(&both)
-	dead := both
-	dead.andNot(&mine)
+// missedRemovals returns the dots of a block that are dead here, and may be live at the digest's sender. seenByBoth has the dots
+// that both replicas have seen, and localLive has the dots that are live here. If the digest lists runs, the answer is exact. If
+// it has a hash, the answer is either empty or all dead dots.
+func (blk *liveBlock) missedRemovals(seenByBoth, localLive bitmap) bitmap {
+	localLive.and(&seenByBoth)
+	dead := seenByBoth
+	dead.andNot(&localLive)
 
 	if len(blk.state) < 8 { // runs, not a hash
-		var theirs bitmap
+		var remoteLive bitmap
 		for i := 0; i < len(blk.state); i += 2 {
 			if blk.state[i] <= blk.state[i+1] {
-				theirs.setRange(blk.state[i], blk.state[i+1])
+				remoteLive.setRange(blk.state[i], blk.state[i+1])
 			}
 		}
 
-		dead.and(&theirs)
+		dead.and(&remoteLive)
 		return dead
 	}
 
-	same := liveBitmap{blk.actor, blk.prefix, mine}
-	if slices.Equal(same.hash(), blk.state) {
+	localBlock := liveBitmap{blk.actor, blk.prefix, localLive}
+	if slices.Equal(localBlock.hash(), blk.state) {
 		return bitmap{}
 	}
 

@@ -103,10 +103,10 @@ func (s *Set[E]) changedBy(delta *Set[E], fresh *Context, steps *int64) (removed
 		*steps += searchSteps(&s.ctx)
 		s.live.walk(run, steps, func(d Dot, e E) {
 			*steps++
-			if theirs, live := delta.live.get(d); !live {
+			if deltaElement, live := delta.live.get(d); !live {
 				removed = append(removed, dotElement[E]{d, e})
-			} else if delta.isMoreComplete(s, d, theirs, e) {
-				removed, replaced = append(removed, dotElement[E]{d, e}), append(replaced, dotElement[E]{d, theirs})
+			} else if delta.isMoreComplete(s, d, deltaElement, e) {
+				removed, replaced = append(removed, dotElement[E]{d, e}), append(replaced, dotElement[E]{d, deltaElement})
 			}
 		})
 	}

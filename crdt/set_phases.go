@@ -352,15 +352,15 @@ func (p *phases[E]) since(digest []byte) (*phases[E], error) {
 		return nil, err
 	}
 
-	has := d.has
+	remoteHas := d.has
 	if d.sums != nil {
 		differs := d.diff(p.hashes())
-		has = func(h entryHash) bool { return !differs(h) }
+		remoteHas = func(h entryHash) bool { return !differs(h) }
 	}
 
 	var delta *phases[E]
 	p.eachHash(func(e preserved[E], h entryHash) {
-		if has(h) {
+		if remoteHas(h) {
 			return
 		}
 

@@ -81,13 +81,13 @@ func (s *Set[E]) appendPlainDots(dots []Dot, e E) []Dot {
 // whether the encoding in s wins; see compareCompleteness. It is false unless one of the sets was decoded, because only then is a
 // codec known.
 func (s *Set[E]) isMoreComplete(o *Set[E], d Dot, e, other E) bool {
-	mine, theirs := s.element(d, e), o.element(d, other)
-	if e == other && mine.raw.equal(theirs.raw) {
+	element, otherElement := s.element(d, e), o.element(d, other)
+	if e == other && element.raw.equal(otherElement.raw) {
 		return false
 	}
 
 	codec := codecOr(Codec[E]{Append: s.encode}, Codec[E]{Append: o.encode})
-	return codec.Append != nil && compareCompleteness(mine.append(nil, codec), theirs.append(nil, codec)) > 0
+	return codec.Append != nil && compareCompleteness(element.append(nil, codec), otherElement.append(nil, codec)) > 0
 }
 
 // Encoded returns a subset of the set, with each element as the bytes that its writer produced. The subset has the elements that

@@ -70,9 +70,9 @@ func (c *testCommand) parse(flags *flag.FlagSet, args []string) error {
 
 // testPackage is a package whose tests import graintest.
 type testPackage struct {
-	path, dir string
-	binary    string // in a temporary directory, which the seeds use too
-	exact     bool
+	path, dir      string
+	binary         string // in a temporary directory, which the seeds use too
+	hasExactReplay bool
 }
 
 func (c *testCommand) run(ctx context.Context, out io.Writer) error {
@@ -138,7 +138,7 @@ func (c *testCommand) findPackages(ctx context.Context, out io.Writer) (packages
 func (p *testPackage) build(ctx context.Context, out io.Writer) error {
 	fmt.Fprintf(out, "building %s...\n", p.path)
 	err := replay.Build(ctx, p.path, p.binary)
-	p.exact = err == nil
+	p.hasExactReplay = err == nil
 
 	if errors.Is(err, replay.ErrNotExact) {
 		fmt.Fprintln(out, "warning:", err)

@@ -135,11 +135,11 @@ func (s search) verdict(first, second outcome) string {
 	const advice = " Check whether the test depends on something outside the simulation, such as a socket or another process."
 	same := first.timedOut == second.timedOut && slices.Equal(exitLines.FindAllString(first.output, -1), exitLines.FindAllString(second.output, -1))
 	switch {
-	case second.err == nil && !s.pkg.exact:
+	case second.err == nil && !s.pkg.hasExactReplay:
 		return "The failure did not repeat. Without exact replay, it may take many runs."
 	case second.err == nil:
 		return "The failure did not repeat." + advice
-	case !same && s.pkg.exact:
+	case !same && s.pkg.hasExactReplay:
 		return "The seed failed again, but in a different way." + advice
 	case same && !first.timedOut && strings.Contains(first.output, replay.StepsPrefix):
 		return "The failure repeated exactly."

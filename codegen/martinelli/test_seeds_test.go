@@ -16,9 +16,9 @@ func TestTheVerdictOnASecondRun(t *testing.T) {
 	failure := func(output string) outcome { return outcome{output: output, err: errors.New("exit status 1")} }
 	const steps = replay.StepsPrefix
 	for _, c := range []struct {
-		exact         bool
-		first, second outcome
-		want          string
+		hasExactReplay bool
+		first, second  outcome
+		want           string
 	}{
 		{true, failure(steps + "7\n--- FAIL (1s)"), failure(steps + "7\n--- FAIL (2s)"), "repeated exactly"},
 		{true, failure(steps + "7"), failure(steps + "8"), "in a different way"},
@@ -28,7 +28,7 @@ func TestTheVerdictOnASecondRun(t *testing.T) {
 		{false, failure(""), outcome{}, "Without exact replay"},
 		{false, failure(""), failure(""), "failed again."},
 	} {
-		require.Contains(t, search{pkg: testPackage{exact: c.exact}}.verdict(c.first, c.second), c.want)
+		require.Contains(t, search{pkg: testPackage{hasExactReplay: c.hasExactReplay}}.verdict(c.first, c.second), c.want)
 	}
 }
 

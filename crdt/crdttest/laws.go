@@ -106,8 +106,8 @@ func (s Subject[L]) snapshot(label string, state L) snapshot[L] {
 // findChanged describes the first of the values that has changed since its snapshot was taken, or returns "" if none has.
 func (s Subject[L]) findChanged(snapshots []snapshot[L]) string {
 	for _, x := range snapshots {
-		if now := s.Append(nil, x.state); !bytes.Equal(x.bytes, now) {
-			return fmt.Sprintf("%s shares with a state and changed with it: encoded %x before, %x after, as %v", x.label, x.bytes, now, x.state)
+		if current := s.Append(nil, x.state); !bytes.Equal(x.bytes, current) {
+			return fmt.Sprintf("%s shares with a state and changed with it: encoded %x before, %x after, as %v", x.label, x.bytes, current, x.state)
 		}
 	}
 
@@ -227,9 +227,9 @@ func (s Subject[L]) joinLaws(t *rapid.T, h history[L]) {
 	same(join(a, s.New()), a, "the least state is neutral")
 	same(join(s.New(), a), a, "joining into the least state")
 
-	kept := b.Clone()
+	original := b.Clone()
 	require.Empty(t, s.findAliasing(a, b, c), "of a=%v b=%v c=%v", a, b, c)
-	same(kept, b, "unchanged")
+	same(original, b, "unchanged")
 }
 
 func (s Subject[L]) orderLaws(t *rapid.T, h history[L]) {
@@ -252,9 +252,9 @@ func (s Subject[L]) orderLaws(t *rapid.T, h history[L]) {
 
 func (s Subject[L]) noveltyLaws(t *rapid.T, h history[L]) {
 	state, delta := h.draw(t, "state"), h.draw(t, "delta")
-	after := state.Clone()
-	novelty := after.Join(delta)
-	require.True(t, join(state, novelty).Equal(after), "novelty %v of %v in %v", novelty, delta, state)
+	joined := state.Clone()
+	novelty := joined.Join(delta)
+	require.True(t, join(state, novelty).Equal(joined), "novelty %v of %v in %v", novelty, delta, state)
 	require.Equal(t, delta.LessOrEqual(state), novelty.IsEmpty(), "novelty %v of %v in %v", novelty, delta, state)
 	var none L
 	require.Equal(t, any(novelty) == any(none), novelty.IsEmpty(), "an empty novelty must be nil: %v", novelty)
@@ -268,7 +268,7 @@ func (s Subject[L]) noveltyLaws(t *rapid.T, h history[L]) {
 	}
 	require.True(t, whole.Equal(delta), "the parts of %v make %v", delta, whole)
 	require.True(t, novelty.Equal(want), "novelty of %v in %v is %v; the smallest is %v", delta, state, novelty, want)
-	require.True(t, after.Join(delta).IsEmpty(), "joining the same delta twice returns a novelty")
+	require.True(t, joined.Join(delta).IsEmpty(), "joining the same delta twice returns a novelty")
 }
 
 func (s Subject[L]) encodingLaws(t *rapid.T, h history[L]) {
@@ -314,9 +314,9 @@ func (s Subject[L]) digestLaws(t *rapid.T, h history[L]) {
 		require.True(t, a.Equal(b), "nothing to repair between %v and %v", a, b)
 	}
 
-	both := join(a, b)
+	joined := join(a, b)
 	a.Join(forA)
 	b.Join(forB)
-	require.True(t, a.Equal(both) && b.Equal(both), "repaired to %v and %v, want %v", a, b, both)
+	require.True(t, a.Equal(joined) && b.Equal(joined), "repaired to %v and %v, want %v", a, b, joined)
 	require.Empty(t, s.findChanged(answers))
 }
