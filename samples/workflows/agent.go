@@ -36,6 +36,7 @@ func askUser(ctx context.Context, _ grains.Caller, _ *Chat) error {
 	return servicesOf(ctx).AskUser(ctx, try.Key, try.Run, Allowed.Round(ctx))
 }
 
+// hearUser applies the user's answer. After a refusal, the tool is not used.
 func hearUser(_ context.Context, _ grains.Caller, c *Chat, allowed bool) error {
 	if !allowed {
 		c.Tool = ""

@@ -66,7 +66,7 @@ func (d *devices) receipt(k receiptKey) (_ receiptRecord, ok bool) {
 
 // liveReceipt is like receipt, but ignores expired devices. It changes nothing, so readers of the ledger may call it.
 func (d *devices) liveReceipt(k receiptKey) (_ receiptRecord, ok bool) {
-	if r, has := d.receipt(k); has && !d.expired.has(r.deviceKey()) {
+	if r, found := d.receipt(k); found && !d.expired.has(r.deviceKey()) {
 		return r, true
 	}
 	return receiptRecord{}, false

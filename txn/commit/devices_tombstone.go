@@ -169,9 +169,9 @@ func (d *devices) sweepIsDue(now int64) bool {
 
 // sweep expires inactive devices, and records that this sweep leaves tombstones.
 func (d *devices) sweep(now int64) {
-	unsure := d.unsureUpTo()
+	unsureUpTo := d.unsureUpTo()
 	d.expireInactive(now)
 	if d.times.horizon != 0 {
-		d.putTombstone(sweptKey, Tombstone{Horizon: d.times.swept, Unsure: unsure})
+		d.putTombstone(sweptKey, Tombstone{Horizon: d.times.swept, Unsure: unsureUpTo})
 	}
 }

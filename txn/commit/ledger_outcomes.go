@@ -18,8 +18,8 @@ type outcomes struct {
 
 	nextClient uint64 // the lowest number that has not been assigned
 	clients    clients
-	kept       *table[ID, keptOutcome]
-	bytes      int // the size of clients and kept, as client.cost counts it
+	kept       *table[ID, keptOutcome] // the stored outcomes, by transaction
+	bytes      int                     // the size of clients and kept, as client.cost counts it
 }
 
 func newOutcomes(c *Config, p *progress, f *faults) *outcomes {

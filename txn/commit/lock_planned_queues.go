@@ -24,7 +24,7 @@ type Lines struct {
 	queues          map[wire.ID][]*queueEntry // oldest first
 	plans           map[Attempt][]queueEntry
 	youngestStarted []Timestamp // the youngest attempt that has started, indexed by a hash of the grain
-	out             []Place     // reused for the results of methods
+	woken           []Place     // the places whose calls may now proceed; reused for the results of methods
 
 	allowOvertaking mutations.Switch // a fault for tests: an attempt gets a place ahead of one that has started
 }
@@ -62,7 +62,7 @@ func (l *Lines) youngestStartedAt(grain wire.ID) *Timestamp {
 // Enter gives an attempt a place in the queue of each step's grain, replacing any places that it had. The grains must be
 // distinct. If a younger attempt has already started at one of them, the attempt gets no place, and must enter again with a time
 // later than after.
-func (l *Lines) Enter(holder Holder, steps []Step) (ok bool, after int64, out []Place) {
+func (l *Lines) Enter(holder Holder, steps []Step) (ok bool, after int64, woken []Place) {
 	if l.youngestStarted == nil {
 		l.queues = map[wire.ID][]*queueEntry{}
 		l.plans = map[Attempt][]queueEntry{}
@@ -79,7 +79,7 @@ func (l *Lines) Enter(holder Holder, steps []Step) (ok bool, after int64, out []
 	}
 
 	if !ok {
-		return false, after, l.out
+		return false, after, l.woken
 	}
 
 	places := make([]queueEntry, len(steps))
@@ -95,7 +95,7 @@ func (l *Lines) Enter(holder Holder, steps []Step) (ok bool, after int64, out []
 	}
 
 	l.plans[holder.Attempt] = places
-	return true, 0, l.out
+	return true, 0, l.woken
 }
 
 func (l *Lines) find(place Place) *queueEntry {
@@ -136,8 +136,8 @@ func (l *Lines) markStarted(p *queueEntry) {
 }
 
 // Returned records that a call has returned, and reports whether it was the attempt's last planned call at the grain.
-func (l *Lines) Returned(place Place) (last bool, out []Place) {
-	l.out = l.out[:0]
+func (l *Lines) Returned(place Place) (last bool, woken []Place) {
+	l.woken = l.woken[:0]
 	p := l.find(place)
 	if p == nil {
 		return false, nil
@@ -149,26 +149,26 @@ func (l *Lines) Returned(place Place) (last bool, out []Place) {
 	}
 
 	l.remove(p)
-	return true, l.out
+	return true, l.woken
 }
 
 // Leave releases all places of an attempt.
 func (l *Lines) Leave(a Attempt) []Place {
-	l.out = l.out[:0]
+	l.woken = l.woken[:0]
 	places := l.plans[a]
 	for i := range places {
 		l.remove(&places[i])
 	}
 
 	delete(l.plans, a)
-	return l.out
+	return l.woken
 }
 
 // Tick is called periodically. It removes each attempt that has been at the head of its queue since the last Tick, while another
 // attempt waits there. The attempt at the head may be slow, or it may be waiting for a non-transactional turn that is itself
 // waiting for the other attempt.
 func (l *Lines) Tick() []Place {
-	l.out = l.out[:0]
+	l.woken = l.woken[:0]
 	var stuck []*queueEntry
 	for _, queue := range l.queues {
 		if queue[0].wasFirst && slices.ContainsFunc(queue, func(p *queueEntry) bool { return p.waiting }) {
@@ -181,7 +181,7 @@ func (l *Lines) Tick() []Place {
 		l.remove(p)
 	}
 
-	return l.out
+	return l.woken
 }
 
 // Len returns the number of attempts that have entered and not left.
@@ -218,6 +218,6 @@ func (l *Lines) remove(p *queueEntry) {
 func (l *Lines) wake(p *queueEntry) {
 	if p.waiting {
 		p.waiting = false
-		l.out = append(l.out, Place{p.holder.Attempt, p.Grain})
+		l.woken = append(l.woken, Place{p.holder.Attempt, p.Grain})
 	}
 }

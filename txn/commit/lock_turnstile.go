@@ -299,7 +299,7 @@ func (t *Turnstile) unshare(call CallID) bool {
 	return true
 }
 
-// vacant reports whether a call could take the turn exclusively.
+// isTurnFree reports whether a call could take the turn exclusively.
 func (t *Turnstile) isTurnFree() bool {
 	return t.turn.free() && (len(t.readers) == 0 || t.ignoreReaders)
 }

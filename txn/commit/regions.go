@@ -208,7 +208,7 @@ func tooManyOriginsError() *LinkError {
 }
 
 // bootstrap begins a new origin, which is a new actor. It drops the own states of the global variables, which belonged to the old
-// actor.
+// actor. In exported names and stored texts, to found a region is to bootstrap it.
 func (r *regions) bootstrap(c SetRegion) {
 	if r.ID.Founder == "" {
 		r.ID.Founder, r.LogLimit = c.Cluster, DefaultLogLimit

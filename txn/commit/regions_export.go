@@ -26,8 +26,8 @@ func (l *Ledger) Export(dest RegionID, seen Vector, maxBytes int) (_ Import, nex
 	c := r.emptyImport()
 
 	// The receiver has all entries of its own origin, regardless of seen.
-	if theirs := r.origin(dest.Origin()); theirs != nil {
-		seen = seen.With(theirs.serial(theirs.Number))
+	if destOrigin := r.origin(dest.Origin()); destOrigin != nil {
+		seen = seen.With(destOrigin.serial(destOrigin.Number))
 	}
 
 	if !seen.Covers(r.Trimmed()) {

@@ -127,24 +127,24 @@ func (r *regions) discardObsoleteStage() {
 		return
 	}
 
-	if has := r.Has(); has.Covers(s.Transfer.Start) || has.Covers(r.Other(s.Sender).Has) {
+	if applied := r.Has(); applied.Covers(s.Transfer.Start) || applied.Covers(r.Other(s.Sender).Has) {
 		s.discard()
 	}
 }
 
 // checkOrigins compares the sender's history with this ledger's, and adds the origins that the ledger does not know.
 func (r *regions) checkOrigins(all []Origin) *LinkError {
-	for _, theirs := range all {
-		if err := r.checkHistory(Vector{theirs.serial(theirs.Number)}); err != nil {
+	for _, remote := range all {
+		if err := r.checkHistory(Vector{remote.serial(remote.Number)}); err != nil {
 			return err
 		}
 
-		ours, err := r.addOrigin(theirs.ID)
+		local, err := r.addOrigin(remote.ID)
 		if err != nil {
 			return err
 		}
-		if theirs.contradicts(ours.serial(ours.Number)) {
-			return r.rollbackError(ours.ID)
+		if remote.contradicts(local.serial(local.Number)) {
+			return r.rollbackError(local.ID)
 		}
 	}
 
@@ -172,10 +172,10 @@ func (r *regions) tidyStage() *LinkError {
 		r.removeEntry(stageOrigin, s.removed)
 		r.join(changes)
 	case s.Whole && r.trimSuperseded(): // all pieces are joined; the entries that they stand for are not in this region's log
-		for _, theirs := range s.origins {
-			if ours := r.origin(theirs.ID); ours.Number < theirs.Number {
-				*ours = theirs
-				ours.Trimmed = ours.Number
+		for _, remote := range s.origins {
+			if local := r.origin(remote.ID); local.Number < remote.Number {
+				*local = remote
+				local.Trimmed = local.Number
 			}
 		}
 
@@ -190,12 +190,12 @@ func (r *regions) tidyStage() *LinkError {
 // other region has yet.
 func (r *regions) trimSuperseded() bool {
 	budget := trimBatchSize
-	for _, theirs := range r.Stage.origins {
-		for ours := r.origin(theirs.ID); ours.Number < theirs.Number && ours.Trimmed < ours.Number; {
+	for _, remote := range r.Stage.origins {
+		for local := r.origin(remote.ID); local.Number < remote.Number && local.Trimmed < local.Number; {
 			if budget <= 0 {
 				return false
 			}
-			budget -= r.trimOne(ours)
+			budget -= r.trimOne(local)
 		}
 	}
 

@@ -137,9 +137,9 @@ func (r *Region) vector(number func(*Origin) uint64) Vector {
 // confirmed erasures, because one erasure may have led to another.
 func (r *Region) Unpurged() []string {
 	erasures := r.Erasures()
-	has := r.Has()
+	applied := r.Has()
 
-	return r.otherNames(func(other LinkedRegion) bool { return !other.Purged.Covers(erasures) || !has.Covers(other.Purged) })
+	return r.otherNames(func(other LinkedRegion) bool { return !other.Purged.Covers(erasures) || !applied.Covers(other.Purged) })
 }
 
 // otherNames returns the names of the other regions that match and are not removed.

@@ -246,7 +246,7 @@ func notExecuted(cause error) error { return fmt.Errorf("%v: %w", cause, wire.Er
 // isLive reports whether ledger 0 knows a client number. It sends a request only if the local replica has not seen the number
 // yet.
 func (r Router) isLive(logs Logs, number uint64) (bool, error) {
-	if live, sure := r.Zero.Knows(number); sure {
+	if live, isCertain := r.Zero.Knows(number); isCertain {
 		return live, nil
 	}
 

@@ -128,7 +128,7 @@ func (x *cutCall) recordReply(r *Request, reply Reply) (changed bool) {
 		}
 	}
 
-	earlier, asked := x.absences[r.Ledger]
+	earlier, hasEarlier := x.absences[r.Ledger]
 	x.absences[r.Ledger] = reply.Absence
-	return len(reply.Stale) > 0 || asked && !reply.Absence.holdsSince(earlier)
+	return len(reply.Stale) > 0 || hasEarlier && !reply.Absence.holdsSince(earlier)
 }

@@ -140,18 +140,18 @@ const (
 	snapshotMagicTally    = "martinelli ledger 7\n"
 	snapshotMagicRegion   = "martinelli ledger 8\n"
 
-	recHead   = 1
-	recClient = 2
-	recKept   = 3 // the outcome of a transaction
-	recState  = 4
-	recOwn    = 5 // the private state that the ledger needs to create its next delta of a variable
-	recLogged = 6 // the position up to which a silo has stored the deltas
-	recOwed   = 7 // a delta that some silo has not stored yet
-	recEnd    = 8
+	recHead        = 1
+	recClient      = 2
+	recKept        = 3 // the outcome of a transaction
+	recState       = 4
+	recOwn         = 5 // the private state that the ledger needs to create its next delta of a variable
+	recLogged      = 6 // the position up to which a silo has stored the deltas
+	recOutboxDelta = 7 // a delta that some silo has not stored yet
+	recEnd         = 8
 	// Added in format 2:
-	recSegment = 9  // the position after which a segment of the recent deltas begins
-	recPast    = 10 // a recent delta
-	recPastEnd = 11 // in place of recEnd
+	recSegment     = 9  // the position after which a segment of the recent deltas begins
+	recRecentDelta = 10 // a recent delta
+	recPastEnd     = 11 // in place of recEnd
 	// Added in format 4:
 	recTimes      = 12
 	recDevice     = 13

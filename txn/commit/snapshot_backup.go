@@ -17,7 +17,7 @@ func (s *Snapshot) Detach() {
 
 // EachOwed is [Ledger.EachOwed] for all deltas that the ledger kept when [Ledger.Snapshot] was called. It also works after Detach.
 func (s *Snapshot) EachOwed(each func(Delta) error) error {
-	return s.variables.owed.each(s.devices.rows, each)
+	return s.variables.unlogged.each(s.devices.rows, each)
 }
 
 // NextClient is the number that the next [Register] gets.

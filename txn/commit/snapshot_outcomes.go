@@ -114,23 +114,23 @@ func (o *outcomes) copyFrom(s *capturedOutcomes) {
 func (o *outcomes) absorb(s *capturedOutcomes) {
 	for _, n := range slices.Collect(o.clients.numbers()) {
 		c, _ := o.clients.get(n)
-		if theirs, ok := s.clients.get(n); ok {
-			o.forgetUpTo(n, &c, theirs.horizon)
+		if other, ok := s.clients.get(n); ok {
+			o.forgetUpTo(n, &c, other.horizon)
 			o.clients.put(n, c)
 		} else if n < s.nextClient {
 			o.forget(n)
 		}
 	}
 
-	for id, theirs := range sortedByID(s.kept) {
+	for id, other := range sortedByID(s.kept) {
 		if c, known := o.clients.get(id.Client); !known || id.Seq <= c.horizon {
 			continue
 		}
 
 		k, _ := o.kept.get(id)
-		part := k.part || theirs.part
-		if !k.committed && (theirs.committed || theirs.n > k.n) {
-			k = theirs
+		part := k.part || other.part
+		if !k.committed && (other.committed || other.n > k.n) {
+			k = other
 		}
 
 		k.part = part

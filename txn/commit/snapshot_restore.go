@@ -189,11 +189,11 @@ func (p *parts) readRecord(tag uint64, b []byte) error {
 		return p.states.readState(b)
 	case recOwn:
 		return p.variables.readOwn(b)
-	case recOwed:
-		return p.variables.readOwed(b)
+	case recOutboxDelta:
+		return p.variables.readOutboxDelta(b)
 	case recSegment:
 		return p.variables.recent.readSegment(b, p.progress.pos)
-	case recPast:
+	case recRecentDelta:
 		return p.variables.recent.readDelta(b, p.progress.pos)
 	case recTimes:
 		return p.devices.readTimes(b)

@@ -15,10 +15,10 @@ import (
 
 // capturedVariables is the variables part of a snapshot.
 type capturedVariables struct {
-	own    view[wire.ID, []byte]
-	logged map[string]uint64 // see outbox
-	owed   capturedOutbox
-	recent []capturedSegment
+	own      view[wire.ID, []byte]
+	logged   map[string]uint64 // see outbox
+	unlogged capturedOutbox
+	recent   []capturedSegment
 }
 
 func (v *variables) capture() capturedVariables {
@@ -44,7 +44,7 @@ func (s *capturedVariables) write(e *recordWriter, rows CapturedRows, detached b
 
 	for _, p := range s.recent {
 		for _, d := range p.log.from(pageOffset{}) {
-			e.record(recPast, func(b []byte) []byte { return appendDelta(b, d) })
+			e.record(recRecentDelta, func(b []byte) []byte { return appendDelta(b, d) })
 		}
 	}
 }
@@ -54,8 +54,8 @@ func (s *capturedVariables) writeOutbox(e *recordWriter, rows CapturedRows) {
 		e.record(recLogged, Logged{Silo: silo, Pos: s.logged[silo]}.body)
 	}
 
-	err := s.owed.each(rows, func(d Delta) error {
-		e.record(recOwed, func(b []byte) []byte { return appendDelta(b, d) })
+	err := s.unlogged.each(rows, func(d Delta) error {
+		e.record(recOutboxDelta, func(b []byte) []byte { return appendDelta(b, d) })
 		return e.err
 	})
 	e.err = cmp.Or(e.err, err)
@@ -99,9 +99,9 @@ func (v *variables) readLogged(b []byte, previous string) (silo string, err erro
 	return s.Silo, nil
 }
 
-// readOwed reads a delta that some silo has not logged yet. So its position must be after the outbox's floor, the lowest position
-// that any silo has reported.
-func (v *variables) readOwed(b []byte) error {
+// readOutboxDelta reads a delta that some silo has not logged yet. So its position must be after the outbox's floor, the
+// lowest position that any silo has reported.
+func (v *variables) readOutboxDelta(b []byte) error {
 	d, err := decodeDelta(b)
 	if err != nil {
 		return err

@@ -153,8 +153,8 @@ func FindGap(first, second map[int]Tallies) (_ Gap, found bool) {
 
 			// A home commits only after the participant has prepared. So the other ledger must by now have finished each commit,
 			// or still have its prepare. Otherwise it has lost transactions as a participant.
-			if kept := after.Finished + countCommon(before.Decided, after.Prepared); before.Committed > kept {
-				return Gap{before.Other, ledger, before.Committed - kept}, true
+			if accounted := after.Finished + countCommon(before.Decided, after.Prepared); before.Committed > accounted {
+				return Gap{before.Other, ledger, before.Committed - accounted}, true
 			}
 		}
 	}
@@ -189,7 +189,7 @@ func Ahead(home, participant Tally) (homeIsAhead, participantIsAhead bool) {
 func countCommon(a, b []uint64) (n uint64) {
 	b = slices.Sorted(slices.Values(b))
 	for _, x := range a {
-		if _, has := slices.BinarySearch(b, x); has {
+		if _, found := slices.BinarySearch(b, x); found {
 			n++
 		}
 	}

@@ -22,7 +22,8 @@ type Delta struct {
 // maxSilos bounds the number of silos that the outbox waits for.
 const maxSilos = 4096
 
-// outbox keeps each delta until every silo in logged has reported it as durable with a [Logged].
+// outbox keeps each delta until every silo in logged has reported it as durable with a [Logged]. Exported names call the deltas
+// in the outbox "owed".
 //
 // Every silo applies the log and drains all its deltas by itself. So the outbox is needed in only one case: a silo has drained a
 // delta, lost it before it was durable, and resumes from a snapshot that covers the delta's entry. That snapshot still contains
@@ -108,7 +109,7 @@ func (o *outbox) remove(v wire.ID) {
 
 // report applies a Logged from the entry at pos.
 func (o *outbox) report(c Logged, pos uint64) Result {
-	before, known := o.logged[c.Silo]
+	previousPos, known := o.logged[c.Silo]
 	switch {
 	case c.Silo == "" || !known && len(o.logged) >= maxSilos:
 		return invalid("no such silo")
@@ -116,9 +117,9 @@ func (o *outbox) report(c Logged, pos uint64) Result {
 		return invalid("a position that was not applied cannot have been logged")
 	case !known:
 		o.addSilo(c.Silo, c.Pos)
-	case c.Pos > before:
+	case c.Pos > previousPos:
 		o.logged[c.Silo] = c.Pos
-		if before == o.floor || o.faults.waitForOneSilo.On() {
+		if previousPos == o.floor || o.faults.waitForOneSilo.On() {
 			o.trim()
 		}
 	}
@@ -131,9 +132,9 @@ func (o *outbox) leave(c Left) Result {
 		return invalid("no such silo")
 	}
 
-	if before, known := o.logged[c.Silo]; known {
+	if previousPos, known := o.logged[c.Silo]; known {
 		delete(o.logged, c.Silo)
-		if before == o.floor {
+		if previousPos == o.floor {
 			o.trim()
 		}
 	}
@@ -160,10 +161,10 @@ func (o *outbox) dropOldest(n int) {
 	o.bytes -= sizeOf(o.kept[:n])
 
 	// Move the remaining deltas to the front if that is cheap and the array is not mostly unused. Otherwise just reslice.
-	switch left := len(o.kept) - n; {
-	case left == 0:
+	switch remaining := len(o.kept) - n; {
+	case remaining == 0:
 		o.kept = nil
-	case left <= 4*n && len(o.kept) >= cap(o.kept)/4: // under a steady load, the slice is never reallocated
+	case remaining <= 4*n && len(o.kept) >= cap(o.kept)/4: // under a steady load, the slice is never reallocated
 		o.kept = slices.Delete(o.kept, 0, n)
 	default:
 		clear(o.kept[:n])
@@ -198,7 +199,7 @@ func (l *Ledger) Outbox(after uint64) []Delta {
 // the first error from each or from the ledger's store.
 func (l *Ledger) EachOwed(after uint64, each func(Delta) error) error {
 	l.mu.RLock()
-	owed := l.variables.outbox.capture(after)
+	captured := l.variables.outbox.capture(after)
 	rows := l.variables.outbox.captureRows()
 	l.mu.RUnlock()
 
@@ -206,7 +207,7 @@ func (l *Ledger) EachOwed(after uint64, each func(Delta) error) error {
 		defer rows.Release()
 	}
 
-	return owed.each(rows, each)
+	return captured.each(rows, each)
 }
 
 // capturedOutbox is the deltas of an outbox after a position, at one moment.

@@ -141,7 +141,7 @@ func TestForgedOutboxesAreRefused(t *testing.T) {
 		return append([]byte{byte(tag), byte(len(body))}, body...)
 	}
 	logged := func(silo string, pos uint64) []byte { return record(recLogged, Logged{silo, pos}.body(nil)) }
-	owed := func(pos uint64) []byte { return record(recOwed, appendDelta(nil, Delta{pos, v, []byte("d")})) }
+	owed := func(pos uint64) []byte { return record(recOutboxDelta, appendDelta(nil, Delta{pos, v, []byte("d")})) }
 	for name, c := range map[string]struct {
 		records [][]byte
 		fine    bool
@@ -156,7 +156,7 @@ func TestForgedOutboxesAreRefused(t *testing.T) {
 		"a delta, and nobody waits for any":  {[][]byte{owed(3)}, false},
 		"a delta of an entry to come":        {[][]byte{logged("a", 3), owed(10)}, false},
 		"deltas out of order":                {[][]byte{logged("a", 3), owed(5), owed(4)}, false},
-		"a delta's number longer than it is": {[][]byte{logged("a", 3), record(recOwed, append(appendDelta(nil, Delta{0, v, nil}), 0x20, 0x84, 0))}, false},
+		"a delta's number longer than it is": {[][]byte{logged("a", 3), record(recOutboxDelta, append(appendDelta(nil, Delta{0, v, nil}), 0x20, 0x84, 0))}, false},
 	} {
 		forged := sealed(slices.Concat(head, bytes.Join(c.records, nil)))
 		err := newRig(Config{}).Restore(bytes.NewReader(forged))

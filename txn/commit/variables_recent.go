@@ -344,11 +344,11 @@ func (m operationPast) States() (states []wire.Object, err error) {
 func (m operationPast) Change() uint64 { return m.change }
 
 // Before implements wire.Past.
-func (m operationPast) Before(change uint64) (own []byte, made bool) {
+func (m operationPast) Before(change uint64) (own []byte, found bool) {
 	if m.before != nil {
-		own, made = m.before.own[change]
+		own, found = m.before.own[change]
 	}
-	return own, made
+	return own, found
 }
 
 // Changed implements wire.Past.

@@ -27,6 +27,7 @@ func (c *clock) observe(sent time.Time, leaderTime int64, received time.Time) {
 // LeaderTime returns the time by the clock of the ledger's leader, as of its last answer to c. The error is a wire.ErrNotExecuted.
 func LeaderTime(ctx context.Context, c *Coordinator) (time.Time, error) {
 	if _, err := c.acquireSeries(ctx, c.txnIDSource()); err != nil { // this ensures that the leader has answered at least once
+		// WithoutFate strips the outcome that the cause reports, because this error states its own.
 		return time.Time{}, fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
 	return time.Unix(0, c.clock.at(c.Now())), nil

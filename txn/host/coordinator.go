@@ -53,7 +53,7 @@ type Config struct {
 	// view.Table.Format.
 	Format func() int
 	// Forgoes reports whether the leader supports link.OpForgo (the message that an attempt will have no commit record), which
-	// early lock release requires. The default is Leader.TakesAll.
+	// early lock release requires. The default is Leader.TakesAll, which reports whether the leader has announced that support.
 	Forgoes func() bool
 	// Committed is called when a transaction has changed a variable, with a position of the ledger at or after that change. It
 	// may be nil.

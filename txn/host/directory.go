@@ -19,7 +19,7 @@ import (
 // ([Coordinator.Write]), so a stale read only costs a retry. One such record is the slot of a grain whose first call, rather than
 // a hash of its name, has chosen its slot. That record is written only once, so any replica that has it is up to date.
 type Directory struct {
-	Blocks *Coordinator
+	Blocks *Coordinator   // this silo's transaction coordinator
 	Ledger *commit.Ledger // this silo's replica
 	// Applied returns when the replica has applied the log up to a position.
 	Applied func(ctx context.Context, pos uint64) error

@@ -10,6 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Directory.Blocks, which this file uses, is the silo's transaction coordinator.
+//
 // A backfill is a background pass over the stored states of a kind. It calls Fence before it lists the states of the slots that
 // its silo holds. Otherwise a silo that held one of these slots earlier could still save a state that the list has missed. Each
 // save reads the claim of its slot, so it fails once the claim is rewritten. If saved states are spread over several ledgers

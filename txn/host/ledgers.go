@@ -42,7 +42,7 @@ func (c *Coordinator) routerForMembership(t *view.Table) commit.Router {
 }
 
 // routerForReads returns a router that knows the ledger of each state that was read. It fails for a kind that neither this build
-// nor the membership knows: this silo may not have heard yet of the silo that has introduced the kind.
+// nor the membership knows: this silo's membership may not yet list the silo that has introduced the kind.
 func (c *Coordinator) routerForReads(reads []commit.Read) (commit.Router, error) {
 	t := c.membership()
 	router := c.routerForMembership(t)

@@ -26,7 +26,7 @@ import (
 // which logs an abort unless it has a commit, and finishes the prepare accordingly. Settle tells the other ledgers again of the
 // commits that were decided here, so that this ledger can forget them. Both only pass on what a home has logged, so a silo that
 // wrongly believes that it leads does no harm.
-func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledger, leads func() bool) {
+func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledger, isLeader func() bool) {
 	ledgers := &ledgerClient{leader: c.Leader, ctx: ctx}
 	recovery := commit.Recovery{Router: c.router(), Replica: replica}
 	type checkpoint struct {
@@ -69,7 +69,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 			return
 		}
 
-		if overdue := recovery.Overdue(); leads() { // a follower tracks overdue prepares too, so that it need not start from scratch when it is elected
+		if overdue := recovery.Overdue(); isLeader() { // a follower tracks overdue prepares too, so that it need not start from scratch when it is elected
 			for home, inquiries := range overdue {
 				mutations.Pause("commit/prepare-recovered")
 				start(&recovering[uint(home)%uint(len(recovering))], func() { recovery.Recover(ledgers, map[int][]commit.Command{home: inquiries}) })
@@ -82,7 +82,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 		}
 
 		now := checkpoint{time.Now(), replica.Pos()}
-		if leads() {
+		if isLeader() {
 			// localCommands brings this ledger's clients up to date. ledgerZeroCommands tells ledger 0 which clients were active
 			// here, so that it keeps them.
 			localCommands, ledgerZeroCommands := replica.Follow(c.Replica, lastFollow.pos)
@@ -95,7 +95,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 			continue
 		}
 
-		if leads() && lastQuotaCheck.pos > 0 {
+		if isLeader() && lastQuotaCheck.pos > 0 {
 			// Surplus forgets outcomes of clients that had no entry after lastQuotaCheck.pos, and Excess those of principals that
 			// exceed their quota. Only ledger 0 may end a client number, so each commit.End is left out.
 			forget := append(replica.Surplus(lastQuotaCheck.pos, commit.KeptQuiet, commit.KeptForQuiet), replica.Excess(c.Replica, commit.KeptForOwner)...)

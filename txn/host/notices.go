@@ -32,7 +32,8 @@ func (c *Coordinator) notifyParticipants(branch *link.Branch, n link.Notice) {
 	}
 }
 
-// appendSilos appends the addresses of the silos that are not in nodes yet, unless there are too many.
+// appendSilos appends the addresses of the silos that are not in nodes yet, unless more silos are alive than the tuning MostTold,
+// the largest cluster size at which an abort is broadcast.
 func (c *Coordinator) appendSilos(nodes []string) []string {
 	if c.Views == nil || c.Views.Current() == nil {
 		return nodes

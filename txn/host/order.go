@@ -220,7 +220,8 @@ func (o *Order[E]) flush() {
 	o.armExpiryTimer()
 }
 
-// armExpiryTimer sets the expiry timer if any decision is held back.
+// armExpiryTimer sets the expiry timer if any decision is held back. Its period is the tuning RingTime, the interval at which
+// the leader looks for cycles.
 func (o *Order[E]) armExpiryTimer() {
 	for len(o.held) > 0 && o.held[0].missing == nil {
 		o.held[0], o.held = nil, o.held[1:]

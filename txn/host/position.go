@@ -25,7 +25,7 @@ type positionRequest struct {
 	err      error
 }
 
-// Positions reports positions of ledger 0.
+// Positions reports positions of ledger 0. Blocks is this node's transaction coordinator.
 type Positions struct{ Blocks *Coordinator }
 
 // Shared is [Coordinator.Position] for ledger 0. Concurrent callers share their requests.

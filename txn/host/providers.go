@@ -23,7 +23,8 @@ func NewProviders(d Directory, configured state.Provider) state.Provider {
 	return &Providers{Directory: d, configured: configured, ledger: &States{Blocks: d.Blocks, Ledger: d.Ledger, Applied: d.Applied}}
 }
 
-// Providers sends each load and save to where the states of its kind are.
+// Providers sends each load and save to where the states of its kind are. The field Blocks of the embedded Directory is the
+// silo's transaction coordinator.
 type Providers struct {
 	Directory
 	configured state.Provider

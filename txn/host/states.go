@@ -22,7 +22,7 @@ import (
 // there: it writes its fencing token into a record of the slot. Each save is in a transaction that has read this record, so it
 // fails when another silo has claimed the slot. The claim and the state are in the ledger that [Coordinator.KeeperOf] names.
 type States struct {
-	Blocks *Coordinator
+	Blocks *Coordinator   // this silo's transaction coordinator
 	Ledger *commit.Ledger // this silo's replica of ledger 0
 	// Applied returns when the replica has applied the log up to a position.
 	Applied func(ctx context.Context, pos uint64) error

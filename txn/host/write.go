@@ -131,6 +131,7 @@ func (c *Coordinator) writeOnce(reads []commit.Read, writes []commit.Write) (zer
 func (c *Coordinator) Operate(ctx context.Context, op commit.Operation, reads []commit.Read, writes []commit.Write) error {
 	x, err := c.begin(ctx, wire.Closure{}, nil, grainhost.Root{})
 	if err != nil {
+		// WithoutFate strips the outcome that the cause reports, because this error states its own.
 		return fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
 
