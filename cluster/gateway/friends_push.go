@@ -106,9 +106,9 @@ func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped m
 	g := &Guest{Principal: author, Session: relay.Session, Authorize: relay.Authorize, rechecked: relay.rechecked}
 	if relay.sessionQuota != nil {
 		relay.sessionQuota.chargeAndWait(o.ctx, sessionWork) // not charged to the author: a relay can repeat a denied unit at will
-		var over *wire.OverQuota
-		g.sessionQuota, over = relay.sessionQuota.quotas.openUnpaced(author)
-		if over != nil {
+		var overQuota *wire.OverQuota
+		g.sessionQuota, overQuota = relay.sessionQuota.quotas.openUnpaced(author)
+		if overQuota != nil {
 			return stoppedSeqs.stop(changes, errAuthorPostponed), nil
 		}
 		defer g.sessionQuota.close()

@@ -20,7 +20,7 @@
 //   - A group is the rows of one key of a view. A page is a slice of those rows. A browser's page is always called a web page.
 //   - An editor is a client with its own replica of a text or a list. The section Editors explains it, as well as seed, writer
 //     and place.
-//   - The fate of a failed request is whether it has run: see [Problem].
+//   - The execution status of a failed request is whether it has run: see the field Fate of [Problem].
 //   - A dot is the id of one addition to a lattice: a writer and a counter. A removal lists the dots that it has observed.
 //   - Elements, keys and values stay encoded, in strings, so that the application's Go types are not needed. A transcode.Type
 //     describes one such type by its schema, and converts between the encoding and JSON.
@@ -83,8 +83,8 @@
 //   - more: the id of a request, and a window of additional updates.
 //   - ping: no id. The answer is pong.
 //   - token: the silo asks for the current token. Answer within ten seconds with the same op and token.
-//   - bye: the silo closes the socket, and error says why. The fate of open requests is unknown. The silo also does this when it
-//     has lost its majority.
+//   - bye: the silo closes the socket, and error says why. It is unknown whether open requests have run. The silo also does this
+//     when it has lost its majority.
 //
 // The writes of a socket are applied in order, and all other requests run concurrently. The first update that contains a write
 // has the write's id as ack. So a client can show its writes optimistically, and drop each local copy when that update arrives. A

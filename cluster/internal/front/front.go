@@ -131,7 +131,7 @@ func (d *Data) Target(r *Request) (wire.ID, error) {
 
 // Read returns the value of a variable, a view, a group, a page or a query.
 func (d *Data) Read(ctx context.Context, r *Request) ([]byte, error) {
-	d.paceCompiling(ctx, r)
+	d.chargeCompilation(ctx, r)
 	s, err := d.source(r)
 	if err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func (d *Data) Wrote(ctx context.Context, r *Request) ([]byte, error) {
 
 // Watch emits what Read returns, and then its changes, until there is an error. A slow reader gets several changes as one.
 func (d *Data) Watch(ctx context.Context, r *Request, emit Emit) error {
-	d.paceCompiling(ctx, r)
+	d.chargeCompilation(ctx, r)
 	s, err := d.source(r)
 	if err != nil {
 		return err

@@ -18,9 +18,9 @@ import (
 
 // partialRemovals holds those removals of one write that specify the same subset of fields.
 type partialRemovals struct {
-	named   *transcode.Type
-	missing string            // the path of a field that the first removal omits
-	removed map[string]string // the removed elements, by the encoding of their specified fields
+	specified *transcode.Type
+	missing   string            // the path of a field that the first removal omits
+	removed   map[string]string // the removed elements, by the encoding of their specified fields
 }
 
 // maxPartial limits the number of different subsets of fields in one write. Each costs a pass over the variable.
@@ -31,7 +31,7 @@ func (p *partialRemovals) refusal() error {
 }
 
 func (w *write) recordPartial(path string, json []byte, element string) {
-	named, missing := narrowType(w.types[0], json)
+	specified, missing := narrowType(w.types[0], json)
 	if missing == "" {
 		return
 	}
@@ -40,13 +40,13 @@ func (w *write) recordPartial(path string, json []byte, element string) {
 		w.partial = map[string]*partialRemovals{}
 	}
 
-	mask := string(maskOf(named))
+	mask := string(maskOf(specified))
 	if w.partial[mask] == nil {
-		w.partial[mask] = &partialRemovals{named, path + missing, map[string]string{}}
+		w.partial[mask] = &partialRemovals{specified, path + missing, map[string]string{}}
 	}
 
 	p := w.partial[mask]
-	p.removed[inherit(named, element, "")] = element
+	p.removed[inherit(specified, element, "")] = element
 	if len(w.partial) > maxPartial {
 		w.fail(p.refusal())
 	}
@@ -54,7 +54,7 @@ func (w *write) recordPartial(path string, json []byte, element string) {
 
 // narrowType returns a type with only the fields that json names, and the path of a field that json omits, or "". json must be
 // valid.
-func narrowType(t *transcode.Type, json []byte) (named *transcode.Type, missing string) {
+func narrowType(t *transcode.Type, json []byte) (specified *transcode.Type, missing string) {
 	if t.Class != transcode.Struct || string(json) == null {
 		return t, ""
 	}
@@ -65,13 +65,13 @@ func narrowType(t *transcode.Type, json []byte) (named *transcode.Type, missing 
 		return nil
 	})
 
-	named = &transcode.Type{Class: transcode.Struct}
+	specified = &transcode.Type{Class: transcode.Struct}
 	for at, f := range t.Fields {
 		value := members[at]
 		inner := ""
 		if value != nil {
 			f.Type, inner = narrowType(f.Type, value)
-			named.Fields = append(named.Fields, f)
+			specified.Fields = append(specified.Fields, f)
 		}
 
 		if value == nil || inner != "" {
@@ -79,7 +79,7 @@ func narrowType(t *transcode.Type, json []byte) (named *transcode.Type, missing 
 		}
 	}
 
-	return named, missing
+	return specified, missing
 }
 
 // checkPartial refuses the write if an element differs from a removed one only in fields that the removal leaves out.
@@ -106,8 +106,8 @@ func (w *write) checkPartialAmong(elements iter.Seq[string]) {
 	for stored := range elements {
 		for _, p := range w.partial {
 			// inherit with "" reduces an element to the fields of a type. So this finds an element that equals a removed one in
-			// the named fields, and differs from it in the other fields of this build.
-			if removed, alike := p.removed[inherit(p.named, stored, "")]; alike && removed != inherit(w.types[0], stored, "") {
+			// the specified fields, and differs from it in the other fields of this build.
+			if removed, alike := p.removed[inherit(p.specified, stored, "")]; alike && removed != inherit(w.types[0], stored, "") {
 				w.ambiguityErr = p.refusal()
 				return
 			}

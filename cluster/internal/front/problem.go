@@ -14,8 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file converts Go errors into the problems that clients receive, with a status, a name and a fate (whether the request has
-// run). Explain is the entry point. Refuse and Wrong create the problem for a request that is rejected before it runs.
+// This file converts Go errors into the problems that clients receive, with an HTTP status, a name and an execution status (Fate:
+// whether the request has run). Explain is the entry point. Refuse and Wrong create the problem for a request that is rejected
+// before it runs.
 
 // Problem is an error in the form that a client receives: see RFC 9457.
 type Problem struct {
@@ -104,7 +105,7 @@ func (p *Problem) Append(b []byte) []byte {
 }
 
 // Ran marks the error of a method that has run. The error that it wraps may be about other calls, which that method has
-// made, so it does not decide the fate.
+// made, so it does not decide the execution status.
 type Ran struct{ Err error }
 
 func (e Ran) Error() string { return e.Err.Error() }
@@ -117,8 +118,8 @@ func (e KeyUnused) Error() string { return e.Err.Error() }
 func (e KeyUnused) Unwrap() error { return e.Err }
 
 // UnderKey returns p as the problem of an HTTP request with an idempotency key. A silo that is stopping or overloaded refuses
-// such a request without looking the key up. An earlier attempt may have run, so the fate is unknown. A permanent refusal keeps
-// its fate, because clients would repeat the request if its fate were unknown.
+// such a request without looking the key up. An earlier attempt may have run, so the execution status is unknown. A permanent
+// refusal keeps its execution status, because clients would repeat the request if that were unknown.
 func (p *Problem) UnderKey() *Problem {
 	if p.Fate != NotRun || !p.Retry || p.keyUnused {
 		return p
@@ -135,10 +136,10 @@ var deniedClass = Class{"Denied", 403}
 
 // causes maps errors to problems. The first matching entry wins.
 var causes = []struct {
-	err   error
-	class Class
-	fate  string
-	retry bool
+	err       error
+	class     Class
+	execution string
+	retry     bool
 }{
 	{wire.ErrUnknown, Class{"Unknown", 504}, Unknown, false},
 	{wire.ErrPanic, Class{"Panic", 500}, Run, false},
@@ -211,7 +212,7 @@ func classify(err error) *Problem {
 	for _, c := range causes {
 		if errors.Is(err, c.err) {
 			p := newProblem(c.class)
-			p.Fate = c.fate
+			p.Fate = c.execution
 			p.Retry = c.retry
 			return p
 		}

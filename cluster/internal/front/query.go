@@ -20,9 +20,9 @@ const QueryMethod = "query"
 // smallQueryBytes is the size up to which compiling a query costs no more than any other request.
 const smallQueryBytes = 1 << 10
 
-// paceCompiling charges the work of compiling a request's query, if it has one. Compiling happens before any rule is evaluated,
-// and each nesting level of the conditions scans everything below it.
-func (d *Data) paceCompiling(ctx context.Context, r *Request) {
+// chargeCompilation charges the work of compiling a request's query, if it has one, and may throttle the caller. Compiling
+// happens before any rule is evaluated, and each nesting level of the conditions scans everything below it.
+func (d *Data) chargeCompilation(ctx context.Context, r *Request) {
 	if d.Pace != nil && r.Method == QueryMethod && len(r.Body) > smallQueryBytes {
 		d.Pace(ctx, eval.MaxConditions*min(len(r.Body), eval.MaxBytes))
 	}

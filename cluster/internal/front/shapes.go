@@ -240,7 +240,7 @@ func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 
 		for i, set := range op.Set {
 			_, isDeleted := slices.BinarySearch(deleted, set.Key)
-			if old, has := before.Get(set.Key); has && !isDeleted {
+			if old, exists := before.Get(set.Key); exists && !isDeleted {
 				op.Set[i].Value = inheritStored(w.types[1], set.Value, old)
 			}
 		}

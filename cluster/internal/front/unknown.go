@@ -23,13 +23,13 @@ var keepsUnknownCache sync.Map // the results of keepsUnknown, by reflect.Type
 // keepsUnknown reports whether a value's type contains a grains.Unknown. Schemas do not record that.
 func keepsUnknown(value any) bool {
 	t := reflect.TypeOf(value)
-	keeps, known := keepsUnknownCache.Load(t)
+	result, known := keepsUnknownCache.Load(t)
 	if !known {
-		keeps = hasUnknown(t, map[reflect.Type]bool{})
-		keepsUnknownCache.Store(t, keeps)
+		result = hasUnknown(t, map[reflect.Type]bool{})
+		keepsUnknownCache.Store(t, result)
 	}
 
-	return keeps.(bool)
+	return result.(bool)
 }
 
 func hasUnknown(t reflect.Type, seen map[reflect.Type]bool) bool {

@@ -160,7 +160,7 @@ func (v *variable) jsonCopy() copies.Request {
 	}}
 }
 
-// Weigh implements copies.Form.
+// Weigh implements copies.Form. It estimates the memory that a state decodes to.
 func (c *jsonCopy) Weigh(size int, state []byte) (int, error) {
 	if _, isSequence := c.variable.shape.(sequential); isSequence {
 		return memoryPerEncodedByte * size, nil

@@ -16,7 +16,7 @@ import (
 )
 
 // This file reads and watches views: a whole view, a group (the rows of one key), or a page of a group. The engine, or
-// Data.Follow, reports the encoded elements that were added (born) and removed (died), and this file turns them into JSON.
+// Data.Follow, reports the encoded elements that were added and removed, and this file turns them into JSON.
 
 // Change is a change of a view, with encoded elements. Born are the added elements, and Died are the removed ones. If Whole is
 // set, Born replaces all elements. Whole is set in the first change.
@@ -112,8 +112,8 @@ func (v *view) follow(ctx context.Context, changed func(Change) bool) error {
 	}
 
 	whole, more := true, true
-	err = followed.Watch(ctx, func(born, died any, _ bool) bool {
-		more = changed(Change{encode(born), encode(died), whole})
+	err = followed.Watch(ctx, func(added, removed any, _ bool) bool {
+		more = changed(Change{encode(added), encode(removed), whole})
 		whole = false
 		return more
 	})
@@ -285,7 +285,7 @@ func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
 		return &page{v, wire.Query{From: v.groupEntry, Size: int(r.Size)}}, nil
 	}
 
-	// A cursor consists of a one-letter prefix that says whether it is encrypted, and the last row of the previous page. It comes
+	// A cursor consists of a one-letter prefix that shows whether it is encrypted, and the last row of the previous page. It comes
 	// from the client, so check that the row decodes and belongs to this group.
 	last, err := base64.RawURLEncoding.DecodeString(r.After[1:])
 	readable := strings.HasPrefix(r.After, nextPrefix)

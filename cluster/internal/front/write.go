@@ -19,11 +19,11 @@ import (
 // write is the state of one write while a shape parses its body. It records the first error.
 type write struct {
 	*variable
-	ctx     context.Context
-	members map[string][]byte // the members that the shape has not consumed yet
-	taken   []string          // the names of the members that the shape has asked for
-	err     error
-	partial map[string]*partialRemovals // the removals that omit fields, by their masks
+	ctx        context.Context
+	members    map[string][]byte // the members that the shape has not consumed yet
+	knownNames []string          // the names of the members that the shape has asked for
+	err        error
+	partial    map[string]*partialRemovals // the removals that omit fields, by their masks
 
 	before       []byte       // the state, once it is read
 	minter       *crdt.Minter // generates the dots of the draft
@@ -71,7 +71,7 @@ func (w *write) fail(err error) { w.err = cmp.Or(w.err, err) }
 // check returns the first error in the body. Call it once the shape has consumed its members.
 func (w *write) check() error {
 	for name := range w.members {
-		w.fail(Wrong(name, "a write of %s has no such field. Use %s", w.id.Kind(), strings.Join(w.taken, " or ")))
+		w.fail(Wrong(name, "a write of %s has no such field. Use %s", w.id.Kind(), strings.Join(w.knownNames, " or ")))
 	}
 	return w.err
 }
@@ -102,7 +102,7 @@ func (w *write) take(name string) []byte {
 func (w *write) member(name string) []byte {
 	json := w.members[name]
 	delete(w.members, name)
-	w.taken = append(w.taken, name)
+	w.knownNames = append(w.knownNames, name)
 	return json
 }
 

@@ -121,13 +121,13 @@ func (s *Store) Claim(ctx context.Context, r Request) (c *Claim, refusal, err er
 // MayHave returns false if the principal certainly has no such key. It writes nothing.
 func (s *Store) MayHave(ctx context.Context, principal, key string) bool {
 	name := hash(principal, key)
-	has := func() bool {
+	hasKey := func() bool {
 		b, err := decodeBucket(s.read(keyOf(recordOf(name))).value)
 		b.expire()
 		return err != nil || b.find(name) != nil
 	}
 
-	return has() || s.ledger.CatchUp(ctx) != nil || has()
+	return hasKey() || s.ledger.CatchUp(ctx) != nil || hasKey()
 }
 
 // claim makes a claim in a bucket. While another attempt runs, it returns neither a claim nor a refusal.
@@ -246,17 +246,17 @@ func (c *Claim) end(change func(*bucket, *entry)) error {
 	ctx, cancel := context.WithTimeout(c.store.lifetime, settleTimeout)
 	defer cancel()
 
-	held := false
+	isCurrent := false
 	err := c.store.change(ctx, &c.record, func(b *bucket) bool {
 		e := b.find(c.name)
-		held = e != nil && e.try == c.attempt
-		if held {
+		isCurrent = e != nil && e.try == c.attempt
+		if isCurrent {
 			change(b, e)
 		}
 
-		return held
+		return isCurrent
 	})
-	if err == nil && !held {
+	if err == nil && !isCurrent {
 		return errTakenOver
 	}
 

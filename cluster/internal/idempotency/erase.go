@@ -46,17 +46,17 @@ func Erase(ctx context.Context, d txnhost.Directory, grains []wire.ID) error {
 }
 
 // Keeps reports whether a replica has an answer from one of the given grains, or an attempt that may still store one.
-func Keeps(l *commit.Ledger, grains []wire.ID) (keeps bool) {
+func Keeps(l *commit.Ledger, grains []wire.ID) (found bool) {
 	callees := calleesOf(grains)
 	now := time.Now().UnixMilli()
 	l.Records(func(w commit.Write) {
-		if !keeps && w.Key.Grain.Kind() == recordsKind {
+		if !found && w.Key.Grain.Kind() == recordsKind {
 			b, _ := decodeBucket(w.Value) // Store.Claim reports a record that cannot be decoded.
-			keeps = slices.ContainsFunc(b.entries, func(e entry) bool { return callees[string(e.callee)] && (len(e.body) > 0 || now < e.until) })
+			found = slices.ContainsFunc(b.entries, func(e entry) bool { return callees[string(e.callee)] && (len(e.body) > 0 || now < e.until) })
 		}
 	})
 
-	return keeps
+	return found
 }
 
 func calleesOf(grains []wire.ID) map[string]bool {

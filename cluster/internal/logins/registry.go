@@ -57,9 +57,9 @@ func (r *Registry) Sources() []Source {
 }
 
 // ForgetWhere calls [Cache.ForgetWhere] on all sources.
-func (r *Registry) ForgetWhere(is func(principal string) bool) {
+func (r *Registry) ForgetWhere(matches func(principal string) bool) {
 	for _, source := range r.Sources() {
-		source.(Cache).ForgetWhere(is)
+		source.(Cache).ForgetWhere(matches)
 	}
 }
 

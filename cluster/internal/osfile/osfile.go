@@ -18,12 +18,12 @@ func Lock(path string) (io.Closer, error) {
 		return nil, err
 	}
 
-	held, err := lock(f)
+	lockedFile, err := lock(f)
 	if err != nil {
 		return nil, errors.Join(&fs.PathError{Op: "lock", Path: path, Err: err}, f.Close())
 	}
 
-	return held, nil
+	return lockedFile, nil
 }
 
 // SyncDir returns once the entries of a directory are durable. Do not use it for files. Sync a file through the handle that wrote

@@ -14,7 +14,7 @@ func refillTime(n, limit int64, period time.Duration) time.Duration {
 	return time.Duration(min(float64(n)*float64(period)/float64(limit), float64(maxCost)))
 }
 
-func (b *Bucket) owed(now time.Time) time.Duration {
+func (b *Bucket) debt(now time.Time) time.Duration {
 	if !b.fullAt.After(now) {
 		return 0
 	}
@@ -24,18 +24,18 @@ func (b *Bucket) owed(now time.Time) time.Duration {
 // Take takes cost from a bucket whose capacity is size, or returns how long to wait until that is possible. A full bucket allows
 // any cost.
 func (b *Bucket) Take(cost, size time.Duration, now time.Time) (wait time.Duration) {
-	owed := b.owed(now)
-	if owed > 0 && owed+cost > size {
-		return min(owed, owed+cost-size)
+	debt := b.debt(now)
+	if debt > 0 && debt+cost > size {
+		return min(debt, debt+cost-size)
 	}
 
-	b.fullAt = now.Add(owed + cost)
+	b.fullAt = now.Add(debt + cost)
 	return 0
 }
 
 // overdraw takes cost even if the bucket is empty, and returns how long the caller must wait. Debt beyond maxDebt is forgiven.
 func (b *Bucket) overdraw(cost, size, maxDebt time.Duration, now time.Time) (delay time.Duration) {
-	owed := min(b.owed(now)+cost, size+maxDebt)
-	b.fullAt = now.Add(owed)
-	return max(owed-size, 0)
+	debt := min(b.debt(now)+cost, size+maxDebt)
+	b.fullAt = now.Add(debt)
+	return max(debt-size, 0)
 }

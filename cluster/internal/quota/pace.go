@@ -6,24 +6,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// While other principals make requests, a principal is paced: its requests are delayed, but not refused. So the silo's queues
-// stay short, and refused requests cost the silo little, however many are sent. This file decides when a principal is paced, and
-// contains the methods that the gateway calls for each request: Begin, Request, Answered and End. They use the limits in
-// quota.go, the permits in limiter.go and the speed in work.go.
+// While other principals make requests, a principal is paced (rate-limited): its requests are delayed, but not refused. So the
+// silo's queues stay short, and refused requests cost the silo little, however many are sent. This file decides when a principal
+// is paced, and contains the methods that the gateway calls for each request: Begin, Request, Answered and End. They use the
+// limits in quota.go, the permits in limiter.go and the speed in work.go.
 
 const (
 	// maxPermitTime is the longest that a request keeps a permit. So slow requests still reach the principal's Rate, and fast
 	// requests exceed it. Readers all come back together after each change, and then wait, so they keep a permit only for
 	// readerPermitTime.
 	maxPermitTime, readerPermitTime = 10 * time.Millisecond, time.Millisecond
-	// maxDebtPerSession is how much of its Rate a principal can owe for each of its sessions.
+	// maxDebtPerSession is how far a principal can overdraw its Rate for each of its sessions.
 	maxDebtPerSession = 2 * time.Second
 	// Each request of another principal counts as contention for contentionPerRequest, accumulating up to maxContention. So 50
 	// requests per second mean constant contention, and a short gap in them does not let a flood in.
 	contentionPerRequest, maxContention = 20 * time.Millisecond, time.Second
 )
 
-// pace is the pacing state of an Account.
+// pace is the pacing (rate-limiting) state of an Account.
 type pace struct {
 	seenRequests   uint64      // Book.requests at the last check
 	checkedAt      time.Time   // the time of the last check
@@ -64,21 +64,21 @@ func (a *Account) Begin(r Resource, bytes int64, now time.Time) (*Place, *wire.O
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
 
-	if over := a.take(r, 1); over != nil {
-		return nil, over
+	if overQuota := a.acquire(r, 1); overQuota != nil {
+		return nil, overQuota
 	}
 
-	over := a.take(Bytes, bytes)
-	if over == nil {
-		over = a.spend(Rate, 1, now)
-		if over != nil {
+	overQuota := a.acquire(Bytes, bytes)
+	if overQuota == nil {
+		overQuota = a.spend(Rate, 1, now)
+		if overQuota != nil {
 			a.setUsed(Bytes, a.used[Bytes]-bytes)
 		}
 	}
 
-	if over != nil {
+	if overQuota != nil {
 		a.setUsed(r, a.used[r]-1)
-		return nil, over
+		return nil, overQuota
 	}
 
 	a.countRequest(now)

@@ -85,7 +85,7 @@ type Book struct {
 	// the result is positive. It is called under the book's lock.
 	Spare func(Resource) int64
 	// Under contention, a principal may still cause at least Pace Units of work per second, and run Places requests at a time. If
-	// Pace is zero, no principal is paced.
+	// Pace is zero, no principal is paced (rate-limited).
 	Pace, Places int64
 	// Busy reports whether the CPUs have been overloaded since it was last called. It is called under the lock, and may be nil.
 	Busy func() bool
@@ -134,7 +134,7 @@ func (b *Book) Open(principal string, limits Amounts, now time.Time) (*Account, 
 	}
 
 	a.limits = limits
-	over := a.take(Sessions, 1)
+	overQuota := a.acquire(Sessions, 1)
 
 	// Drop the accounts that have been idle longest, until one still has debts. If there are too many, drop accounts with debts
 	// too.
@@ -149,7 +149,7 @@ func (b *Book) Open(principal string, limits Amounts, now time.Time) (*Account, 
 		delete(b.accounts, oldest.key)
 	}
 
-	return a, over
+	return a, overQuota
 }
 
 // Len returns the number of accounts.
@@ -175,7 +175,7 @@ func (b *Book) Refused() map[string]uint64 {
 // hasDebt reports whether a new account would have more to spend than this one.
 func (a *Account) hasDebt(now time.Time) bool {
 	for _, b := range a.spent {
-		if b.owed(now) > 0 {
+		if b.debt(now) > 0 {
 			return true
 		}
 	}
@@ -187,10 +187,10 @@ func (a *Account) hasDebt(now time.Time) bool {
 func (a *Account) Take(r Resource, n int64) *wire.OverQuota {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
-	return a.take(r, n)
+	return a.acquire(r, n)
 }
 
-func (a *Account) take(r Resource, n int64) *wire.OverQuota {
+func (a *Account) acquire(r Resource, n int64) *wire.OverQuota {
 	b := a.book
 	want := a.used[r] + n
 
@@ -269,11 +269,11 @@ func (a *Account) Spend(r Resource, n int64, now time.Time) *wire.OverQuota {
 }
 
 func (a *Account) spend(r Resource, n int64, now time.Time) *wire.OverQuota {
-	over := a.affords(r, n, now)
-	if over == nil {
+	overQuota := a.affords(r, n, now)
+	if overQuota == nil {
 		a.addDebt(r, n, now)
 	}
-	return over
+	return overQuota
 }
 
 // Affords is like Spend, but only checks. Call Spent afterwards to record the amount.
@@ -312,7 +312,7 @@ func (a *Account) addDebt(r Resource, n int64, now time.Time) {
 		maxDebt = resourceInfo[r].wait
 	}
 	if b := &a.spent[r-Rate]; cost > 0 {
-		b.fullAt = now.Add(min(b.owed(now)+cost, maxDebt))
+		b.fullAt = now.Add(min(b.debt(now)+cost, maxDebt))
 	}
 }
 

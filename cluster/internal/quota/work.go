@@ -15,9 +15,9 @@ const (
 	Unit = 16 << 10
 	// workBurst is how long a principal may save up unused work for a burst.
 	workBurst = 250 * time.Millisecond
-	// A principal that has not been slowed down for unthrottledTime starts at unthrottledPace times Book.Pace, and gains speed
+	// A principal that has not been slowed down for unthrottledTime starts at unthrottledFactor times Book.Pace, and gains speed
 	// faster.
-	unthrottledTime, unthrottledPace = 10 * time.Second, 8
+	unthrottledTime, unthrottledFactor = 10 * time.Second, 8
 )
 
 // load is the part of a Book that measures the work of all principals, in rounds of at least windowTime.
@@ -130,9 +130,9 @@ func (b *Book) advanceRound(now time.Time) *load {
 }
 
 // adapt sets the limit for the round that has just begun, based on the previous round. used is the principal's own work per
-// second in that round. While the principal is not paced, the limit follows used, so pacing begins at its current speed. On a
-// busy silo the limit is halved, unless the principal has used little and has not waited. Otherwise the limit grows if the
-// principal has waited.
+// second in that round. While the principal is not paced (rate-limited), the limit follows used, so pacing begins at its current
+// speed. On a busy silo the limit is halved, unless the principal has used little and has not waited. Otherwise the limit grows
+// if the principal has waited.
 func (s *speed) adapt(l *load, a *Account, paced bool, now time.Time) {
 	others := l.last
 	minLimit := float64(max(a.book.Pace, a.limits[Rate])) * Unit
@@ -161,7 +161,7 @@ func (s *speed) adapt(l *load, a *Account, paced bool, now time.Time) {
 	}
 
 	if unthrottled {
-		minLimit = max(minLimit, unthrottledPace*float64(a.book.Pace*Unit))
+		minLimit = max(minLimit, unthrottledFactor*float64(a.book.Pace*Unit))
 	}
 
 	*s = speed{limit: max(s.limit, minLimit), round: l.round, slowedAt: s.slowedAt}

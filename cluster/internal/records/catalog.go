@@ -251,8 +251,8 @@ func (k *Kind) State(name string) (*Part, error) {
 	}
 
 	current := slices.DeleteFunc(k.States(), func(p *Part) bool {
-		_, has := k.Schema.Part(p.PartSchema)
-		return !has
+		_, declared := k.Schema.Part(p.PartSchema)
+		return !declared
 	})
 
 	if states := slices.DeleteFunc(slices.Clone(current), func(p *Part) bool { return p.Is == wire.IsJournal }); name == "" && len(states) == 1 {

@@ -40,13 +40,13 @@ type pendingWrite struct {
 // are in order.
 func cut(backlogs []backlog, minPoints []commit.Point) (writes []pendingWrite) {
 	before := slices.Clone(backlogs)
-	taken, decided := closure(backlogs, minPoints)
+	entryCounts, decided := closure(backlogs, minPoints)
 	for i := range backlogs {
 		b := &backlogs[i]
 		after := before[i].delivered
 		for entryIndex, e := range b.entries {
 			for s, step := range e.Steps {
-				if step.Stage == commit.StageAlone && entryIndex < taken[i] || decided[string(step.Block)] {
+				if step.Stage == commit.StageAlone && entryIndex < entryCounts[i] || decided[string(step.Block)] {
 					for n, w := range step.Writes {
 						writes = append(writes, pendingWrite{w, i, after, e.Pos, s, n})
 					}
@@ -56,7 +56,7 @@ func cut(backlogs []backlog, minPoints []commit.Point) (writes []pendingWrite) {
 			after = e.Point
 		}
 
-		b.entries = slices.Clone(b.entries[taken[i]:])
+		b.entries = slices.Clone(b.entries[entryCounts[i]:])
 	}
 
 	return writes
@@ -64,7 +64,7 @@ func cut(backlogs []backlog, minPoints []commit.Point) (writes []pendingWrite) {
 
 // closure grows the cut from minPoints until it is causally closed, and advances each backlog's delivered point to the cut. It
 // returns how many entries of each backlog the cut includes, and the transactions whose commit records it includes.
-func closure(backlogs []backlog, minPoints []commit.Point) (taken []int, decided map[string]bool) {
+func closure(backlogs []backlog, minPoints []commit.Point) (entryCounts []int, decided map[string]bool) {
 	type stage struct {
 		tx string
 		commit.Stage
@@ -88,12 +88,12 @@ func closure(backlogs []backlog, minPoints []commit.Point) (taken []int, decided
 		}
 	}
 
-	taken = make([]int, len(backlogs))
+	entryCounts = make([]int, len(backlogs))
 	decided = map[string]bool{}
 	for ; len(needed) > 0; needed = needed[1:] {
 		target := needed[0]
 		b := &backlogs[target.ledger]
-		n := &taken[target.ledger]
+		n := &entryCounts[target.ledger]
 
 		if target.Pos > b.delivered.Pos {
 			b.delivered = target.Point
@@ -112,5 +112,5 @@ func closure(backlogs []backlog, minPoints []commit.Point) (taken []int, decided
 		}
 	}
 
-	return taken, decided
+	return entryCounts, decided
 }

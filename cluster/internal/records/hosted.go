@@ -131,18 +131,18 @@ var errHidden = errors.New("the variable has a value that this silo's build cann
 
 // omitsData reports whether the JSON of a state leaves out a value, or a field of a value. Data in a version that is newer than
 // this build's does not count.
-func (h *Hosted) omitsData(state []byte) (hides bool) {
+func (h *Hosted) omitsData(state []byte) (omitted bool) {
 	if h.values == nil {
 		return false
 	}
 
 	recorder := &wire.VariableValues{Floats: true, Recode: func(stored []byte) ([]byte, error) { // Floats forces every value through Recode
-		hides = hides || h.omitsDataOfValue(stored)
+		omitted = omitted || h.omitsDataOfValue(stored)
 		return stored, nil
 	}}
 
 	_, _ = front.Show(h.typeOf(h.Version()).Through(recorder), state) // Judge has already converted this state without an error
-	return hides
+	return omitted
 }
 
 // omitsDataOfValue is like omitsData, for one stored value.

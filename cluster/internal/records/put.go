@@ -113,8 +113,8 @@ type Rule struct {
 // fields.
 func (r Rule) updatesFields(t *transcode.Type) bool { return t.MergesFields && !r.DropUnknown }
 
-// Doubted is the tag of a record that may have been stored already. No rule stores it, because the application may have changed
-// or cleared the state since. So its outcome is Unchanged or Kept.
+// Doubted is the tag of a record that is in doubt: it may have been stored already. No rule stores it, because the application
+// may have changed or cleared the state since. So its outcome is Unchanged or Kept.
 const Doubted = "doubted"
 
 var errDropsFields = errors.New("the stored value has fields that this silo's schema lacks, and they would be lost. " +

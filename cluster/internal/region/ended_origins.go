@@ -17,14 +17,14 @@ import (
 // them can get the entry later, because the first to get it would have to receive it from one that already has it.
 //
 // Reports may be old. But a report from before an origin began cannot name that origin, so the writes of a cluster that this
-// region has not met yet never count as lost. A region of an earlier release reports nothing, and so keeps tokens waiting.
+// region has had no contact with never count as lost. A region of an earlier release reports nothing, and so keeps tokens waiting.
 
 // A report travels at the end of Import.Purged, as serials (commit.Serial, the id of an entry) with the number 0. Their field Era
 // has one of these marks, for a source or for an ended origin. Such a serial covers no entry, so all releases store it in
 // commit.LinkedRegion, with the vector, and are not affected by it.
 const markSource, markEnded = 1, 2
 
-// sourcesOf returns the sources of a region. For a linked region that has not been met yet, it returns a placeholder origin.
+// sourcesOf returns the sources of a region. For a linked region that it has had no contact with, it returns a placeholder origin.
 func sourcesOf(r *commit.Region) []crdt.Actor {
 	all := []crdt.Actor{r.ID.Origin()}
 	for _, other := range linkedRegions(r) {
@@ -77,8 +77,8 @@ func (rec Record) reportEnded(r *commit.Region, batch *commit.Import) {
 
 // NeverGets reports whether a region lacks an entry of a vector, and no linked region will ever send it.
 func NeverGets(r *commit.Region, wanted commit.Vector) bool {
-	has := r.Has()
-	if !r.Serves() || has.Covers(wanted) {
+	applied := r.Has()
+	if !r.Serves() || applied.Covers(wanted) {
 		return false
 	}
 
@@ -90,6 +90,6 @@ func NeverGets(r *commit.Region, wanted commit.Vector) bool {
 			return other.Has.Of(s.Origin) >= s.Number || !slices.Contains(markedOrigins(other, markEnded), s.Origin) ||
 				slices.ContainsFunc(markedOrigins(other, markSource), isUnknown)
 		}
-		return has.Of(s.Origin) < s.Number && isUnknown(s.Origin) && !slices.ContainsFunc(others, maySend)
+		return applied.Of(s.Origin) < s.Number && isUnknown(s.Origin) && !slices.ContainsFunc(others, maySend)
 	})
 }

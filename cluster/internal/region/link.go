@@ -252,9 +252,9 @@ func (l *link) truncateAtUnsupported(batch *commit.Import) *commit.LinkError {
 		return err
 	}
 
-	has := l.parent.region.Has()
+	applied := l.parent.region.Has()
 	for i, e := range batch.Entries {
-		if e.Number <= has.Of(e.Origin) {
+		if e.Number <= applied.Of(e.Origin) {
 			continue
 		}
 
@@ -288,10 +288,10 @@ func (l *link) check(changes []commit.GlobalChange) *commit.LinkError {
 // propose proposes the queued frames that have new information.
 func (l *link) propose() {
 	var commands []commit.Command
-	taken := 0
-	for size := 0; taken < len(l.queue) && (size == 0 || size+l.queue[taken].size <= proposalBytes); taken++ {
-		f := l.queue[taken]
-		if !l.parent.repair.Doubtful[l.name].Covers(l.doubtful(f.Import)) { // Wait until the Record lists the entries that its states may lack.
+	dequeued := 0
+	for size := 0; dequeued < len(l.queue) && (size == 0 || size+l.queue[dequeued].size <= proposalBytes); dequeued++ {
+		f := l.queue[dequeued]
+		if !l.parent.repair.Doubtful[l.name].Covers(l.possiblyMissing(f.Import)) { // Wait until the Record lists the entries that its states may lack.
 			break
 		}
 
@@ -307,7 +307,7 @@ func (l *link) propose() {
 		}
 	}
 
-	l.queue = slices.Delete(l.queue, 0, taken)
+	l.queue = slices.Delete(l.queue, 0, dequeued)
 	if len(commands) > 0 {
 		l.ticket = l.parent.propose(commands...)
 		l.proposedAt = l.parent.now
@@ -317,10 +317,10 @@ func (l *link) propose() {
 // withoutKnown removes the entries that the ledger already has, and the keys and deltas of deleted and dropped variables.
 func (l *link) withoutKnown(batch commit.Import) commit.Import {
 	m := l.parent
-	has := m.region.Has()
+	applied := m.region.Has()
 	var known []commit.Serial
 	batch.Entries = slices.DeleteFunc(batch.Entries, func(e commit.GlobalEntry) bool {
-		if e.Number > has.Of(e.Origin) {
+		if e.Number > applied.Of(e.Origin) {
 			return false
 		}
 		known = append(known, e.Serial)

@@ -21,7 +21,7 @@ const (
 //pb:message Transfer commit.Transfer 1=Era 2=Start,limit=commit.MaxOrigins 3=Done,omitzero,get=commit.DecodeTag
 //pb:message Refusal commit.LinkError 1=Cause 2=Text,max=MaxRequest
 
-// request opens a stream.
+// request opens a stream. Its field has is the receiver's version vector.
 //
 //pb:options append=*body decode=decodeRequest
 type request struct {

@@ -584,12 +584,12 @@ func TestWhatTheStatesOfASenderLackIsFetchedFromAThirdRegion(t *testing.T) {
 func TestTwoLinksEachKeepWhatTheirStatesMayLack(t *testing.T) {
 	ofEU := commit.Vector{{Origin: 1, Number: 5}}
 	ofAsia := commit.Vector{{Origin: 2, Number: 7}}
-	p := Repair{}.reviewDoubtful(&Facts{Links: []Status{{Region: "eu", Doubtful: ofEU}}})
+	p := Repair{}.reviewPossiblyMissing(&Facts{Links: []Status{{Region: "eu", Doubtful: ofEU}}})
 	// The last piece from eu is on its way to the ledger when that from asia arrives.
-	p = p.reviewDoubtful(&Facts{Links: []Status{{Region: "eu"}, {Region: "asia", Doubtful: ofAsia}}})
+	p = p.reviewPossiblyMissing(&Facts{Links: []Status{{Region: "eu"}, {Region: "asia", Doubtful: ofAsia}}})
 	require.Zero(t, p.Losses)
 
-	p = p.reviewDoubtful(&Facts{Region: commit.Region{Origins: []commit.Origin{{ID: 1, Number: 5}}}})
+	p = p.reviewPossiblyMissing(&Facts{Region: commit.Region{Origins: []commit.Origin{{ID: 1, Number: 5}}}})
 	require.EqualValues(t, 1, p.Losses)
 	require.True(t, p.Lost.Covers(ofEU))
 	require.Equal(t, map[string]commit.Vector{"asia": ofAsia}, p.Doubtful)

@@ -18,10 +18,10 @@ import (
 // repair begins when the bound reaches zero.
 //
 // A loss can spread. A region that awaits a repair may have to send its states first, and its vector then hides from the receiver
-// what those states lack. So each piece carries the sender's Repair.Lost. Entries that received states may lack are called
-// doubtful. A receiver that lacks any of those entries lists them in its record before it accepts the last piece, and then
-// repairs itself too. It uses the sender's Lost vector instead of its own vector, so two regions cannot keep triggering each
-// other's repairs.
+// what those states lack. So each piece carries the sender's Repair.Lost. Those entries are possibly missing from the
+// received states. A receiver that lacks any of them lists them in its record (Repair.Doubtful) before it accepts the last piece,
+// and then repairs itself too. It uses the sender's Lost vector instead of its own vector, so two regions cannot keep triggering
+// each other's repairs.
 
 // repairDelay is how long a link goes back to carrying entries after a repair has made no progress.
 const repairDelay = time.Minute
@@ -145,7 +145,7 @@ func (p Repair) review(f *Facts) Repair {
 		p.Lost = nil
 	}
 
-	p = p.reviewDoubtful(f)
+	p = p.reviewPossiblyMissing(f)
 	for _, store := range p.Stores {
 		if !slices.Contains(f.Stores, store) && !f.HandedOver(store) {
 			p.Copies--
@@ -177,21 +177,21 @@ func (p Repair) review(f *Facts) Repair {
 	return p
 }
 
-// reviewDoubtful records a loss for the doubtful entries that the ledger now counts, and adds the doubtful entries that links
-// have received.
-func (p Repair) reviewDoubtful(f *Facts) Repair {
-	has := f.Region.Has()
+// reviewPossiblyMissing records a loss for the entries of p.Doubtful that the ledger now counts, and adds the possibly missing
+// entries that links have reported.
+func (p Repair) reviewPossiblyMissing(f *Facts) Repair {
+	applied := f.Region.Has()
 	remaining := map[string]commit.Vector{}
-	for name, doubtful := range p.Doubtful {
-		if has.Covers(doubtful) {
-			p = p.recordLoss(&f.Region, p.Lost.With(doubtful...))
+	for name, entries := range p.Doubtful {
+		if applied.Covers(entries) {
+			p = p.recordLoss(&f.Region, p.Lost.With(entries...))
 		} else {
-			remaining[name] = doubtful
+			remaining[name] = entries
 		}
 	}
 
 	for _, link := range f.Links {
-		if !has.Covers(link.Doubtful) {
+		if !applied.Covers(link.Doubtful) {
 			remaining[link.Region] = link.Doubtful // Any earlier transfer of this link has been abandoned.
 		}
 	}
@@ -204,7 +204,7 @@ func (p Repair) reviewDoubtful(f *Facts) Repair {
 	return p
 }
 
-func (p Repair) hasJoinedDoubtful(r *commit.Region) bool {
+func (p Repair) hasJoinedIncompleteStates(r *commit.Region) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(p.Doubtful)), r.Has().Covers)
 }
 
@@ -237,7 +237,7 @@ func (p Repair) checkMaySendStates(r *commit.Region, receiver string, forRepair 
 		return commit.LinkUnreachable.Errorf("region %q sends no states while all replicas of a variable may be down. "+
 			"Start its silos that are down, or remove them", r.ID.Name)
 	}
-	if p.hasJoinedDoubtful(r) { // The next review records it.
+	if p.hasJoinedIncompleteStates(r) { // The next review records it.
 		return commit.LinkGap.Errorf("region %q has just received states that lack data", r.ID.Name)
 	}
 	if len(r.Purged)+len(p.lostEntriesFor(receiver)) > commit.MaxOrigins {
@@ -271,9 +271,9 @@ func (l *link) wantsRepair() bool {
 		l.gotAnyFrame && l.lag.newest.has.Covers(m.repair.Lost)
 }
 
-// doubtful returns the entries that a batch would add to the ledger's vector although their data may be missing, if it ends a
+// possiblyMissing returns the entries that a batch would add to the ledger's vector although their data may be missing, if it ends a
 // transfer.
-func (l *link) doubtful(batch commit.Import) commit.Vector {
+func (l *link) possiblyMissing(batch commit.Import) commit.Vector {
 	if batch.Piece == nil || !batch.Piece.Last {
 		return nil
 	}

@@ -110,23 +110,23 @@ func (a *outgoingStream) serve(b []byte) (err error) {
 	}
 
 	a.record, _ = ReadRecord(a.Ledger)
-	batch, has, err := a.export(a.has)
+	batch, sentVector, err := a.export(a.has)
 	if a.stream != 0 && (isTrimmed(err) || err == nil && isRepair(a.has)) {
 		return a.sendStates()
 	}
 
 	if isTrimmed(err) {
 		region := a.Ledger.Region()
-		a.refusalFrame = frame{batch: batch, missing: has.Lacks(region.Trimmed())}
+		a.refusalFrame = frame{batch: batch, missing: sentVector.Lacks(region.Trimmed())}
 		return err
 	}
 
-	// has is the vector that the receiver will have once it has applied everything that was sent. Export returns the next batch
-	// after it.
-	for due := a.Host.Now(); err == nil || isTrimmed(err); batch, has, err = a.export(has) {
+	// sentVector is the vector that the receiver will have once it has applied everything that was sent. Export returns the next
+	// batch after it.
+	for due := a.Host.Now(); err == nil || isTrimmed(err); batch, sentVector, err = a.export(sentVector) {
 		if err != nil { // the receiver may have those entries from another region by now, and its ledger checks that
 			region := a.Ledger.Region()
-			has = has.With(region.Trimmed()...)
+			sentVector = sentVector.With(region.Trimmed()...)
 		} else {
 			due, err = a.sendEntries(batch, due)
 			if err != nil {
@@ -141,8 +141,8 @@ func (a *outgoingStream) serve(b []byte) (err error) {
 // export is like Ledger.Export, but holds entries back while the ledger joins the states of a transfer. The join logs their
 // deletions before the ledger's vector covers the states. A receiver would get such a deletion without learning that it lacks the
 // writes before it, such as the write that records when a user's login was erased.
-func (a *outgoingStream) export(has commit.Vector) (_ commit.Import, next commit.Vector, _ error) {
-	batch, next, err := a.Ledger.Export(a.from, has, a.FrameBytes)
+func (a *outgoingStream) export(sentVector commit.Vector) (_ commit.Import, next commit.Vector, _ error) {
+	batch, next, err := a.Ledger.Export(a.from, sentVector, a.FrameBytes)
 	if err != nil || len(batch.Entries) == 0 {
 		return batch, next, err
 	}
@@ -150,7 +150,7 @@ func (a *outgoingStream) export(has commit.Vector) (_ commit.Import, next commit
 	region := a.Ledger.Region()
 	if region.Stage.Whole {
 		batch.Entries = nil
-		return batch, has, nil
+		return batch, sentVector, nil
 	}
 
 	batch.Has = region.Has() // A join may have ended since the export.
@@ -327,13 +327,13 @@ func (a *outgoingStream) sendRest() error {
 		return commit.LinkGap.Errorf("region %q has lost replicas while it sent its states, so they are sent again", a.to)
 	}
 
-	for has := a.transfer.Start; ; {
-		batch, next, err := a.Ledger.ExportRest(a.from, has, a.FrameBytes)
+	for sentVector := a.transfer.Start; ; {
+		batch, next, err := a.Ledger.ExportRest(a.from, sentVector, a.FrameBytes)
 		if err != nil {
 			return err
 		}
 
-		if !batch.Piece.Last && has.Covers(next) && a.Host.Now()-a.sentAt < heartbeat { // the ledger is joining states itself
+		if !batch.Piece.Last && sentVector.Covers(next) && a.Host.Now()-a.sentAt < heartbeat { // the ledger is joining states itself
 			err = a.Host.Await(heartbeat)
 		} else {
 			err = a.sendPiece(batch)
@@ -342,7 +342,7 @@ func (a *outgoingStream) sendRest() error {
 			}
 		}
 
-		has = next
+		sentVector = next
 		if err != nil {
 			return err
 		}

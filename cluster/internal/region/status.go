@@ -48,17 +48,17 @@ type Status struct {
 // Status describes each link as of the last step.
 func (m *Links) Status() []Status {
 	var all []Status
-	has := m.region.Has()
+	applied := m.region.Has()
 	for _, l := range m.links {
 		s := Status{
 			Region: l.name, Pause: l.pause, States: m.region.Stage.Sender == l.name,
 			Has: l.lag.newest.has, Answered: l.answered, Repaired: l.repair.done,
 			PausedFor: m.now - l.workedAt, Heard: l.gotAnyFrame, Stuck: l.interruptions >= stuckAfter, CaughtUp: l.lag.caughtUp.fromFrame,
-			Behind: has.Lacks(l.lag.newest.has), Ahead: l.lag.newest.has.Lacks(has), Silence: m.now - l.lag.newest.at,
+			Behind: applied.Lacks(l.lag.newest.has), Ahead: l.lag.newest.has.Lacks(applied), Silence: m.now - l.lag.newest.at,
 		}
 
 		if len(l.queue) > 0 {
-			s.Doubtful = l.doubtful(l.queue[0].Import)
+			s.Doubtful = l.possiblyMissing(l.queue[0].Import)
 		}
 		if s.Behind > 0 || s.Pause != nil {
 			s.Lag = m.now - l.lag.caughtUp.at
@@ -85,20 +85,22 @@ type report struct {
 	fromFrame bool // false for the initial report, which did not come from a frame
 }
 
-func newLag(now time.Duration, has commit.Vector) lag {
-	initial := report{at: now, has: has}
+func newLag(now time.Duration, vector commit.Vector) lag {
+	initial := report{at: now, has: vector}
 	return lag{initial, initial, initial}
 }
 
-func (g *lag) recordReport(now time.Duration, has commit.Vector) { g.newest = report{now, has, true} }
+func (g *lag) recordReport(now time.Duration, vector commit.Vector) {
+	g.newest = report{now, vector, true}
+}
 
 // update is called with the vector of this region. A busy region may never have all of the newest report. So one report is
 // awaited at a time: when this region has all of it, it becomes caughtUp, and the newest is awaited next.
-func (g *lag) update(has commit.Vector) {
-	if has.Covers(g.newest.has) { // the awaited report may be of a cluster that was restored since
+func (g *lag) update(applied commit.Vector) {
+	if applied.Covers(g.newest.has) { // the awaited report may be of a cluster that was restored since
 		g.awaited = g.newest
 	}
-	if has.Covers(g.awaited.has) {
+	if applied.Covers(g.awaited.has) {
 		g.caughtUp, g.awaited = g.awaited, g.newest
 	}
 }

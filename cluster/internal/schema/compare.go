@@ -160,9 +160,9 @@ func (c *comparison) comparePart(stored wire.PartSchema) {
 		return
 	}
 
-	current, has := c.current.Part(stored)
+	current, exists := c.current.Part(stored)
 	c.part = current
-	if !has {
+	if !exists {
 		c.part = stored
 		if other, found := c.findRenumbered(stored); found {
 			c.report(Misreads, "%s is stored under number %d, and this build has it under %d", c.partName(), stored.Number, other.Number)
@@ -221,9 +221,9 @@ func (c *comparison) compareVersions(stored, current wire.PartSchema) {
 }
 
 // related reports whether two names, each with its earlier names, belong to the same part or field.
-func related(a string, aWas []string, b string, bWas []string) bool {
-	return a == b || slices.Contains(aWas, b) || slices.Contains(bWas, a) ||
-		slices.ContainsFunc(aWas, func(was string) bool { return slices.Contains(bWas, was) })
+func related(a string, aFormerNames []string, b string, bFormerNames []string) bool {
+	return a == b || slices.Contains(aFormerNames, b) || slices.Contains(bFormerNames, a) ||
+		slices.ContainsFunc(aFormerNames, func(name string) bool { return slices.Contains(bFormerNames, name) })
 }
 
 // compareTypes compares two types by their names in the schemas.

@@ -87,12 +87,12 @@ func (k *Kind) addForeignMethods(g *wire.GrainKind) {
 		}
 
 		info := m.Info()
-		is := wire.IsMethod
+		sort := wire.IsMethod
 		if info.Durable || info.Reminder {
-			is = wire.IsCall
+			sort = wire.IsCall
 		}
 
-		k.Parts = append(k.Parts, wire.PartSchema{Is: is, Number: info.Number, Name: info.Name})
+		k.Parts = append(k.Parts, wire.PartSchema{Is: sort, Number: info.Number, Name: info.Name})
 	}
 }
 

@@ -112,7 +112,7 @@ type segment struct {
 // stream of records is cut into segments. A channel lasts for one pair of epochs. Nothing is written to it before the epoch of
 // the peer is known.
 type channel struct {
-	mine, theirs epoch
+	localEpoch, peerEpoch epoch
 
 	queue      []segment
 	first      uint64 // the number of queue[0]
@@ -190,7 +190,7 @@ func (c *channel) isStuck(now uint64) bool {
 
 // send emits a frame for each segment that may be sent now, or one for an urgent acknowledgement.
 func (c *channel) send(now uint64, emit func(frame []byte, entries int)) {
-	f := frame{from: c.mine, to: c.theirs, received: c.received}
+	f := frame{from: c.localEpoch, to: c.peerEpoch, received: c.received}
 	for number := range c.early {
 		f.early |= 1 << (number - c.received)
 	}
@@ -219,7 +219,7 @@ func (c *channel) send(now uint64, emit func(frame []byte, entries int)) {
 // before c.received are duplicates, and later segments wait in c.early. Each segment is acknowledged, even a duplicate, because
 // the last acknowledgement may have been lost.
 func (c *channel) receive(f frame, now uint64) (records [][]byte, err error) {
-	if f.to != c.mine { // the next frame tells the peer of this epoch
+	if f.to != c.localEpoch { // the next frame tells the peer of this epoch
 		c.ackPending = true
 		return nil, nil
 	}

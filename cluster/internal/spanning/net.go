@@ -31,7 +31,7 @@ type Link[S any] struct {
 }
 
 // Open reports whether the peer has answered. Nothing may be written before.
-func (l *Link[S]) Open() bool { return l.theirs != epoch{} }
+func (l *Link[S]) Open() bool { return l.peerEpoch != epoch{} }
 
 // Backlog is how many bytes the peer has not acknowledged.
 func (l *Link[S]) Backlog() int { return l.backlog }
@@ -93,11 +93,11 @@ func (n *Net[S]) beginEpoch(l *Link[S]) {
 	n.reset(l, epoch{n.Incarnation, n.epochs}, epoch{})
 }
 
-func (n *Net[S]) reset(l *Link[S], mine, theirs epoch) {
+func (n *Net[S]) reset(l *Link[S], localEpoch, peerEpoch epoch) {
 	if n.Ended != nil {
 		n.Ended(l)
 	}
-	*l = Link[S]{Peer: l.Peer, channel: channel{mine: mine, theirs: theirs, progressAt: n.ticks, ackUrgent: true}}
+	*l = Link[S]{Peer: l.Peer, channel: channel{localEpoch: localEpoch, peerEpoch: peerEpoch, progressAt: n.ticks, ackUrgent: true}}
 }
 
 // Flush sends what was written to a link, as far as its window allows.
@@ -119,14 +119,14 @@ func (n *Net[S]) Receive(from machine.NodeID, b []byte) *Link[S] {
 		return nil
 	}
 
-	order := f.from.compare(l.theirs)
+	order := f.from.compare(l.peerEpoch)
 	if order < 0 {
 		return nil
 	}
 
 	positionChanged := order > 0
 	if positionChanged {
-		n.reset(l, l.mine, f.from)
+		n.reset(l, l.localEpoch, f.from)
 	}
 
 	records, err := l.receive(f, n.ticks)

@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// LastContact returns the last time at which a survivor is known to have heard from a leader, or zero.
+// LastContact returns the last time at which a survivor is known to have had contact with a leader, or zero.
 func (r *Report) LastContact() (last time.Time) {
 	for _, survivor := range r.Survivors {
 		if survivor.LastContact.After(last) {
