@@ -4,6 +4,7 @@ import "github.com/martinelli-go/martinelli/crdt/flow"
 
 // This file declares the view OpenCards, which the silos keep up to date across all boards. It joins the assignee of each card
 // with its title, keeps the cards that are on a board and not done, and drops those whose assignee is not a member.
+// That last step is the join named seated.
 
 // Task is an open card of a user.
 type Task struct{ User, Board, Card, Title string }
@@ -31,8 +32,7 @@ var (
 		assigned, func(t Task) ref { return ref{Key: t.Board, Value: t.Card} },
 		open, func(card ref) ref { return card })
 
-	// seated keeps the cards whose assignee is still a member of the board. This join is needed because a view is not protected
-	// by the rules of its sources.
+	// A view is not protected by the rules of its sources. This join removes the cards of a member who leaves the board.
 	seated = flow.Join("seated",
 		unfinished, func(p flow.Pair[Task, ref]) ref { return ref{Key: p.A.Board, Value: p.A.User} },
 		flow.Each(Roles), func(s roleEntry) ref { return ref{Key: s.Key, Value: s.Value.Key} })

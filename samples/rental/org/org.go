@@ -60,7 +60,7 @@ func CleanName(name string) (string, error) {
 // Org is an organisation. Its key is a random id.
 type Org interface {
 	grains.Keyed[string]
-	// Found creates the organisation, with the principal founder as its first admin. Only an Account calls it.
+	// Found creates the organisation, with its first admin. Only an Account calls it.
 	Found(ctx context.Context, founder, name string) error
 	// Invite mails an invitation, and returns the path of its link.
 	Invite(ctx context.Context, address string, role Role) (path string, err error)
