@@ -102,11 +102,11 @@ func (s *Service) shouldActivate(e *entry) (bool, error) {
 	ctx, cancel := context.WithTimeout(s.lifetime, maxBackoff)
 	defer cancel()
 
-	kept, err := s.Kept(ctx, wire.Background{Keeper: e.grain, ID: e.ID})
+	isStored, err := s.Kept(ctx, wire.Background{Keeper: e.grain, ID: e.ID})
 	if err != nil {
-		detail := "the ledger has not said whether the grain is still always active: " + err.Error()
+		detail := "cannot check in the ledger whether the grain is still always active: " + err.Error()
 		return false, &wire.CallError{To: e.grain, Method: e.Name, Cause: wire.ErrNotExecuted, Detail: detail}
 	}
 
-	return kept, nil
+	return isStored, nil
 }

@@ -13,36 +13,36 @@ import (
 )
 
 // This file lets the deletion of a topic's events (cluster/silo/internal/streams) wait for the events that transactions have
-// published and that are still stored as durable calls. It only reads a replica, and needs no Service. A keeper is a grain that
-// stores such calls.
+// published and that are still stored as durable calls. It only reads a replica, and needs no Service. The owner of such a call is
+// the grain that stores it.
 
 // AwaitCalls waits until the replica l no longer has the durable calls to receiver that grains of the given kinds currently
 // store. It lists all those calls before it waits, so later calls do not prolong the wait.
 func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], receiver wire.ID) error {
-	keepers := map[wire.ID][]uint64{receiver: nil} // findKeepers cannot find the calls that a grain stores for itself
+	owners := map[wire.ID][]uint64{receiver: nil} // findOwners cannot find the calls that a grain stores for itself
 	for kind := range kinds {
-		if err := findKeepers(ctx, l, kind, receiver.Kind(), keepers); err != nil {
+		if err := findOwners(ctx, l, kind, receiver.Kind(), owners); err != nil {
 			return err
 		}
 	}
 
-	for keeper := range keepers {
-		_, value, err := l.Load(remindersOf(keeper))
+	for owner := range owners {
+		_, value, err := l.Load(remindersOf(owner))
 		err = cmp.Or(err, ctx.Err())
 		if err != nil {
-			return fmt.Errorf("reading the calls of %d grains: %w", len(keepers), err)
+			return fmt.Errorf("reading the calls of %d grains: %w", len(owners), err)
 		}
 
 		calls, _ := wire.ReminderCodec.Decode(value) // calls that cannot be decoded are never delivered
 		for _, r := range calls {
-			if r.Post && (&entry{Reminder: r, grain: keeper}).receiver() == receiver {
-				keepers[keeper] = append(keepers[keeper], r.ID)
+			if r.Post && (&entry{Reminder: r, grain: owner}).receiver() == receiver {
+				owners[owner] = append(owners[owner], r.ID)
 			}
 		}
 	}
 
-	for keeper, calls := range keepers {
-		if err := awaitCallsOf(ctx, l, keeper, calls); err != nil {
+	for owner, calls := range owners {
+		if err := awaitCallsOf(ctx, l, owner, calls); err != nil {
 			return err
 		}
 	}
@@ -50,9 +50,9 @@ func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], r
 	return nil
 }
 
-// findKeepers adds to keepers each grain of kind that stores calls to grains of receiverKind. A query without Lists returns the
+// findOwners adds to owners each grain of kind that stores calls to grains of receiverKind. A query without Lists returns the
 // names of all lists. The name of a list of calls contains the receiver's kind, which sampleOf extracts.
-func findKeepers(ctx context.Context, l *commit.Ledger, kind, receiverKind string, keepers map[wire.ID][]uint64) error {
+func findOwners(ctx context.Context, l *commit.Ledger, kind, receiverKind string, owners map[wire.ID][]uint64) error {
 	q := commit.ListQuery{Kind: kind, State: wire.ReminderState, Size: 1024}
 	page, err := l.List(q)
 	for _, list := range page.Lengths {
@@ -64,7 +64,7 @@ func findKeepers(ctx context.Context, l *commit.Ledger, kind, receiverKind strin
 	for more := len(q.Lists) > 0; more && err == nil && ctx.Err() == nil; more = page.More {
 		page, err = l.List(q)
 		for _, s := range page.States {
-			keepers[wire.NewID(kind, s.Key)] = nil
+			owners[wire.NewID(kind, s.Key)] = nil
 			q.After(s)
 		}
 	}
@@ -72,10 +72,10 @@ func findKeepers(ctx context.Context, l *commit.Ledger, kind, receiverKind strin
 	return cmp.Or(err, ctx.Err())
 }
 
-// awaitCallsOf polls the record of keeper until it has none of the calls with these IDs.
-func awaitCallsOf(ctx context.Context, l *commit.Ledger, keeper wire.ID, calls []uint64) error {
+// awaitCallsOf polls the record of owner until it has none of the calls with these IDs.
+func awaitCallsOf(ctx context.Context, l *commit.Ledger, owner wire.ID, calls []uint64) error {
 	for attempt := 0; len(calls) > 0; attempt++ {
-		_, value, err := l.Load(remindersOf(keeper))
+		_, value, err := l.Load(remindersOf(owner))
 		if err != nil {
 			return err
 		}
@@ -85,7 +85,7 @@ func awaitCallsOf(ctx context.Context, l *commit.Ledger, keeper wire.ID, calls [
 		}
 
 		if len(calls) > 0 && !backoff.Sleep(ctx, backoff.Doubled(time.Millisecond, attempt, minBackoff)) {
-			return fmt.Errorf("a grain of the kind %s still keeps %d. Check that a silo hosts that kind: %w", keeper.Kind(), len(calls), ctx.Err())
+			return fmt.Errorf("a grain of the kind %s still keeps %d calls. Check that a silo hosts it: %w", owner.Kind(), len(calls), ctx.Err())
 		}
 	}
 

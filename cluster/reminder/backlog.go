@@ -16,7 +16,7 @@ func (s *Service) Backlog() (b Backlog) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, entries := range s.byKeeper {
+	for _, entries := range s.byOwner {
 		for _, e := range entries {
 			if e.done {
 				continue

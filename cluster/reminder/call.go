@@ -54,10 +54,10 @@ func (s *Service) call(e *entry, tick wire.Tick) {
 	defer s.trackCall(e)()
 
 	release := s.pin(e)
-	before := s.Views.Current()
+	startView := s.Views.Current()
 	err := s.deliver(e, tick)
 	v := s.classify(e, tick, err)
-	if (v == retryLater || v == givenUp) && s.isOutage(e, err, before) {
+	if (v == retryLater || v == givenUp) && s.isOutage(e, err, startView) {
 		v = interrupted
 	}
 
@@ -84,9 +84,9 @@ func (s *Service) call(e *entry, tick wire.Tick) {
 	}
 }
 
-// pin keeps the keeper's slot from moving during a durable call of another grain's reentrant method. The next holder would repeat
-// the call, and both calls would run concurrently. With a non-reentrant method, the repeated call waits for its turn, and then
-// finds that the first has succeeded.
+// pin keeps the slot of the grain that stores a durable call from moving during a call of another grain's reentrant method. The
+// next holder would repeat the call, and both calls would run concurrently. With a non-reentrant method, the repeated call waits
+// for its turn, and then finds that the first has succeeded.
 func (s *Service) pin(e *entry) (release func()) {
 	if s.Pin == nil || e.receiver() == e.grain || !s.delaysMove(e) {
 		return func() {}
@@ -95,24 +95,25 @@ func (s *Service) pin(e *entry) (release func()) {
 	return s.Pin(g)
 }
 
-// delaysMove reports whether the keeper's slot has to wait for an attempt: the attempt runs at the keeper, or pins its slot.
+// delaysMove reports whether the slot of the grain that stores the work has to wait for an attempt: the attempt runs at that
+// grain, or pins its slot.
 func (s *Service) delaysMove(e *entry) bool {
 	return e.receiver() == e.grain || s.method(e).Info().Reentrant
 }
 
 // mayAttempt reports whether this silo may begin an attempt. A slot that is about to move still sends out the durable calls and
-// events that do not delay it, so that they do not pile up at their keepers.
+// events that do not delay it, so that they do not pile up at the grains that store them.
 func (s *Service) mayAttempt(e *entry) bool {
 	return s.serves(e) && (s.Moving == nil || !s.Moving(e.grain) || !s.delaysMove(e))
 }
 
 // isOutage reports whether a method has failed because a grain that it called lost its silo, and the work is within
-// wire.OutageTime of its first such failure. before is the membership from when the attempt began.
-func (s *Service) isOutage(e *entry, err error, before *view.Table) bool {
+// wire.OutageTime of its first such failure. startView is the membership from when the attempt began.
+func (s *Service) isOutage(e *entry, err error, startView *view.Table) bool {
 	if e.maxAttempts >= unlimitedAttempts || !e.outageStart.IsZero() && time.Since(e.outageStart) >= wire.OutageTime { // only settle changes e.outageStart
 		return false
 	}
-	return wire.Interrupted(err, func(callee wire.ID) bool { return s.LostSilo != nil && s.LostSilo(s.lifetime, callee, before) })
+	return wire.Interrupted(err, func(callee wire.ID) bool { return s.LostSilo != nil && s.LostSilo(s.lifetime, callee, startView) })
 }
 
 // deliver calls the method of a reminder.
@@ -300,8 +301,8 @@ func (s *Service) hasRun(e *entry) (bool, error) {
 	defer cancel()
 
 	if r, ok := s.source.(*remote); ok {
-		kept, err := r.isStored(ctx, e.grain, e.ID)
-		return kept && !s.Finished(e.grain, e.ID), err
+		isStored, err := r.isStored(ctx, e.grain, e.ID)
+		return isStored && !s.Finished(e.grain, e.ID), err
 	}
 
 	pos, err := s.leaderPosition(ctx)

@@ -17,9 +17,9 @@ import (
 // that time. Slots use these rules to build their progress, and adopt uses them to find the first tick of a reminder that it
 // loads.
 
-// claim says that the ticks of a method were delivered up to upTo, for the reminders before the position (order, key) in its
-// list. Its writer knew all reminders that were committed by heard. A progress has claims while a round is late. Earlier
-// releases skip claims, and repeat those ticks.
+// claim records that the ticks of a method were delivered up to upTo, for the reminders before the position (order, key) in its
+// list. Its writer knew all reminders that were committed by the time in the field heard. A progress has claims while a round
+// is late. Earlier releases skip claims, and repeat those ticks.
 type claim struct {
 	method uint32    `pb:"1,cast"`
 	order  int64     `pb:"2,zigzag"`
@@ -60,36 +60,36 @@ func (p *progress) add(c claim) {
 // longer is protected by other means: see confirm.go and newcomers.go.
 const maxCommitDelay = 10 * time.Second
 
-// knows reports whether a silo that has seen all commits up to the time heard knows the reminder of e.
-func knows(heard time.Time, e *entry) bool { return heard.Sub(e.Set) > maxCommitDelay }
+// isKnownAt reports whether a silo that has seen all commits up to knownUpTo knows the reminder of e.
+func isKnownAt(knownUpTo time.Time, e *entry) bool { return knownUpTo.Sub(e.Set) > maxCommitDelay }
 
 // covered returns the time up to which the ticks of a reminder were delivered, if the progress has no exception for it. The
 // slot-wide time and each claim count only if their writer knew the reminder. A claim must also be for its method, and lie after it
 // in the list. If nothing counts, no tick was delivered, and the result is the time at which the reminder was set.
 func (p *progress) covered(e *entry) time.Time {
-	after := e.Set
+	deliveredUpTo := e.Set
 	if e.unconfirmed {
-		return after
+		return deliveredUpTo
 	}
 
-	if knows(p.slotWideClaim(0).heard, e) {
-		after = later(after, p.upTo)
+	if isKnownAt(p.slotWideClaim(0).heard, e) {
+		deliveredUpTo = later(deliveredUpTo, p.upTo)
 	}
 
 	for _, c := range p.claims {
-		if c.method == e.Method && c.compare(e.mark.Order, e.grain.Key()) > 0 && knows(c.heard, e) {
-			after = later(after, c.upTo)
+		if c.method == e.Method && c.compare(e.mark.Order, e.grain.Key()) > 0 && isKnownAt(c.heard, e) {
+			deliveredUpTo = later(deliveredUpTo, c.upTo)
 		}
 	}
 
-	return after
+	return deliveredUpTo
 }
 
-// implies reports whether the progress needs no exception for a reminder whose ticks were delivered up to after, and whose next
-// tick is at due. That tick must also be after upTo, because earlier releases apply upTo to all reminders.
-func (p *progress) implies(e *entry, after, due time.Time) bool {
+// implies reports whether the progress needs no exception for a reminder whose ticks were delivered up to deliveredUpTo, and
+// whose next tick is at due. That tick must also be after upTo, because earlier releases apply upTo to all reminders.
+func (p *progress) implies(e *entry, deliveredUpTo, due time.Time) bool {
 	covered := p.covered(e)
-	return !after.After(covered) && (due.IsZero() || due.After(later(covered, p.upTo)))
+	return !deliveredUpTo.After(covered) && (due.IsZero() || due.After(later(covered, p.upTo)))
 }
 
 // baseProgress returns the progress of the slot's reminders that are not in memory. Its time is the earliest in the slot's
@@ -97,8 +97,8 @@ func (p *progress) implies(e *entry, after, due time.Time) bool {
 // in its first round, the coverage proves nothing for the whole slot. The claims are then added to the progress with which the
 // slot began.
 func (sl *slot) baseProgress(now time.Time) progress {
-	heard := earlier(sl.knownUpTo, now)
-	p := progress{upTo: now, heard: heard}
+	knownUpTo := earlier(sl.knownUpTo, now)
+	p := progress{upTo: now, heard: knownUpTo}
 	for _, c := range sl.coverage {
 		p.upTo = earlier(p.upTo, c.upTo)
 	}
@@ -109,7 +109,7 @@ func (sl *slot) baseProgress(now time.Time) progress {
 
 	for _, c := range sl.coverage {
 		c.upTo = earlier(c.upTo, now)
-		c.heard = heard
+		c.heard = knownUpTo
 		p.add(c)
 	}
 
@@ -118,11 +118,11 @@ func (sl *slot) baseProgress(now time.Time) progress {
 
 // startCatchUp catches up with the ledger in the background, and then advances knownUpTo, the time up to which this silo knows
 // all commits. A progress covers a reminder only once that time is maxCommitDelay after the reminder's Set, and until then the
-// reminder cannot leave memory. So startCatchUp acts only while the most recently set reminder that has ticked (Service.youngest)
+// reminder cannot leave memory. So startCatchUp acts only while the most recently set reminder that has ticked (Service.newestUncoveredSet)
 // is not covered.
 func (s *Service) startCatchUp() {
 	s.mu.Lock()
-	isNeeded := !s.youngest.IsZero() && s.horizon.knownUpTo.Sub(s.youngest) <= maxCommitDelay
+	isNeeded := !s.newestUncoveredSet.IsZero() && s.horizon.knownUpTo.Sub(s.newestUncoveredSet) <= maxCommitDelay
 	s.mu.Unlock()
 
 	if !isNeeded || !s.catchingUp.CompareAndSwap(false, true) {

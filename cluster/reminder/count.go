@@ -141,7 +141,7 @@ func (s *Service) sleepingAt(grain wire.ID, list string, listed commit.Listed) i
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, e := range s.byKeeper[grain] {
+	for _, e := range s.byOwner[grain] {
 		// a call that was postponed in memory keeps its old mark
 		if e.mark.List == list && (e.mark.Order == listed.Order || secondOf(e.Reminder) == listed.Order) {
 			n--

@@ -18,7 +18,7 @@
 //   - A single tick is the tick of a reminder that does not recur.
 //   - Work means ticks and durable calls. Both are stored as a wire.Reminder, and a durable call has Post set. Events that
 //     transactions publish are durable calls too.
-//   - The keeper of a durable call is the grain that stores it. The receiver may be another grain.
+//   - The owner of a durable call is the grain that stores it (wire.Background.Keeper). The receiver may be another grain.
 //   - The holder of a grain is the silo that serves its slot. Config.Holds returns the slot's fencing token, which grows with
 //     each new holder.
 //   - An entry is a reminder or a durable call in memory. Work is sleeping while it is only in the ledger.
@@ -45,11 +45,11 @@
 // # What is in memory
 //
 // An entry embeds its stored wire.Reminder. There, Set is the time at which it was set, from which periods are counted. ID
-// distinguishes it from all earlier reminders of its method. To is the receiver of a durable call, and is zero for the keeper
+// distinguishes it from all earlier reminders of its method. To is the receiver of a durable call, and is zero for the owner
 // itself. The entry adds the state of delivery: the next tick, the counts of failures, and the position in a queue (see the type
 // entry).
 //
-// Service.byKeeper holds the entries by keeper. Between attempts, an entry waits in the queue of its method, which is a heap
+// Service.byOwner holds the entries by owner. Between attempts, an entry waits in the queue of its method, which is a heap
 // ordered by the time of the next attempt, or is parked because too many calls to its receiver are in flight. For five minutes,
 // failures that occur because other grains lose their silos do not count as attempts.
 //

@@ -15,7 +15,7 @@ const (
 // releaseEvents queues the first event for each key, among the events that a grain stores. s.mu is held.
 func (s *Service) releaseEvents(grain wire.ID) {
 	seen := map[wire.ID]bool{}
-	for _, e := range s.byKeeper[grain] {
+	for _, e := range s.byOwner[grain] {
 		if e.order == unordered || seen[e.receiver()] {
 			continue
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// problem describes why work is not delivered. next is what an administrator can do about it.
+// problem describes why work is not delivered. Its field next is the next step that an administrator can take.
 type problem struct{ description, next string }
 
 var (
@@ -91,7 +91,7 @@ func (s *Service) Examine(f *wire.Findings) {
 			source = wire.FromCall
 		}
 
-		f.Figure("martinelli_background_failures_total", "Tries of ticks and durable calls that have failed.",
+		f.Figure("martinelli_background_failures_total", "Attempts of ticks and durable calls that have failed.",
 			float64(q.failures), "source", source, "name", name)
 		f.Figure("martinelli_background_running", "Ticks and durable calls that this silo has under way.",
 			float64(q.calls+q.slow), "source", source, "name", name)
@@ -142,7 +142,7 @@ func (s *Service) Failures(grain wire.ID) (all []Failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, e := range s.byKeeper[grain] {
+	for _, e := range s.byOwner[grain] {
 		failed, isFailing := e.queue.failing[e]
 		if !isFailing {
 			continue

@@ -276,5 +276,5 @@ func (s *Service) advance(c *cursor, sleeping bool) {
 func (s *Service) hasEntry(grain wire.ID, list string, order int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.byKeeper[grain], func(e *entry) bool { return e.mark.Order == order && e.mark.List == list && !e.partlyLoaded })
+	return slices.ContainsFunc(s.byOwner[grain], func(e *entry) bool { return e.mark.Order == order && e.mark.List == list && !e.partlyLoaded })
 }

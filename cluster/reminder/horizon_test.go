@@ -71,24 +71,24 @@ func TestManyTicksOfOneMomentAreFetchedInParts(t *testing.T) {
 		n := mostFetched + 3*pageSize
 		s := unstarted(n, wire.Schedule{In: time.Hour})
 		s.syncEntries()
-		require.Zero(t, len(s.byKeeper))
+		require.Zero(t, len(s.byOwner))
 		require.Equal(t, time.Hour-30*time.Second, s.untilFetch())
 
 		time.Sleep(time.Hour)
 		for range 2 {
 			s.syncEntries()
-			require.Equal(t, mostFetched, len(s.byKeeper))
+			require.Equal(t, mostFetched, len(s.byOwner))
 			require.Positive(t, s.untilFetch())
 			s.changes.membershipChanged(nil)
 		}
 
 		s.syncEntries()
-		for _, entries := range s.byKeeper {
+		for _, entries := range s.byOwner {
 			entries[0].releaseCapacity()
 		}
 
 		s.syncEntries()
-		require.Equal(t, n, len(s.byKeeper))
+		require.Equal(t, n, len(s.byOwner))
 	})
 }
 
@@ -96,7 +96,7 @@ func TestASlotThatIsSealedWhileItIsReadStaysPartial(t *testing.T) {
 	t.Parallel()
 	for _, read := range []int{1, 3} {
 		s := unstarted(2, wire.Schedule{Period: time.Second})
-		s.Holds = func(wire.ID) (view.Grant, bool) { return view.Grant{}, len(s.byKeeper) < read }
+		s.Holds = func(wire.ID) (view.Grant, bool) { return view.Grant{}, len(s.byOwner) < read }
 		s.syncEntries()
 		require.Equal(t, read == 1, s.slots[slotKey{}].progressToStore(time.Now()).upTo.IsZero())
 	}
@@ -121,7 +121,7 @@ func TestASlotThatComesUnannouncedIsReadBeforeItIsComplete(t *testing.T) {
 	require.Zero(t, s.slots[slotKey{}].progressToStore(time.Now()).upTo)
 
 	s.syncEntries()
-	require.Len(t, s.byKeeper, 2)
+	require.Len(t, s.byOwner, 2)
 	require.NotZero(t, s.slots[slotKey{}].progressToStore(time.Now()).upTo)
 }
 
@@ -135,7 +135,7 @@ func TestATickBehindAPausedCursorKeepsItsTries(t *testing.T) {
 	create(s.Ledger, progressKey(at), before.append(nil))
 	s.syncEntries()
 	require.Equal(t, before.tries, s.slots[at].progressToStore(time.Now()).tries)
-	require.Equal(t, mostFetched+1, len(s.byKeeper))
+	require.Equal(t, mostFetched+1, len(s.byOwner))
 }
 
 func TestANoteDoesNotCoverAReminderThatItsWriterMayNotKnow(t *testing.T) {
@@ -145,7 +145,7 @@ func TestANoteDoesNotCoverAReminderThatItsWriterMayNotKnow(t *testing.T) {
 		at := slotKey{kind: "Till"}
 		create(s.Ledger, progressKey(at), note.append(nil))
 		s.syncEntries()
-		return s.slots[at], s.byKeeper[wire.NewID("Till", "0")][0]
+		return s.slots[at], s.byOwner[wire.NewID("Till", "0")][0]
 	}
 
 	synctest.Test(t, func(t *testing.T) {
@@ -167,11 +167,11 @@ func TestAPostponedCallKeepsItsTries(t *testing.T) {
 		failed.Schedule = s.delay(failed, time.Now())
 		create(s.Ledger, remindersOf(id), wire.ReminderCodec.Append(nil, wire.Reminders{failed.Reminder}))
 		s.syncEntries()
-		require.Empty(t, s.byKeeper)
+		require.Empty(t, s.byOwner)
 		require.Equal(t, postponeStep, s.untilFetch())
 
 		time.Sleep(postponeStep)
 		s.syncEntries()
-		require.EqualValues(t, 3, s.byKeeper[id][0].failedAttempts)
+		require.EqualValues(t, 3, s.byOwner[id][0].failedAttempts)
 	})
 }

@@ -29,12 +29,12 @@ func hashOf(grain wire.ID, method uint32) uint64 {
 
 // isNew reports whether a reminder that is not in memory has never ticked. An exception in the progress overrides the result.
 func (n *newcomers) isNew(e *entry) bool {
-	return !knows(n.since, e) && n.ticked[hashOf(e.grain, e.Method)] != e.Set.UnixNano()
+	return !isKnownAt(n.since, e) && n.ticked[hashOf(e.grain, e.Method)] != e.Set.UnixNano()
 }
 
 // remember is called for an entry that leaves memory. It records the entry if it is a newcomer and has ticked, or is ticking now.
 func (n *newcomers) remember(e *entry) {
-	if !strings.HasPrefix(e.mark.List, roundList) || knows(n.since, e) || !e.busy && !e.deliveredUpTo.After(e.Set) {
+	if !strings.HasPrefix(e.mark.List, roundList) || isKnownAt(n.since, e) || !e.busy && !e.deliveredUpTo.After(e.Set) {
 		return
 	}
 

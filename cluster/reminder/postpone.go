@@ -68,7 +68,7 @@ func (s *Service) excessCallsOf(c *cursor) (calls []*entry) {
 		}
 
 		chosen[youngest.grain] = true
-		for _, e := range s.byKeeper[youngest.grain] { // one write covers all calls of the grain
+		for _, e := range s.byOwner[youngest.grain] { // one write covers all calls of the grain
 			if _, stuck := c.stuck[e]; stuck {
 				calls = append(calls, e)
 				excess = excess - e.weight()

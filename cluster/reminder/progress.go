@@ -65,8 +65,8 @@ type exception struct {
 
 func (p progress) append(b []byte) []byte {
 	r := progressRecord{p.upTo, make([]exception, 0, len(p.after)), p.heard, p.claims}
-	for n, after := range p.after {
-		r.exceptions = append(r.exceptions, exception{n, after, p.tries[n]})
+	for n, deliveredUpTo := range p.after {
+		r.exceptions = append(r.exceptions, exception{n, deliveredUpTo, p.tries[n]})
 	}
 	return putProgressRecord(b, &r)
 }

@@ -90,7 +90,7 @@ func TestALedgerThatIsBackCostsFewRequestsAndNoneToOthers(t *testing.T) {
 		time.Sleep(readTimeout)
 		s.syncEntries()
 		require.Equal(t, [3]int{0, 1, 2}, loads)
-		require.Equal(t, 400, len(s.byKeeper))
+		require.Equal(t, 400, len(s.byOwner))
 	})
 }
 
@@ -143,10 +143,10 @@ func TestATickThatOutlastsTheLossOfItsLedgerIsNotRepeated(t *testing.T) {
 			s.syncEntries()
 			r := atLeaders(t, s, func(int, link.ReadRequest) bool { return true })
 			s.syncEntries()
-			require.Len(t, s.byKeeper, 1)
-			grain := slices.Collect(maps.Keys(s.byKeeper))[0]
+			require.Len(t, s.byOwner, 1)
+			grain := slices.Collect(maps.Keys(s.byOwner))[0]
 
-			running := s.byKeeper[grain][0]
+			running := s.byOwner[grain][0]
 			tick := wire.Tick{Due: running.due}
 			running.unqueue()
 			s.setBusy(running, true)
@@ -154,14 +154,14 @@ func TestATickThatOutlastsTheLossOfItsLedgerIsNotRepeated(t *testing.T) {
 			for range losses {
 				r.markLost(r.ledgerOf(grain), errLost)
 				s.syncEntries()
-				require.Empty(t, s.byKeeper)
+				require.Empty(t, s.byOwner)
 
 				time.Sleep(readTimeout)
 				s.reportChange(grain) // These leaders have no lists.
 				s.syncEntries()
 			}
 
-			reloaded := s.byKeeper[grain][0]
+			reloaded := s.byOwner[grain][0]
 			require.NotSame(t, running, reloaded)
 			require.Negative(t, reloaded.heapIndex, "it must not start while the tick runs")
 

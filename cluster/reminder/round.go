@@ -205,12 +205,12 @@ func (s *Service) needsFetch(c *cursor, id wire.ID, listed commit.Listed) bool {
 
 	e := entry{Reminder: wire.Reminder{Method: r.method, Set: brief.Set}, grain: id, mark: commit.Mark{Order: listed.Order}}
 	e.unconfirmed = isUnconfirmed(brief)
-	after := e.Set
+	deliveredUpTo := e.Set
 	if sl := s.slotOf(id, grant); !sl.newcomers.isNew(&e) {
-		after = sl.covered(&e)
+		deliveredUpTo = sl.covered(&e)
 	}
 
-	return secondAfter(p, after) < r.until
+	return secondAfter(p, deliveredUpTo) < r.until
 }
 
 // count counts a tick, and shortens the span while the span has too many ticks. It returns false if the span is too full, and
@@ -253,8 +253,8 @@ func secondAfter(p plan, t time.Time) int64 {
 // trackAwaitingTick is called when a recurring reminder begins to wait for its next tick. It registers the reminder
 // with startCatchUp, confirm and evict, where they apply. s.mu is held.
 func (s *Service) trackAwaitingTick(e *entry) {
-	if e.deliveredUpTo.After(e.Set) && !knows(e.slot.knownUpTo, e) {
-		s.youngest = later(s.youngest, e.Set)
+	if e.deliveredUpTo.After(e.Set) && !isKnownAt(e.slot.knownUpTo, e) {
+		s.newestUncoveredSet = later(s.newestUncoveredSet, e.Set)
 	}
 	if e.deliveredUpTo.After(e.Set) && e.unconfirmed {
 		s.toConfirm[e] = struct{}{}
@@ -286,6 +286,6 @@ func (s *Service) evict() {
 
 		r.first = min(r.first, e.due.Unix())
 		s.drop(e)
-		s.setEntries(e.grain, slices.DeleteFunc(s.byKeeper[e.grain], func(other *entry) bool { return other == e }))
+		s.setEntries(e.grain, slices.DeleteFunc(s.byOwner[e.grain], func(other *entry) bool { return other == e }))
 	}
 }

@@ -123,16 +123,16 @@ func TestACrowdOfOneScheduleTakesLittleMemory(t *testing.T) {
 		ticks := 0
 		early := s.store("early", time.Now().Add(-5*time.Second), wire.Schedule{Period: 24 * time.Hour})
 		s.syncEntries()
-		require.Empty(t, s.byKeeper)
+		require.Empty(t, s.byOwner)
 		require.Equal(t, time.Hour, s.untilRound())
 
 		time.Sleep(24*time.Hour - 20*time.Second)
 		s.syncEntries()
-		require.Contains(t, s.byKeeper, early, "it does not wait behind later ticks")
+		require.Contains(t, s.byOwner, early, "it does not wait behind later ticks")
 
 		time.Sleep(20 * time.Second)
 		for s.deliverSome(10, func(*entry, wire.Tick) { ticks++ }) > 0 {
-			require.Less(t, len(s.byKeeper), 40)
+			require.Less(t, len(s.byOwner), 40)
 			require.Less(t, len(s.slots[slotKey{kind: "Till"}].progressToStore(time.Now()).append(nil)), 1000)
 			if ticks%300 == 0 {
 				s = s.successor()
@@ -140,7 +140,7 @@ func TestACrowdOfOneScheduleTakesLittleMemory(t *testing.T) {
 		}
 
 		require.Equal(t, 1001, ticks)
-		require.Empty(t, s.byKeeper)
+		require.Empty(t, s.byOwner)
 	})
 }
 
@@ -162,7 +162,7 @@ func TestAReplicaThatLagsForLongLosesNoFirstTick(t *testing.T) {
 			late := s.store("late", set, when)
 			s.reportChange(late)
 			s.syncEntries()
-			require.Equal(t, time.Hour, s.byKeeper[late][0].due.Sub(set))
+			require.Equal(t, time.Hour, s.byOwner[late][0].due.Sub(set))
 		})
 	}
 }
@@ -211,7 +211,7 @@ func TestABlockThatCommitsLateLosesNoTick(t *testing.T) {
 			late := s.store("late", set, when)
 			s.reportChange(told)
 			require.Equal(t, 1, s.deliverSome(9, func(_ *entry, tick wire.Tick) { require.EqualValues(t, 1, tick.Missed) }))
-			require.Empty(t, s.byKeeper)
+			require.Empty(t, s.byOwner)
 
 			s.reportChange(told)
 			require.Zero(t, s.deliverSome(9, ignore))
@@ -236,7 +236,7 @@ func TestTheYoungestCallsArePostponed(t *testing.T) {
 		q.enter(e, 0)
 		e.markStuck()
 		all = append(all, e)
-		s.byKeeper[e.grain] = []*entry{e}
+		s.byOwner[e.grain] = []*entry{e}
 	}
 
 	require.Len(t, s.delayExcessCalls(time.Now()), 20)

@@ -89,19 +89,19 @@ type Service struct {
 	// The failures of the service's own writes.
 	progressFailures, sweepFailures wire.Failing
 
-	mu           sync.Mutex // taken before the ledger's lock, never under it
-	stopping     bool       // no more attempts are started
-	slots        map[slotKey]*slot
-	partial      []*slot              // the slots that completeSlots has yet to update
-	byKeeper     map[wire.ID][]*entry // the entries in memory, by the grain that stores them
-	awaitingTick map[*entry]struct{}  // recurring reminders whose next tick is far away: see evict
-	toConfirm    map[*entry]struct{}
-	youngest     time.Time // the latest Set time of a reminder that has ticked, and that its slot's progress cannot cover yet
-	queues       map[queueKey]*queue
-	ticks        map[grainMethod]int // how many ticks are in flight
-	droppedTicks droppedTicks        // see successor.go
-	unreadable   map[wire.ID]error
-	calls, slow  int // the calls in flight, by budget: see maxCalls
+	mu                 sync.Mutex // taken before the ledger's lock, never under it
+	stopping           bool       // no more attempts are started
+	slots              map[slotKey]*slot
+	partial            []*slot              // the slots that completeSlots has yet to update
+	byOwner            map[wire.ID][]*entry // the entries in memory, by the grain that stores them
+	awaitingTick       map[*entry]struct{}  // recurring reminders whose next tick is far away: see evict
+	toConfirm          map[*entry]struct{}
+	newestUncoveredSet time.Time // the latest Set time of a reminder that has ticked, and that its slot's progress cannot cover yet
+	queues             map[queueKey]*queue
+	ticks              map[grainMethod]int // how many ticks are in flight
+	droppedTicks       droppedTicks        // see successor.go
+	unreadable         map[wire.ID]error
+	calls, slow        int // the calls in flight, by budget: see maxCalls
 }
 
 // changeSet collects the changes since the loop's last pass. The ledger reports changes while it holds its own lock. So changeSet
@@ -191,7 +191,7 @@ func (e *entry) receiver() wire.ID {
 func newService(c Config) *Service {
 	return &Service{
 		Config: c, source: replica{c.Ledger}, changes: changeSet{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}, all: true},
-		queues: map[queueKey]*queue{}, unreadable: map[wire.ID]error{}, slots: map[slotKey]*slot{}, byKeeper: map[wire.ID][]*entry{},
+		queues: map[queueKey]*queue{}, unreadable: map[wire.ID]error{}, slots: map[slotKey]*slot{}, byOwner: map[wire.ID][]*entry{},
 		droppedTicks: droppedTicks{},
 		ticks:        map[grainMethod]int{}, awaitingTick: map[*entry]struct{}{}, horizon: horizon{cursors: map[[2]string]*cursor{}},
 		toConfirm: map[*entry]struct{}{},
@@ -350,7 +350,7 @@ func (s *Service) addStale(dest map[wire.ID]struct{}, restored bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for id, entries := range s.byKeeper {
+	for id, entries := range s.byOwner {
 		if missed(id) || !s.serves(entries[0]) || slices.ContainsFunc(entries, (*entry).recursInFrozenSlot) {
 			dest[id] = struct{}{}
 		}
@@ -377,7 +377,7 @@ func (s *Service) unreadExceptions() map[wire.ID]struct{} {
 	unread := map[wire.ID]struct{}{}
 	for _, sl := range s.partial {
 		for n := range sl.after {
-			if id := wire.NewID(sl.grain.Kind(), n.key); s.byKeeper[id] == nil {
+			if id := wire.NewID(sl.grain.Kind(), n.key); s.byOwner[id] == nil {
 				unread[id] = struct{}{}
 			}
 		}
@@ -460,16 +460,16 @@ func (s *Service) refresh(id wire.ID, fetcher *cursor) {
 		s.unreadable[id] = err
 	}
 
-	fresh := make(map[uint64]bool, len(stored))
+	unloadedIDs := make(map[uint64]bool, len(stored))
 	for i := range stored {
-		fresh[stored[i].ID] = true
+		unloadedIDs[stored[i].ID] = true
 	}
 
-	var kept []*entry
-	for _, e := range s.byKeeper[id] {
-		if e.slot.token == grant.Token && fresh[e.ID] && !e.recursInFrozenSlot() { // the slot was held all the time
-			kept = append(kept, e)
-			delete(fresh, e.ID)
+	var entries []*entry
+	for _, e := range s.byOwner[id] {
+		if e.slot.token == grant.Token && unloadedIDs[e.ID] && !e.recursInFrozenSlot() { // the slot was held all the time
+			entries = append(entries, e)
+			delete(unloadedIDs, e.ID)
 			s.updateConfirmed(e, stored)
 			continue
 		}
@@ -487,7 +487,7 @@ func (s *Service) refresh(id wire.ID, fetcher *cursor) {
 
 	full := map[*cursor]bool{}
 	for _, r := range stored {
-		if !fresh[r.ID] {
+		if !unloadedIDs[r.ID] {
 			continue
 		}
 
@@ -500,26 +500,26 @@ func (s *Service) refresh(id wire.ID, fetcher *cursor) {
 		}
 
 		if s.admits(e, fetcher) {
-			kept = append(kept, s.adopt(e))
+			entries = append(entries, s.adopt(e))
 			e.reserveCapacity(fetcher)
 		} else {
 			full[e.list] = true
 		}
 	}
 
-	for _, e := range kept {
+	for _, e := range entries {
 		e.partlyLoaded = full[e.list]
 	}
 
-	s.setEntries(id, kept)
+	s.setEntries(id, entries)
 }
 
 // setEntries replaces the entries of a grain. s.mu is held.
-func (s *Service) setEntries(id wire.ID, kept []*entry) {
-	if len(kept) == 0 {
-		delete(s.byKeeper, id)
+func (s *Service) setEntries(id wire.ID, entries []*entry) {
+	if len(entries) == 0 {
+		delete(s.byOwner, id)
 	} else {
-		s.byKeeper[id] = kept
+		s.byOwner[id] = entries
 		s.releaseEvents(id)
 	}
 }
@@ -585,7 +585,7 @@ func (s *Service) adopt(e *entry) *entry {
 	return e
 }
 
-// drop takes an entry out of all structures except s.byKeeper. s.mu is held.
+// drop takes an entry out of all structures except s.byOwner. s.mu is held.
 func (s *Service) drop(e *entry) {
 	s.droppedTicks.remember(e)
 	delete(e.slot.entries, e)

@@ -11,7 +11,8 @@
 //   - The link lasts until Close. A siloSession is one of its sessions. In a round, the link tries each URL once.
 //   - A request enters a session before it is sent, and exits afterwards. A silo that shuts down waits for the requests that have
 //     entered. A repeatable request can safely be sent twice, so the silo does not wait for it.
-//   - A request's fate is whether it has run: wire.ErrNotExecuted means that it has not, and wire.ErrUnknown that it may have.
+//   - The error of a request shows whether it has run: wire.ErrNotExecuted means that it has not, and wire.ErrUnknown that it may
+//     have. Package wire calls this the request's fate.
 //   - A refusal here is a silo's rejection of a session ([Refused]), not of a device's change. It is lasting if retrying does not
 //     help until somebody fixes the cause.
 //   - An id identifies a call or a transaction, so that its outcome can be queried. See calling.Series.
@@ -26,5 +27,5 @@
 //     While they do, the link fails all requests.
 //
 // A request has two kinds of error. The error that the method request returns comes from the session: no reply has arrived, and
-// only the error's fate shows whether the request has run. Reply.Error is the silo's answer.
+// only the error itself shows whether the request has run. Reply.Error is the silo's answer.
 package remote

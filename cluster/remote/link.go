@@ -307,7 +307,7 @@ func (l *Link) connect(url string) (*siloSession, error) {
 	l.cancelAttempt = cancel
 	l.mu.Unlock()
 
-	c, welcome, err := l.greet(ctx, url)
+	c, welcome, err := l.handshake(ctx, url)
 	if err != nil {
 		return nil, offlineError(url, err)
 	}
@@ -335,7 +335,7 @@ func (l *Link) connect(url string) (*siloSession, error) {
 	return sess, nil
 }
 
-func (l *Link) greet(ctx context.Context, url string) (c session.Conn, w session.Welcome, err error) {
+func (l *Link) handshake(ctx context.Context, url string) (c session.Conn, w session.Welcome, err error) {
 	var hello session.Hello
 	if l.config.Token != nil {
 		hello.Token, err = l.config.Token(ctx)
@@ -395,7 +395,7 @@ func (l *Link) setState(sess *siloSession, cause error) {
 	l.siloSession = sess
 	l.offlineErr = cause
 
-	// Silos of another cluster bar the link. With a session, cause is nil, which lifts the bar.
+	// Silos of another cluster make the link fail all requests (Bar). With a session, cause is nil, which ends that state.
 	barred := errors.Is(cause, wire.ErrOtherCluster) && l.Barred() == nil
 	if sess != nil || barred {
 		l.engine.Bar(cause)

@@ -20,7 +20,7 @@ type siloSession struct {
 
 	mu       sync.Mutex
 	leaving  bool           // the silo is shutting down
-	inFlight sync.WaitGroup // calls, writes and transactions, whose fate would be unknown if the session ended
+	inFlight sync.WaitGroup // calls, writes and transactions, whose outcome would be unknown if the session ended
 }
 
 func (n *siloSession) isUp() bool { return n != nil && n.Context().Err() == nil }

@@ -31,7 +31,7 @@ type attempt struct {
 	number      uint64          // assigned by the silo; later attempts have higher numbers
 	siloCtx     context.Context // ends when the silo abandons the attempt
 	answer      chan *protocol.Reply
-	abortCause  atomic.Pointer[error] // set when a request's fate is unknown, so that the attempt must not commit
+	abortCause  atomic.Pointer[error] // set when a request's outcome is unknown, so that the attempt must not commit
 	pending     calling.Pending
 }
 
@@ -54,7 +54,7 @@ func (e *engine) attemptOf(ctx context.Context) (*attempt, error) {
 	return nil, errForeignTransaction
 }
 
-// request sends a request inside the attempt. If its fate is unknown, the attempt must not commit, whatever the function does
+// request sends a request inside the attempt. If its outcome is unknown, the attempt must not commit, whatever the function does
 // with the error.
 func (a *attempt) request(ctx context.Context, service session.Service, class session.Class, r *protocol.Request) (*protocol.Reply, error) {
 	if a.pending.IsClosed() {

@@ -158,8 +158,8 @@ type (
 	Evicted struct{ Key wire.ID }
 	// Logged reports that the novelties of all Log effects up to and including this ticket are durable.
 	Logged struct{ Ticket uint64 }
-	// Brought answers Large: the host has sent the variable, and the neighbour has made it durable. The machine then repairs
-	// what the neighbour has missed since.
+	// Brought reports that the transfer which Large requested is complete: the host has sent the variable, and the neighbour has
+	// made it durable. The machine then repairs what the neighbour has missed since.
 	Brought struct {
 		Key  wire.ID
 		Peer machine.NodeID

@@ -174,9 +174,9 @@ func (k *kinds) decodeKind(b []byte) (string, error) {
 
 func (k *kinds) appendFrame(b []byte, f frame) []byte {
 	p := payload{key: f.key, delta: f.delta}
-	if f.news != nil {
-		p.root = f.news.root
-		p.circle = f.news.circle
+	if f.broadcast != nil {
+		p.root = f.broadcast.root
+		p.circle = f.broadcast.circle
 	}
 
 	if len(f.delta) == 0 && f.key.Key() == "" && k.number(f.key.Kind()) == 0 { // without a field, it would be empty, and be decoded as a mark
@@ -191,7 +191,7 @@ func (k *kinds) decodeFrame(b []byte) (frame, error) {
 	err := takePayload(b, &p, k)
 	f := frame{key: p.key, delta: p.delta}
 	if p.root != 0 {
-		f.news = &broadcast{root: p.root, circle: p.circle}
+		f.broadcast = &broadcast{root: p.root, circle: p.circle}
 	}
 
 	return f, err
@@ -203,7 +203,7 @@ func (k *kinds) appendFrames(b []byte, n protowire.Number, frames []frame) []byt
 	for _, f := range frames {
 		switch {
 		case f.lazy:
-			b = wire.Append64(protowire.AppendTag(b, fieldLazy, protowire.Fixed64Type), f.news.id)
+			b = wire.Append64(protowire.AppendTag(b, fieldLazy, protowire.Fixed64Type), f.broadcast.id)
 		case f.isMark():
 			b = append(protowire.AppendTag(b, n, protowire.BytesType), 0)
 		default:
@@ -222,7 +222,7 @@ func (k *kinds) addFrame(frames []frame, f wire.Field) ([]frame, error) {
 	id, b := f.Raw()
 	switch {
 	case f.Number == fieldLazy:
-		return append(frames, frame{news: &broadcast{id: id}, lazy: true}), nil
+		return append(frames, frame{broadcast: &broadcast{id: id}, lazy: true}), nil
 	case len(b) == 0:
 		return append(frames, frame{}), nil
 	}

@@ -28,7 +28,7 @@ func drawMessage(t *rapid.T) *message {
 	payload := rapid.Custom(func(t *rapid.T) frame {
 		f := frame{key: id.Draw(t, "key"), delta: append(data.Draw(t, "delta"), 1)}
 		if rapid.Bool().Draw(t, "news") {
-			f.news = &broadcast{root: rapid.Uint64Min(1).Draw(t, "root"), circle: number.Draw(t, "circle")}
+			f.broadcast = &broadcast{root: rapid.Uint64Min(1).Draw(t, "root"), circle: number.Draw(t, "circle")}
 		}
 		return f
 	})
@@ -40,7 +40,7 @@ func drawMessage(t *rapid.T) *message {
 		for range rapid.IntRange(0, 9).Draw(t, "frames") {
 			f := payload.Draw(t, "frame")
 			if rapid.Bool().Draw(t, "lazy") {
-				f = frame{news: &broadcast{id: number.Draw(t, "id")}, lazy: true}
+				f = frame{broadcast: &broadcast{id: number.Draw(t, "id")}, lazy: true}
 			}
 			m.batch.frames = append(m.batch.frames, f)
 		}
@@ -152,9 +152,9 @@ func FuzzReceive(f *testing.F) {
 	f.Add((&message{to: 1, totals: &totals{id: 1, kinds: []kindSum{{"test.Var", 7}, {"other", 0}}}}).encode())
 	f.Add((&message{to: 1, unequal: &unequal{id: 1, kinds: []string{"test.Var", "other"}}}).encode())
 	f.Add((&message{to: 1, sums: &sums{id: 1, kind: "other", shift: 64, sums: []uint64{7}}}).encode())
-	f.Add((&message{to: 1, trees: true, batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{news: &broadcast{id: 7}, lazy: true}}}}).encode())
+	f.Add((&message{to: 1, trees: true, batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{broadcast: &broadcast{id: 7}, lazy: true}}}}).encode())
 	f.Add((&message{to: 1, note: &note{grafts: []uint64{7}, prunes: []uint64{0}, settled: []uint64{7},
-		supplies: []frame{{key: key(1), delta: []byte{2, 1, 0}, news: &broadcast{root: 5}}}}}).encode())
+		supplies: []frame{{key: key(1), delta: []byte{2, 1, 0}, broadcast: &broadcast{root: 5}}}}}).encode())
 
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p := newPair(t)

@@ -85,8 +85,8 @@
 //   - A broadcast is a delta that travels along a tree. A note is a control message that grafts, prunes or settles (spread.go,
 //     graft.go).
 //   - A spare novelty (Local.Spare) is redundant: the neighbours usually get it another way too, so it may wait.
-//   - The type reach is a node's position in the common log (applied.go). A field called news is the broadcast that a frame or a
-//     novelty belongs to. A circle is a hash of a root and its sharers: see Trees.
+//   - The type reach is a node's position in the common log (applied.go).
+//   - A circle is a hash of a root and its sharers: see Trees.
 //   - A dirty variable may differ from a neighbour's, and waits for a request that carries its digest (repair.go).
 //   - A variable is resting while its object is unloaded from memory, and the machine keeps only its key and hash (rest.go).
 //   - A digest is a short description of a state, from which another replica computes the delta that the state lacks.

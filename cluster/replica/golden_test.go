@@ -17,10 +17,10 @@ func TestGoldenBytes(t *testing.T) {
 	}
 
 	frames := func(i item) []frame {
-		return []frame{{key: i.key, delta: i.delta, news: &broadcast{root: i.root, circle: i.circle}}}
+		return []frame{{key: i.key, delta: i.delta, broadcast: &broadcast{root: i.root, circle: i.circle}}}
 	}
 	decodetest.Golden(t, "Message/batch", func(i item, id uint64) []byte {
-		return (&message{to: 7, trees: true, batch: &batch{1, 2, 3, append(frames(i), frame{news: &broadcast{id: id}, lazy: true}, frame{})}}).encode()
+		return (&message{to: 7, trees: true, batch: &batch{1, 2, 3, append(frames(i), frame{broadcast: &broadcast{id: id}, lazy: true}, frame{})}}).encode()
 	}, decode)
 	decodetest.Golden(t, "Message/note", func(a, b, c []uint64, i item) []byte { return (&message{note: &note{a, b, c, frames(i)}}).encode() }, decode)
 	decodetest.Golden(t, "Message/ack", func(v *ack) []byte { return (&message{ack: v}).encode() }, decode)

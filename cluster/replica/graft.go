@@ -37,7 +37,7 @@ func (m *Machine) recentBroadcast(id uint64) *broadcast {
 // answers a graft.
 func (m *Machine) recordPayload(p *peer, e *entry, f frame, fromGraft bool) *broadcast {
 	// With so few sharers this node starts no tree, and it waits for no payload. So it can skip hashing the delta.
-	if f.news == nil && len(m.sharersOf(e)) <= maxFlooded && m.missing.Len() == 0 {
+	if f.broadcast == nil && len(m.sharersOf(e)) <= maxFlooded && m.missing.Len() == 0 {
 		return nil
 	}
 
@@ -45,7 +45,7 @@ func (m *Machine) recordPayload(p *peer, e *entry, f frame, fromGraft bool) *bro
 	known := m.recentBroadcast(id)
 	m.missing.Arrived(id)
 
-	if f.news == nil { // for example from a repair; an announcement may still name the same delta
+	if f.broadcast == nil { // for example from a repair; an announcement may still name the same delta
 		if known == nil {
 			m.seen.Put(id, &broadcast{id: id, entry: e})
 		}
@@ -55,7 +55,7 @@ func (m *Machine) recordPayload(p *peer, e *entry, f frame, fromGraft bool) *bro
 	// Update the root's tree. A spare novelty has no tree (see rootless). The root itself, or a neighbour that supplies what was
 	// missing, becomes this node's parent, which is never pruned. Any other neighbour is pruned if it brings a duplicate from the
 	// same root.
-	switch root := f.news.root; {
+	switch root := f.broadcast.root; {
 	case root == rootless:
 	case root == p.tag || fromGraft && known == nil:
 		m.trees.Of(root).Adopt(p.id)
@@ -69,11 +69,11 @@ func (m *Machine) recordPayload(p *peer, e *entry, f frame, fromGraft bool) *bro
 		return nil
 	}
 
-	f.news.id = id
-	f.news.entry = e
-	m.seen.Put(id, f.news)
+	f.broadcast.id = id
+	f.broadcast.entry = e
+	m.seen.Put(id, f.broadcast)
 
-	return f.news
+	return f.broadcast
 }
 
 // await processes the next announcement in the stream from p. It returns false if too many announcements are waiting: the frame
@@ -101,11 +101,11 @@ func (m *Machine) stopAwaiting(p *peer) {
 
 // dropArrived drops the first announcements of p whose payloads have arrived, and reports whether there were any.
 func (m *Machine) dropArrived(p *peer) bool {
-	before := p.awaited.len()
+	oldLen := p.awaited.len()
 	for p.awaited.len() > 0 && !m.missing.Has(p.awaited.first().id) {
 		p.awaited.pop()
 	}
-	return p.awaited.len() < before
+	return p.awaited.len() < oldLen
 }
 
 // tickTrees is the part of a Tick that concerns trees.

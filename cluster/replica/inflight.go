@@ -43,8 +43,8 @@ func (p *peer) streamPositions() streamPositions {
 // isDurableBefore reports whether the neighbour's frames before a position are durable here. It is also true if a newer stream
 // has replaced that stream, or if there are no such frames: frames count from 1. Synced waits for this, because the neighbour's
 // answers to digests leave out the deltas in those frames (peer.syncPoint).
-func (p *peer) isDurableBefore(before streamPos) bool {
-	return before.number <= 1 || p.inStream > before.stream || p.inStream == before.stream && p.durable >= before.number
+func (p *peer) isDurableBefore(position streamPos) bool {
+	return position.number <= 1 || p.inStream > position.stream || p.inStream == position.stream && p.durable >= position.number
 }
 
 // recentFrames holds the last frames of a stream that have reached their receiver.
@@ -52,9 +52,9 @@ type recentFrames struct{ fifo[recentFrame] }
 
 type recentFrame struct {
 	frame
-	at   streamPos
-	when time.Duration
-	hash uint64 // the hash of the delta that the neighbour sent; frame holds only its novelty
+	at         streamPos
+	recordedAt time.Duration
+	hash       uint64 // the hash of the delta that the neighbour sent; frame holds only its novelty
 }
 
 func (l *recentFrames) add(recent recentFrame) {
@@ -68,8 +68,8 @@ func (l *recentFrames) add(recent recentFrame) {
 	}
 }
 
-func (l *recentFrames) expire(before time.Duration) {
-	for l.len() > 0 && l.first().when < before {
+func (l *recentFrames) expire(cutoff time.Duration) {
+	for l.len() > 0 && l.first().recordedAt < cutoff {
 		l.pop()
 	}
 }
@@ -111,7 +111,7 @@ func (m *Machine) collectInFlight(p *peer, positions streamPositions) inFlightDe
 		}
 	}
 
-	// These novelties are spread when they are logged.
+	// These novelties are forwarded when they are logged.
 	for i := range min(m.unlogged.len(), maxInFlightScan) {
 		l := m.unlogged.at(i)
 		inFlight.add(frame{key: l.entry.key, delta: l.novelty})
@@ -156,7 +156,7 @@ func (m *Machine) isPendingDuplicate(p *peer, e *entry, delta []byte) bool {
 func (m *Machine) clearRedundantFrames(p *peer, first, end uint64) {
 	for n := first; m.cfg.Empty != nil && n < min(end, first+maxInFlightScan); n++ {
 		f := p.window.at(int(n - p.base))
-		if f.news != nil {
+		if f.broadcast != nil {
 			continue // receivers compute the id of a broadcast from its delta, so the delta must stay
 		}
 

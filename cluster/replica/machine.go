@@ -16,7 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file contains the machine's state and its entry point, Step. A local write goes straight to spread (spread.go). A
+// This file contains the machine's state and its entry point, Step. A local write goes straight to disseminate (spread.go). A
 // neighbour's delta is joined at once (join), and its novelty goes to the host as a Log effect. Only when the host answers Logged
 // is the novelty reported as Changed, forwarded and acknowledged (onLogged). Handlers call touch for the neighbours that may have
 // something to send, and Step ends by calling pump (stream.go) for each of them.
@@ -63,7 +63,7 @@ type unloggedNovelty struct {
 	novelty      []byte
 	from         machine.NodeID
 	otherHolders []machine.NodeID // other neighbours that have it, and so are not sent it
-	news         *broadcast       // nil if it did not travel along a tree
+	broadcast    *broadcast       // nil if it did not travel along a tree
 	fullDelta    []byte           // the delta as it arrived, because a broadcast is forwarded whole
 }
 
@@ -214,7 +214,7 @@ func (m *Machine) local(in Local) {
 		e.spareHash = xxh3.Hash(in.Novelty)
 	}
 
-	m.spread(unloggedNovelty{entry: e, novelty: in.Novelty, from: m.cfg.Self}, in.Spare)
+	m.disseminate(unloggedNovelty{entry: e, novelty: in.Novelty, from: m.cfg.Self}, in.Spare)
 }
 
 // join merges a delta from a neighbour, asks the host to log the novelty, and returns the novelty. fromGraft is true if the delta
@@ -241,7 +241,7 @@ func (m *Machine) join(p *peer, e *entry, f frame, fromGraft bool) []byte {
 	m.changed(e)
 	m.ticket++
 	e.unlogged++
-	l := unloggedNovelty{ticket: m.ticket, entry: e, novelty: novelty, from: p.id, news: bc, fullDelta: novelty}
+	l := unloggedNovelty{ticket: m.ticket, entry: e, novelty: novelty, from: p.id, broadcast: bc, fullDelta: novelty}
 	if bc != nil && !bytes.Equal(novelty, delta) {
 		l.fullDelta = bytes.Clone(delta) // otherwise the delta would keep its whole message in memory
 	}
@@ -251,7 +251,7 @@ func (m *Machine) join(p *peer, e *entry, f frame, fromGraft bool) []byte {
 	return novelty
 }
 
-// onLogged reports and spreads the novelties that are durable now, and acknowledges them.
+// onLogged reports and forwards the novelties that are durable now, and acknowledges them.
 func (m *Machine) onLogged(ticket uint64) {
 	m.logged = max(m.logged, min(ticket, m.ticket))
 	for m.unlogged.len() > 0 && m.unlogged.first().ticket <= m.logged {
@@ -262,7 +262,7 @@ func (m *Machine) onLogged(ticket uint64) {
 		}
 
 		m.effect(Changed{Key: l.entry.key, Novelty: l.novelty, From: l.from})
-		m.spread(l, false)
+		m.disseminate(l, false)
 	}
 
 	for _, p := range m.sortedPeers {

@@ -27,10 +27,10 @@ type batch struct {
 // frame is one item of a stream, usually a novelty. A frame without a key is a mark: it is empty, and signals the end of the
 // sender's pass or repair.
 type frame struct {
-	key   wire.ID
-	delta []byte
-	news  *broadcast // nil if it does not travel along a tree
-	lazy  bool       // only the id of its broadcast is sent
+	key       wire.ID
+	delta     []byte
+	broadcast *broadcast // nil if it does not travel along a tree
+	lazy      bool       // only the id of its broadcast is sent
 }
 
 // payload is the encoded form of a frame that is not lazy. A mark is encoded as no bytes.
@@ -63,7 +63,7 @@ func (f frame) isMark() bool { return f.key.IsZero() && len(f.delta) == 0 && !f.
 
 func (f frame) size() int {
 	size := len(f.key.Kind()) + len(f.key.Key()) + len(f.delta) + 16
-	if f.news != nil {
+	if f.broadcast != nil {
 		size += 18
 	}
 	return size

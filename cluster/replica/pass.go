@@ -342,7 +342,7 @@ func (m *Machine) retryPeriod() uint32 { return uint32(m.now / m.cfg.Retry) }
 // it is repaired only if the previous pass found a difference too, and if neither stream is stalled. Neighbours also take turns,
 // so that a node repairs the variable with about two of them in each Config.AntiEntropy.
 func (m *Machine) shouldPostpone(p *peer, e *entry, stalled bool) bool {
-	// A variable is busy for one to two periods after spread has forwarded a broadcast for it.
+	// A variable is busy for one to two periods after disseminate has forwarded a broadcast for it.
 	if !p.pass.routine || m.retryPeriod() >= e.busyUntil {
 		return false
 	}

@@ -32,12 +32,12 @@ type repair struct {
 	openRequests []*digestRequest // at most maxInFlight
 	stuck        map[wire.ID]bool // variables that cannot be repaired, or that the neighbour's host has yet to send
 
-	transferring map[wire.ID]bool // variables that this node's host is sending: after Large, and before Brought
+	transferring map[wire.ID]bool // variables that this node's host is sending: after Large, and before Brought reports the transfer as done
 	coming       fifo[recheck]    // variables that the neighbour's host is sending
 
 	collapsed bool // the stream's window overflowed and was dropped, and the repair of its variables is in progress
 
-	caughtUp uint64 // the ticket of the last novelty that the last complete pass brought
+	caughtUp uint64 // the ticket of the last novelty that the last complete pass fetched
 }
 
 func newRepair() repair {
@@ -247,7 +247,7 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 	}
 
 	m.announceAll(p)
-	before, inFlight := len(unanswered), m.collectInFlight(p, a.at)
+	askedCount, inFlight := len(unanswered), m.collectInFlight(p, a.at)
 
 	// The neighbour has omitted deltas that its stream carries. Synced must wait for that stream up to this position.
 	if a.owes && !p.pass.complete && (a.at.gives.stream != p.syncPoint.stream || a.at.gives.number > p.syncPoint.number) {
@@ -265,7 +265,7 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 
 	// unanswered now holds the variables without an answer. If some variables were answered, the others did not fit, and become
 	// dirty again.
-	if len(unanswered) == before {
+	if len(unanswered) == askedCount {
 		return // asked again when the wait is over
 	}
 

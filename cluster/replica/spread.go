@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay/tree"
 )
 
-// This file is the sender's side of broadcast trees; graft.go is the receiver's. spread gets each durable novelty, local or
+// This file is the sender's side of broadcast trees; graft.go is the receiver's. disseminate gets each durable novelty, local or
 // received. It pushes the payload into the streams of some sharers. The others get only its id, an announcement, which first
 // waits in Machine.announcements. The announcement is dropped if the root, the node where the novelty began, has the same sharers
 // as this node, and meanwhile settles the novelty: declares that all of them have logged it. Otherwise a Tick sends it
@@ -69,7 +69,7 @@ type pendingAnnouncement struct {
 
 // isRedundant reports whether all sharers are known to have the broadcast, or its variable was evicted.
 func (h *pendingAnnouncement) isRedundant() bool {
-	return h.covered && h.news.settled || h.news.entry.evicted
+	return h.covered && h.broadcast.settled || h.broadcast.entry.evicted
 }
 
 // announcementQueue holds the pending announcements, numbered in order.
@@ -79,38 +79,38 @@ type announcementQueue struct {
 	bytes int
 }
 
-// spread forwards a durable novelty to all neighbours that share the variable, except those that have it: l.from, l.otherHolders
-// and the root. If it arrived as a broadcast (l.news), the whole delta is forwarded in the root's tree. Otherwise this node
+// disseminate forwards a durable novelty to all neighbours that share the variable, except those that have it: l.from, l.otherHolders
+// and the root. If it arrived as a broadcast (l.broadcast), the whole delta is forwarded in the root's tree. Otherwise this node
 // becomes its root, unless it has so few sharers that plain frames suffice.
-func (m *Machine) spread(l unloggedNovelty, spare bool) {
+func (m *Machine) disseminate(l unloggedNovelty, spare bool) {
 	e := l.entry
 	sharers := m.sharersOf(l.entry)
 	f := frame{key: e.key, delta: l.novelty}
 	var t *tree.Tree[machine.NodeID]
 	switch {
-	case l.news != nil:
+	case l.broadcast != nil:
 		f.delta = l.fullDelta
-		f.news = l.news
-		t = m.trees.Of(f.news.root)
+		f.broadcast = l.broadcast
+		t = m.trees.Of(f.broadcast.root)
 	case len(sharers) > maxFlooded:
-		f.news = m.originate(e, f.delta, spare)
+		f.broadcast = m.originate(e, f.delta, spare)
 	}
 
-	if f.news != nil {
+	if f.broadcast != nil {
 		// For up to two periods of Config.Retry, slow passes expect this variable to differ: see shouldPostpone.
 		e.busyUntil = m.retryPeriod() + 2
 	}
 
-	pending := pendingAnnouncement{frame: f, since: m.now, covered: t != nil && (f.news.circle == m.circle(sharers) || m.hooks.trustCircles.On())}
+	pending := pendingAnnouncement{frame: f, since: m.now, covered: t != nil && (f.broadcast.circle == m.circle(sharers) || m.hooks.trustCircles.On())}
 	for _, p := range sharers {
 		switch {
-		case p.id == l.from || slices.Contains(l.otherHolders, p.id) || f.news != nil && p.tag == f.news.root:
+		case p.id == l.from || slices.Contains(l.otherHolders, p.id) || f.broadcast != nil && p.tag == f.broadcast.root:
 		case pending.lazy(t, p):
 			pending.recipients = append(pending.recipients, p)
 		default:
 			// This node is the root, and counts the acknowledgements that it needs to settle the broadcast.
-			if f.news != nil && t == nil && !spare {
-				f.news.pendingAcks++ // even if it does not enter the stream, in which case it is never settled
+			if f.broadcast != nil && t == nil && !spare {
+				f.broadcast.pendingAcks++ // even if it does not enter the stream, in which case it is never settled
 			}
 			m.push(p, e, f, spare)
 		}
@@ -126,9 +126,9 @@ func (m *Machine) spread(l unloggedNovelty, spare bool) {
 // Otherwise it is eager until it is pruned.
 func (h *pendingAnnouncement) lazy(t *tree.Tree[machine.NodeID], p *peer) bool {
 	switch {
-	case h.news == nil:
+	case h.broadcast == nil:
 		return false
-	case h.news.root == rootless:
+	case h.broadcast.root == rootless:
 		return p.trees
 	case h.covered:
 		return !t.Grafted(p.id)
@@ -170,7 +170,7 @@ func (m *Machine) countAck(bc *broadcast) {
 
 // queueAnnouncement queues an announcement. If the queue exceeds Config.Window, the oldest announcements are sent at once.
 func (m *Machine) queueAnnouncement(pending pendingAnnouncement) {
-	pending.news.entry.queuedAnnouncements++
+	pending.broadcast.entry.queuedAnnouncements++
 	m.announcements.push(pending)
 	for m.announcements.bytes += pending.size(); m.announcements.bytes > m.cfg.Window; {
 		m.releaseAnnouncement()
@@ -193,7 +193,7 @@ func (m *Machine) releaseDue() {
 // releaseAnnouncement ends the wait of the oldest announcement.
 func (m *Machine) releaseAnnouncement() {
 	pending := m.announcements.pop()
-	pending.news.entry.queuedAnnouncements--
+	pending.broadcast.entry.queuedAnnouncements--
 	m.announcements.bytes -= pending.size()
 
 	if !pending.isRedundant() {
@@ -223,8 +223,8 @@ func (m *Machine) announceAll(p *peer) {
 // sent it. A neighbour whose build does not support trees is sent the payload.
 func (m *Machine) announce(p *peer, f frame) {
 	f.lazy = p.trees
-	if m.shares(f.news.entry, p) {
-		m.push(p, f.news.entry, f, false)
+	if m.shares(f.broadcast.entry, p) {
+		m.push(p, f.broadcast.entry, f, false)
 	}
 }
 
@@ -240,12 +240,12 @@ func (m *Machine) answerGrafts(p *peer, ids []uint64) {
 	size := 0
 	for i := 0; i < p.window.len() && len(wanted) > 0; i++ {
 		f := *p.window.at(i)
-		if !f.lazy || !wanted[f.news.id] {
+		if !f.lazy || !wanted[f.broadcast.id] {
 			continue
 		}
 
-		delete(wanted, f.news.id)
-		m.trees.Of(f.news.root).Graft(p.id)
+		delete(wanted, f.broadcast.id)
+		m.trees.Of(f.broadcast.root).Graft(p.id)
 		size += f.size()
 		if size > m.cfg.MaxMessage && len(frames) > 0 {
 			m.send(p, message{note: &note{supplies: frames}})

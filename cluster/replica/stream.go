@@ -306,11 +306,11 @@ func (m *Machine) onAck(p *peer, a *ack) {
 	if a.next > p.base {
 		for p.base < a.next {
 			f := p.window.pop()
-			if f.news != nil {
-				m.countAck(f.news)
+			if f.broadcast != nil {
+				m.countAck(f.broadcast)
 			}
 
-			p.recentAcked.add(recentFrame{frame: f, at: streamPos{p.stream, p.base}, when: m.now})
+			p.recentAcked.add(recentFrame{frame: f, at: streamPos{p.stream, p.base}, recordedAt: m.now})
 			p.bytes -= f.size()
 			p.base++
 		}
@@ -428,20 +428,20 @@ func (m *Machine) joinBatch(p *peer, b *batch) bool {
 		}
 
 		if f.lazy {
-			if !m.await(p, f.news.id) {
+			if !m.await(p, f.broadcast.id) {
 				return false
 			}
 			p.expected++
 			continue
 		}
 
-		before := m.ticket
+		oldTicket := m.ticket
 		if e := m.sharedEntry(f.key, p); e != nil {
 			novelty := m.join(p, e, f, false)
 			p.recentJoined.add(recentFrame{frame{key: e.key, delta: novelty}, streamPos{p.inStream, p.expected}, m.now, xxh3.Hash(f.delta)})
 		}
 
-		if m.hooks.stallOnNoop.On() && m.ticket == before {
+		if m.hooks.stallOnNoop.On() && m.ticket == oldTicket {
 			return true
 		}
 

@@ -43,7 +43,7 @@ func (c *cluster) sent(from machine.NodeID, s Send) []byte {
 
 	for i := 0; m.batch != nil && i < len(m.batch.frames); i++ {
 		require.False(c.t, m.batch.frames[i].lazy, "an older build knows no announcements")
-		m.batch.frames[i].news = nil
+		m.batch.frames[i].broadcast = nil
 	}
 
 	return m.encode()
@@ -256,7 +256,7 @@ func TestNeighboursTakeTurnsInRepairingABusyVariable(t *testing.T) {
 func announcing(first uint64, ids ...uint64) Received {
 	b := &batch{stream: 1, base: 1, first: first}
 	for _, id := range ids {
-		b.frames = append(b.frames, frame{news: &broadcast{id: id}, lazy: true})
+		b.frames = append(b.frames, frame{broadcast: &broadcast{id: id}, lazy: true})
 	}
 	return Received{From: 2, Incarnation: 1, Message: message{to: 1, trees: true, batch: b}.bytes()}
 }
@@ -289,7 +289,7 @@ func TestAPayloadThatIsNotSharedHoldsNothingUp(t *testing.T) {
 	t.Parallel()
 
 	a := newPairOf(t, Config{Shares: func(wire.ID, machine.NodeID) bool { return false }}).a
-	f := frame{key: key(1), delta: newSet().add(dot{1, 1}, "x"), news: &broadcast{root: 7}}
+	f := frame{key: key(1), delta: newSet().add(dot{1, 1}, "x"), broadcast: &broadcast{root: 7}}
 	a.step(announcing(1, broadcastID(position(f.key), f.delta)))
 	a.step(Received{From: 2, Incarnation: 1, Message: message{to: 1, note: &note{supplies: []frame{f}}}.bytes()})
 	require.EqualValues(t, 2, a.m.peers[2].durable)

@@ -58,17 +58,17 @@ type reservation struct {
 // requestContext is the context of a request of the other side. Session.mu guards its fields.
 type requestContext struct {
 	context.Context
-	session        *Session
-	reserved, kept int         // bytes, by Reserve and by Keep
-	expiry         *time.Timer // ends the reservation after reservationTimeout
-	answered       bool
+	session             *Session
+	reserved, heldBytes int         // bytes, by Reserve and by Keep
+	expiry              *time.Timer // ends the reservation after reservationTimeout
+	answered            bool
 }
 
 type requestKey struct{}
 
 // Value implements context.Context.
 func (r *requestContext) Value(key any) any {
-	if _, mine := key.(requestKey); mine {
+	if _, isRequestKey := key.(requestKey); isRequestKey {
 		return r
 	}
 	return r.Context.Value(key)
@@ -129,7 +129,7 @@ func Keep(ctx context.Context, bytes int) error {
 
 	err := s.takeBudget(bytes)
 	if err == nil {
-		r.kept += bytes
+		r.heldBytes += bytes
 		s.answers.building += bytes
 	}
 
@@ -211,7 +211,7 @@ func (s *Session) grantWaiting() {
 func (s *Session) unreserve(r *requestContext) {
 	s.answers.building -= r.reserved
 	r.reserved = 0
-	if s.answers.overLimit == r && r.kept == 0 {
+	if s.answers.overLimit == r && r.heldBytes == 0 {
 		s.answers.overLimit = nil
 	}
 
@@ -222,22 +222,22 @@ func (s *Session) unreserve(r *requestContext) {
 // Budget, and takes or returns the difference. If the Budget refuses, the answer becomes a failure. The caller holds mu.
 func (s *Session) queueAnswer(r *requestContext, size int, answer *message) {
 	// Session.admit has taken size and smallAnswer from the Budget, and Keep the rest.
-	taken, needed := size+smallAnswer+r.kept, len(answer.data)
+	chargedBytes, neededBytes := size+smallAnswer+r.heldBytes, len(answer.data)
 	if s.ended {
-		needed = 0
+		neededBytes = 0
 	}
 
-	if err := s.takeBudget(needed - taken); err != nil {
-		cause := fmt.Errorf("there was no memory for the answer of %d bytes (%s): %w", needed, truncateDetail(wire.WithoutFate(err.Error())), wire.ErrUnknown)
+	if err := s.takeBudget(neededBytes - chargedBytes); err != nil {
+		cause := fmt.Errorf("there was no memory for the answer of %d bytes (%s): %w", neededBytes, truncateDetail(wire.WithoutFate(err.Error())), wire.ErrUnknown)
 		answer.kind, answer.data = kindFailure, wire.AppendError(nil, cause, nil)
-		needed = len(answer.data)
+		neededBytes = len(answer.data)
 	}
 
-	s.returnBudget(taken - needed)
+	s.returnBudget(chargedBytes - neededBytes)
 	s.servingBytes += len(answer.data) - size
-	s.answers.unsent += needed
-	s.answers.building -= r.kept
-	r.kept = 0
+	s.answers.unsent += neededBytes
+	s.answers.building -= r.heldBytes
+	r.heldBytes = 0
 	r.answered = true
 
 	if r.expiry != nil {

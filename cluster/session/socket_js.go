@@ -46,7 +46,7 @@ func Dial(ctx context.Context, url string) (_ Conn, err error) {
 	case <-opened:
 		return s, nil
 	case <-s.closed:
-		return nil, s.why
+		return nil, s.closeErr
 	case <-ctx.Done():
 		s.end(ctx.Err())
 		return nil, ctx.Err()
@@ -58,7 +58,7 @@ type socket struct {
 	releases []func()
 	arrived  chan struct{} // capacity one, because a single signal is enough
 	closed   chan struct{}
-	why      error // set before closed is closed
+	closeErr error // set before closed is closed
 	once     sync.Once
 
 	mu     sync.Mutex
@@ -109,7 +109,7 @@ func (s *socket) Read(ctx context.Context) ([]byte, error) {
 			return frame, nil
 		}
 		if closed {
-			return nil, s.why
+			return nil, s.closeErr
 		}
 
 		select {
@@ -141,7 +141,7 @@ func (s *socket) Write(ctx context.Context, frame []byte) error {
 		select {
 		case <-time.After(delay):
 		case <-s.closed:
-			return s.why
+			return s.closeErr
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -149,7 +149,7 @@ func (s *socket) Write(ctx context.Context, frame []byte) error {
 
 	select {
 	case <-s.closed:
-		return s.why
+		return s.closeErr
 	default:
 	}
 
@@ -165,9 +165,9 @@ func (s *socket) Close() error {
 	return nil
 }
 
-func (s *socket) end(why error) {
+func (s *socket) end(cause error) {
 	s.once.Do(func() {
-		s.why = why
+		s.closeErr = cause
 		close(s.closed)
 
 		for _, release := range s.releases {

@@ -109,10 +109,10 @@ func (d *Disk) contains(file string, text, buffer []byte) (bool, error) {
 	}
 	defer func() { _ = f.Close() }()
 
-	kept := 0 // the number of bytes kept from the end of the previous chunk, in which the text may begin
+	overlap := 0 // the number of bytes kept from the end of the previous chunk, in which the text may begin
 	for {
-		n, err := f.Read(buffer[kept:])
-		chunk := buffer[:kept+n]
+		n, err := f.Read(buffer[overlap:])
+		chunk := buffer[:overlap+n]
 
 		switch {
 		case bytes.Contains(chunk, text):
@@ -123,7 +123,7 @@ func (d *Disk) contains(file string, text, buffer []byte) (bool, error) {
 			return false, err
 		}
 
-		kept = copy(buffer, chunk[max(len(chunk)-len(text), 0):])
+		overlap = copy(buffer, chunk[max(len(chunk)-len(text), 0):])
 	}
 }
 

@@ -231,15 +231,15 @@ package silo
 //	joiner      bootstraps or joins a cluster; admission admits other stores
 //	restore     a backup in the directory. It is Pending while it is there, and Active while a cluster is bootstrapped
 //	            from it
-//	judge       checks the build against the cluster's schemas; record adds the build to those schemas
+//	checker     checks the build against the cluster's schemas; record adds the build to those schemas
 //	builds      reports which variables and fields all members know; lattices applies operations on variables for ledger 0
 //	stores      the on-disk databases that hold the ledgers' states. These are not the stores that the Terms define
 //	membership  joins, renews the lease, and leaves
 //	variables   the replicas of variables; offers passes on variables that are stored here, but that the build does not
 //	            declare
-//	ledgers     the Raft logs; keeper does their background work
+//	ledgers     the Raft logs; maintainer does their background work
 //	hosts       the engines: grains, transactions, dataflow, streams, reminders and files
-//	past        tells clients and devices whether the cluster has lost data that they have seen
+//	history     tells clients and devices whether the cluster has lost data that they have seen
 //	rights      passes the bounded-counter rights of a departed store on to a successor
 //	edges       the sessions of devices and of WebSocket clients
 //	admin       executes siloctl's commands; reporter produces status and metrics; health collects health warnings

@@ -14,7 +14,7 @@ import (
 // hooks. startServer calls compileRules once, and newRun calls installGuard for each incarnation.
 
 // compileRules validates the rules and the hook settings, and returns the compiled rules, which are nil if there are no rules.
-func (c Config) compileRules(kinds map[string]wire.Kind) (book *rules.Book, err error) {
+func (c Config) compileRules(kinds map[string]wire.Kind) (compiled *rules.Book, err error) {
 	if c.AuthorizeEvents && c.AuthorizeRead == nil {
 		return nil, &ConfigError{"AuthorizeEvents", "is set without AuthorizeRead, which it would ask. Set that too"}
 	}
@@ -23,7 +23,7 @@ func (c Config) compileRules(kinds map[string]wire.Kind) (book *rules.Book, err 
 	}
 
 	if c.Rules != nil {
-		book, err = rules.NewBook(c.Rules, kinds)
+		compiled, err = rules.NewBook(c.Rules, kinds)
 		if err != nil {
 			return nil, &ConfigError{"Rules", err.Error()}
 		}
@@ -33,7 +33,7 @@ func (c Config) compileRules(kinds map[string]wire.Kind) (book *rules.Book, err 
 	// either.
 	var streams []string
 	for name, k := range kinds {
-		if k.Events() != nil && (book == nil || book.Leaves(name)) {
+		if k.Events() != nil && (compiled == nil || compiled.Leaves(name)) {
 			streams = append(streams, name)
 		}
 	}
@@ -44,7 +44,7 @@ func (c Config) compileRules(kinds map[string]wire.Kind) (book *rules.Book, err 
 			"unless Config.Authorize refuses the method Events. Set Config.AuthorizeEvents, or give each stream a rule in Config.Rules", "streams", streams)
 	}
 
-	return book, nil
+	return compiled, nil
 }
 
 var errStarting = fmt.Errorf("this silo is starting. Try again: %w", wire.ErrNotExecuted)

@@ -71,11 +71,11 @@ func ledgerMismatchError(err error) error {
 		return nil
 	}
 
-	given := view.LedgersOf(other.Given).String()
-	theirs := view.LedgersOf(other.Theirs).String()
+	ownLayout := view.LedgersOf(other.Given).String()
+	otherLayout := view.LedgersOf(other.Theirs).String()
 
 	// The settings differ only in Whole, which String does not show.
-	if given == theirs {
+	if ownLayout == otherLayout {
 		return &ConfigError{
 			"Ledgers",
 			"is set, and the bootstrap silos have releases that divide the states differently. Bootstrap the cluster with one release, " +
@@ -90,7 +90,7 @@ func ledgerMismatchError(err error) error {
 
 	return &ConfigError{"Ledgers", fmt.Sprintf("asks for %s, and %s %s. Give all silos the Ledgers and LedgerReplicas of the bootstrap silos. "+
 		"To change them, restore a backup into a new cluster",
-		given, source, theirs)}
+		ownLayout, source, otherLayout)}
 }
 
 // ledger returns the log storage of one of the sharded ledgers.

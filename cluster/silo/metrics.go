@@ -110,8 +110,8 @@ func (c Config) measureDisk(out sink) {
 	}
 
 	if u, err := c.fileSystem().GetDiskUsage(c.DataDir); err == nil {
-		out.Gauge("martinelli_disk_free_bytes", "Room that is left for the silo on the disk of the data directory.", float64(u.AvailBytes))
-		out.Gauge("martinelli_disk_used_bytes", "Room that is taken on the disk of the data directory, by whatever.", float64(u.UsedBytes))
+		out.Gauge("martinelli_disk_free_bytes", "Space available to the silo on the disk of the data directory.", float64(u.AvailBytes))
+		out.Gauge("martinelli_disk_used_bytes", "Space used by all files on the disk of the data directory.", float64(u.UsedBytes))
 	}
 }
 

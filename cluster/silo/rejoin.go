@@ -25,7 +25,7 @@ const removedSuffix = ".removed-"
 func (s *server) beginOrRejoin(ctx context.Context) (*run, error) {
 	r, err := s.createDirAndBegin(ctx)
 
-	// If the store is removed while the silo joins, the silo may hear only that its incarnation was removed. The next incarnation
+	// If the store is removed while the silo joins, the silo may learn only that its incarnation was removed. The next incarnation
 	// learns of the store's removal, or serves. Over a slow network, several incarnations in a row may be removed.
 	for errors.Is(err, errRemoved) && backoff.Sleep(ctx, rejoinDelay) {
 		r, err = s.createDirAndBegin(ctx)

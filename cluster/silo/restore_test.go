@@ -393,7 +393,7 @@ func TestALedgerKnowsThatItWentBack(t *testing.T) {
 
 		judge := func(s *server, cluster string, m history.Mark) history.Relation {
 			r := s.serving.Load()
-			v, err := r.past.JudgeMark(c.Context(), cmp.Or(cluster, r.self.Store.Cluster()), m)
+			v, err := r.history.JudgeMark(c.Context(), cmp.Or(cluster, r.self.Store.Cluster()), m)
 			require.NoError(c, err)
 			return v.Relation
 		}
@@ -421,7 +421,7 @@ func TestALedgerKnowsThatItWentBack(t *testing.T) {
 
 		ended, end := context.WithCancel(c.Context())
 		end()
-		_, err := s.serving.Load().past.JudgeMark(ended, id, next)
+		_, err := s.serving.Load().history.JudgeMark(ended, id, next)
 		require.NoError(c, err, "a mark of an epoch that is over needs no entry in the ledger")
 		c.backUp("new")
 		c.stop(s)

@@ -48,7 +48,7 @@ type run struct {
 	life     *lifetime.Life
 	health   *health.Health
 	disks    *disks.Disks
-	judge    *schemas.Judge
+	checker  *schemas.Judge
 	lattices *versions.Lattices
 	stores   *ledgerdb.Stores
 	restore  *restore.Restore
@@ -66,14 +66,14 @@ type run struct {
 	ledgers    *ledgers.Set
 
 	// Set by startEngines.
-	hosts    *hosts.Hosts
-	keeper   *ledgers.Keeper
-	record   *schemas.Record
-	past     *epochs.Past
-	rights   *rights.Rights
-	edges    *edges.Edges
-	admin    atomic.Pointer[operations.Admin] // atomic, because requests from administrators may arrive before it is set
-	reporter *reports.Reporter
+	hosts      *hosts.Hosts
+	maintainer *ledgers.Keeper
+	record     *schemas.Record
+	history    *epochs.Past
+	rights     *rights.Rights
+	edges      *edges.Edges
+	admin      atomic.Pointer[operations.Admin] // atomic, because requests from administrators may arrive before it is set
+	reporter   *reports.Reporter
 }
 
 // newRun creates the parts that open no resources. abort cancels the startup.
@@ -89,12 +89,12 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 	s.health.Watch(silo.readmissions.Examine)
 	s.disks = silo.watchDisks(s)
 	s.config.Memory.extra = cmp.Or(s.config.Memory.extra, &memoryExtra{})
-	s.judge = schemas.New(schemas.Config{
+	s.checker = schemas.New(schemas.Config{
 		Log: s.silo.log, Dir: s.config.dataDir(), Build: s.silo.build, Memory: &s.config.Memory.extra.schemas,
 		AcceptSchemas: s.config.AcceptSchemas,
 	})
 
-	s.lattices = versions.NewLattices(versions.LatticesConfig{Views: views, Kinds: s.silo.kinds, Ran: s.judge.Ran})
+	s.lattices = versions.NewLattices(versions.LatticesConfig{Views: views, Kinds: s.silo.kinds, Ran: s.checker.Ran})
 	s.stores = ledgerdb.New(ledgerdb.Config{
 		FS: s.config.fileSystem(), Dir: s.config.dataDir().Below("states"), Cache: cmp.Or(s.config.StateCache, tuning.Get().StateCache),
 		Fail: s.life.Halt, Lister: ledgers.Lister,
@@ -177,7 +177,7 @@ func (s *run) recoverSurvivors(ctx context.Context) error {
 // checkBuildAgainstDir refuses a build that is incompatible with the directory, or with the backup in it. It only reads.
 func (s *run) checkBuildAgainstDir(context.Context) error {
 	if !s.restore.Pending() {
-		return s.judge.ByDirectory()
+		return s.checker.ByDirectory()
 	}
 
 	ledger, err := s.restore.Ledger()
@@ -185,5 +185,5 @@ func (s *run) checkBuildAgainstDir(context.Context) error {
 		return fmt.Errorf("silo: bootstrapping a cluster from a backup: %w", err)
 	}
 
-	return s.judge.ByBackup(ledger)
+	return s.checker.ByBackup(ledger)
 }

@@ -131,7 +131,7 @@ func (s *run) open(views *view.Holder) (err error) {
 
 	s.life.Opened(func(ctx context.Context) error { return s.self.Stop(ctx, s.hasLeft()) })
 	exchange := schemas.NewExchange(schemas.ExchangeConfig{
-		Self: s.self, Judge: s.judge, Serving: func() bool { return s.membership.IsServing() },
+		Self: s.self, Judge: s.checker, Serving: func() bool { return s.membership.IsServing() },
 	})
 	s.joiner = bootstrap.New(bootstrap.Config{
 		Self: s.self, Life: s.life, Health: s.health, Dir: s.config.dataDir(), Restore: s.restore, Exchange: exchange,
@@ -221,8 +221,8 @@ func (s *run) bootstrapOrJoin(ctx context.Context) error {
 		return s.rights.SuccessorOf(ctx, previous)
 	}
 
-	// OnTrial: a directory that has run before may be a copy. Its variables exchange nothing with other silos until run.serve has
-	// compared them with the cluster (epochs.Trial).
+	// OnTrial quarantines the variables: a directory that has run before may be a copy. They exchange nothing with other silos
+	// until run.serve has compared them with the cluster (epochs.Trial).
 	s.variables, err = variablehost.Open(ctx, variablehost.Config{
 		Self: s.self.ID, Incarnation: s.self.Incarnation, Actor: rights.ActorOf(s.self.ID), ActorOf: rights.ActorOf,
 		Views: s.self.Views, Kinds: s.silo.kinds, OwnZoneFirst: s.config.DistantZones,
@@ -246,7 +246,7 @@ func (s *run) bootstrapOrJoin(ctx context.Context) error {
 	s.offers = undeclared.New(undeclared.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Ledger: ledger, Variables: s.variables,
 	})
-	ledger.WatchWrites(s.judge.NoteWrites)
+	ledger.WatchWrites(s.checker.NoteWrites)
 
 	// CheckTables: after an incarnation has recorded damage, the next one verifies all tables (data files) of the ledgers'
 	// databases.
@@ -358,7 +358,7 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 	}
 
 	machine := ledgers.NewFSM(ledgers.FSMConfig{
-		Life: s.life, Ledger: ledger, Variables: s.variables, Fits: func() error { return s.judge.ByLedger(ledger) }, Restored: s.offers.KeepOwed,
+		Life: s.life, Ledger: ledger, Variables: s.variables, Fits: func() error { return s.checker.ByLedger(ledger) }, Restored: s.offers.KeepOwed,
 		Stores: s.stores, Own: s.self.Store, Eras: restoreEpochs,
 	})
 

@@ -88,18 +88,18 @@ func (s *run) startEngines(context.Context) (err error) {
 	s.hostFiles()
 	attractor.Start(s.hosts.Grains)
 
-	s.keeper = ledgers.NewKeeper(ledgers.KeeperConfig{
+	s.maintainer = ledgers.NewKeeper(ledgers.KeeperConfig{
 		Self: s.self, Life: s.life, Health: s.health, Membership: s.membership, Ledgers: s.ledgers, Variables: s.variables,
 		Blocks: s.hosts.Blocks, HandedOver: func(m view.Member) bool { return s.rights.HasHandedOver(m) },
 	})
 
 	s.record = schemas.NewRecord(schemas.RecordConfig{
-		Self: s.self, Life: s.life, Health: s.health, Judge: s.judge, Ledger: s.ledgers.Ledger, Leaders: leaders,
+		Self: s.self, Life: s.life, Health: s.health, Judge: s.checker, Ledger: s.ledgers.Ledger, Leaders: leaders,
 		Variables: s.variables, Blocks: s.hosts.Blocks, Warned: &s.silo.schemaWarningOnce, Lease: s.config.Lease, Silence: s.config.Silence,
 		Linked: s.builds.NewConflicts,
 	})
 
-	s.past = epochs.NewPast(epochs.PastConfig{
+	s.history = epochs.NewPast(epochs.PastConfig{
 		Self: s.self, Life: s.life, Membership: s.membership, Ledger: s.ledgers.Ledger, Eras: s.ledgers.Eras, Variables: s.variables,
 		CatchUp: leaders.CatchUp,
 	})
@@ -113,7 +113,7 @@ func (s *run) startEngines(context.Context) (err error) {
 	s.edges = edges.New(edges.Config{
 		Self: s.self, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Membership: s.membership, LedgerLog: s.ledgers.LedgerLog,
 		Ledger: s.ledgers.Ledger, Eras: s.ledgers.Eras, Builds: s.builds, Variables: s.variables, Policy: policy, Hosts: s.hosts,
-		Past: s.past, Simulated: s.config.Network != nil, MaxMessage: s.config.MaxMessage, MaxKey: s.config.MaxKey,
+		Past: s.history, Simulated: s.config.Network != nil, MaxMessage: s.config.MaxMessage, MaxKey: s.config.MaxKey,
 		Authorize: s.config.Authorize, AuthorizeRead: s.config.AuthorizeRead, Quota: s.config.Quota, QuotaOf: s.config.QuotaOf,
 		Friends: s.config.Friends, Logins: &s.silo.entryPoint.Logins, Activity: s.silo.activity, HasStaff: s.config.Live.Staff != nil,
 	})
@@ -139,7 +139,7 @@ func (s *run) startEngines(context.Context) (err error) {
 
 	s.health.Watch(balancer.Examine)
 	s.reporter = reports.New(reports.Config{
-		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Judge: s.judge,
+		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Judge: s.checker,
 		Membership: s.membership, Ledgers: s.ledgers, Variables: s.variables, Administrators: s.config.administrators(), Hosts: s.hosts,
 		Record: s.record, Edges: s.edges, Simulated: s.config.Network != nil, Ahead: s.config.Network.clockSkewFunc(),
 		LiveState: &s.silo.lifeStatus.liveState.stats, CallRate: balancer.Rate, MaxMessage: s.config.MaxMessage, Zone: s.config.Zone,
@@ -164,14 +164,14 @@ func (s *run) registerHandlers() {
 	s.self.Node.Handle(link.ServiceMigrations, s.admin.Load().ServeMigrations)
 	s.self.Node.Handle(link.ServiceRecords, s.admin.Load().ServeRecords)
 	s.self.Node.Handle(link.ServiceBackup, backup.Serve)
-	s.self.Node.Handle(link.ServicePast, s.past.Serve)
+	s.self.Node.Handle(link.ServicePast, s.history.Serve)
 	s.self.Node.Handle(link.ServiceReport, s.reporter.Serve)
 	s.self.Node.HandleNotify(link.ServiceProbe, s.membership.Probed)
 	s.self.Node.HandleNotify(link.ServiceAsk, s.membership.Asked)
 	s.self.Node.HandleNotify(link.ServiceVote, s.membership.Voted)
 	s.self.Node.HandleNotify(link.ServiceRun, s.self.Advanced)
 	s.self.Node.HandleNotify(link.ServiceStalled, s.reporter.HeardOfStall)
-	s.self.HandleForSilos(link.ServiceUptime, s.past.ServeUptime)
+	s.self.HandleForSilos(link.ServiceUptime, s.history.ServeUptime)
 	s.self.HandleForSilos(link.ServiceUndeclared, s.offers.Serve)
 	s.self.HandleForSilos(link.ServiceRevoke, s.edges.ServeRevoke)
 	s.self.HandleForSilos(link.ServicePages, s.hosts.Pages.Serve)
@@ -208,8 +208,8 @@ func (s *run) serve(ctx context.Context) error {
 	s.life.Go(func() { s.admission.Load().Readmit(s.life.Context()) })
 	s.life.Go(func() { s.self.WatchDismissal(s.ledgers.MembershipLog, s.ledgers.LedgerLog) })
 	s.life.Go(func() { s.self.Advance(s.life.Context(), s.health, s.membership.Serving()) })
-	s.life.Go(func() { s.keeper.ForgetClients(s.life.Context()) })
-	s.keeper.Start()
+	s.life.Go(func() { s.maintainer.ForgetClients(s.life.Context()) })
+	s.maintainer.Start()
 	stopWaiting := s.joiner.SayWaiting("for a majority of the silos of " + s.silo.source.String())
 	defer stopWaiting()
 
@@ -226,7 +226,7 @@ func (s *run) serve(ctx context.Context) error {
 	// The directories of several ledgers may be copies that were taken at different times. Compare detects that.
 	s.life.Go(s.hosts.Leaders.Compare)
 	stores, _ := s.ledgers.Members()
-	if err := trial.Pass(ctx, s.past, stores); err != nil {
+	if err := trial.Pass(ctx, s.history, stores); err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}
 
@@ -237,7 +237,7 @@ func (s *run) serve(ctx context.Context) error {
 
 	// From here on, ledger 0 keeps the changes of variables until this store, like the others, has confirmed that it has stored
 	// them.
-	if err := s.keeper.ConfirmFirst(ctx); err != nil {
+	if err := s.maintainer.ConfirmFirst(ctx); err != nil {
 		return err
 	}
 	if err := s.hosts.CheckStates(ctx); err != nil {
@@ -253,9 +253,9 @@ func (s *run) serve(ctx context.Context) error {
 		return err
 	}
 
-	s.past.Entered()
+	s.history.Entered()
 	s.life.Go(s.record.Tend)
-	s.life.Go(s.keeper.ConfirmLogged)
+	s.life.Go(s.maintainer.ConfirmLogged)
 	s.membership.Join()
 
 	select {
@@ -287,7 +287,7 @@ func (s *run) serve(ctx context.Context) error {
 		return err
 	}
 
-	s.life.Go(s.past.AskUptime)
+	s.life.Go(s.history.AskUptime)
 	s.life.Go(s.offers.Spread)
 	s.life.Go(s.hosts.FinishDeletions)
 	s.life.Go(s.admin.Load().FollowErasures)

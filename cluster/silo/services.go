@@ -120,7 +120,7 @@ func (s *server) keepRunning(ctx context.Context, service Service, failing *wire
 func (s *server) examineServices(f *wire.Findings) {
 	for i, service := range s.config.Services {
 		s.services.failing[i].Report(f, wire.Trouble{
-			Area: wire.AreaService, Name: service.Name, What: "it fails again and again", Next: "Fix its function Run, or what the cause names",
+			Area: wire.AreaService, Name: service.Name, What: "it keeps failing", Next: "Fix its function Run, or what the cause names",
 		})
 		s.services.findings[i].Examine(f)
 	}

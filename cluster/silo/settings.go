@@ -42,8 +42,8 @@ func (s *run) hostedKinds() (names []string, lacking map[string][]string) {
 // hasLabel reports whether this silo has a label, which is a name, or name=value.
 func (c Config) hasLabel(label string) bool {
 	name, value, exact := strings.Cut(label, "=")
-	ownValue, has := c.Labels[name]
-	return has && (!exact || ownValue == value)
+	ownValue, found := c.Labels[name]
+	return found && (!exact || ownValue == value)
 }
 
 // asMember describes this incarnation for its request to join. A member can publish only view.MaxVersions pairs, and the rest is

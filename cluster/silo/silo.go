@@ -143,7 +143,7 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 		return nil, err
 	}
 
-	book, err := c.compileRules(kinds)
+	compiledRules, err := c.compileRules(kinds)
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +158,7 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	}
 
 	s := &server{
-		config: c.withInMemoryDefaults(), source: source, kinds: kinds, rules: book, build: builds.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
+		config: c.withInMemoryDefaults(), source: source, kinds: kinds, rules: compiledRules, build: builds.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
 		supervisorDone: make(chan struct{}), failure: make(chan error, 1), drainRequested: make(chan struct{}), stopDone: make(chan struct{}),
 		accounts: accounts, activity: c.Live.newActivity(),
 	}
@@ -203,8 +203,8 @@ func (s *server) supervise() {
 		case <-s.run.membership.Removed():
 		}
 
-		s.log.Warn("the other silos have removed this one, which they did not hear for longer than its lease: it joins again")
-		removed := time.Now()
+		s.log.Warn("the other silos have removed this one, because it was unreachable for longer than its lease: it joins again")
+		removedAt := time.Now()
 		if err := s.replaceRun(); err != nil {
 			if s.life.Err() == nil {
 				s.fail(fmt.Errorf("silo: joining again: %w", err))
@@ -212,7 +212,7 @@ func (s *server) supervise() {
 			return
 		}
 
-		s.readmissions.Note(removed)
+		s.readmissions.Note(removedAt)
 	}
 }
 

@@ -19,8 +19,8 @@ import (
 func (s *server) watchDisks(r *run) *disks.Disks {
 	providers := map[string]disks.OwnDisk{} // by directory
 	for name := range s.kinds {
-		from, to := txnhost.Ends(r.config.States, name)
-		for _, p := range []any{from, to} {
+		oldProvider, newProvider := txnhost.Ends(r.config.States, name)
+		for _, p := range []any{oldProvider, newProvider} {
 			if d, ok := p.(disks.OwnDisk); ok {
 				dir, _ := d.CheckDisk(0, r.config.DiskTimeout)
 				providers[dir] = d

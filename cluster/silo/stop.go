@@ -89,7 +89,7 @@ func (s *run) handOverAll(ctx context.Context) error {
 		cancel()
 	}
 	votesHandedOver := s.handOverVotes(ctx)
-	replicasReplaced := s.keeper.HandOver(ctx) // the leaders of the ledgers have been moving their replicas meanwhile
+	replicasReplaced := s.maintainer.HandOver(ctx) // the leaders of the ledgers have been moving their replicas meanwhile
 	s.awaitClients(ctx, requestCounts)
 	err := <-finished
 
@@ -98,7 +98,7 @@ func (s *run) handOverAll(ctx context.Context) error {
 		s.handOverVotes(ctx)
 	}
 	if replicasReplaced {
-		s.keeper.HandOver(ctx)
+		s.maintainer.HandOver(ctx)
 	}
 
 	if !s.membership.SomebodyElse() {
@@ -163,12 +163,12 @@ func (s *run) awaitClients(ctx context.Context, requestCounts map[string]uint64)
 			return err // any answer will do, including an error because the client has gone
 		})
 
-		before := requestCounts
+		oldCounts := requestCounts
 		requestCounts = s.self.Node.Clients()
 		switch {
 		case time.Since(start) > clientQuietTime: // a client was paused, and has yet to ask for the view
 			backoff.Sleep(ctx, lingerTime)
-		case hasNewRequests(before, requestCounts):
+		case hasNewRequests(oldCounts, requestCounts):
 			backoff.Sleep(ctx, clientQuietTime)
 		default:
 			return
@@ -185,9 +185,9 @@ func withHalfTimeLeft(ctx context.Context, limit time.Duration) (context.Context
 }
 
 // hasNewRequests reports whether a client has sent a request between two counts.
-func hasNewRequests(before, now map[string]uint64) bool {
-	for client, requests := range now {
-		if requests != before[client] {
+func hasNewRequests(oldCounts, newCounts map[string]uint64) bool {
+	for client, requests := range newCounts {
+		if requests != oldCounts[client] {
 			return true
 		}
 	}

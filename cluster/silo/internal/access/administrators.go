@@ -38,7 +38,7 @@ func (o Administrators) Denial(from actor.Peer) string {
 		return fmt.Sprintf("%q is not an administrator: add that name to Config.Operators of all silos, or use a silo's certificate and the cluster's secret",
 			from.Principal)
 	case o.Secret != "":
-		return "an administrator shows the cluster's secret"
+		return "an administrator must authenticate with the cluster's secret"
 	}
 
 	return "this silo can be reached from other machines, and has neither TLS nor a Secret by which an administrator could authenticate: give it one of them"

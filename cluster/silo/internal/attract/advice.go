@@ -37,11 +37,11 @@ const (
 
 // Advice implements the Placement of package txn/host.
 func (s *Attractor) Advice(kind string) string {
-	why, remedy := s.whyNotAttracted(kind)
+	reason, remedy := s.whyNotAttracted(kind)
 
 	sentences := []string{s.whyCommitsQueue(kind)}
-	if why != "" {
-		sentences[0] = "Its grains do not move to their ledger's leader, because " + why
+	if reason != "" {
+		sentences[0] = "Its grains do not move to their ledger's leader, because " + reason
 	}
 
 	// With several ledgers, neither a directive nor a plan helps transactions that span them.
@@ -70,7 +70,7 @@ func (s *Attractor) whyCommitsQueue(kind string) string {
 
 // whyNotAttracted returns the reason why a kind is not placed with its ledger, and the remedy that would place it there. Either
 // may be empty.
-func (s *Attractor) whyNotAttracted(kind string) (why, remedy string) {
+func (s *Attractor) whyNotAttracted(kind string) (reason, remedy string) {
 	t := s.Self.Views.Current()
 	grain := s.Kinds[kind].Grain()
 	blocked := s.counter.blockerOf(kind)
@@ -103,7 +103,7 @@ func (s *Attractor) whyNotAttracted(kind string) (why, remedy string) {
 	return s.obstacleTo(kind).explain()
 }
 
-func (o obstacle) explain() (why, remedy string) {
+func (o obstacle) explain() (reason, remedy string) {
 	switch o {
 	case obstacleBuild:
 		return "another silo's build has other fields or directives for a kind in its transactions", "Finish the deployment"

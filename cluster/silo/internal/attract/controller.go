@@ -169,11 +169,11 @@ func (c *controller) evaluateSet(now time.Duration, r round, set []string, d *de
 
 // extendStreak counts a round for each kind of a set, and returns the longest streak. So a kind that only a few transactions
 // use moves with its partners.
-func (c *controller) extendStreak(set []string, prefers preference) (longest int) {
+func (c *controller) extendStreak(set []string, preferred preference) (longest int) {
 	for _, kind := range set {
 		h := c.historyOf(kind)
-		if h.prefers != prefers {
-			h.prefers = prefers
+		if h.prefers != preferred {
+			h.prefers = preferred
 			h.streak = 0
 		}
 
@@ -184,9 +184,9 @@ func (c *controller) extendStreak(set []string, prefers preference) (longest int
 	return longest
 }
 
-func motiveFor(prefers preference, predicted costs) view.Motive {
+func motiveFor(preferred preference, predicted costs) view.Motive {
 	switch {
-	case prefers != prefersAttracted:
+	case preferred != prefersAttracted:
 		return view.MotiveLeaderLoad
 	case predicted.isContended():
 		return view.MotiveContention

@@ -55,7 +55,7 @@ func (s *Backups) Serve(ctx context.Context, from actor.Peer, payload []byte) ([
 	}
 
 	if !s.Administrators.Include(from) {
-		s.Self.Log.Warn("refused: a backup for somebody who has not shown to be an administrator", "from", from.Addr, "principal", from.Principal)
+		s.Self.Log.Warn("refused: a backup for a caller that has not authenticated as an administrator", "from", from.Addr, "principal", from.Principal)
 		return (&link.BackupReply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)}).Append(nil), nil
 	}
 
@@ -154,7 +154,8 @@ func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []strin
 		return errors.Join(errHoldExpired, c.release())
 	}
 
-	// Detach removes what belongs only to this cluster, including the owed changes. The owed changes become a part of their own.
+	// Detach removes what belongs only to this cluster, including the changes of variables that a silo has not yet confirmed as
+	// durable ("owed" in the API). Those changes become a part of their own.
 	ledger.Detach()
 	c.ctx, c.cancel = context.WithCancel(s.Life.Context())
 
@@ -199,7 +200,7 @@ func awaitPosition(ctx context.Context, f *ledgers.FSM, id, pos uint64) error {
 
 // errHoldExpired means that the ledger resumed before all silos had captured their data.
 var errHoldExpired = errors.New("the silos did not stay at one position of the ledger until all had captured what they have; " +
-	"back up when their disks have less to do")
+	"back up when their disks are less busy")
 
 func writeRecord(w io.Writer, id wire.ID, state []byte) error {
 	_, err := w.Write(backup.AppendRecord(nil, id, state))

@@ -211,9 +211,9 @@ func (c *capture) newLazyPart(write func(io.Writer) error) *part {
 		}
 
 		select {
-		case got := <-pending:
+		case next := <-pending:
 			pending = nil
-			return got.data, got.end, got.err
+			return next.data, next.end, next.err
 		case <-time.After(replyTimeout):
 			return nil, false, nil
 		}

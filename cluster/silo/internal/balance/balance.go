@@ -110,7 +110,7 @@ func (s *Balancer) endRound() (load view.Load) {
 }
 
 // measure brings the rate up to date, and reports whether this round has enough calls.
-func (s *Balancer) measure() (enough bool) {
+func (s *Balancer) measure() (hasEnoughCalls bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -127,7 +127,7 @@ func (s *Balancer) measure() (enough bool) {
 // tick runs on every silo after each Config.Every. A follower tells the leader if it has counted enough. The leader then
 // ends the round.
 func (s *Balancer) tick() {
-	enough := s.measure()
+	hasEnoughCalls := s.measure()
 	t := s.Self.Views.Current()
 	switch {
 	// Balancing requires several silos that are all active and allow it, and no slot that is already moving.
@@ -136,10 +136,10 @@ func (s *Balancer) tick() {
 		s.planner = view.Planner{}
 	case !s.MembershipLog.IsLeader():
 		s.planner = view.Planner{}
-		if leader, known := s.MembershipLog.Leader(); known && enough {
+		if leader, known := s.MembershipLog.Leader(); known && hasEnoughCalls {
 			_ = s.Self.Peers.With(link.ServiceCounted).Notify(view.SiloID(leader.ID), nil) // on failure, the next tick sends it again
 		}
-	case enough || s.roundDue.Load():
+	case hasEnoughCalls || s.roundDue.Load():
 		err := s.runRound(t)
 		s.roundDue.Store(err != nil)
 		s.failing.NoteFor(err, 2*(s.Every+identity.AskTimeout))

@@ -16,7 +16,7 @@ import (
 // have turns. If any slot is busy, the leader abandons the plan. The request and the answer are each a view.Load without calls,
 // which lists the slots to pause and the busy slots respectively. A request without slots ends the pause.
 
-// pauseTimeout is how long slots stay paused if their holder hears nothing more about the plan.
+// pauseTimeout is how long slots stay paused if their holder receives no further message about the plan.
 const pauseTimeout = 2 * time.Second
 
 // pauseSlots pauses the slots of moves at their holders, and returns the slots that are busy. Without moves it ends the pauses.
