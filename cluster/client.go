@@ -416,6 +416,7 @@ func (c *clientState) routeInTurn(ctx context.Context, use grainhost.ClientUse, 
 
 	principal, err := c.node.Request(ctx, silo, link.ServicePrincipal, nil)
 	if err != nil {
+		// WithoutFate strips the request's outcome from the text, because the CallError states its own.
 		detail := "the client cannot reach the silo of the method that uses it: " + wire.WithoutFate(err.Error())
 		return &wire.CallError{To: grain, Method: inv.Method().Info().Name, Cause: wire.ErrNotExecuted, Detail: detail, Ended: ctx.Err()}
 	}

@@ -165,7 +165,7 @@ func (c *cuts) whyBehind() string {
 
 	for _, p := range c.ranges.all {
 		if p.current && p.lags() {
-			return "the keys of " + p.id.Kind() + ": " + wire.WithoutFate(p.problem.Error())
+			return "the keys of " + p.id.Kind() + ": " + wire.WithoutFate(p.problem.Error()) // without a suffix such as "not executed"
 		}
 	}
 

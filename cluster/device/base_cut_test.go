@@ -60,7 +60,7 @@ func TestAPeerPassesAnAppliedGroupOnIfItHoldsEnough(t *testing.T) {
 	w.meet(narrow, away)
 	drain()
 	require.Zero(t, filled(away.Machine, members...))
-	require.Equal(t, whyAhead, away.Why())
+	require.Equal(t, reasonPeerAhead, away.Why())
 
 	w.meet(wide, away)
 	drain()

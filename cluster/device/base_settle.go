@@ -68,7 +68,7 @@ func (b *bases) settle(v *variable) {
 	defer b.vars.forgetIfUnused(v)
 
 	// Wait while a fetch is due or in flight, while the first copy is missing, and while an exposed change has no answer.
-	if v.asked && !b.config.faults.noStaging.On() && (v.stale || v.fetch != 0 || !v.complete && !v.arrived || v.inDoubt(true)) {
+	if v.requested && !b.config.faults.noStaging.On() && (v.stale || v.fetch != 0 || !v.complete && !v.arrived || v.inDoubt(true)) {
 		return
 	}
 	if b.friends.holdsBase(v) || b.cuts.holdsBack(v) {
@@ -133,7 +133,7 @@ func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Rece
 	// newReceipts are the receipts that are sent to peers. For a variable that is not held, the device keeps neither base nor
 	// receipts, and only forwards the receipts.
 	newReceipts := receipts
-	if v.asked {
+	if v.requested {
 		novelty = b.join(v, deltas...)
 		newReceipts = nil
 		for _, r := range receipts {
@@ -161,7 +161,7 @@ func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Rece
 		return true
 	})
 
-	if v.asked {
+	if v.requested {
 		receipts = v.receipts
 	}
 
@@ -170,13 +170,13 @@ func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Rece
 		v.receipts = v.receipts[max(0, len(v.receipts)-maxReceipts):]
 	}
 
-	completed := complete && v.asked && !v.complete
+	completed := complete && v.requested && !v.complete
 	if len(novelty)+len(newReceipts)+len(removed) == 0 && !completed {
 		return
 	}
 
 	v.complete = v.complete || completed
-	if completed || v.asked && len(newReceipts) > 0 {
+	if completed || v.requested && len(newReceipts) > 0 {
 		b.vars.storeHeader(v)
 	}
 

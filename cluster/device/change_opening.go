@@ -161,9 +161,9 @@ func (o *openings) outcome(v *variable, c *commit.Change) (counted, refused bool
 	return counted, refused
 }
 
-// has reports whether the device has a change, or has had it: the ledger has counted it, it was made here since the start, its
+// known reports whether the device has a change, or has had it: the ledger has counted it, it was made here since the start, its
 // opening has resubmissions here, or the log has reached its number in its sequence.
-func (o *openings) has(v *variable, c commit.Change) bool {
+func (o *openings) known(v *variable, c commit.Change) bool {
 	if counted, _ := o.outcome(v, &c); counted || o.sequences[c.Sequence()] != nil || c.Opening.Name == o.current.Name {
 		return true
 	}

@@ -281,7 +281,7 @@ func (e *entry) replace(r *refusal) []Record {
 // elements gets fresh dots when it is prepared. Any other operation fails with ErrOtherCluster.
 func (m *Machine) operationOf(v *variable, r *refusal, groupMoves dotMap) ([]byte, error) {
 	if l, ok := v.lattice.(recordLattice); ok {
-		return m.redone(l, v, r.Op)
+		return m.recordOperationOf(l, v, r.Op)
 	}
 
 	var applied dotMap
@@ -309,9 +309,9 @@ func (m *Machine) operationOf(v *variable, r *refusal, groupMoves dotMap) ([]byt
 	return nil, ErrOtherCluster
 }
 
-// redone is operationOf for a map whose records merge by field. It requires the variable's base, unless the silos refuse to send
-// one.
-func (m *Machine) redone(l recordLattice, v *variable, op []byte) ([]byte, error) {
+// recordOperationOf is operationOf for a map whose records merge by field. It requires the variable's base, unless the silos
+// refuse to send one.
+func (m *Machine) recordOperationOf(l recordLattice, v *variable, op []byte) ([]byte, error) {
 	state, err := m.Read(v.id)
 	switch {
 	case errors.Is(err, ErrNotHeld):

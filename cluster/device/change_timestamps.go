@@ -23,7 +23,7 @@ import (
 // refused.
 const maxTimestampWait = int64(time.Hour)
 
-const whyEarly = "a write of a peer is dated in the future. It waits for that time"
+const reasonFutureTimestamp = "a write of a peer is dated in the future. It waits for that time"
 
 // timestampOf returns the greatest timestamp of a change, or 0 if it has none.
 func (v *variable) timestampOf(e *entry) (int64, error) {
@@ -100,7 +100,7 @@ func (pu *pusher) awaitsTimestamp(first *entry) bool {
 
 	for _, e := range members {
 		if delay := pu.clock.earlyBy(e); delay > 0 && delay <= maxTimestampWait {
-			pu.postpone(pu.vars.byID[e.Variable], whyEarly)
+			pu.postpone(pu.vars.byID[e.Variable], reasonFutureTimestamp)
 			return true
 		}
 	}

@@ -254,7 +254,7 @@ func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 
 		if !f.earlyTimestamps.On() {
 			require.Empty(t, w.atSilo().winners)
-			require.Contains(t, laptop.Why(), whyEarly)
+			require.Contains(t, laptop.Why(), reasonFutureTimestamp)
 			w.now += int64(skew)
 			w.rest()
 			require.Equal(t, winner(0, true), w.atSilo().winners)
@@ -403,7 +403,7 @@ func TestAWriteStopsWaitingForItsDateWhenItsAuthorHandsItIn(t *testing.T) {
 	w.meet(phone, laptop)
 	w.devices = all[1:]
 	w.rest()
-	require.Contains(t, laptop.Why(), whyEarly)
+	require.Contains(t, laptop.Why(), reasonFutureTimestamp)
 
 	w.devices = all
 	w.rest()

@@ -78,7 +78,7 @@
 //
 // A variable, v, gets its base in these stages:
 //
-//  1. asked: a hold has been requested ([Machine.Asked]). reason records whether that is because of Hold, or only because the
+//  1. requested: a hold has been requested ([Machine.Asked]). reason records whether that is because of Hold, or only because the
 //     variable was read.
 //  2. stale: a fetch is needed. fetch is the number of the fetch in flight. If neither is set, a connected silo sends every delta
 //     of v, and is said to follow v (session.follows).
@@ -249,7 +249,7 @@
 //
 // A sharedVariable, c, contains the statement and the layer of one variable. c.receipt(alias) looks up a receipt in that
 // statement. c.next is a later statement that waits for the cut. c.outdated means that a new statement must be requested, and
-// c.asking means that the request is in flight.
+// c.requestInFlight means that the request is in flight.
 //
 // The parts of Friends follow the same rules as those of a Machine. They share records of the types sharedVariable, unit and
 // friendLink.

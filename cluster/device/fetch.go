@@ -33,7 +33,7 @@ func (m *Machine) Refresh(id wire.ID) { m.fetcher.refresh(id) }
 
 // refresh implements [Machine.Refresh].
 func (fs *fetcher) refresh(id wire.ID) {
-	if v := fs.vars.byID[id]; v != nil && v.asked {
+	if v := fs.vars.byID[id]; v != nil && v.requested {
 		v.stale = true
 		fs.enqueue(v)
 	}

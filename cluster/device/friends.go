@@ -72,10 +72,10 @@ type FriendSend struct {
 
 // In the record keys of Friends, one of these follows friendsPrefix. The values are messages of package friend.
 const (
-	identityKey     = "fi" // Identity
-	carriedPrefix   = 'p'  // followed by a position: Carried
-	removalPrefix   = 'r'  // followed by a position: a storedBatch of this package
-	statementPrefix = "fs" // followed by a name: Stated
+	identityKey       = "fi" // Identity
+	relayedUnitPrefix = 'p'  // followed by a position: Carried
+	removalPrefix     = 'r'  // followed by a position: a storedBatch of this package
+	statementPrefix   = "fs" // followed by a name: Stated
 )
 
 // NewFriends adds support for friends to a machine that has not loaded any records yet.
@@ -145,7 +145,7 @@ func (f *Friends) load(key string, value []byte) error {
 	switch {
 	case key == identityKey:
 		return f.identity.load(value)
-	case len(key) == 10 && key[1] == carriedPrefix:
+	case len(key) == 10 && key[1] == relayedUnitPrefix:
 		return f.units.load(binary.BigEndian.Uint64([]byte(key[2:])), value)
 	case len(key) == 10 && key[1] == removalPrefix:
 		return f.removals.load(binary.BigEndian.Uint64([]byte(key[2:])), value)
@@ -342,7 +342,7 @@ func (f *Friends) endSeries(l *friendLink) {
 		return
 	}
 
-	l.cost += time.Duration(l.checked) * reviewCostEach
+	l.cost += time.Duration(l.lastCheckSize) * reviewCostEach
 	for _, next := range l.series {
 		l.cost += time.Duration(len(next.State)) * byteCost
 	}

@@ -21,8 +21,8 @@ type admitter interface {
 	Admit(op []byte, a *crdt.Admission) (prepared []byte, err error)
 }
 
-// maxLead limits the delay before a friend is asked again for a change whose timestamp is in the future.
-const maxLead = time.Minute
+// maxTimestampDelay limits the delay before a friend is asked again for a change whose timestamp is in the future.
+const maxTimestampDelay = time.Minute
 
 // admits reports whether the device can show the operations of a unit now. If the unit may pass the checks later, admits
 // schedules another inventory on l, which makes the friend send the unit again.
@@ -43,8 +43,8 @@ func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
 			v = &variable{id: mem.Variable, lattice: x.vars.lattice(mem.Variable)}
 		}
 
-		if lead := timeUntilValid(v, mem, now); lead > 0 {
-			if due := x.dueWork.ticks + int(lead/TickTime); l.inventoryTick == 0 || due < l.inventoryTick {
+		if delay := timeUntilValid(v, mem, now); delay > 0 {
+			if due := x.dueWork.ticks + int(delay/TickTime); l.inventoryTick == 0 || due < l.inventoryTick {
 				l.inventoryTick = due
 			}
 			return false
@@ -82,14 +82,14 @@ func (ca *relay) refusedHere(u *unit) bool {
 // timeUntilValid returns approximately how long it takes until the timestamp of a change is no longer in the future. The device
 // must not show the change earlier, or it would win over a local write that replaces it. The ledger clamps each timestamp to the
 // time at which it receives the write, and it may receive the friend's write last.
-func timeUntilValid(v *variable, mem member, now int64) (lead time.Duration) {
-	for e := (&entry{Change: *mem.Change}); lead < maxLead; lead = max(2*lead, TickTime) {
-		if ahead, _ := v.isAhead(e, now+int64(lead)); !ahead { // a change that fails shows nothing
+func timeUntilValid(v *variable, mem member, now int64) (delay time.Duration) {
+	for e := (&entry{Change: *mem.Change}); delay < maxTimestampDelay; delay = max(2*delay, TickTime) {
+		if ahead, _ := v.isAhead(e, now+int64(delay)); !ahead { // a change that fails shows nothing
 			break
 		}
 	}
 
-	return lead
+	return delay
 }
 
 // fits reports whether a friend's change is safe to show in its variable. The type must admit it as a write from an untrusted
@@ -98,6 +98,7 @@ func timeUntilValid(v *variable, mem member, now int64) (lead time.Duration) {
 // to a counter or subtracts from it, to the amount of its unit.
 func (ca *relay) fits(v *variable, mem member, now int64) bool {
 	if base, ok := v.baseState().(admitter); ok {
+		// Stranger marks the writer as untrusted, and Handed marks the write as one that a device has made.
 		a := crdt.Admission{Maker: mem.sequence.alias, Now: now, Stranger: true, Handed: true, Member: func(crdt.Actor) bool { return true }}
 		a.Earlier = ca.units.insertedBefore(mem)
 		if _, err := base.Admit(mem.Op, &a); err != nil || a.Refused != nil || !ca.units.ownedBy(mem, mem.unit.owner) {

@@ -99,7 +99,7 @@ func (st *statements) moved() {
 	st.waitsSince = 0
 	for _, c := range st.shared.sorted() {
 		if v, next := st.vars.byID[c.id], c.next; next != nil {
-			c.next, v.arrived = nil, v.arrived && !c.outdated && !c.asking // a variable that keeps changing may never settle
+			c.next, v.arrived = nil, v.arrived && !c.outdated && !c.requestInFlight // a variable that keeps changing may never settle
 			st.apply(v, Silo, next.Stated, next.statement)
 			st.bases.settle(v)
 		}
@@ -142,7 +142,7 @@ func (ca *relay) persistPartialGroup(u *unit, pending bool) {
 		ca.out.store(u.key(), nil)
 	}
 
-	if u.persisted || !partial || slices.ContainsFunc(u.members, func(mem member) bool { return !ca.vars.asked(mem.Variable) }) {
+	if u.persisted || !partial || slices.ContainsFunc(u.members, func(mem member) bool { return !ca.vars.requested(mem.Variable) }) {
 		return
 	}
 

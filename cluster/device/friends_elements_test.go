@@ -101,16 +101,16 @@ func (p *party) doubtful(of ids) (dots []crdt.Dot) {
 	}
 
 	for id, e := range p.events {
-		if !of.has(id) || e.op == nil {
+		if !of.known(id) || e.op == nil {
 			continue
 		}
 
-		if p.forked.has(id) {
+		if p.forked.known(id) {
 			add(crdt.Run{Actor: idealActor(id), From: 1, To: forkedDots})
 		}
 
 		for _, r := range (&variable{lattice: p.subject.lattice()}).observed(e.op, true) {
-			if (of & p.orphaned).has(makerOf(r.Actor)) {
+			if (of & p.orphaned).known(makerOf(r.Actor)) {
 				add(r)
 			}
 		}
@@ -123,7 +123,7 @@ func (p *party) withFates(of ids, spared map[crdt.Dot]bool) wire.Object {
 	l := p.subject.lattice()
 	state := l.New()
 	for id, e := range p.events {
-		if !of.has(id) || len(e.delta) == 0 {
+		if !of.known(id) || len(e.delta) == 0 {
 			continue
 		}
 
@@ -136,7 +136,7 @@ func (p *party) withFates(of ids, spared map[crdt.Dot]bool) wire.Object {
 			}
 
 			for dot, lives := range spared {
-				if !lives && p.forked.has(makerOf(r.Actor)) && p.forked.has(makerOf(dot.Actor)) && makerOf(dot.Actor) != id {
+				if !lives && p.forked.known(makerOf(r.Actor)) && p.forked.known(makerOf(dot.Actor)) && makerOf(dot.Actor) != id {
 					each(crdt.Run{Actor: dot.Actor, From: dot.Counter, To: dot.Counter})
 				}
 			}

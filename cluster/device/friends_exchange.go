@@ -39,8 +39,8 @@ type exchange struct {
 	ended     []PeerID         // for [Friends.Take]
 }
 
-// signaturesAtOnce limits the signatures that a device has to verify for one message.
-const signaturesAtOnce = 64
+// maxSignaturesPerMessage limits the signatures that a device has to verify for one message.
+const maxSignaturesPerMessage = 64
 
 func (x *exchange) take() (sends []FriendSend, ended []PeerID) {
 	sends = x.sends
@@ -63,7 +63,7 @@ func (x *exchange) meet(id PeerID, cert *grant.Certificate) {
 
 	x.links.add(l)
 	x.dropExpiredCosts()
-	x.greet(l)
+	x.sendHello(l)
 }
 
 // identityChanged stores the identity after a change of key, grants or bulletin. It drops the units of revoked authors and the
@@ -77,7 +77,7 @@ func (x *exchange) identityChanged() {
 
 	for _, l := range x.links.all {
 		x.readHello(l)
-		x.greet(l)
+		x.sendHello(l)
 		x.answerHello(l)
 	}
 
@@ -102,7 +102,7 @@ func (x *exchange) endLinks() {
 func (x *exchange) tick() {
 	x.endLinks()
 	for _, l := range x.links.all {
-		if l.checked == 0 || x.dueWork.ticks%retryTicks == 0 {
+		if l.lastCheckSize == 0 || x.dueWork.ticks%retryTicks == 0 {
 			x.applySeries(l)
 		}
 
@@ -121,8 +121,8 @@ func (x *exchange) send(l *friendLink, m friend.Message) {
 	x.sends = append(x.sends, FriendSend{l.id, m})
 }
 
-// greet sends a hello, unless the device has no valid credentials.
-func (x *exchange) greet(l *friendLink) {
+// sendHello sends a hello, unless the device has no valid credentials.
+func (x *exchange) sendHello(l *friendLink) {
 	if x.identity.validCredentials() != nil {
 		l.sentGrants = x.identity.grantsFor(l.grants)
 		x.send(l, friend.Message{Hello: &friend.Hello{Certificate: x.identity.stored.Certificate, Grants: l.sentGrants, Bulletin: x.identity.stored.Bulletin}})
@@ -134,16 +134,16 @@ func (x *exchange) greet(l *friendLink) {
 // has shown a grant for a scope that contains it (identity.grantsFor).
 func (x *exchange) handleHello(l *friendLink, h *friend.Hello) {
 	l.hello = h
-	learnt := x.identity.learnBulletin(h.Bulletin)
+	hasNewerBulletin := x.identity.learnBulletin(h.Bulletin)
 	x.readHello(l)
 
-	if learnt {
+	if hasNewerBulletin {
 		x.identityChanged()
 		return
 	}
 
 	if !slices.EqualFunc(l.sentGrants, x.identity.grantsFor(l.grants), bytes.Equal) {
-		x.greet(l)
+		x.sendHello(l)
 	}
 
 	x.answerHello(l)
@@ -176,8 +176,8 @@ func (x *exchange) answerHello(l *friendLink) {
 	}
 }
 
-// mayHave reports whether data about a variable may be sent to the other side.
-func (x *exchange) mayHave(l *friendLink, id wire.ID, now int64) bool {
+// mayReceive reports whether data about a variable may be sent to the other side.
+func (x *exchange) mayReceive(l *friendLink, id wire.ID, now int64) bool {
 	v := x.vars.byID[id]
 	return x.identity.judge.Passes(friend.ReadGrant, x.identity.judge.Allows(l.grants, id, false, now) >= 0) &&
 		x.identity.granted(id, now) && x.display.unreadable(v) == nil && x.shared.knowsBaseChanges(v)
@@ -190,7 +190,7 @@ func (x *exchange) sendInventory(l *friendLink) {
 	now := x.clock.now()
 	size := 0
 	add := func(h friend.Have) {
-		if len(haves) < friend.MaxHaves && size < friend.MaxState && x.mayHave(l, h.Variable, now) {
+		if len(haves) < friend.MaxHaves && size < friend.MaxState && x.mayReceive(l, h.Variable, now) {
 			haves, size = append(haves, h), size+nameBytes(h.Variable)
 		}
 	}
@@ -280,13 +280,13 @@ func (x *exchange) offer(l *friendLink) {
 	now := x.clock.now()
 	size := 0
 	hasCapacity := func() bool {
-		message.More = size >= friend.BatchBytes || len(message.Stated)+len(message.Units) >= signaturesAtOnce
+		message.More = size >= friend.BatchBytes || len(message.Stated)+len(message.Units) >= maxSignaturesPerMessage
 		return !message.More
 	}
 
 	for ; len(l.statementsToOffer) > 0 && hasCapacity(); l.statementsToOffer = l.statementsToOffer[1:] {
 		c := x.shared.byID[l.statementsToOffer[0]]
-		if c.lineage() != nil && c.statement.Version().After(l.statements[c.id]) && x.mayHave(l, c.id, now) {
+		if c.lineage() != nil && c.statement.Version().After(l.statements[c.id]) && x.mayReceive(l, c.id, now) {
 			l.statements[c.id] = c.statement.Version()
 			message.Stated = append(message.Stated, c.stated)
 			size = size + len(c.stated.Statement) + len(c.stated.State)
@@ -297,7 +297,7 @@ func (x *exchange) offer(l *friendLink) {
 	for ; next < len(x.units.all) && hasCapacity(); next++ {
 		u := x.units.all[next]
 		l.offeredUpTo = u.order
-		if x.isFor(l, u, now) {
+		if x.shouldOffer(l, u, now) {
 			l.noteUnit(u)
 			message.Units, size = append(message.Units, u.Signed), size+len(u.Signed)
 		}
@@ -317,11 +317,11 @@ func (x *exchange) offer(l *friendLink) {
 	}
 }
 
-// isFor reports whether the other side lacks u, and may read all of it. If so, it signs a local unit that has no signature yet.
-func (x *exchange) isFor(l *friendLink, u *unit, now int64) bool {
+// shouldOffer reports whether the other side lacks u, and may read all of it. If so, it signs a local unit that has no signature yet.
+func (x *exchange) shouldOffer(l *friendLink, u *unit, now int64) bool {
 	lacks := false
 	for _, mem := range u.members {
-		if !x.mayHave(l, mem.Variable, now) {
+		if !x.mayReceive(l, mem.Variable, now) {
 			return false
 		}
 		lacks = lacks || mem.Number > l.numbers[mem.sequence]

@@ -39,8 +39,8 @@ type friendPeers interface {
 
 // friendBases keeps the statement of each shared variable consistent with its base.
 type friendBases interface {
-	// heard is called before the machine handles a message from the silo.
-	heard(Message)
+	// received is called before the machine handles a message from the silo.
+	received(Message)
 	// baseMoved is called after a delta has added something to a base.
 	baseMoved(v *variable, delta []byte)
 	baseDropped(*variable)

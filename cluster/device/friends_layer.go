@@ -34,8 +34,8 @@ func (ss *sharedSet) layer(v *variable) {
 func (ss *sharedSet) otherName(v *variable, run crdt.Run, each func(crdt.Run)) {
 	if run.Actor.IsOpening() {
 		run.Actor = ss.identity.alias(ss.identity.owner, run.Actor)
-		stated := ss.byID[v.id].receipt(run.Actor) // the variable itself has receipts only for changes that have been in its log
-		_ = stated.Became(run, commit.Actor, each) // Became yields the dots that the ledger has assigned to those of run
+		statementReceipt := ss.byID[v.id].receipt(run.Actor) // the variable itself has receipts only for changes that have been in its log
+		_ = statementReceipt.Became(run, commit.Actor, each) // Became yields the dots that the ledger has assigned to those of run
 	} else {
 		run.Actor = ss.identity.aliases[run.Actor]
 	}
@@ -48,7 +48,7 @@ func (ss *sharedSet) otherName(v *variable, run crdt.Run, each func(crdt.Run)) {
 // shownElsewhere reports whether the base or the log also contains a change of the layer.
 func (ss *sharedSet) shownElsewhere(v *variable, mem member) bool {
 	u := mem.unit
-	return ss.inBase(mem) || u.owner == ss.identity.owner && ss.openings.has(v, *mem.Change)
+	return ss.inBase(mem) || u.owner == ss.identity.owner && ss.openings.known(v, *mem.Change)
 }
 
 // effect returns the delta that shows the next change of a layer. A change that this build cannot apply shows nothing.
@@ -77,24 +77,24 @@ func (ss *sharedSet) effect(v *variable, mem member) []byte {
 }
 
 // namesOf calls each with all names that the device has for dots which a friend's change has observed: the ledger's names, the
-// alias, and the opening if the alias belongs to this principal. It omits dots that the author cannot have seen (couldSee), so
+// alias, and the opening if the alias belongs to this principal. It omits dots that the author cannot have seen (lastVisibleDot), so
 // that no friend can remove an addition in advance. The exception is the ledger's names for dots of the author's own openings,
 // which are not limited in the ledger either.
 func (ss *sharedSet) namesOf(v *variable, mem member, run crdt.Run, each func(crdt.Run)) {
 	if run.Actor.IsOpening() { // the ledger knows the openings of the author's principal
 		run.Actor = ss.identity.alias(mem.unit.owner, run.Actor)
-	} else if seen := mem.couldSee(run.Actor); !ss.identity.judge.Passes(friend.UnitReach, run.To <= seen) {
+	} else if seen := mem.lastVisibleDot(run.Actor); !ss.identity.judge.Passes(friend.UnitReach, run.To <= seen) {
 		run.To = seen
 	}
 
-	stated := ss.byID[v.id].receipt(run.Actor)
-	_ = stated.Became(run, commit.Actor, each) // the other dots are still pending
+	statementReceipt := ss.byID[v.id].receipt(run.Actor)
+	_ = statementReceipt.Became(run, commit.Actor, each) // the other dots are still pending
 	name := ss.identity.aliases[run.Actor]
 	if r := findReceipt(v.receipts, name); r != nil {
 		_ = r.Became(run, commit.Actor, each)
 	}
 
-	run.To = min(run.To, mem.couldSee(run.Actor))
+	run.To = min(run.To, mem.lastVisibleDot(run.Actor))
 	if run.From > run.To {
 		return
 	}
@@ -105,9 +105,9 @@ func (ss *sharedSet) namesOf(v *variable, mem member, run crdt.Run, each func(cr
 	}
 }
 
-// couldSee returns the last dot of an alias that a friend's change can have observed. In the change's own sequence, that is the
+// lastVisibleDot returns the last dot of an alias that a friend's change can have observed. In the change's own sequence, that is the
 // dot before its first dot. In other sequences, it is the last dot that its needs cover.
-func (mem member) couldSee(alias crdt.Actor) uint64 {
+func (mem member) lastVisibleDot(alias crdt.Actor) uint64 {
 	if alias == mem.sequence.alias {
 		return mem.After
 	}

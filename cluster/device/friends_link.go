@@ -31,9 +31,9 @@ type friendLink struct {
 	sentMore          bool      // the device's last message had More set, which promises another
 
 	// See friends_series.go.
-	series   map[wire.ID]*pendingStatement // the other side's statements that have not been applied yet
-	inSeries bool                          // more statements of the series are to come
-	checked  int                           // how many ties and variables the last check of the series went through
+	series        map[wire.ID]*pendingStatement // the other side's statements that have not been applied yet
+	inSeries      bool                          // more statements of the series are to come
+	lastCheckSize int                           // how many ties and variables the last check of the series went through
 
 	needsInventory   bool   // the device could not use something that it received, so it must send another inventory
 	inventoryVersion uint64 // exchange.stateVersion at the device's last inventory

@@ -169,7 +169,7 @@ func (bs *backlogs) acceptsBase(s *Share) bool {
 // requiresStatement reports whether v shows changes from friends, or is ready to, so that its base may advance only through
 // statements. v may be nil.
 func (bs *backlogs) requiresStatement(v *variable) bool {
-	if v == nil || !v.asked {
+	if v == nil || !v.requested {
 		return false
 	}
 	return v.friendChanges > 0 || bs.identity.granted(v.id, bs.clock.now()) && (bs.shared.knowsBaseChanges(v) || !v.complete)

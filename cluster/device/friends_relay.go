@@ -45,9 +45,9 @@ type relay struct {
 }
 
 // changeCost is the overhead that is charged for a friend's change in addition to its bytes. The first change of a sequence is
-// also charged unstatedCost if its variable has no statement, because such a variable is one of the MaxHeld variables that a
+// also charged noStatementCost if its variable has no statement, because such a variable is one of the MaxHeld variables that a
 // device may hold.
-const changeCost, unstatedCost = 256, 4 << 10
+const changeCost, noStatementCost = 256, 4 << 10
 
 // start puts the loaded units and the entries of the logs into one order.
 func (ca *relay) start() {
@@ -138,7 +138,7 @@ func (ca *relay) cost(u *unit) int {
 	for _, mem := range u.members {
 		cost += changeCost
 		if mem.Number == 1 && ca.shared.byID[mem.Variable].lineage() == nil {
-			cost += unstatedCost
+			cost += noStatementCost
 		}
 	}
 

@@ -71,7 +71,7 @@ func (v *variable) mayMiss(e *entry) bool {
 // mayNeedFollowUp reports whether a change of this store may miss, or has missed, a friend's addition that it removes.
 func (ss *sharedSet) mayNeedFollowUp(v *variable) bool {
 	c := ss.byID[v.id]
-	return c != nil && v.asked && (len(c.removals) > 0 || slices.ContainsFunc(v.log, v.mayMiss))
+	return c != nil && v.requested && (len(c.removals) > 0 || slices.ContainsFunc(v.log, v.mayMiss))
 }
 
 // keepRemoval stores or deletes the record of a removal.

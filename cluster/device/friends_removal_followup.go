@@ -53,13 +53,13 @@ func setFollowUp(base wire.Object, removed []byte, onlyRemoves bool) (op []byte,
 
 	// An RWSet is encoded as a Set of RWSet.Mark messages, each of which records the addition or the removal of an element. The
 	// type has just produced both encodings, so decoding cannot fail.
-	held, _ := crdt.DecodeSet(base.State(), verbatim)
-	dead, _ := crdt.DecodeSet(removed, verbatim)
+	baseSet, _ := crdt.DecodeSet(base.State(), verbatim)
+	removedSet, _ := crdt.DecodeSet(removed, verbatim)
 	removalWins := KeepsRemovals(base)
 	var followUp crdt.SetOp[string]
-	for e := range held.All() {
-		dots := held.Dots(e)
-		missed := slices.DeleteFunc(slices.Clone(dots), func(d crdt.Dot) bool { return !dead.Context().Contains(d) })
+	for e := range baseSet.All() {
+		dots := baseSet.Dots(e)
+		missed := slices.DeleteFunc(slices.Clone(dots), func(d crdt.Dot) bool { return !removedSet.Context().Contains(d) })
 		visible := true
 		list := &followUp.Remove
 		if removalWins {

@@ -24,12 +24,12 @@ import (
 // makes the device send another inventory later, and the friend offers the statement again.
 //
 // In this file, a base is the device's copy of a variable as the silos have it. The cut is the ledger position up to which all
-// bases contain all groups. v.asked means that a hold of v has been requested, whether or not its base has arrived.
+// bases contain all groups. v.requested means that a hold of v has been requested, whether or not its base has arrived.
 
 // collect keeps a friend's statement until its series has ended.
 func (x *exchange) collect(l *friendLink, next *pendingStatement) {
 	id := next.statement.Variable
-	wanted := x.vars.asked(id) || x.shared.isNew(id) && len(next.State) > 0
+	wanted := x.vars.requested(id) || x.shared.isNew(id) && len(next.State) > 0
 	if !wanted || !x.identity.granted(id, x.clock.now()) || l.series[id] == nil && len(l.series) == MaxHeld {
 		l.needsInventory = true
 		return
@@ -121,7 +121,7 @@ func (ss *sharedSet) supersedes(s *friend.Statement) bool {
 // first copy. If the device does not know which changes the base contains, the statement must also contain the whole base.
 func (x *exchange) mayApply(next *pendingStatement) bool {
 	v := x.vars.byID[next.statement.Variable]
-	if v == nil || !v.asked || v.accessDenied || !x.identity.granted(v.id, x.clock.now()) {
+	if v == nil || !v.requested || v.accessDenied || !x.identity.granted(v.id, x.clock.now()) {
 		return false
 	}
 
@@ -152,7 +152,7 @@ func (x *exchange) applicableStatements(l *friendLink, cut uint64) []*pendingSta
 		}
 	}
 
-	l.checked = len(t.byTag) + t.ties
+	l.lastCheckSize = len(t.byTag) + t.ties
 	return slices.DeleteFunc(candidates, func(next *pendingStatement) bool { return next.heldBack })
 }
 
@@ -207,13 +207,13 @@ func (t *tieCheck) fits(next *pendingStatement) bool {
 // still sending may be older than the group, so it counts as a copy.
 func (t *tieCheck) isSatisfied(next *pendingStatement, tie commit.Tie) bool {
 	v := t.variable(tie.Variable)
-	if v == nil || !v.asked && !v.accessDenied { // it may be a new key of a range, which a tag does not reveal
+	if v == nil || !v.requested && !v.accessDenied { // it may be a new key of a range, which a tag does not reveal
 		return !slices.ContainsFunc(t.ranges.all, func(p *prefix) bool {
 			return (p.confirmed != 0 || t.silo.online()) && commit.FamilyOf(p.id.Kind()) == tie.Family
 		})
 	}
 
-	if !v.asked || t.position(v.id) >= tie.Position {
+	if !v.requested || t.position(v.id) >= tie.Position {
 		return true
 	}
 

@@ -42,7 +42,7 @@ type sharedVariable struct {
 	unknownChanges   bool              // the base may contain changes that the statement does not count
 	next             *pendingStatement // a newer statement, which waits until the bases reach the silo's cut
 	outdated         bool              // the silo has sent something since a statement was last requested
-	asking           bool              // that request has no answer yet
+	requestInFlight  bool              // that request has no answer yet
 	since            int               // the tick since which the variable has waited for a statement
 	retry            int               // the tick before which no statement is requested again
 	timedOut         bool              // the wait took too long, so the base advances without a statement
@@ -114,7 +114,7 @@ func (c *sharedVariable) lineage() grant.Lineage {
 // After Unshare it continues as long as something needs the statement's receipts: a friend's unit, a local change that may have
 // observed such a unit, or an unfinished removal.
 func (ss *sharedSet) follows(v *variable) bool {
-	if v == nil || !v.asked {
+	if v == nil || !v.requested {
 		return false
 	}
 	if c := ss.byID[v.id]; c != nil && (c.relayedUnit || (c.statementsNeeded > 0 || c.next != nil) && len(v.log) > 0) { // it may no longer be shared
@@ -136,7 +136,7 @@ func (ss *sharedSet) knowsBaseChanges(v *variable) bool {
 // isNew reports whether a variable is unknown to the device, but lies under a prefix that the device holds.
 func (ss *sharedSet) isNew(id wire.ID) bool {
 	v := ss.vars.byID[id]
-	return (v == nil || !v.asked && !v.accessDenied) && ss.ranges.covering(id) != nil && ss.vars.lattice(id) != nil
+	return (v == nil || !v.requested && !v.accessDenied) && ss.ranges.covering(id) != nil && ss.vars.lattice(id) != nil
 }
 
 // inBase reports whether the statement counts a change.
@@ -220,15 +220,15 @@ func (v *variable) covers(state, delta []byte) bool {
 	return err == nil && whole.Covers(delta)
 }
 
-// onlyStated reports whether the statement has ledger names for dots of this principal that the variable's own receipts lack.
-func (ss *sharedSet) onlyStated(v *variable, run crdt.Run) bool {
+// onlyInStatement reports whether the statement has ledger names for dots of this principal that the variable's own receipts lack.
+func (ss *sharedSet) onlyInStatement(v *variable, run crdt.Run) bool {
 	if !run.Actor.IsOpening() {
 		return false
 	}
 
-	stated := ss.byID[v.id].receipt(ss.identity.alias(ss.identity.owner, run.Actor))
+	statementReceipt := ss.byID[v.id].receipt(ss.identity.alias(ss.identity.owner, run.Actor))
 	own := findReceipt(v.receipts, run.Actor)
-	return run.From <= stated.Dots && (own == nil || own.Dots < stated.Dots)
+	return run.From <= statementReceipt.Dots && (own == nil || own.Dots < statementReceipt.Dots)
 }
 
 // observed returns the dots that an operation has observed. Unless all is set, it returns only the dots of devices.

@@ -153,7 +153,7 @@ func (rq *requests) handleAnswer(a *Ask, answer friend.Answer, err error) {
 	rq.out.wake()
 
 	// A failed request gets zero results. Their outcome is friend.Again, so each item of the request is sent again after the
-	// delay.
+	// delay. WithoutFate strips the outcome, such as "not executed", from the error's text.
 	if err != nil {
 		rq.lastFailure, rq.nextTick[a.kind], answer = wire.WithoutFate(err.Error()),
 			rq.dueWork.ticks+retryTicks, friend.Answer{Results: make([]friend.Result, parts)}
@@ -266,7 +266,7 @@ func (rq *requests) reviewGrants(now int64) {
 			continue
 		}
 
-		if c := rq.shared.get(v.id); c.statement == nil && !c.asking {
+		if c := rq.shared.get(v.id); c.statement == nil && !c.requestInFlight {
 			rq.statements.markOutdated(v.id)
 		}
 

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The method heard sees each message from the silo before the Machine does, and marks variables as outdated. requests.send calls
+// The method received sees each message from the silo before the Machine does, and marks variables as outdated. requests.send calls
 // ask to build a request for those variables, and the answer goes to handleAnswer. Meanwhile holdsBase keeps the variables from
 // settling. Finally, apply joins a statement's state into the base, whether the statement came from the silo or from a friend.
 //
@@ -76,7 +76,7 @@ func (st *statements) changeSession() {
 	st.identity.identify()
 	for _, c := range st.shared.byID {
 		c.outdated = false
-		c.asking = false
+		c.requestInFlight = false
 		c.retry = 0
 	}
 
@@ -106,8 +106,8 @@ func (st *statements) close(cause error) {
 	}
 }
 
-// heard marks as outdated the variables for which a message from the silo contains updates.
-func (st *statements) heard(message Message) {
+// received marks as outdated the variables for which a message from the silo contains updates.
+func (st *statements) received(message Message) {
 	for _, d := range message.Deltas {
 		st.markOutdated(d.Variable)
 	}
@@ -144,7 +144,7 @@ func (st *statements) markOutdated(id wire.ID) {
 	}
 
 	c := st.shared.get(id)
-	if !c.outdated && !c.asking {
+	if !c.outdated && !c.requestInFlight {
 		c.since = st.dueWork.ticks
 	}
 	if !c.outdated {
@@ -160,7 +160,7 @@ func (st *statements) requireFreshStatement(id wire.ID) {
 	if c := st.shared.byID[id]; c != nil {
 		// A statement that has already been requested may be too old, so two statements are needed in that case.
 		c.statementsNeeded = 1
-		if c.asking {
+		if c.requestInFlight {
 			c.statementsNeeded++
 		}
 	}
@@ -171,7 +171,7 @@ func (st *statements) requireFreshStatement(id wire.ID) {
 // added nothing to it.
 func (st *statements) markTiedOutdated(s *friend.Statement) {
 	for _, tie := range s.Ties.All {
-		if c := st.shared.byTag[tie.Variable]; c.lineage() != nil && !c.asking && c.latest().lineage().Head().Position < tie.Position {
+		if c := st.shared.byTag[tie.Variable]; c.lineage() != nil && !c.requestInFlight && c.latest().lineage().Head().Position < tie.Position {
 			st.markOutdated(c.id)
 		}
 	}
@@ -180,19 +180,19 @@ func (st *statements) markTiedOutdated(s *friend.Statement) {
 // holdsBase reports whether the silo's deltas of a variable are waiting for a statement.
 func (st *statements) holdsBase(v *variable) bool {
 	c := st.shared.byID[v.id]
-	return c != nil && (c.next != nil || (c.outdated || c.asking) && !c.timedOut)
+	return c != nil && (c.next != nil || (c.outdated || c.requestInFlight) && !c.timedOut)
 }
 
 // expects reports whether a statement for a variable is likely to arrive.
 func (st *statements) expects(c *sharedVariable) bool {
-	return (c.outdated || c.asking) && c.noStatement == "" && st.closed == nil
+	return (c.outdated || c.requestInFlight) && c.noStatement == "" && st.closed == nil
 }
 
-// tick ends the waits that have taken too long. asking is the request for statements that is in flight, or nil.
-func (st *statements) tick(asking *Ask) {
+// tick ends the waits that have taken too long. inFlight is the request for statements that is in flight, or nil.
+func (st *statements) tick(inFlight *Ask) {
 	waiting := st.outdated
-	if asking != nil {
-		waiting = slices.Concat(waiting, asking.variables)
+	if inFlight != nil {
+		waiting = slices.Concat(waiting, inFlight.variables)
 	}
 
 	for _, c := range waiting {
@@ -273,7 +273,7 @@ func (st *statements) ask() *Ask {
 		a.Request.Wants = append(a.Request.Wants, friend.Want{Variable: c.id, Hash: sum[:]})
 		a.variables, a.states, size = append(a.variables, c), append(a.states, state), size+len(state)
 		c.outdated = false
-		c.asking = true
+		c.requestInFlight = true
 
 		return true
 	})
@@ -331,7 +331,7 @@ func (st *statements) handleAnswer(a *Ask, results []friend.Result) {
 
 		// The condition below holds if a statement was applied, the next one is already due, and no fetch has begun since the
 		// request. It clears arrived, because Machine.Current is false while arrived is set.
-		c.asking = false
+		c.requestInFlight = false
 		if c.outdated && c.next == nil && len(result.Signed) > 0 && a.fetches == st.fetcher.last && st.silo.follows(v) {
 			v.arrived = false // the statement contains everything from the fetch, and a variable that keeps changing may never settle
 		}
@@ -412,7 +412,7 @@ func (st *statements) apply(v *variable, from PeerID, stated friend.Stated, s *f
 	for _, e := range v.log {
 		// The remaining entries may have observed dots whose ledger names first become known through this statement.
 		st.translate(v, e)
-		if e.findings.Observed && slices.ContainsFunc(v.observed(e.Op, false), func(r crdt.Run) bool { return st.shared.onlyStated(v, r) }) {
+		if e.findings.Observed && slices.ContainsFunc(v.observed(e.Op, false), func(r crdt.Run) bool { return st.shared.onlyInStatement(v, r) }) {
 			v.invalidate()
 			st.out.changed(v)
 		}

@@ -67,7 +67,7 @@ func TestAFriendTakesAQuarterOfTheRoom(t *testing.T) {
 	for i := range 100 {
 		s.tellBob(friend.Message{Units: s.signed(s.newOpening(), wire.NewID("v", fmt.Sprint("all/new", i)), adding(i))})
 	}
-	require.InDelta(t, maxBytes/4/unstatedCost, s.bob.Count(), 1)
+	require.InDelta(t, maxBytes/4/noStatementCost, s.bob.Count(), 1)
 	require.Len(t, s.bob.Held("v"), s.bob.Count()+2, "a change that exceeded the capacity must not create a variable")
 
 	s.meet(s.alice, s.bob)

@@ -40,7 +40,9 @@ type unit struct {
 
 func (u *unit) fromFriend() bool { return u.Opened != nil }
 
-func (u *unit) key() string { return string(friendsPrefix) + numberedKey(carriedPrefix, u.position) }
+func (u *unit) key() string {
+	return string(friendsPrefix) + numberedKey(relayedUnitPrefix, u.position)
+}
 
 // member is one change of a unit.
 type member struct {

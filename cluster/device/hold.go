@@ -46,16 +46,16 @@ func (h *holds) request(id wire.ID, holdReason reason) error {
 	if holdReason == byHold {
 		v.heldAt = h.fetcher.last
 	}
-	if v.asked {
+	if v.requested {
 		v.denied = "" // Clear the outdated denial: the caller waits for the fetch that repeats the request (hold_retry.go).
 	}
 
 	switch {
-	case v.asked && holdReason == byHold && v.reason != byHold:
+	case v.requested && holdReason == byHold && v.reason != byHold:
 		v.reason = byHold
 		h.vars.storeHeader(v)
 		return nil
-	case v.asked:
+	case v.requested:
 		return nil
 	case !h.ensureCapacity():
 		h.vars.forgetIfUnused(v)
@@ -66,7 +66,7 @@ func (h *holds) request(id wire.ID, holdReason reason) error {
 
 	h.uses++
 	h.requests++
-	v.asked = true
+	v.requested = true
 	v.used = h.uses
 	v.denied = ""
 	v.decodeErr = nil
@@ -93,7 +93,7 @@ func (h *holds) atCapacity() bool {
 
 	held := 0
 	for _, v := range h.vars.byID {
-		if v.asked {
+		if v.requested {
 			held++
 		}
 	}
@@ -126,9 +126,9 @@ func (h *holds) drop(v *variable, denied string) {
 		h.leftovers.discard(func(l *Leftover) bool { return l.Variable == v.id })
 	}
 
-	if v.asked {
+	if v.requested {
 		h.bases.drop(v)
-		v.asked = false
+		v.requested = false
 		v.stale = false
 		v.fetch = 0
 		h.out.store(headerKey(v.id), nil)
@@ -152,13 +152,13 @@ func (h *holds) pinned(v *variable) bool {
 	if h.friends != nil && h.friends.shared.mayNeedFollowUp(v) {
 		return true
 	}
-	return v.asked && h.ranges.covering(v.id) != nil && (!v.complete || len(v.log)+v.friendChanges > 0 || !equalsNewState(v.baseState()))
+	return v.requested && h.ranges.covering(v.id) != nil && (!v.complete || len(v.log)+v.friendChanges > 0 || !equalsNewState(v.baseState()))
 }
 
 // holdAgain holds a key of a range again, because the silo has an update for it. The device has just released that key, when it
 // was empty. While the silo is at a later cut, the update may be part of a group, and the bases must not advance without it.
 func (h *holds) holdAgain(id wire.ID) {
-	if v := h.vars.byID[id]; h.cuts.behind() && (v == nil || !v.asked && !v.accessDenied) && h.ranges.covering(id) != nil {
+	if v := h.vars.byID[id]; h.cuts.behind() && (v == nil || !v.requested && !v.accessDenied) && h.ranges.covering(id) != nil {
 		_ = h.borrow(id) // if the device is at capacity, the silo lists the key again
 	}
 }
@@ -178,7 +178,7 @@ func (h *holds) logChange(v *variable, e *entry) {
 
 // holdIfInRange holds a variable that has received a change, if the device holds a prefix of it.
 func (h *holds) holdIfInRange(v *variable) {
-	if !v.asked && !v.accessDenied && h.ranges.covering(v.id) != nil && !h.holdIfKnownEmpty(v.id) {
+	if !v.requested && !v.accessDenied && h.ranges.covering(v.id) != nil && !h.holdIfKnownEmpty(v.id) {
 		_ = h.borrow(v.id) // if the device is at capacity, the silo lists the key again
 	}
 }

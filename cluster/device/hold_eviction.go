@@ -39,7 +39,7 @@ func (m *Machine) Use(id wire.ID) bool { return m.holds.use(id) }
 // use implements [Machine.Use].
 func (h *holds) use(id wire.ID) bool {
 	v := h.vars.byID[id]
-	if v == nil || !v.asked || v.reason == byHold || v.used == h.uses {
+	if v == nil || !v.requested || v.reason == byHold || v.used == h.uses {
 		return false
 	}
 
@@ -73,7 +73,7 @@ func (h *holds) unused(holdReason reason) (vars []*variable) {
 
 	for id, v := range h.vars.byID {
 		hasChanges := drafted[id] || len(v.log)+len(v.resubmissions)+v.friendChanges > 0 || v.overlay != nil
-		if v.asked && v.reason == holdReason && !hasChanges && !h.pinned(v) && (h.config.InUse == nil || !h.config.InUse(id)) {
+		if v.requested && v.reason == holdReason && !hasChanges && !h.pinned(v) && (h.config.InUse == nil || !h.config.InUse(id)) {
 			vars = append(vars, v)
 		}
 	}

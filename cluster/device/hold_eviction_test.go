@@ -98,7 +98,7 @@ func TestARangeIsAskedForAgainWhenThereIsRoom(t *testing.T) {
 	}
 
 	ok(m.Connect(Welcome{Cluster: "c", Principal: "ada", Now: 1, MaxMessage: 1 << 20}))
-	m.silo.can = CanFollow
+	m.silo.abilities = CanFollow
 	ok(m.HoldPrefix(board, false))
 
 	serve := func() (asked int, err error) {

@@ -87,12 +87,12 @@ func (m *Machine) ReleasePrefix(id wire.ID) {
 	}
 }
 
-// Keys returns the sorted keys under a prefix whose variables are not empty. coming means that the silo is about to send more.
+// Keys returns the sorted keys under a prefix whose variables are not empty. expectsMore means that the silo is about to send more.
 // The error is an ErrNotHeld, a wire.ErrDenied, a wire.ErrTooLarge or a wire.ErrUnsupported.
 //
 // If all is set, a listed key whose base has not arrived yet is an error too. Otherwise such a key is an error only if it may
 // contain part of a group that is shown.
-func (m *Machine) Keys(id wire.ID, all bool) (keys []string, coming bool, err error) {
+func (m *Machine) Keys(id wire.ID, all bool) (keys []string, expectsMore bool, err error) {
 	p := m.ranges.find(id)
 	switch {
 	case p == nil:
@@ -103,16 +103,16 @@ func (m *Machine) Keys(id wire.ID, all bool) (keys []string, coming bool, err er
 		return nil, m.silo.online(), ErrNotHeld
 	}
 
-	for _, v := range m.vars.matching(func(v *variable) bool { return v.asked && Under(v.id, id) }) {
+	for _, v := range m.vars.matching(func(v *variable) bool { return v.requested && Under(v.id, id) }) {
 		if missing := m.display.unreadable(v); missing == nil && !m.display.view(v).Empty() {
 			keys = append(keys, v.id.Key())
 		} else if missing != nil && (all || m.mayHidePart(v)) {
 			err = missing
-			coming = coming || m.silo.online() && m.cuts.whyMissing(v) == "" && v.decodeErr == nil
+			expectsMore = expectsMore || m.silo.online() && m.cuts.whyMissing(v) == "" && v.decodeErr == nil
 		}
 	}
 
-	return keys, coming, err
+	return keys, expectsMore, err
 }
 
 // mayHidePart reports whether a key without a base may contain part of a group that is shown, whether that group is applied or
@@ -123,7 +123,7 @@ func (m *Machine) mayHidePart(v *variable) bool {
 
 // Listing reports whether the silo has yet to answer for a prefix, and returns the variables that are held because of prefixes.
 // lacking is a prefix whose family the silo's build does not declare, or zero.
-func (m *Machine) Listing() (waits bool, ids []wire.ID, lacking wire.ID) {
+func (m *Machine) Listing() (pending bool, ids []wire.ID, lacking wire.ID) {
 	for _, p := range m.ranges.all {
 		// handleListed wraps ErrNotHeld for a problem that may be temporary.
 		switch temporary := errors.Is(p.problem, ErrNotHeld); {
@@ -243,7 +243,7 @@ func (rs *ranges) follow(p *prefix) {
 	case !rs.silo.online():
 	case rs.vars.lattice(p.id) == nil: // this build lacks the kind, so there is nothing to wait for
 		p.current = true
-	case rs.silo.can&CanFollow == 0:
+	case rs.silo.abilities&CanFollow == 0:
 		p.current, p.problem = true, wrapReason("the silo lists no prefixes. Upgrade it", wire.ErrUnsupported)
 	default:
 		p.number = rs.fetcher.nextNumber()

@@ -277,7 +277,7 @@ func (m *Machine) Receive(from PeerID, message Message) error {
 // "" if nothing is wrong.
 func (m *Machine) Why() string {
 	if !m.silo.online() && m.peerInput.anyAhead() {
-		return whyAhead
+		return reasonPeerAhead
 	}
 	return cmp.Or(m.logs.whyWaiting(), m.cuts.whyBehind())
 }

@@ -87,7 +87,7 @@ func TestAFirstOpeningWithAClockFarBehind(t *testing.T) {
 	last := add(d)
 	w.rest()
 	require.Empty(t, d.Refused())
-	require.True(t, w.applied.has(old) && w.applied.has(last-1) && w.applied.has(last))
+	require.True(t, w.applied.known(old) && w.applied.known(last-1) && w.applied.known(last))
 }
 
 // countedState counts the copies of a whole state.

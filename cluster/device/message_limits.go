@@ -69,6 +69,7 @@ func reserve[T any](dest *[]T, b []byte, l listLimit) error {
 	return err
 }
 
+// makeRoom checks the limits of the repeated fields in the encoded message b, and preallocates their slices.
 func (m *Message) makeRoom(b []byte) error {
 	_, err := follows.count(b)
 	return cmp.Or(err, reserve(&m.Release, b, releases), reserve(&m.Counts, b, peerCounts), reserve(&m.Prunes, b, peerPrunes))

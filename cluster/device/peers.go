@@ -36,15 +36,15 @@ type peer struct {
 
 	// What the peer has announced about itself.
 	greeted       bool
-	can           Abilities
+	abilities     Abilities
 	confirmedTime int64                      // how much of clock.uncertainty the peer's clock confirms; see change_timestamps.go
 	wants         map[wire.ID]*peerWant      // the variables that it holds
 	prefixes      []wire.ID                  // the prefixes that it holds
 	released      map[wire.ID]bool           // variables that this device holds and the peer has released; they are not listed to it while they are empty
-	has           map[commit.Sequence]uint64 // the last change of each sequence that it does not need
+	known         map[commit.Sequence]uint64 // the last change of each sequence that it does not need
 
 	// What the device has sent to the peer.
-	asked          map[wire.ID]*peerRequest // the variables that were requested from it
+	requested      map[wire.ID]*peerRequest // the variables that were requested from it
 	offeredUpTo    map[wire.ID]uint64       // the turn up to which a log was offered to it
 	allOfferedUpTo uint64                   // the turn up to which all logs were offered to it, because of groups
 	stoppedAt      uint64                   // the group at which offers have stopped, because part of it was removed from the logs
@@ -79,8 +79,8 @@ func (m *Machine) Meet(id PeerID) { m.peers.meet(id) }
 func (ps *peerSet) meet(id PeerID) {
 	p := &peer{
 		id: id, marksVersion: ps.history.marksVersion - 1, // differs from the current version, so the first data carries the marks
-		wants: map[wire.ID]*peerWant{}, released: map[wire.ID]bool{}, has: map[commit.Sequence]uint64{},
-		asked: map[wire.ID]*peerRequest{}, offeredUpTo: map[wire.ID]uint64{}, ignored: map[wire.ID]bool{},
+		wants: map[wire.ID]*peerWant{}, released: map[wire.ID]bool{}, known: map[commit.Sequence]uint64{},
+		requested: map[wire.ID]*peerRequest{}, offeredUpTo: map[wire.ID]uint64{}, ignored: map[wire.ID]bool{},
 		treeState: treeState{pruned: map[crdt.Actor]bool{}, checkedUpTo: map[wire.ID]uint64{}},
 	}
 
@@ -102,9 +102,9 @@ func (ps *peerSet) meet(id PeerID) {
 
 	ps.sendCounts(p, counts)
 	greeting := Message{Greeted: true, Now: ps.clock.now(), Can: Can}
-	for _, held := range ps.ranges.all {
+	for _, heldPrefix := range ps.ranges.all {
 		// Between peers, the number of a Follow only has to differ from 0.
-		greeting.Follows = append(greeting.Follows, Follow{held.id, 1})
+		greeting.Follows = append(greeting.Follows, Follow{heldPrefix.id, 1})
 	}
 
 	if ps.config.Trees {
@@ -164,11 +164,11 @@ func (ps *peerSet) forgetClocks() {
 
 // ask asks a peer for those variables in vars that the device is to hold.
 func (ps *peerSet) ask(p *peer, vars []*variable) {
-	vars = slices.DeleteFunc(vars, func(v *variable) bool { return !v.asked || v.accessDenied })
+	vars = slices.DeleteFunc(vars, func(v *variable) bool { return !v.requested || v.accessDenied })
 	for part := range slices.Chunk(vars, MaxWants) {
 		f := &Fetch{Number: ps.fetcher.nextNumber()}
 		for _, v := range part {
-			f.Wants, p.asked[v.id] = append(f.Wants, v.want(v.base)), &peerRequest{number: f.Number}
+			f.Wants, p.requested[v.id] = append(f.Wants, v.want(v.base)), &peerRequest{number: f.Number}
 		}
 		ps.send(p, Message{Fetch: f})
 	}
@@ -184,7 +184,7 @@ func (ps *peerSet) askAll(v *variable) {
 // release tells all peers that the device no longer holds a variable.
 func (ps *peerSet) release(id wire.ID) {
 	for _, p := range ps.all {
-		delete(p.asked, id)
+		delete(p.requested, id)
 		ps.send(p, Message{Release: []wire.ID{id}})
 	}
 }
@@ -240,7 +240,7 @@ func (ps *peerSet) shareBase(v *variable, from *peer, novelty []byte, newReceipt
 	}
 
 	for _, p := range ps.all {
-		if a := p.asked[v.id]; a != nil && a.rejected && v.complete {
+		if a := p.requested[v.id]; a != nil && a.rejected && v.complete {
 			ps.ask(p, []*variable{v})
 		}
 
@@ -306,7 +306,7 @@ func (ps *peerSet) offerAgain() {
 // expose returns e in the form in which it is sent to p. It records that p has the change, and may push it.
 func (ps *peerSet) expose(p *peer, e *entry) commit.Change {
 	ps.clock.noteAhead(ps.vars.byID[e.Variable], e, p.confirmedTime)
-	p.has[e.Sequence()] = max(p.has[e.Sequence()], e.Number)
+	p.known[e.Sequence()] = max(p.known[e.Sequence()], e.Number)
 	e.exposed = true
 	c := e.Change
 	c.Refusal = 0
@@ -340,7 +340,7 @@ func (ps *peerSet) offerGroups(p *peer) bool {
 	if len(ps.groups.byID) == 0 || p.allOfferedUpTo >= ps.groups.lastTurn {
 		return true
 	}
-	if p.can&CanGroup == 0 || ps.logs.resubmitting > 0 || ps.friends.isRelaying(ps.groups.lastTurn) { // the peer may lack the changes from friends
+	if p.abilities&CanGroup == 0 || ps.logs.resubmitting > 0 || ps.friends.isRelaying(ps.groups.lastTurn) { // the peer may lack the changes from friends
 		return false
 	}
 

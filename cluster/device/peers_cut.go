@@ -28,7 +28,7 @@ const (
 
 var errArrivalsFull = errors.New("too much data from a peer waits for groups that this device lacks: the peer must reconnect")
 
-const whyAhead = "a peer has later groups of changes, and not all variables that they may have changed here. Go online, or hold the same on both"
+const reasonPeerAhead = "a peer has later groups of changes, and not all variables that they may have changed here. Go online, or hold the same on both"
 
 // arrivals is the queue of data that a peer has sent and the device has not applied yet.
 type arrivals struct {
@@ -41,12 +41,12 @@ type arrivals struct {
 // arrival is a Share (data of one variable) or a group of changes that a peer has sent, and that the device has not applied yet.
 // cut and reach come from the Cut that ended its batch.
 type arrival struct {
-	share *Share
-	asked *peerRequest // the request that the share answers or follows; nil if the share has no base
-	group *Grouped
-	cut   uint64
-	reach uint64
-	bytes int
+	share     *Share
+	requested *peerRequest // the request that the share answers or follows; nil if the share has no base
+	group     *Grouped
+	cut       uint64
+	reach     uint64
+	bytes     int
 }
 
 // endBatches turns the messages to each peer in this step into one batch, if they include a base.
@@ -79,7 +79,7 @@ func (ps *peerSet) hasServed(p *peer, prefix wire.ID) bool {
 	}
 
 	for id, v := range ps.vars.byID {
-		if !v.asked || !Under(id, prefix) {
+		if !v.requested || !Under(id, prefix) {
 			continue
 		}
 		if w := p.wants[id]; !v.complete || (w == nil || !w.served) && ps.mustAnnounceKey(p, v) {
@@ -157,7 +157,7 @@ func (pi *peerInput) applyArrivals(p *peer) {
 		// Reject a first copy of a grouped kind that may lack a group.
 		if a.containsBase(p) && pi.meta.grouped.Has(v.id) && !v.complete &&
 			!(pi.recentEnough(p, a, advancing) && pi.groups.mayAcceptFirstCopy(v)) && !pi.config.faults.oldCopies.On() {
-			a.asked.rejected = true
+			a.requested.rejected = true
 		}
 
 		v.inbox = append(v.inbox, peerShare{a.share, p, a.containsBase(p)})
@@ -227,7 +227,7 @@ func (v *variable) staysEmpty(s *Share) bool {
 // containsBase reports whether joining the deltas of a gives the device's base everything that the peer's base had. That is the
 // case if a answers or follows the latest request for the variable, and the copy for that request was not rejected.
 func (a arrival) containsBase(p *peer) bool {
-	return a.asked != nil && a.asked == p.asked[a.share.Variable] && !a.asked.rejected
+	return a.requested != nil && a.requested == p.requested[a.share.Variable] && !a.requested.rejected
 }
 
 // ahead reports whether an arrival may contain part of a group that the device lacks.
@@ -260,8 +260,8 @@ func (pi *peerInput) covers(p *peer) bool {
 		return true
 	}
 
-	for _, held := range pi.ranges.all {
-		if held.confirmed != 0 && pi.meta.grouped.Has(held.id) && !slices.Contains(p.arrivals.cut.Ranges, prefixKey(held.id)) {
+	for _, heldPrefix := range pi.ranges.all {
+		if heldPrefix.confirmed != 0 && pi.meta.grouped.Has(heldPrefix.id) && !slices.Contains(p.arrivals.cut.Ranges, prefixKey(heldPrefix.id)) {
 			return false
 		}
 	}
@@ -271,7 +271,7 @@ func (pi *peerInput) covers(p *peer) bool {
 			continue
 		}
 
-		switch a := p.asked[id]; {
+		switch a := p.requested[id]; {
 		case p.ignored[id], a != nil && a.rejected:
 			return false
 		case a != nil && a.served:

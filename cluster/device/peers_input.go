@@ -52,14 +52,14 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 	pi.history.recordMarks(p.id, message.Past)
 	for _, id := range message.Release {
 		delete(p.wants, id)
-		if p.asked[id] != nil {
-			p.asked[id].served = false
+		if p.requested[id] != nil {
+			p.requested[id].served = false
 			p.released[id] = true
 		}
 	}
 
 	for _, c := range message.Counts {
-		p.has[c.Sequence] = max(p.has[c.Sequence], c.Number)
+		p.known[c.Sequence] = max(p.known[c.Sequence], c.Number)
 	}
 
 	pi.peers.handleTreeFields(p, message)
@@ -91,9 +91,9 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 		// The device is certain only of the time now-uncertainty. The peer's clock confirms as much of the remainder as it has
 		// counted too, provided that the peer waits for the timestamps of writes (change_timestamps.go).
 		p.greeted = true
-		p.can = message.Can
+		p.abilities = message.Can
 		p.confirmedTime = 0
-		if p.can&canWait != 0 {
+		if p.abilities&canWait != 0 {
 			p.confirmedTime = max(0, min(message.Now, now)-(now-pi.clock.uncertainty))
 		}
 
@@ -150,10 +150,10 @@ func (pi *peerInput) handleShare(p *peer, s *Share, inBatch bool) error {
 		if c.Variable != s.Variable || c.Refusal != 0 || c.Reason != "" || c.Group != (commit.Group{}) {
 			return errMisplacedChange
 		}
-		p.has[c.Sequence()] = max(p.has[c.Sequence()], c.Number)
+		p.known[c.Sequence()] = max(p.known[c.Sequence()], c.Number)
 	}
 
-	a := p.asked[s.Variable]
+	a := p.requested[s.Variable]
 	if a != nil && s.Answers == a.number {
 		a.served = true
 	}
@@ -173,7 +173,7 @@ func (pi *peerInput) handleShare(p *peer, s *Share, inBatch bool) error {
 		a = nil
 	}
 
-	return pi.arrive(p, arrival{share: s, asked: a, bytes: bytes}, inBatch)
+	return pi.arrive(p, arrival{share: s, requested: a, bytes: bytes}, inBatch)
 }
 
 // weighShare returns an error if decoding s would take too much memory. The memory limit is generous, because one delta of a base
@@ -203,7 +203,7 @@ func (pi *peerInput) handleGroup(p *peer, g *Grouped, inBatch bool) error {
 			return errMisplacedChange
 		}
 
-		p.has[c.Sequence()] = max(p.has[c.Sequence()], c.Number)
+		p.known[c.Sequence()] = max(p.known[c.Sequence()], c.Number)
 		bytes += c.Size()
 		ignored = ignored || weighShare(pi.vars.lattice(c.Variable), &Share{Changes: g.Changes[i : i+1]}) != nil
 	}
@@ -238,7 +238,7 @@ func (pi *peerInput) adoptGroup(p *peer, g *Grouped, bytes int) (grown []*variab
 	refused := g.Refused
 	for i, c := range g.Changes {
 		v := pi.vars.get(c.Variable)
-		if !pi.openings.has(v, c) {
+		if !pi.openings.known(v, c) {
 			lacking = append(lacking, i)
 		} else if !refused {
 			_, refused = pi.openings.outcome(v, &c)
@@ -283,7 +283,7 @@ func (pi *peerInput) readInbox(v *variable) {
 	v.inbox = nil
 
 	for _, s := range inbox {
-		if s.hasBase || !v.asked {
+		if s.hasBase || !v.requested {
 			pi.absorbShared(v, s)
 		}
 
@@ -305,7 +305,7 @@ func (pi *peerInput) absorbShared(v *variable, s peerShare) {
 		pi.out.changed(v)
 	}
 
-	if !v.asked { // no base has these changes, so they can wait for a silo's answer
+	if !v.requested { // no base has these changes, so they can wait for a silo's answer
 		s.Receipts = slices.DeleteFunc(slices.Clone(s.Receipts), func(r Receipt) bool { return slices.ContainsFunc(v.log, r.mayLackRefusal) })
 	}
 
@@ -338,7 +338,7 @@ func (r Receipt) mayLackRefusal(e *entry) bool {
 // adopt adds a peer's change to the log, unless the device already has it. A change that exceeds the capacity stays with the
 // peer.
 func (pi *peerInput) adopt(v *variable, p *peer, c commit.Change, notBefore int64) {
-	duplicate := pi.openings.has(v, c)
+	duplicate := pi.openings.known(v, c)
 	pi.peers.arrived(p, c.Opening.Name, duplicate)
 	if !duplicate && pi.hasCapacity(p, c.Size()) {
 		pi.logShared(v, p, c, notBefore)

@@ -86,7 +86,7 @@ func (ps *peerSet) entriesToOffer(p *peer, v *variable) []*entry {
 	return v.log[first:end]
 }
 
-func (p *peer) lacks(e *entry) bool { return e.Number > p.has[e.Sequence()] }
+func (p *peer) lacks(e *entry) bool { return e.Number > p.known[e.Sequence()] }
 
 // arrived records a change that a peer has sent. root is the opening of the change, and identifies its tree. A duplicate prunes
 // the link, unless the peer is the author or the parent, which is the first peer that delivered a new change of that opening.

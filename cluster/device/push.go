@@ -242,7 +242,7 @@ func (pu *pusher) offerFromBarrier(add func(*entry) bool) {
 	wasPostponed := false
 	for _, e := range slices.Clone(pu.groups.byID[first.Group.ID]) {
 		if v := pu.vars.byID[e.Variable]; !e.done {
-			if !v.paused && pu.silo.can&CanGroup == 0 {
+			if !v.paused && pu.silo.abilities&CanGroup == 0 {
 				pu.postpone(v, errOldSilo)
 			}
 			paused = paused || v.paused
@@ -361,7 +361,7 @@ func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 
 	for _, d := range h.Deltas {
 		switch v := pu.vars.byID[d.Variable]; {
-		case v == nil || !v.asked:
+		case v == nil || !v.requested:
 		case len(d.Bytes) == 0: // the silo has withheld the delta, so a fetch is needed
 			v.stale = true
 		case v.earlyComplete:
@@ -387,7 +387,7 @@ func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 		if counted[v] {
 			pu.bases.settlePart(v)
 		}
-		if v.asked && len(v.answered) > 0 {
+		if v.requested && len(v.answered) > 0 {
 			pu.vars.storeHeader(v)
 		}
 	}
@@ -418,7 +418,7 @@ func (pu *pusher) recordAnswer(v *variable, e *entry, a *commit.Answered) {
 	}
 
 	mergeReceipt(&v.answered, Receipt{e.Opening.Name, a.Receipt, e.Number - 1})
-	if v.asked && (e.Number <= a.Before || a.Stop != 0) {
+	if v.requested && (e.Number <= a.Before || a.Stop != 0) {
 		v.stale = true // what was applied before is not among the deltas
 	}
 }

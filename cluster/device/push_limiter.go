@@ -20,18 +20,18 @@ const (
 )
 
 // Hurry makes the device push all changes made so far without delay. It returns the turn of the last change, for use with Waits.
-func (m *Machine) Hurry() (turn uint64) { return m.pusher.hurry() }
+func (m *Machine) Hurry() (turn uint64) { return m.pusher.markUrgent() }
 
 // GiveWay suspends pushes, or resumes them. Changes that were made before the session began, or before a call to Hurry, are
 // pushed even while pushes are suspended.
-func (m *Machine) GiveWay(on bool) { m.pusher.giveWay(on) }
+func (m *Machine) GiveWay(on bool) { m.pusher.setSuspended(on) }
 
-func (pu *pusher) hurry() (turn uint64) {
+func (pu *pusher) markUrgent() (turn uint64) {
 	pu.limiter.urgentUpTo = pu.logs.turns
 	return pu.limiter.urgentUpTo
 }
 
-func (pu *pusher) giveWay(on bool) { pu.limiter.suspended = on }
+func (pu *pusher) setSuspended(on bool) { pu.limiter.suspended = on }
 
 // isDue reports whether the changes from the turn first onwards may be pushed now.
 func (pu *pusher) isDue(first uint64) bool {

@@ -54,7 +54,7 @@ func TestHandInsGiveWay(t *testing.T) {
 			d.Tick()
 			w.act(d)
 		}
-		return w.applied.has(change)
+		return w.applied.known(change)
 	}
 	offline := add(d)
 	w.connect(d)

@@ -174,7 +174,7 @@ func TestAPeersReceiptReleasesWhatWasStaged(t *testing.T) {
 	a.session.up = nil
 	a.session.held = nil
 	ok(a.Receive(Silo, Message{Deltas: []commit.Delta{{Variable: w.id, Bytes: trace(1<<20, nil)}}}))
-	staged := func() bool { return !must(a.Read(w.id)).(*tracedState).ids.has(20) }
+	staged := func() bool { return !must(a.Read(w.id)).(*tracedState).ids.known(20) }
 	require.True(t, staged())
 
 	w.until(func() bool { return a.Count() == 0 })

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Machine.Connect calls noteAbsence and beginSession. The pusher then sends the probes (see ageing), passes their answers to
+// Machine.Connect calls noteAbsence and beginSession. The pusher then sends the probes (see the type ageing), passes their answers to
 // handleProbeAnswer, and calls renew before its next push. Renewing a change moves it to a younger opening, which the ledger
 // still accepts.
 //
@@ -218,7 +218,7 @@ func (v *variable) renewed(op []byte, moves dotMap, waiting map[crdt.Actor]bool)
 	differs := false
 	renamed, err := v.renamed(op, func(observed crdt.Run, each func(crdt.Run)) {
 		moves.resolve(observed, func(r crdt.Run) {
-			if r.Actor.IsOpening() && !waiting[r.Actor] && !v.asked && v.lattice.Blind(op) && v.byValue(op) {
+			if r.Actor.IsOpening() && !waiting[r.Actor] && !v.requested && v.lattice.Blind(op) && v.byValue(op) {
 				differs = true
 				return
 			}

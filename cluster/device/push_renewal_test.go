@@ -21,7 +21,7 @@ func TestALongAbsenceCountsBeyondTheFirstSession(t *testing.T) {
 		w.do(phone, action{id: 1})
 
 		for len(phone.vars.get(w.id).log) > 1 {
-			if w.applied.has(0) {
+			if w.applied.known(0) {
 				phone.session.up = nil // the removal is lost
 			}
 			w.due()[0]()
@@ -31,7 +31,7 @@ func TestALongAbsenceCountsBeyondTheFirstSession(t *testing.T) {
 		phone.skew = 0
 		require.NotEmpty(t, w.atSilo().elements)
 
-		require.NoError(t, w.greet(phone, 1<<20))
+		require.NoError(t, w.sendHello(phone, 1<<20))
 		phone.Disconnect()
 		w.act(phone)
 		w.sync(phone)
@@ -41,6 +41,6 @@ func TestALongAbsenceCountsBeyondTheFirstSession(t *testing.T) {
 		}
 
 		w.rest()
-		require.True(t, w.applied.has(1), "the removal is applied")
+		require.True(t, w.applied.known(1), "the removal is applied")
 	}
 }

@@ -97,10 +97,10 @@ func TestStartOverKeepsWhatWasNotHandedBackYet(t *testing.T) {
 	w.do(d, action{id: 0})
 	w.rest()
 	restore(false)
-	require.Error(t, w.greet(d, 400))
+	require.Error(t, w.sendHello(d, 400))
 
 	w.resubmit(d)
-	require.NoError(t, w.greet(d, 400)) // it gets a mark of the new cluster, and no further
+	require.NoError(t, w.sendHello(d, 400)) // it gets a mark of the new cluster, and no further
 	d.Disconnect()
 	d.StartOver()
 	w.rest()
@@ -112,7 +112,7 @@ func TestADeviceThatIsAheadRefusesPeersAfterARestart(t *testing.T) {
 
 	w, d, restore := away()
 	restore(true)
-	require.Error(t, w.greet(d, 400))
+	require.Error(t, w.sendHello(d, 400))
 
 	hears := func() error {
 		w.reopen(d)
@@ -123,11 +123,11 @@ func TestADeviceThatIsAheadRefusesPeersAfterARestart(t *testing.T) {
 	require.ErrorAs(t, hears(), new(*Mismatch))
 
 	w.lostEpoch = 0 // the silos run from the right directories again
-	require.NoError(t, w.greet(d, 400))
+	require.NoError(t, w.sendHello(d, 400))
 	d.Disconnect()
 	require.NoError(t, hears())
 	w.lostEpoch = w.epoch
-	require.Error(t, w.greet(d, 400))
+	require.Error(t, w.sendHello(d, 400))
 
 	d.StartOver()
 	require.NoError(t, hears())

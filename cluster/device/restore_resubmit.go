@@ -99,7 +99,7 @@ func (rs *resubmitter) queryReceipts(add func(*entry) bool) {
 	ready := 0
 	for i := 0; rs.logs.resubmitting > 0 && i < len(rs.queue.parked); i++ {
 		v := rs.queue.parked[i]
-		if len(v.resubmissions) == 0 || v.paused || v.asked && !rs.silo.follows(v) {
+		if len(v.resubmissions) == 0 || v.paused || v.requested && !rs.silo.follows(v) {
 			continue
 		}
 
@@ -146,7 +146,7 @@ func (v *variable) recordReceiptQuery(e *entry, a *commit.Answered) {
 
 	v.receiptQueries[a.Opening] = a
 	mergeReceipt(&v.answered, Receipt{a.Opening, a.Receipt, e.Number - 1})
-	v.stale = v.asked // the base must contain what the receipt counts
+	v.stale = v.requested // the base must contain what the receipt counts
 }
 
 // review decides the outcome of each resubmission of a variable: either the ledger has it, or it is added to the log, or it is
@@ -230,14 +230,14 @@ func (rs *resubmitter) reportLost(e *entry) {
 // has that dot for an element that the operation names. An addition can omit such uncertain dots. A removal cannot.
 func (rs *resubmitter) translation(v *variable, resubmissions []*entry) func(*entry) ([]byte, bool) {
 	// own maps the earlier ledger's dots back to this store's openings; entry.became is the first such dot of a change. An
-	// opening that this ledger has forgotten was applied before the backup. So both ledgers have the dots up to shared.
+	// opening that this ledger has forgotten was applied before the backup. So both ledgers have the dots up to lastCommonDot.
 	own := dotMap{}
-	shared := uint64(0)
+	lastCommonDot := uint64(0)
 	for _, e := range resubmissions {
 		switch last := e.became + e.Last - e.After - 1; {
 		case e.became == 0:
 		case v.receiptQueries[e.Opening.Name].Stop == commit.CauseForgotten:
-			shared = max(shared, last)
+			lastCommonDot = max(lastCommonDot, last)
 		default:
 			own.add(commit.Actor, e.Opening.Name, commit.Fold{After: e.became - 1, Last: last, To: e.After})
 		}
@@ -268,7 +268,7 @@ func (rs *resubmitter) translation(v *variable, resubmissions []*entry) func(*en
 
 				known := live
 				if r.Actor == commit.Actor {
-					known = append([]crdt.Run{{Actor: commit.Actor, From: 1, To: shared}}, live...)
+					known = append([]crdt.Run{{Actor: commit.Actor, From: 1, To: lastCommonDot}}, live...)
 				}
 
 				missing = !intersect(r, known, each) || missing

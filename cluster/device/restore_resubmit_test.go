@@ -67,8 +67,8 @@ func (w *world) judge(p *Past) Verdict {
 	return Same
 }
 
-// greet returns what a device makes of the silo's welcome.
-func (w *world) greet(d *simDevice, maxMessage int) error {
+// sendHello sends the device's hello, and returns the device's result for the silo's welcome.
+func (w *world) sendHello(d *simDevice, maxMessage int) error {
 	past := w.mark()
 	if !w.oldSilo {
 		past.Can = Can
@@ -184,7 +184,7 @@ func TestADeviceHandsBackAllThatItHasMade(t *testing.T) {
 
 			want := w.shown(d)
 			restore(runs)
-			require.True(t, w.greet(d, 400).(*Mismatch).Earlier)
+			require.True(t, w.sendHello(d, 400).(*Mismatch).Earlier)
 
 			w.resubmit(d)
 			w.restart(d)
@@ -269,7 +269,7 @@ func TestWhatIsKeptForHandingBackIsBounded(t *testing.T) {
 	require.EqualValues(t, 1<<20-1, leftoverIDs(d))
 
 	kept := refusedIDs(d)
-	require.True(t, kept.has(19) && !kept.has(0))
+	require.True(t, kept.known(19) && !kept.known(0))
 
 	for _, r := range d.Refused() {
 		require.NoError(t, w.remake(d, r))
@@ -354,7 +354,7 @@ func TestChangesAreHandedBackOnlyForTheirPrincipal(t *testing.T) {
 	require.Error(t, d.Connect(Welcome{Cluster: w.cluster, Principal: "another", Now: w.now}))
 	require.Equal(t, &Mismatch{What: "principal", Stored: "p", Found: "another"}, d.HandBack())
 
-	require.Error(t, w.greet(d, 400))
+	require.Error(t, w.sendHello(d, 400))
 	w.resubmit(d)
 	d.disk[string(metaPrefix)] = wire.AppendUint(wire.AppendUint(nil, 1, uint(Format)), 2, uint(7)) // an earlier release has started over
 	w.restart(d)

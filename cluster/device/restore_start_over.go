@@ -74,7 +74,7 @@ func (m *Machine) startOver(resubmit bool) {
 		m.vars.deleteUnread(v)
 		m.bases.drop(v)
 
-		if v.asked {
+		if v.requested {
 			m.vars.storeHeader(v)
 		}
 

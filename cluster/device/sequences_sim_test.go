@@ -55,7 +55,7 @@ func (w *world) needs(of ids) (needed ids) {
 				}
 			}
 
-			if of.has(id) {
+			if of.known(id) {
 				all = append(all, f)
 			}
 		}

@@ -102,7 +102,7 @@ func (m *Machine) resetSession() {
 // fromSilo handles a message from the silo.
 func (m *Machine) fromSilo(message Message) {
 	if m.friends != nil {
-		m.friends.bases.heard(message)
+		m.friends.bases.received(message)
 	}
 
 	if message.Now != 0 {
@@ -111,7 +111,7 @@ func (m *Machine) fromSilo(message Message) {
 		}
 	}
 
-	m.silo.heard()
+	m.silo.received()
 	m.history.recordMarks(Silo, message.Past)
 	if cut := message.Cut; cut != nil {
 		m.cuts.noteSilo(cut.Position)
@@ -122,7 +122,7 @@ func (m *Machine) fromSilo(message Message) {
 	var pieces []commit.Delta
 	for _, d := range message.Deltas {
 		m.holds.holdAgain(d.Variable)
-		if v := m.vars.byID[d.Variable]; v != nil && v.asked {
+		if v := m.vars.byID[d.Variable]; v != nil && v.requested {
 			// In a cluster with groups, deltas without a Cut belong to a fetch. If v has no fetch in flight, they belong to a
 			// fetch from before v was released, and perhaps to a later cut. So fetch v again before they settle.
 			if message.Cut == nil && v.fetch == 0 && m.cuts.siloCut != 0 {
@@ -160,7 +160,7 @@ func (m *Machine) fromSilo(message Message) {
 	}
 
 	for _, p := range message.Revoked {
-		if v := m.vars.byID[p.Variable]; v != nil && v.asked {
+		if v := m.vars.byID[p.Variable]; v != nil && v.requested {
 			m.holds.refuse(v, p.Reason, 0)
 		}
 	}

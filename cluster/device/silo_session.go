@@ -12,10 +12,10 @@ type session struct {
 	number uint64 // identifies the session; 0 while there is none
 	count  uint64 // how many sessions have begun
 
-	epoch   uint64 // the cluster's restore epoch, from the silo's Welcome; see Mark
-	can     Abilities
-	aliveAt int64  // when the session was last known to be alive
-	stalled string // why pushes are not being answered; "" while they are
+	epoch     uint64 // the cluster's restore epoch, from the silo's Welcome; see Mark
+	abilities Abilities
+	aliveAt   int64  // when the session was last known to be alive
+	stalled   string // why pushes are not being answered; "" while they are
 }
 
 // sleepThreshold is the gap between two ticks from which the device is assumed to have slept. Hidden browser tabs tick once a
@@ -24,11 +24,11 @@ const sleepThreshold = int64(5 * time.Minute)
 
 func (s *session) online() bool { return s.number != 0 }
 
-func (s *session) begin(epoch uint64, can Abilities, now int64) {
+func (s *session) begin(epoch uint64, abilities Abilities, now int64) {
 	s.count++
 	s.number = s.count
 	s.epoch = epoch
-	s.can = can
+	s.abilities = abilities
 	s.aliveAt = now
 	s.stalled = ""
 	s.out.wake()
@@ -40,8 +40,8 @@ func (s *session) end() {
 	s.out.wake()
 }
 
-// heard records that a message from the silo has just arrived.
-func (s *session) heard() { s.aliveAt = s.clock.now() }
+// received records that a message from the silo has just arrived.
+func (s *session) received() { s.aliveAt = s.clock.now() }
 
 // noteAlive records that the session has lasted until now. A device that has slept cannot know that until it receives a message
 // from the silo.
@@ -63,7 +63,7 @@ func (s *session) resume() { s.stalled = "" }
 
 // follows reports whether the silo sends the changes of a variable.
 func (s *session) follows(v *variable) bool {
-	return s.online() && v.asked && !v.stale && v.fetch == 0
+	return s.online() && v.requested && !v.stale && v.fetch == 0
 }
 
 // serves reports whether a silo is connected, and nothing is known to keep the bases from staying up to date with it.

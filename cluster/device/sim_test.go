@@ -53,7 +53,7 @@ func idealActor(id int) crdt.Actor { return crdt.Actor(100 + id) }
 func (w *world) ideal(of ids) wire.Object {
 	state := w.subject.lattice().New()
 	for id, e := range w.events {
-		if of.has(id) && len(e.delta) > 0 {
+		if of.known(id) && len(e.delta) > 0 {
 			must(state.Join(e.delta))
 		}
 	}
@@ -173,7 +173,7 @@ func (w *world) wrong(state *tracedState, exact bool) string {
 func (w *world) wrongApartFromElements(state *tracedState, got reading, exact bool) string {
 	for id := 0; id < maxActions && w.subject.counts; id++ {
 		times := got.sum >> (2 * id) & 3
-		if times > 1 || times == 0 && state.ids.has(id) || times == 1 && !state.ids.has(id) && (exact || !w.applied.has(id)) {
+		if times > 1 || times == 0 && state.ids.known(id) || times == 1 && !state.ids.known(id) && (exact || !w.applied.known(id)) {
 			return fmt.Sprintf("counts change %d %d times", id, times)
 		}
 	}
@@ -183,7 +183,7 @@ func (w *world) wrongApartFromElements(state *tracedState, got reading, exact bo
 		mayLack := false
 
 		for id, e := range w.events {
-			if k, _ := w.subject.writes(e.action); k == key && state.ids.has(id) {
+			if k, _ := w.subject.writes(e.action); k == key && state.ids.known(id) {
 				writes = writes | 1<<id
 				overwritten = overwritten | e.saw
 			}
@@ -191,10 +191,10 @@ func (w *world) wrongApartFromElements(state *tracedState, got reading, exact bo
 
 		for id, e := range w.events {
 			_, removes := w.subject.writes(e.action)
-			mayLack = mayLack || removes && (writes&^overwritten).has(id)
+			mayLack = mayLack || removes && (writes&^overwritten).known(id)
 		}
 
-		if id, has := got.winners[key]; has && !(writes&^overwritten).has(id) || !has && writes != 0 && !mayLack {
+		if id, has := got.winners[key]; has && !(writes&^overwritten).known(id) || !has && writes != 0 && !mayLack {
 			return fmt.Sprintf("shows write %d (%v) under key %d, and the last are %b", id, has, key, writes&^overwritten)
 		}
 	}
@@ -234,12 +234,12 @@ func (w *world) check() {
 		if wrong == "" || w.aged && lost&w.applied != 0 && logged != 0 {
 			continue // a change that waits may have observed one whose names are lost
 		}
-		if (d.heard || w.copies) && w.showsRefused(v, state) {
+		if (d.received || w.copies) && w.showsRefused(v, state) {
 			continue
 		}
 
 		// It may show a change twice if somebody else has pushed it and its receipt has not arrived.
-		w.require((d.heard || w.copies) && (logged&w.applied != 0 || w.blind && logged != 0), "%s %s", d.name, wrong)
+		w.require((d.received || w.copies) && (logged&w.applied != 0 || w.blind && logged != 0), "%s %s", d.name, wrong)
 		w.doubled++
 	}
 }
@@ -262,7 +262,7 @@ func (w *world) showsRefused(v *variable, state *tracedState) bool {
 	lattice := w.subject.lattice()
 	want := w.ideal(loggedIDs(v))
 	for id, e := range w.events {
-		if !v.baseState().(*tracedState).ids.has(id) || len(e.delta) == 0 {
+		if !v.baseState().(*tracedState).ids.known(id) || len(e.delta) == 0 {
 			continue
 		}
 
@@ -458,7 +458,7 @@ func TestANewChangeMayObserveAForgottenOne(t *testing.T) {
 func TestAChangeFromTheFutureMayObserveAForgottenOne(t *testing.T) {
 	w, err := run(81189, slices.Concat(plain(), drafted()), mutation{})
 	require.NoError(t, err)
-	require.True(t, w.applied.has(3), "the removal is applied")
+	require.True(t, w.applied.known(3), "the removal is applied")
 }
 
 // A peer's write arrives after the silo has sent the write that replaces it. Nobody has heard that the first was refused.

@@ -76,7 +76,7 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 // remaining records of MakeRoom.
 func (m *Machine) StoreHeaders(ids []wire.ID) {
 	for _, id := range ids {
-		if m.vars.asked(id) {
+		if m.vars.requested(id) {
 			m.vars.storeHeader(m.vars.byID[id])
 		}
 	}

@@ -366,7 +366,7 @@ func (s *storedBase) noteLoaded(number uint64, value []byte) {
 }
 
 func (v *variable) loadHeader(value []byte) error {
-	v.asked = true
+	v.requested = true
 	v.stale = true
 	err := takeHeader(value, v)
 	v.stored.confirmed = v.confirmed

@@ -13,7 +13,7 @@ import (
 // ids is a set of the changes of a history.
 type ids uint32
 
-func (s ids) has(id int) bool { return s&(1<<id) != 0 }
+func (s ids) known(id int) bool { return s&(1<<id) != 0 }
 
 // traced is a lattice whose operations, deltas and states begin with the ids of the changes in them. So the oracle knows
 // which changes a device shows, whatever way they came.

@@ -17,7 +17,7 @@ type variable struct {
 	lattice wire.NamingLattice // nil if this build lacks the kind; its changes are then only pushed
 
 	// Whether the device holds the variable. See holds.
-	asked        bool   // a hold has been requested, whether or not the base has arrived
+	requested    bool   // a hold has been requested, whether or not the base has arrived
 	reason       reason // why the device holds it
 	used         uint64 // holds.uses at the last use of this variable
 	created      bool   // it was created empty here, and was onlyLocal at its last fetch; see hold_create.go

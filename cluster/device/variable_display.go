@@ -24,9 +24,9 @@ type display struct {
 	cuts *cuts
 
 	// See Ages.
-	ages   uint64
-	agedAt int64 // when ages was last incremented
-	oldest int64 // the earliest confirmation time of the variables pulled since then
+	expiryChecks    uint64
+	lastExpiryCheck int64 // when expiryChecks was last incremented
+	oldest          int64 // the earliest confirmation time of the variables pulled since then
 }
 
 // Read returns the state that the device shows for a variable. The state is valid until the next call to the machine. The error
@@ -84,13 +84,13 @@ func (m *Machine) Pull(id wire.ID, cursor *wire.Tail) (wire.Object, error) {
 // them all again when the counter changes.
 func (m *Machine) Ages() uint64 {
 	d := &m.display
-	if now := m.clock.now(); now < d.agedAt || m.clock.tooOld(d.oldest) {
-		d.ages++
-		d.agedAt = now
+	if now := m.clock.now(); now < d.lastExpiryCheck || m.clock.tooOld(d.oldest) {
+		d.expiryChecks++
+		d.lastExpiryCheck = now
 		d.oldest = now
 	}
 
-	return d.ages
+	return d.expiryChecks
 }
 
 // Overlay applies an operation to a local layer on top of a variable. The layer is not stored, and never leaves the device.

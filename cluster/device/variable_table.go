@@ -63,7 +63,7 @@ func (t *variableTable) get(id wire.ID) *variable {
 
 // forgetIfUnused removes a variable from the table if the device keeps no state for it.
 func (t *variableTable) forgetIfUnused(v *variable) {
-	if v.asked || v.hasUnreadBase || len(v.log)+len(v.resubmissions) > 0 || t.byID[v.id] != v {
+	if v.requested || v.hasUnreadBase || len(v.log)+len(v.resubmissions) > 0 || t.byID[v.id] != v {
 		return
 	}
 
@@ -122,10 +122,10 @@ func (t *variableTable) lacking(id wire.ID) bool {
 }
 
 // Asked reports whether a hold of a variable has been requested. Its base may not have arrived yet.
-func (m *Machine) Asked(id wire.ID) bool { return m.vars.asked(id) }
+func (m *Machine) Asked(id wire.ID) bool { return m.vars.requested(id) }
 
-// asked implements [Machine.Asked].
-func (t *variableTable) asked(id wire.ID) bool { return t.byID[id] != nil && t.byID[id].asked }
+// requested implements [Machine.Asked].
+func (t *variableTable) requested(id wire.ID) bool { return t.byID[id] != nil && t.byID[id].requested }
 
 // setFriendChanges records how many changes from friends a variable shows.
 func (t *variableTable) setFriendChanges(v *variable, n int) {

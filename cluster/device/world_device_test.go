@@ -20,9 +20,9 @@ type simDevice struct {
 	drafts  []draft
 	session *simSession
 
-	heard   bool      // of a peer, since it was last at rest with a silo
-	watcher wire.Tail // keeps copy equal to what the device shows
-	copy    wire.Object
+	received bool      // of a peer, since it was last at rest with a silo
+	watcher  wire.Tail // keeps copy equal to what the device shows
+	copy     wire.Object
 
 	answered, settled ids // whose answers it has heard, and has heard before its last sync
 }
@@ -152,7 +152,7 @@ func (w *world) restart(d *simDevice) {
 	d.relaxed = nil
 	d.drafts = nil
 	d.answered = d.settled
-	d.heard = d.heard || w.peers // what it has heard may be on its disk again
+	d.received = d.received || w.peers // what it has heard may be on its disk again
 	w.open(d)
 }
 
@@ -162,7 +162,7 @@ func (w *world) connect(d *simDevice) {
 	}
 
 	s := &simSession{device: d, replica: pick(w.r, w.replicas[:]), mark: w.mark, old: w.oldSilo}
-	if err := w.greet(d, pick(w.r, []int{400, 1 << 20})+map[bool]int{true: 600}[w.mutated.groups]); err != nil {
+	if err := w.sendHello(d, pick(w.r, []int{400, 1 << 20})+map[bool]int{true: 600}[w.mutated.groups]); err != nil {
 		w.require(w.lostEpoch != 0, "%s: %v", d.name, err)
 		w.act(d)
 		if w.r.IntN(3) > 0 {

@@ -136,7 +136,7 @@ func (w *world) due() (all []func()) {
 		if len(l.queue) > 0 {
 			all = append(all, func() {
 				m := must(DecodeMessage(shift(&l.queue)))
-				l.to.heard = true
+				l.to.received = true
 				if m.Share != nil {
 					w.say("%s hears %s: %d deltas, %d receipts, %d changes", l.to.name,
 						l.from.name, len(m.Share.Deltas), len(m.Share.Receipts), len(m.Share.Changes))
@@ -214,7 +214,7 @@ func (w *world) rest() {
 
 	for _, d := range w.devices {
 		w.sync(d)
-		d.heard = false
+		d.received = false
 	}
 }
 
@@ -251,7 +251,7 @@ func (w *world) step() {
 	case n < 95 && !w.peers && !w.mutated.restores && (!w.copies || len(w.devices) > 3 && w.r.IntN(2) == 0):
 		w.age()
 	case n < 95 && w.copies && len(w.devices) < 5:
-		c := &simDevice{disk: w.survivor(d), blind: d.blind, heard: w.peers, skew: w.skew()}
+		c := &simDevice{disk: w.survivor(d), blind: d.blind, received: w.peers, skew: w.skew()}
 		w.add(c)
 		w.say("%s is copied to %s", d.name, c.name)
 		w.open(c)

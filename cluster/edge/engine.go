@@ -355,12 +355,12 @@ func (e *engine) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome, er
 	return e.link.Engine().Outcome(ctx, id)
 }
 
-// Observe implements wire.ObserverHost.
-func (e *engine) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
-	return e.link.Engine().(wire.ObserverHost).Observe(hear)
+// Observe implements wire.ObserverHost. handler receives the calls to the observer.
+func (e *engine) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
+	return e.link.Engine().(wire.ObserverHost).Observe(handler)
 }
 
-// Tell implements wire.ObserverHost.
+// Tell implements wire.ObserverHost. It sends the call t to an observer.
 func (e *engine) Tell(ctx context.Context, observer wire.ObserverRef, t wire.Told) error {
 	return e.link.Engine().(wire.ObserverHost).Tell(ctx, observer, t)
 }

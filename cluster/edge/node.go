@@ -211,7 +211,8 @@ func (n *Node) start(ticket []byte) (err error) {
 
 	c := n.config
 	if c.Sync != "" {
-		// The link may call Changed before Keep has returned, and linkChanged needs n.link.
+		// remote.Keep starts the link, and Patience is how long its calls wait for a session. The link may call Changed before
+		// Keep has returned, and linkChanged needs n.link.
 		linkReady := make(chan struct{})
 		n.link, err = remote.Keep(remote.Config{
 			URLs: c.Sync, Token: c.Token, Dial: c.Dial, TrustNetwork: c.TrustNetwork, Kinds: n.kinds, Outgoing: c.Outgoing,

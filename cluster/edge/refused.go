@@ -172,8 +172,8 @@ func (n *Node) Dismiss(refusals ...*Refusal) {
 
 	n.step(func(m *device.Machine) {
 		m.Dismiss(func(r device.Refused) bool {
-			given := dismissed[cmp.Or(r.Group.ID, r.Place)]
-			return given != nil && (r.Grouped() || r.Is(given.change))
+			match := dismissed[cmp.Or(r.Group.ID, r.Place)]
+			return match != nil && (r.Grouped() || r.Is(match.change))
 		})
 	})
 }

@@ -25,7 +25,8 @@ const maxQueuedForFriend = 16 << 20
 
 var errNoFriends error = &ConfigError{"Friends", "is not set. Give it what friends.Enable returns"}
 
-// openFriends sets n.friends if Config.Friends is set.
+// openFriends sets n.friends if Config.Friends is set. Package circle is the interface between the node and package friends.
+// Line returns the function that queues an outgoing message on a friend's session.
 func (n *Node) openFriends() {
 	n.friends = circle.Open(n.config.Friends, circle.Node{
 		Machine: n.machine, Step: n.step, Warn: n.config.Logger.Warn,

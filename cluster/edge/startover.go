@@ -94,8 +94,8 @@ type Leftover struct {
 	place
 	Variable grains.ID
 	// Since is when the node started over.
-	Since time.Time
-	kept  *device.Leftover
+	Since  time.Time
+	stored *device.Leftover
 }
 
 // Leftovers returns what StartOver and HandBack have set aside, oldest first. It hides a copy that no silo has confirmed for
@@ -127,7 +127,7 @@ func (n *Node) Leftovers() (leftovers []*Leftover) {
 func (n *Node) Discard(leftovers ...*Leftover) {
 	discarded := map[*device.Leftover]bool{}
 	for _, l := range leftovers {
-		discarded[l.kept] = true
+		discarded[l.stored] = true
 	}
 	n.step(func(m *device.Machine) { m.Discard(func(l *device.Leftover) bool { return discarded[l] }) })
 }

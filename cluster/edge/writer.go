@@ -415,13 +415,13 @@ func lastPerKey(records []store.Record) []store.Record {
 		last[r.Key] = i
 	}
 
-	kept := records[:0]
+	result := records[:0]
 	for i, r := range records {
 		if last[r.Key] == i {
-			kept = append(kept, r)
+			result = append(result, r)
 		}
 	}
 
-	clear(records[len(kept):])
-	return kept
+	clear(records[len(result):])
+	return result
 }

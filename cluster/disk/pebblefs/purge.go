@@ -52,11 +52,11 @@ func (p Purge) Run(ctx context.Context) error {
 	spans := slices.Concat(p.Mixed, p.Gone)
 
 	// Everything that must be purged was deleted below this sequence number.
-	before, err := p.pad()
+	limit, err := p.pad()
 	if err == nil {
 		err = p.repeat(ctx, func() (bool, error) { // a compaction keeps what an older snapshot sees
 			open := p.DB.Metrics().Snapshots
-			return open.Count == 0 || open.EarliestSeqNum > before, nil
+			return open.Count == 0 || open.EarliestSeqNum > limit, nil
 		})
 	}
 
@@ -65,7 +65,7 @@ func (p Purge) Run(ctx context.Context) error {
 	}
 
 	for i := 0; i < len(spans) && err == nil; i++ {
-		err = p.repeat(ctx, func() (bool, error) { return p.compactIfDirty(ctx, spans[i], i >= len(p.Mixed), before) })
+		err = p.repeat(ctx, func() (bool, error) { return p.compactIfDirty(ctx, spans[i], i >= len(p.Mixed), limit) })
 	}
 
 	if err == nil {
@@ -89,9 +89,9 @@ func (p Purge) repeat(ctx context.Context, step func() (done bool, err error)) e
 	return ErrInUse
 }
 
-// compactIfDirty rewrites the tables of a span, unless the span is clean. gone means that the span is in Purge.Gone.
-func (p Purge) compactIfDirty(ctx context.Context, span pebble.KeyRange, gone bool, before pebble.SeqNum) (clean bool, err error) {
-	clean, err = isClean(ctx, p.DB, span, gone, before)
+// compactIfDirty rewrites the tables of a span, unless the span is clean. mustBeEmpty means that the span is in Purge.Gone.
+func (p Purge) compactIfDirty(ctx context.Context, span pebble.KeyRange, mustBeEmpty bool, limit pebble.SeqNum) (clean bool, err error) {
+	clean, err = isClean(ctx, p.DB, span, mustBeEmpty, limit)
 	if clean || err != nil {
 		return clean, err
 	}
@@ -125,9 +125,9 @@ func isCompacted(db *pebble.DB, span pebble.KeyRange) (bool, error) {
 	return !slices.ContainsFunc(slices.Concat(levels...), func(t pebble.SSTableInfo) bool { return t.Properties.NumRangeKeys() > 0 }), err
 }
 
-// isClean reports whether a span has no tombstone whose sequence number is below before. If gone is set, the span must contain
-// nothing at all.
-func isClean(ctx context.Context, db *pebble.DB, span pebble.KeyRange, gone bool, before pebble.SeqNum) (bool, error) {
+// isClean reports whether a span has no tombstone whose sequence number is below limit. If mustBeEmpty is set, the span must
+// contain nothing at all.
+func isClean(ctx context.Context, db *pebble.DB, span pebble.KeyRange, mustBeEmpty bool, limit pebble.SeqNum) (bool, error) {
 	clean, err := isCompacted(db, span)
 	if err != nil {
 		return false, err
@@ -136,9 +136,9 @@ func isClean(ctx context.Context, db *pebble.DB, span pebble.KeyRange, gone bool
 	err = db.ScanInternal(ctx, 0, span.Start, span.End,
 		func(key *pebble.InternalKey, _ pebble.LazyValue, _ pebble.IteratorLevel) error {
 			switch isLive := key.Kind() == pebble.InternalKeyKindSet || key.Kind() == pebble.InternalKeyKindSetWithDelete; {
-			case isLive && gone:
+			case isLive && mustBeEmpty:
 				return errors.New("a grain has stored something again, or a backup still reads its old states")
-			case !isLive && (gone || key.SeqNum() < before):
+			case !isLive && (mustBeEmpty || key.SeqNum() < limit):
 				clean = false
 			}
 
