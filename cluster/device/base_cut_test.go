@@ -38,7 +38,7 @@ func TestAPeerPassesAnAppliedGroupOnIfItHoldsEnough(t *testing.T) {
 	w.beginGroups()
 	narrow := w.devices[0]
 	wide := w.devices[1]
-	away := w.devices[2]
+	absenceEnd := w.devices[2]
 	for _, d := range w.devices {
 		d.Release(w.key("some"))
 	}
@@ -49,24 +49,24 @@ func TestAPeerPassesAnAppliedGroupOnIfItHoldsEnough(t *testing.T) {
 	drain := func() {
 		for all := w.due(); len(all) > 0; all = w.due() {
 			all[0]()
-			require.Contains(t, []int{0, 3}, filled(away.Machine, members...))
+			require.Contains(t, []int{0, 3}, filled(absenceEnd.Machine, members...))
 		}
 	}
-	w.disconnect(away)
+	w.disconnect(absenceEnd)
 	w.storeGroup(wide, w.addToAll(wide.Machine, members...))
 	drain()
 	require.Zero(t, wide.Count())
 
-	w.meet(narrow, away)
+	w.meet(narrow, absenceEnd)
 	drain()
-	require.Zero(t, filled(away.Machine, members...))
-	require.Equal(t, reasonPeerAhead, away.Why())
+	require.Zero(t, filled(absenceEnd.Machine, members...))
+	require.Equal(t, reasonPeerAhead, absenceEnd.Why())
 
-	w.meet(wide, away)
+	w.meet(wide, absenceEnd)
 	drain()
-	away.Tick()
-	require.Equal(t, 3, filled(away.Machine, members...))
-	require.Empty(t, away.Why())
+	absenceEnd.Tick()
+	require.Equal(t, 3, filled(absenceEnd.Machine, members...))
+	require.Empty(t, absenceEnd.Why())
 }
 
 func TestStatementsInSeveralMessagesAreTakenTogether(t *testing.T) {

@@ -88,7 +88,7 @@ func (m *Machine) prepare(v *variable, state wire.Object, op []byte, actor crdt.
 func (m *Machine) addDraft(e *entry) {
 	m.openings.number(e)
 	m.logs.addDraft(e)
-	m.ageing.noteNewChange(m.vars.byID[e.Variable])
+	m.expiryState.noteNewChange(m.vars.byID[e.Variable])
 }
 
 // tryOperation prepares op on state at the time now, and computes its delta on behalf of actor. It does not change state. own and

@@ -38,7 +38,7 @@ const maxOpenings = 512
 func (o *openings) noteLoaded(entries []*entry) {
 	for _, e := range entries {
 		if e.own {
-			o.meta.born = max(o.meta.born, e.Opening.Born)
+			o.meta.createdAt = max(o.meta.createdAt, e.Opening.Born)
 		}
 	}
 }
@@ -49,11 +49,11 @@ func (o *openings) noteLoaded(entries []*entry) {
 func (o *openings) reopen(newDeviceID bool) {
 	o.meta.openings++
 	if newDeviceID || o.meta.openings > maxOpenings {
-		o.meta.device, o.meta.born, o.meta.openings = o.config.Random()|1, 0, 1
+		o.meta.device, o.meta.createdAt, o.meta.openings = o.config.Random()|1, 0, 1
 	}
 
-	o.meta.born = max(o.clock.now(), o.meta.born+1)
-	o.current = commit.Opening{Name: crdt.FirstOpening | crdt.Actor(o.config.Random()>>2), Device: o.meta.device, Born: o.meta.born}
+	o.meta.createdAt = max(o.clock.now(), o.meta.createdAt+1)
+	o.current = commit.Opening{Name: crdt.FirstOpening | crdt.Actor(o.config.Random()>>2), Device: o.meta.device, Born: o.meta.createdAt}
 	if o.config.faults.sameOpening.On() {
 		o.current.Name = crdt.FirstOpening | crdt.Actor(o.meta.device>>2)
 	}

@@ -169,7 +169,7 @@ func putMessage(b []byte, v *Message) []byte {
 }
 
 func takeMessage(b []byte, v *Message, c *decoder) (err error) {
-	if err := v.makeRoom(b); err != nil {
+	if err := v.preallocate(b); err != nil {
 		return err
 	}
 	var f wire.Field
@@ -412,7 +412,7 @@ func putGrouped(b []byte, v *Grouped) []byte {
 }
 
 func takeGrouped(b []byte, v *Grouped) (err error) {
-	if err := v.makeRoom(b); err != nil {
+	if err := v.preallocate(b); err != nil {
 		return err
 	}
 	var f wire.Field
@@ -559,7 +559,7 @@ func putFetch(b []byte, v *Fetch) []byte {
 }
 
 func takeFetch(b []byte, v *Fetch, c *item) (err error) {
-	if err := v.makeRoom(b); err != nil {
+	if err := v.preallocate(b); err != nil {
 		return err
 	}
 	var f wire.Field
@@ -649,7 +649,7 @@ func putShare(b []byte, v *Share) []byte {
 }
 
 func takeShare(b []byte, v *Share) (err error) {
-	if err := v.makeRoom(b); err != nil {
+	if err := v.preallocate(b); err != nil {
 		return err
 	}
 	var f wire.Field
@@ -951,7 +951,7 @@ func takePast(b []byte, v *Past) (err error) {
 
 func putMeta(b []byte, v *meta) []byte {
 	b = wire.AppendUint(b, 2, uint64(v.device))
-	b = wire.AppendInt(b, 3, int64(v.born))
+	b = wire.AppendInt(b, 3, int64(v.createdAt))
 	b = wire.AppendString(b, 4, string(v.cluster))
 	b = wire.AppendString(b, 5, string(v.principal))
 	b = wire.AppendInt(b, 6, int64(v.offset))
@@ -965,14 +965,14 @@ func putMeta(b []byte, v *meta) []byte {
 		b = wire.Sealed(putMark(b, &v.marks[i]), len(b))
 	}
 	b = wire.AppendString(b, 14, string(v.former))
-	b = wire.AppendBool(b, 15, v.wentBack)
-	b = wire.AppendUint(b, 16, uint64(v.spareFrom))
+	b = wire.AppendBool(b, 15, v.wasRolledBack)
+	b = wire.AppendUint(b, 16, uint64(v.firstLeftover))
 	b = wire.AppendBool(b, 17, v.whole)
 	b = wire.AppendBool(b, 18, v.ahead)
 	b = wire.AppendUint(b, 19, uint64(v.cut))
 	b = wire.AppendString(b, 20, string(v.grouped))
 	b = wire.AppendUint(b, 21, uint64(v.reach))
-	b = wire.AppendUint(b, 22, uint64(v.away))
+	b = wire.AppendUint(b, 22, uint64(v.absenceEnd))
 	return b
 }
 
@@ -997,7 +997,7 @@ func takeMeta(b []byte, v *meta) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.born = int64(raw)
+			v.createdAt = int64(raw)
 		case 4:
 			raw, bad := f.Bytes()
 			if bad != nil {
@@ -1059,13 +1059,13 @@ func takeMeta(b []byte, v *meta) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.wentBack = bool(raw)
+			v.wasRolledBack = bool(raw)
 		case 16:
 			raw, bad := f.Uint()
 			if bad != nil {
 				return bad
 			}
-			v.spareFrom = uint64(raw)
+			v.firstLeftover = uint64(raw)
 		case 17:
 			raw, bad := f.Bool()
 			if bad != nil {
@@ -1101,7 +1101,7 @@ func takeMeta(b []byte, v *meta) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.away = uint64(raw)
+			v.absenceEnd = uint64(raw)
 		}
 	}
 	return err
@@ -1112,7 +1112,7 @@ func putStoredChange(b []byte, v *storedChange) []byte {
 	b = wire.AppendBool(b, 2, v.own)
 	b = wire.AppendBool(b, 3, v.done)
 	b = wire.AppendString(b, 4, string(v.cluster))
-	b = wire.AppendUint(b, 6, uint64(v.became))
+	b = wire.AppendUint(b, 6, uint64(v.ledgerDot))
 	b = wire.AppendInt(b, 7, int64(v.answeredAt))
 	b = wire.AppendBool(b, 8, v.ahead)
 	b = wire.AppendUint(b, 9, uint64(v.group.ID))
@@ -1157,7 +1157,7 @@ func takeStoredChange(b []byte, v *storedChange) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.became = uint64(raw)
+			v.ledgerDot = uint64(raw)
 		case 7:
 			raw, bad := f.Int()
 			if bad != nil {

@@ -159,7 +159,7 @@ func (bs *backlogs) acceptsBase(s *Share) bool {
 	if len(s.Deltas) == 0 && s.Confirmed == 0 || bs.identity.judge.Passes(friend.PeerBase, !bs.requiresStatement(v)) {
 		return true
 	}
-	if weighShare(v.lattice, s) != nil { // the machine ignores it
+	if checkShareSize(v.lattice, s) != nil { // the machine ignores it
 		return true
 	}
 

@@ -274,10 +274,10 @@ func (c *sharedVariable) translated(v *variable, base func() wire.Copyable, op [
 
 	renamed, err := v.renamed(op, func(run crdt.Run, each func(crdt.Run)) {
 		r := c.receipt(run.Actor)
-		_ = r.Became(run, commit.Actor, func(became crdt.Run) {
+		_ = r.Became(run, commit.Actor, func(ledgerDot crdt.Run) {
 			for _, allowedRun := range allowed {
-				if from, to := max(became.From, allowedRun.From), min(became.To, allowedRun.To); allowedRun.Actor == became.Actor && from <= to {
-					each(crdt.Run{Actor: became.Actor, From: from, To: to})
+				if from, to := max(ledgerDot.From, allowedRun.From), min(ledgerDot.To, allowedRun.To); allowedRun.Actor == ledgerDot.Actor && from <= to {
+					each(crdt.Run{Actor: ledgerDot.Actor, From: from, To: to})
 				}
 			}
 		})

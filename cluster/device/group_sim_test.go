@@ -24,16 +24,16 @@ const groupSteps = 300
 
 // grouping is the part of a world that has groups.
 type grouping struct {
-	groups   []simGroup
-	steps    []commit.Fed    // of the ledger, from its first group on
-	moot     ids             // their variable was like a new one after them, so the empty state shows them
-	in       map[wire.ID]ids // the changes of each variable
-	released ids             // a device has released their variable since
-	spared   ids             // they are denied only because of their groups, or of what they build on
-	stuck    wire.ID         // its changes have to wait
-	born     bool            // the silos have had a change of the new variable
-	oldSilo  bool            // the next sessions are with a build without groups
-	oldPeer  *simDevice      // to its peers, it is of such a build
+	groups    []simGroup
+	steps     []commit.Fed    // of the ledger, from its first group on
+	moot      ids             // their variable was like a new one after them, so the empty state shows them
+	in        map[wire.ID]ids // the changes of each variable
+	released  ids             // a device has released their variable since
+	spared    ids             // they are denied only because of their groups, or of what they build on
+	stuck     wire.ID         // its changes have to wait
+	createdAt bool            // the silos have had a change of the new variable
+	oldSilo   bool            // the next sessions are with a build without groups
+	oldPeer   *simDevice      // to its peers, it is of such a build
 }
 
 type simGroup struct {
@@ -217,7 +217,7 @@ func (w *world) holdBack(s *simSession, h *commit.HandIn) (later []commit.Answer
 			}
 
 			if !waits {
-				h.Changes, w.born = append(h.Changes, c), w.born || c.Variable.Key() == "new"
+				h.Changes, w.createdAt = append(h.Changes, c), w.createdAt || c.Variable.Key() == "new"
 			} else if !inOrder || h.Changes == nil {
 				later = append(later, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: "stuck"})
 			}

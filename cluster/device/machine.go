@@ -93,7 +93,7 @@ type Machine struct {
 	logs        changeLogs
 	refused     refusals
 	acked       acknowledged
-	ageing      ageing
+	expiryState expiryState
 	fetcher     fetcher
 	ranges      ranges
 	cuts        cuts
@@ -133,7 +133,7 @@ func New(c Config) *Machine {
 	m.logs = changeLogs{env: &m.env, groups: &m.groups, queue: &m.queue}
 	m.refused = refusals{env: &m.env, all: map[uint64]*refusal{}, remade: map[wire.ID]dotMap{}}
 	m.acked = acknowledged{env: &m.env, logs: &m.logs}
-	m.ageing = ageing{env: &m.env, openings: &m.openings, logs: &m.logs, renewalCutoffs: map[uint64]int64{}}
+	m.expiryState = expiryState{env: &m.env, openings: &m.openings, logs: &m.logs, renewalCutoffs: map[uint64]int64{}}
 	m.fetcher = fetcher{env: &m.env, running: map[uint64][]*variable{}}
 	m.ranges = ranges{env: &m.env, fetcher: &m.fetcher}
 	m.cuts = cuts{env: &m.env, logs: &m.logs, ranges: &m.ranges}
@@ -167,7 +167,7 @@ func New(c Config) *Machine {
 
 	m.pusher = pusher{
 		env: &m.env, openings: &m.openings, groups: &m.groups, queue: &m.queue, logs: &m.logs, refused: &m.refused,
-		ageing: &m.ageing, fetcher: &m.fetcher, history: &m.history, bases: &m.bases, peerInput: &m.peerInput,
+		expiryState: &m.expiryState, fetcher: &m.fetcher, history: &m.history, bases: &m.bases, peerInput: &m.peerInput,
 		resubmitter: &m.resubmitter,
 	}
 

@@ -15,7 +15,7 @@ import (
 // Message is what a device, a silo or a peer sends. Within a session, the messages of one sender arrive in order, except for a
 // silo's answers to a Fetch, which are ordered only among themselves. Fields that a build does not know are ignored.
 //
-//pb:options append=*Append order=1-18,21,20 given=*decoder before=.makeRoom unknown=skip
+//pb:options append=*Append order=1-18,21,20 given=*decoder before=.preallocate unknown=skip
 type Message struct {
 	// Past contains marks (see Mark). From a silo or a peer, they identify the states of the cluster that the message's data
 	// comes from. A device sends its own marks to have the silo check them.
@@ -83,7 +83,7 @@ const (
 
 // Grouped contains the changes of one group, except those whose receipts the sender has.
 //
-//pb:options before=.makeRoom
+//pb:options before=.preallocate
 type Grouped struct {
 	Changes []commit.Change `pb:"1,put=commit.AppendChanges,add=addChange,type=commit.Change"`
 	Refused bool            `pb:"2"` // one of the omitted changes was refused
@@ -122,7 +122,7 @@ const MaxFetches = 4
 
 // Fetch asks for the data of some variables that the sender lacks, and subscribes to their future changes.
 //
-//pb:options given=*item before=.makeRoom
+//pb:options given=*item before=.preallocate
 type Fetch struct {
 	Number uint64 `pb:"1"`
 	After  uint64 `pb:"2"` // the ledger position that the states must include
@@ -162,7 +162,7 @@ type Count struct {
 
 // Share is a message to a peer about one variable. It carries deltas of the base, receipts, or pending changes.
 //
-//pb:options decode=decodeShare before=.makeRoom
+//pb:options decode=decodeShare before=.preallocate
 type Share struct {
 	Variable wire.ID  `pb:"1,enc=appendName,get=decodeName,type=Item"`
 	Deltas   [][]byte `pb:"2,omitempty"` // deltas of the base

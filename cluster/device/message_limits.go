@@ -60,7 +60,7 @@ func (l listLimit) count(b []byte) (n int, err error) {
 }
 
 // reserve checks the limit of a repeated field in the encoded message b, and grows dest to fit its elements. The generated
-// decoders call it through the makeRoom methods, before they read the message.
+// decoders call it through the preallocate methods, before they read the message.
 func reserve[T any](dest *[]T, b []byte, l listLimit) error {
 	n, err := l.count(b)
 	if err == nil {
@@ -69,17 +69,17 @@ func reserve[T any](dest *[]T, b []byte, l listLimit) error {
 	return err
 }
 
-// makeRoom checks the limits of the repeated fields in the encoded message b, and preallocates their slices.
-func (m *Message) makeRoom(b []byte) error {
+// preallocate checks the limits of the repeated fields in the encoded message b, and preallocates their slices.
+func (m *Message) preallocate(b []byte) error {
 	_, err := follows.count(b)
 	return cmp.Or(err, reserve(&m.Release, b, releases), reserve(&m.Counts, b, peerCounts), reserve(&m.Prunes, b, peerPrunes))
 }
 
-func (g *Grouped) makeRoom(b []byte) error { return reserve(&g.Changes, b, groupChanges) }
+func (g *Grouped) preallocate(b []byte) error { return reserve(&g.Changes, b, groupChanges) }
 
-func (r *Fetch) makeRoom(b []byte) error { return reserve(&r.Wants, b, fetchWants) }
+func (r *Fetch) preallocate(b []byte) error { return reserve(&r.Wants, b, fetchWants) }
 
-func (s *Share) makeRoom(b []byte) error {
+func (s *Share) preallocate(b []byte) error {
 	return cmp.Or(reserve(&s.Deltas, b, shareDeltas), reserve(&s.Receipts, b, shareReceipts), reserve(&s.Changes, b, shareChanges))
 }
 

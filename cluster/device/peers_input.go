@@ -162,7 +162,7 @@ func (pi *peerInput) handleShare(p *peer, s *Share, inBatch bool) error {
 		return nil
 	}
 
-	if p.ignored[s.Variable] || weighShare(pi.vars.lattice(s.Variable), s) != nil {
+	if p.ignored[s.Variable] || checkShareSize(pi.vars.lattice(s.Variable), s) != nil {
 		p.ignored[s.Variable] = true // what follows may depend on this share; the silo will send everything
 		return nil
 	}
@@ -176,9 +176,9 @@ func (pi *peerInput) handleShare(p *peer, s *Share, inBatch bool) error {
 	return pi.arrive(p, arrival{share: s, requested: a, bytes: bytes}, inBatch)
 }
 
-// weighShare returns an error if decoding s would take too much memory. The memory limit is generous, because one delta of a base
+// checkShareSize returns an error if decoding s would take too much memory. The memory limit is generous, because one delta of a base
 // may combine many changes.
-func weighShare(l wire.Lattice, s *Share) error {
+func checkShareSize(l wire.Lattice, s *Share) error {
 	scale := meter.Scale{Spare: 256 * batchBytes}
 	for _, delta := range s.Deltas {
 		if err := wire.WeighDelta(l, delta, scale); err != nil {
@@ -205,7 +205,7 @@ func (pi *peerInput) handleGroup(p *peer, g *Grouped, inBatch bool) error {
 
 		p.known[c.Sequence()] = max(p.known[c.Sequence()], c.Number)
 		bytes += c.Size()
-		ignored = ignored || weighShare(pi.vars.lattice(c.Variable), &Share{Changes: g.Changes[i : i+1]}) != nil
+		ignored = ignored || checkShareSize(pi.vars.lattice(c.Variable), &Share{Changes: g.Changes[i : i+1]}) != nil
 	}
 
 	if ignored || bytes > batchBytes {

@@ -27,7 +27,7 @@ type pusher struct {
 	queue       *queue
 	logs        *changeLogs
 	refused     *refusals
-	ageing      *ageing
+	expiryState *expiryState
 	fetcher     *fetcher
 	history     *history
 	bases       *bases
@@ -113,12 +113,12 @@ func (pu *pusher) send() {
 
 	// After a failure, wait for the next tick. Before old changes are moved to a younger opening (ageing.renew), wait until no
 	// draft is left.
-	if !pu.silo.online() || pu.inFlight != nil || pu.failed && pu.sentAt == pu.clock.ticks || pu.ageing.renewing && len(pu.logs.drafts) > 0 {
+	if !pu.silo.online() || pu.inFlight != nil || pu.failed && pu.sentAt == pu.clock.ticks || pu.expiryState.renewing && len(pu.logs.drafts) > 0 {
 		return
 	}
 
-	if pu.ageing.renewing {
-		pu.ageing.renew()
+	if pu.expiryState.renewing {
+		pu.expiryState.renew()
 	}
 
 	pu.chooseChanges()
@@ -192,11 +192,11 @@ func (pu *pusher) chooseChanges() {
 			return false
 			// The first change always fits. A probe is sent alone.
 		case n == 0:
-			pu.probing = pu.ageing.needsProbe(e)
+			pu.probing = pu.expiryState.needsProbe(e)
 		case pu.buildsOnOthers(e, inserts) && !pu.config.faults.prematureEdits.On():
 			return false
 		default:
-			if changes, bytes := pu.groups.sizeWith(e); n+changes > MaxChanges || pu.window.last+bytes > limit || pu.probing || pu.ageing.needsProbe(e) {
+			if changes, bytes := pu.groups.sizeWith(e); n+changes > MaxChanges || pu.window.last+bytes > limit || pu.probing || pu.expiryState.needsProbe(e) {
 				return false
 			}
 		}
@@ -326,7 +326,7 @@ func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 	pu.window.update(pu.clock.ticks-pu.sentAt <= 1)
 
 	if pu.probing && pushed != nil {
-		pu.ageing.handleProbeAnswer(pu.device, answers[pushed[0].Sequence()], t)
+		pu.expiryState.handleProbeAnswer(pu.device, answers[pushed[0].Sequence()], t)
 	}
 
 	var touched []*entry // the first entry of each variable
@@ -352,7 +352,7 @@ func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 			pu.postpone(v, a.Reason)
 		case e.isReceiptQuery:
 			v.recordReceiptQuery(e, a)
-		case a.Stop == commit.CauseForgotten && pu.ageing.mayRenew(e): // it stays unanswered, and is sent again as a probe
+		case a.Stop == commit.CauseForgotten && pu.expiryState.mayRenew(e): // it stays unanswered, and is sent again as a probe
 		default:
 			pu.recordAnswer(v, e, a)
 			counted[v] = counted[v] || e.own && a.Before < e.Number && e.Number <= a.Receipt.Count

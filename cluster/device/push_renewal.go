@@ -19,14 +19,14 @@ import (
 // uncounted, and can be renewed. session.aliveAt, the time at which the session was last known to be alive, serves as the current
 // time.
 
-// ageing lets a device push changes after a very long absence. Its fields are reset with each session.
+// expiryState lets a device push changes after a very long absence. Its fields are reset with each session.
 //
 // The ledger forgets a device after commit.DeviceTime. It then refuses every change of an opening of that age, because it may
 // already have applied the change. So the first old change of a session is pushed alone, as a probe. A probe asks for the
 // tombstone of its device, which contains the counts of the receipts that the ledger has forgotten. The changes that the ledger
 // has never counted then get new names. A new name depends only on the old name and the tombstone. So all copies of a store
 // choose the same name, and the ledger counts each change once.
-type ageing struct {
+type expiryState struct {
 	*env
 	openings *openings
 	logs     *changeLogs
@@ -41,7 +41,7 @@ type ageing struct {
 // creation time of a renewed opening. Copies of a store must agree on that time, so the value must never change.
 const oldAge = int64(commit.DeviceTime / 2)
 
-func (ag *ageing) reset() {
+func (ag *expiryState) reset() {
 	clear(ag.renewalCutoffs)
 	ag.renewing = false
 	ag.tombstone = nil
@@ -50,24 +50,24 @@ func (ag *ageing) reset() {
 
 // noteAbsence runs when a session begins. If the last contact was more than oldAge ago, it records the last position in the
 // store. The changes up to that position were made before the absence ended.
-func (ag *ageing) noteAbsence(now int64) {
+func (ag *expiryState) noteAbsence(now int64) {
 	if ag.meta.contact != 0 && ag.meta.contact < now-oldAge {
-		ag.meta.away = ag.logs.last
+		ag.meta.absenceEnd = ag.logs.last
 	}
 }
 
 // isOld reports whether e is a change of this store whose opening is old enough for the ledger to have forgotten it.
-func (ag *ageing) isOld(e *entry) bool { return e.own && e.Opening.Born < ag.silo.aliveAt-oldAge }
+func (ag *expiryState) isOld(e *entry) bool { return e.own && e.Opening.Born < ag.silo.aliveAt-oldAge }
 
 // needsProbe reports whether e must be pushed alone, as a probe: it is old, and its device id has no renewal cutoff yet.
-func (ag *ageing) needsProbe(e *entry) bool {
+func (ag *expiryState) needsProbe(e *entry) bool {
 	_, probed := ag.renewalCutoffs[e.Opening.Device]
 	return ag.isOld(e) && !probed
 }
 
 // mayRenew reports whether a change that the ledger has forgotten may still get a new name. If so, it deletes the cutoff, so
 // that the change is sent again as a probe.
-func (ag *ageing) mayRenew(e *entry) bool {
+func (ag *expiryState) mayRenew(e *entry) bool {
 	if !ag.isOld(e) || e.Opening.Born <= ag.renewalCutoffs[e.Opening.Device] {
 		return false
 	}
@@ -78,13 +78,13 @@ func (ag *ageing) mayRenew(e *entry) bool {
 // mayBeForgotten reports whether the ledger may have forgotten e, or a change that e has observed. It considers only changes of
 // this store. It is true for all changes from before a long absence, because an opening that was created while the clock was
 // ahead looks young.
-func (ag *ageing) mayBeForgotten(e *entry) bool {
-	return ag.isOld(e) || e.own && e.position <= ag.meta.away
+func (ag *expiryState) mayBeForgotten(e *entry) bool {
+	return ag.isOld(e) || e.own && e.position <= ag.meta.absenceEnd
 }
 
 // beginSession schedules renew before the first push if the ledger may have forgotten a change. It also replaces the current
 // opening if that is old.
-func (ag *ageing) beginSession() {
+func (ag *expiryState) beginSession() {
 	if ag.openings.current.Born < ag.silo.aliveAt-oldAge {
 		ag.openings.reopen(false)
 	}
@@ -96,22 +96,22 @@ func (ag *ageing) beginSession() {
 		}
 	}
 
-	if ag.meta.away != 0 { // positions are reused after a restart
-		ag.meta.away = 0
+	if ag.meta.absenceEnd != 0 { // positions are reused after a restart
+		ag.meta.absenceEnd = 0
 		ag.meta.store()
 	}
 }
 
 // noteNewChange schedules renew, as beginSession does, for a change of v that is made during a session. The new change may have
 // observed an old change that has been answered, but is still shown under its old name.
-func (ag *ageing) noteNewChange(v *variable) {
+func (ag *expiryState) noteNewChange(v *variable) {
 	if ag.silo.online() && v != nil && len(v.log) > 0 && v.log[0].done && ag.mayBeForgotten(v.log[0]) {
 		ag.renewing = true
 	}
 }
 
 // handleProbeAnswer handles the answer to a probe for a device. Silos of earlier releases send no tombstone.
-func (ag *ageing) handleProbeAnswer(device uint64, a *commit.Answered, t *commit.Tombstone) {
+func (ag *expiryState) handleProbeAnswer(device uint64, a *commit.Answered, t *commit.Tombstone) {
 	switch {
 	case a == nil || a.Stop == commit.CauseLater: // the probe was postponed, and is sent again
 	case t == nil:
@@ -134,7 +134,7 @@ type renewal struct {
 // renew rewrites the unanswered changes of this store. If an operation has observed the dots of an applied change, they are
 // replaced by the ledger's dots. Changes that the ledger has never counted, and whose openings it has forgotten, begin new
 // sequences. The caller ensures that there are no drafts, because the record of a draft cannot be changed.
-func (ag *ageing) renew() {
+func (ag *expiryState) renew() {
 	r := &renewal{device: ag.tombstoneOf}
 	if ag.tombstone != nil {
 		r.Tombstone, r.count = *ag.tombstone, ag.tombstone.Counts()
@@ -160,7 +160,7 @@ func (ag *ageing) renew() {
 
 // renewLog renews the changes of one variable. It keeps the Sum of each change, so that the change still matches its receipt
 // after the dots in its operation have been renamed.
-func (ag *ageing) renewLog(v *variable, r *renewal) (changed bool) {
+func (ag *expiryState) renewLog(v *variable, r *renewal) (changed bool) {
 	moves := ledgerNames(v.receipts, v.answered)
 	firstChanges := map[crdt.Actor]commit.Change{}
 	waiting := map[crdt.Actor]bool{} // the openings that have changes which have yet to reach the ledger

@@ -184,7 +184,7 @@ func decodeBatch(value []byte) (entries []*entry, err error) {
 	ranks := s.ranks
 	for i, c := range s.changes {
 		dot, n := binary.Uvarint(dots)
-		e := &entry{Change: c, done: true, became: dot, answeredAt: s.at}
+		e := &entry{Change: c, done: true, ledgerDot: dot, answeredAt: s.at}
 		if next, n := binary.Uvarint(ahead); n > 0 && next == uint64(i) {
 			e.ahead = true
 			ahead = ahead[n:]

@@ -14,7 +14,7 @@ import (
 // marks (see Mark) of each message. Marks from a peer may make the device ask for another verdict.
 //
 // The outcome is kept in meta. meta.ahead is set from the verdict WentBack until the store starts over or a silo answers Same.
-// During that time the device connects to no peer or friend. meta.wentBack stays set permanently. meta.cluster is "" in a new
+// During that time the device connects to no peer or friend. meta.wasRolledBack stays set permanently. meta.cluster is "" in a new
 // store and after StartOver, and meta.former is then the cluster that the marks belong to.
 
 // history records the cluster and the principal of the store, and which states of that cluster the store has seen. It keeps the
@@ -162,11 +162,11 @@ func (h *history) admit(w Welcome, past Past) (epoch uint64, err error) {
 	}
 
 	// A silo of an earlier release gives no verdict. The last verdict on that cluster then stands.
-	wentBack := past.Verdict == WentBack || past.Verdict == 0 && h.meta.ahead && w.Cluster == h.meta.cluster
+	wasRolledBack := past.Verdict == WentBack || past.Verdict == 0 && h.meta.ahead && w.Cluster == h.meta.cluster
 	first := h.meta.cluster == ""
-	ahead := !first && (wentBack || h.meta.ahead && past.Verdict != Same)
-	if wentBack && !h.meta.wentBack || ahead != h.meta.ahead {
-		h.meta.wentBack, h.meta.ahead = h.meta.wentBack || wentBack, ahead
+	ahead := !first && (wasRolledBack || h.meta.ahead && past.Verdict != Same)
+	if wasRolledBack && !h.meta.wasRolledBack || ahead != h.meta.ahead {
+		h.meta.wasRolledBack, h.meta.ahead = h.meta.wasRolledBack || wasRolledBack, ahead
 		h.meta.store()
 	}
 
@@ -179,8 +179,8 @@ func (h *history) admit(w Welcome, past Past) (epoch uint64, err error) {
 		if past.Verdict == Same && len(h.meta.marks) > 0 {
 			h.leftovers.discardLastStartOver()
 		}
-	case wentBack || w.Cluster != h.meta.cluster:
-		h.mismatch = &Mismatch{What: "cluster", Stored: h.meta.cluster, Found: w.Cluster, Earlier: wentBack || past.Verdict == Restored}
+	case wasRolledBack || w.Cluster != h.meta.cluster:
+		h.mismatch = &Mismatch{What: "cluster", Stored: h.meta.cluster, Found: w.Cluster, Earlier: wasRolledBack || past.Verdict == Restored}
 	case w.Principal != h.meta.principal:
 		h.mismatch = &Mismatch{What: "principal", Stored: h.meta.principal, Found: w.Principal}
 	}
@@ -273,5 +273,5 @@ func (h *history) recordMarks(from PeerID, p *Past) {
 // mayDiffer reports whether the dots of an actor may stand for other elements than they did before the store started over. A
 // restored cluster has new replicas, whereas a cluster that went back in time under its id has the same replicas.
 func (h *history) mayDiffer(a crdt.Actor, otherCluster bool) bool {
-	return !h.config.faults.sameDots.On() && (otherCluster && a == commit.Actor || h.meta.wentBack && !a.OnDevice())
+	return !h.config.faults.sameDots.On() && (otherCluster && a == commit.Actor || h.meta.wasRolledBack && !a.OnDevice())
 }

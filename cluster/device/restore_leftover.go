@@ -155,11 +155,11 @@ func (ls *leftoverList) discardOthers(principal string) {
 }
 
 // noteStartOver records that the leftovers from now on belong to a new StartOver.
-func (ls *leftoverList) noteStartOver() { ls.meta.spareFrom = ls.lastLeftover + 1 }
+func (ls *leftoverList) noteStartOver() { ls.meta.firstLeftover = ls.lastLeftover + 1 }
 
 // discardLastStartOver deletes the leftovers of the last StartOver, because the cluster has lost nothing.
 func (ls *leftoverList) discardLastStartOver() {
-	ls.discard(func(l *Leftover) bool { return l.number >= ls.meta.spareFrom && !l.share().More })
+	ls.discard(func(l *Leftover) bool { return l.number >= ls.meta.firstLeftover && !l.share().More })
 }
 
 // discardEqual deletes the leftovers of a variable that are equal to its base.

@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// away is a device without a session. Its copy has its own change 0, and change 1 of another device.
-func away() (w *world, d *simDevice, restore func(bool)) {
+// absenceEnd is a device without a session. Its copy has its own change 0, and change 1 of another device.
+func absenceEnd() (w *world, d *simDevice, restore func(bool)) {
 	w = newWorld(2, &plain()[3], mutation{})
 	w.reliable, d, restore = true, w.devices[0], w.backUp()
 	w.do(d, action{id: 0})
@@ -49,7 +49,7 @@ func TestLeftoversAreNotForAnotherPrincipal(t *testing.T) {
 			w.reopen(d)
 		},
 	} {
-		w, d, _ := away()
+		w, d, _ := absenceEnd()
 		w.do(d, action{id: 2})
 		become(w, d, Welcome{Cluster: w.cluster, Principal: "another", Now: w.now}) // without a verdict
 		require.Empty(t, d.leftovers.leftovers, name)
@@ -60,7 +60,7 @@ func TestLeftoversAreNotForAnotherPrincipal(t *testing.T) {
 func TestLeftoversShowNoCopyThatIsTooOld(t *testing.T) {
 	t.Parallel()
 	const keep = time.Hour
-	w, d, _ := away()
+	w, d, _ := absenceEnd()
 	w.now += int64(keep * 3 / 4)
 	d.StartOver()
 	w.reopen(d)
@@ -69,7 +69,7 @@ func TestLeftoversShowNoCopyThatIsTooOld(t *testing.T) {
 	w.now += int64(keep / 2)
 	require.Empty(t, d.Leftovers())
 
-	w, d, _ = away()
+	w, d, _ = absenceEnd()
 	d.config.Keep = keep
 	w.now += int64(2 * keep)
 	d.StartOver()
@@ -79,7 +79,7 @@ func TestLeftoversShowNoCopyThatIsTooOld(t *testing.T) {
 func TestARevocationDeletesLeftovers(t *testing.T) {
 	t.Parallel()
 	for reason, want := range map[string]ids{"not yours": 0, ErrDropped.Error(): 0b11} {
-		w, d, restore := away()
+		w, d, restore := absenceEnd()
 		restore(false)
 		d.StartOver()
 		w.connect(d)
@@ -110,7 +110,7 @@ func TestStartOverKeepsWhatWasNotHandedBackYet(t *testing.T) {
 func TestADeviceThatIsAheadRefusesPeersAfterARestart(t *testing.T) {
 	t.Parallel()
 
-	w, d, restore := away()
+	w, d, restore := absenceEnd()
 	restore(true)
 	require.Error(t, w.sendHello(d, 400))
 

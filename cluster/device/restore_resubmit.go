@@ -234,12 +234,12 @@ func (rs *resubmitter) translation(v *variable, resubmissions []*entry) func(*en
 	own := dotMap{}
 	lastCommonDot := uint64(0)
 	for _, e := range resubmissions {
-		switch last := e.became + e.Last - e.After - 1; {
-		case e.became == 0:
+		switch last := e.ledgerDot + e.Last - e.After - 1; {
+		case e.ledgerDot == 0:
 		case v.receiptQueries[e.Opening.Name].Stop == commit.CauseForgotten:
 			lastCommonDot = max(lastCommonDot, last)
 		default:
-			own.add(commit.Actor, e.Opening.Name, commit.Fold{After: e.became - 1, Last: last, To: e.After})
+			own.add(commit.Actor, e.Opening.Name, commit.Fold{After: e.ledgerDot - 1, Last: last, To: e.After})
 		}
 	}
 

@@ -303,7 +303,7 @@ func TestStartOverListsWhatTheSilosMayLack(t *testing.T) {
 
 			w.rest()
 			require.Equal(t, goesBack, len(d.Leftovers()) > 0, "one that the silos have is deleted")
-			require.Equal(t, goesBack, d.meta.wentBack)
+			require.Equal(t, goesBack, d.meta.wasRolledBack)
 
 			w.disconnect(d)
 			d.config.Keep = time.Hour

@@ -118,7 +118,7 @@ func (rs *resubmitter) drainChanges(v *variable, acknowledged []*entry, resubmit
 				own:        e.own,
 				done:       e.done,
 				ahead:      e.ahead,
-				became:     e.became,
+				ledgerDot:  e.ledgerDot,
 				answeredAt: e.answeredAt,
 			})
 
@@ -137,7 +137,7 @@ func (rs *resubmitter) drainChanges(v *variable, acknowledged []*entry, resubmit
 	}
 
 	for _, e := range resubmissions {
-		e.became = 0 // that dot belonged to yet another ledger
+		e.ledgerDot = 0 // that dot belonged to yet another ledger
 		classify(e, false)
 	}
 
@@ -149,7 +149,7 @@ func (rs *resubmitter) drainChanges(v *variable, acknowledged []*entry, resubmit
 		// remove sets done, so keep the ledger's real answer.
 		done := e.done
 		rs.logs.remove(v, e)
-		e.done, e.became, e.answeredAt = done, e.firstDot(v.answered), 0
+		e.done, e.ledgerDot, e.answeredAt = done, e.firstDot(v.answered), 0
 		if done {
 			e.answeredAt = rs.clock.now()
 		}

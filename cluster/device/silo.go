@@ -37,7 +37,7 @@ func (m *Machine) Connect(w Welcome) error {
 		return err
 	}
 
-	m.ageing.noteAbsence(w.Now)
+	m.expiryState.noteAbsence(w.Now)
 	m.leftovers.discardOthers(w.Principal)
 	m.leftovers.discard(func(l *Leftover) bool { return w.Now-l.Since > int64(m.config.Keep) })
 	m.history.join(w)
@@ -49,7 +49,7 @@ func (m *Machine) Connect(w Welcome) error {
 	m.resetSession()
 	m.queue.retryParked()
 	m.queue.requeue()
-	m.ageing.beginSession()
+	m.expiryState.beginSession()
 
 	for _, v := range m.vars.sorted() {
 		for _, e := range v.log {
@@ -95,7 +95,7 @@ func (m *Machine) Disconnect() {
 func (m *Machine) resetSession() {
 	m.fetcher.reset()
 	m.cuts.reset()
-	m.ageing.reset()
+	m.expiryState.reset()
 	m.pusher.reset()
 }
 

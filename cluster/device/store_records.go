@@ -55,9 +55,9 @@ const Format = 1
 //
 //	openings      open, device, born, openings
 //	clock         offset, contact
-//	history       cluster, principal, maxMessage, pos, marks, former, wentBack, ahead
+//	history       cluster, principal, maxMessage, pos, marks, former, wasRolledBack, ahead
 //	cuts          cut, reach, grouped
-//	leftoverList  spareFrom
+//	leftoverList  firstLeftover
 //	ageing        away
 //
 //pb:options 1=format,write=-,read=checkFormat,type=uint64
@@ -67,7 +67,7 @@ type meta struct {
 	open int64 `pb:"9,zigzag"`
 
 	device     uint64 `pb:"2"`
-	born       int64  `pb:"3,zigzag"` // the creation time of the last opening
+	createdAt  int64  `pb:"3,zigzag"` // the creation time of the last opening
 	cluster    string `pb:"4"`
 	principal  string `pb:"5"`
 	offset     int64  `pb:"6,zigzag"` // the silo's clock minus the device's
@@ -75,18 +75,18 @@ type meta struct {
 	pos        uint64 `pb:"8"` // the ledger position at the last push
 
 	// Earlier releases drop the following fields when they open the store.
-	openings  uint64 `pb:"11"`        // the number of openings since open
-	contact   int64  `pb:"12,zigzag"` // the silo's clock at the last contact
-	marks     []Mark `pb:"13,add=decodeMark"`
-	former    string `pb:"14"` // the cluster of the marks, from StartOver to the next contact
-	wentBack  bool   `pb:"15"` // a cluster of this store has gone back in time under its id
-	ahead     bool   `pb:"18"` // the store has seen more than its cluster has, and has not started over yet
-	spareFrom uint64 `pb:"16"` // the number of the first leftover of the last StartOver
-	whole     bool   `pb:"17"` // as loaded: no earlier release has opened the store since the acknowledged changes were stored
-	cut       uint64 `pb:"19"` // the cut of the bases; see base_cut.go
-	reach     uint64 `pb:"21"` // see Cut.Reach
-	grouped   Kinds  `pb:"20"`
-	away      uint64 `pb:"22"` // the last store position at the end of a long absence
+	openings      uint64 `pb:"11"`        // the number of openings since open
+	contact       int64  `pb:"12,zigzag"` // the silo's clock at the last contact
+	marks         []Mark `pb:"13,add=decodeMark"`
+	former        string `pb:"14"` // the cluster of the marks, from StartOver to the next contact
+	wasRolledBack bool   `pb:"15"` // a cluster of this store has gone back in time under its id
+	ahead         bool   `pb:"18"` // the store has seen more than its cluster has, and has not started over yet
+	firstLeftover uint64 `pb:"16"` // the number of the first leftover of the last StartOver
+	whole         bool   `pb:"17"` // as loaded: no earlier release has opened the store since the acknowledged changes were stored
+	cut           uint64 `pb:"19"` // the cut of the bases; see base_cut.go
+	reach         uint64 `pb:"21"` // see Cut.Reach
+	grouped       Kinds  `pb:"20"`
+	absenceEnd    uint64 `pb:"22"` // the last store position at the end of a long absence
 }
 
 // metaRecord loads and stores the meta.
@@ -140,7 +140,7 @@ type storedChange struct {
 	own        bool            `pb:"2"`
 	done       bool            `pb:"3"`
 	cluster    string          `pb:"4"` // for a resubmission, its owner
-	became     uint64          `pb:"6"`
+	ledgerDot  uint64          `pb:"6"`
 	answeredAt int64           `pb:"7,zigzag"`
 	ahead      bool            `pb:"8"`
 	// The group is a separate field, because earlier releases would report a store as damaged if the change contained it.
@@ -155,7 +155,7 @@ func (e *entry) encode(owner string) []byte {
 	c := e.Change
 	c.Group = commit.Group{}
 	return putStoredChange(nil, &storedChange{
-		[]commit.Change{c}, e.own, e.done, owner, e.became, e.answeredAt, e.ahead, e.Group, e.hidden, e.rank, e.notBefore,
+		[]commit.Change{c}, e.own, e.done, owner, e.ledgerDot, e.answeredAt, e.ahead, e.Group, e.hidden, e.rank, e.notBefore,
 	})
 }
 
@@ -291,7 +291,7 @@ func (m *Machine) loadChange(key string, value []byte) error {
 			own:        s.own,
 			done:       s.done,
 			ahead:      s.ahead,
-			became:     s.became,
+			ledgerDot:  s.ledgerDot,
 			answeredAt: s.answeredAt,
 			notBefore:  s.notBefore,
 		}, s.cluster)

@@ -92,7 +92,7 @@ type entry struct {
 	findings      crdt.Findings // what the last computation of its effect found out about the operation
 	holdBackUntil int           // for a peer's change: the tick until which sending it to other peers may be delayed; see peers_trees.go
 
-	became     uint64   // for a resubmission: the ledger dot of its first dot; 0 if unknown
+	ledgerDot  uint64   // for a resubmission: the ledger dot of its first dot; 0 if unknown
 	answeredAt int64    // for a resubmission: when it was acknowledged; 0 if it was not
 	remakes    *refusal // for a draft: the refused change that it replaces
 

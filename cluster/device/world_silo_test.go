@@ -148,7 +148,7 @@ func (w *world) serve(s *simSession) {
 	for _, want := range f.Wants {
 		id := want.Variable
 		state := w.stateAt(s.replica, want.Variable)
-		if id.Key() == "new" && !w.born {
+		if id.Key() == "new" && !w.createdAt {
 			done.Problems = append(done.Problems, Problem{Variable: id, Denied: true})
 		} else {
 			s.held[id] = true

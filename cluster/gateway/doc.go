@@ -18,7 +18,7 @@
 //	[Views]       views*.go
 //	[Peers]       peers*.go
 //	[Visitor]     visitor*.go
-//	limits        quota*.go, weigh.go, authorize_early.go, reserve.go
+//	limits        quota*.go, decoded_size.go, authorize_early.go, reserve.go
 //
 // # Terms
 //

@@ -7,12 +7,12 @@ import (
 )
 
 func TestTriesLeaveRoomInTheConnection(t *testing.T) {
-	for name, test := range map[string]struct{ size, room int }{"bytes": {1 << 20, 1000}, "calls": {1, 32}} {
+	for name, test := range map[string]struct{ size, sizeHint int }{"bytes": {1 << 20, 1000}, "calls": {1, 32}} {
 		t.Run(name, func(t *testing.T) {
 			var all backgroundLimiter
 			var taken []backgroundKey
 			fill := func(addr string, method uint32) (n int) {
-				for of := (backgroundKey{addr, "kind", method}); n < 100 && all.acquire(of, test.size, test.room); n++ {
+				for of := (backgroundKey{addr, "kind", method}); n < 100 && all.acquire(of, test.size, test.sizeHint); n++ {
 					taken = append(taken, of)
 				}
 				return n

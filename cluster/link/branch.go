@@ -60,11 +60,11 @@ type Branch struct {
 func NewBranch(h commit.Holder, coordinator string) *Branch {
 	alloc := new(struct {
 		Branch
-		room [1]commit.Record // inline storage for the records, because most calls have only one
+		inline [1]commit.Record // inline storage for the records, because most calls have only one
 	})
 
 	b := &alloc.Branch
-	b.Holder, b.Coordinator, b.mu, b.records.All = h, coordinator, &b.ownMu, alloc.room[:0]
+	b.Holder, b.Coordinator, b.mu, b.records.All = h, coordinator, &b.ownMu, alloc.inline[:0]
 	return b
 }
 

@@ -14,7 +14,7 @@ import (
 
 // CallRequest is the wire form of a call to a grain.
 //
-//pb:options append=*Append grow=v.room() order=1-12,18-20,25 8=Block.Attempt,if=v.inTransaction() 9=Block.Timestamp.Time,if=v.inTransaction()
+//pb:options append=*Append grow=v.sizeHint() order=1-12,18-20,25 8=Block.Attempt,if=v.inTransaction() 9=Block.Timestamp.Time,if=v.inTransaction()
 //pb:fields 10=Block.Timestamp.Client,if=v.inTransaction() 11=Block.Timestamp.Seq,if=v.inTransaction()
 type CallRequest struct {
 	To     wire.ID `pb:"1"`
@@ -102,7 +102,7 @@ type Link struct {
 
 // CallReply answers a CallRequest.
 //
-//pb:options append=*Append decode=DecodeCallReply grow=v.room() order=1-5,8,6-9,11
+//pb:options append=*Append decode=DecodeCallReply grow=v.sizeHint() order=1-5,8,6-9,11
 type CallReply struct {
 	Status Status          `pb:"1,cast"`
 	Result []byte          `pb:"2"`  // for StatusOK
@@ -149,8 +149,8 @@ const (
 // inTransaction reports whether the call is made inside a transaction.
 func (r *CallRequest) inTransaction() bool { return !r.Block.IsPlain() }
 
-// room returns the buffer capacity to preallocate for the encoding. It is an estimate that suffices for a typical call.
-func (r *CallRequest) room() int {
+// sizeHint returns the buffer capacity to preallocate for the encoding. It is an estimate that suffices for a typical call.
+func (r *CallRequest) sizeHint() int {
 	size := 64 + sizeID(r.To) + len(r.Args) + len(r.Coordinator) + len(r.By.Kind)
 	if r.inTransaction() {
 		size += 48
@@ -191,8 +191,8 @@ func DecodeCallRequest(b []byte) (*CallRequest, error) {
 // Decode decodes b into r, which must be zero. Args aliases b.
 func (r *CallRequest) Decode(b []byte) error { return takeCallRequest(b, r) }
 
-// room returns the buffer capacity to preallocate for the encoding. It is an estimate that suffices for a typical reply.
-func (r *CallReply) room() int {
+// sizeHint returns the buffer capacity to preallocate for the encoding. It is an estimate that suffices for a typical reply.
+func (r *CallReply) sizeHint() int {
 	size := 24 + len(r.Result) + len(r.Error) + len(r.Detail) + len(r.Holder) + len(r.Doomed)
 	for i := range r.Record {
 		rec := &r.Record[i]

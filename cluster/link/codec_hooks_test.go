@@ -53,14 +53,14 @@ func TestMessagesOfABlockAllocateOnce(t *testing.T) { // not in parallel: it cou
 		Writes:      []commit.Write{{Key: commit.StateKey{Grain: wallet, State: 1}, Value: make([]byte, 200)}},
 	}}}
 
-	room := make([]byte, 0, max(req.room(), reply.room()))
+	sizeHint := make([]byte, 0, max(req.sizeHint(), reply.sizeHint()))
 	require.Zero(t, testing.AllocsPerRun(10, func() {
-		req.Append(room)
-		reply.Append(room)
+		req.Append(sizeHint)
+		reply.Append(sizeHint)
 	}))
 
-	require.LessOrEqual(t, len(req.Append(nil)), req.room())
-	require.LessOrEqual(t, len(reply.Append(nil)), reply.room())
+	require.LessOrEqual(t, len(req.Append(nil)), req.sizeHint())
+	require.LessOrEqual(t, len(reply.Append(nil)), reply.sizeHint())
 
 	sameReq, err := DecodeCallRequest(req.Append(nil))
 	require.NoError(t, err)

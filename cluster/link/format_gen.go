@@ -454,7 +454,7 @@ func takeChangesReply(b []byte, v *changesReply) (err error) {
 func (v *CallRequest) Append(b []byte) []byte { return putCallRequest(b, v) }
 
 func putCallRequest(b []byte, v *CallRequest) []byte {
-	b = slices.Grow(b, v.room())
+	b = slices.Grow(b, v.sizeHint())
 	b = append(b, 0x0a, 0)
 	b = wire.Sealed(putID(b, &v.To), len(b))
 	b = wire.AppendUint(b, 2, uint64(v.Method))
@@ -844,7 +844,7 @@ func DecodeCallReply(b []byte) (none CallReply, _ error) {
 }
 
 func putCallReply(b []byte, v *CallReply) []byte {
-	b = slices.Grow(b, v.room())
+	b = slices.Grow(b, v.sizeHint())
 	b = wire.AppendUint(b, 1, uint64(v.Status))
 	b = wire.AppendBytes(b, 2, v.Result)
 	b = wire.AppendBytes(b, 3, v.Error)
@@ -1167,7 +1167,7 @@ func takeLeaderRequest(b []byte, v *LeaderRequest) (err error) {
 			err = takeCursor(raw, &x)
 			v.Follow = x
 		case 8:
-			err = v.makeRoom(f)
+			err = v.preallocate(f)
 		case 9:
 			err = v.addProposal(f)
 		case 10:
@@ -1355,7 +1355,7 @@ func DecodeLeaderReply(b []byte) (none *LeaderReply, _ error) {
 }
 
 func putLeaderReply(b []byte, v *LeaderReply) []byte {
-	b = slices.Grow(b, v.room())
+	b = slices.Grow(b, v.sizeHint())
 	b = wire.AppendUint(b, 1, uint64(v.Status))
 	b = wire.AppendBool(b, 20, v.TakesAll)
 	b = v.appendCount(b, 14)
@@ -1425,7 +1425,7 @@ func takeLeaderReply(b []byte, v *LeaderReply) (err error) {
 			}
 			v.TakesAll = bool(raw)
 		case 14:
-			err = v.makeRoom(f)
+			err = v.preallocate(f)
 		case 15:
 			if len(v.Outcomes) >= MaxProposals {
 				return f.Errorf("more than %d outcomes", MaxProposals)

@@ -20,7 +20,7 @@ import (
 // LeaderRequest is a request to the leader of a ledger, through ServicePropose.
 //
 //pb:options append=*Append decode=*DecodeLeaderRequest order=1-4,7-12,16-25
-//pb:fields 8=proposals,type=uint64,if=v.Op==OpProposeAll,write=.appendProposals,read=.makeRoom
+//pb:fields 8=proposals,type=uint64,if=v.Op==OpProposeAll,write=.appendProposals,read=.preallocate
 //pb:fields 9=proposed,type=[]bytes,write=-,read=.addProposal 10=proposedLocked,type=[]bytes,write=-,read=.addProposal
 type LeaderRequest struct {
 	Op LeaderOp `pb:"1,cast"`
@@ -113,8 +113,8 @@ const (
 
 // LeaderReply answers a LeaderRequest.
 //
-//pb:options append=*Append decode=*DecodeLeaderReply grow=v.room() order=1,20,14-15,2-9,21,16,24-27,17-19
-//pb:fields 14=outcomeCount,type=uint64,write=.appendCount,read=.makeRoom
+//pb:options append=*Append decode=*DecodeLeaderReply grow=v.sizeHint() order=1,20,14-15,2-9,21,16,24-27,17-19
+//pb:fields 14=outcomeCount,type=uint64,write=.appendCount,read=.preallocate
 type LeaderReply struct {
 	Status  LeaderStatus   `pb:"1,cast"`
 	Cut     commit.Moment  `pb:"24,cast"`                                // for OpValidate with Cut
@@ -196,8 +196,8 @@ func (r *LeaderRequest) appendProposals(b []byte, n protowire.Number) []byte {
 	return b
 }
 
-// makeRoom preallocates Proposals for the count in f.
-func (r *LeaderRequest) makeRoom(f wire.Field) error {
+// preallocate preallocates Proposals for the count in f.
+func (r *LeaderRequest) preallocate(f wire.Field) error {
 	n, err := f.Uint()
 	r.Proposals = slices.Grow(r.Proposals, int(min(n, MaxProposals)))
 	return err
@@ -213,8 +213,8 @@ func (r *LeaderRequest) addProposal(f wire.Field) error {
 	return err
 }
 
-// room returns the buffer capacity to preallocate for the encoding. It is an estimate.
-func (r *LeaderReply) room() int {
+// sizeHint returns the buffer capacity to preallocate for the encoding. It is an estimate.
+func (r *LeaderReply) sizeHint() int {
 	size := 32 + len(r.Result) + len(r.Value)
 	for _, o := range r.Outcomes {
 		size += o.Size()
@@ -226,8 +226,8 @@ func (r *LeaderReply) appendCount(b []byte, n protowire.Number) []byte {
 	return wire.AppendUint(b, n, uint64(len(r.Outcomes)))
 }
 
-// makeRoom preallocates Outcomes for the count in f.
-func (r *LeaderReply) makeRoom(f wire.Field) error {
+// preallocate preallocates Outcomes for the count in f.
+func (r *LeaderReply) preallocate(f wire.Field) error {
 	n, err := f.Uint()
 	r.Outcomes = slices.Grow(r.Outcomes, int(min(n, MaxProposals)))
 	return err

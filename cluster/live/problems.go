@@ -289,7 +289,8 @@ func (s *Snapshot) checkFlows(flowWarnings map[string]trouble.Trouble) {
 		format = "The flows %s lag by up to %.0f s on %s."
 	}
 
-	s.addProblem(Warning, addrs, "Views there are stale. If no link is faulty, an operator is too slow.", format, formatList(laggingFlows), lag, formatList(addrs))
+	s.addProblem(Warning, addrs, "Views there are stale. If no link is faulty, an operator is too slow.",
+		format, formatList(laggingFlows), lag, formatList(addrs))
 }
 
 func (s *Snapshot) checkVariables() {

@@ -21,11 +21,11 @@ import (
 // list. Its writer knew all reminders that were committed by the time in the field heard. A progress has claims while a round
 // is late. Earlier releases skip claims, and repeat those ticks.
 type claim struct {
-	method uint32    `pb:"1,cast"`
-	order  int64     `pb:"2,zigzag"`
-	key    string    `pb:"3"`
-	upTo   time.Time `pb:"4"`
-	heard  time.Time `pb:"5"`
+	method          uint32    `pb:"1,cast"`
+	order           int64     `pb:"2,zigzag"`
+	key             string    `pb:"3"`
+	upTo            time.Time `pb:"4"`
+	writerKnownUpTo time.Time `pb:"5"`
 }
 
 // wholeList is an order that sorts after all marks.
@@ -37,14 +37,14 @@ func (c claim) compare(order int64, key string) int {
 
 // includes reports whether c covers everything that o covers.
 func (c claim) includes(o claim) bool {
-	return c.method == o.method && c.compare(o.order, o.key) >= 0 && !c.upTo.Before(o.upTo) && !c.heard.Before(o.heard)
+	return c.method == o.method && c.compare(o.order, o.key) >= 0 && !c.upTo.Before(o.upTo) && !c.writerKnownUpTo.Before(o.writerKnownUpTo)
 }
 
 // slotWideClaim returns the slot-wide time of a progress, which applies to all methods, as a claim for one method.
 func (p *progress) slotWideClaim(method uint32) claim {
-	c := claim{method: method, order: wholeList, upTo: p.upTo, heard: p.heard}
-	if c.heard.IsZero() { // written by an earlier release
-		c.heard = p.upTo
+	c := claim{method: method, order: wholeList, upTo: p.upTo, writerKnownUpTo: p.writerKnownUpTo}
+	if c.writerKnownUpTo.IsZero() { // written by an earlier release
+		c.writerKnownUpTo = p.upTo
 	}
 	return c
 }
@@ -72,12 +72,12 @@ func (p *progress) covered(e *entry) time.Time {
 		return deliveredUpTo
 	}
 
-	if isKnownAt(p.slotWideClaim(0).heard, e) {
+	if isKnownAt(p.slotWideClaim(0).writerKnownUpTo, e) {
 		deliveredUpTo = later(deliveredUpTo, p.upTo)
 	}
 
 	for _, c := range p.claims {
-		if c.method == e.Method && c.compare(e.mark.Order, e.grain.Key()) > 0 && isKnownAt(c.heard, e) {
+		if c.method == e.Method && c.compare(e.mark.Order, e.grain.Key()) > 0 && isKnownAt(c.writerKnownUpTo, e) {
 			deliveredUpTo = later(deliveredUpTo, c.upTo)
 		}
 	}
@@ -98,18 +98,18 @@ func (p *progress) implies(e *entry, deliveredUpTo, due time.Time) bool {
 // slot began.
 func (sl *slot) baseProgress(now time.Time) progress {
 	knownUpTo := earlier(sl.knownUpTo, now)
-	p := progress{upTo: now, heard: knownUpTo}
+	p := progress{upTo: now, writerKnownUpTo: knownUpTo}
 	for _, c := range sl.coverage {
 		p.upTo = earlier(p.upTo, c.upTo)
 	}
 
 	if sl.partial || p.upTo.IsZero() {
-		p = progress{upTo: sl.upTo, heard: sl.heard, claims: sl.claims}
+		p = progress{upTo: sl.upTo, writerKnownUpTo: sl.writerKnownUpTo, claims: sl.claims}
 	}
 
 	for _, c := range sl.coverage {
 		c.upTo = earlier(c.upTo, now)
-		c.heard = knownUpTo
+		c.writerKnownUpTo = knownUpTo
 		p.add(c)
 	}
 

@@ -34,7 +34,7 @@
 //   - The progress of a slot is the record of which ticks were delivered. Its claims and exceptions are explained under Rounds.
 //   - A sweep removes finished work from the ledger.
 //   - A plan computes the times of a reminder's ticks (plan.go). The plan of a single tick or a durable call has the type once.
-//   - The capacity of a list is the memory that it may fill: mostFetched entries. A durable call is stuck while it waits for a
+//   - The capacity of a list is the memory that it may fill: maxFetched entries. A durable call is stuck while it waits for a
 //     retry, or for a busy grain.
 //   - The source is where the service reads records and lists: this silo's replica of ledger 0 or, if view.Ledgers.Whole is set,
 //     the leaders of the other ledgers.

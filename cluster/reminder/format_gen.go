@@ -12,7 +12,7 @@ func putClaim(b []byte, v *claim) []byte {
 	b = wire.AppendInt(b, 2, int64(v.order))
 	b = wire.AppendString(b, 3, string(v.key))
 	b = wire.AppendTime(b, 4, v.upTo)
-	b = wire.AppendTime(b, 5, v.heard)
+	b = wire.AppendTime(b, 5, v.writerKnownUpTo)
 	return b
 }
 
@@ -53,7 +53,7 @@ func takeClaim(b []byte, v *claim) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.heard = time.Time(raw)
+			v.writerKnownUpTo = time.Time(raw)
 		}
 	}
 	return err
@@ -65,7 +65,7 @@ func putProgressRecord(b []byte, v *progressRecord) []byte {
 		b = append(b, 0x12, 0)
 		b = wire.Sealed(putException(b, &v.exceptions[i]), len(b))
 	}
-	b = wire.AppendTime(b, 3, v.heard)
+	b = wire.AppendTime(b, 3, v.writerKnownUpTo)
 	for i := range v.claims {
 		b = append(b, 0x22, 0)
 		b = wire.Sealed(putClaim(b, &v.claims[i]), len(b))
@@ -100,7 +100,7 @@ func takeProgressRecord(b []byte, v *progressRecord) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.heard = time.Time(raw)
+			v.writerKnownUpTo = time.Time(raw)
 		case 4:
 			raw, bad := f.Bytes()
 			if bad != nil {
@@ -119,10 +119,10 @@ func putException(b []byte, v *exception) []byte {
 	b = wire.AppendUint(b, 2, uint64(v.name.method))
 	b = wire.AppendUint(b, 3, uint64(v.name.id))
 	b = wire.AppendTime(b, 4, v.after)
-	b = wire.AppendInt(b, 5, int64(v.tries.count))
-	b = wire.AppendTime(b, 6, v.tries.due)
+	b = wire.AppendInt(b, 5, int64(v.tickAttempts.count))
+	b = wire.AppendTime(b, 6, v.tickAttempts.due)
 	if !v.due.IsZero() {
-		b = wire.AppendInt(b, 7, int64(v.tries.missed))
+		b = wire.AppendInt(b, 7, int64(v.tickAttempts.missed))
 	}
 	return b
 }
@@ -164,19 +164,19 @@ func takeException(b []byte, v *exception) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.tries.count = int64(raw)
+			v.tickAttempts.count = int64(raw)
 		case 6:
 			raw, bad := f.Time()
 			if bad != nil {
 				return bad
 			}
-			v.tries.due = time.Time(raw)
+			v.tickAttempts.due = time.Time(raw)
 		case 7:
 			raw, bad := f.Int()
 			if bad != nil {
 				return bad
 			}
-			v.tries.missed = int64(raw)
+			v.tickAttempts.missed = int64(raw)
 		}
 	}
 	return err

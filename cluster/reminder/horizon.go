@@ -24,9 +24,9 @@ const (
 	pageSize  = 256
 )
 
-// mostFetched is the capacity of a list: about how many of its ticks or calls may wait in memory for their first attempt. Thanks
+// maxFetched is the capacity of a list: about how many of its ticks or calls may wait in memory for their first attempt. Thanks
 // to this limit, a million may be due at once. Tests lower it.
-var mostFetched = 2 * maxCalls
+var maxFetched = 2 * maxCalls
 
 // horizon tracks how far ahead work is loaded. Only the service's loop uses it. Its integer times are Unix seconds.
 type horizon struct {
@@ -108,7 +108,7 @@ func (s *Service) admits(e *entry, fetcher *cursor) bool {
 	c := e.list
 	// Only a durable call whose list may sleep can be refused. A call for which the slot's progress stores failed attempts is
 	// admitted, so that their count is kept. So is a call that its own cursor fetches, because advance has checked the capacity.
-	if _, hasAttempts := e.slot.tries[e.name()]; hasAttempts || !e.Post || c == nil || c == fetcher || !c.paused && c.load() < mostFetched {
+	if _, hasAttempts := e.slot.tickAttempts[e.name()]; hasAttempts || !e.Post || c == nil || c == fetcher || !c.paused && c.load() < maxFetched {
 		return true
 	}
 
@@ -152,20 +152,20 @@ func (e *entry) releaseCapacity() {
 
 // load is the capacity that the list's entries use. Stuck calls have a capacity of their own, so only their excess counts, which
 // is about to be postponed. s.mu is held.
-func (c *cursor) load() int { return c.waiting + max(0, c.stuckLoad-mostFetched) }
+func (c *cursor) load() int { return c.waiting + max(0, c.stuckLoad-maxFetched) }
 
 func (s *Service) loadOf(c *cursor) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if c.round != nil { // unconfirmed reminders cannot leave memory
-		return c.load() + max(0, len(s.toConfirm)-mostFetched)
+		return c.load() + max(0, len(s.toConfirm)-maxFetched)
 	}
 
 	return c.load()
 }
 
-func (s *Service) mayResume(c *cursor) bool { return s.loadOf(c) <= mostFetched/2 }
+func (s *Service) mayResume(c *cursor) bool { return s.loadOf(c) <= maxFetched/2 }
 
 // untilFetch returns for how long fetch has nothing to do, unless a change is reported.
 func (s *Service) untilFetch() time.Duration {
@@ -242,7 +242,7 @@ func (s *Service) fetchSleeping() {
 // advance continues to read a list: up to the horizon if its work may sleep, and otherwise to its end.
 func (s *Service) advance(c *cursor, sleeping bool) {
 	for more := true; more; {
-		c.paused = sleeping && s.loadOf(c) >= mostFetched
+		c.paused = sleeping && s.loadOf(c) >= maxFetched
 		if c.paused {
 			return
 		}
@@ -254,7 +254,7 @@ func (s *Service) advance(c *cursor, sleeping bool) {
 				break
 			}
 
-			c.paused = sleeping && s.loadOf(c) >= mostFetched
+			c.paused = sleeping && s.loadOf(c) >= maxFetched
 			if c.paused { // one grain may add 1,024 calls
 				return
 			}

@@ -68,7 +68,7 @@ func unstarted(n int, when wire.Schedule) *Service {
 
 func TestManyTicksOfOneMomentAreFetchedInParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := mostFetched + 3*pageSize
+		n := maxFetched + 3*pageSize
 		s := unstarted(n, wire.Schedule{In: time.Hour})
 		s.syncEntries()
 		require.Zero(t, len(s.byOwner))
@@ -77,7 +77,7 @@ func TestManyTicksOfOneMomentAreFetchedInParts(t *testing.T) {
 		time.Sleep(time.Hour)
 		for range 2 {
 			s.syncEntries()
-			require.Equal(t, mostFetched, len(s.byOwner))
+			require.Equal(t, maxFetched, len(s.byOwner))
 			require.Positive(t, s.untilFetch())
 			s.changes.membershipChanged(nil)
 		}
@@ -128,14 +128,14 @@ func TestASlotThatComesUnannouncedIsReadBeforeItIsComplete(t *testing.T) {
 func TestATickBehindAPausedCursorKeepsItsTries(t *testing.T) {
 	t.Parallel()
 
-	s := unstarted(mostFetched+pageSize, wire.Schedule{In: time.Second})
+	s := unstarted(maxFetched+pageSize, wire.Schedule{In: time.Second})
 	at := slotKey{kind: "Till"}
 	last := name{"999", 1, 1}
-	before := progress{after: map[name]time.Time{last: time.Now()}, tries: map[name]tries{last: {count: 3}}}
+	before := progress{after: map[name]time.Time{last: time.Now()}, tickAttempts: map[name]tickAttempts{last: {count: 3}}}
 	create(s.Ledger, progressKey(at), before.append(nil))
 	s.syncEntries()
-	require.Equal(t, before.tries, s.slots[at].progressToStore(time.Now()).tries)
-	require.Equal(t, mostFetched+1, len(s.byOwner))
+	require.Equal(t, before.tickAttempts, s.slots[at].progressToStore(time.Now()).tickAttempts)
+	require.Equal(t, maxFetched+1, len(s.byOwner))
 }
 
 func TestANoteDoesNotCoverAReminderThatItsWriterMayNotKnow(t *testing.T) {

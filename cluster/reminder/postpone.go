@@ -12,7 +12,7 @@ import (
 )
 
 // A durable call is stuck while it waits for a retry, or for a busy grain. Such calls must neither fill the memory, nor keep
-// other calls out of it. So each list has capacity for mostFetched stuck calls. Twice a second, the service's loop postpones the
+// other calls out of it. So each list has capacity for maxFetched stuck calls. Twice a second, the service's loop postpones the
 // excess: it stores a time with each call, which then stays in the ledger like a single tick. It uses the call's Schedule for
 // that, which is otherwise empty: At is the time, and Tries is the negated number of failed attempts. Earlier releases preserve
 // both fields, and ignore them.
@@ -56,7 +56,7 @@ func (s *Service) delayExcessCalls(now time.Time) map[wire.ID]map[uint64]wire.Sc
 
 // excessCallsOf chooses the youngest calls, so that the old ones keep their positions in their grainQueue. s.mu is held.
 func (s *Service) excessCallsOf(c *cursor) (calls []*entry) {
-	excess := c.stuckLoad - mostFetched
+	excess := c.stuckLoad - maxFetched
 	if excess <= 0 {
 		return nil
 	}

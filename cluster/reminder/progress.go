@@ -14,15 +14,15 @@ const progressState = wire.ReminderState + 1
 
 // progress records which of a slot's ticks were delivered: all that were due up to a time, apart from the exceptions.
 type progress struct {
-	upTo   time.Time
-	heard  time.Time // the silo that wrote it knew all reminders that were committed by this time
-	claims []claim
-	after  map[name]time.Time // the exceptions: the time up to which the ticks of each of these reminders were delivered
-	tries  map[name]tries     // the failed attempts of their next tick; nil if there are none
+	upTo            time.Time
+	writerKnownUpTo time.Time // the silo that wrote it knew all reminders that were committed by this time
+	claims          []claim
+	after           map[name]time.Time    // the exceptions: the time up to which the ticks of each of these reminders were delivered
+	tickAttempts    map[name]tickAttempts // the failed attempts of their next tick; nil if there are none
 }
 
-// tries counts the failed attempts of one tick or durable call.
-type tries struct {
+// tickAttempts counts the failed attempts of one tick or durable call.
+type tickAttempts struct {
 	count int64
 	// The tick's due time and count of missed ticks, if its reminder recurs.
 	due    time.Time
@@ -30,16 +30,16 @@ type tries struct {
 }
 
 // setAttempts records the failed attempts of a reminder, if there are any.
-func (p *progress) setAttempts(n name, t tries) {
+func (p *progress) setAttempts(n name, t tickAttempts) {
 	if t.count == 0 {
 		return
 	}
 
-	if p.tries == nil {
-		p.tries = map[name]tries{}
+	if p.tickAttempts == nil {
+		p.tickAttempts = map[name]tickAttempts{}
 	}
 
-	p.tries[n] = t
+	p.tickAttempts[n] = t
 }
 
 // name identifies a reminder among those of all grains of one kind.
@@ -51,22 +51,22 @@ type name struct {
 
 // progressRecord is a progress as it is stored.
 type progressRecord struct {
-	upTo       time.Time   `pb:"1"`
-	exceptions []exception `pb:"2"`
-	heard      time.Time   `pb:"3"`
-	claims     []claim     `pb:"4"`
+	upTo            time.Time   `pb:"1"`
+	exceptions      []exception `pb:"2"`
+	writerKnownUpTo time.Time   `pb:"3"`
+	claims          []claim     `pb:"4"`
 }
 
 type exception struct {
-	name  `pb:"1=key 2=method,cast 3=id"`
-	after time.Time `pb:"4"`
-	tries `pb:"5=count,zigzag 6=due 7=missed,zigzag,if=!v.due.IsZero()"`
+	name         `pb:"1=key 2=method,cast 3=id"`
+	after        time.Time `pb:"4"`
+	tickAttempts `pb:"5=count,zigzag 6=due 7=missed,zigzag,if=!v.due.IsZero()"`
 }
 
 func (p progress) append(b []byte) []byte {
-	r := progressRecord{p.upTo, make([]exception, 0, len(p.after)), p.heard, p.claims}
+	r := progressRecord{p.upTo, make([]exception, 0, len(p.after)), p.writerKnownUpTo, p.claims}
 	for n, deliveredUpTo := range p.after {
-		r.exceptions = append(r.exceptions, exception{n, deliveredUpTo, p.tries[n]})
+		r.exceptions = append(r.exceptions, exception{n, deliveredUpTo, p.tickAttempts[n]})
 	}
 	return putProgressRecord(b, &r)
 }
@@ -74,10 +74,10 @@ func (p progress) append(b []byte) []byte {
 func decodeProgress(b []byte) (progress, error) {
 	var r progressRecord
 	err := takeProgressRecord(b, &r)
-	p := progress{upTo: r.upTo, heard: r.heard, claims: r.claims, after: map[name]time.Time{}}
+	p := progress{upTo: r.upTo, writerKnownUpTo: r.writerKnownUpTo, claims: r.claims, after: map[name]time.Time{}}
 	for _, e := range r.exceptions {
 		p.after[e.name] = e.after
-		p.setAttempts(e.name, e.tries)
+		p.setAttempts(e.name, e.tickAttempts)
 	}
 
 	return p, err

@@ -126,7 +126,7 @@ func (s *Service) walk(c *cursor, page []commit.Listed, now int64) {
 		switch id := wire.NewID(c.Kind, listed.Key); {
 		case !s.needsFetch(c, id, listed): // another silo has it, it is in memory, or its progress shows no tick in the span
 		case r.counts == nil: // the pass that fetches
-			c.paused = s.loadOf(c) >= mostFetched
+			c.paused = s.loadOf(c) >= maxFetched
 			if c.paused {
 				return
 			}
@@ -217,12 +217,12 @@ func (s *Service) needsFetch(c *cursor, id wire.ID, listed commit.Listed) bool {
 // cannot get shorter.
 func (r *round) count(due, now int64) bool {
 	r.counts[due]++
-	for r.counted++; r.counted > mostFetched && r.until > max(r.done, now)+1; {
+	for r.counted++; r.counted > maxFetched && r.until > max(r.done, now)+1; {
 		r.until--
 		r.counted -= r.counts[r.until]
 	}
 
-	return r.counted <= mostFetched
+	return r.counted <= maxFetched
 }
 
 // coverage returns, as claims, the times up to which the cursor has fetched ticks: one for the whole list, and during a round one

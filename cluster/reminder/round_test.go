@@ -17,11 +17,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// setRoom lowers mostFetched for a test, which must not be parallel.
+// setRoom lowers maxFetched for a test, which must not be parallel.
 func setRoom(t *testing.T, n int) {
-	before := mostFetched
-	mostFetched = n
-	t.Cleanup(func() { mostFetched = before })
+	before := maxFetched
+	maxFetched = n
+	t.Cleanup(func() { maxFetched = before })
 }
 
 func (s *Service) store(key string, set time.Time, when wire.Schedule) wire.ID {

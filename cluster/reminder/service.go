@@ -421,7 +421,7 @@ func (s *Service) completeSlots() {
 	}
 
 	for _, sl := range held {
-		sl.partial, sl.after, sl.tries = false, nil, nil
+		sl.partial, sl.after, sl.tickAttempts = false, nil, nil
 		sl.coverage, sl.knownUpTo = coverage[sl.grain.Kind()], later(sl.knownUpTo, s.horizon.knownUpTo)
 	}
 
@@ -530,7 +530,7 @@ func (s *Service) setEntries(id wire.ID, entries []*entry) {
 func (s *Service) adopt(e *entry) *entry {
 	e.plan, e.queue, e.maxAttempts = s.storedPlan(e), s.queueOf(e), s.maxAttemptsOf(e)
 	e.slot.entries[e] = struct{}{}
-	attempts := e.slot.tries[e.name()]
+	attempts := e.slot.tickAttempts[e.name()]
 	e.deliveredUpTo = e.Set
 	e.failedAttempts = attempts.count
 
@@ -636,9 +636,9 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 		s.Logger.Error("the progress of reminders cannot be read", slog.String("kind", key.kind), slog.Int("slot", key.slot), slog.Any("error", err))
 	}
 
-	sl.knownUpTo = later(sl.slotWideClaim(0).heard, time.Unix(1, 0)) // the zero time stands for an earlier release
+	sl.knownUpTo = later(sl.slotWideClaim(0).writerKnownUpTo, time.Unix(1, 0)) // the zero time stands for an earlier release
 	for _, c := range sl.claims {
-		sl.knownUpTo = later(sl.knownUpTo, c.heard)
+		sl.knownUpTo = later(sl.knownUpTo, c.writerKnownUpTo)
 	}
 
 	sl.newcomers = &newcomers{since: sl.knownUpTo}

@@ -100,8 +100,8 @@ func TestASlotThatIsGivenAwayHalfRead(t *testing.T) {
 }
 
 func TestPausesAreBoundedWhereTriesAreNot(t *testing.T) {
-	pause := func(tries int, before int64) time.Duration {
-		e := entry{Reminder: wire.Reminder{Schedule: wire.Schedule{Tries: tries, Pause: time.Second}}}
+	pause := func(tickAttempts int, before int64) time.Duration {
+		e := entry{Reminder: wire.Reminder{Schedule: wire.Schedule{Tries: tickAttempts, Pause: time.Second}}}
 		return e.retryDelay(before)
 	}
 	require.Equal(t, 1024*time.Second, pause(20, 10))

@@ -26,15 +26,15 @@ import (
 
 // A test file inside the package could export this, but Go would then compile the whole silo again for these tests.
 //
-//go:linkname mostFetched github.com/martinelli-go/martinelli/cluster/reminder.mostFetched
-var mostFetched int
+//go:linkname maxFetched github.com/martinelli-go/martinelli/cluster/reminder.maxFetched
+var maxFetched int
 
-// setRoom lowers mostFetched for a test, which must not be parallel.
+// setRoom lowers maxFetched for a test, which must not be parallel.
 func setRoom(t *testing.T, n int) {
-	before := mostFetched
-	require.Greater(t, before, n, "the package has no variable mostFetched any more")
-	mostFetched = n
-	t.Cleanup(func() { mostFetched = before })
+	before := maxFetched
+	require.Greater(t, before, n, "the package has no variable maxFetched any more")
+	maxFetched = n
+	t.Cleanup(func() { maxFetched = before })
 }
 
 func TestTicksSleepOutsideOfMemoryAndComeOnce(t *testing.T) {

@@ -50,20 +50,20 @@ const maxStoredAttemptCounts = 2048
 // attempts.
 func (sl *slot) progressToStore(now time.Time) progress {
 	p := sl.baseProgress(now)
-	p.after, p.tries = map[name]time.Time{}, maps.Clone(sl.tries)
+	p.after, p.tickAttempts = map[name]time.Time{}, maps.Clone(sl.tickAttempts)
 	maps.Copy(p.after, sl.after)
 
 	for e := range sl.entries {
 		_, single := e.plan.(once)
-		if single && (e.failedAttempts == 0 || len(p.tries) >= maxStoredAttemptCounts) {
+		if single && (e.failedAttempts == 0 || len(p.tickAttempts) >= maxStoredAttemptCounts) {
 			continue
 		}
 
 		if e.busy || e.failedAttempts > 0 || sl.partial && e.mayHaveException || !p.implies(e, e.deliveredUpTo, e.due) {
-			delete(p.tries, e.name())
+			delete(p.tickAttempts, e.name())
 			p.after[e.name()] = e.deliveredUpTo
 			e.mayHaveException = true
-			t := tries{count: e.failedAttempts}
+			t := tickAttempts{count: e.failedAttempts}
 			if !single {
 				t.due = e.due
 				t.missed = e.missed
@@ -91,7 +91,7 @@ func (sl *slot) recordDelivery(e *entry, tick wire.Tick) {
 		return
 	}
 
-	delete(sl.frozen.tries, e.name())
+	delete(sl.frozen.tickAttempts, e.name())
 	if sl.frozen.implies(e, tick.Due, e.plan.next(tick.Due)) {
 		delete(sl.frozen.after, e.name())
 	} else {

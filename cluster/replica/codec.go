@@ -176,7 +176,7 @@ func (k *kinds) appendFrame(b []byte, f frame) []byte {
 	p := payload{key: f.key, delta: f.delta}
 	if f.broadcast != nil {
 		p.root = f.broadcast.root
-		p.circle = f.broadcast.circle
+		p.sharersHash = f.broadcast.sharersHash
 	}
 
 	if len(f.delta) == 0 && f.key.Key() == "" && k.number(f.key.Kind()) == 0 { // without a field, it would be empty, and be decoded as a mark
@@ -191,7 +191,7 @@ func (k *kinds) decodeFrame(b []byte) (frame, error) {
 	err := takePayload(b, &p, k)
 	f := frame{key: p.key, delta: p.delta}
 	if p.root != 0 {
-		f.broadcast = &broadcast{root: p.root, circle: p.circle}
+		f.broadcast = &broadcast{root: p.root, sharersHash: p.sharersHash}
 	}
 
 	return f, err

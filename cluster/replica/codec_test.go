@@ -28,7 +28,7 @@ func drawMessage(t *rapid.T) *message {
 	payload := rapid.Custom(func(t *rapid.T) frame {
 		f := frame{key: id.Draw(t, "key"), delta: append(data.Draw(t, "delta"), 1)}
 		if rapid.Bool().Draw(t, "news") {
-			f.broadcast = &broadcast{root: rapid.Uint64Min(1).Draw(t, "root"), circle: number.Draw(t, "circle")}
+			f.broadcast = &broadcast{root: rapid.Uint64Min(1).Draw(t, "root"), sharersHash: number.Draw(t, "circle")}
 		}
 		return f
 	})
@@ -91,7 +91,7 @@ func drawMessage(t *rapid.T) *message {
 		for _, list := range []*[]uint64{&m.note.grafts, &m.note.prunes, &m.note.settled} {
 			*list = append(*list, rapid.SliceOfN(number, 0, 3).Draw(t, "numbers")...)
 		}
-		m.note.supplies = append(m.note.supplies, rapid.SliceOfN(payload, 0, 3).Draw(t, "supplies")...)
+		m.note.graftAnswers = append(m.note.graftAnswers, rapid.SliceOfN(payload, 0, 3).Draw(t, "supplies")...)
 	case 7:
 		m.unequal = &unequal{id: number.Draw(t, "id")}
 		for range rapid.IntRange(0, 4).Draw(t, "kinds") {
@@ -154,7 +154,7 @@ func FuzzReceive(f *testing.F) {
 	f.Add((&message{to: 1, sums: &sums{id: 1, kind: "other", shift: 64, sums: []uint64{7}}}).encode())
 	f.Add((&message{to: 1, trees: true, batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{broadcast: &broadcast{id: 7}, lazy: true}}}}).encode())
 	f.Add((&message{to: 1, note: &note{grafts: []uint64{7}, prunes: []uint64{0}, settled: []uint64{7},
-		supplies: []frame{{key: key(1), delta: []byte{2, 1, 0}, broadcast: &broadcast{root: 5}}}}}).encode())
+		graftAnswers: []frame{{key: key(1), delta: []byte{2, 1, 0}, broadcast: &broadcast{root: 5}}}}}).encode())
 
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p := newPair(t)

@@ -23,7 +23,7 @@ func ContentsOf(message []byte) (c Contents, err error) {
 	case m.batch != nil:
 		frames = m.batch.frames
 	case m.note != nil:
-		frames = m.note.supplies
+		frames = m.note.graftAnswers
 	case m.answers != nil:
 		for _, a := range m.answers.items {
 			frames = append(frames, frame{delta: a.delta})

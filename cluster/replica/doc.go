@@ -82,7 +82,7 @@
 //     that the sender's pass or repair has ended. It is unrelated to the type Mark. The window holds the frames that are not
 //     acknowledged (stream.go).
 //   - A ticket is the sequence number of a Log effect. A tag is a hash of a node's id and incarnation.
-//   - A broadcast is a delta that travels along a tree. A note is a control message that grafts, prunes or settles (spread.go,
+//   - A broadcast is a delta that travels along a tree. A note is a control message that grafts, prunes or settles (broadcast.go,
 //     graft.go).
 //   - A spare novelty (Local.Spare) is redundant: the neighbours usually get it another way too, so it may wait.
 //   - The type reach is a node's position in the common log (applied.go).

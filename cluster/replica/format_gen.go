@@ -81,8 +81,8 @@ func putPayload(b []byte, v *payload, c *kinds) []byte {
 	if v.root != 0 {
 		b = protowire.AppendFixed64(append(b, 0x21), uint64(v.root))
 	}
-	if v.circle != 0 {
-		b = protowire.AppendFixed64(append(b, 0x29), uint64(v.circle))
+	if v.sharersHash != 0 {
+		b = protowire.AppendFixed64(append(b, 0x29), uint64(v.sharersHash))
 	}
 	return b
 }
@@ -113,7 +113,7 @@ func takePayload(b []byte, v *payload, c *kinds) (err error) {
 			v.root = uint64(raw)
 		case 5:
 			raw, _ := f.Raw()
-			v.circle = uint64(raw)
+			v.sharersHash = uint64(raw)
 		}
 	}
 	return err
@@ -129,9 +129,9 @@ func putNote(b []byte, v *note, c *kinds) []byte {
 	for i := range v.settled {
 		b = protowire.AppendFixed64(append(b, 0x19), uint64(v.settled[i]))
 	}
-	for i := range v.supplies {
+	for i := range v.graftAnswers {
 		b = append(b, 0x22, 0)
-		b = wire.Sealed(c.appendFrame(b, v.supplies[i]), len(b))
+		b = wire.Sealed(c.appendFrame(b, v.graftAnswers[i]), len(b))
 	}
 	return b
 }
@@ -157,7 +157,7 @@ func takeNote(b []byte, v *note, c *kinds) (err error) {
 			_, raw := f.Raw()
 			var x frame
 			x, err = c.decodeFrame(raw)
-			v.supplies = append(v.supplies, x)
+			v.graftAnswers = append(v.graftAnswers, x)
 		}
 	}
 	return err
@@ -464,10 +464,10 @@ func takeKeyHash(b []byte, v *keyHash, c *kinds) (err error) {
 
 func putDigests(b []byte, v *digests, c *kinds) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.id))
-	b = wire.AppendUint(b, 3, uint64(v.at.takes.stream))
-	b = wire.AppendUint(b, 4, uint64(v.at.takes.number))
-	b = wire.AppendUint(b, 5, uint64(v.at.gives.stream))
-	b = wire.AppendUint(b, 6, uint64(v.at.gives.number))
+	b = wire.AppendUint(b, 3, uint64(v.at.inbound.stream))
+	b = wire.AppendUint(b, 4, uint64(v.at.inbound.number))
+	b = wire.AppendUint(b, 5, uint64(v.at.outbound.stream))
+	b = wire.AppendUint(b, 6, uint64(v.at.outbound.number))
 	for i := range v.items {
 		b = append(b, 0x12, 0)
 		b = wire.Sealed(putKeyDigest(b, &v.items[i], c), len(b))
@@ -488,16 +488,16 @@ func takeDigests(b []byte, v *digests, c *kinds) (err error) {
 			v.id = uint64(raw)
 		case 3:
 			raw, _ := f.Raw()
-			v.at.takes.stream = uint64(raw)
+			v.at.inbound.stream = uint64(raw)
 		case 4:
 			raw, _ := f.Raw()
-			v.at.takes.number = uint64(raw)
+			v.at.inbound.number = uint64(raw)
 		case 5:
 			raw, _ := f.Raw()
-			v.at.gives.stream = uint64(raw)
+			v.at.outbound.stream = uint64(raw)
 		case 6:
 			raw, _ := f.Raw()
-			v.at.gives.number = uint64(raw)
+			v.at.outbound.number = uint64(raw)
 		case 2:
 			_, raw := f.Raw()
 			var x keyDigest
@@ -543,11 +543,11 @@ func takeKeyDigest(b []byte, v *keyDigest, c *kinds) (err error) {
 
 func putAnswers(b []byte, v *answers, c *kinds) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.id))
-	b = wire.AppendUint(b, 3, uint64(v.at.takes.stream))
-	b = wire.AppendUint(b, 4, uint64(v.at.takes.number))
-	b = wire.AppendUint(b, 5, uint64(v.at.gives.stream))
-	b = wire.AppendUint(b, 6, uint64(v.at.gives.number))
-	b = wire.AppendBool(b, 7, v.owes)
+	b = wire.AppendUint(b, 3, uint64(v.at.inbound.stream))
+	b = wire.AppendUint(b, 4, uint64(v.at.inbound.number))
+	b = wire.AppendUint(b, 5, uint64(v.at.outbound.stream))
+	b = wire.AppendUint(b, 6, uint64(v.at.outbound.number))
+	b = wire.AppendBool(b, 7, v.omitsInFlight)
 	for i := range v.items {
 		b = append(b, 0x12, 0)
 		b = wire.Sealed(putAnswer(b, &v.items[i], c), len(b))
@@ -568,19 +568,19 @@ func takeAnswers(b []byte, v *answers, c *kinds) (err error) {
 			v.id = uint64(raw)
 		case 3:
 			raw, _ := f.Raw()
-			v.at.takes.stream = uint64(raw)
+			v.at.inbound.stream = uint64(raw)
 		case 4:
 			raw, _ := f.Raw()
-			v.at.takes.number = uint64(raw)
+			v.at.inbound.number = uint64(raw)
 		case 5:
 			raw, _ := f.Raw()
-			v.at.gives.stream = uint64(raw)
+			v.at.outbound.stream = uint64(raw)
 		case 6:
 			raw, _ := f.Raw()
-			v.at.gives.number = uint64(raw)
+			v.at.outbound.number = uint64(raw)
 		case 7:
 			raw, _ := f.Raw()
-			v.owes = raw != 0
+			v.omitsInFlight = raw != 0
 		case 2:
 			_, raw := f.Raw()
 			var x answer
@@ -598,7 +598,7 @@ func putAnswer(b []byte, v *answer, c *kinds) []byte {
 	b = wire.AppendBytes(b, 4, v.delta)
 	b = wire.AppendBool(b, 5, v.refused)
 	b = wire.AppendUint(b, 6, uint64(v.tooLarge))
-	b = wire.AppendBool(b, 7, v.coming)
+	b = wire.AppendBool(b, 7, v.inTransit)
 	return b
 }
 
@@ -634,7 +634,7 @@ func takeAnswer(b []byte, v *answer, c *kinds) (err error) {
 			v.tooLarge = uint64(raw)
 		case 7:
 			raw, _ := f.Raw()
-			v.coming = raw != 0
+			v.inTransit = raw != 0
 		}
 	}
 	return err

@@ -11,13 +11,13 @@ func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
 
 	type item struct {
-		key          wire.ID
-		delta        []byte
-		root, circle uint64
+		key               wire.ID
+		delta             []byte
+		root, sharersHash uint64
 	}
 
 	frames := func(i item) []frame {
-		return []frame{{key: i.key, delta: i.delta, broadcast: &broadcast{root: i.root, circle: i.circle}}}
+		return []frame{{key: i.key, delta: i.delta, broadcast: &broadcast{root: i.root, sharersHash: i.sharersHash}}}
 	}
 	decodetest.Golden(t, "Message/batch", func(i item, id uint64) []byte {
 		return (&message{to: 7, trees: true, batch: &batch{1, 2, 3, append(frames(i), frame{broadcast: &broadcast{id: id}, lazy: true}, frame{})}}).encode()

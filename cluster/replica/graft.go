@@ -4,7 +4,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file is the receiver's side of broadcast trees; spread.go is the sender's. A neighbour sends either a payload or only its
+// This file is the receiver's side of broadcast trees; broadcast.go is the sender's. A neighbour sends either a payload or only its
 // id, an announcement. recordPayload remembers the ids of payloads, and prunes a link that brings a duplicate. await delays the
 // stream's acknowledgement until an announced payload has arrived, from any neighbour. If none arrives, a Tick grafts: it asks an
 // announcer for the payload (tickTrees). Grafts and prunes travel in notes, outside the stream.
@@ -161,7 +161,7 @@ func (m *Machine) onNote(p *peer, n *note) {
 		m.answerGrafts(p, n.grafts)
 	}
 
-	for _, f := range n.supplies {
+	for _, f := range n.graftAnswers {
 		if e := m.sharedEntry(f.key, p); e != nil {
 			m.join(p, e, f, true)
 		} else { // this node does not share the variable with p, but may share it with another announcer

@@ -33,7 +33,7 @@ func (p packet) String() string {
 	switch {
 	case m.note != nil:
 		return fmt.Sprintf("%v→%v note: grafts %x prunes %x settled %x supplies %d",
-			p.incarnation, m.to, m.note.grafts, m.note.prunes, m.note.settled, len(m.note.supplies))
+			p.incarnation, m.to, m.note.grafts, m.note.prunes, m.note.settled, len(m.note.graftAnswers))
 	case m.batch != nil:
 		return fmt.Sprintf("%v→%v batch s%d base %d first %d frames %d", p.incarnation, m.to, m.batch.stream, m.batch.base, m.batch.first, len(m.batch.frames))
 	case m.ack != nil:

@@ -32,8 +32,8 @@ type streamPos struct{ stream, number uint64 }
 
 // streamPositions holds a node's positions in its two streams with a neighbour. Older builds do not send them.
 type streamPositions struct {
-	takes streamPos // the next frame that it expects to receive
-	gives streamPos // the next frame that it queues
+	inbound  streamPos // the next frame that it expects to receive
+	outbound streamPos // the next frame that it queues
 }
 
 func (p *peer) streamPositions() streamPositions {
@@ -96,17 +96,17 @@ func (u inFlightDeltas) addFrom(frames *recentFrames, first streamPos) {
 // collectInFlight returns the deltas that a neighbour has or will get without a repair, but that its digests do not show.
 // positions holds the neighbour's stream positions at the time it computed those digests. It is zero for older builds.
 func (m *Machine) collectInFlight(p *peer, positions streamPositions) inFlightDeltas {
-	if m.cfg.Empty == nil || positions.gives.stream == 0 {
+	if m.cfg.Empty == nil || positions.outbound.stream == 0 {
 		return nil
 	}
 
 	inFlight := inFlightDeltas{}
-	inFlight.addFrom(&p.recentAcked, positions.takes)  // the frames that it has received since
-	inFlight.addFrom(&p.recentJoined, positions.gives) // the frames that it has sent since
+	inFlight.addFrom(&p.recentAcked, positions.inbound)   // the frames that it has received since
+	inFlight.addFrom(&p.recentJoined, positions.outbound) // the frames that it has sent since
 
 	for i := range min(p.window.len(), maxInFlightScan) {
 		// Earlier frames do not count: the neighbour may have dropped one, because it did not share the variable then.
-		if positions.takes.stream < p.stream || positions.takes.number <= p.base+uint64(i) {
+		if positions.inbound.stream < p.stream || positions.inbound.number <= p.base+uint64(i) {
 			inFlight.add(*p.window.at(i))
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file contains the machine's state and its entry point, Step. A local write goes straight to disseminate (spread.go). A
+// This file contains the machine's state and its entry point, Step. A local write goes straight to disseminate (broadcast.go). A
 // neighbour's delta is joined at once (join), and its novelty goes to the host as a Log effect. Only when the host answers Logged
 // is the novelty reported as Changed, forwarded and acknowledged (onLogged). Handlers call touch for the neighbours that may have
 // something to send, and Step ends by calling pump (stream.go) for each of them.
@@ -43,7 +43,7 @@ type Machine struct {
 
 	tag           uint64 // identifies this incarnation: see the function tag
 	trees         *tree.Forest[uint64, machine.NodeID]
-	announcements announcementQueue                    // announcements that wait to be sent: see spread.go
+	announcements announcementQueue                    // announcements that wait to be sent: see broadcast.go
 	seen          tree.Recent[uint64, *broadcast]      // by id
 	seenUntil     time.Duration                        // when seen next forgets its older half
 	missing       tree.Missing[uint64, machine.NodeID] // announced payloads that have not arrived, and the neighbours that have them
@@ -77,9 +77,9 @@ type hooks struct {
 	restEarly      faults.Switch       // variables may rest even while they are being logged, announced or repaired
 	hash           func(Object) uint64 // instead of Object.Hash
 
-	ackAnnounced faults.Switch // an announcement is acknowledged before its payload has arrived
-	settleEarly  faults.Switch // a root settles a broadcast at the first acknowledgement
-	trustCircles faults.Switch // a root is assumed to reach all of this node's sharers
+	ackAnnounced     faults.Switch // an announcement is acknowledged before its payload has arrived
+	settleEarly      faults.Switch // a root settles a broadcast at the first acknowledgement
+	trustSharersHash faults.Switch // a root is assumed to reach all of this node's sharers
 }
 
 // New returns a machine without variables and neighbours. It panics if Self, Incarnation or Open of the

@@ -37,18 +37,18 @@ type frame struct {
 //
 //pb:options before=c.first
 type payload struct {
-	key    wire.ID `pb:"1=Kind,put=c.put,get=c.get,type=uint64 2=Key"`
-	delta  []byte  `pb:"3"`
-	root   uint64  `pb:"4,fixed"`
-	circle uint64  `pb:"5,fixed"`
+	key         wire.ID `pb:"1=Kind,put=c.put,get=c.get,type=uint64 2=Key"`
+	delta       []byte  `pb:"3"`
+	root        uint64  `pb:"4,fixed"`
+	sharersHash uint64  `pb:"5,fixed"`
 }
 
 // note is a control message for the broadcast trees. It belongs to no stream, and is not acknowledged.
 type note struct {
-	grafts   []uint64 `pb:"1,fixed"`                                            // ids of announced broadcasts that the sender lacks
-	prunes   []uint64 `pb:"2,fixed"`                                            // roots whose broadcasts the sender gets from another neighbour
-	settled  []uint64 `pb:"3,fixed"`                                            // ids of the sender's own broadcasts that all its sharers have logged
-	supplies []frame  `pb:"4,enc=c.appendFrame,dec=c.decodeFrame,type=Payload"` // the answers to grafts
+	grafts       []uint64 `pb:"1,fixed"`                                            // ids of announced broadcasts that the sender lacks
+	prunes       []uint64 `pb:"2,fixed"`                                            // roots whose broadcasts the sender gets from another neighbour
+	settled      []uint64 `pb:"3,fixed"`                                            // ids of the sender's own broadcasts that all its sharers have logged
+	graftAnswers []frame  `pb:"4,enc=c.appendFrame,dec=c.decodeFrame,type=Payload"` // the answers to grafts
 }
 
 // sentSize returns the size of a frame in a message. The method size returns its size in a window.
@@ -146,7 +146,7 @@ type keyHash struct {
 //pb:options order=1,3-6
 type digests struct {
 	id    uint64          `pb:"1"`
-	at    streamPositions `pb:"3=takes.stream 4=takes.number 5=gives.stream 6=gives.number"`
+	at    streamPositions `pb:"3=inbound.stream 4=inbound.number 5=outbound.stream 6=outbound.number"`
 	items []keyDigest     `pb:"2"`
 }
 
@@ -160,10 +160,10 @@ type keyDigest struct {
 //
 //pb:options order=1,3-7
 type answers struct {
-	id    uint64          `pb:"1"`
-	at    streamPositions `pb:"3=takes.stream 4=takes.number 5=gives.stream 6=gives.number"`
-	owes  bool            `pb:"7"` // the answers omit deltas that are in flight
-	items []answer        `pb:"2"`
+	id            uint64          `pb:"1"`
+	at            streamPositions `pb:"3=inbound.stream 4=inbound.number 5=outbound.stream 6=outbound.number"`
+	omitsInFlight bool            `pb:"7"` // the answers omit deltas that are in flight
+	items         []answer        `pb:"2"`
 }
 
 // answer holds the delta that the requester lacks, and the responder's own digest. refused means that no delta will come. coming
@@ -172,12 +172,12 @@ type answers struct {
 //
 //pb:options before=c.first
 type answer struct {
-	key      wire.ID `pb:"1=Kind,put=c.put,get=c.get,type=uint64 2=Key"`
-	digest   []byte  `pb:"3"`
-	delta    []byte  `pb:"4"`
-	refused  bool    `pb:"5"`
-	tooLarge uint64  `pb:"6"`
-	coming   bool    `pb:"7"`
+	key       wire.ID `pb:"1=Kind,put=c.put,get=c.get,type=uint64 2=Key"`
+	digest    []byte  `pb:"3"`
+	delta     []byte  `pb:"4"`
+	refused   bool    `pb:"5"`
+	tooLarge  uint64  `pb:"6"`
+	inTransit bool    `pb:"7"`
 }
 
 // message holds the incarnation that it is meant for, and exactly one body. The body is preceded by the list of kinds, to which
@@ -204,7 +204,7 @@ func (m *message) hasDelta() bool {
 	case m.batch != nil:
 		return slices.ContainsFunc(m.batch.frames, func(f frame) bool { return !f.lazy && !f.isMark() })
 	case m.note != nil:
-		return len(m.note.supplies) > 0
+		return len(m.note.graftAnswers) > 0
 	default:
 		return m.answers != nil
 	}

@@ -33,7 +33,7 @@ type repair struct {
 	stuck        map[wire.ID]bool // variables that cannot be repaired, or that the neighbour's host has yet to send
 
 	transferring map[wire.ID]bool // variables that this node's host is sending: after Large, and before Brought reports the transfer as done
-	coming       fifo[recheck]    // variables that the neighbour's host is sending
+	inTransit    fifo[recheck]    // variables that the neighbour's host is sending
 
 	collapsed bool // the stream's window overflowed and was dropped, and the repair of its variables is in progress
 
@@ -97,8 +97,8 @@ func (m *Machine) markDirty(p *peer, e *entry) {
 // pumpRepair repeats requests that have waited for too long and sends new ones, as long as the window has capacity for the deltas
 // that the answers will add.
 func (m *Machine) pumpRepair(p *peer) {
-	for p.coming.len() > 0 && p.coming.first().at <= m.now {
-		m.markDirty(p, p.coming.pop().entry)
+	for p.inTransit.len() > 0 && p.inTransit.first().at <= m.now {
+		m.markDirty(p, p.inTransit.pop().entry)
 	}
 
 	p.openRequests = slices.DeleteFunc(p.openRequests, func(q *digestRequest) bool {
@@ -183,7 +183,7 @@ func (m *Machine) onDigests(p *peer, d *digests) {
 		}
 
 		a.items = append(a.items, reply)
-		a.owes = a.owes || len(inFlight[item.key]) > 0
+		a.omitsInFlight = a.omitsInFlight || len(inFlight[item.key]) > 0
 	}
 
 	m.send(p, message{answers: a})
@@ -205,8 +205,8 @@ func (m *Machine) answer(p *peer, item keyDigest, inFlight inFlightDeltas) (answ
 
 	var delta []byte
 	var err error
-	reply.coming = p.transferring[e.key]
-	if !reply.coming {
+	reply.inTransit = p.transferring[e.key]
+	if !reply.inTransit {
 		delta, err = m.missingDelta(e, item.digest, inFlight)
 	}
 
@@ -227,7 +227,7 @@ func (m *Machine) answer(p *peer, item keyDigest, inFlight inFlightDeltas) (answ
 	if m.fitsInMessage(p, e.key, len(delta)) {
 		reply.delta = delta
 	} else {
-		reply.coming = true
+		reply.inTransit = true
 	}
 
 	return reply, size + len(reply.delta) + len(reply.digest)
@@ -250,8 +250,8 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 	askedCount, inFlight := len(unanswered), m.collectInFlight(p, a.at)
 
 	// The neighbour has omitted deltas that its stream carries. Synced must wait for that stream up to this position.
-	if a.owes && !p.pass.complete && (a.at.gives.stream != p.syncPoint.stream || a.at.gives.number > p.syncPoint.number) {
-		p.syncPoint = a.at.gives
+	if a.omitsInFlight && !p.pass.complete && (a.at.outbound.stream != p.syncPoint.stream || a.at.outbound.number > p.syncPoint.number) {
+		p.syncPoint = a.at.outbound
 	}
 
 	for _, item := range a.items {
@@ -287,9 +287,9 @@ func (m *Machine) onAnswer(p *peer, e *entry, item answer, inFlight inFlightDelt
 		p.stuck[e.key] = true
 	}
 
-	if item.coming {
+	if item.inTransit {
 		p.stuck[e.key] = true
-		p.coming.push(recheck{e, m.now + maxBackoff*m.cfg.Retry})
+		p.inTransit.push(recheck{e, m.now + maxBackoff*m.cfg.Retry})
 	}
 
 	if item.refused {

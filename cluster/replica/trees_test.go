@@ -141,7 +141,7 @@ func TestOnAPartialMeshTheFirstWritesMakeTheTrees(t *testing.T) {
 
 func TestGraftsMendTheTreesOfANodeThatHasDied(t *testing.T) {
 	t.Parallel()
-	broken(t, "a root is taken to reach the neighbours of its neighbours", hooks{trustCircles: true}, func(h hooks) string {
+	broken(t, "a root is taken to reach the neighbours of its neighbours", hooks{trustSharersHash: true}, func(h hooks) string {
 		m := newMesh(t, 12, chords(12), Config{}, h)
 		for range 3 {
 			m.write(1, 7)
@@ -291,7 +291,7 @@ func TestAPayloadThatIsNotSharedHoldsNothingUp(t *testing.T) {
 	a := newPairOf(t, Config{Shares: func(wire.ID, machine.NodeID) bool { return false }}).a
 	f := frame{key: key(1), delta: newSet().add(dot{1, 1}, "x"), broadcast: &broadcast{root: 7}}
 	a.step(announcing(1, broadcastID(position(f.key), f.delta)))
-	a.step(Received{From: 2, Incarnation: 1, Message: message{to: 1, note: &note{supplies: []frame{f}}}.bytes()})
+	a.step(Received{From: 2, Incarnation: 1, Message: message{to: 1, note: &note{graftAnswers: []frame{f}}}.bytes()})
 	require.EqualValues(t, 2, a.m.peers[2].durable)
 	require.Zero(t, a.m.Len())
 }

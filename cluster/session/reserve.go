@@ -228,7 +228,8 @@ func (s *Session) queueAnswer(r *requestContext, size int, answer *message) {
 	}
 
 	if err := s.takeBudget(neededBytes - chargedBytes); err != nil {
-		cause := fmt.Errorf("there was no memory for the answer of %d bytes (%s): %w", neededBytes, truncateDetail(wire.WithoutFate(err.Error())), wire.ErrUnknown)
+		cause := fmt.Errorf("there was no memory for the answer of %d bytes (%s): %w",
+			neededBytes, truncateDetail(wire.WithoutFate(err.Error())), wire.ErrUnknown)
 		answer.kind, answer.data = kindFailure, wire.AppendError(nil, cause, nil)
 		neededBytes = len(answer.data)
 	}

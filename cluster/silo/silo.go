@@ -158,7 +158,8 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	}
 
 	s := &server{
-		config: c.withInMemoryDefaults(), source: source, kinds: kinds, rules: compiledRules, build: builds.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
+		config: c.withInMemoryDefaults(), source: source, kinds: kinds, rules: compiledRules, build: builds.New(c.Grains),
+		log:            c.Logger.With("silo", c.Advertise),
 		supervisorDone: make(chan struct{}), failure: make(chan error, 1), drainRequested: make(chan struct{}), stopDone: make(chan struct{}),
 		accounts: accounts, activity: c.Live.newActivity(),
 	}

@@ -22,7 +22,7 @@ func (m *Member) Balances() bool { return slices.Contains(m.Versions, BalanceVer
 // allow it, and that no slot is moving.
 func (t *Table) MayBalance() bool {
 	prevents := func(m Member) bool { return m.Alive() && (m.State != Active || !m.Balances()) }
-	return len(t.seats) > 1 && !slices.ContainsFunc(t.Members, prevents) && t.Settled()
+	return len(t.memberNumbers) > 1 && !slices.ContainsFunc(t.Members, prevents) && t.Settled()
 }
 
 // Planner decides which slots to move for load balancing. The leader of the log feeds it rounds, each of which has the loads of
@@ -100,24 +100,24 @@ func newRound(t *Table, loads []Load, busy map[Place]int) *round {
 		}
 	}
 
-	r := &round{siloCalls: make([]float64, len(t.Members)), liveSilos: len(t.seats)}
+	r := &round{siloCalls: make([]float64, len(t.Members)), liveSilos: len(t.memberNumbers)}
 	for _, p := range t.pools {
 		var hosts []int
 		for _, c := range candidates(t.Members, p.kinds[0]) {
-			hosts = append(hosts, t.seats[c.seat])
+			hosts = append(hosts, t.memberNumbers[c.memberNumber])
 		}
 
 		// Slots that follow their ledger's leader, and those reported by Planner.Busy, count as load but cannot move.
 		fixed := t.WithLedger(p.kinds[0])
 		for slot, row := range p.rows {
 			if key := (Place{p.id, slot}); calls[key] > 0 {
-				s := loadedSlot{key, calls[key], t.seats[row.holder], hosts}
+				s := loadedSlot{key, calls[key], t.memberNumbers[row.holder], hosts}
 				if fixed || busy[key] > 0 {
 					s.hosts = []int{s.holder}
 				}
 
 				r.slots = append(r.slots, s)
-				r.siloCalls[t.seats[row.holder]] += calls[key]
+				r.siloCalls[t.memberNumbers[row.holder]] += calls[key]
 			}
 		}
 	}

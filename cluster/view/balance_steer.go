@@ -53,7 +53,7 @@ func (c *pendingView) steer(command Steer) Outcome {
 			pools[i] = &pool{p.id, p.kinds, &rows}
 		}
 
-		pools[i].rows[m.Slot].target = t.Members[m.To].seat
+		pools[i].rows[m.Slot].target = t.Members[m.To].memberNumber
 	}
 
 	c.rowsChanged = true

@@ -59,7 +59,7 @@ type (
 
 		// targets lists the target that each slot in Held must still have. If it is empty, the slots are released whatever their
 		// targets are.
-		targets []seat `pb:"5,limit=Slots"`
+		targets []memberNumber `pb:"5,limit=Slots"`
 	}
 	// Remove ends an incarnation that no longer renews its lease. The incarnation becomes Dead, and its slots go to their
 	// targets. The outcome is Renewed if its last mark is not Mark, which means that it has renewed since the leader decided to

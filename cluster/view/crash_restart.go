@@ -26,5 +26,5 @@ func (m *Member) Outlived(r Run) bool {
 // isJoinUrgent reports whether the grains of a dead incarnation may be waiting for this incarnation's Join. The Keeper then
 // repeats the Join on every tick, because the first attempts usually find no leader.
 func (k *Keeper) isJoinUrgent() bool {
-	return k.member.seat == 0 && slices.ContainsFunc(k.join.Member.Versions, func(p Pair) bool { return p.Name == outlivedName })
+	return k.member.memberNumber == 0 && slices.ContainsFunc(k.join.Member.Versions, func(p Pair) bool { return p.Name == outlivedName })
 }

@@ -6,7 +6,7 @@
 //
 //   - view: one numbered version of the membership, a [Table].
 //   - store: a silo's data directory, identified by a [SiloID]. A [Run] is one incarnation of a store.
-//   - seat: a small integer that identifies one incarnation in a table.
+//   - member number: a small integer that identifies one incarnation in a table.
 //   - kind: a type of grain, an operator or a process.
 //   - pool: a set of kinds that are hosted by the same members. They share one array of slots.
 //   - row, [Place]: the table entry for one slot of one pool, and the address of that entry.
@@ -53,11 +53,11 @@
 // Alive means not Dead. Member.Since is the view in which the member entered its state. Member.Voter reports whether its store
 // votes in the membership log, which the store may do even while the incarnation is dead.
 //
-// Table.pools holds the pools, each with an id, its kinds, and [Slots] rows. A row holds the token and the seats of the holder
+// Table.pools holds the pools, each with an id, its kinds, and [Slots] rows. A row holds the token and the member numbers of the holder
 // and the target, where 0 means none. All kinds of a pool have the same hosts, so the code checks only kinds[0]. A pool gets a
 // new id when it is split or merged. Tables are immutable, and share the members, pools and rows that have not changed.
 //
-// Table.index derives the other fields: kinds maps each kind to its pool, and seats maps the seat of each live member to its
+// Table.index derives the other fields: kinds maps each kind to its pool, and memberNumbers maps the number of each live member to its
 // index in Members. keeperEntries lists the members that store variables. In a zoned view, zoneKeepers groups those members by
 // zone.
 //

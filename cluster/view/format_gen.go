@@ -619,10 +619,10 @@ func takeRelease(b []byte, v *Release) (err error) {
 			if bad != nil {
 				return bad
 			}
-			if uint64(seat(raw)) != uint64(raw) {
+			if uint64(memberNumber(raw)) != uint64(raw) {
 				return f.Errorf("%d does not fit into its type", raw)
 			}
-			v.targets = append(v.targets, seat(raw))
+			v.targets = append(v.targets, memberNumber(raw))
 		default:
 			err = unknownField(f)
 		}
@@ -1012,7 +1012,7 @@ func putMember(b []byte, v *Member) []byte {
 	b = protowire.AppendVarint(append(b, 0x38), uint64(v.State))
 	b = protowire.AppendVarint(append(b, 0x40), protowire.EncodeBool(bool(v.Voter)))
 	b = protowire.AppendVarint(append(b, 0x48), uint64(v.Since))
-	b = protowire.AppendVarint(append(b, 0x50), uint64(v.seat))
+	b = protowire.AppendVarint(append(b, 0x50), uint64(v.memberNumber))
 	return b
 }
 
@@ -1093,10 +1093,10 @@ func takeMember(b []byte, v *Member) (err error) {
 			if bad != nil {
 				return bad
 			}
-			if uint64(seat(raw)) != uint64(raw) {
+			if uint64(memberNumber(raw)) != uint64(raw) {
 				return f.Errorf("%d does not fit into its type", raw)
 			}
-			v.seat = seat(raw)
+			v.memberNumber = memberNumber(raw)
 		default:
 			err = unknownField(f)
 		}
@@ -1270,7 +1270,7 @@ func takeGather(b []byte, v *Gather) (err error) {
 
 func putSnapshot(b []byte, v *snapshot) []byte {
 	b = protowire.AppendBytes(append(b, 0x0a), v.table)
-	b = protowire.AppendVarint(append(b, 0x10), uint64(v.seats))
+	b = protowire.AppendVarint(append(b, 0x10), uint64(v.memberNumbers))
 	b = protowire.AppendVarint(append(b, 0x18), uint64(v.pools))
 	for i := range v.renewed {
 		b = append(b, 0x22, 0)
@@ -1302,10 +1302,10 @@ func takeSnapshot(b []byte, v *snapshot) (err error) {
 			if bad != nil {
 				return bad
 			}
-			if uint64(seat(raw)) != uint64(raw) {
+			if uint64(memberNumber(raw)) != uint64(raw) {
 				return f.Errorf("%d does not fit into its type", raw)
 			}
-			v.seats = seat(raw)
+			v.memberNumbers = memberNumber(raw)
 		case 3:
 			raw, bad := f.Uint()
 			if bad != nil {

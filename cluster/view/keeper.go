@@ -96,7 +96,7 @@ type Keeper struct {
 	hooks hooks
 
 	table           *Table
-	member          Member // zero while the incarnation is not a member, so seat 0 means "not a member"
+	member          Member // zero while the incarnation is not a member, so member number 0 means "not a member"
 	ended           bool
 	newestKnownView uint64 // the number of the newest view that another silo has mentioned
 	started         bool
@@ -208,7 +208,7 @@ func (k *Keeper) handleApplied(now time.Duration, a Applied, out []Effect) (_ []
 	if !isMember {
 		// This incarnation has ended if it was a member before, or if the view lists it as dead or lists a later incarnation.
 		// Otherwise its Join has not been applied yet.
-		if m, known := a.Table.Member(k.join.Member.ID); k.member.seat != 0 || known && m.Incarnation >= k.join.Member.Incarnation {
+		if m, known := a.Table.Member(k.join.Member.ID); k.member.memberNumber != 0 || known && m.Incarnation >= k.join.Member.Incarnation {
 			return k.end(old, out), true
 		}
 		return out, false
@@ -251,7 +251,7 @@ func (k *Keeper) sealRaised() (rows []Row) {
 	for _, kind := range slices.Sorted(maps.Keys(k.raised)) {
 		p := k.table.kinds[kind]
 		for slot, former := range k.raised[kind] {
-			if former != 0 && p.rows[slot].holder == k.member.seat && k.sealed[Place{p.id, slot}] == nil {
+			if former != 0 && p.rows[slot].holder == k.member.memberNumber && k.sealed[Place{p.id, slot}] == nil {
 				rows = append(rows, k.sealRow(p, slot))
 			}
 		}
@@ -312,7 +312,7 @@ func (k *Keeper) gainedRows(old *Table) (rows []Row) {
 
 		for slot := range p.rows {
 			r := &p.rows[slot]
-			if r.holder == k.member.seat && (prev == nil || prev.rows[slot].holder != r.holder || prev.rows[slot].token != r.token) {
+			if r.holder == k.member.memberNumber && (prev == nil || prev.rows[slot].holder != r.holder || prev.rows[slot].token != r.token) {
 				if rows == nil && (prev == nil || prev.rows[slot].target == 0) { // first assignment: preallocate, because growing copies large rows
 					rows = make([]Row, 0, len(k.table.pools)*(Slots/len(k.table.Members)+1))
 				}
@@ -326,7 +326,7 @@ func (k *Keeper) gainedRows(old *Table) (rows []Row) {
 
 // beginMoves starts to move the slots that have another target, up to the limit MaxSealed.
 func (k *Keeper) beginMoves(out []Effect) (_ []Effect, sealed bool) {
-	if k.member.seat == 0 || !k.needsScan || k.awaitsHost || len(k.sealed) >= k.cfg.MaxSealed {
+	if k.member.memberNumber == 0 || !k.needsScan || k.awaitsHost || len(k.sealed) >= k.cfg.MaxSealed {
 		return out, false
 	}
 
@@ -335,7 +335,7 @@ func (k *Keeper) beginMoves(out []Effect) (_ []Effect, sealed bool) {
 		for slot := range p.rows {
 			r := &p.rows[slot]
 			// A slot without a target stays open, unless this silo is leaving.
-			if r.holder != k.member.seat || r.target == r.holder || r.target == 0 && k.member.State != Leaving {
+			if r.holder != k.member.memberNumber || r.target == r.holder || r.target == 0 && k.member.State != Leaving {
 				continue
 			}
 			if place := (Place{p.id, slot}); k.sealed[place] != nil || k.windingDown[place] != 0 {
@@ -360,7 +360,7 @@ func (k *Keeper) beginMoves(out []Effect) (_ []Effect, sealed bool) {
 // tick sends the requests that are due: a renewal, the next step in the incarnation's lifecycle, and releases. A new step is
 // requested immediately, and repeated after Times.Retry. The Join after a crash is repeated on every tick (isJoinUrgent).
 func (k *Keeper) tick(now time.Duration, out []Effect) []Effect {
-	if k.member.seat != 0 {
+	if k.member.memberNumber != 0 {
 		if mark, due := k.lease.Due(now); due {
 			out = append(out, Ask{Renew{[]Renewal{{k.member.Run, mark}}}})
 		}
@@ -381,9 +381,9 @@ func (k *Keeper) tick(now time.Duration, out []Effect) []Effect {
 func (k *Keeper) nextCommand(now time.Duration) Command {
 	run := k.join.Member.Run
 	switch {
-	case k.member.seat == 0 && !k.stopping:
+	case k.member.memberNumber == 0 && !k.stopping:
 		return k.join
-	case k.member.seat == 0:
+	case k.member.memberNumber == 0:
 		return nil
 	case k.stopping && k.member.State != Leaving:
 		return Leave{run}
@@ -430,13 +430,14 @@ func (k *Keeper) requestReleases(now time.Duration, out []Effect) []Effect {
 // changed. If neither has, the new Standing shares the maps of the old one.
 func (k *Keeper) publish(resealed bool) {
 	s := k.standing
-	if s != nil && !resealed && s.table == k.table && s.until == k.lease.until && s.newestKnownView == k.newestKnownView && s.seat == k.member.seat {
+	if s != nil && !resealed && s.table == k.table && s.until == k.lease.until &&
+		s.newestKnownView == k.newestKnownView && s.memberNumber == k.member.memberNumber {
 		return
 	}
 
 	next := &Standing{
 		self:            k.join.Member.Run,
-		seat:            k.member.seat,
+		memberNumber:    k.member.memberNumber,
 		table:           k.table,
 		raised:          k.raised,
 		until:           k.lease.until,

@@ -74,12 +74,12 @@ type Member struct {
 	// Since is the number of the view in which it entered its State.
 	Since uint64 `pb:"9"`
 
-	seat seat `pb:"10"`
+	memberNumber memberNumber `pb:"10"`
 }
 
-// seat is a small integer that identifies an incarnation in the rows of a table. The Registry assigns seats from 1 upwards, and
+// memberNumber is a small integer that identifies an incarnation in the rows of a table. The Registry assigns them from 1 upwards, and
 // never reuses one. 0 means no incarnation.
-type seat uint32
+type memberNumber uint32
 
 // Hosts reports whether the member hosts a kind.
 func (m *Member) Hosts(kind string) bool {

@@ -15,8 +15,8 @@ import (
 
 // candidate is a member that slots of a pool may be given to.
 type candidate struct {
-	seat seat
-	seed uint64 // the hash of its store id, so that a restarted silo has the same weights as before
+	memberNumber memberNumber
+	seed         uint64 // the hash of its store id, so that a restarted silo has the same weights as before
 }
 
 // place sets the target of every row. The result is a function of the candidates and of the previous targets.
@@ -36,15 +36,15 @@ func place(rows *[Slots]row, hosts []candidate) {
 		return
 	}
 
-	seats := make([]seat, len(hosts)) // In a cluster of the usual size, scanning this slice is faster than a map lookup.
+	memberNumbers := make([]memberNumber, len(hosts)) // In a cluster of the usual size, scanning this slice is faster than a map lookup.
 	for i, c := range hosts {
-		seats[i] = c.seat
+		memberNumbers[i] = c.memberNumber
 	}
 
 	load := make([]int, len(hosts))
 	var free []int
 	for slot := range rows {
-		if i := slices.Index(seats, rows[slot].target); i >= 0 {
+		if i := slices.Index(memberNumbers, rows[slot].target); i >= 0 {
 			load[i]++
 		} else {
 			free = append(free, slot)
@@ -53,7 +53,7 @@ func place(rows *[Slots]row, hosts []candidate) {
 
 	spare := spareCapacities(load, hosts)
 	if slices.Min(spare) < 0 {
-		free = append(free, shedSurplus(rows, hosts, seats, spare)...)
+		free = append(free, shedSurplus(rows, hosts, memberNumbers, spare)...)
 	}
 	if len(free) > 0 {
 		assignFree(rows, hosts, free, spare)
@@ -71,7 +71,7 @@ func spareCapacities(load []int, hosts []candidate) []int {
 	}
 
 	slices.SortFunc(order, func(a, b int) int {
-		return cmp.Or(cmp.Compare(load[b], load[a]), cmp.Compare(hosts[a].seed, hosts[b].seed), cmp.Compare(hosts[a].seat, hosts[b].seat))
+		return cmp.Or(cmp.Compare(load[b], load[a]), cmp.Compare(hosts[a].seed, hosts[b].seed), cmp.Compare(hosts[a].memberNumber, hosts[b].memberNumber))
 	})
 
 	spare := make([]int, n)
@@ -87,7 +87,7 @@ func spareCapacities(load []int, hosts []candidate) []int {
 
 // shedSurplus picks the slots that overloaded candidates give away: those with the highest weight for a candidate with spare
 // capacity.
-func shedSurplus(rows *[Slots]row, hosts []candidate, seats []seat, spare []int) (free []int) {
+func shedSurplus(rows *[Slots]row, hosts []candidate, memberNumbers []memberNumber, spare []int) (free []int) {
 	type weightedSlot struct {
 		slot   int
 		weight uint64
@@ -95,7 +95,7 @@ func shedSurplus(rows *[Slots]row, hosts []candidate, seats []seat, spare []int)
 
 	surplus := make([][]weightedSlot, len(hosts))
 	for slot := range rows {
-		i := slices.Index(seats, rows[slot].target)
+		i := slices.Index(memberNumbers, rows[slot].target)
 		if i < 0 || spare[i] >= 0 {
 			continue
 		}
@@ -148,7 +148,7 @@ func assignFree(rows *[Slots]row, hosts []candidate, free []int, spare []int) {
 			}
 		}
 
-		rows[slot].target = hosts[best].seat
+		rows[slot].target = hosts[best].memberNumber
 		spare[best]--
 	}
 }

@@ -137,7 +137,7 @@ func (c *pendingView) relocate(command Relocate) Outcome {
 
 	// Kinds that are already placed with the ledger must not follow the new kinds to another silo.
 	if leader, known := before.Member(cmp.Or(before.WantedLeader(), command.Leader)); known {
-		c.leader = leader.seat
+		c.leader = leader.memberNumber
 	}
 
 	c.editMembers() // causes the targets to be recomputed

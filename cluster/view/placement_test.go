@@ -55,7 +55,7 @@ func (l *log) settle() {
 		releases := map[Place]Release{}
 		for r := range l.Table().Rows {
 			if r.Holder != r.Target {
-				of := Place{r.Pool, int(l.Table().seatOf(r.Holder))}
+				of := Place{r.Pool, int(l.Table().memberNumberOf(r.Holder))}
 				x := releases[of]
 				x.Run = r.Holder
 				x.Pool = r.Pool
@@ -76,9 +76,9 @@ func (l *log) settle() {
 	l.t.Fatal("slots go on moving")
 }
 
-func (t *Table) seatOf(r Run) seat {
+func (t *Table) memberNumberOf(r Run) memberNumber {
 	m, _ := t.Has(r)
-	return m.seat
+	return m.memberNumber
 }
 
 const testKeys = 100_000

@@ -103,7 +103,7 @@ func (t *Table) WantedLeader() SiloID {
 
 	for _, p := range t.pools {
 		if target := p.rows[0].target; target != 0 && t.WithLedger(p.kinds[0]) {
-			if m := t.Members[t.seats[target]]; m.Voter {
+			if m := t.Members[t.memberNumbers[target]]; m.Voter {
 				return m.ID
 			}
 		}
@@ -117,7 +117,7 @@ func (t *Table) WantedLeader() SiloID {
 //
 // With only one ledger, all such pools should go to the same silo. chosen is the silo chosen for the earlier pools, or 0, and the
 // result is the value to pass for the next pool.
-func (t *Table) placeWithLedger(rows *[Slots]row, kind string, chosen seat) seat {
+func (t *Table) placeWithLedger(rows *[Slots]row, kind string, chosen memberNumber) memberNumber {
 	// Table.index has not run yet, and the choices below need to know whether the view is zoned.
 	t.indexZones()
 	ledgers := t.Ledgers()
@@ -136,15 +136,15 @@ func (t *Table) placeWithLedger(rows *[Slots]row, kind string, chosen seat) seat
 
 	// Unlike PlaceIn, this includes silos without a disk, because release 0.5 must compute the same targets from the same log.
 	for i, replicas := range ledgers.place(t, t.Staying()) {
-		var leader seat
+		var leader memberNumber
 		if len(replicas) > 0 {
 			if m, _ := t.Member(replicas[0]); m.canTake(kind) {
-				leader = m.seat
+				leader = m.memberNumber
 			}
 		}
 
 		for slot := i; slot < Slots; slot += ledgers.Count {
-			isStillEligible := slices.ContainsFunc(eligible, func(c candidate) bool { return c.seat == before[slot].target })
+			isStillEligible := slices.ContainsFunc(eligible, func(c candidate) bool { return c.memberNumber == before[slot].target })
 			if leader != 0 {
 				rows[slot].target = leader
 			} else if isStillEligible { // the leader may be a silo that is still starting
@@ -159,12 +159,15 @@ func (t *Table) placeWithLedger(rows *[Slots]row, kind string, chosen seat) seat
 // chooseLeader returns the best silo to host a kind and to lead the only ledger, or 0 if no silo can take the kind. Among the
 // silos that may lead, it prefers the one chosen for the other kinds, and then the current target. Otherwise it takes the silo
 // that started last, which a rolling upgrade will not stop again.
-func (t *Table) chooseLeader(kind string, chosen, current seat) seat {
+func (t *Table) chooseLeader(kind string, chosen, current memberNumber) memberNumber {
 	zone := t.LeaderZone()
 
 	// The criteria are compared in this order, and the first difference decides.
 	criteria := func(m *Member) []uint64 {
-		return []uint64{boolToUint(m.Voter), boolToUint(zone != "" && m.Zone() == zone), boolToUint(m.seat == chosen), boolToUint(m.seat == current), m.Since}
+		return []uint64{
+			boolToUint(m.Voter), boolToUint(zone != "" && m.Zone() == zone),
+			boolToUint(m.memberNumber == chosen), boolToUint(m.memberNumber == current), m.Since,
+		}
 	}
 	var best *Member
 	for i := range t.Members {
@@ -177,7 +180,7 @@ func (t *Table) chooseLeader(kind string, chosen, current seat) seat {
 		return 0
 	}
 
-	return best.seat
+	return best.memberNumber
 }
 
 func boolToUint(b bool) uint64 {

@@ -19,9 +19,9 @@ var scratchRows = sync.Pool{New: func() any { return new([Slots]row) }}
 // or rows, while t is still being built. Unless membersChanged is set, the targets are kept, so the targets set by a Steer last
 // until the next membership change.
 //
-// With one ledger, the pools that are placed with the ledger go to the silo whose seat is leader, if it is suitable for them. If
-// leader is 0, the silo is chosen for the first of those pools.
-func (g *Registry) arrange(t *Table, membersChanged bool, leader seat) {
+// With one ledger, the pools that are placed with the ledger go to the silo whose member number is leader, if it is suitable for
+// them. If leader is 0, the silo is chosen for the first of those pools.
+func (g *Registry) arrange(t *Table, membersChanged bool, leader memberNumber) {
 	hosts := t.hostsByKind()
 	if membersChanged {
 		t.pools = g.regroupPools(t.pools, hosts)
@@ -65,10 +65,10 @@ func (g *Registry) arrange(t *Table, membersChanged bool, leader seat) {
 // acquire gives each row that no live member holds to its target, under the number of this view. A Release has set the holder to
 // 0, and a removal has made the holder dead. So no slot is taken from a holder that may still serve it.
 func (t *Table) acquire(rows *[Slots]row) {
-	var alive []seat
+	var alive []memberNumber
 	for i := range t.Members {
 		if m := &t.Members[i]; m.Alive() {
-			alive = append(alive, m.seat)
+			alive = append(alive, m.memberNumber)
 		}
 	}
 
@@ -91,7 +91,7 @@ func (t *Table) hostsByKind() map[string]string {
 	for _, m := range t.Members {
 		if m.Alive() {
 			for _, k := range m.Kinds {
-				hosts[k] = binary.BigEndian.AppendUint32(hosts[k], uint32(m.seat))
+				hosts[k] = binary.BigEndian.AppendUint32(hosts[k], uint32(m.memberNumber))
 			}
 		}
 	}
@@ -102,7 +102,7 @@ func (t *Table) hostsByKind() map[string]string {
 			b = append(b, 0)
 		}
 		if since := t.Relocation(k).Since; since != 0 {
-			b = binary.BigEndian.AppendUint64(append(b, 0, 0), since) // the padding keeps it from looking like seats
+			b = binary.BigEndian.AppendUint64(append(b, 0, 0), since) // the padding keeps it from looking like member numbers
 		}
 
 		sets[k] = string(b)
@@ -114,7 +114,7 @@ func (t *Table) hostsByKind() map[string]string {
 func candidates(members []Member, kind string) (hosts []candidate) {
 	for i := range members {
 		if m := &members[i]; m.canTake(kind) {
-			hosts = append(hosts, candidate{m.seat, seedOf(m.ID)})
+			hosts = append(hosts, candidate{m.memberNumber, seedOf(m.ID)})
 		}
 	}
 

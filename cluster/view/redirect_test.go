@@ -81,9 +81,9 @@ func TestReleasesNameTargetsOnlyFromTheirFormatOn(t *testing.T) {
 	t.Parallel()
 
 	l := newLog(t)
-	asked := Release{Run: l.join(0, 1), Pool: 1, Held: []Held{{0, 1}}, targets: []seat{2}}
+	asked := Release{Run: l.join(0, 1), Pool: 1, Held: []Held{{0, 1}}, targets: []memberNumber{2}}
 
-	for format, targets := range map[int][]seat{CausalFormat - 1: nil, CausalFormat: {2}} {
+	for format, targets := range map[int][]memberNumber{CausalFormat - 1: nil, CausalFormat: {2}} {
 		lead := NewLead(LeadConfig{Format: func(*Table) int { return format }}, 0, l.Current())
 
 		proposed := asked

@@ -12,10 +12,10 @@ import (
 // Registry is the replicated state machine of the membership log, which derives views from the log's entries. One goroutine at a
 // time drives it, in log order. The same entries produce the same views on every silo.
 type Registry struct {
-	table      *Table
-	marks      map[SiloID]uint64 // the mark of each live member's last renewal, 0 before the first; so its length is the number of live members
-	lastSeat   seat              // the last seat that was assigned to an incarnation
-	lastPoolID uint64            // the number of pools created so far
+	table            *Table
+	marks            map[SiloID]uint64 // the mark of each live member's last renewal, 0 before the first; so its length is the number of live members
+	lastMemberNumber memberNumber      // the last member number that was assigned to an incarnation
+	lastPoolID       uint64            // the number of pools created so far
 
 	absences []Absence // see Absent; the slice is replaced, and never modified
 }
@@ -96,7 +96,7 @@ type pendingView struct {
 	membersChanged bool // table.Members has been copied and modified
 	rowsChanged    bool // table.pools has been copied and modified
 	renewed        []Renewal
-	leader         seat // the silo to which a Relocate sends its kinds, or 0
+	leader         memberNumber // the silo to which a Relocate sends its kinds, or 0
 }
 
 func (c *pendingView) apply(command Command) Outcome {
@@ -185,8 +185,8 @@ func (c *pendingView) join(m Member) Outcome {
 	}
 
 	c.registry.endAbsence(m.ID)
-	c.registry.lastSeat++
-	m.seat = c.registry.lastSeat
+	c.registry.lastMemberNumber++
+	m.memberNumber = c.registry.lastMemberNumber
 	c.registry.marks[m.ID] = 0
 	c.editMembers()[i] = m
 	c.setState(i, Joining)
@@ -219,7 +219,7 @@ func (c *pendingView) left(r Run) Outcome {
 
 	for _, p := range c.table.pools {
 		for slot := range p.rows {
-			if p.rows[slot].holder == m.seat {
+			if p.rows[slot].holder == m.memberNumber {
 				return Holding
 			}
 		}
@@ -275,7 +275,7 @@ func (c *pendingView) release(command Release) Outcome {
 	for n, h := range command.Held {
 		r := &rows[h.Slot]
 		isRedirected := n < len(command.targets) && r.target != command.targets[n]
-		if r.holder == m.seat && r.token == h.Token && !isRedirected {
+		if r.holder == m.memberNumber && r.token == h.Token && !isRedirected {
 			r.holder = 0 // arrange gives the slot to its target, in this same view
 			released++
 		}

@@ -192,13 +192,13 @@ func checkRows(t *rapid.T, old, table *Table, tokens map[string]*[Slots]uint64, 
 			released = releasedOf(was.id, commands)
 		}
 
-		count := map[seat]int{}
+		count := map[memberNumber]int{}
 		for slot := range p.rows {
 			is := &p.rows[slot]
 			greatest := &tokens[kind][slot]
 			if was != nil && was.rows[slot].holder != is.holder {
 				from := was.rows[slot]
-				if _, alive := table.seats[from.holder]; alive && !released[Held{slot, from.token}] {
+				if _, alive := table.memberNumbers[from.holder]; alive && !released[Held{slot, from.token}] {
 					t.Fatalf("%s/%d went from seat %d, who lives and did not release it, to %d", kind, slot, from.holder, is.holder)
 				}
 				if is.holder != 0 && is.token <= *greatest {
@@ -211,7 +211,7 @@ func checkRows(t *rapid.T, old, table *Table, tokens map[string]*[Slots]uint64, 
 			}
 
 			*greatest = max(*greatest, is.token)
-			if _, alive := table.seats[is.holder]; is.holder != 0 && !alive || is.holder == 0 && is.target != 0 {
+			if _, alive := table.memberNumbers[is.holder]; is.holder != 0 && !alive || is.holder == 0 && is.target != 0 {
 				t.Fatalf("%s/%d is held by seat %d and meant for %d", kind, slot, is.holder, is.target)
 			}
 
@@ -235,7 +235,7 @@ func releasedOf(pool uint64, commands []Command) map[Held]bool {
 	return released
 }
 
-func checkEven(t *rapid.T, kind string, count map[seat]int, table *Table) {
+func checkEven(t *rapid.T, kind string, count map[memberNumber]int, table *Table) {
 	hosts := candidates(table.Members, kind)
 	if len(hosts) == 0 {
 		return

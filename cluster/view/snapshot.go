@@ -66,7 +66,7 @@ func decodeRows(f wire.Field) (*[Slots]row, error) {
 			b = b[n:]
 		}
 
-		rows[i] = row{seat(v[0]), seat(v[1]), v[2]} // a seat that is truncated here fails the later check for the canonical encoding
+		rows[i] = row{memberNumber(v[0]), memberNumber(v[1]), v[2]} // a member number that is truncated here fails the later check for the canonical encoding
 	}
 
 	if len(b) > 0 {
@@ -78,17 +78,17 @@ func decodeRows(f wire.Field) (*[Slots]row, error) {
 
 // check rejects a decoded table that no log could have produced. The code that uses tables relies on these invariants.
 func (t *Table) check() error {
-	alive := map[seat]bool{0: true}
-	used := map[seat]bool{0: true}
+	alive := map[memberNumber]bool{0: true}
+	used := map[memberNumber]bool{0: true}
 	for i, m := range t.Members {
 		if i > 0 && t.Members[i-1].ID >= m.ID {
 			return fmt.Errorf("members are not sorted at %s", m.ID)
 		}
-		if m.State == 0 || used[m.seat] {
+		if m.State == 0 || used[m.memberNumber] {
 			return fmt.Errorf("member %s has no state, or no seat of its own", m.ID)
 		}
 
-		used[m.seat], alive[m.seat] = true, m.Alive()
+		used[m.memberNumber], alive[m.memberNumber] = true, m.Alive()
 	}
 
 	kinds := map[string]bool{}
@@ -119,16 +119,16 @@ func (t *Table) check() error {
 
 // snapshot is the state of a registry.
 type snapshot struct {
-	table   []byte    `pb:"1"` // the byte 1, followed by a Table
-	seats   seat      `pb:"2"` // the number of seats assigned so far
-	pools   uint64    `pb:"3"` // the number of pools created so far
-	renewed []Renewal `pb:"4,limit=maxListed"`
-	absent  []Absence `pb:"5,limit=MaxAbsent"`
+	table         []byte       `pb:"1"` // the byte 1, followed by a Table
+	memberNumbers memberNumber `pb:"2"` // how many have been assigned so far
+	pools         uint64       `pb:"3"` // the number of pools created so far
+	renewed       []Renewal    `pb:"4,limit=maxListed"`
+	absent        []Absence    `pb:"5,limit=MaxAbsent"`
 }
 
 // Snapshot encodes the state for [Registry.Restore]. Equal states produce equal bytes.
 func (g *Registry) Snapshot() []byte {
-	return putSnapshot([]byte{formatV1}, &snapshot{g.table.Append(nil), g.lastSeat, g.lastPoolID, g.Current().Renewed, g.absences})
+	return putSnapshot([]byte{formatV1}, &snapshot{g.table.Append(nil), g.lastMemberNumber, g.lastPoolID, g.Current().Renewed, g.absences})
 }
 
 // Restore replaces the whole state with one that Snapshot returned. On an error it leaves the state unchanged. Errors caused by
@@ -165,7 +165,7 @@ func (g *Registry) decode(b []byte) (err error) {
 		return err
 	}
 
-	g.lastSeat = s.seats
+	g.lastMemberNumber = s.memberNumbers
 	g.lastPoolID = s.pools
 	g.absences = s.absent
 	g.table, err = DecodeTable(s.table)
@@ -174,7 +174,7 @@ func (g *Registry) decode(b []byte) (err error) {
 	}
 
 	for _, m := range g.table.Members {
-		if m.seat > g.lastSeat {
+		if m.memberNumber > g.lastMemberNumber {
 			return fmt.Errorf("member %s has a seat that was never assigned", m.ID)
 		}
 

@@ -31,7 +31,7 @@ type Grant struct {
 // waiting.
 type Standing struct {
 	self            Run
-	seat            seat // 0 if the silo is not a member
+	memberNumber    memberNumber // 0 if the silo is not a member
 	table           *Table
 	until           time.Duration    // when the lease expires; 0 if the silo has not had a lease yet
 	newestKnownView uint64           // the newest view that another silo has mentioned; no turn starts while table is older
@@ -155,7 +155,7 @@ func (s *Standing) holds(g Grant) (Place, Reason) {
 	case s.hooks.skipOwnership.On():
 	case r.holder == 0:
 		return Place{}, Nowhere
-	case r.holder != s.seat:
+	case r.holder != s.memberNumber:
 		return Place{}, Elsewhere
 	case r.token != g.Token:
 		return Place{}, Moving // the slot was released and came back, or a merge has raised its token
@@ -167,7 +167,7 @@ func (s *Standing) holds(g Grant) (Place, Reason) {
 func (s *Standing) refuse(reason Reason, g Grant) error {
 	r := &Refusal{Reason: reason, Silo: s.self, Kind: g.Kind, Slot: g.Slot, View: s.table.Number}
 	if p := s.table.kinds[g.Kind]; p != nil {
-		if i, ok := s.table.seats[p.rows[g.Slot].holder]; ok {
+		if i, ok := s.table.memberNumbers[p.rows[g.Slot].holder]; ok {
 			r.Holder = s.table.Members[i]
 		}
 	}

@@ -28,8 +28,8 @@ type Table struct {
 
 	pools         []*pool `pb:"3"` // sorted by id
 	kinds         map[string]*pool
-	seats         map[seat]int  // the index in Members of each live member
-	keeperEntries []keeperEntry // the members that store variables, sorted by ID
+	memberNumbers map[memberNumber]int // the index in Members of each live member
+	keeperEntries []keeperEntry        // the members that store variables, sorted by ID
 
 	groupings map[string]wire.Grouping // by kind, for the kinds that have a grouping
 
@@ -44,12 +44,12 @@ type Table struct {
 type pool struct {
 	id    uint64      `pb:"1"`
 	kinds []string    `pb:"2"`                               // sorted
-	rows  *[Slots]row `pb:"3,put=appendRows,get=decodeRows"` // encoded as three varints each: the seats of holder and target, and the token
+	rows  *[Slots]row `pb:"3,put=appendRows,get=decodeRows"` // encoded as three varints each: the member numbers of holder and target, and the token
 }
 
 // row is one slot of a pool.
 type row struct {
-	holder, target seat // 0 if there is none
+	holder, target memberNumber // 0 if there is none
 	token          uint64
 }
 
@@ -126,7 +126,7 @@ func (t *Table) HeldBy(kind string, silo SiloID) (held SlotSet, newestToken uint
 
 	held = SlotsWhere(func(slot int) bool {
 		r := &p.rows[slot]
-		if r.holder != m.seat {
+		if r.holder != m.memberNumber {
 			return false
 		}
 
@@ -174,7 +174,7 @@ func (t *Table) OwnerOfSlot(kind string, slot int) (Member, bool) {
 		return Member{}, false
 	}
 
-	i, ok := t.seats[p.rows[slot].holder]
+	i, ok := t.memberNumbers[p.rows[slot].holder]
 	if !ok {
 		return Member{}, false
 	}
@@ -216,8 +216,8 @@ func (t *Table) row(p *pool, slot int) Row {
 	return Row{Place{p.id, slot}, t.run(r.holder), r.token, t.run(r.target)}
 }
 
-func (t *Table) run(s seat) Run {
-	i, ok := t.seats[s]
+func (t *Table) run(s memberNumber) Run {
+	i, ok := t.memberNumbers[s]
 	if !ok {
 		return Run{}
 	}
@@ -268,9 +268,9 @@ func (t *Table) Held(r Run) (held, moving int) {
 
 	for _, p := range t.pools {
 		for i := range p.rows {
-			if p.rows[i].holder == m.seat {
+			if p.rows[i].holder == m.memberNumber {
 				held++
-				if p.rows[i].target != m.seat {
+				if p.rows[i].target != m.memberNumber {
 					moving++
 				}
 			}
@@ -282,10 +282,10 @@ func (t *Table) Held(r Run) (held, moving int) {
 
 // index builds the lookup fields from Members and pools. It is the last step of building or decoding a table.
 func (t *Table) index() {
-	t.seats = make(map[seat]int, len(t.Members))
+	t.memberNumbers = make(map[memberNumber]int, len(t.Members))
 	for i := range t.Members {
 		if t.Members[i].Alive() {
-			t.seats[t.Members[i].seat] = i
+			t.memberNumbers[t.Members[i].memberNumber] = i
 		}
 	}
 

@@ -22,7 +22,7 @@ func Frozen(number uint64, kinds []string, members ...Member) *Table {
 			m.Kinds = slices.Compact(slices.Sorted(slices.Values(kinds)))
 		}
 
-		m.seat = seat(i + 1)
+		m.memberNumber = memberNumber(i + 1)
 		t.Members = append(t.Members, m)
 	}
 
@@ -38,7 +38,7 @@ func Frozen(number uint64, kinds []string, members ...Member) *Table {
 func Always(self Run, t *Table) *Standing {
 	s := &Standing{self: self, table: t, until: time.Duration(math.MaxInt64)}
 	if m, ok := t.Has(self); ok {
-		s.seat = m.seat
+		s.memberNumber = m.memberNumber
 	}
 	return s
 }

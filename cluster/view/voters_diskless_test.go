@@ -133,7 +133,7 @@ func TestLedgersLeaveDisklessSilos(t *testing.T) {
 func TestDisksDoNotChangeTheTargetsOfSlots(t *testing.T) {
 	t.Parallel()
 
-	targets := func(silos string) (all []seat) {
+	targets := func(silos string) (all []memberNumber) {
 		table := *newLogOf(t, silos).Table()
 		table.Members = slices.Clone(table.Members)
 		table.Members[0].Versions = append(Ledgers{Count: 6, Replicas: 3}.Versions(), table.Members[0].Versions...)

@@ -72,7 +72,9 @@ type feedVariable[L crdt.Lattice[L], E, Out comparable] struct {
 	hash  uint64 // this variable's contribution to the feed's hash
 }
 
-func newFeed[L crdt.Lattice[L], E, Out comparable](elements Elements[L, E], out crdt.Codec[Out], wrapperFor func(string) (func(E) Out, error)) *feed[L, E, Out] {
+func newFeed[L crdt.Lattice[L], E, Out comparable](
+	elements Elements[L, E], out crdt.Codec[Out], wrapperFor func(string) (func(E) Out, error),
+) *feed[L, E, Out] {
 	return &feed[L, E, Out]{elements: elements, out: out, wrapperFor: wrapperFor, variables: make(map[string]*feedVariable[L, E, Out])}
 }
 

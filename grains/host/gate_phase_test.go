@@ -34,7 +34,9 @@ func TestPhasesGoForward(t *testing.T) {
 // Nobody deactivates a grain while a turn is left, and none goes without somebody who sees to it.
 func TestPhasesAreNotSkipped(t *testing.T) {
 	t.Parallel()
-	for _, step := range [][2]phase{{serving, empty}, {serving, stopping}, {refusing, deactivating}, {refusing, terminated}, {stopping, terminated}, {empty, terminated}} {
+	for _, step := range [][2]phase{
+		{serving, empty}, {serving, stopping}, {refusing, deactivating}, {refusing, terminated}, {stopping, terminated}, {empty, terminated},
+	} {
 		require.Panics(t, func() { step[0].advanceTo(step[1]) }, "%d to %d", step[0], step[1])
 	}
 }

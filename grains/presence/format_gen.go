@@ -7,23 +7,23 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// decodeShowing decodes the message Showing. Bytes alias b, unless their field is copied.
-func decodeShowing(b []byte) (none showing, _ error) {
-	var v showing
-	if err := takeShowing(b, &v); err != nil {
+// decodeShowRequest decodes the message ShowRequest. Bytes alias b, unless their field is copied.
+func decodeShowRequest(b []byte) (none showRequest, _ error) {
+	var v showRequest
+	if err := takeShowRequest(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
 }
 
-func putShowing(b []byte, v *showing) []byte {
+func putShowRequest(b []byte, v *showRequest) []byte {
 	b = wire.AppendString(b, 1, string(v.Member))
 	b = wire.AppendUint(b, 2, uint64(v.Number))
 	b = wire.AppendBytes(b, 3, v.Value)
 	return b
 }
 
-func takeShowing(b []byte, v *showing) (err error) {
+func takeShowRequest(b []byte, v *showRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -54,22 +54,22 @@ func takeShowing(b []byte, v *showing) (err error) {
 	return err
 }
 
-// decodeWatching decodes the message Watching. Bytes alias b, unless their field is copied.
-func decodeWatching(b []byte) (none watching, _ error) {
-	var v watching
-	if err := takeWatching(b, &v); err != nil {
+// decodeWatchRequest decodes the message WatchRequest. Bytes alias b, unless their field is copied.
+func decodeWatchRequest(b []byte) (none watchRequest, _ error) {
+	var v watchRequest
+	if err := takeWatchRequest(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
 }
 
-func putWatching(b []byte, v *watching) []byte {
+func putWatchRequest(b []byte, v *watchRequest) []byte {
 	b = wire.AppendString(b, 1, string(v.Member))
 	b = wire.AppendUint(b, 2, uint64(v.After))
 	return b
 }
 
-func takeWatching(b []byte, v *watching) (err error) {
+func takeWatchRequest(b []byte, v *watchRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -94,16 +94,16 @@ func takeWatching(b []byte, v *watching) (err error) {
 	return err
 }
 
-// decodeNews decodes the message News. Bytes alias b, unless their field is copied.
-func decodeNews(b []byte) (none news, _ error) {
-	var v news
-	if err := takeNews(b, &v); err != nil {
+// decodeRoomUpdate decodes the message RoomUpdate. Bytes alias b, unless their field is copied.
+func decodeRoomUpdate(b []byte) (none roomUpdate, _ error) {
+	var v roomUpdate
+	if err := takeRoomUpdate(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
 }
 
-func putNews(b []byte, v *news) []byte {
+func putRoomUpdate(b []byte, v *roomUpdate) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.Version))
 	b = wire.AppendBool(b, 2, v.Whole)
 	for i := range v.Peers {
@@ -116,7 +116,7 @@ func putNews(b []byte, v *news) []byte {
 	return b
 }
 
-func takeNews(b []byte, v *news) (err error) {
+func takeRoomUpdate(b []byte, v *roomUpdate) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -8,7 +8,7 @@ import (
 
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
-	decodetest.Golden(t, "Showing", showingCodec.Append, showingCodec.Decode)
-	decodetest.Golden(t, "Watching", watchingCodec.Append, watchingCodec.Decode)
-	decodetest.Golden(t, "News", watchReplyCodec.Append, watchReplyCodec.Decode)
+	decodetest.Golden(t, "ShowRequest", showRequestCodec.Append, showRequestCodec.Decode)
+	decodetest.Golden(t, "WatchRequest", watchRequestCodec.Append, watchRequestCodec.Decode)
+	decodetest.Golden(t, "RoomUpdate", watchReplyCodec.Append, watchReplyCodec.Decode)
 }

@@ -11,10 +11,10 @@ import (
 // (member.go) call the methods, and a room (room.go) serves them. The code generator, grainc, describes the same methods and
 // messages in the schema table (codegen/internal/check/presence.go). So Silo.API serves a room as it does any grain.
 
-// showing is the argument of Show and Hide.
+// showRequest is the argument of Show and Hide.
 //
-//pb:options decode=decodeShowing
-type showing struct {
+//pb:options decode=decodeShowRequest
+type showRequest struct {
 	// Member is random, and other members never learn it.
 	Member string `pb:"1"`
 	// Number grows with each call of the member, so that a late call undoes nothing.
@@ -23,20 +23,20 @@ type showing struct {
 }
 
 // Carried implements wire.Carrier.
-func (s showing) Carried(k wire.Kind) (encoded []byte, codec any) { return s.Value, k.Presence() }
+func (s showRequest) Carried(k wire.Kind) (encoded []byte, codec any) { return s.Value, k.Presence() }
 
-// watching is the argument of Watch.
+// watchRequest is the argument of Watch.
 //
-//pb:options decode=decodeWatching
-type watching struct {
+//pb:options decode=decodeWatchRequest
+type watchRequest struct {
 	Member string `pb:"1"` // the watching member, which is left out of the reply
 	After  uint64 `pb:"2"` // the version of the last reply, or 0
 }
 
-// news is the reply of Watch: what has changed in a room.
+// roomUpdate is the reply of Watch: what has changed in a room.
 //
-//pb:options decode=decodeNews
-type news struct {
+//pb:options decode=decodeRoomUpdate
+type roomUpdate struct {
 	Version uint64   `pb:"1"`
 	Whole   bool     `pb:"2"` // Peers is the complete list, so all other members have left
 	Peers   []peer   `pb:"3"`
@@ -50,35 +50,35 @@ type peer struct {
 }
 
 var (
-	showingCodec    = wire.Codec[showing]{Append: func(b []byte, v showing) []byte { return putShowing(b, &v) }, Decode: decodeShowing}
-	watchingCodec   = wire.Codec[watching]{Append: func(b []byte, v watching) []byte { return putWatching(b, &v) }, Decode: decodeWatching}
-	watchReplyCodec = wire.Codec[news]{Append: func(b []byte, v news) []byte { return putNews(b, &v) }, Decode: decodeNews}
+	showRequestCodec  = wire.Codec[showRequest]{Append: func(b []byte, v showRequest) []byte { return putShowRequest(b, &v) }, Decode: decodeShowRequest}
+	watchRequestCodec = wire.Codec[watchRequest]{Append: func(b []byte, v watchRequest) []byte { return putWatchRequest(b, &v) }, Decode: decodeWatchRequest}
+	watchReplyCodec   = wire.Codec[roomUpdate]{Append: func(b []byte, v roomUpdate) []byte { return putRoomUpdate(b, &v) }, Decode: decodeRoomUpdate}
 )
 
 // server is implemented by *room. The methods reach the room through this interface, so that WebAssembly bundles do not link it.
 type server interface {
-	show(context.Context, showing) error
-	hide(context.Context, showing) error
-	watch(context.Context, watching) (news, error)
+	show(context.Context, showRequest) error
+	hide(context.Context, showRequest) error
+	watch(context.Context, watchRequest) (roomUpdate, error)
 }
 
 // All methods are ReadOnly, because they store nothing and may be repeated. The room has a lock of its own.
 var (
-	show = wire.Method[showing, struct{}]{
-		Number: 1, Name: "Show", Traits: wire.Traits{ReadOnly: true}, Args: showingCodec, Result: wire.EmptyCodec,
-		Do: func(ctx context.Context, r any, s showing) (struct{}, error) {
+	show = wire.Method[showRequest, struct{}]{
+		Number: 1, Name: "Show", Traits: wire.Traits{ReadOnly: true}, Args: showRequestCodec, Result: wire.EmptyCodec,
+		Do: func(ctx context.Context, r any, s showRequest) (struct{}, error) {
 			return struct{}{}, r.(server).show(ctx, s)
 		},
 	}
-	hide = wire.Method[showing, struct{}]{
-		Number: 2, Name: "Hide", Traits: wire.Traits{ReadOnly: true}, Args: showingCodec, Result: wire.EmptyCodec,
-		Do: func(ctx context.Context, r any, s showing) (struct{}, error) {
+	hide = wire.Method[showRequest, struct{}]{
+		Number: 2, Name: "Hide", Traits: wire.Traits{ReadOnly: true}, Args: showRequestCodec, Result: wire.EmptyCodec,
+		Do: func(ctx context.Context, r any, s showRequest) (struct{}, error) {
 			return struct{}{}, r.(server).hide(ctx, s)
 		},
 	}
-	watch = wire.Method[watching, news]{
-		Number: 3, Name: "Watch", Traits: wire.Traits{ReadOnly: true}, Args: watchingCodec, Result: watchReplyCodec,
-		Do: func(ctx context.Context, r any, w watching) (news, error) { return r.(server).watch(ctx, w) },
+	watch = wire.Method[watchRequest, roomUpdate]{
+		Number: 3, Name: "Watch", Traits: wire.Traits{ReadOnly: true}, Args: watchRequestCodec, Result: watchReplyCodec,
+		Do: func(ctx context.Context, r any, w watchRequest) (roomUpdate, error) { return r.(server).watch(ctx, w) },
 	}
 )
 

@@ -127,7 +127,7 @@ func (m *Member[V]) wake() {
 func (m *Member[V]) run() {
 	defer close(m.done)
 
-	s, mayBeShown := showing{Member: m.id}, false // mayBeShown: the room may have a value, so a Hide is needed
+	s, mayBeShown := showRequest{Member: m.id}, false // mayBeShown: the room may have a value, so a Hide is needed
 	send := func(ctx context.Context, timeout time.Duration) (err error) {
 		method := &show
 		if s.Value == nil {
@@ -204,7 +204,7 @@ func (m *Member[V]) Others(ctx context.Context) iter.Seq2[[]Peer[V], error] {
 			case ctx.Err() != nil || m.lifeCtx.Err() != nil:
 				return
 			case isTransient(err), errors.As(err, new(*wire.RemoteError)): // The only error of the method is errTooManyWatchers.
-				n = news{Whole: true}
+				n = roomUpdate{Whole: true}
 				delay = retryDelay
 			case err != nil:
 				yield(nil, err)
@@ -223,13 +223,13 @@ func (m *Member[V]) Others(ctx context.Context) iter.Seq2[[]Peer[V], error] {
 	}
 }
 
-func (m *Member[V]) fetch(ctx context.Context, after uint64) (news, error) {
+func (m *Member[V]) fetch(ctx context.Context, after uint64) (roomUpdate, error) {
 	ctx, cancel := context.WithTimeout(ctx, valueLifetime)
 	defer cancel()
-	return wire.Call(ctx, m.room, &watch, watching{m.id, after})
+	return wire.Call(ctx, m.room, &watch, watchRequest{m.id, after})
 }
 
-func (m *Member[V]) apply(peers map[string]Peer[V], n news) (changed bool) {
+func (m *Member[V]) apply(peers map[string]Peer[V], n roomUpdate) (changed bool) {
 	previousCount := len(peers)
 	if n.Whole {
 		clear(peers)

@@ -132,7 +132,7 @@ func idOf(origin wire.Origin, member string) string {
 	return hex.EncodeToString(sum[:12])
 }
 
-func (r *room) show(ctx context.Context, s showing) (err error) {
+func (r *room) show(ctx context.Context, s showRequest) (err error) {
 	err = checkSize(s.Value)
 	if err != nil {
 		return err
@@ -151,13 +151,13 @@ func (r *room) show(ctx context.Context, s showing) (err error) {
 	return r.put(wire.OriginOf(ctx), s)
 }
 
-func (r *room) hide(ctx context.Context, s showing) error {
+func (r *room) hide(ctx context.Context, s showRequest) error {
 	s.Value = nil
 	_ = r.put(wire.OriginOf(ctx), s) // A member that gets no entry shows nothing.
 	return nil
 }
 
-func (r *room) put(origin wire.Origin, s showing) error {
+func (r *room) put(origin wire.Origin, s showRequest) error {
 	id := idOf(origin, s.Member)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -220,7 +220,7 @@ func (r *room) expireIn(d time.Duration, entry *memberEntry) {
 }
 
 // watch replies when the room has changed, or after renewInterval. The room keeps no state for a watcher between two calls.
-func (r *room) watch(ctx context.Context, w watching) (news, error) {
+func (r *room) watch(ctx context.Context, w watchRequest) (roomUpdate, error) {
 	origin := wire.OriginOf(ctx)
 	wait := renewInterval
 	if deadline, ok := ctx.Deadline(); ok {
@@ -235,7 +235,7 @@ func (r *room) watch(ctx context.Context, w watching) (news, error) {
 	defer r.mu.Unlock()
 
 	if !r.watchers.admits(origin, maxWatchers) {
-		return news{}, errTooManyWatchers
+		return roomUpdate{}, errTooManyWatchers
 	}
 
 	r.watchers.add(origin.Principal, 1)
@@ -260,8 +260,8 @@ func (r *room) await(ctx context.Context) bool {
 
 // changesSince returns the changes after a version, except those of the member ownID; r.mu is held. It returns the whole room for
 // a version that is too old, or that belongs to another activation.
-func (r *room) changesSince(version uint64, ownID string) news {
-	n := news{Version: r.version, Whole: version < r.horizon || version > r.version}
+func (r *room) changesSince(version uint64, ownID string) roomUpdate {
+	n := roomUpdate{Version: r.version, Whole: version < r.horizon || version > r.version}
 	for id, entry := range r.entries {
 		switch {
 		case id == ownID, !n.Whole && entry.version <= version:

@@ -21,7 +21,7 @@ func TestSeatsAreBoundedAndFreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := &sharedState{recode: func(b []byte) ([]byte, error) { return b, nil }}
 		fill := func(r *room, principal any) (n int) {
-			for n <= maxEntries && r.show(as(principal), showing{Member: fmt.Sprint(n), Value: make([]byte, maxValue)}) == nil {
+			for n <= maxEntries && r.show(as(principal), showRequest{Member: fmt.Sprint(n), Value: make([]byte, maxValue)}) == nil {
 				n++
 			}
 			return n
@@ -32,7 +32,7 @@ func TestSeatsAreBoundedAndFreed(t *testing.T) {
 			require.Equal(t, fairShare, fill(r, i))
 		}
 		require.Zero(t, fill(r, "late"))
-		n, err := r.watch(as("late"), watching{})
+		n, err := r.watch(as("late"), watchRequest{})
 		require.NoError(t, err)
 		require.Len(t, n.Peers, maxEntries)
 		require.Less(t, len(watchReplyCodec.Append(nil, n)), 1<<20)
@@ -56,7 +56,7 @@ func TestWatchersAreBoundedAndFreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := new(sharedState).newRoom(nil)
 		try := func(principal string, after uint64) error {
-			_, err := r.watch(as(principal), watching{After: after})
+			_, err := r.watch(as(principal), watchRequest{After: after})
 			return err
 		}
 

@@ -22,10 +22,10 @@ func Subscribed(k wire.Kind, handlers ...Handler) wire.Kind {
 	}})
 }
 
-// brought is the argument of ReceiveEvent: an event to deliver, and the name of the subscribed method that is to get it.
+// deliveryRequest is the argument of ReceiveEvent: an event to deliver, and the name of the subscribed method that is to get it.
 //
-//pb:options decode=decodeBrought order=5
-type brought struct {
+//pb:options decode=decodeDeliveryRequest order=5
+type deliveryRequest struct {
 	Method string `pb:"1,if=!v.Large 5,has=Large,omitempty,name=large_method"`
 	Data   []byte `pb:"2,copy,if=!v.Large"`
 	At     uint64 `pb:"3"`
@@ -39,14 +39,17 @@ type brought struct {
 	Values *wire.Values `pb:"15,put=.Append,get=wire.DecodeValues,type=wire.Values"`
 }
 
-var deliveryCodec = wire.Codec[brought]{Append: func(b []byte, v brought) []byte { return putBrought(b, &v) }, Decode: decodeBrought}
+var deliveryCodec = wire.Codec[deliveryRequest]{
+	Append: func(b []byte, v deliveryRequest) []byte { return putDeliveryRequest(b, &v) },
+	Decode: decodeDeliveryRequest,
+}
 
 // deliveryMethod creates ReceiveEvent, which runs in the grain's turn and calls the subscribed method that the event names. Its
 // result is false if this build has no method of that name.
-func deliveryMethod(handlers []Handler) *wire.Method[brought, bool] {
-	return &wire.Method[brought, bool]{
+func deliveryMethod(handlers []Handler) *wire.Method[deliveryRequest, bool] {
+	return &wire.Method[deliveryRequest, bool]{
 		Number: wire.DeliverNumber, Name: "ReceiveEvent", Args: deliveryCodec, Result: wire.BoolCodec[bool](),
-		Do: func(ctx context.Context, impl any, e brought) (bool, error) {
+		Do: func(ctx context.Context, impl any, e deliveryRequest) (bool, error) {
 			ctx = wire.WithOrigin(ctx, e.Origin)
 			if e.Again {
 				ctx = asRetry(ctx)
@@ -96,7 +99,7 @@ type deliverer struct {
 	events    wire.EventService // the host's Log
 	kind      string
 	receivers []*receiver
-	method    *wire.Method[brought, bool]
+	method    *wire.Method[deliveryRequest, bool]
 	callCtx   context.Context // the context of the calls to grains. It outlasts the reading, so that calls can finish when the silo stops
 	moved     chan struct{}   // capacity one: signals that slots have moved since the last assign
 
@@ -125,7 +128,7 @@ type worker struct {
 }
 
 // startDeliverer starts a deliverer. stop ends the reading at once, and waits for the calls in flight until its context ends.
-func startDeliverer(h wire.EventHost, kind string, m *wire.Method[brought, bool], handlers []Handler) (stop func(context.Context)) {
+func startDeliverer(h wire.EventHost, kind string, m *wire.Method[deliveryRequest, bool], handlers []Handler) (stop func(context.Context)) {
 	d := &deliverer{EventHost: h, events: h.Log.(wire.EventService), kind: kind, method: m, moved: make(chan struct{}, 1), workers: map[part]worker{}}
 	for _, h := range handlers {
 		d.receivers = append(d.receivers, &receiver{Handler: h})

@@ -54,16 +54,16 @@ func takeFailedAt(b []byte, v *failedAt) (err error) {
 	return err
 }
 
-// decodeBrought decodes the message Brought. Bytes alias b, unless their field is copied.
-func decodeBrought(b []byte) (none brought, _ error) {
-	var v brought
-	if err := takeBrought(b, &v); err != nil {
+// decodeDeliveryRequest decodes the message DeliveryRequest. Bytes alias b, unless their field is copied.
+func decodeDeliveryRequest(b []byte) (none deliveryRequest, _ error) {
+	var v deliveryRequest
+	if err := takeDeliveryRequest(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
 }
 
-func putBrought(b []byte, v *brought) []byte {
+func putDeliveryRequest(b []byte, v *deliveryRequest) []byte {
 	if v.Large {
 		b = wire.AppendString(b, 5, string(v.Method))
 	}
@@ -81,7 +81,7 @@ func putBrought(b []byte, v *brought) []byte {
 	return b
 }
 
-func takeBrought(b []byte, v *brought) (err error) {
+func takeDeliveryRequest(b []byte, v *deliveryRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -198,16 +198,16 @@ func takeEvent(b []byte, v *event) (err error) {
 
 func putProgressRecord(b []byte, v *progressRecord) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.upTo))
-	for i := range v.had {
-		b = wire.AppendUint(b, 2, uint64(v.had[i]))
+	for i := range v.deliveredAhead {
+		b = wire.AppendUint(b, 2, uint64(v.deliveredAhead[i]))
 	}
 	for i := range v.behind {
 		b = append(b, 0x1a, 0)
 		b = wire.SealedUnlessEmpty(putRow(b, &v.behind[i]), len(b)-2, 2)
 	}
-	for i := range v.tries {
+	for i := range v.attemptCounts {
 		b = append(b, 0x22, 0)
-		b = wire.SealedUnlessEmpty(putRow(b, &v.tries[i]), len(b)-2, 2)
+		b = wire.SealedUnlessEmpty(putRow(b, &v.attemptCounts[i]), len(b)-2, 2)
 	}
 	b = wire.AppendUint(b, 5, uint64(v.newestAt))
 	b = wire.AppendUint(b, 6, uint64(v.newestTime))
@@ -233,7 +233,7 @@ func takeProgressRecord(b []byte, v *progressRecord) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.had = append(v.had, uint64(raw))
+			v.deliveredAhead = append(v.deliveredAhead, uint64(raw))
 		case 3:
 			raw, bad := f.Bytes()
 			if bad != nil {
@@ -249,7 +249,7 @@ func takeProgressRecord(b []byte, v *progressRecord) (err error) {
 			}
 			var x row
 			err = takeRow(raw, &x)
-			v.tries = append(v.tries, x)
+			v.attemptCounts = append(v.attemptCounts, x)
 		case 5:
 			raw, bad := f.Uint()
 			if bad != nil {

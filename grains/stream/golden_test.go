@@ -13,7 +13,7 @@ import (
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
 
-	decodetest.Golden(t, "Brought", deliveryCodec.Append, deliveryCodec.Decode)
+	decodetest.Golden(t, "DeliveryRequest", deliveryCodec.Append, deliveryCodec.Decode)
 	decodetest.Golden(t, "Event", eventCodec.Append, eventCodec.Decode)
 	decodetest.Golden(t, "Query", queryCodec.Append, queryCodec.Decode)
 	decodetest.Golden(t, "StoredEvent", storedCodec.Append, storedCodec.Decode)

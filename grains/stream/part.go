@@ -409,11 +409,11 @@ func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
 }
 
 // argsOf returns the argument with which ReceiveEvent delivers e.
-func (f *partDelivery) argsOf(e wire.Event) brought {
+func (f *partDelivery) argsOf(e wire.Event) deliveryRequest {
 	if len(e.Data) > f.events.MaxMessage() {
-		return brought{Method: f.Handler.method, At: e.Position, Large: true, Origin: e.Origin}
+		return deliveryRequest{Method: f.Handler.method, At: e.Position, Large: true, Origin: e.Origin}
 	}
-	return brought{Method: f.Handler.method, At: e.Position, Data: e.Data, Origin: e.Origin}
+	return deliveryRequest{Method: f.Handler.method, At: e.Position, Data: e.Data, Origin: e.Origin}
 }
 
 // recordFailure records why the first event of a queue is still undelivered.

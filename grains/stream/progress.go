@@ -16,11 +16,11 @@ import (
 // have failed. Silos of earlier releases know only the other record, called the plain record, so its position stays before the
 // first undelivered event of any key that is behind. Each record is valid by itself, so they need not be written atomically.
 type progress struct {
-	upTo   uint64
-	had    map[uint64]bool // positions after upTo that were delivered
-	behind map[string]span // by key
-	tries  map[uint64]int  // the number of failed attempts of undelivered events, by position
-	newest newest
+	upTo           uint64
+	deliveredAhead map[uint64]bool // positions after upTo that were delivered
+	behind         map[string]span // by key
+	attemptCounts  map[uint64]int  // the number of failed attempts of undelivered events, by position
+	newest         newest
 }
 
 // newest is the last event that was read: see wire.EventQuery.
@@ -34,10 +34,10 @@ type span struct{ after, last uint64 }
 
 // progressRecord is either of the two records.
 type progressRecord struct {
-	upTo   uint64   `pb:"1"`
-	had    []uint64 `pb:"2,omitempty"` // delivered positions, as offsets from upTo
-	behind []row    `pb:"3,omitempty"` // key, after, last
-	tries  []row    `pb:"4,omitempty"` // position, count
+	upTo           uint64   `pb:"1"`
+	deliveredAhead []uint64 `pb:"2,omitempty"` // delivered positions, as offsets from upTo
+	behind         []row    `pb:"3,omitempty"` // key, after, last
+	attemptCounts  []row    `pb:"4,omitempty"` // position, count
 	// These two fields have highBit set, because release 0.2 treats every unknown field as an element of the field had. The time
 	// is in Unix nanoseconds.
 	newestAt   uint64 `pb:"5"`
@@ -60,12 +60,12 @@ func (p progress) encode() (plain, full []byte) {
 	r := p.record(p.upTo)
 	lowest := p.upTo
 
-	for _, position := range slices.Sorted(maps.Keys(p.had)) {
-		r.had = append(r.had, position-p.upTo)
+	for _, position := range slices.Sorted(maps.Keys(p.deliveredAhead)) {
+		r.deliveredAhead = append(r.deliveredAhead, position-p.upTo)
 	}
 
 	plain = putProgressRecord(nil, &r)
-	if len(p.behind)+len(p.tries) == 0 {
+	if len(p.behind)+len(p.attemptCounts) == 0 {
 		return plain, nil
 	}
 
@@ -75,8 +75,8 @@ func (p progress) encode() (plain, full []byte) {
 		r.behind = append(r.behind, row{[]byte(key), s.after, s.last})
 	}
 
-	for _, position := range slices.Sorted(maps.Keys(p.tries)) {
-		r.tries = append(r.tries, row{nil, position, uint64(p.tries[position])})
+	for _, position := range slices.Sorted(maps.Keys(p.attemptCounts)) {
+		r.attemptCounts = append(r.attemptCounts, row{nil, position, uint64(p.attemptCounts[position])})
 	}
 
 	// The plain record names no keys, so it must go back to before the oldest event of those that are behind.
@@ -90,7 +90,7 @@ func (p progress) encode() (plain, full []byte) {
 // decodeProgress merges the two records: an event counts as delivered if either record shows it as delivered. Either record may
 // be the newer one.
 func decodeProgress(plain, full []byte) (progress, error) {
-	p := progress{had: map[uint64]bool{}, behind: map[string]span{}, tries: map[uint64]int{}}
+	p := progress{deliveredAhead: map[uint64]bool{}, behind: map[string]span{}, attemptCounts: map[uint64]int{}}
 	plainUpTo, err := p.add(plain)
 	if err != nil {
 		return p, err
@@ -119,16 +119,16 @@ func (p *progress) add(record []byte) (upTo uint64, _ error) {
 		p.newest = newest{position, time.Unix(0, int64(r.newestTime&^highBit))}
 	}
 
-	for _, n := range r.had {
-		p.had[r.upTo+n] = true
+	for _, n := range r.deliveredAhead {
+		p.deliveredAhead[r.upTo+n] = true
 	}
 
 	for _, row := range r.behind {
 		p.behind[string(row.key)] = span{row.first, row.second}
 	}
 
-	for _, row := range r.tries {
-		p.tries[row.first] = int(row.second)
+	for _, row := range r.attemptCounts {
+		p.attemptCounts[row.first] = int(row.second)
 	}
 
 	return r.upTo, err

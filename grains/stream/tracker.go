@@ -96,7 +96,10 @@ func (q *keyQueue) deliveredUpTo() uint64 {
 }
 
 func newTracker(p progress) *tracker {
-	t := &tracker{readUpTo: p.upTo, newest: p.newest, queues: map[string]*keyQueue{}, deliveredAhead: p.had, attempts: p.tries, deleted: map[string]uint64{}}
+	t := &tracker{
+		readUpTo: p.upTo, newest: p.newest, queues: map[string]*keyQueue{},
+		deliveredAhead: p.deliveredAhead, attempts: p.attemptCounts, deleted: map[string]uint64{},
+	}
 	for key, s := range p.behind {
 		t.queues[key] = &keyQueue{key: key, behind: true, spilled: true, spilledAfter: s.after, lastEvicted: s.last, last: s.last, waiting: 1}
 		t.keyBytes += len(key) + keyOverhead
@@ -288,18 +291,18 @@ func (t *tracker) hasMore(q *keyQueue) bool {
 //
 // progress also drops the entries of t.deliveredAhead, t.deleted and t.attempts that the reader has passed.
 func (t *tracker) progress() progress {
-	p := progress{upTo: t.readUpTo, newest: t.newest, had: map[uint64]bool{}, behind: map[string]span{}, tries: map[uint64]int{}}
+	p := progress{upTo: t.readUpTo, newest: t.newest, deliveredAhead: map[uint64]bool{}, behind: map[string]span{}, attemptCounts: map[uint64]int{}}
 	if len(t.window) > 0 {
 		p.upTo = t.window[0].position - 1
 	}
 
 	maps.DeleteFunc(t.deliveredAhead, func(position uint64, _ bool) bool { return position <= t.readUpTo }) // they have expired
 	maps.DeleteFunc(t.deleted, func(_ string, upTo uint64) bool { return upTo <= t.readUpTo })
-	maps.Copy(p.had, t.deliveredAhead)
+	maps.Copy(p.deliveredAhead, t.deliveredAhead)
 
 	for _, e := range t.window {
 		if e.delivered() {
-			p.had[e.position] = true
+			p.deliveredAhead[e.position] = true
 		}
 	}
 
@@ -309,11 +312,11 @@ func (t *tracker) progress() progress {
 			p.behind[key], lowest = span{q.deliveredUpTo(), q.lastEvicted}, min(lowest, q.deliveredUpTo())
 		}
 		if q.attempts > 0 {
-			p.tries[q.loaded[0].Position] = q.attempts
+			p.attemptCounts[q.loaded[0].Position] = q.attempts
 		}
 	}
 
 	maps.DeleteFunc(t.attempts, func(position uint64, _ int) bool { return position <= lowest })
-	maps.Copy(p.tries, t.attempts)
+	maps.Copy(p.attemptCounts, t.attempts)
 	return p
 }

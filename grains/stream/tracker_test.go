@@ -17,20 +17,20 @@ import (
 )
 
 // earlier reads a record as silos of earlier releases do.
-func earlier(t *testing.T, record []byte) (upTo uint64, had map[uint64]bool) {
-	had = map[uint64]bool{}
+func earlier(t *testing.T, record []byte) (upTo uint64, deliveredAhead map[uint64]bool) {
+	deliveredAhead = map[uint64]bool{}
 	require.NoError(t, wire.EachField(record, func(f wire.Field) error {
 		n, err := f.Uint()
 		if f.Number == 1 {
 			upTo = n
 		} else {
-			had[upTo+n] = true
+			deliveredAhead[upTo+n] = true
 		}
 
 		return err
 	}))
 
-	return upTo, had
+	return upTo, deliveredAhead
 }
 
 // A part is delivered while some keys stall for long, and it is handed over again and again. Each event is delivered once and
@@ -98,9 +98,9 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 			require.LessOrEqual(t, tracker.behindUsage.bytes, len(tracker.queues)*queueBytes)
 			if random.IntN(150) == 0 {
 				plain, full := tracker.progress().encode()
-				upTo, had := earlier(t, plain)
+				upTo, deliveredAhead := earlier(t, plain)
 				for _, e := range log {
-					if !delivered[e.Position] && (e.Position <= upTo || had[e.Position]) {
+					if !delivered[e.Position] && (e.Position <= upTo || deliveredAhead[e.Position]) {
 						t.Fatalf("seed %d: an earlier release would skip event %d", seed, e.Position)
 					}
 				}
@@ -142,8 +142,10 @@ func TestTheKeysThatAreBehindAreBounded(t *testing.T) {
 // A silo of an earlier release has gone on from the plain record, and left the full one as it was.
 func TestProgressAfterAnEarlierRelease(t *testing.T) {
 	t.Parallel()
-	_, full := progress{upTo: 90, behind: map[string]span{"a": {10, 20}, "": {30, 80}}, tries: map[uint64]int{31: 4}}.encode()
+	_, full := progress{upTo: 90, behind: map[string]span{"a": {10, 20}, "": {30, 80}}, attemptCounts: map[uint64]int{31: 4}}.encode()
 	p, err := decodeProgress(wire.AppendUint(wire.AppendUint(nil, 1, uint(50)), 2, uint(45)), full)
 	require.NoError(t, err)
-	require.Equal(t, progress{upTo: 90, had: map[uint64]bool{95: true}, behind: map[string]span{"": {50, 80}}, tries: map[uint64]int{31: 4}}, p)
+	require.Equal(t, progress{
+		upTo: 90, deliveredAhead: map[uint64]bool{95: true}, behind: map[string]span{"": {50, 80}}, attemptCounts: map[uint64]int{31: 4},
+	}, p)
 }

@@ -74,15 +74,15 @@ func (r *typedOperations[L, D, O]) admitEncoded(state L, op []byte, a *crdt.Admi
 	return scratch.Copy(r.ops.Append(scratch.Bytes(), decodedOp)), nil
 }
 
-// minter decodes the minter in an actor's own record. For a type with closeGaps that record is a keptRecord, and otherwise it is
+// minter decodes the minter in an actor's own record. For a type with closeGaps that record is a storedOwnRecord, and otherwise it is
 // just the minter.
 func (t *typedLattice[L, O]) minter(actor crdt.Actor, own []byte) (crdt.Minter, error) {
 	if t.closeGaps == nil {
 		return decodeMinter(actor, own)
 	}
 
-	var record keptRecord
-	if err := takeKeptRecord(own, &record); err != nil {
+	var record storedOwnRecord
+	if err := takeStoredOwnRecord(own, &record); err != nil {
 		return crdt.Minter{}, err
 	}
 

@@ -166,15 +166,15 @@ type ownRecord[L crdt.Lattice[L]] struct {
 	part   L
 }
 
-// keptRecord is the stored form of an ownRecord, with both fields encoded.
-type keptRecord struct {
+// storedOwnRecord is the stored form of an ownRecord, with both fields encoded.
+type storedOwnRecord struct {
 	minter []byte `pb:"1"`
 	part   []byte `pb:"2"`
 }
 
 func decodeOwnRecord[L crdt.Lattice[L]](codec wire.Codec[L], actor crdt.Actor, b []byte) (record ownRecord[L], err error) {
-	var stored keptRecord
-	err = takeKeptRecord(b, &stored)
+	var stored storedOwnRecord
+	err = takeStoredOwnRecord(b, &stored)
 	if err == nil {
 		record.minter, err = decodeMinter(actor, stored.minter)
 	}
@@ -190,7 +190,7 @@ func decodeOwnRecord[L crdt.Lattice[L]](codec wire.Codec[L], actor crdt.Actor, b
 
 // append encodes the record. The result is nil if the actor has minted nothing and has no part.
 func (k ownRecord[L]) append(codec wire.Codec[L]) []byte {
-	var stored keptRecord
+	var stored storedOwnRecord
 	if k.minter.Next > 0 {
 		stored.minter = k.minter.Append(nil)
 	}
@@ -198,5 +198,5 @@ func (k ownRecord[L]) append(codec wire.Codec[L]) []byte {
 		stored.part = codec.Append(nil, k.part)
 	}
 
-	return putKeptRecord(nil, &stored)
+	return putStoredOwnRecord(nil, &stored)
 }

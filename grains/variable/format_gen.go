@@ -8,13 +8,13 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-func putKeptRecord(b []byte, v *keptRecord) []byte {
+func putStoredOwnRecord(b []byte, v *storedOwnRecord) []byte {
 	b = wire.AppendBytes(b, 1, v.minter)
 	b = wire.AppendBytes(b, 2, v.part)
 	return b
 }
 
-func takeKeptRecord(b []byte, v *keptRecord) (err error) {
+func takeStoredOwnRecord(b []byte, v *storedOwnRecord) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -39,7 +39,7 @@ func takeKeptRecord(b []byte, v *keptRecord) (err error) {
 	return err
 }
 
-func putInquiry(b []byte, v *inquiry) []byte {
+func putQuestionCall(b []byte, v *questionCall) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.question))
 	for i := range v.arguments {
 		b = protowire.AppendBytes(append(b, 0x12), v.arguments[i])
@@ -52,7 +52,7 @@ func putInquiry(b []byte, v *inquiry) []byte {
 	return b
 }
 
-func takeInquiry(b []byte, v *inquiry) (err error) {
+func takeQuestionCall(b []byte, v *questionCall) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -13,10 +13,10 @@ import (
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
 
-	decodetest.Golden(t, "Inquiry", question.encode, takeInquiry)
-	decodetest.Golden(t, "Inquiry/record", putInquiry, takeInquiry)
+	decodetest.Golden(t, "QuestionCall", question.encode, takeQuestionCall)
+	decodetest.Golden(t, "QuestionCall/record", putQuestionCall, takeQuestionCall)
 	counters := wire.Codec[*crdt.GCounter]{Append: func(b []byte, c *crdt.GCounter) []byte { return c.Append(b) }, Decode: crdt.DecodeGCounter}
-	decodetest.Golden(t, "KeptRecord", func(next uint16) []byte {
+	decodetest.Golden(t, "StoredOwnRecord", func(next uint16) []byte {
 		part := crdt.NewGCounter()
 		part.Add(7, 1)
 		return ownRecord[*crdt.GCounter]{crdt.Minter{Actor: 7, Next: uint64(next)}, part}.append(counters)

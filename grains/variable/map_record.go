@@ -120,11 +120,11 @@ func (l *mapLattice) askRecords(ctx context.Context, h base, keys []encoding, wa
 
 	question := wire.Question{
 		Encode: func() []byte {
-			q := inquiry{question: askRecord, mask: l.callerMask(), partial: wanted.partial, fields: wanted.fields}
+			q := questionCall{question: askRecord, mask: l.callerMask(), partial: wanted.partial, fields: wanted.fields}
 			for _, key := range keys {
 				q.arguments = append(q.arguments, key.bytes())
 			}
-			return putInquiry(nil, &q)
+			return putQuestionCall(nil, &q)
 		},
 		Answered: func(answer []byte) error {
 			m, err := l.states.Decode(answer)
@@ -157,14 +157,14 @@ func (l *mapLattice) findRecord(m *encodedMap, key encoding) readRecord {
 // NeedsLatest reports whether a question begins an update. In a transaction, package cluster/engine answers it from a replica
 // that has all earlier commits.
 func (l mergingLattice) NeedsLatest(question []byte) bool {
-	var q inquiry
-	return takeInquiry(question, &q) == nil && q.question == askRecord
+	var q questionCall
+	return takeQuestionCall(question, &q) == nil && q.question == askRecord
 }
 
 // Answer implements wire.AnsweringLattice. It encodes each record once, however often the question names it.
 func (l mergingLattice) Answer(state wire.Object, question []byte) (answer []byte, ok bool) {
-	var q inquiry
-	if takeInquiry(question, &q) != nil || q.question != askRecord {
+	var q questionCall
+	if takeQuestionCall(question, &q) != nil || q.question != askRecord {
 		return l.mapLattice.Answer(state, question)
 	}
 

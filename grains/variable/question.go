@@ -36,8 +36,8 @@ const (
 	askRecord question = 12 // map with MergeFields: the records of the given keys, encoded as a state
 )
 
-// inquiry is a question with its arguments, as it is sent to a replica.
-type inquiry struct {
+// questionCall is a question with its arguments, as it is sent to a replica.
+type questionCall struct {
 	question  question `pb:"1"`
 	arguments [][]byte `pb:"2,counted"`
 	mask      string   `pb:"3,max=maxMask"` // the fields that the caller's build knows: see mask.go
@@ -48,7 +48,7 @@ type inquiry struct {
 }
 
 func (q question) encode(arguments [][]byte, mask string) []byte {
-	return putInquiry(nil, &inquiry{question: q, arguments: arguments, mask: mask})
+	return putQuestionCall(nil, &questionCall{question: q, arguments: arguments, mask: mask})
 }
 
 // answerFunc answers a question about a state. mask is the mask of the caller's build.
@@ -64,8 +64,8 @@ func (t *typedLattice[L, O]) Answer(state wire.Object, encodedQuestion []byte) (
 		return nil, false
 	}
 
-	var q inquiry
-	err := takeInquiry(encodedQuestion, &q)
+	var q questionCall
+	err := takeQuestionCall(encodedQuestion, &q)
 	if err == nil {
 		answer, err = t.answers(o.state(), q.question, q.arguments, q.mask)
 	}

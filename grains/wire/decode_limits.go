@@ -28,18 +28,18 @@ func WeighCall(k Kind, method uint32, args []byte, s meter.Scale) error {
 	}
 
 	if m, ok := m.(interface {
-		weigh(Kind, []byte, meter.Scale) error
+		checkDecodedSize(Kind, []byte, meter.Scale) error
 	}); ok {
-		return wrapTooLarge("the argument", m.weigh(k, args, s))
+		return wrapTooLarge("the argument", m.checkDecodedSize(k, args, s))
 	}
 
 	return nil
 }
 
-// weigh weighs the arguments of a call. If they are a Carrier, such as a published event, they hold an application's value
+// checkDecodedSize weighs the arguments of a call. If they are a Carrier, such as a published event, they hold an application's value
 // that is still encoded. Then that value is weighed, with the codec that k has for it. The type of that codec is known only
 // at run time.
-func (m *Method[A, R]) weigh(k Kind, b []byte, s meter.Scale) error {
+func (m *Method[A, R]) checkDecodedSize(k Kind, b []byte, s meter.Scale) error {
 	if _, isCarrier := any((*A)(nil)).(Carrier); !isCarrier {
 		return s.WeighValue(b, reflect.TypeOf((*A)(nil)).Elem(), func(b []byte) { _, _ = m.Args.Decode(b) })
 	}
@@ -58,7 +58,7 @@ func (m *Method[A, R]) weigh(k Kind, b []byte, s meter.Scale) error {
 	return s.WeighValue(b, decode.Type().Out(0), func(b []byte) { decode.Call([]reflect.Value{reflect.ValueOf(b)}) })
 }
 
-func (m *StreamMethod[A, R]) weigh(_ Kind, b []byte, s meter.Scale) error {
+func (m *StreamMethod[A, R]) checkDecodedSize(_ Kind, b []byte, s meter.Scale) error {
 	p, err := decodePull(b)
 	if err != nil {
 		return nil

@@ -112,12 +112,12 @@ func (m *embeddedMethod) Joins(streams *Streams, args []byte) bool {
 
 // argumentDecoder is a generated Handler, which decodes the arguments of clients for limits and rules.
 type argumentDecoder interface {
-	weigh(k Kind, args []byte, s meter.Scale) error
+	checkDecodedSize(k Kind, args []byte, s meter.Scale) error
 	arguments(args []byte) (any, error)
 }
 
-func (m *embeddedMethod) weigh(k Kind, args []byte, s meter.Scale) error {
-	return m.Handler.(argumentDecoder).weigh(k, args, s)
+func (m *embeddedMethod) checkDecodedSize(k Kind, args []byte, s meter.Scale) error {
+	return m.Handler.(argumentDecoder).checkDecodedSize(k, args, s)
 }
 
 func (m *embeddedMethod) arguments(args []byte) (any, error) {

@@ -506,7 +506,7 @@ func takePull(b []byte, v *pull) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.want = int(min(raw, uint64(mostBatch)))
+			v.want = int(min(raw, uint64(maxBatchLen)))
 		case 4:
 			raw, bad := f.Bool()
 			if bad != nil {

@@ -97,9 +97,9 @@ func (m *StreamMethod[A, R]) Serve(ctx context.Context, impl any, args, b []byte
 }
 
 const (
-	// firstBatch is the maximum number of elements in the first batch of a stream, and mostBatch the maximum in any batch. Each
+	// firstBatch is the maximum number of elements in the first batch of a stream, and maxBatchLen the maximum in any batch. Each
 	// batch may have twice as many elements as the previous one.
-	firstBatch, mostBatch = 8, 100
+	firstBatch, maxBatchLen = 8, 100
 	// batchBytes is the encoded size at which a batch accepts no more elements. A single element may be larger.
 	batchBytes = 64 << 10
 )
@@ -177,7 +177,7 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 				return
 			}
 
-			c.want = min(2*c.want, mostBatch)
+			c.want = min(2*c.want, maxBatchLen)
 		}
 	}
 }
@@ -254,11 +254,11 @@ func (c *streamCall[A, R]) Run(ctx context.Context, impl any) error {
 //
 //pb:options append=append
 type pull struct {
-	id   uint64 `pb:"1"`                 // the stream's id, which the reader chooses so that nobody else can guess it
-	seq  uint64 `pb:"2"`                 // the number of the batch; 0 opens the stream
-	want int    `pb:"3,clamp=mostBatch"` // the maximum number of elements
-	over bool   `pb:"4"`                 // the reader has stopped
-	args []byte `pb:"5,write=-"`         // the method's arguments, only if seq is 0
+	id   uint64 `pb:"1"`                   // the stream's id, which the reader chooses so that nobody else can guess it
+	seq  uint64 `pb:"2"`                   // the number of the batch; 0 opens the stream
+	want int    `pb:"3,clamp=maxBatchLen"` // the maximum number of elements
+	over bool   `pb:"4"`                   // the reader has stopped
+	args []byte `pb:"5,write=-"`           // the method's arguments, only if seq is 0
 }
 
 const pullArgs = 5 // the field number of pull.args, which streamCall.AppendArgs writes itself
@@ -312,8 +312,8 @@ func (d itemDecoder[R]) add(b *batch[R], f Field) error {
 	var next item[R]
 	m, err := f.Bytes()
 	switch {
-	case len(b.items) == mostBatch:
-		return f.Errorf("a batch of more than %d elements", mostBatch)
+	case len(b.items) == maxBatchLen:
+		return f.Errorf("a batch of more than %d elements", maxBatchLen)
 	case err != nil:
 		return err
 	case f.Number == batchError:

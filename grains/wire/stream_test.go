@@ -27,13 +27,13 @@ func FuzzStream(f *testing.F) {
 		if p, err := decodePull(b); err == nil {
 			again, err := decodePull(p.append(nil))
 			p.args = nil
-			if err != nil || again.id != p.id || again.seq != p.seq || again.want != p.want || again.over != p.over || p.want > mostBatch {
+			if err != nil || again.id != p.id || again.seq != p.seq || again.want != p.want || again.over != p.over || p.want > maxBatchLen {
 				t.Fatalf("%+v became %+v: %v", p, again, err)
 			}
 		}
 
 		got, err := decodeBatch(b, codec, nil)
-		if err == nil && len(got.items) > mostBatch {
+		if err == nil && len(got.items) > maxBatchLen {
 			t.Fatalf("a batch of %d", len(got.items))
 		}
 	})

@@ -123,7 +123,7 @@ func EncodeEntry(cmds ...Command) []byte {
 	size := 24 * len(cmds)
 	for _, c := range cmds {
 		if d, ok := c.(Decision); ok {
-			size += d.room()
+			size += d.sizeHint()
 		}
 	}
 
@@ -138,7 +138,7 @@ func EncodeEntry(cmds ...Command) []byte {
 
 // EncodeDecision is [EncodeEntry] for a decision followed by c, which is omitted if its UpTo is 0. It allocates only the entry.
 func EncodeDecision(d *Decision, c Confirm) []byte {
-	b := append(make([]byte, 0, 32+d.room()), d.format(), tagDecision<<3|byte(protowire.BytesType), 0)
+	b := append(make([]byte, 0, 32+d.sizeHint()), d.format(), tagDecision<<3|byte(protowire.BytesType), 0)
 	b = wire.Sealed(putDecision(b, d), len(b))
 	if c.UpTo == 0 {
 		return b
@@ -325,8 +325,8 @@ func (End) tag() protowire.Number      { return tagEnd }
 func (Logged) tag() protowire.Number   { return tagLogged }
 func (Left) tag() protowire.Number     { return tagLeft }
 
-// room estimates the size of the encoded decision, in bytes. The generated encoder calls it to reserve capacity.
-func (d Decision) room() int {
+// sizeHint estimates the size of the encoded decision, in bytes. The generated encoder calls it to reserve capacity.
+func (d Decision) sizeHint() int {
 	const overhead = 24 // tags, lengths and numbers of one read, write or operation
 	n := 2*overhead + len(d.Reply)
 	for _, r := range d.Reads {

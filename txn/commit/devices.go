@@ -68,10 +68,10 @@ type device struct {
 
 // opening is what the ledger remembers of an [Opening].
 type opening struct {
-	name          crdt.Actor
-	born, touched int64 // born is Opening.Born, the start time; touched is the time of the last push, from deviceTimes.adjusted
-	shared        bool
-	bytes, denied int64 // quota used by its receipts: see chargeReceipt
+	name               crdt.Actor
+	createdAt, touched int64 // born is Opening.Born, the start time; touched is the time of the last push, from deviceTimes.adjusted
+	shared             bool
+	bytes, denied      int64 // quota used by its receipts: see chargeReceipt
 }
 
 func (d *device) find(name crdt.Actor) int {
@@ -109,7 +109,7 @@ func (d *devices) update(push *HandIn, id uint64, dev *device) {
 		o := dev.openings[0]
 		d.usage.charge(push.Owner, -o.bytes, -o.denied)
 		d.removeReceipts(k, o)
-		dev.horizon = max(dev.horizon, o.born)
+		dev.horizon = max(dev.horizon, o.createdAt)
 		dev.openings = dev.openings[1:]
 	}
 
@@ -120,7 +120,7 @@ func (d *devices) update(push *HandIn, id uint64, dev *device) {
 // is still needed if another device is pushing, if the device lacks the opening's answers (it has those of the openings that
 // began before push.Open), or if changes of peers may refer to the opening.
 func (d *devices) shouldPrune(push *HandIn, id uint64, o opening, numOpenings int) bool {
-	needed := id != push.Device || o.born >= push.Open || o.shared && d.times.adjusted(push.Now)-o.touched < sharedRetention
+	needed := id != push.Device || o.createdAt >= push.Open || o.shared && d.times.adjusted(push.Now)-o.touched < sharedRetention
 	return numOpenings > minOpenings && (!needed || numOpenings > maxOpenings)
 }
 

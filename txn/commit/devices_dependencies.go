@@ -39,8 +39,7 @@ func (t *Ties) Last() uint64 {
 }
 
 // groups remembers which variables have been changed together by groups, in order to compute [Ties]. Most of its methods are in
-// devices_dependencies_records.go. Its record types are named after their kinds in snapshots: a circle is a set of variables, and a seat is a
-// variable's membership in such a set.
+// devices_dependencies_records.go.
 type groups struct {
 	records ownRecords
 	last    uint64 // see [Fed.Group]
@@ -49,40 +48,40 @@ type groups struct {
 // noteApplied records that a group has taken effect at pos, or may have.
 func (g *groups) noteApplied(pos uint64) { g.last = pos }
 
-// circle is the set of variables that a group has changed. The ledger stores it once, however many groups change the same
+// variableSet is the set of variables that a group has changed. The ledger stores it once, however many groups change the same
 // set.
 //
-//pb:options append=*body decode=decodeCircle
-type circle struct {
-	members []byte `pb:"1"` // encoded Ties, without positions
-	seats   int    `pb:"2"` // the number of members
-	// A circle is in the queue of the principal whose group created it. next is the following circle in that queue, and queued is
-	// when this circle was added. Times come from deviceTimes.adjusted.
+//pb:options append=*body decode=decodeVariableSet
+type variableSet struct {
+	members     []byte `pb:"1"` // encoded Ties, without positions
+	memberCount int    `pb:"2"` // the number of members
+	// A variable set is in the queue of the principal whose group created it. next is the following variable set in that queue,
+	// and queued is when this variable set was added. Times come from deviceTimes.adjusted.
 	next   Tag   `pb:"3,omitzero,get=DecodeTag"`
 	queued int64 `pb:"4"`
 	used   int64 `pb:"5"` // the time of its last group
 }
 
-// circleQueue holds the circles of one principal, in eviction order.
+// variableSetQueue holds the variable sets of one principal, in eviction order.
 //
-//pb:options append=*body decode=decodeCircleQueue
-type circleQueue struct {
+//pb:options append=*body decode=decodeVariableSetQueue
+type variableSetQueue struct {
 	first Tag `pb:"1,omitzero,get=DecodeTag"`
 	last  Tag `pb:"2,omitzero,get=DecodeTag"`
 	bytes int `pb:"3"` // 0 if it is empty
 }
 
-// seats lists the recent circles that one variable belongs to, oldest first. forgotten becomes Ties.Forgotten.
+// setMemberships lists the recent variable sets that one variable belongs to, oldest first. forgotten becomes Ties.Forgotten.
 //
-//pb:options append=*body decode=decodeSeats
-type seats struct {
-	all       []seat `pb:"1"`
-	forgotten uint64 `pb:"2"`
+//pb:options append=*body decode=decodeSetMemberships
+type setMemberships struct {
+	all       []setMembership `pb:"1"`
+	forgotten uint64          `pb:"2"`
 }
 
-// seat is a variable's membership in one circle. others counts the other members.
-type seat struct {
-	circle   Tag    `pb:"1,omitzero,get=DecodeTag"` // the hash of the circle's members
-	others   int    `pb:"2"`
-	position uint64 `pb:"3"` // the position of the circle's last group
+// setMembership is a variable's membership in one variable set. others counts the other members.
+type setMembership struct {
+	variableSet Tag    `pb:"1,omitzero,get=DecodeTag"` // the hash of the variable set's members
+	others      int    `pb:"2"`
+	position    uint64 `pb:"3"` // the position of the variable set's last group
 }

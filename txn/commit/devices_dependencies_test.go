@@ -42,11 +42,11 @@ func TestAppliedGroupsTieTheirVariables(t *testing.T) {
 	require.Zero(t, c.tiesOf(3))
 }
 
-// stored returns how many circles and queues the ledger has.
+// stored returns how many variable sets and queues the ledger has.
 func (c *depot) stored() (circles, queues int) {
 	kinds := map[string]int{}
 	c.States(func(w Write) { kinds[w.Key.Grain.Kind()]++ })
-	return kinds[circlesKind], kinds[queuesKind]
+	return kinds[variableSetsKind], kinds[queuesKind]
 }
 
 // crowd returns a key and the most others that a variable can be tied to, from one on.
@@ -71,7 +71,7 @@ func TestTheTiesOfAPrincipalAreBounded(t *testing.T) {
 	c := newDepot(t)
 	c.hand(c.groupOf(-1, -2)...)
 	c.owner = OwnerOf("mallory")
-	fit := maxCircleBytes / circle{seats: MaxTies + 1}.size()
+	fit := maxVariableSetBytes / variableSet{memberCount: MaxTies + 1}.size()
 	for key := range fit + 20 {
 		c.Apply(c.Pos()+1, EncodeEntry(HandIn{Owner: c.owner, Now: c.now, Changes: c.groupOf(crowd(key, 1000)...)}))
 	}
@@ -87,7 +87,7 @@ func TestTiesExpireUnlessTheirGroupIsRepeated(t *testing.T) {
 	c := newDepot(t)
 	c.hand(c.groupOf(0, 1)...)
 	c.hand(c.groupOf(2, 3)...)
-	c.owner = OwnerOf("bob") // who keeps one of Ada's circles in use
+	c.owner = OwnerOf("bob") // who keeps one of Ada's variable sets in use
 
 	pass := func(days int, keys ...int) {
 		for range days / 10 {
@@ -103,7 +103,7 @@ func TestTiesExpireUnlessTheirGroupIsRepeated(t *testing.T) {
 	require.Equal(t, Ties{All: []Tie{{TagOf(wordsAt(3)), FamilyOf(wordsID.Kind()), c.Pos()}}}, c.tiesOf(2))
 
 	pass(400, 2, 3)
-	require.Zero(t, c.groups.circleQueue(OwnerOf("ada")), "her devices are forgotten")
+	require.Zero(t, c.groups.variableSetQueue(OwnerOf("ada")), "her devices are forgotten")
 	require.Len(t, c.tiesOf(2).All, 1)
 
 	pass(70, 4)

@@ -55,7 +55,7 @@ func (d *devices) expireInactive(now int64) {
 	cutoff := now - int64(DeviceTime)
 	var expired expiredDevices
 	view[deviceKey, device]{d.all.base, d.all.overlay}.all(func(k deviceKey, dev device) bool {
-		if !slices.ContainsFunc(dev.openings, func(o opening) bool { return max(o.touched+d.times.skipped, o.born) > cutoff }) {
+		if !slices.ContainsFunc(dev.openings, func(o opening) bool { return max(o.touched+d.times.skipped, o.createdAt) > cutoff }) {
 			expired = append(expired, deviceRecord{k, dev, true})
 		}
 		return true
@@ -64,7 +64,7 @@ func (d *devices) expireInactive(now int64) {
 	for _, r := range expired {
 		for _, o := range r.openings {
 			d.usage.charge(r.owner, -o.bytes, -o.denied)
-			d.times.horizon = max(d.times.horizon, o.born)
+			d.times.horizon = max(d.times.horizon, o.createdAt)
 		}
 
 		d.all.remove(r.deviceKey)

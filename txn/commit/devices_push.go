@@ -132,7 +132,7 @@ func (h *pendingPush) finish() Handed {
 		}
 
 		if id == h.Device {
-			answer.Newest = d.openings[len(d.openings)-1].born
+			answer.Newest = d.openings[len(d.openings)-1].createdAt
 		}
 
 		h.devices.update(&h.HandIn, id, d)
@@ -216,8 +216,8 @@ func (h *pendingPush) answerOf(c *Change) *pendingAnswer {
 		a.Stop = CauseForgotten
 		return a
 	case index < 0:
-		index, _ = slices.BinarySearchFunc(d.openings, c.Opening.Born, func(o opening, born int64) int { return cmp.Compare(o.born, born) })
-		d.openings = slices.Insert(d.openings, index, opening{name: c.Opening.Name, born: c.Opening.Born})
+		index, _ = slices.BinarySearchFunc(d.openings, c.Opening.Born, func(o opening, createdAt int64) int { return cmp.Compare(o.createdAt, createdAt) })
+		d.openings = slices.Insert(d.openings, index, opening{name: c.Opening.Name, createdAt: c.Opening.Born})
 	}
 
 	o := &d.openings[index]

@@ -29,8 +29,8 @@ func newTyping(t *testing.T) *typing {
 	}), crdt.NewPen("", 1, 0), crdt.NewText(), crdt.NewText()}
 }
 
-func bornAt(born int64) *maker {
-	return &maker{Change{Opening: Opening{crdt.FirstOpening + crdt.Actor(born), 1, born}, Variable: wordsID}}
+func bornAt(createdAt int64) *maker {
+	return &maker{Change{Opening: Opening{crdt.FirstOpening + crdt.Actor(createdAt), 1, createdAt}, Variable: wordsID}}
 }
 
 func (d *typing) splice(m *maker, pos, remove int, insert string) Change {

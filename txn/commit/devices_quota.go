@@ -102,7 +102,7 @@ func (l *Ledger) Frees(push HandIn) (newest Opening, bytes int64) {
 	// This predicts devices.update, which drops the oldest openings while shouldPrune returns true. It stops at an opening that
 	// the push names, or that is not older than all the named openings, because the push itself may make that opening needed.
 	for i, o := range d.openings {
-		if named[o.name] || o.born >= oldest || !l.devices.shouldPrune(&push, push.Device, o, count-i) {
+		if named[o.name] || o.createdAt >= oldest || !l.devices.shouldPrune(&push, push.Device, o, count-i) {
 			break
 		}
 		bytes += o.bytes

@@ -62,7 +62,7 @@ type Refusal struct {
 // Receipt is what the ledger remembers about a sequence. Its slices are shared and append-only. Its encoding has three varints
 // for each fold: the gap before the fold, its length, and To.
 //
-//pb:options append=*Append decode=DecodeReceipt before=.makeRoom 5=folds,type=bytes,write=.appendFolds,read=.decodeFolds
+//pb:options append=*Append decode=DecodeReceipt before=.preallocate 5=folds,type=bytes,write=.appendFolds,read=.decodeFolds
 type Receipt struct {
 	Count uint64 `pb:"1"`              // the number of changes that were applied or refused
 	Sum   uint32 `pb:"2,get=uint32Of"` // the Sum of the last counted change
@@ -231,9 +231,9 @@ func (r *Receipt) appendFolds(b []byte, n protowire.Number) []byte {
 	return wire.AppendBytes(b, n, folds)
 }
 
-// makeRoom preallocates Refusals before decoding. It allocates once, through meter, which limits the memory that untrusted input
+// preallocate preallocates Refusals before decoding. It allocates once, through meter, which limits the memory that untrusted input
 // can use, because receipts also come from peers.
-func (r *Receipt) makeRoom(b []byte) error {
+func (r *Receipt) preallocate(b []byte) error {
 	refusals := 0
 	err := eachField(b, func(f wire.Field) error {
 		if _, body := f.Raw(); f.Number == 6 && len(body) > 0 { // Receipt.Refusals

@@ -145,7 +145,7 @@ func (t Tombstone) withCountsOf(d deviceRecord, rows CapturedRows) Tombstone {
 		})
 
 		if len(t.counts) > maxCountsBytes {
-			t.counts, t.Unsure = nil, max(t.Unsure, o.born)
+			t.counts, t.Unsure = nil, max(t.Unsure, o.createdAt)
 		}
 	}
 

@@ -112,8 +112,7 @@
 //     variable in pushes and receipts ([HandIn.Hide]).
 //   - A denial is a refusal for lack of permission ([CauseDenied]).
 //   - The [Ties] of a variable are its dependencies: the other variables that recent groups have changed together with it. The
-//     stored records for them are the types circle (the set of variables of a group) and seat (a variable's membership in such a
-//     set).
+//     stored records for them are the types variableSet and setMembership.
 //   - A tap ([Ledger.Tap]) is a temporary subscription to the deltas of some variables. A [Trace] is what it has collected for
 //     one variable.
 //

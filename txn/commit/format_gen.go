@@ -562,20 +562,20 @@ func takeTie(b []byte, v *Tie) (err error) {
 }
 
 // body appends the encoding to b.
-func (v *circle) body(b []byte) []byte { return putCircle(b, v) }
+func (v *variableSet) body(b []byte) []byte { return putVariableSet(b, v) }
 
-// decodeCircle decodes the message Circle. Bytes alias b, unless their field is copied.
-func decodeCircle(b []byte) (none circle, _ error) {
-	var v circle
-	if err := takeCircle(b, &v); err != nil {
+// decodeVariableSet decodes the message VariableSet. Bytes alias b, unless their field is copied.
+func decodeVariableSet(b []byte) (none variableSet, _ error) {
+	var v variableSet
+	if err := takeVariableSet(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
 }
 
-func putCircle(b []byte, v *circle) []byte {
+func putVariableSet(b []byte, v *variableSet) []byte {
 	b = wire.AppendBytes(b, 1, v.members)
-	b = wire.AppendUint(b, 2, uint64(v.seats))
+	b = wire.AppendUint(b, 2, uint64(v.memberCount))
 	if v.next != (Tag{}) {
 		b = protowire.AppendBytes(append(b, 0x1a), v.next[:])
 	}
@@ -584,7 +584,7 @@ func putCircle(b []byte, v *circle) []byte {
 	return b
 }
 
-func takeCircle(b []byte, v *circle) (err error) {
+func takeVariableSet(b []byte, v *variableSet) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -598,7 +598,7 @@ func takeCircle(b []byte, v *circle) (err error) {
 			v.members = []byte(raw)
 		case 2:
 			raw, _ := f.Raw()
-			v.seats = int(raw)
+			v.memberCount = int(raw)
 		case 3:
 			var x Tag
 			x, err = DecodeTag(f)
@@ -617,18 +617,18 @@ func takeCircle(b []byte, v *circle) (err error) {
 }
 
 // body appends the encoding to b.
-func (v *circleQueue) body(b []byte) []byte { return putCircleQueue(b, v) }
+func (v *variableSetQueue) body(b []byte) []byte { return putVariableSetQueue(b, v) }
 
-// decodeCircleQueue decodes the message CircleQueue. Bytes alias b, unless their field is copied.
-func decodeCircleQueue(b []byte) (none circleQueue, _ error) {
-	var v circleQueue
-	if err := takeCircleQueue(b, &v); err != nil {
+// decodeVariableSetQueue decodes the message VariableSetQueue. Bytes alias b, unless their field is copied.
+func decodeVariableSetQueue(b []byte) (none variableSetQueue, _ error) {
+	var v variableSetQueue
+	if err := takeVariableSetQueue(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
 }
 
-func putCircleQueue(b []byte, v *circleQueue) []byte {
+func putVariableSetQueue(b []byte, v *variableSetQueue) []byte {
 	if v.first != (Tag{}) {
 		b = protowire.AppendBytes(append(b, 0x0a), v.first[:])
 	}
@@ -639,7 +639,7 @@ func putCircleQueue(b []byte, v *circleQueue) []byte {
 	return b
 }
 
-func takeCircleQueue(b []byte, v *circleQueue) (err error) {
+func takeVariableSetQueue(b []byte, v *variableSetQueue) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -667,27 +667,27 @@ func takeCircleQueue(b []byte, v *circleQueue) (err error) {
 }
 
 // body appends the encoding to b.
-func (v *seats) body(b []byte) []byte { return putSeats(b, v) }
+func (v *setMemberships) body(b []byte) []byte { return putSetMemberships(b, v) }
 
-// decodeSeats decodes the message Seats. Bytes alias b, unless their field is copied.
-func decodeSeats(b []byte) (none seats, _ error) {
-	var v seats
-	if err := takeSeats(b, &v); err != nil {
+// decodeSetMemberships decodes the message SetMemberships. Bytes alias b, unless their field is copied.
+func decodeSetMemberships(b []byte) (none setMemberships, _ error) {
+	var v setMemberships
+	if err := takeSetMemberships(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
 }
 
-func putSeats(b []byte, v *seats) []byte {
+func putSetMemberships(b []byte, v *setMemberships) []byte {
 	for i := range v.all {
 		b = append(b, 0x0a, 0)
-		b = wire.Sealed(putSeat(b, &v.all[i]), len(b))
+		b = wire.Sealed(putSetMembership(b, &v.all[i]), len(b))
 	}
 	b = wire.AppendUint(b, 2, uint64(v.forgotten))
 	return b
 }
 
-func takeSeats(b []byte, v *seats) (err error) {
+func takeSetMemberships(b []byte, v *setMemberships) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -698,8 +698,8 @@ func takeSeats(b []byte, v *seats) (err error) {
 		switch f.Number {
 		case 1:
 			_, raw := f.Raw()
-			var x seat
-			err = takeSeat(raw, &x)
+			var x setMembership
+			err = takeSetMembership(raw, &x)
 			v.all = append(v.all, x)
 		case 2:
 			raw, _ := f.Raw()
@@ -711,16 +711,16 @@ func takeSeats(b []byte, v *seats) (err error) {
 	return err
 }
 
-func putSeat(b []byte, v *seat) []byte {
-	if v.circle != (Tag{}) {
-		b = protowire.AppendBytes(append(b, 0x0a), v.circle[:])
+func putSetMembership(b []byte, v *setMembership) []byte {
+	if v.variableSet != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x0a), v.variableSet[:])
 	}
 	b = wire.AppendUint(b, 2, uint64(v.others))
 	b = wire.AppendUint(b, 3, uint64(v.position))
 	return b
 }
 
-func takeSeat(b []byte, v *seat) (err error) {
+func takeSetMembership(b []byte, v *setMembership) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -732,7 +732,7 @@ func takeSeat(b []byte, v *seat) (err error) {
 		case 1:
 			var x Tag
 			x, err = DecodeTag(f)
-			v.circle = x
+			v.variableSet = x
 		case 2:
 			raw, _ := f.Raw()
 			v.others = int(raw)
@@ -812,7 +812,7 @@ func putReceipt(b []byte, v *Receipt) []byte {
 }
 
 func takeReceipt(b []byte, v *Receipt) (err error) {
-	if err := v.makeRoom(b); err != nil {
+	if err := v.preallocate(b); err != nil {
 		return err
 	}
 	var f wire.Field
@@ -1839,7 +1839,7 @@ func decodeLoggedEntry(b []byte) (none loggedEntry, _ error) {
 
 func putLoggedEntry(b []byte, v *loggedEntry) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.order))
-	b = wire.AppendUint(b, 2, uint64(v.era))
+	b = wire.AppendUint(b, 2, uint64(v.restoreEpoch))
 	b = wire.AppendUint(b, 3, uint64(v.size))
 	b = wire.AppendBool(b, 4, v.erases)
 	for i := range v.changes {
@@ -1863,7 +1863,7 @@ func takeLoggedEntry(b []byte, v *loggedEntry) (err error) {
 			v.order = uint64(raw)
 		case 2:
 			raw, _ := f.Raw()
-			v.era = uint64(raw)
+			v.restoreEpoch = uint64(raw)
 		case 3:
 			raw, _ := f.Raw()
 			v.size = int(raw)
@@ -2867,7 +2867,7 @@ func takeOperation(b []byte, v *Operation, c decoding) (err error) {
 func (v Decision) body(b []byte) []byte { return putDecision(b, &v) }
 
 func putDecision(b []byte, v *Decision) []byte {
-	b = slices.Grow(b, v.room())
+	b = slices.Grow(b, v.sizeHint())
 	if v.Attempt != (Attempt{}) {
 		b = append(b, 0x0a, 0)
 		b = wire.Sealed(putAttempt(b, &v.Attempt), len(b))
@@ -3519,7 +3519,7 @@ func takeTimes(b []byte, v *deviceTimes) (err error) {
 
 func putOpening(b []byte, v *opening) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.name))
-	b = wire.AppendUint(b, 2, uint64(v.born))
+	b = wire.AppendUint(b, 2, uint64(v.createdAt))
 	b = wire.AppendUint(b, 3, uint64(v.touched))
 	b = wire.AppendBool(b, 4, v.shared)
 	b = wire.AppendUint(b, 21, uint64(v.bytes))
@@ -3541,7 +3541,7 @@ func takeOpening(b []byte, v *opening) (err error) {
 			v.name = crdt.Actor(raw)
 		case 2:
 			raw, _ := f.Raw()
-			v.born = int64(raw)
+			v.createdAt = int64(raw)
 		case 3:
 			raw, _ := f.Raw()
 			v.touched = int64(raw)

@@ -103,9 +103,9 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Ties", (*Ties).Append, DecodeTies)
 	decodetest.Golden(t, "ListQuery", (*ListQuery).Append, DecodeListQuery)
 	decodetest.Golden(t, "ListPage", (*ListPage).Append, DecodeListPage)
-	decodetest.Golden(t, "Circle", (*circle).body, decodeCircle)
-	decodetest.Golden(t, "CircleQueue", (*circleQueue).body, decodeCircleQueue)
-	decodetest.Golden(t, "Seats", (*seats).body, decodeSeats)
+	decodetest.Golden(t, "VariableSet", (*variableSet).body, decodeVariableSet)
+	decodetest.Golden(t, "VariableSetQueue", (*variableSetQueue).body, decodeVariableSetQueue)
+	decodetest.Golden(t, "SetMemberships", (*setMemberships).body, decodeSetMemberships)
 
 	decodetest.Golden(t, "Handed", func(h Handed) []byte {
 		for i := range h.Sequences {

@@ -37,11 +37,11 @@ const (
 //pb:options append=*body decode=decodeLoggedEntry
 type loggedEntry struct {
 	order uint64 `pb:"1"` // its position among the entries of all origins
-	// era is the epoch of the origin's ledger when it created the entry (Serial.Era).
-	era     uint64         `pb:"2"`
-	size    int            `pb:"3"` // the size that it counted when it was logged
-	erases  bool           `pb:"4"`
-	changes []loggedChange `pb:"5"`
+	// restoreEpoch is the epoch of the origin's ledger when it created the entry (Serial.Era).
+	restoreEpoch uint64         `pb:"2"`
+	size         int            `pb:"3"` // the size that it counted when it was logged
+	erases       bool           `pb:"4"`
+	changes      []loggedChange `pb:"5"`
 }
 
 type loggedChange struct {
@@ -103,7 +103,7 @@ func (r *regions) putNames(changes []GlobalChange) {
 // putEntry writes the rows of an entry, and returns its size. The entry must contain no delta of a deleted variable.
 func (r *regions) putEntry(e GlobalEntry) (size int) {
 	name := entryName(e.Origin, e.Number)
-	logged := loggedEntry{order: r.logged, era: e.Era, size: globalCost + sizeOfChanges(e.Changes), erases: e.Erases}
+	logged := loggedEntry{order: r.logged, restoreEpoch: e.Era, size: globalCost + sizeOfChanges(e.Changes), erases: e.Erases}
 	for i, c := range e.Changes {
 		tag := c.Deletes
 		if !c.IsDeletion() {
@@ -130,7 +130,7 @@ var errLogRow = errors.New("commit: a row of the region's log cannot be read")
 // entryOf reconstructs a full entry. Each delta that a deletion has removed is replaced by that deletion. So a region that
 // receives the entry never shows the rest of the transaction together with the old value of that variable.
 func (r *regions) entryOf(origin crdt.Actor, number uint64, logged loggedEntry) (GlobalEntry, error) {
-	e := GlobalEntry{Serial: Serial{origin, number, logged.era}, Erases: logged.erases}
+	e := GlobalEntry{Serial: Serial{origin, number, logged.restoreEpoch}, Erases: logged.erases}
 	if logged.size == 0 { // every entry counts at least globalCost, so its row was not found
 		return e, errLogRow
 	}

@@ -71,8 +71,8 @@ func (r *regionRig) add(word string, variables ...wire.ID) Code {
 	return r.one(r.transaction(crdt.SetOp[string]{Add: []string{word}}, variables...)).Code
 }
 
-func (r *regionRig) exportTo(to *regionRig, has Vector, room int) (Import, Vector) {
-	c, next, err := r.Export(to.Region().ID, has, room)
+func (r *regionRig) exportTo(to *regionRig, has Vector, sizeHint int) (Import, Vector) {
+	c, next, err := r.Export(to.Region().ID, has, sizeHint)
 	require.NoError(r.t, err)
 	return c, next
 }

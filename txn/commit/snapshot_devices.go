@@ -26,7 +26,7 @@ func (d *devices) capture() capturedDevices {
 func (d *devices) release() { d.all.release() }
 
 //pb:message Times deviceTimes append=body 1=latest 2=swept 3=horizon 4=skipped
-//pb:message Opening opening 1=name 2=born 3=touched 4=shared 21=bytes 22=denied
+//pb:message Opening opening 1=name 2=createdAt 3=touched 4=shared 21=bytes 22=denied
 
 //pb:options append=body 1=owner,omitzero,get=decodeOwner 2=id 3=horizon 4=openings 21=gone
 type deviceRecord struct {

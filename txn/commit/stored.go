@@ -94,8 +94,9 @@ var AllStored = []Stored{
 	{Name: Replies, Records: []int{recKept}, Backup: true, Erasure: Swept},
 	{Name: Receipts, Records: []int{recReceipt}, Backup: true, Erasure: Swept},
 	{Name: "the ledger's part and latest changes of variables", Records: []int{recOwn, recSegment, recRecentDelta}, Backup: true, Erasure: WithKey},
-	{Name: "changes that silos have yet to store", Records: []int{recLogged, recOutboxDelta}, Erasure: WithKey}, // already included in the variables of a backup
-	{Name: "prepared transactions", Records: []int{recPrepared}, Erasure: WithKey},                              // a backup finishes them
+	// The variables of a backup already include these changes.
+	{Name: "changes that silos have yet to store", Records: []int{recLogged, recOutboxDelta}, Erasure: WithKey},
+	{Name: "prepared transactions", Records: []int{recPrepared}, Erasure: WithKey}, // a backup finishes them
 	{Name: "decisions and tallies of several ledgers", Records: []int{recDecided, recTally}, Erasure: Impersonal},
 	{Name: "regions and their vectors", Records: []int{recRegion}, Backup: true, Erasure: Impersonal},
 	{Name: "names and logged changes of global variables", Records: []int{recRegionRow}, Backup: true, Erasure: WithKey},

@@ -151,7 +151,7 @@ type Operation struct {
 
 // Decision is a transaction's commit record: its reads, its writes, and the reply that is stored for its retries.
 //
-//pb:options append=body grow=v.room() order=1-6,8 given=decoding check=.checkPositions
+//pb:options append=body grow=v.sizeHint() order=1-6,8 given=decoding check=.checkPositions
 type Decision struct {
 	Attempt  Attempt     `pb:"1,omitzero"`
 	Reads    []Read      `pb:"2"`

@@ -146,17 +146,19 @@ func TestForgedOutboxesAreRefused(t *testing.T) {
 		records [][]byte
 		fine    bool
 	}{
-		"fine":                               {[][]byte{logged("a", 0), logged("b", 8), owed(1), owed(1), owed(9)}, true},
-		"a silo twice":                       {[][]byte{logged("a", 1), logged("a", 2)}, false},
-		"silos out of order":                 {[][]byte{logged("b", 1), logged("a", 1)}, false},
-		"a silo without a name":              {[][]byte{logged("", 1)}, false},
-		"logged what is still to come":       {[][]byte{logged("a", 9)}, false},
-		"a silo's fields out of order":       {[][]byte{record(recLogged, []byte{0x10, 1, 0x0a, 1, 'a'})}, false},
-		"a delta that nobody waits for":      {[][]byte{logged("a", 3), logged("b", 4), owed(3)}, false},
-		"a delta, and nobody waits for any":  {[][]byte{owed(3)}, false},
-		"a delta of an entry to come":        {[][]byte{logged("a", 3), owed(10)}, false},
-		"deltas out of order":                {[][]byte{logged("a", 3), owed(5), owed(4)}, false},
-		"a delta's number longer than it is": {[][]byte{logged("a", 3), record(recOutboxDelta, append(appendDelta(nil, Delta{0, v, nil}), 0x20, 0x84, 0))}, false},
+		"fine":                              {[][]byte{logged("a", 0), logged("b", 8), owed(1), owed(1), owed(9)}, true},
+		"a silo twice":                      {[][]byte{logged("a", 1), logged("a", 2)}, false},
+		"silos out of order":                {[][]byte{logged("b", 1), logged("a", 1)}, false},
+		"a silo without a name":             {[][]byte{logged("", 1)}, false},
+		"logged what is still to come":      {[][]byte{logged("a", 9)}, false},
+		"a silo's fields out of order":      {[][]byte{record(recLogged, []byte{0x10, 1, 0x0a, 1, 'a'})}, false},
+		"a delta that nobody waits for":     {[][]byte{logged("a", 3), logged("b", 4), owed(3)}, false},
+		"a delta, and nobody waits for any": {[][]byte{owed(3)}, false},
+		"a delta of an entry to come":       {[][]byte{logged("a", 3), owed(10)}, false},
+		"deltas out of order":               {[][]byte{logged("a", 3), owed(5), owed(4)}, false},
+		"a delta's number longer than it is": {
+			[][]byte{logged("a", 3), record(recOutboxDelta, append(appendDelta(nil, Delta{0, v, nil}), 0x20, 0x84, 0))}, false,
+		},
 	} {
 		forged := sealed(slices.Concat(head, bytes.Join(c.records, nil)))
 		err := newRig(Config{}).Restore(bytes.NewReader(forged))

@@ -161,7 +161,7 @@ func (s *Store) claim(ctx context.Context, b *bucket, r *Request, name string, a
 	}
 
 	deadline, _ := ctx.Deadline()
-	e.try, e.until = attempt, deadline.Add(settleTimeout).UnixMilli()
+	e.attemptNumber, e.until = attempt, deadline.Add(settleTimeout).UnixMilli()
 	e.silo = string(s.ledger.Self.ID)
 	e.incarnation = s.ledger.Self.Incarnation
 
@@ -249,7 +249,7 @@ func (c *Claim) end(change func(*bucket, *entry)) error {
 	isCurrent := false
 	err := c.store.change(ctx, &c.record, func(b *bucket) bool {
 		e := b.find(c.name)
-		isCurrent = e != nil && e.try == c.attempt
+		isCurrent = e != nil && e.attemptNumber == c.attempt
 		if isCurrent {
 			change(b, e)
 		}

@@ -50,12 +50,12 @@ type entry struct {
 
 	// Set until there is an answer: the transaction id that all attempts share (client, seq), and the last attempt's random
 	// number (try), silo and deadline (until).
-	client      uint64 `pb:"5"`
-	seq         uint64 `pb:"6"`
-	try         uint64 `pb:"7"`
-	silo        string `pb:"8"`
-	incarnation uint64 `pb:"9"`
-	until       int64  `pb:"10,zigzag"`
+	client        uint64 `pb:"5"`
+	seq           uint64 `pb:"6"`
+	attemptNumber uint64 `pb:"7"`
+	silo          string `pb:"8"`
+	incarnation   uint64 `pb:"9"`
+	until         int64  `pb:"10,zigzag"`
 
 	answered bool   `pb:"11"`
 	failed   bool   `pb:"12"`

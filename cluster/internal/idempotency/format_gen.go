@@ -54,7 +54,7 @@ func putEntry(b []byte, v *entry) []byte {
 	b = wire.AppendInt(b, 4, int64(v.expires))
 	b = wire.AppendUint(b, 5, uint64(v.client))
 	b = wire.AppendUint(b, 6, uint64(v.seq))
-	b = wire.AppendUint(b, 7, uint64(v.try))
+	b = wire.AppendUint(b, 7, uint64(v.attemptNumber))
 	b = wire.AppendString(b, 8, string(v.silo))
 	b = wire.AppendUint(b, 9, uint64(v.incarnation))
 	b = wire.AppendInt(b, 10, int64(v.until))
@@ -114,7 +114,7 @@ func takeEntry(b []byte, v *entry) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.try = uint64(raw)
+			v.attemptNumber = uint64(raw)
 		case 8:
 			raw, bad := f.Bytes()
 			if bad != nil {

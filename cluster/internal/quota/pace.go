@@ -23,8 +23,8 @@ const (
 	contentionPerRequest, maxContention = 20 * time.Millisecond, time.Second
 )
 
-// pace is the pacing (rate-limiting) state of an Account.
-type pace struct {
+// pacingState is the pacing (rate-limiting) state of an Account.
+type pacingState struct {
 	seenRequests   uint64      // Book.requests at the last check
 	checkedAt      time.Time   // the time of the last check
 	contendedUntil time.Time   // until when other principals compete

@@ -113,7 +113,7 @@ type Account struct {
 	idle           *list.Element
 	reportedAt     time.Time
 	tokens         chan struct{}
-	pace
+	pacingState
 }
 
 // Open acquires a session for a principal, and sets the principal's limits: zero for its share, negative for unlimited. Release
@@ -129,7 +129,7 @@ func (b *Book) Open(principal string, limits Amounts, now time.Time) (*Account, 
 		if b.accounts == nil {
 			b.accounts = map[key]*Account{}
 		}
-		a = &Account{book: b, key: k, pace: pace{seenRequests: b.requests, checkedAt: now, contendedUntil: b.contendedUntil}}
+		a = &Account{book: b, key: k, pacingState: pacingState{seenRequests: b.requests, checkedAt: now, contendedUntil: b.contendedUntil}}
 		b.accounts[k] = a
 	}
 

@@ -142,7 +142,8 @@ func (n *numberer) reportRenameError(pos token.Pos, prefix, name string, err err
 			prefix, name, stripPrefix(twiceErr.Was), stripPrefix(twiceErr.Other))
 	case errors.As(err, &bothErr):
 		n.reportInvalid(pos, "%s%s: //grain:was %s, but %s has both: if the comment is done with, remove it; if this is %s, "+
-			"and the old %s is gone, remove that first, without renaming, run grainc, and rename then", prefix, name, bothErr.Was, lock.Name, bothErr.Was, bothErr.Name)
+			"and the old %s is gone, remove that first, without renaming, run grainc, and rename then",
+			prefix, name, bothErr.Was, lock.Name, bothErr.Was, bothErr.Name)
 	case errors.As(err, &swappedErr):
 		var names []string
 		for _, title := range swappedErr.Names {

@@ -378,7 +378,7 @@ func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *fetchBatch, r r
 
 		// The delta is too large, so the silo sends it in pieces. The variable stays in fetchState.behind, and is requested
 		// again.
-		if i.coming {
+		if i.inPieces {
 			faults.Probe("variables/catch-up-in-pieces")
 			b.retryDelay = max(b.retryDelay, piecesPollInterval)
 			continue
@@ -515,8 +515,8 @@ func (cu *catchUp) serveSinceMany(ctx context.Context, from view.SiloID, k *wire
 		i := item{key: requested.key, delta: result.body}
 
 		// serveSince returns a wire.ErrNotExecuted while it is sending the variable in pieces.
-		i.coming = err != nil && notExecuted(err)
-		if err != nil && !i.coming {
+		i.inPieces = err != nil && notExecuted(err)
+		if err != nil && !i.inPieces {
 			return reply{}, err
 		}
 

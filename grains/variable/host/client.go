@@ -17,7 +17,7 @@ import (
 // a write to a second replica if the first may have applied it. The parameter self is the calling silo, which is skipped, or ""
 // on a client node. pagedread.go implements the reads, and serve.go the server side.
 //
-// A request has two kinds of requirements. Its demands (demands.go) are the guarantees that the caller has chosen: a consistency
+// A request has two kinds of requirements. The caller chooses its guarantees (guarantees.go): a consistency
 // level, a session token and an idempotency id. Its freshness (ledger_freshness.go) is the position in the ledger's log that the
 // replica must have applied, for example so that this node reads its own transactions. ensureFresh, ensureFreshWrite and require
 // call their callback with that freshness, and call it again for another replica if the nearest one lags.
@@ -121,13 +121,13 @@ func (c *Client) RemoteHashes(ctx context.Context, silo view.SiloID, kind string
 }
 
 func (c *Client) mutate(ctx context.Context, id wire.ID, op []byte, self view.SiloID, f freshness) error {
-	d, err := demandsOf(wire.ConsistencyOf(ctx), id)
+	d, err := guaranteesOf(wire.ConsistencyOf(ctx), id)
 	if err != nil {
 		return err
 	}
 
 	// The write is not idempotent: it must not go to a second replica if the first may have applied it.
-	answer, err := c.sendToReplica(ctx, request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, demands: d.withFreshness(f)}, self, false)
+	answer, err := c.sendToReplica(ctx, request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, guarantees: d.withFreshness(f)}, self, false)
 
 	// recordStamps adds the stamps to the session. answer.at is set for a global variable, which the ledger has written.
 	d.recordStamps(id, answer.stamps)
@@ -140,12 +140,12 @@ func (c *Client) mutate(ctx context.Context, id wire.ID, op []byte, self view.Si
 
 func (c *Client) prepare(ctx context.Context, id wire.ID, op []byte, self view.SiloID, after uint64, f freshness) ([]byte, uint64, error) {
 	r, err := c.sendToReplica(ctx, request{
-		op:      opPrepare,
-		kind:    id.Kind(),
-		key:     id.Key(),
-		body:    op,
-		applied: max(after, c.recent.positionOf(id)),
-		demands: demands{}.withFreshness(f),
+		op:         opPrepare,
+		kind:       id.Kind(),
+		key:        id.Key(),
+		body:       op,
+		applied:    max(after, c.recent.positionOf(id)),
+		guarantees: guarantees{}.withFreshness(f),
 	}, self, true)
 
 	return r.body, r.at, err
@@ -153,7 +153,7 @@ func (c *Client) prepare(ctx context.Context, id wire.ID, op []byte, self view.S
 
 // sendToReplica sends a request about a variable to the first replica that is up and serves it. It moves on to the next replica
 // if one has certainly not executed the request. If the request is idempotent, it also moves on when no reply arrives. self is
-// the calling silo, or "". Replicas in firstZone come first. A request that is pinned to a silo (see demands.pinned) goes only to
+// the calling silo, or "". Replicas in firstZone come first. A request that is pinned to a silo (see guarantees.pinned) goes only to
 // that silo.
 func (c *Client) sendToReplica(ctx context.Context, r request, self view.SiloID, idempotent bool) (reply, error) {
 	id := wire.NewID(r.kind, r.key)
@@ -171,7 +171,7 @@ func (c *Client) sendToReplica(ctx context.Context, r request, self view.SiloID,
 		return reply{}, &wire.CallError{To: id, Cause: wire.ErrNotExecuted, Detail: "this node does not know the membership yet"}
 	}
 
-	r.stranger = c.untrusted && (r.op == opMutate || r.op == opPrepare || r.op == opTail)
+	r.isUntrusted = c.untrusted && (r.op == opMutate || r.op == opPrepare || r.op == opTail)
 	payload := r.append(nil)
 	if len(payload) > c.limit {
 		return reply{}, &wire.CallError{
@@ -216,7 +216,7 @@ func (c *Client) sendToReplica(ctx context.Context, r request, self view.SiloID,
 			return reply{}, fmt.Errorf("variable %v at silo %s: %w", id, s.Addr, err)
 		case notExecuted(err), isErrorReply(err) && errors.Is(err, wire.ErrNoSuchKind):
 		case isErrorReply(err) && r.pages && errors.Is(err, wire.ErrTooLarge): // an older build cannot send pages, but another replica may
-		case isErrorReply(err) && (r.demands.any() || r.op == opTail) && errors.Is(err, wire.ErrUnsupported): // an older build
+		case isErrorReply(err) && (r.guarantees.any() || r.op == opTail) && errors.Is(err, wire.ErrUnsupported): // an older build
 		case isErrorReply(err), errors.Is(err, wire.ErrTooLarge):
 			r.pinTo(s.ID)
 			return reply{}, fmt.Errorf("variable %v at silo %s: %w", id, s.Addr, err)
@@ -254,14 +254,14 @@ func (c *Client) sendToReplica(ctx context.Context, r request, self view.SiloID,
 }
 
 // payloadFor returns the encoding of r for one replica. That is defaultPayload, unless the replica may lack the last write of a
-// process and must catch up first: see demands.forReplica.
+// process and must catch up first: see guarantees.forReplica.
 func (r request) payloadFor(silo view.SiloID, defaultPayload []byte) []byte {
-	d := r.demands.forReplica(silo)
+	d := r.guarantees.forReplica(silo)
 	if d.catchUp == r.catchUp {
 		return defaultPayload
 	}
 
-	r.demands = d
+	r.guarantees = d
 
 	return r.append(nil)
 }
@@ -333,7 +333,7 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, caus
 	)
 
 	storageSilos := v.Keepers()
-	r := request{op: opKeys, kind: family, applied: c.recent.positionOfFamily(family), demands: demands{required: cause}}
+	r := request{op: opKeys, kind: family, applied: c.recent.positionOfFamily(family), guarantees: guarantees{required: cause}}
 	if k.Global {
 		r.stamps = wire.ConsistencyOf(ctx).Session.RegionStamps()
 	}

@@ -115,7 +115,7 @@ type hooks struct {
 	serveWithoutCatchUp faults.Switch // a new replica serves before it has caught up
 	trustOldViews       faults.Switch // omit deltas of the ledger even by outdated views: see Config.isReplaying
 
-	ignoreDemands faults.Switch // levels, sessions and the ids of writes have no effect
+	ignoreGuarantees faults.Switch // levels, sessions and the ids of writes have no effect
 
 	unloadImmediately faults.Switch // variables are unloaded as soon as they are empty
 	forgetUnloaded    faults.Switch // an empty variable loses its state when it is unloaded

@@ -64,7 +64,7 @@
 //   - The machine is the replica.Machine: the protocol, without I/O, that keeps replicas equal. A peer is another silo that is
 //     up, not a device as in the glossary.
 //   - To pull from a silo is to compare the hashes of one variable with it, and to fetch the changes that are missing here.
-//   - The demands of a read or a write are its requirements: its level (wire.One, wire.Majority or wire.All), its session token
+//   - The guarantees of a read or a write are its level (wire.One, wire.Majority or wire.All), its session token
 //     and its idempotency id. A receipt records that the write with a given id was made.
 //   - The freshness of a read or a write is the ledger position that the replica must have applied (ledger_freshness.go).
 //   - To replicate a write is to send it to other replicas, and to wait until they have logged it.

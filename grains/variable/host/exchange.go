@@ -45,12 +45,12 @@ func (x *exchange) pullFrom(ctx context.Context, t target, silo view.SiloID, lev
 // pullWithReply is like pullFrom, but returns the silo's reply to opCompareHash.
 func (x *exchange) pullWithReply(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64, stamps ...wire.Stamp) (reply, error) {
 	r := request{
-		op:      opCompareHash,
-		kind:    t.id.Kind(),
-		key:     t.id.Key(),
-		hash:    hash,
-		applied: x.applied,
-		demands: demands{level: level, stamps: stamps, grant: x.grant},
+		op:         opCompareHash,
+		kind:       t.id.Kind(),
+		key:        t.id.Key(),
+		hash:       hash,
+		applied:    x.applied,
+		guarantees: guarantees{level: level, stamps: stamps, grant: x.grant},
 	}
 
 	answer, err := x.remote.ask(ctx, silo, x.epoch.encode(r))

@@ -186,8 +186,8 @@ func (h *Host) Gather(ctx context.Context, kind string, match func(wire.ID) bool
 
 func (x *exchange) gatherFrom(ctx context.Context, silo view.SiloID, k *wire.VariableKind, kind string, match func(wire.ID) bool) error {
 	differing := map[wire.ID]uint64{}
-	withFormer := demands{level: wire.All} // for opHashes, All includes the variables that the silo is handing over; earlier releases ignore it
-	err := x.remote.listPages(ctx, silo, request{op: opHashes, kind: kind, demands: withFormer}, func(i item) {
+	withFormer := guarantees{level: wire.All} // for opHashes, All includes the variables that the silo is handing over; earlier releases ignore it
+	err := x.remote.listPages(ctx, silo, request{op: opHashes, kind: kind, guarantees: withFormer}, func(i item) {
 		if id := wire.NewID(kind, i.key); match(id) && !x.table.hasHash(id, i.hash) {
 			differing[id] = i.hash
 		}

@@ -56,16 +56,16 @@ func takeNotCounted(b []byte, v *NotCounted) (err error) {
 	return err
 }
 
-// decodeNews decodes the message News. Bytes alias b, unless their field is copied.
-func decodeNews(b []byte) (none news, _ error) {
-	var v news
-	if err := takeNews(b, &v); err != nil {
+// decodeChangeNotice decodes the message ChangeNotice. Bytes alias b, unless their field is copied.
+func decodeChangeNotice(b []byte) (none changeNotice, _ error) {
+	var v changeNotice
+	if err := takeChangeNotice(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
 }
 
-func putNews(b []byte, v *news) []byte {
+func putChangeNotice(b []byte, v *changeNotice) []byte {
 	b = wire.AppendString(b, 1, string(v.id.Kind()))
 	b = wire.AppendString(b, 2, string(v.id.Key()))
 	b = wire.AppendBytes(b, 3, v.novelty)
@@ -75,7 +75,7 @@ func putNews(b []byte, v *news) []byte {
 	return b
 }
 
-func takeNews(b []byte, v *news) (err error) {
+func takeChangeNotice(b []byte, v *changeNotice) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -154,11 +154,11 @@ func putRequest(b []byte, v *request) []byte {
 		b = append(b, 0x7a, 0)
 		b = wire.Sealed(putItem(b, &v.items[i]), len(b))
 	}
-	b = wire.AppendUint(b, 16, uint64(v.demands.level))
-	b = wire.AppendBool(b, 17, v.demands.session)
-	b = wire.AppendStamps(b, 18, v.demands.stamps)
-	b = wire.AppendString(b, 19, string(v.demands.once))
-	b = wire.AppendBool(b, 20, v.demands.again)
+	b = wire.AppendUint(b, 16, uint64(v.guarantees.level))
+	b = wire.AppendBool(b, 17, v.guarantees.session)
+	b = wire.AppendStamps(b, 18, v.guarantees.stamps)
+	b = wire.AppendString(b, 19, string(v.guarantees.once))
+	b = wire.AppendBool(b, 20, v.guarantees.again)
 	b = wire.AppendUint(b, 21, uint64(v.hash))
 	b = wire.AppendUint(b, 22, uint64(v.actor))
 	b = wire.AppendUint(b, 23, uint64(v.amount))
@@ -167,16 +167,16 @@ func putRequest(b []byte, v *request) []byte {
 		b = wire.Sealed(putShare(b, &v.shares[i]), len(b))
 	}
 	b = wire.AppendBool(b, 25, v.summarise)
-	b = wire.AppendBool(b, 26, v.stranger)
+	b = wire.AppendBool(b, 26, v.isUntrusted)
 	b = wire.AppendBool(b, 27, v.emptied)
-	b = wire.AppendBool(b, 28, v.demands.validated)
-	b = wire.AppendUint(b, 35, uint64(v.demands.required))
-	b = wire.AppendBool(b, 36, v.demands.redirected)
+	b = wire.AppendBool(b, 28, v.guarantees.validated)
+	b = wire.AppendUint(b, 35, uint64(v.guarantees.required))
+	b = wire.AppendBool(b, 36, v.guarantees.redirected)
 	b = wire.AppendBool(b, 37, v.positionOnly)
-	b = wire.AppendString(b, 40, string(v.demands.grant.Kind))
-	b = wire.AppendUint(b, 41, uint64(v.demands.grant.Slot))
-	b = wire.AppendUint(b, 42, uint64(v.demands.grant.Token))
-	b = wire.AppendUint(b, 43, uint64(v.demands.catchUp))
+	b = wire.AppendString(b, 40, string(v.guarantees.grant.Kind))
+	b = wire.AppendUint(b, 41, uint64(v.guarantees.grant.Slot))
+	b = wire.AppendUint(b, 42, uint64(v.guarantees.grant.Token))
+	b = wire.AppendUint(b, 43, uint64(v.guarantees.catchUp))
 	return b
 }
 
@@ -295,15 +295,15 @@ func takeRequest(b []byte, v *request) (err error) {
 			if uint64(wire.Level(raw)) != uint64(raw) {
 				return f.Errorf("%d does not fit into its type", raw)
 			}
-			v.demands.level = wire.Level(raw)
+			v.guarantees.level = wire.Level(raw)
 		case 17:
 			raw, bad := f.Bool()
 			if bad != nil {
 				return bad
 			}
-			v.demands.session = bool(raw)
+			v.guarantees.session = bool(raw)
 		case 18:
-			v.demands.stamps, err = addStamp(v.demands.stamps, f)
+			v.guarantees.stamps, err = addStamp(v.guarantees.stamps, f)
 		case 19:
 			raw, bad := f.Bytes()
 			if bad != nil {
@@ -312,13 +312,13 @@ func takeRequest(b []byte, v *request) (err error) {
 			if len(raw) > maxReceipt {
 				return f.Errorf("%d bytes, of %d at most", len(raw), maxReceipt)
 			}
-			v.demands.once = string(raw)
+			v.guarantees.once = string(raw)
 		case 20:
 			raw, bad := f.Bool()
 			if bad != nil {
 				return bad
 			}
-			v.demands.again = bool(raw)
+			v.guarantees.again = bool(raw)
 		case 21:
 			raw, bad := f.Uint()
 			if bad != nil {
@@ -356,7 +356,7 @@ func takeRequest(b []byte, v *request) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.stranger = bool(raw)
+			v.isUntrusted = bool(raw)
 		case 27:
 			raw, bad := f.Bool()
 			if bad != nil {
@@ -368,19 +368,19 @@ func takeRequest(b []byte, v *request) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.demands.validated = bool(raw)
+			v.guarantees.validated = bool(raw)
 		case 35:
 			raw, bad := f.Uint()
 			if bad != nil {
 				return bad
 			}
-			v.demands.required = uint64(raw)
+			v.guarantees.required = uint64(raw)
 		case 36:
 			raw, bad := f.Bool()
 			if bad != nil {
 				return bad
 			}
-			v.demands.redirected = bool(raw)
+			v.guarantees.redirected = bool(raw)
 		case 37:
 			raw, bad := f.Bool()
 			if bad != nil {
@@ -392,7 +392,7 @@ func takeRequest(b []byte, v *request) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.demands.grant.Kind = string(raw)
+			v.guarantees.grant.Kind = string(raw)
 		case 41:
 			raw, bad := f.Uint()
 			if bad != nil {
@@ -401,13 +401,13 @@ func takeRequest(b []byte, v *request) (err error) {
 			if uint64(int(raw)) != uint64(raw) {
 				return f.Errorf("%d does not fit into its type", raw)
 			}
-			v.demands.grant.Slot = int(raw)
+			v.guarantees.grant.Slot = int(raw)
 		case 42:
 			raw, bad := f.Uint()
 			if bad != nil {
 				return bad
 			}
-			v.demands.grant.Token = uint64(raw)
+			v.guarantees.grant.Token = uint64(raw)
 		case 43:
 			raw, bad := f.Uint()
 			if bad != nil {
@@ -416,7 +416,7 @@ func takeRequest(b []byte, v *request) (err error) {
 			if uint64(wire.Level(raw)) != uint64(raw) {
 				return f.Errorf("%d does not fit into its type", raw)
 			}
-			v.demands.catchUp = wire.Level(raw)
+			v.guarantees.catchUp = wire.Level(raw)
 		}
 	}
 	return err
@@ -438,7 +438,7 @@ func putItem(b []byte, v *item) []byte {
 	}
 	b = wire.AppendBytes(b, 3, v.digest)
 	b = wire.AppendBytes(b, 4, v.delta)
-	b = wire.AppendBool(b, 5, v.coming)
+	b = wire.AppendBool(b, 5, v.inPieces)
 	return b
 }
 
@@ -479,7 +479,7 @@ func takeItem(b []byte, v *item) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.coming = bool(raw)
+			v.inPieces = bool(raw)
 		}
 	}
 	return err

@@ -51,7 +51,7 @@ func (c *Config) writableKind(ctx context.Context, id wire.ID) (*wire.VariableKi
 }
 
 // awaitRegion waits until a global variable may be used here as d requires. It does nothing for other variables.
-func (h *Host) awaitRegion(ctx context.Context, k *wire.VariableKind, id wire.ID, d demands) error {
+func (h *Host) awaitRegion(ctx context.Context, k *wire.VariableKind, id wire.ID, d guarantees) error {
 	if !k.Global {
 		return nil
 	}
@@ -100,7 +100,7 @@ func (h *Host) AwaitSilos(ctx context.Context, v *view.Table, pos uint64) error 
 }
 
 // writeGlobal performs a write through the ledger. Later reads on this silo see it.
-func (h *Host) writeGlobal(ctx context.Context, t target, d demands, op []byte) error {
+func (h *Host) writeGlobal(ctx context.Context, t target, d guarantees, op []byte) error {
 	pos, err := h.region.Write(ctx, d.once, func() (commit.Operation, error) {
 		// The position is 0 because awaitRegion has already waited for the ledger. The write is not part of a transaction.
 		prepared, appliedPos, err := h.prepareForLedger(ctx, t.kind, t.id, op, 0, false)
@@ -162,7 +162,7 @@ func (h *Host) Export(ctx context.Context, id wire.ID, pos uint64, limit int) (d
 
 		return h.readHere(k, id, split)
 	}, func() error {
-		_, err := h.remote.readState(ctx, id, pos, demands{skipRegionWait: true}, split, h.cfg.Self)
+		_, err := h.remote.readState(ctx, id, pos, guarantees{skipRegionWait: true}, split, h.cfg.Self)
 		return err
 	})
 

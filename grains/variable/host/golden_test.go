@@ -51,7 +51,9 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Reply/NoRights", func(e *crdt.NoRights) []byte { return reply{err: e}.append(nil) }, decodeRefusal[*crdt.NoRights])
 	decodetest.Golden(t, "Reply/NotCounted", func(e *NotCounted) []byte { return reply{err: e}.append(nil) }, decodeRefusal[*NotCounted])
 	decodetest.Golden(t, "Reply/NotEverywhere", func(e *wire.NotEverywhere) []byte { return reply{err: e}.append(nil) }, decodeRefusal[*wire.NotEverywhere])
-	decodetest.Golden(t, "NewsList", news.append, func(b []byte, to *news) error { return eachNotification(b, func(n news) { *to = n }) })
+	decodetest.Golden(t, "ChangeNoticeList", changeNotice.append, func(b []byte, to *changeNotice) error {
+		return eachNotification(b, func(n changeNotice) { *to = n })
+	})
 }
 
 func decodeRefusal[E error](b []byte) (E, bool) {

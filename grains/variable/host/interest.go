@@ -71,7 +71,7 @@ type source struct {
 	id     uint64
 	opened chan struct{} // closed when err is set
 	err    error
-	ended  []news // the ended interests, with their serials, that the replica has not been told about yet
+	ended  []changeNotice // the ended interests, with their serials, that the replica has not been told about yet
 }
 
 // ErrLarge means that a variable differs from the device's state, and is too large to compare without Comparison.Large.
@@ -291,7 +291,7 @@ func (in *Interests) drop(id wire.ID) {
 	i := in.byID.Get(id)
 	in.byID.Delete(id)
 	if i != nil && i.source.silo != in.host.cfg.Self {
-		i.source.ended = append(i.source.ended, news{id: id, serial: i.serial})
+		i.source.ended = append(i.source.ended, changeNotice{id: id, serial: i.serial})
 	}
 }
 
@@ -346,7 +346,7 @@ func (in *Interests) listen(s *source) {
 		answer, err = ask(request{resumed: true, body: ended})
 		if err == nil {
 			in.noteProgress(answer)
-			err = eachNotification(answer.body, func(n news) {
+			err = eachNotification(answer.body, func(n changeNotice) {
 				switch {
 				case n.ofPrefix && n.id.IsZero(): // the source has ended the interests in all prefixes
 					in.reportMissed()

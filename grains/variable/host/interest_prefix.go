@@ -270,7 +270,7 @@ func (in *Interests) DropPrefix(prefix wire.ID) {
 
 	for silo, s := range in.sources {
 		if serial != 0 && silo != in.host.cfg.Self {
-			s.ended = append(s.ended, news{id: prefix, prefixSerial: serial})
+			s.ended = append(s.ended, changeNotice{id: prefix, prefixSerial: serial})
 		}
 	}
 }

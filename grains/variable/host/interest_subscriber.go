@@ -53,16 +53,16 @@ type subscriber struct {
 
 	mu            sync.Mutex
 	serials       map[wire.ID]uint64 // the serials of its interests
-	notifications []news
+	notifications []changeNotice
 	bytes         int
 
 	prefixes Prefixes[uint64] // the serials of its interests in prefixes
 }
 
-// news is one notification of a subscription. It carries a novelty or, if it has none, reports that an interest has ended.
+// changeNotice is one notification of a subscription. It carries a novelty or, if it has none, reports that an interest has ended.
 //
-//pb:options decode=decodeNews
-type news struct {
+//pb:options decode=decodeChangeNotice
+type changeNotice struct {
 	id      wire.ID `pb:"1=Kind 2=Key"`
 	novelty []byte  `pb:"3"`
 	serial  uint64  `pb:"4"`
@@ -73,16 +73,16 @@ type news struct {
 	prefixSerial uint64 `pb:"6"`
 }
 
-func (n news) size() int { return len(n.id.Kind()) + len(n.id.Key()) + len(n.novelty) + 32 }
+func (n changeNotice) size() int { return len(n.id.Kind()) + len(n.id.Key()) + len(n.novelty) + 32 }
 
-//pb:message NewsList - 1=news,type=[]News
-func (n news) append(b []byte) []byte {
-	return wire.AppendElement(b, 1, n, func(b []byte, n news) []byte { return putNews(b, &n) })
+//pb:message ChangeNoticeList - 1=changeNotice,type=[]ChangeNotice
+func (n changeNotice) append(b []byte) []byte {
+	return wire.AppendElement(b, 1, n, func(b []byte, n changeNotice) []byte { return putChangeNotice(b, &n) })
 }
 
-func eachNotification(b []byte, each func(news)) error {
+func eachNotification(b []byte, each func(changeNotice)) error {
 	return wire.EachField(b, func(f wire.Field) error {
-		n, err := wire.DecodeMessage(f, decodeNews)
+		n, err := wire.DecodeMessage(f, decodeChangeNotice)
 		if err == nil {
 			each(n)
 		}
@@ -94,7 +94,7 @@ func eachNotification(b []byte, each func(news)) error {
 func (subs *subscribers) subscribe(id uint64) {
 	s := &subscriber{wake: newSignal(), serials: map[wire.ID]uint64{}}
 	unwatch := subs.watchers.add(func(wire.ID) bool { return true }, func(id wire.ID, novelty []byte) {
-		s.notify(news{id: id, novelty: novelty}, subs.cfg.Limit-messageOverhead)
+		s.notify(changeNotice{id: id, novelty: novelty}, subs.cfg.Limit-messageOverhead)
 	})
 
 	subs.mu.Lock()
@@ -139,12 +139,12 @@ func (c *Config) checkLiveMember(silo view.SiloID) error {
 }
 
 // notify queues a change if the subscriber has an interest in its variable, or in a prefix of it. limit bounds one novelty.
-func (s *subscriber) notify(n news, limit int) {
+func (s *subscriber) notify(n changeNotice, limit int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if n.novelty != nil && s.prefixes.covers(n.id) {
-		notice := news{id: n.id, ofPrefix: true}
+		notice := changeNotice{id: n.id, ofPrefix: true}
 
 		// The queue is full. End the interests in all prefixes, and report that with a notification without an id.
 		if s.bytes > maxNotificationBytes {
@@ -170,7 +170,7 @@ func (s *subscriber) notify(n news, limit int) {
 }
 
 // add queues a notification. The caller holds mu.
-func (s *subscriber) add(n news) {
+func (s *subscriber) add(n changeNotice) {
 	s.notifications, s.bytes = append(s.notifications, n), s.bytes+n.size()
 	s.wake.raise()
 }
@@ -183,7 +183,7 @@ func (s *subscriber) take(limit int) (b []byte) {
 	for len(s.notifications) > 0 && (b == nil || len(b)+s.notifications[0].size() <= limit) {
 		b = s.notifications[0].append(b)
 		s.bytes = s.bytes - s.notifications[0].size()
-		s.notifications[0], s.notifications = news{}, s.notifications[1:]
+		s.notifications[0], s.notifications = changeNotice{}, s.notifications[1:]
 	}
 
 	return b
@@ -209,7 +209,7 @@ func (subs *subscribers) serveSubscription(ctx context.Context, r request) (repl
 	}
 
 	s.expiry.Reset(subscriberTTL)
-	err = eachNotification(r.body, func(n news) {
+	err = eachNotification(r.body, func(n changeNotice) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 

@@ -13,7 +13,7 @@ import (
 // A replica's ledger position does not prove that a variable includes all commits up to that position. The silo has omitted the
 // deltas from before it became a replica, and it serves the level One even if all earlier replicas are down
 // (catchup_newcomer.go). Every operation that relies on the position therefore calls fetchCommitted first. Those are the reads on
-// which a transaction relies (demands.validated), a transaction's writes that replace or remove something, accesses to a
+// which a transaction relies (guarantees.validated), a transaction's writes that replace or remove something, accesses to a
 // global variable with a session or a level, and exports to other regions.
 //
 // Each replica of an epoch applies all commits of that epoch, even after a crash, so it suffices to pull from one replica of each
@@ -28,7 +28,7 @@ import (
 func (h *Host) fetchCommitted(ctx context.Context, t target) error {
 	for {
 		t.at = h.placement.Load()
-		if t.isSettled() || h.cfg.hooks.ignoreDemands.On() {
+		if t.isSettled() || h.cfg.hooks.ignoreGuarantees.On() {
 			return nil
 		}
 

@@ -92,7 +92,7 @@ func TestWhatIsUnloggedReachesTheDisk(t *testing.T) {
 		},
 		"before a session is told of it": func(t *testing.T, w *world) {
 			h := w.host(0)
-			_, err := h.sessions.stamp(t.Context(), target{h.placement.Load(), w.kinds[theBag.Kind()].Variable(), theBag}, demands{session: true})
+			_, err := h.sessions.stamp(t.Context(), target{h.placement.Load(), w.kinds[theBag.Kind()].Variable(), theBag}, guarantees{session: true})
 			require.NoError(t, err)
 			w.crash(0, 0)
 		},

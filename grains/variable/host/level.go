@@ -18,7 +18,7 @@ import (
 // The nearest replica coordinates a read or a write whose level is above One. Before either, fetchForLevel fetches from enough
 // other replicas the changes that this replica lacks. After a write, replicate sends this replica's state to them, and waits until
 // enough of them have logged it. Any two majorities share a replica, so a read at Majority sees every write that has succeeded at
-// Majority. demands.go calls both functions on the request's goroutine. exchange.go does the transfers: pullFrom fetches from one
+// Majority. guarantees.go calls both functions on the request's goroutine. exchange.go does the transfers: pullFrom fetches from one
 // silo, and syncTo sends to one silo.
 //
 // Majorities intersect only while the replicas stay the same. All silos of a quorum must therefore be in the coordinator's epoch,
@@ -317,7 +317,7 @@ func (h *Host) serveCompareHash(ctx context.Context, t target, r request) (reply
 // replicate returns once enough replicas for the level have logged the local state. Replicas that were equal before the write need
 // only its delta.
 func (x *exchange) replicate(ctx context.Context, t target, level wire.Level, delta []byte, equal []view.SiloID) error {
-	if level == wire.One || x.cfg.hooks.ignoreDemands.On() {
+	if level == wire.One || x.cfg.hooks.ignoreGuarantees.On() {
 		return nil
 	}
 

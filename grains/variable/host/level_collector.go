@@ -40,7 +40,7 @@ func (c *Config) storesWithData(v *view.Table) []view.Member {
 
 // run collects whenever the history is not settled, until ctx ends.
 func (co *collector) run(ctx context.Context) {
-	for ctx.Err() == nil && !co.cfg.hooks.ignoreDemands.On() {
+	for ctx.Err() == nil && !co.cfg.hooks.ignoreGuarantees.On() {
 		// Catching up has priority, because callers wait for it.
 		placement := co.placement.Load()
 		own, _ := memberOf(placement.view, placement.self)

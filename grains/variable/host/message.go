@@ -30,7 +30,7 @@ const (
 	opSinceMany = 11 // like opSince, for many variables of a kind: see catchup.go
 	opShared    = 40 // a page of the hashes of the requester's variables, of all kinds: see catchup_hashes.go
 
-	// These appear only on the wire. They are opMutate and opRead with demands, which older builds must refuse instead of
+	// These appear only on the wire. They are opMutate and opRead with guarantees, which older builds must refuse instead of
 	// ignoring.
 	opMutateWith = 12
 	opReadWith   = 13
@@ -81,24 +81,24 @@ type request struct {
 	items       []item   `pb:"15,roomy"` // for opSinceMany: keys and digests
 	applied     uint64   `pb:"10"`       // for opMutate, opPrepare, opRead, opKeys and opCompareHash: the ledger position that the replica waits for first
 
-	demands `pb:"16=level 17=session 18=stamps,put=wire.AppendStamps,add=addStamp,type=bytes 19=once,max=maxReceipt 20=again 28=validated 35=required 36=redirected 40=grant.Kind 41=grant.Slot 42=grant.Token 43=catchUp"`
-	hash    uint64       `pb:"21"`                 // for opCompareHash
-	actor   crdt.Actor   `pb:"22"`                 // for opBorrow: the actor that lacks rights
-	amount  uint64       `pb:"23"`                 // for opBorrow: how many rights it lacks
-	shares  []view.Share `pb:"24,dec=decodeShare"` // for opFollowing: only these shares of their kinds are followed
+	guarantees `pb:"16=level 17=session 18=stamps,put=wire.AppendStamps,add=addStamp,type=bytes 19=once,max=maxReceipt 20=again 28=validated 35=required 36=redirected 40=grant.Kind 41=grant.Slot 42=grant.Token 43=catchUp"`
+	hash       uint64       `pb:"21"`                 // for opCompareHash
+	actor      crdt.Actor   `pb:"22"`                 // for opBorrow: the actor that lacks rights
+	amount     uint64       `pb:"23"`                 // for opBorrow: how many rights it lacks
+	shares     []view.Share `pb:"24,dec=decodeShare"` // for opFollowing: only these shares of their kinds are followed
 
-	summarise bool `pb:"25"` // for opMissingChanges: the reply must have a Summary of the state
-	stranger  bool `pb:"26"` // for opMutate, opPrepare and opTail: the caller is an untrusted user
-	emptied   bool `pb:"27"` // for opPrefix: also list the variables that were written but are empty
+	summarise   bool `pb:"25"` // for opMissingChanges: the reply must have a Summary of the state
+	isUntrusted bool `pb:"26"` // for opMutate, opPrepare and opTail: the caller is an untrusted user
+	emptied     bool `pb:"27"` // for opPrefix: also list the variables that were written but are empty
 
 	positionOnly bool `pb:"37"` // for opRead: the reply needs no state
 }
 
 func (r request) append(b []byte) []byte {
 	switch {
-	case r.op == opMutate && r.demands.any():
+	case r.op == opMutate && r.guarantees.any():
 		r.op = opMutateWith
-	case r.op == opRead && r.demands.any():
+	case r.op == opRead && r.guarantees.any():
 		r.op = opReadWith
 	}
 
@@ -129,11 +129,11 @@ func addStamp(all []wire.Stamp, f wire.Field) ([]wire.Stamp, error) { return wir
 //
 //pb:options decode=decodeItem
 type item struct {
-	key    string `pb:"1"`
-	hash   uint64 `pb:"2,fixed"` // for opHashes and opAll
-	digest []byte `pb:"3"`       // in an opSinceMany request; for opAudit, a checksum
-	delta  []byte `pb:"4"`       // in an opSinceMany reply: the delta that the digest lacks
-	coming bool   `pb:"5"`       // in an opSinceMany reply: the delta is being sent in pieces instead
+	key      string `pb:"1"`
+	hash     uint64 `pb:"2,fixed"` // for opHashes and opAll
+	digest   []byte `pb:"3"`       // in an opSinceMany request; for opAudit, a checksum
+	delta    []byte `pb:"4"`       // in an opSinceMany reply: the delta that the digest lacks
+	inPieces bool   `pb:"5"`       // in an opSinceMany reply: the delta is being sent in pieces instead
 }
 
 func (i item) size() int { return len(i.key) + len(i.digest) + len(i.delta) + 24 }

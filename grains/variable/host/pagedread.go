@@ -195,7 +195,7 @@ func (s *pagedReads) read(k *wire.VariableKind, id wire.ID, r request) (reply, e
 func (c *Client) read(ctx context.Context, id wire.ID, after uint64, f freshness,
 	use func(wire.Object), self view.SiloID, minStamps ...wire.Stamp) (appliedPos uint64, err error) {
 	consistency := wire.ConsistencyOf(ctx)
-	d, err := demandsOf(consistency, id)
+	d, err := guaranteesOf(consistency, id)
 	if err != nil {
 		return 0, err
 	}
@@ -213,7 +213,7 @@ func (c *Client) read(ctx context.Context, id wire.ID, after uint64, f freshness
 		ctx, cancel := context.WithTimeout(ctx, 2*tailTimeout)
 		defer cancel()
 
-		r.demands = demands{pin: d.pin}.withFreshness(f)
+		r.guarantees = guarantees{pin: d.pin}.withFreshness(f)
 		if r.resumed {
 			r.applied = after
 		}
@@ -227,13 +227,15 @@ func (c *Client) read(ctx context.Context, id wire.ID, after uint64, f freshness
 
 // readState fetches the answer to the question of ctx, or else the state, page by page. appliedPos is the position of the ledger
 // that the replica had applied.
-func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d demands, use func(wire.Object), self view.SiloID) (appliedPos uint64, err error) {
+func (c *Client) readState(
+	ctx context.Context, id wire.ID, after uint64, d guarantees, use func(wire.Object), self view.SiloID,
+) (appliedPos uint64, err error) {
 	k, err := kindOf(c.kinds, id.Kind())
 	if err != nil {
 		return 0, err
 	}
 
-	r := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: after, pages: true, demands: d}
+	r := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: after, pages: true, guarantees: d}
 	if d.skipRegionWait { // for Host.Export
 		r.op = opReadNow
 	}

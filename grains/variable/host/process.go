@@ -28,7 +28,7 @@ const processFetchTimeout = 2 * pullTimeout
 
 // catchUpForProcess fetches a variable from other silos if a process requires it, and sends them the fencing token of the process.
 // The error is a wire.ErrNotExecuted.
-func (h *Host) catchUpForProcess(ctx context.Context, t target, d demands) error {
+func (h *Host) catchUpForProcess(ctx context.Context, t target, d guarantees) error {
 	if d.catchUp == wire.One || faults.Is(faults.ProcessInputs) {
 		return nil
 	}
@@ -126,7 +126,7 @@ func (t target) isOrWasReplica(silo view.SiloID) bool {
 
 // readForProcess reads a variable at another silo, and joins the state that was read into this silo's copy. served reports
 // whether a state was passed to use, even if there is an error.
-func (h *Host) readForProcess(ctx context.Context, t target, after uint64, d demands, use func(wire.Object)) (appliedPos uint64, served bool, err error) {
+func (h *Host) readForProcess(ctx context.Context, t target, after uint64, d guarantees, use func(wire.Object)) (appliedPos uint64, served bool, err error) {
 	consistency := wire.ConsistencyOf(ctx)
 	d.stamps = slices.Concat(d.stamps, h.followedStamp(consistency, t.id))
 	d.pin = new(string)

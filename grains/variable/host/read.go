@@ -56,7 +56,7 @@ func (h *Host) ReadAtLeast(ctx context.Context, id wire.ID, position uint64, use
 // readOnce is one attempt of ReadAt.
 func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, after uint64, f freshness, use func(wire.Object)) (pos uint64, err error) {
 	consistency := wire.ConsistencyOf(ctx)
-	d, err := demandsOf(consistency, id)
+	d, err := guaranteesOf(consistency, id)
 	if err != nil {
 		return 0, err
 	}
@@ -64,7 +64,7 @@ func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, a
 	err = h.placer.runAtChosen(ctx, k, id, f, func(current *placement) error {
 		read := func() (err error) {
 			var stamps []wire.Stamp
-			stamps, pos, err = h.readWithDemands(ctx, target{current, k, id}, d.withFreshness(f).forReplica(h.cfg.Self), after, func() error {
+			stamps, pos, err = h.readWithGuarantees(ctx, target{current, k, id}, d.withFreshness(f).forReplica(h.cfg.Self), after, func() error {
 				return h.readHere(k, id, use)
 			})
 			d.recordStamps(id, stamps)

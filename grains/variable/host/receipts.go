@@ -18,7 +18,7 @@ import (
 )
 
 // A caller that may retry a write (variable.Once) gives it an idempotency id, and sends every attempt to the same replica.
-// demands.once is that id, and demands.again marks every attempt except the first. The replica serves one attempt per id at a
+// guarantees.once is that id, and guarantees.again marks every attempt except the first. The replica serves one attempt per id at a
 // time (acquire). It logs a receipt for the id in the same batch as the write, so a crash keeps both or neither. It skips any
 // write whose receipt is already queued or stored.
 //
@@ -147,13 +147,13 @@ func refusalOf(id string) string { return id + strings.Repeat("!", maxReceipt+1)
 
 // mutateOnce is like mutate, for a write that may have an id. The caller has called receipts.acquire for the id. Once a retry has
 // been refused for lack of rights, all further attempts are refused too.
-func (ln *lender) mutateOnce(ctx context.Context, t target, op []byte, d demands) (delta []byte, err error) {
+func (ln *lender) mutateOnce(ctx context.Context, t target, op []byte, d guarantees) (delta []byte, err error) {
 	if len(d.once) > maxReceipt {
 		return nil, fmt.Errorf("variable %v: %w: the id of a write has more than %d bytes", t.id, wire.ErrTooLarge, maxReceipt)
 	}
 
 	// Only bounded counters get receipts of refusals, and only for callers that can switch to a new id afterwards.
-	if _, lends := t.kind.Lattice.(wire.LendingLattice); !lends || !strings.HasPrefix(d.once, renewableIDPrefix) || ln.cfg.hooks.ignoreDemands.On() {
+	if _, lends := t.kind.Lattice.(wire.LendingLattice); !lends || !strings.HasPrefix(d.once, renewableIDPrefix) || ln.cfg.hooks.ignoreGuarantees.On() {
 		return ln.mutate(ctx, t, op, d.once)
 	}
 
@@ -199,7 +199,7 @@ func (w *writer) enqueueOnce(v *variable, op []byte, p *placement, id string, a 
 		return nil, err
 	}
 
-	if isDuplicate && !w.cfg.hooks.ignoreDemands.On() {
+	if isDuplicate && !w.cfg.hooks.ignoreGuarantees.On() {
 		e := &entry{done: make(chan error, 1)}
 		return e, w.queue.put(e, false)
 	}

@@ -162,7 +162,7 @@ func (h *Host) Lost(ctx context.Context, p Progress) (bool, error) {
 			continue
 		}
 
-		answer, err := h.remote.ask(ctx, m.ID, request{op: opLost, demands: demands{stamps: []wire.Stamp{p.stamp()}}}.append(nil))
+		answer, err := h.remote.ask(ctx, m.ID, request{op: opLost, guarantees: guarantees{stamps: []wire.Stamp{p.stamp()}}}.append(nil))
 		if err != nil && !isErrorReply(err) {
 			return false, fmt.Errorf("silo %s does not say how far it has come: %w", m.Addr, err)
 		}

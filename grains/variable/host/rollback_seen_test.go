@@ -93,7 +93,7 @@ func TestAHostOnTrialOnlySaysWhatItHasLost(t *testing.T) {
 
 	ahead := h.Progress()
 	ahead.Run, ahead.Position = ahead.Run-1, ahead.Position+10
-	require.Equal(t, reply{more: true}.append(nil), ask(request{op: opLost, demands: demands{stamps: []wire.Stamp{ahead.stamp()}}}))
+	require.Equal(t, reply{more: true}.append(nil), ask(request{op: opLost, guarantees: guarantees{stamps: []wire.Stamp{ahead.stamp()}}}))
 }
 
 // A store that has used its lost dots again may have the same hashes as the others, so that no delta ever travels.

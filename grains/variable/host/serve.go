@@ -140,7 +140,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	}
 
 	if r.op == opKeys {
-		if err := h.awaitRegion(ctx, k, wire.NewID(r.kind, ""), demands{stamps: r.stamps}); err != nil {
+		if err := h.awaitRegion(ctx, k, wire.NewID(r.kind, ""), guarantees{stamps: r.stamps}); err != nil {
 			return reply{}, err
 		}
 		if err := h.awaitListing(ctx, r); err != nil {
@@ -220,7 +220,7 @@ func (h *Host) serveUser(ctx context.Context, t target, r request) (reply, error
 
 // answerUser answers a read or a write of an application, whether or not this silo is a replica.
 func (h *Host) answerUser(ctx context.Context, t target, r request) (answer reply, err error) {
-	if r.stranger {
+	if r.isUntrusted {
 		ctx = context.WithValue(ctx, untrustedKey{}, true)
 	}
 
@@ -232,13 +232,13 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 	case opAdmit:
 		return h.admitHere(ctx, t, r)
 	case opMutate:
-		if r.required == 0 { // otherwise writeWithDemands waits
+		if r.required == 0 { // otherwise writeWithGuarantees waits
 			h.position.await(ctx, r.applied)
 		}
 
 		// A writer that may not read must neither learn a hash nor test a guessed one: see Config.BlindWriters.
 		h.cfg.hideHashes(r.stamps)
-		stamps, err = h.writeWithDemands(ctx, t, r.demands, r.body)
+		stamps, err = h.writeWithGuarantees(ctx, t, r.guarantees, r.body)
 		h.cfg.hideHashes(stamps)
 
 		if t.kind.Global {
@@ -255,7 +255,7 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 			answer, err = boundedReply(t.id, prepared, h.cfg.Limit)
 		}
 	case opRead:
-		stamps, position, err = h.readWithDemands(ctx, t, r.demands, r.applied, func() (err error) {
+		stamps, position, err = h.readWithGuarantees(ctx, t, r.guarantees, r.applied, func() (err error) {
 			if !r.positionOnly {
 				answer, err = h.pagedReads.read(t.kind, t.id, r)
 			}

@@ -77,7 +77,7 @@ type vouched struct{ incarnation, after, upTo uint64 }
 
 // stamp returns the stamp of a variable's state, once that state is durable. It returns no stamp if there is no session or no
 // state.
-func (ss *sessions) stamp(ctx context.Context, t target, d demands) ([]wire.Stamp, error) {
+func (ss *sessions) stamp(ctx context.Context, t target, d guarantees) ([]wire.Stamp, error) {
 	if !d.session {
 		return nil, nil
 	}

@@ -25,13 +25,13 @@ func simulate(t *testing.T, n int, test func(*testing.T, *world), setup ...func(
 	})
 }
 
-// demanded requires that a property holds, and that it does not if hosts ignore demands.
+// demanded requires that a property holds, and that it does not if hosts ignore guarantees.
 func demanded(t *testing.T, n int, holds func(*testing.T, *world) bool) {
 	faults.Need(t)
 	for _, ignore := range []bool{false, true} {
 		simulate(t, n, func(t *testing.T, w *world) {
-			require.Equal(t, !ignore, holds(t, w), "ignoreDemands: %v", ignore)
-		}, func(w *world) { w.hooks.ignoreDemands = faults.Switch(ignore) })
+			require.Equal(t, !ignore, holds(t, w), "ignoreGuarantees: %v", ignore)
+		}, func(w *world) { w.hooks.ignoreGuarantees = faults.Switch(ignore) })
 	}
 }
 

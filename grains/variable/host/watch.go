@@ -148,7 +148,7 @@ func (h *Host) Hashes(kind string) map[string]uint64 {
 func (h *Host) Keys(ctx context.Context, family string) ([]string, error) {
 	k, err := kindOf(h.cfg.Kinds, family)
 	if err == nil {
-		err = h.awaitRegion(ctx, k, wire.NewID(family, ""), demands{stamps: wire.ConsistencyOf(ctx).Session.RegionStamps()})
+		err = h.awaitRegion(ctx, k, wire.NewID(family, ""), guarantees{stamps: wire.ConsistencyOf(ctx).Session.RegionStamps()})
 	}
 	if err != nil {
 		return nil, err

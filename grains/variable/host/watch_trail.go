@@ -196,7 +196,7 @@ func (ts *trails) tail(ctx context.Context, id wire.ID, r request, wait time.Dur
 	}
 
 	limit := ts.cfg.Limit - messageOverhead
-	small := r.stranger && !r.pages
+	small := r.isUntrusted && !r.pages
 	if r.resumed {
 		ts.publishing.Lock()
 	}
@@ -238,7 +238,7 @@ func (h *Host) tailAt(ctx context.Context, t target, r request, serve func() (re
 	if !r.resumed {
 		return serve()
 	}
-	if _, _, err := h.readWithDemands(ctx, t, demands{required: r.required}, r.applied, h.table.err); err != nil {
+	if _, _, err := h.readWithGuarantees(ctx, t, guarantees{required: r.required}, r.applied, h.table.err); err != nil {
 		return reply{}, err
 	}
 

@@ -11,7 +11,7 @@ import (
 )
 
 // Mutate and Prepare are the entry points for the writes of callers on this silo. Both run on the caller's goroutine, at the
-// nearest replica, which is this silo or another one through the Client. Mutate performs the write (demands.go, then writer.go).
+// nearest replica, which is this silo or another one through the Client. Mutate performs the write (guarantees.go, then writer.go).
 // A write in a transaction is only admitted and prepared, because the ledger computes its delta when the transaction commits.
 // prepareForLedger therefore refuses in advance any operation that would fail at that point.
 
@@ -34,13 +34,13 @@ func (h *Host) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 
 // attemptWrite is one attempt of Mutate.
 func (h *Host) attemptWrite(ctx context.Context, k *wire.VariableKind, id wire.ID, op []byte, f freshness) error {
-	d, err := demandsOf(wire.ConsistencyOf(ctx), id)
+	d, err := guaranteesOf(wire.ConsistencyOf(ctx), id)
 	if err != nil {
 		return err
 	}
 
 	local := func(p *placement) error {
-		stamps, err := h.writeWithDemands(ctx, target{p, k, id}, d.withFreshness(f).forReplica(h.cfg.Self), op)
+		stamps, err := h.writeWithGuarantees(ctx, target{p, k, id}, d.withFreshness(f).forReplica(h.cfg.Self), op)
 		d.recordStamps(id, stamps)
 		if !notExecuted(err) {
 			d.pinTo(h.cfg.Self)
@@ -105,7 +105,7 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 	if err := CheckID(id); err != nil {
 		return nil, 0, err
 	}
-	if err := h.awaitRegion(ctx, k, id, demands{}); err != nil { // must come first, because MayChange would refuse during startup
+	if err := h.awaitRegion(ctx, k, id, guarantees{}); err != nil { // must come first, because MayChange would refuse during startup
 		return nil, 0, err
 	}
 	if err := h.cfg.MayChange(id.Kind()); err != nil {

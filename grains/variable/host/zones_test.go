@@ -117,24 +117,24 @@ func TestAStandInWritesOnTheStateOfAReplica(t *testing.T) {
 		w.inZones("aaabbc")
 		time.Sleep(time.Minute)
 		v := w.views.Current()
-		write := func(id wire.ID, op []byte, d demands) error {
+		write := func(id wire.ID, op []byte, d guarantees) error {
 			k := w.kinds[id.Kind()].Variable()
 			other := v.Members[slices.IndexFunc(v.Members, func(m view.Member) bool { return !isReplica(v, k, id, m.ID) })]
-			_, err := w.hostOf(other).serve(t.Context(), "", request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, demands: d})
+			_, err := w.hostOf(other).serve(t.Context(), "", request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, guarantees: d})
 			return err
 		}
 
 		set := wire.NewID("test.Bags", "k")
 		first := w.hostOf(v.Replicas(set, 2)[0])
 		require.NoError(t, first.Mutate(t.Context(), set, add("a", "b")))
-		require.NoError(t, write(set, remove("a"), demands{once: "1"}))
+		require.NoError(t, write(set, remove("a"), guarantees{once: "1"}))
 		require.Equal(t, "b", of(t, first, set))
 
 		w.refuse(func(r request) bool { return r.op == opCompareHash })
-		require.NoError(t, write(set, remove("a"), demands{once: "1", again: true}), "it was made")
-		err := write(set, remove("b"), demands{once: "2"})
+		require.NoError(t, write(set, remove("a"), guarantees{once: "1", again: true}), "it was made")
+		err := write(set, remove("b"), guarantees{once: "2"})
 		require.True(t, notExecuted(err), "%v", err)
-		require.ErrorIs(t, write(set, remove("b"), demands{once: "2", again: true}), wire.ErrUnknown)
+		require.ErrorIs(t, write(set, remove("b"), guarantees{once: "2", again: true}), wire.ErrUnknown)
 		require.Equal(t, "b", of(t, first, set))
 	})
 }

@@ -30,9 +30,9 @@ const (
 
 // broadcast is a delta that travels along a tree. It is forwarded whole, so that its id means the same everywhere.
 type broadcast struct {
-	id     uint64 // see broadcastID
-	root   uint64 // the tag of the node where it began
-	circle uint64 // identifies the root and its sharers, to all of which the root has sent it
+	id          uint64 // see broadcastID
+	root        uint64 // the tag of the node where it began
+	sharersHash uint64 // identifies the root and its sharers, to all of which the root has sent it
 
 	entry   *entry
 	settled bool // the root has declared that its whole circle has logged it
@@ -50,8 +50,8 @@ func tag(id machine.NodeID, incarnation machine.Incarnation) uint64 {
 	return max(mix(uint64(id), uint64(incarnation)), rootless+1)
 }
 
-// circle returns a hash of this node and its sharers. It is the same on all nodes that share a variable with just each other.
-func (m *Machine) circle(sharers []*peer) uint64 {
+// sharersHash returns a hash of this node and its sharers. It is the same on all nodes that share a variable with just each other.
+func (m *Machine) sharersHash(sharers []*peer) uint64 {
 	sum := m.tag
 	for _, p := range sharers {
 		sum += p.tag
@@ -101,7 +101,8 @@ func (m *Machine) disseminate(l unloggedNovelty, spare bool) {
 		e.busyUntil = m.retryPeriod() + 2
 	}
 
-	pending := pendingAnnouncement{frame: f, since: m.now, covered: t != nil && (f.broadcast.circle == m.circle(sharers) || m.hooks.trustCircles.On())}
+	covered := t != nil && (f.broadcast.sharersHash == m.sharersHash(sharers) || m.hooks.trustSharersHash.On())
+	pending := pendingAnnouncement{frame: f, since: m.now, covered: covered}
 	for _, p := range sharers {
 		switch {
 		case p.id == l.from || slices.Contains(l.otherHolders, p.id) || f.broadcast != nil && p.tag == f.broadcast.root:
@@ -141,7 +142,7 @@ func (h *pendingAnnouncement) lazy(t *tree.Tree[machine.NodeID], p *peer) bool {
 func (m *Machine) originate(e *entry, novelty []byte, spare bool) *broadcast {
 	bc := &broadcast{id: broadcastID(e.position, novelty), root: rootless, entry: e}
 	if !spare {
-		bc.root, bc.circle, bc.sharers = m.tag, m.circle(e.sharers), e.sharers
+		bc.root, bc.sharersHash, bc.sharers = m.tag, m.sharersHash(e.sharers), e.sharers
 	}
 
 	m.seen.Put(bc.id, bc)
@@ -248,7 +249,7 @@ func (m *Machine) answerGrafts(p *peer, ids []uint64) {
 		m.trees.Of(f.broadcast.root).Graft(p.id)
 		size += f.size()
 		if size > m.cfg.MaxMessage && len(frames) > 0 {
-			m.send(p, message{note: &note{supplies: frames}})
+			m.send(p, message{note: &note{graftAnswers: frames}})
 			frames = nil
 			size = f.size()
 		}
@@ -258,6 +259,6 @@ func (m *Machine) answerGrafts(p *peer, ids []uint64) {
 	}
 
 	if len(frames) > 0 {
-		m.send(p, message{note: &note{supplies: frames}})
+		m.send(p, message{note: &note{graftAnswers: frames}})
 	}
 }

@@ -12,11 +12,11 @@ import (
 )
 
 // A caller may require stronger guarantees than the nearest replica gives by itself: a level (level.go), a session token
-// (session.go), or that a retried write is applied only once (receipts.go). writeWithDemands and readWithDemands perform the
+// (session.go), or that a retried write is applied only once (receipts.go). writeWithGuarantees and readWithGuarantees perform the
 // necessary steps before and after the write or the read.
 
-// demands holds the guarantees that a read or a write requires beyond those of the nearest replica.
-type demands struct {
+// guarantees holds what a read or a write requires beyond an answer from the nearest replica.
+type guarantees struct {
 	level   wire.Level
 	session bool
 	stamps  []wire.Stamp // the stamps of the session, or the stamp of a follower's copy
@@ -46,10 +46,10 @@ type demands struct {
 	skipRegionWait bool    // the read of a global variable does not wait for the region: see Host.Export
 }
 
-func (d demands) any() bool { return d.level != wire.One || d.session || d.once != "" }
+func (d guarantees) any() bool { return d.level != wire.One || d.session || d.once != "" }
 
-// withFreshness returns the demands for one attempt, with the ledger position and the replica that f requires.
-func (d demands) withFreshness(f freshness) demands {
+// withFreshness returns the guarantees for one attempt, with the ledger position and the replica that f requires.
+func (d guarantees) withFreshness(f freshness) guarantees {
 	d.required = f.position
 	d.replica = f.replica
 	d.redirected = f.replica != ""
@@ -57,9 +57,9 @@ func (d demands) withFreshness(f freshness) demands {
 	return d
 }
 
-// forReplica returns the demands for one replica. A process must see its last write, so a replica that may lack it catches up
+// forReplica returns the guarantees for one replica. A process must see its last write, so a replica that may lack it catches up
 // first.
-func (d demands) forReplica(silo view.SiloID) demands {
+func (d guarantees) forReplica(silo view.SiloID) guarantees {
 	if p := d.process; p != nil && p.Replica != nil && *p.Replica != string(silo) {
 		d.catchUp = max(d.catchUp, p.CatchUpElsewhere)
 	}
@@ -68,7 +68,7 @@ func (d demands) forReplica(silo view.SiloID) demands {
 }
 
 // pinned returns the only silo that may be asked, or "" if any may.
-func (d demands) pinned() view.SiloID {
+func (d guarantees) pinned() view.SiloID {
 	if d.pin == nil || *d.pin == "" {
 		return d.replica
 	}
@@ -76,7 +76,7 @@ func (d demands) pinned() view.SiloID {
 }
 
 // pinTo records a silo that may have served the request, so that retries go to the same silo.
-func (d demands) pinTo(silo view.SiloID) {
+func (d guarantees) pinTo(silo view.SiloID) {
 	if d.pin != nil {
 		*d.pin = string(silo)
 	}
@@ -85,14 +85,14 @@ func (d demands) pinTo(silo view.SiloID) {
 }
 
 // noteServedBy tells a process which silo has served it.
-func (d demands) noteServedBy(silo view.SiloID) {
+func (d guarantees) noteServedBy(silo view.SiloID) {
 	if d.process != nil && d.process.Replica != nil {
 		*d.process.Replica = string(silo)
 	}
 }
 
 // recordStamps adds the stamps of a reply to the session. They replace the stamps of the request, whose states they include.
-func (d demands) recordStamps(id wire.ID, stamps []wire.Stamp) {
+func (d guarantees) recordStamps(id wire.ID, stamps []wire.Stamp) {
 	if d.token == nil {
 		return
 	}
@@ -102,8 +102,8 @@ func (d demands) recordStamps(id wire.ID, stamps []wire.Stamp) {
 	}
 }
 
-// demandsOf returns the demands of a caller's context for one variable.
-func demandsOf(c wire.Consistency, id wire.ID) (d demands, err error) {
+// guaranteesOf returns the guarantees of a caller's context for one variable.
+func guaranteesOf(c wire.Consistency, id wire.ID) (d guarantees, err error) {
 	d.level = c.Level
 	d.validated = c.Validated
 	if p := c.Process; p != nil {
@@ -136,10 +136,10 @@ type target struct {
 
 func (t target) replicas() []view.Member { return t.at.view.Replicas(t.id, t.kind.Replicas) }
 
-// writeWithDemands performs a write at this replica, and meets its demands. It waits for other attempts with the same id, fetches
+// writeWithGuarantees performs a write at this replica, and meets its guarantees. It waits for other attempts with the same id, fetches
 // the changes that the session and the level require, writes, and waits until enough replicas for the level have the write. It
 // returns the stamps for the session.
-func (h *Host) writeWithDemands(ctx context.Context, t target, d demands, op []byte) ([]wire.Stamp, error) {
+func (h *Host) writeWithGuarantees(ctx context.Context, t target, d guarantees, op []byte) ([]wire.Stamp, error) {
 	if err := h.requirePosition(ctx, t, d.required); err != nil {
 		return nil, err
 	}
@@ -193,9 +193,9 @@ func (h *Host) writeWithDemands(ctx context.Context, t target, d demands, op []b
 	return stamps, nil
 }
 
-// readWithDemands calls read once the local state meets the demands. It also waits briefly for the ledger position after: see
+// readWithGuarantees calls read once the local state meets the guarantees. It also waits briefly for the ledger position after: see
 // awaitOwnCommit. It returns the stamps for the session, and the ledger position that the state reflects.
-func (h *Host) readWithDemands(ctx context.Context, t target, d demands, after uint64, read func() error) (_ []wire.Stamp, appliedPos uint64, _ error) {
+func (h *Host) readWithGuarantees(ctx context.Context, t target, d guarantees, after uint64, read func() error) (_ []wire.Stamp, appliedPos uint64, _ error) {
 	if err := h.awaitRegion(ctx, t.kind, t.id, d); err != nil {
 		return nil, 0, err
 	}
@@ -230,7 +230,7 @@ func (h *Host) readWithDemands(ctx context.Context, t target, d demands, after u
 }
 
 // stamp returns the stamps that a session records for the local state.
-func (h *Host) stamp(ctx context.Context, t target, d demands) ([]wire.Stamp, error) {
+func (h *Host) stamp(ctx context.Context, t target, d guarantees) ([]wire.Stamp, error) {
 	if t.kind.Global && d.session {
 		return h.region.Stamps(ctx)
 	}
@@ -243,8 +243,8 @@ var errReplicasUnresponsive = errors.New("other replicas do not answer")
 
 // satisfy updates the local state until it meets a session and a level. It returns the replicas whose states were equal to the
 // local one. After a write, those replicas need only its delta.
-func (h *Host) satisfy(ctx context.Context, t target, d demands) (equal []view.SiloID, err error) {
-	if !d.any() && len(d.stamps) == 0 || h.cfg.hooks.ignoreDemands.On() {
+func (h *Host) satisfy(ctx context.Context, t target, d guarantees) (equal []view.SiloID, err error) {
+	if !d.any() && len(d.stamps) == 0 || h.cfg.hooks.ignoreGuarantees.On() {
 		return nil, nil
 	}
 	if err := CheckID(t.id); err != nil {

@@ -33,7 +33,7 @@ func (o oldBuilds) Request(ctx context.Context, to view.SiloID, payload []byte) 
 		return nil, err
 	}
 
-	r.demands = demands{}
+	r.guarantees = guarantees{}
 	return o.wires.Request(ctx, to, r.append(nil))
 }
 
