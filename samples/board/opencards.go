@@ -4,7 +4,6 @@ import "github.com/martinelli-go/martinelli/crdt/flow"
 
 // This file declares the view OpenCards, which the silos keep up to date across all boards. It joins the assignee of each card
 // with its title, keeps the cards that are on a board and not done, and drops those whose assignee is not a member.
-// That last step is the join named seated.
 
 // Task is an open card of a user.
 type Task struct{ User, Board, Card, Title string }
@@ -14,8 +13,8 @@ type (
 	ref = flow.Entry[string, string]
 	// property is an entry of Titles or Assignees, with its board.
 	property = flow.Entry[string, flow.Entry[string, string]]
-	// roleEntry is a membership: an entry of Roles, with its board.
-	roleEntry = flow.Entry[string, flow.Entry[string, Role]]
+	// seat is a membership: an entry of Roles, with its board.
+	seat = flow.Entry[string, flow.Entry[string, Role]]
 )
 
 func cardOf(p property) ref { return ref{Key: p.Key, Value: p.Value.Key} }
@@ -35,10 +34,10 @@ var (
 	// A view is not protected by the rules of its sources. This join removes the cards of a member who leaves the board.
 	seated = flow.Join("seated",
 		unfinished, func(p flow.Pair[Task, ref]) ref { return ref{Key: p.A.Board, Value: p.A.User} },
-		flow.Each(Roles), func(s roleEntry) ref { return ref{Key: s.Key, Value: s.Value.Key} })
+		flow.Each(Roles), func(s seat) ref { return ref{Key: s.Key, Value: s.Value.Key} })
 
 	// OpenCards has a group for each user: the unfinished cards that are assigned to that user, on all boards.
-	OpenCards = flow.Map("open-cards", seated, func(p flow.Pair[flow.Pair[Task, ref], roleEntry]) flow.Entry[string, Task] {
+	OpenCards = flow.Map("open-cards", seated, func(p flow.Pair[flow.Pair[Task, ref], seat]) flow.Entry[string, Task] {
 		return flow.Entry[string, Task]{Key: p.A.A.User, Value: p.A.A}
 	})
 )
