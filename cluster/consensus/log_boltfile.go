@@ -205,7 +205,7 @@ func (r boltReader) walkTree(id uint64, visit func(flags uint32, key, value []by
 	return fmt.Errorf("%w: the kind of page %d", errBolt, id)
 }
 
-func (r boltReader) walkLeaf(page []byte, visit func(flags uint32, keyLen, valueLen []byte) error) error {
+func (r boltReader) walkLeaf(page []byte, visit func(flags uint32, key, value []byte) error) error {
 	if len(page) < boltHeaderSize {
 		return fmt.Errorf("%w: a bucket of %d bytes", errBolt, len(page))
 	}
