@@ -21,7 +21,8 @@
 //     ErrStale.
 //   - A restore epoch is a period in the history of ledger 0, and a mark is a restore epoch with a position: see package epochs.
 //     A lineage is a mark, followed by the end positions of the earlier restore epochs.
-//   - An order is a command that all live silos must execute: see revoke.go.
+//   - An order is a command that all live silos must execute: see revoke.go. A silo that may have missed one suspends its
+//     sessions: see suspend.go.
 //   - To revoke a principal is to end its sessions, tickets and grants. A recheck asks the rules and hooks again about the
 //     sessions that read a variable. A hook is silo.Config.Authorize or AuthorizeRead.
 //   - A global variable is one that all linked regions share. The origin of a revocation is the region that has created it.
