@@ -61,7 +61,10 @@ type Host struct {
 	callPool callPool
 }
 
-var errUnavailable = &session.Refused{Reason: session.Unavailable, Detail: "the silo is starting, stopping, or waiting for older silos to be upgraded"}
+var errUnavailable = &session.Refused{
+	Reason: session.Unavailable,
+	Detail: "the silo is starting, stopping, rejoining its cluster, or waiting for older silos to be upgraded",
+}
 
 // defaultEvery is the default of Config.Every: how long an authorization decision about a guest stays valid.
 const defaultEvery = 5 * time.Minute

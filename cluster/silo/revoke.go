@@ -27,8 +27,8 @@ import (
 // rules then see all that was committed. If a silo does not answer, Revoke waits until that silo counts as dead. A member of
 // [Staff] must sign in to the dashboard again.
 //
-// A silo that counts as dead, but is only cut off, keeps its sessions until it reaches the majority again. Meanwhile they see only
-// the changes that are made on its side of the partition.
+// A silo that counts as dead, but is only cut off, keeps its sessions until it reaches the majority again. Meanwhile they see the
+// changes that are made on its side of the partition, and those that it gets from silos which do not know of its removal yet.
 //
 // Linked regions do the same when their links deliver the revocation, which follows this region's earlier global writes.
 // Revoke does not wait for them, but requires a majority of this region's silos. A user in another region may still see

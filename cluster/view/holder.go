@@ -16,6 +16,7 @@ type Holder struct {
 
 	mu          sync.Mutex
 	current     *Table
+	leaving     map[Run]bool // the listed members that some view has shown as Leaving
 	subscribers []*subscriber
 }
 
@@ -37,12 +38,45 @@ func (h *Holder) Set(v *Table) {
 		return
 	}
 	h.current = v
+	h.trackLeaving(v)
 	subscribers := slices.Clone(h.subscribers)
 	h.mu.Unlock()
 
 	for _, s := range subscribers {
 		s.f(v)
 	}
+}
+
+// trackLeaving updates h.leaving for a new view. The Holder is locked.
+func (h *Holder) trackLeaving(v *Table) {
+	var leaving map[Run]bool
+	for _, m := range v.Members {
+		if m.State != Leaving && !h.leaving[m.Run] {
+			continue
+		}
+
+		if leaving == nil {
+			leaving = map[Run]bool{}
+		}
+		leaving[m.Run] = true
+	}
+
+	h.leaving = leaving
+}
+
+// WasRemoved reports whether a silo is dead, and had not begun to leave as far as this node has seen. Such a silo may only be cut
+// off, and still have sessions that revocations do not reach. So it is given no new data until it has joined again. A silo that
+// leaves is still served, because it finishes the work of its sessions after it has become Dead.
+func (h *Holder) WasRemoved(silo SiloID) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	if h.current == nil {
+		return false
+	}
+
+	m, isListed := h.current.Member(silo)
+	return isListed && !m.Alive() && !h.leaving[m.Run]
 }
 
 // Subscribe calls f with every new view, until cancel is called. f must return quickly and must not call Set. It may be called

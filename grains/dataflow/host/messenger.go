@@ -83,16 +83,15 @@ func (p *messenger) isSilo(addr string) bool {
 	return found
 }
 
-// isDeadSilo reports whether an address belongs to a member that is dead. If that silo still runs, it may have missed a
-// revocation, so it gets no output of views until it has joined again.
-func (p *messenger) isDeadSilo(addr string) bool {
+// isRemovedSilo reports whether an address belongs to a silo that must get no output of views: see view.Holder.WasRemoved.
+func (p *messenger) isRemovedSilo(addr string) bool {
 	v := p.views.Current()
 	if v == nil {
 		return false
 	}
 
 	member, found := v.At(addr)
-	return found && !member.Alive()
+	return found && !member.Alive() && p.views.WasRemoved(member.ID)
 }
 
 // call sends a request to the instance at a location. It returns errOtherBuild if the silo's build turns out to lack the instance.
@@ -128,7 +127,7 @@ func (p *messenger) notify(addr string, payload []byte) {
 		return
 	}
 
-	if !p.isDeadSilo(addr) {
+	if !p.isRemovedSilo(addr) {
 		_ = p.transport.NotifyAt(addr, payload)
 	}
 }

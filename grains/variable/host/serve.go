@@ -32,11 +32,8 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 	if err == nil && r.op != opMutate {
 		err = h.table.err() // a variable that could not be read from the store appeared to be empty
 	}
-
-	isForDevices := r.op == opMissingChanges || r.op == opSubscription || r.op == opPrefix
-	isReadBySilo := from != "" && (r.op == opRead || r.op == opReadNow || r.op == opTail)
-	if err == nil && (isForDevices || isReadBySilo) {
-		err = h.cfg.checkLiveMember(from) // checked last, because the request may have waited
+	if err == nil {
+		err = h.cfg.checkRecipient(from, r.op) // checked last, because the request may have waited
 	}
 	if err != nil {
 		answer = reply{err: err}
@@ -48,6 +45,21 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 	}
 
 	return b, nil
+}
+
+// checkRecipient returns an error if a silo must not get the answer to a request. A removed silo gets no data that could reach
+// its sessions, but it can still hand over its writes.
+func (c *Config) checkRecipient(silo view.SiloID, op uint64) error {
+	switch op {
+	case opMissingChanges, opSubscription, opPrefix:
+		return c.checkLiveMember(silo)
+	case opRead, opReadNow, opTail, opKeys, opHashes, opPrepare, opCompareHash, opSince:
+		if c.Views.WasRemoved(silo) {
+			return c.checkLiveMember(silo)
+		}
+	}
+
+	return nil
 }
 
 // Written returns the variable that a request would write. The result is zero for requests that write no variable, and for

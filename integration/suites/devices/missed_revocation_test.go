@@ -67,11 +67,12 @@ func (m missedRevocation) run(t *testing.T) {
 	require.NoError(t, bob.Hold(ctx, dataflow.On(bob, Popular)))
 
 	var leaked atomic.Bool
-	for _, key := range keys {
+	levels := []variable.Level{variable.One, variable.Majority}
+	for i, key := range keys {
 		require.NoError(t, bob.Hold(ctx, Notes.At(bob, key)))
 		go func() {
 			for backoff.Sleep(ctx, 20*time.Millisecond) {
-				if count, _ := Notes.At(online, key).Len(ctx); count > 0 {
+				if count, _ := Notes.At(online, key).Len(variable.WithLevel(ctx, levels[i%len(levels)])); count > 0 {
 					leaked.Store(true)
 				}
 			}

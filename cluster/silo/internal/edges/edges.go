@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
@@ -61,7 +62,7 @@ type Edges struct {
 	Config
 	friendStats friend.Tally
 	transfers   transfers
-	suspended   atomic.Bool // no session may begin (suspend.go); it changes only while mu is held
+	suspendedAt atomic.Pointer[time.Duration] // the membership's clock at the last Suspend
 
 	revocationsPending atomic.Bool // revocations of other regions may have arrived since endForeignTickets has last run
 	mergingStates      bool        // the ledger is merging the states of another region; only onApply uses this field
@@ -94,7 +95,7 @@ func (s *Edges) Host() *gateway.Host {
 		s.host = &gateway.Host{
 			Errors: filter, Cluster: s.Self.Store.Cluster(), MaxMessage: s.MaxMessage, Logger: s.Self.Log,
 			Authorize: s.Authorize, AuthorizeRead: s.afterRelayed(s.AuthorizeRead), Parts: s.edgeParts(),
-			Quotas: s.newQuotas(), Logins: s.Logins, Activity: s.Activity, KeepWorkers: !s.Simulated, IsSuspended: s.suspended.Load,
+			Quotas: s.newQuotas(), Logins: s.Logins, Activity: s.Activity, KeepWorkers: !s.Simulated, IsSuspended: s.isSuspended,
 			Keys: idempotency.New(txnhost.Directory{
 				Blocks:  s.Hosts.Blocks,
 				Ledger:  s.Ledger,

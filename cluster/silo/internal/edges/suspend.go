@@ -10,19 +10,22 @@ import (
 // Orders skip a silo that the others have declared dead, which they do only after its lease has expired. So a silo without a
 // lease may have missed a revocation. It still serves its sessions from what it has, because variables work without a majority.
 // But it must not pass on what the others have written since, and the ledger can deliver that before the silo learns of its
-// removal.
+// removal. The other silos refuse its calls and reads themselves: see view.Holder.WasRemoved.
 
-// leasePollInterval is how often a silo with suspended sessions checks whether it has a lease again.
-const leasePollInterval = 50 * time.Millisecond
+const (
+	// maxLeaseWait is how long changes from the ledger wait for a lease. After an election the ledger may resume a moment before
+	// the leases do, which should end no sessions.
+	maxLeaseWait      = time.Second
+	leasePollInterval = 10 * time.Millisecond
+)
 
 // FollowLedger makes the sessions react to the entries of ledger 0 until the incarnation ends. It returns immediately.
 func (s *Edges) FollowLedger() {
 	isLinked := s.followRegions()
 
 	s.Hosts.Ledgers.FSM.Watch(func(deltas []variablehost.Delta, snapshot bool) {
-		// A silo that has left the membership drains its sessions instead.
-		if (len(deltas) > 0 || snapshot) && !s.hasLease() && !s.Membership.HasLeft() {
-			s.Suspend()
+		if len(deltas) > 0 || snapshot {
+			s.suspendWithoutLease()
 		}
 		if isLinked {
 			s.onApply(deltas, snapshot)
@@ -30,36 +33,52 @@ func (s *Edges) FollowLedger() {
 	})
 }
 
-// Suspend ends all sessions and transfers. No session begins until the incarnation has a lease again.
-func (s *Edges) Suspend() {
-	s.mu.Lock()
-	wasSuspended := s.suspended.Swap(true)
-	host := s.host
-	s.mu.Unlock()
-
-	s.transfers.interrupt()
-	if host != nil {
-		host.Disconnect()
+// suspendWithoutLease suspends the sessions, unless the silo has a lease or gets one soon.
+func (s *Edges) suspendWithoutLease() {
+	if !s.mayHaveMissedOrders() {
+		return
 	}
 
-	if !wasSuspended {
-		s.Hosts.Life.Go(s.resumeWithLease)
-	}
-}
-
-// resumeWithLease waits for a lease, and ends the suspension. An incarnation that was removed never gets another lease.
-func (s *Edges) resumeWithLease() {
-	for backoff.Sleep(s.Hosts.Life.Context(), leasePollInterval) {
-		// The lock keeps a lease that expires meanwhile from ending the next suspension.
-		s.mu.Lock()
-		hasLease := s.hasLease()
-		s.suspended.Store(!hasLease)
-		s.mu.Unlock()
-
-		if hasLease {
+	if s.Sessions() > 0 && !s.isSuspended() {
+		if s.awaitLease() {
 			return
 		}
+		s.Self.Log.Warn("this silo has no lease and may have missed revocations, so it ends its sessions, and refuses new ones until it has a lease")
+	}
+
+	s.Suspend()
+}
+
+// awaitLease reports whether the silo gets a lease within maxLeaseWait, or turns out to need none.
+func (s *Edges) awaitLease() bool {
+	deadline := time.Now().Add(maxLeaseWait)
+	for s.mayHaveMissedOrders() {
+		if s.Membership.WasRemoved() || time.Now().After(deadline) || !backoff.Sleep(s.Hosts.Life.Context(), leasePollInterval) {
+			return false
+		}
+	}
+
+	return true
+}
+
+// mayHaveMissedOrders is false for a silo that has left the membership, which drains its sessions instead.
+func (s *Edges) mayHaveMissedOrders() bool {
+	return !s.Membership.Standing().Leased(s.Membership.Now()) && !s.Membership.HasLeft()
+}
+
+// Suspend ends all sessions and transfers. No session begins until the incarnation has a lease again.
+func (s *Edges) Suspend() {
+	now := s.Membership.Now()
+	s.suspendedAt.Store(&now)
+
+	s.transfers.interrupt()
+	if host := s.Present(); host != nil {
+		host.Disconnect()
 	}
 }
 
-func (s *Edges) hasLease() bool { return s.Membership.Standing().Leased(s.Membership.Now()) }
+// isSuspended is true until the incarnation has a lease that covers the last Suspend, which proves that it was alive then.
+func (s *Edges) isSuspended() bool {
+	at := s.suspendedAt.Load()
+	return at != nil && !s.Membership.Standing().Leased(*at)
+}

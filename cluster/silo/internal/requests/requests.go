@@ -86,6 +86,9 @@ func (s *Server) Handle() {
 
 // serveCall is the handler of link.ServiceCalls.
 func (s *Server) serveCall(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
+	if s.wasRemoved(from) {
+		return nil, errRemovedSilo
+	}
 	if from.Silo {
 		return s.Hosts.Grains.Serve(ctx, b)
 	}
@@ -121,7 +124,7 @@ func (s *Server) serveVariables(ctx context.Context, from actor.Peer, b []byte) 
 }
 
 // serveSnapshots is the handler of link.ServiceSnapshots, which reads the views of the dataflow. A client must be allowed to
-// read the view, or the rows of the one key that it asks for. A silo must be a live member, because revocations skip the others.
+// read the view, or the rows of the one key that it asks for.
 func (s *Server) serveSnapshots(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
 	if view := flowhost.Asked(b); view != "" && !from.Silo {
 		if err := s.Policy.GroupUnreadable(ctx, from, wire.Reading{View: view}, flowhost.AskedGroup(b)); err != nil {
@@ -130,18 +133,18 @@ func (s *Server) serveSnapshots(ctx context.Context, from actor.Peer, b []byte) 
 	}
 
 	reply, err := s.Hosts.Flows.ServeRequest(ctx, from.Addr, b)
-	if s.isDeadSilo(from) { // This is checked last, because the request may have waited.
-		return nil, errDeadSilo
+	if s.wasRemoved(from) { // This is checked last, because the request may have waited.
+		return nil, errRemovedSilo
 	}
 
 	return reply, err
 }
 
-var errDeadSilo = actor.Refuse("the requesting silo is not a live member, and has to join again")
+var errRemovedSilo = actor.Refuse("the requesting silo was removed from the membership, and has to join again")
 
-func (s *Server) isDeadSilo(from actor.Peer) bool {
-	member, isKnown := s.Self.Views.Current().Member(s.Self.SiloAt(from))
-	return isKnown && !member.Alive()
+// wasRemoved reports whether the sender is a silo that must get no new data: see view.Holder.WasRemoved.
+func (s *Server) wasRemoved(from actor.Peer) bool {
+	return from.Silo && s.Self.Views.WasRemoved(s.Self.SiloAt(from))
 }
 
 // serveNotice is the handler of link.ServiceBlocks. It must not block, because it runs on the goroutine that reads the
