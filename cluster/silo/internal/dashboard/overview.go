@@ -40,7 +40,7 @@ func (q *request) gather(r records.Request) (map[string]*activity.Report, []gap)
 			switch {
 			case err != nil:
 				gaps = append(gaps, gap{m.Addr, "it does not answer"})
-			case reply.Activity == nil || r.Requests != nil && !reply.Activity.Keeps:
+			case reply.Activity == nil || r.Requests != nil && !reply.Activity.Keeps: // Keeps: the silo records its recent requests
 				gaps = append(gaps, gap{m.Addr, cmp.Or(reply.Detail, "it lacks the setting in Config.Live, or has an earlier release")})
 			default:
 				reports[m.Addr] = reply.Activity

@@ -141,7 +141,7 @@ func (h *Host) find(ctx context.Context, id wire.ID, onRead func(seam.Record)) (
 		return r, err
 	}
 
-	err = h.change(ctx, func(v *values) error {
+	err = h.transact(ctx, func(v *values) error {
 		r = v.record(id)
 		if r.Name == "" {
 			return fmt.Errorf("%s: %w", fileLabel(id), seam.ErrNotFound)
@@ -174,7 +174,7 @@ func (h *Host) deleteIf(ctx context.Context, id wire.ID, allows condition) error
 
 // delete returns the record that the file had, if any.
 func (h *Host) delete(ctx context.Context, id wire.ID, allows condition) (old seam.Record, err error) {
-	err = h.change(ctx, func(v *values) (err error) {
+	err = h.transact(ctx, func(v *values) (err error) {
 		old, err = v.replaceable(id, allows)
 		if err == nil && old.Name != "" {
 			v.release(id, old)
@@ -189,7 +189,7 @@ func (h *Host) delete(ctx context.Context, id wire.ID, allows condition) (old se
 
 // Used implements seam.Host.
 func (h *Host) Used(ctx context.Context, kind, owner string) (used int64, err error) {
-	err = h.change(ctx, func(v *values) error {
+	err = h.transact(ctx, func(v *values) error {
 		used = v.used(accountOf(kind, owner))
 		return nil
 	})

@@ -124,7 +124,7 @@ func (h *Host) Erase(ctx context.Context, id wire.ID) (existed bool, _ error) {
 func (h *Host) notesOf(ctx context.Context, file string) (map[string]seam.Note, error) {
 	for delay := minScanDelay; ; delay *= 2 {
 		var missing int64
-		if err := h.change(ctx, func(v *values) error {
+		if err := h.transact(ctx, func(v *values) error {
 			missing = v.used(file)
 			return nil
 		}); err != nil {
@@ -198,7 +198,7 @@ func (h *Host) remove(ctx context.Context, notes map[string]seam.Note) (anyInUse
 // bytes that are written late.
 func (h *Host) removeUpload(ctx context.Context, name string, settled bool) error {
 	var n seam.Note
-	err := h.change(ctx, func(v *values) error {
+	err := h.transact(ctx, func(v *values) error {
 		n = v.note(name)
 		if n.File != "" && !n.Released && n.Abandoned.IsZero() {
 			n.Abandoned = time.Now()
@@ -221,7 +221,7 @@ func (h *Host) removeBytes(ctx context.Context, name string, deleteNote bool) er
 		return fmt.Errorf("%w: %w", seam.ErrStorage, err)
 	}
 
-	return h.change(ctx, func(v *values) error {
+	return h.transact(ctx, func(v *values) error {
 		n := v.note(name)
 		n.Account = ""
 		n.Reserved = 0

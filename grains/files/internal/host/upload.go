@@ -202,7 +202,7 @@ func (u *upload) abandonedError() error {
 // The file that is being replaced does not count against the upload. The quota is still respected whichever uploads commit,
 // because the last of them to reserve has counted all the others in full.
 func (u *upload) reserve(ctx context.Context, received int64) (reserved int64, err error) {
-	err = u.change(ctx, func(v *values) error {
+	err = u.transact(ctx, func(v *values) error {
 		n := v.note(u.name)
 		if received > 0 && !isRunning(n) {
 			return u.abandonedError()
@@ -275,7 +275,7 @@ func sumOf(h *xxh3.Hasher) string { return fmt.Sprintf("%x", h.Sum128().Bytes())
 
 // commit replaces the note with the record. It returns the record that the key had before, if any.
 func (u *upload) commit(ctx context.Context, r seam.Record) (replaced seam.Record, err error) {
-	err = u.change(ctx, func(v *values) error {
+	err = u.transact(ctx, func(v *values) error {
 		if !isRunning(v.note(u.name)) {
 			return u.abandonedError()
 		}

@@ -44,7 +44,7 @@ type values struct {
 	err error
 }
 
-func (h *Host) change(ctx context.Context, f func(*values) error) error {
+func (h *Host) transact(ctx context.Context, f func(*values) error) error {
 	return h.silo.Change(ctx, func(stored seam.Values) error {
 		v := &values{Values: stored}
 		err := f(v)
