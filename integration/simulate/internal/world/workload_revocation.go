@@ -36,6 +36,7 @@ type member struct {
 	home      *site // where the device connects
 	expelling *site // where the member is added and expelled
 	node      *edge.Node
+	silo      atomic.Pointer[process] // where the device has last connected
 	watching  sync.WaitGroup
 	stop      context.CancelFunc
 
@@ -92,6 +93,9 @@ func startRevocation(w *world) workload {
 		w.work.Go(func() {
 			m.advanceTo(toRemove)
 			w.hold(upTo(w.stretched(5 * time.Second)))
+			if w.plan.On("partition") && !w.plan.On("lone-faults") && oneIn(2) {
+				w.work.Go(m.isolateSilo)
+			}
 			m.advanceTo(expelled)
 		})
 	}
@@ -109,6 +113,8 @@ func (c *club) newMember() *member {
 		if err != nil {
 			return nil, err
 		}
+
+		m.silo.Store(conn.to)
 		return conn, nil
 	}
 
@@ -135,6 +141,17 @@ func (m *member) watch(ctx context.Context) {
 				m.fail("revocation", "%s gets the write #%d, although its revocation had arrived in %s at tick %d",
 					m.name, change.Added[i], m.home.name, revokedAt)
 			}
+		}
+	}
+}
+
+// isolateSilo cuts the device's silo off for longer than a lease, so that it misses the revocation and keeps its sessions.
+func (m *member) isolateSilo() {
+	for _, n := range m.home.nodes() {
+		if p := n.serving.Load(); p != nil && p == m.silo.Load() {
+			duration := 4*time.Second + upTo(4*time.Second)
+			fault{world: m.world, site: m.home, a: n, b: n, duration: duration, until: m.faulty}.cause("partition")
+			return
 		}
 	}
 }
