@@ -206,7 +206,7 @@ func TestRightsWaitForASiloThatMayKnowWhatWasTaken(t *testing.T) {
 
 		err = sessions.Stock.On(silos[0]).Take(c.Context(), 10)
 		require.True(c, errors.As(err, new(*crdt.NoRights)), err)
-		require.ErrorContains(c, err, "silo b:1 does not say")
+		require.ErrorContains(c, err, "cannot fetch the counter from silo b:1")
 
 		lost.Store(false)
 		require.EqualValues(c, 7, c.sellOut(silos[:2]...))

@@ -189,7 +189,7 @@ func (l *log) readTimeline(ctx context.Context, stream string) (t timeline, repl
 	}
 
 	if err != nil {
-		return t, nil, fmt.Errorf("read the timeline of stream %s:  %w", l.name(stream), err)
+		return t, nil, fmt.Errorf("read the timeline of stream %s: %w", l.name(stream), err)
 	}
 
 	return t, func(t timeline) error {
@@ -290,7 +290,7 @@ func (l *log) reconcile(ctx context.Context, stream string, known ...checkpoint)
 				if conflicts < 3 { // another silo has been faster
 					continue
 				}
-				return c, fmt.Errorf("record that stream %s was rolled back:  %w", l.name(stream), err)
+				return c, fmt.Errorf("record that stream %s was rolled back: %w", l.name(stream), err)
 			}
 
 			if next.Found.After(c.Found) {

@@ -110,7 +110,7 @@ func (ln *lender) fetchFromAll(ctx context.Context, t target, stores []string) e
 				return fmt.Errorf("store %s at %s is down, and may know what was taken: start it, or remove it", store, m.Addr)
 			}
 			if _, err := ln.exchange.pullFrom(ctx, t, m.ID, wire.One, hash); err != nil {
-				return fmt.Errorf("cannot fetch the counter from silo %s:  %v", m.Addr, err)
+				return fmt.Errorf("cannot fetch the counter from silo %s: %v", m.Addr, err)
 			}
 
 			return nil
