@@ -140,7 +140,7 @@
 //	changeLogs     drafts, positions, turns, and the totals of pending changes (change_log.go)
 //	refusals       refused changes (change_refused.go)
 //	acknowledged   changes that are kept after their answer (restore_acknowledged.go)
-//	ageing         renames changes whose opening the ledger has forgotten (push_renewal.go)
+//	expiryState    renames changes whose opening the ledger has forgotten (push_renewal.go)
 //	fetcher        queued and in-flight fetches (fetch.go)
 //	ranges         the held prefixes (hold_prefix.go)
 //	cuts           the silo's cut, and whether the bases can follow it (base_cut.go)

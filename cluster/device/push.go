@@ -111,7 +111,7 @@ func (pu *pusher) send() {
 		pu.openings.noteNothingPending()
 	}
 
-	// After a failure, wait for the next tick. Before old changes are moved to a younger opening (ageing.renew), wait until no
+	// After a failure, wait for the next tick. Before old changes are moved to a younger opening (expiryState.renew), wait until no
 	// draft is left.
 	if !pu.silo.online() || pu.inFlight != nil || pu.failed && pu.sentAt == pu.clock.ticks || pu.expiryState.renewing && len(pu.logs.drafts) > 0 {
 		return

@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Machine.Connect calls noteAbsence and beginSession. The pusher then sends the probes (see the type ageing), passes their answers to
-// handleProbeAnswer, and calls renew before its next push. Renewing a change moves it to a younger opening, which the ledger
-// still accepts.
+// Machine.Connect calls noteAbsence and beginSession. The pusher then sends the probes (see the type expiryState), passes their
+// answers to handleProbeAnswer, and calls renew before its next push. Renewing a change moves it to a younger opening, which the
+// ledger still accepts.
 //
 // A tombstone (commit.Tombstone) is what the ledger keeps of a device whose openings it has forgotten. It contains two times. The
 // ledger has forgotten the openings that were created (Opening.Born) up to Horizon. For those created up to Unsure, it has also

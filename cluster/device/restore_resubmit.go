@@ -229,7 +229,7 @@ func (rs *resubmitter) reportLost(e *entry) {
 // Dots of this store's own changes get back the names of their openings. The ledger may have lost any other dot, unless the base
 // has that dot for an element that the operation names. An addition can omit such uncertain dots. A removal cannot.
 func (rs *resubmitter) translation(v *variable, resubmissions []*entry) func(*entry) ([]byte, bool) {
-	// own maps the earlier ledger's dots back to this store's openings; entry.became is the first such dot of a change. An
+	// own maps the earlier ledger's dots back to this store's openings; entry.ledgerDot is the first such dot of a change. An
 	// opening that this ledger has forgotten was applied before the backup. So both ledgers have the dots up to lastCommonDot.
 	own := dotMap{}
 	lastCommonDot := uint64(0)

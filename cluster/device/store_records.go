@@ -53,12 +53,12 @@ const Format = 1
 
 // meta is what the store remembers of the device and its silos. Each field is changed by one part:
 //
-//	openings      open, device, born, openings
+//	openings      open, device, createdAt, openings
 //	clock         offset, contact
 //	history       cluster, principal, maxMessage, pos, marks, former, wasRolledBack, ahead
 //	cuts          cut, reach, grouped
 //	leftoverList  firstLeftover
-//	ageing        away
+//	expiryState   absenceEnd
 //
 //pb:options 1=format,write=-,read=checkFormat,type=uint64
 type meta struct {

@@ -12,13 +12,13 @@ import (
 
 // This file decides which ticks of recurring reminders count as delivered, according to a progress (progress.go). A progress has
 // one time for the whole slot, and claims for the parts of a list that a round (round.go) has already passed while it is behind
-// schedule. Both apply only to reminders that their writer, the silo that stored the progress, knew. The field heard is the time
-// up to which the writer had seen all commits, and the writer knew the reminders that were set more than maxCommitDelay before
-// that time. Slots use these rules to build their progress, and adopt uses them to find the first tick of a reminder that it
-// loads.
+// schedule. Both apply only to reminders that their writer, the silo that stored the progress, knew. The field writerKnownUpTo is
+// the time up to which the writer had seen all commits, and the writer knew the reminders that were set more than maxCommitDelay
+// before that time. Slots use these rules to build their progress, and adopt uses them to find the first tick of a reminder that
+// it loads.
 
 // claim records that the ticks of a method were delivered up to upTo, for the reminders before the position (order, key) in its
-// list. Its writer knew all reminders that were committed by the time in the field heard. A progress has claims while a round
+// list. Its writer knew all reminders that were committed by the time in the field writerKnownUpTo. A progress has claims while a round
 // is late. Earlier releases skip claims, and repeat those ticks.
 type claim struct {
 	method          uint32    `pb:"1,cast"`

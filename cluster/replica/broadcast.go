@@ -35,7 +35,7 @@ type broadcast struct {
 	sharersHash uint64 // identifies the root and its sharers, to all of which the root has sent it
 
 	entry   *entry
-	settled bool // the root has declared that its whole circle has logged it
+	settled bool // the root has declared that all its sharers have logged it
 
 	pendingAcks int     // at the root: how many acknowledgements are outstanding
 	sharers     []*peer // at the root: the neighbours to notify when all acknowledgements have arrived
@@ -64,7 +64,7 @@ type pendingAnnouncement struct {
 	frame
 	recipients []*peer
 	since      time.Duration
-	covered    bool // the root has the same circle as this node, so it sends directly to all of this node's sharers
+	covered    bool // the root has the same sharers hash as this node, so it sends directly to all of this node's sharers
 }
 
 // isRedundant reports whether all sharers are known to have the broadcast, or its variable was evicted.
@@ -150,7 +150,7 @@ func (m *Machine) originate(e *entry, novelty []byte, spare bool) *broadcast {
 	return bc
 }
 
-// countAck counts a neighbour that has logged a broadcast. When all have, the root settles it, so that no node in its circle
+// countAck counts a neighbour that has logged a broadcast. When all have, the root settles it, so that none of its sharers
 // needs to announce it.
 func (m *Machine) countAck(bc *broadcast) {
 	if bc.pendingAcks == 0 {

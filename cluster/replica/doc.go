@@ -27,7 +27,7 @@
 // announced it. So an acknowledgement means the same on all links, and a wrong tree costs time or duplicates, but never loses a
 // novelty.
 //
-// A payload carries the circle of its root: a hash of the root and its sharers. A node with the same circle knows that the root
+// A payload carries the sharers hash of its root: a hash of the root and its sharers. A node with the same hash knows that the root
 // sends directly to all of that node's sharers, as in a full mesh. So its links start out lazy. When all sharers have
 // acknowledged, the root settles the novelty, and no node announces it. A write then costs one payload and one note for each
 // other node, and their acknowledgements.
@@ -86,7 +86,7 @@
 //     graft.go).
 //   - A spare novelty (Local.Spare) is redundant: the neighbours usually get it another way too, so it may wait.
 //   - The type reach is a node's position in the common log (applied.go).
-//   - A circle is a hash of a root and its sharers: see Trees.
+//   - The sharers hash is a hash of a root and its sharers: see Trees.
 //   - A dirty variable may differ from a neighbour's, and waits for a request that carries its digest (repair.go).
 //   - A variable is resting while its object is unloaded from memory, and the machine keeps only its key and hash (rest.go).
 //   - A digest is a short description of a state, from which another replica computes the delta that the state lacks.

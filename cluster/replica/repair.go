@@ -17,7 +17,7 @@ import (
 //
 // Both sides leave out the deltas that the streams carry anyway (collectInFlight, missingDelta). So requests and answers include
 // their sender's stream positions, and announceAll first moves waiting announcements into the stream. An answer that has omitted
-// something has answers.owes set. A delta that is too large for a message is left to the host: see Large.
+// something has answers.omitsInFlight set. A delta that is too large for a message is left to the host: see Large.
 
 const (
 	// maxDirty bounds the dirty variables of a neighbour. Beyond it the set is dropped, and a pass over everything begins.

@@ -85,7 +85,7 @@ func (t *Table) check() error {
 			return fmt.Errorf("members are not sorted at %s", m.ID)
 		}
 		if m.State == 0 || used[m.memberNumber] {
-			return fmt.Errorf("member %s has no state, or no seat of its own", m.ID)
+			return fmt.Errorf("member %s has no state, or no member number of its own", m.ID)
 		}
 
 		used[m.memberNumber], alive[m.memberNumber] = true, m.Alive()
@@ -175,7 +175,7 @@ func (g *Registry) decode(b []byte) (err error) {
 
 	for _, m := range g.table.Members {
 		if m.memberNumber > g.lastMemberNumber {
-			return fmt.Errorf("member %s has a seat that was never assigned", m.ID)
+			return fmt.Errorf("member %s has a member number that was never assigned", m.ID)
 		}
 
 		if m.Alive() {

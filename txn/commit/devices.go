@@ -63,13 +63,13 @@ type receiptKey struct {
 type device struct {
 	// horizon is the latest Opening.Born among the forgotten openings. An unknown opening that began after it is new.
 	horizon  int64
-	openings []opening // sorted by born
+	openings []opening // sorted by createdAt
 }
 
 // opening is what the ledger remembers of an [Opening].
 type opening struct {
 	name               crdt.Actor
-	createdAt, touched int64 // born is Opening.Born, the start time; touched is the time of the last push, from deviceTimes.adjusted
+	createdAt, touched int64 // createdAt is Opening.Born, the start time; touched is the time of the last push, from deviceTimes.adjusted
 	shared             bool
 	bytes, denied      int64 // quota used by its receipts: see chargeReceipt
 }
