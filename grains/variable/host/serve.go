@@ -32,8 +32,8 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 	if err == nil && r.op != opMutate {
 		err = h.table.err() // a variable that could not be read from the store appeared to be empty
 	}
-	if err == nil {
-		err = h.cfg.checkRecipient(from, r.op) // checked last, because the request may have waited
+	if err == nil && (r.op == opMissingChanges || r.op == opSubscription || r.op == opPrefix) {
+		err = h.cfg.checkLiveMember(from) // checked last, because the request may have waited
 	}
 	if err != nil {
 		answer = reply{err: err}
@@ -47,19 +47,19 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 	return b, nil
 }
 
-// checkRecipient returns an error if a silo must not get the answer to a request. A removed silo gets no data that could reach
-// its sessions, but it can still hand over its writes.
-func (c *Config) checkRecipient(silo view.SiloID, op uint64) error {
-	switch op {
-	case opMissingChanges, opSubscription, opPrefix:
-		return c.checkLiveMember(silo)
-	case opRead, opReadNow, opTail, opKeys, opHashes, opPrepare, opCompareHash, opSince:
-		if c.Views.WasRemoved(silo) {
-			return c.checkLiveMember(silo)
-		}
+// Fetches reports whether a request asks for the values or keys of variables, to serve a caller. A handover makes no such request.
+func Fetches(payload []byte) bool {
+	r, err := decodeRequest(payload)
+	if err != nil {
+		return false
 	}
 
-	return nil
+	switch r.op {
+	case opRead, opReadNow, opTail, opKeys, opHashes, opPrepare, opCompareHash, opSince:
+		return true
+	}
+
+	return false
 }
 
 // Written returns the variable that a request would write. The result is zero for requests that write no variable, and for

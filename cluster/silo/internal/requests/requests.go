@@ -2,10 +2,12 @@ package requests
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
@@ -63,7 +65,7 @@ func (s *Server) Handle() {
 		if !from.Silo {
 			return nil, identity.ErrSilosOnly
 		}
-		return s.Variables.ServeRequest(ctx, s.Self.SiloAt(from), b)
+		return s.askVariables(ctx, from, b)
 	})
 
 	for _, service := range []actor.Service{link.ServiceReplicas, link.ServiceRepairs} {
@@ -86,7 +88,7 @@ func (s *Server) Handle() {
 
 // serveCall is the handler of link.ServiceCalls.
 func (s *Server) serveCall(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
-	if s.wasRemoved(from) {
+	if s.wasRemoved(from) && !faults.Is(faults.Epoch) { // This also stops most of the calls that fencing tokens would stop.
 		return nil, errRemovedSilo
 	}
 	if from.Silo {
@@ -120,7 +122,17 @@ func (s *Server) serveVariables(ctx context.Context, from actor.Peer, b []byte) 
 		return variablehost.Refused(err), nil
 	}
 
-	return s.Variables.ServeRequest(ctx, s.Self.SiloAt(from), b)
+	return s.askVariables(ctx, from, b)
+}
+
+// askVariables passes a request to the host of variables. A removed silo gets no data, but can still hand over its writes.
+func (s *Server) askVariables(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
+	reply, err := s.Variables.ServeRequest(ctx, s.Self.SiloAt(from), b)
+	if s.wasRemoved(from) && variablehost.Fetches(b) { // This is checked last, because the request may have waited.
+		return variablehost.Refused(fmt.Errorf("%w: %w", errRemovedSilo, wire.ErrNotExecuted)), nil
+	}
+
+	return reply, err
 }
 
 // serveSnapshots is the handler of link.ServiceSnapshots, which reads the views of the dataflow. A client must be allowed to
