@@ -95,11 +95,11 @@ func passesOn[L crdt.Lattice[L]](t *testing.T, name string, codec func(build) cr
 				}
 			}
 
-			pieces, err := crdt.Pieces(copied, earlier.Digest(), other, 60)
+			chunks, err := crdt.Pieces(copied, earlier.Digest(), other, 60)
 			require.NoError(t, err)
 
-			for piece := range pieces {
-				delta, err := writer.Decode(piece)
+			for chunk := range chunks {
+				delta, err := writer.Decode(chunk)
 				require.NoError(t, err)
 				earlier.Join(delta)
 			}

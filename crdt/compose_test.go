@@ -35,7 +35,7 @@ func TestPairsJoinByParts(t *testing.T) {
 	require.True(t, q.Second().Contains("red"))
 }
 
-// Raising the first part voids the second one, wherever it was changed meanwhile.
+// Raising the first part discards the second one, wherever it was changed meanwhile.
 func TestLexPairsFirstPartDominates(t *testing.T) {
 	t.Parallel()
 	up := func(p *sampleLexPair) *sampleLexPair {

@@ -385,7 +385,7 @@ func (op BoundedCounterOp) Effect(actor Actor, own *BoundedCounter) (*BoundedCou
 
 	self := tallyKey{actor, uint64(actor)}
 	spent := tallyKey{actor, 0}
-	given := tallyKey{actor, uint64(op.To)}
+	transferKey := tallyKey{actor, uint64(op.To)}
 	rows := own.rowList()
 	if (CounterRow{P: rows.get(self)}).overflows(actor, CounterRow{P: op.Inc}) {
 		return own.Inc(overflowActor, 1), nil // marks the draft as overflowed; see draft_overflow.go
@@ -397,7 +397,7 @@ func (op BoundedCounterOp) Effect(actor Actor, own *BoundedCounter) (*BoundedCou
 		available = min(available, math.MaxUint64-rows.get(spent))
 	}
 	if op.Give > 0 && op.To != actor {
-		available = min(available, math.MaxUint64-rows.get(given))
+		available = min(available, math.MaxUint64-rows.get(transferKey))
 	}
 
 	if op.Dec > available || op.Give > available-op.Dec {
@@ -412,7 +412,7 @@ func (op BoundedCounterOp) Effect(actor Actor, own *BoundedCounter) (*BoundedCou
 	delta.raise(spent, rows.get(spent)+op.Dec)
 
 	if op.Give > 0 && op.To != actor {
-		delta.raise(given, rows.get(given)+op.Give)
+		delta.raise(transferKey, rows.get(transferKey)+op.Give)
 	}
 
 	return own.Join(&BoundedCounter{rows: delta}), nil

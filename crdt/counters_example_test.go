@@ -43,7 +43,7 @@ func ExampleResetCounter() {
 	// Output: 2 2
 }
 
-// Votes count within a round; the next round begins at zero, and late votes of the last one are void.
+// Votes count within a round; the next round begins at zero, and late votes of the last one are discarded.
 func ExampleLexPair() {
 	round := func() *crdt.LexPair[*crdt.GCounter, *crdt.GCounter] {
 		return crdt.NewLexPair(crdt.NewGCounter(), crdt.NewGCounter())
@@ -118,7 +118,7 @@ func ExampleLayout() {
 	// {"owner":null,"logins":2}
 }
 
-// A change is made where no actor is, on a copy, and put into effect where one is: in its name, at its time.
+// A writer without an actor makes a change on a copy. A replica then applies it, with its own actor and timestamp.
 func ExampleEffect() {
 	replica := accounts.New()
 	kept := accounts.New()

@@ -149,7 +149,7 @@ func (d *buckets) diff(localEntries entryHashes) func(entryHash) bool {
 }
 
 // keysByBucket returns the keys of a map in bucket order. Pieces, which divides a large answer into smaller deltas, uses this
-// order, so that a replica that has joined the first pieces has complete buckets, which are not sent to it again.
+// order, so that a replica that has joined the first chunks has complete buckets, which are not sent to it again.
 func keysByBucket[K comparable, V any](m keyMap[K, V], codec Codec[K]) []preserved[K] {
 	keys := make([]preserved[K], 0, m.size())
 	hashes := make([]entryHash, 0, m.size())

@@ -7,21 +7,21 @@ import (
 )
 
 // Pieces computes the answer of Since once, and then splits it. It cannot know the size of an encoding in advance. So each type's
-// divide method splits by a number of dots, rows or entries, and encodePieces adapts that number to the resulting sizes.
+// divide method splits by a number of dots, rows or entries, and encodeChunks adapts that number to the resulting sizes.
 
-// Pieces returns the part of l that a replica with the given digest lacks, as Since does, but in pieces. It is for transports and
-// logs that limit the size of a message. Each piece is the encoding of a delta, and has at most limit bytes, unless it is a
-// single dot, row or entry that is larger. An empty digest stands for the least state.
+// Pieces returns the part of l that a replica with the given digest lacks, as Since does, but split into chunks. It is for
+// transports and logs that limit the size of a message. Each chunk is the encoding of a delta, and has at most limit bytes,
+// unless it is a single dot, row or entry that is larger. An empty digest stands for the least state.
 //
-// If the pieces together have at most limit bytes, there is only one, so that no reader sees a partial change.
+// If the chunks together have at most limit bytes, there is only one, so that no reader sees a partial change.
 //
-// Any number of the pieces can be joined, in any order. A replica that has joined some of them, and asks again with a
-// new digest, gets the rest. Additions come before removals. So if the pieces are joined in order, a reader of the
+// Any number of the chunks can be joined, in any order. A replica that has joined some of them, and asks again with a
+// new digest, gets the rest. Additions come before removals. So if the chunks are joined in order, a reader of the
 // replica never misses an element of a set, or a key of an [ORMap], that is there both before and after.
 //
 // Pieces reads l, but the returned iterator does not. The iterator can be used once, even after l has changed. It encodes an
 // answer that exceeds the limit once. A lattice from another package is divided by its Parts, which are all created when the
-// first piece is requested.
+// first chunk is requested.
 func Pieces[L Lattice[L]](l L, digest []byte, codec Codec[L], limit int) (iter.Seq[[]byte], error) {
 	if len(digest) == 0 {
 		digest = EmptyState(codec).Digest()
@@ -43,12 +43,12 @@ func Pieces[L Lattice[L]](l L, digest []byte, codec Codec[L], limit int) (iter.S
 	}
 
 	return func(yield func([]byte) bool) {
-		buffer := &pieceBuffer{remaining: limit, yield: yield}
-		if !encodePieces(added, codec, limit, firstPieceSize, buffer.add) || !encodePieces(removed, codec, limit, firstPieceSize, buffer.add) {
+		buffer := &chunkBuffer{remaining: limit, yield: yield}
+		if !encodeChunks(added, codec, limit, firstChunkSize, buffer.add) || !encodeChunks(removed, codec, limit, firstChunkSize, buffer.add) {
 			return
 		}
 
-		if len(buffer.pieces) > 1 {
+		if len(buffer.chunks) > 1 {
 			if added.IsEmpty() {
 				added = removed
 			} else if !removed.IsEmpty() {
@@ -56,7 +56,7 @@ func Pieces[L Lattice[L]](l L, digest []byte, codec Codec[L], limit int) (iter.S
 			}
 
 			if whole := codec.Append(nil, added); len(whole) <= limit {
-				buffer.pieces = [][]byte{whole}
+				buffer.chunks = [][]byte{whole}
 			}
 		}
 
@@ -64,34 +64,34 @@ func Pieces[L Lattice[L]](l L, digest []byte, codec Codec[L], limit int) (iter.S
 	}, nil
 }
 
-// pieceBuffer buffers the first pieces until their total size exceeds the limit. If it never does, the answer need not be
+// chunkBuffer buffers the first chunks until their total size exceeds the limit. If it never does, the answer need not be
 // divided.
-type pieceBuffer struct {
-	pieces    [][]byte
+type chunkBuffer struct {
+	chunks    [][]byte
 	remaining int
 	yield     func([]byte) bool
 }
 
-func (h *pieceBuffer) add(piece []byte) bool {
-	h.pieces = append(h.pieces, piece)
-	h.remaining = max(h.remaining-len(piece), -1)
+func (h *chunkBuffer) add(chunk []byte) bool {
+	h.chunks = append(h.chunks, chunk)
+	h.remaining = max(h.remaining-len(chunk), -1)
 	return h.remaining >= 0 || h.flush()
 }
 
-func (h *pieceBuffer) flush() bool {
-	for _, piece := range h.pieces {
-		if !h.yield(piece) {
+func (h *chunkBuffer) flush() bool {
+	for _, chunk := range h.chunks {
+		if !h.yield(chunk) {
 			return false
 		}
 	}
 
-	h.pieces = nil
+	h.chunks = nil
 	return true
 }
 
-// firstPieceSize is the number of dots, rows or entries in the first piece. It is small enough that the piece cannot take much
+// firstChunkSize is the number of dots, rows or entries in the first chunk. It is small enough that the chunk cannot take much
 // memory, whatever they contain.
-const firstPieceSize = 8
+const firstChunkSize = 8
 
 // sinceSplitter is implemented by lattices that can split the answer of Since into additions and removals.
 type sinceSplitter[L any] interface {
@@ -105,24 +105,24 @@ type divisible[L any] interface {
 	divide(n func() int) iter.Seq[L]
 }
 
-// encodePieces yields encodings of at most limit bytes whose join is l. The first piece has n dots, rows or entries. It adapts n
-// to the sizes that it sees, and divides a piece again if it is too large. It returns false if yield returned false.
-func encodePieces[L Lattice[L]](l L, codec Codec[L], limit, n int, yield func([]byte) bool) bool {
+// encodeChunks yields encodings of at most limit bytes whose join is l. The first chunk has n dots, rows or entries. It adapts n
+// to the sizes that it sees, and divides a chunk again if it is too large. It returns false if yield returned false.
+func encodeChunks[L Lattice[L]](l L, codec Codec[L], limit, n int, yield func([]byte) bool) bool {
 	if l.IsEmpty() {
 		return true
 	}
 
-	for piece := range divideAny(l, func() int { return n }) {
-		b := codec.Append(nil, piece)
+	for chunk := range divideAny(l, func() int { return n }) {
+		b := codec.Append(nil, chunk)
 		if len(b) > limit && n > 1 {
 			n = max(1, n/4)
-			if !encodePieces(piece, codec, limit, n, yield) {
+			if !encodeChunks(chunk, codec, limit, n, yield) {
 				return false
 			}
 			continue
 		}
 
-		if large, ok := any(piece).(splittable[L]); ok && len(b) > limit {
+		if large, ok := any(chunk).(splittable[L]); ok && len(b) > limit {
 			for part := range large.split() {
 				if !yield(codec.Append(nil, part)) {
 					return false
@@ -151,12 +151,12 @@ func divideAny[L Lattice[L]](l L, n func() int) iter.Seq[L] {
 
 		for len(parts) > 0 {
 			group := parts[:min(len(parts), max(1, n()))]
-			piece := group[0].Clone()
+			chunk := group[0].Clone()
 			for _, p := range group[1:] {
-				piece.Join(p)
+				chunk.Join(p)
 			}
 
-			if !yield(piece) {
+			if !yield(chunk) {
 				return
 			}
 
@@ -165,8 +165,8 @@ func divideAny[L Lattice[L]](l L, n func() int) iter.Seq[L] {
 	}
 }
 
-// divide implements divisible. A piece has a range of the context with all live dots in it, because a dot in the context of a
-// piece that lacks its element would count as removed. So a run is cut just before a live dot. Each live dot, and each run
+// divide implements divisible. A chunk has a range of the context with all live dots in it, because a dot in the context of a
+// chunk that lacks its element would count as removed. So a run is cut just before a live dot. Each live dot, and each run
 // without live dots, uses up one unit of remaining.
 func (s *Set[E]) divide(n func() int) iter.Seq[*Set[E]] {
 	return func(yield func(*Set[E]) bool) {
@@ -175,11 +175,11 @@ func (s *Set[E]) divide(n func() int) iter.Seq[*Set[E]] {
 		}
 
 		live := s.live.pairs()
-		piece, remaining, start, end := &Set[E]{}, n(), 0, 0 // live[start:end] belongs to the piece
+		chunk, remaining, start, end := &Set[E]{}, n(), 0, 0 // live[start:end] belongs to the chunk
 		flush := func() bool {
-			piece.live.setFlat(live[start:end:end])
-			ok := yield(piece.inheritRaw(s))
-			piece, remaining, start = &Set[E]{}, n(), end
+			chunk.live.setFlat(live[start:end:end])
+			ok := yield(chunk.inheritRaw(s))
+			chunk, remaining, start = &Set[E]{}, n(), end
 			return ok
 		}
 
@@ -192,7 +192,7 @@ func (s *Set[E]) divide(n func() int) iter.Seq[*Set[E]] {
 			for end < len(live) && live[end].dot.Actor == r.Actor && live[end].dot.Counter <= r.To {
 				if d := live[end].dot; remaining <= 0 {
 					if d.Counter > r.From {
-						piece.ctx.push(Run{r.Actor, r.From, d.Counter - 1})
+						chunk.ctx.push(Run{r.Actor, r.From, d.Counter - 1})
 						r.From = d.Counter
 					}
 
@@ -209,10 +209,10 @@ func (s *Set[E]) divide(n func() int) iter.Seq[*Set[E]] {
 				remaining--
 			}
 
-			piece.ctx.push(r)
+			chunk.ctx.push(r)
 		}
 
-		if !piece.IsEmpty() {
+		if !chunk.IsEmpty() {
 			flush()
 		}
 	}
@@ -259,40 +259,40 @@ func (m *ORMap[K, S]) splitSince(digest []byte) (added, removed *ORMap[K, S], er
 	return added, removed, nil
 }
 
-// divide implements divisible: values that are larger than a piece are divided themselves.
+// divide implements divisible: values that are larger than a chunk are divided themselves.
 func (m *GMap[K, L]) divide(n func() int) iter.Seq[*GMap[K, L]] {
 	return func(yield func(*GMap[K, L]) bool) {
-		piece := m.emptyLike()
+		chunk := m.emptyLike()
 		remaining := n()
-		for _, k := range keysByBucket(m.entryMap(), piece.keys) {
+		for _, k := range keysByBucket(m.entryMap(), chunk.keys) {
 			v, _ := m.entries.get(k)
 			for part := range divideAny(v, func() int { return max(1, remaining) }) {
 				remaining -= max(1, part.Size())
-				if existing, ok := piece.entries.get(k); ok {
+				if existing, ok := chunk.entries.get(k); ok {
 					existing.Join(part)
 				} else {
-					piece.put(k, part)
+					chunk.put(k, part)
 				}
 
 				if remaining > 0 {
 					continue
 				}
-				if !yield(piece) {
+				if !yield(chunk) {
 					return
 				}
 
-				piece = m.emptyLike()
+				chunk = m.emptyLike()
 				remaining = n()
 			}
 		}
 
-		if !piece.IsEmpty() {
-			yield(piece)
+		if !chunk.IsEmpty() {
+			yield(chunk)
 		}
 	}
 }
 
-// divide implements divisible. It yields the pieces of the first part, and then those of the second.
+// divide implements divisible. It yields the chunks of the first part, and then those of the second.
 func (p *Pair[A, B]) divide(n func() int) iter.Seq[*Pair[A, B]] {
 	return func(yield func(*Pair[A, B]) bool) {
 		for a := range divideAny(p.First(), n) {

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// inPieces brings what one replica has more to another in pieces. None is too large, and who has joined every second
-// one is sent the rest when it asks again.
-func inPieces[L Lattice[L]](t *testing.T, from, to L, codec Codec[L], limit int, between func(L)) (pieces int) {
+// repairInChunks sends one replica what it lacks of another, in chunks. It checks that no chunk is too large, and that a replica
+// that has joined every second chunk gets the rest when it asks again.
+func repairInChunks[L Lattice[L]](t *testing.T, from, to L, codec Codec[L], limit int, between func(L)) (chunks int) {
 	t.Helper()
 
 	want := to.Clone()
@@ -30,8 +30,8 @@ func inPieces[L Lattice[L]](t *testing.T, from, to L, codec Codec[L], limit int,
 		delta, err := codec.Decode(b)
 		require.NoError(t, err)
 		to.Join(delta)
-		pieces++
-		if pieces%2 == 0 {
+		chunks++
+		if chunks%2 == 0 {
 			half.Join(delta)
 		}
 
@@ -50,7 +50,7 @@ func inPieces[L Lattice[L]](t *testing.T, from, to L, codec Codec[L], limit int,
 	}
 
 	require.True(t, want.Equal(half))
-	return pieces
+	return chunks
 }
 
 func word(rng *rand.Rand) string { return fmt.Sprint(rng.IntN(300), strings.Repeat("x", rng.IntN(40))) }
@@ -101,21 +101,21 @@ func TestPieces(t *testing.T) {
 			}
 		}
 
-		several += boolInt(inPieces(t, sets[0], sets[1], SetCodec(strs), limit, func(s *Set[string]) {
+		several += boolInt(repairInChunks(t, sets[0], sets[1], SetCodec(strs), limit, func(s *Set[string]) {
 			for w := range stays {
 				require.True(t, s.Contains(w), "%q is missing on the way", w)
 			}
 		}) > 4)
 
-		inPieces(t, maps[0], maps[1], ORMapCodec(strs, SetStoreCodec(strs)), limit, func(*ORMap[string, *SetStore[string]]) {})
-		inPieces(t, pairs[0], pairs[1], PairCodec(SetCodec(strs), GSetCodec(strs)), limit, func(*Pair[*Set[string], *GSet[string]]) {})
-		inPieces(t, gmaps[0], gmaps[1], GMapCodec(strs, SetCodec(strs)), limit, func(*GMap[string, *Set[string]]) {})
+		repairInChunks(t, maps[0], maps[1], ORMapCodec(strs, SetStoreCodec(strs)), limit, func(*ORMap[string, *SetStore[string]]) {})
+		repairInChunks(t, pairs[0], pairs[1], PairCodec(SetCodec(strs), GSetCodec(strs)), limit, func(*Pair[*Set[string], *GSet[string]]) {})
+		repairInChunks(t, gmaps[0], gmaps[1], GMapCodec(strs, SetCodec(strs)), limit, func(*GMap[string, *Set[string]]) {})
 	}
 
 	require.Greater(t, several, 5)
 }
 
-// Elements are encoded once, and few pieces are far smaller than they may be.
+// Elements are encoded once, and few chunks are far smaller than they may be.
 func TestPiecesCostWhatTheyHold(t *testing.T) {
 	t.Parallel()
 	const limit, size = 4 << 10, 50
@@ -133,10 +133,10 @@ func TestPiecesCostWhatTheyHold(t *testing.T) {
 			return codec.Append(b, e)
 		}, Decode: codec.Decode}
 
-		pieces, err := Pieces(s, nil, SetCodec(counting), limit)
+		chunks, err := Pieces(s, nil, SetCodec(counting), limit)
 		require.NoError(t, err)
 		got := 0
-		for range pieces {
+		for range chunks {
 			got++
 		}
 
@@ -151,11 +151,11 @@ func TestPiecesOfALargeElement(t *testing.T) {
 	s := NewSet[string]()
 	m := &Minter{Actor: 1}
 	s.Add(m, "a", strings.Repeat("x", 1000), "b", "c")
-	pieces, err := Pieces(s, nil, SetCodec(StringCodec[string]()), 100)
+	chunks, err := Pieces(s, nil, SetCodec(StringCodec[string]()), 100)
 	require.NoError(t, err)
 
 	n, large := 0, 0
-	for b := range pieces {
+	for b := range chunks {
 		n++
 		if len(b) > 100 {
 			large++
@@ -208,7 +208,7 @@ func TestPiecesOfTypesWithBucketsResume(t *testing.T) {
 	resumed(t, gmap, NewGMap(ints, least), GMapCodec(ints, GSetCodec(ints)))
 }
 
-// A piece may end in the middle of a change. So an answer that fits into one piece must not be divided.
+// A chunk may end in the middle of a change. So an answer that fits into one chunk must not be divided.
 func TestASmallAnswerIsOnePiece(t *testing.T) {
 	t.Parallel()
 
@@ -219,9 +219,9 @@ func TestASmallAnswerIsOnePiece(t *testing.T) {
 		require.NoError(t, err)
 	}
 
-	pieces, err := Pieces(text, nil, Codec[*Text]{Append: func(b []byte, v *Text) []byte { return v.Append(b) }, Decode: DecodeText}, 1000)
+	chunks, err := Pieces(text, nil, Codec[*Text]{Append: func(b []byte, v *Text) []byte { return v.Append(b) }, Decode: DecodeText}, 1000)
 	require.NoError(t, err)
-	require.Equal(t, [][]byte{text.Append(nil)}, slices.Collect(pieces))
+	require.Equal(t, [][]byte{text.Append(nil)}, slices.Collect(chunks))
 
 	codec := SetCodec(StringCodec[string]())
 	set := NewSet[string]()
@@ -233,9 +233,9 @@ func TestASmallAnswerIsOnePiece(t *testing.T) {
 		set.Add(m, fmt.Sprint(i))
 	}
 
-	pieces, err = Pieces(set, replica.Digest(), codec, 1000)
+	chunks, err = Pieces(set, replica.Digest(), codec, 1000)
 	require.NoError(t, err)
-	all := slices.Collect(pieces)
+	all := slices.Collect(chunks)
 	require.Len(t, all, 1, "additions and removals arrive together")
 
 	whole, err := codec.Decode(all[0])

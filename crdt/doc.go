@@ -40,7 +40,7 @@
 // The size of a state depends on its contents and on the number of replicas, not on the number of changes. For removed elements,
 // the causal context ([Context]) remembers only one [Run], a range of consecutive dots, per replica. If one Minter serves several
 // parts of a composition, their contexts get gaps, which cost 2 bytes per change. [Effect] closes these gaps, and so does
-// [CloseGaps]. Sequences are the exception: they keep a few bytes for each passage that was ever inserted.
+// [CloseGaps]. Sequences are the exception: they keep a few bytes for each run of characters or elements that was ever inserted.
 //
 // The values of an [ORMap] share its context, so they are not lattices but dot stores, whose mutators change nothing
 // and return a [Change]. Update passes the value to a function and applies the change that it returns. For nested maps,
@@ -187,17 +187,14 @@ package crdt
 //	own          the part of a state that an actor stores for itself, because Effect needs it: its rows and its dots
 //	gap          dots that a context lacks between two runs of one actor
 //	stamp        the timestamp and the actor of a last-writer-wins write
-//	opening      the actor of one incarnation of a device. The ledger translates its dots into the ledger's own (draft_device.go)
 //	overlay      the actor of changes that never leave a device
-//	friend       a device of another principal, with which a device exchanges changes
 //	principal    the user or service on whose behalf a client or a device acts
 //	build        one compiled version of an application. Builds may differ in the fields of their types
 //	mark         the element of the Set inside a flag or an RWSet. It records whether its dot adds or removes
 //	digest       a summary of a state, which a replica sends to learn what it lacks (Lattice.Digest)
 //	answer       the delta that Since returns for a digest. It is exact if it has only what the digest's sender lacks
 //	repair       sending a digest and joining the answer, to make up for lost deltas (anti-entropy)
-//	here, there  at the replica whose method is running, and at the replica that sent the digest or the delta
-//	piece        one of the smaller deltas into which a large delta is divided (Pieces)
+//	here         at the local replica, whose method is running. The remote replica has sent the digest or the delta
 //	bucket       the entries whose key hashes share a prefix. A large digest has one sum per bucket (digest_buckets.go)
 //	fine digest  a digest that is larger, but gets a smaller answer (digest_fine.go)
 //	preserved    a decoded value, with its raw bytes if this build would encode it differently (preserved.go)
@@ -212,21 +209,19 @@ package crdt
 //
 //	id         the dot of one character or list element. Its actor is the writer
 //	live, dead An id is live while the state has its element, and dead once it is deleted. It may be neither yet
-//	passage    consecutive characters or elements that one writer has inserted
-//	chunk      a slice with the elements of a run of live ids
+//	chunk      a slice with the elements of a run of live ids. It is unrelated to the chunks of an answer, which Pieces returns
 //	place      the location of an id in the tree that orders the ids. Its anchor is the parent and the side, left or right
 //	chained    An id is chained if it is the right child of the id with the preceding counter, as when typing forwards
 //	visible    An id is visible if readers see its element. A position counts visible ids
 //	reachable  An id is reachable if it has a place, and its parents lead to the root. Only such an id can be visible
 //	move       an id of a MovableList that holds no value, but the id of an element that has moved there
-//	pen        the source of one writer's ids (Pen)
 //
 // # Ranges of actors
 //
 //	1               the ledger
 //	from 2^60       the ledger of a region, for global variables (commit.RegionID.Origin)
 //	from 2^61       overlays (FirstOverlay)
-//	from 2^62       openings (FirstOpening). OnDevice is true for these two ranges
+//	from 2^62       incarnations of devices (FirstOpening; see draft_device.go). OnDevice is true for these two ranges
 //	from 2^63       silos
 //	overflowActor   2^64-3: marks a draft whose amounts have overflowed (draft_overflow.go)
 //	BlockActor      2^64-2: the changes of a transaction, as the transaction sees them before it commits (draft_transaction.go)
@@ -260,7 +255,7 @@ package crdt
 //	             large, indexed. rawByDot has the preserved raw bytes. setRaw sets them, and inheritRaw copies them from
 //	             another set. allPreserved yields the live dots, including hidden ones
 //	preserved    v is the value. raw is its original bytes, or nil if it is plain. raw.hides() reports whether it is hidden
-//	keyMap       a map with preserved keys. plain has the plain keys, and foreign has the others or is nil. variants yields
+//	keyMap       a map with preserved keys. plain has the plain keys, and nonPlain has the others or is nil. variants yields
 //	             the entries that decode to one key. isFirstVariant is true for the first of them, unless it is hidden
 //	tally        the sorted numbers of a counter. Each entry has an actor, a selector among that actor's numbers (sub),
 //	             and a value (n). raise increases a number to at least a given value, and returns the increase
@@ -289,7 +284,7 @@ package crdt
 //	push,              grow a slice. They size a long slice in one step, by counting the entries that follow
 //	ensureCapacity     (r.countAhead, countVarints). The last argument of push is the minimum size of an entry in bytes
 //	meter.Take, Grow   report memory before it is allocated, as do meter's other functions. This only matters during a
-//	                   trial decode of untrusted bytes, which checks whether they need too much memory
+//	                   dry run that decodes untrusted bytes, to check whether they need too much memory
 //
 // # Files
 //
@@ -299,7 +294,7 @@ package crdt
 //	encoding             wire.go, codec*.go, *_wire.go; crdt.proto describes the bytes
 //	drafts               draft*.go; draft_transaction.go and draft_timestamps.go for transactions; draft_device.go for devices
 //	other builds         preserved*.go and set_preserved.go for values; compose_opaque.go and compose_fields.go for fields of structs
-//	digests and repair   set_digest.go for types with dots; digest_*.go for the others, and for answers in pieces
+//	digests and repair   set_digest.go for types with dots; digest_*.go for the others, and for chunked answers
 //	sets                 set*.go. Set is stored by set_store.go, set_indexed.go and set_hashtable.go.
 //	                     RWSet, Graph, EWFlag, DWFlag and MVRegister wrap a Set.
 //	                     set_phases.go has the state of the grow-only and two-phase types

@@ -53,8 +53,8 @@ type Minter struct {
 
 	rules       draftRules // how Effect treats drafts with this minter
 	draft       bool       // the minter creates a draft, so it may mint under draftActor
-	pen         *Pen       // provides the ids for a draft's insertions into sequences; may be nil
-	hasInserted bool       // pen has provided at least one id
+	idSource    *Pen       // provides the ids for a draft's insertions into sequences; may be nil
+	hasInserted bool       // idSource has provided at least one id
 	noEffect    string     // if set, the name of a type that has no Effect, and Mint panics; see NewDraftOf
 
 	clipped bool // see Clipped

@@ -8,8 +8,7 @@ import (
 
 // This file translates the changes of devices. Effect runs more than once for such a change:
 //
-//   - On the device, even offline, under the actor of the device's incarnation (its opening). Readers on the device see that
-//     delta.
+//   - On the device, even offline, under the actor of the device's incarnation. Readers on the device see that delta.
 //   - In the ledger, under the ledger's actor, after the device has pushed the change. Silos join only this delta.
 //
 // A change mints the same number of dots under any actor, so all its dots shift by the same offset. A later change may have
@@ -19,9 +18,9 @@ import (
 // The Effect methods find the Naming through the minter, and record in Naming.Found what they encounter. Some changes cannot be
 // translated, such as the reset of a counter. Their Effect calls requiresSilo, and the caller refuses them.
 
-// The ids from FirstOpening up to 2^63-1 are openings: each incarnation of a device makes its changes under one such id. The ids
-// from FirstOverlay up to FirstOpening are overlays, which are for changes that never leave a device. No replica on a silo has
-// any of these ids.
+// The ids from FirstOpening up to 2^63-1 are the actors of device incarnations: each time a device opens its database, it gets
+// one such id for its changes. The ids from FirstOverlay up to FirstOpening are overlays, which are for changes that never leave
+// a device. No replica on a silo has any of these ids.
 const (
 	FirstOverlay Actor = 1 << 61
 	FirstOpening Actor = 1 << 62
@@ -30,7 +29,7 @@ const (
 // IsOpening reports whether a is the actor of a device incarnation, whose changes the ledger will translate to its own actor.
 func (a Actor) IsOpening() bool { return a >= FirstOpening && a < 2*FirstOpening }
 
-// OnDevice reports whether a is an actor of a device: an opening or an overlay.
+// OnDevice reports whether a is an actor of a device: that of an incarnation, or an overlay.
 func (a Actor) OnDevice() bool { return a >= FirstOverlay && a < 2*FirstOpening }
 
 // Naming specifies the identity under which one change of a device takes effect, and records what the change does. Pass it to

@@ -206,7 +206,7 @@ func effectError[L Lattice[L]](draft L, m *Minter, own L) error {
 	return err
 }
 
-// mute is a lattice that does not say what its changes are in another's name.
+// mute is a lattice that has no Effect, so its drafts cannot take effect under another actor.
 type mute struct{ *GFlag }
 
 func (m *mute) flag() *GFlag {
@@ -256,7 +256,7 @@ func TestTypesWithoutEffect(t *testing.T) {
 	require.Nil(t, delta, "what says nothing has no effect")
 }
 
-// A change in another name than the draft's meets another of that name somewhere: one of the two would be lost.
+// A change under an actor other than the draft's may collide with another change of that actor, and one of the two would be lost.
 func TestDraftsInOtherNamesAreRefused(t *testing.T) {
 	t.Parallel()
 

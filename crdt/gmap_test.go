@@ -67,7 +67,7 @@ func TestGMapOfCounters(t *testing.T) {
 // newStringRegister shows that values may need more than their zero value.
 func newStringRegister() *Register[string] { return NewRegister(stringCodec()) }
 
-// Many keys are told by buckets, and what differs is repaired.
+// A digest of many keys has buckets, and what differs is repaired.
 func TestGMapDigestOfManyKeys(t *testing.T) {
 	t.Parallel()
 

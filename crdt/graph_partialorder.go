@@ -172,7 +172,7 @@ func (o *PartialOrder[E]) Remove(e E) (*PartialOrder[E], error) {
 	if !o.Contains(e) {
 		return nil, &MissingVertex[E]{e}
 	}
-	if o.facts.entries.foreign == nil {
+	if o.facts.entries.nonPlain == nil {
 		return o.addFact(orderFact[E]{e: e, removed: true}), nil
 	}
 

@@ -191,7 +191,7 @@ func decodeMergingMap[K comparable, V any](b []byte, keys Codec[K], values Codec
 	}
 
 	// The record is assembled in new memory, which package meter does not count when it measures the memory of decoding untrusted
-	// bytes (a trial decode). So during a trial, each part is decoded separately.
+	// bytes in a dry run. So during a dry run, each part is decoded separately.
 	meterPart := func(part []byte) {
 		if meter.Counts(part) {
 			_, _ = decodePreserved(values, part)

@@ -147,12 +147,12 @@ func TestARecordThatExceedsAPieceIsDivided(t *testing.T) {
 	updateAt(m, 3, 1, messageOf("", large), 2)
 
 	for _, other := range []*records{newRecords(), earlier} {
-		pieces, err := Pieces(m, other.Digest(), recordsCodec(), 1000)
+		chunks, err := Pieces(m, other.Digest(), recordsCodec(), 1000)
 		require.NoError(t, err)
 
-		for piece := range pieces {
-			require.LessOrEqual(t, len(piece), 1000)
-			delta, err := recordsCodec().Decode(piece)
+		for chunk := range chunks {
+			require.LessOrEqual(t, len(chunk), 1000)
+			delta, err := recordsCodec().Decode(chunk)
 			require.NoError(t, err)
 			other.Join(delta)
 

@@ -39,7 +39,7 @@ type DotStore[S any] interface {
 
 // Change is the delta that a mutator of a [DotStore] would make. The zero Change changes nothing.
 type Change[S any] struct {
-	// Context contains exactly the fresh dots of Live and the observed dots that die.
+	// Context contains exactly the fresh dots of Live and the observed dots that the change removes.
 	Context Context
 	// Live holds the fresh dots, or is nil if there are none.
 	Live S

@@ -67,7 +67,7 @@ func (s *MapStore[K, S]) Get(k K) (v S, ok bool) {
 		return v, false
 	}
 
-	if s.values.foreign == nil {
+	if s.values.nonPlain == nil {
 		v, ok = s.values.plain[k]
 		return v, ok
 	}

@@ -15,36 +15,36 @@ import (
 // on the entries; see preserved.go. Another build may write keys that differ only in fields which this build lacks. Such keys decode
 // to the same K, and are the variants of that K. The zero keyMap is empty.
 type keyMap[K comparable, V any] struct {
-	plain   map[K]V            // the keys that this build re-encodes to the same bytes
-	foreign *foreignKeys[K, V] // nil while all keys are plain
+	plain    map[K]V              // the keys that this build re-encodes to the same bytes
+	nonPlain *preservedKeys[K, V] // nil while all keys are plain
 }
 
-// foreignKeys holds the entries whose keys have preserved raw bytes.
-type foreignKeys[K comparable, V any] struct {
-	entries  map[string]foreignEntry[K, V] // by the bytes of the key
-	variants map[K][]string                // the bytes of each K's variants, sorted; without hidden keys
+// preservedKeys holds the entries whose keys have preserved raw bytes.
+type preservedKeys[K comparable, V any] struct {
+	entries  map[string]preservedEntry[K, V] // by the bytes of the key
+	variants map[K][]string                  // the bytes of each K's variants, sorted; without hidden keys
 }
 
-type foreignEntry[K comparable, V any] struct {
+type preservedEntry[K comparable, V any] struct {
 	key   preserved[K]
 	value V
 }
 
 // size returns the number of entries.
 func (m keyMap[K, V]) size() int {
-	if m.foreign == nil {
+	if m.nonPlain == nil {
 		return len(m.plain)
 	}
-	return len(m.plain) + len(m.foreign.entries)
+	return len(m.plain) + len(m.nonPlain.entries)
 }
 
 func (m keyMap[K, V]) get(k preserved[K]) (v V, ok bool) {
 	switch {
 	case k.raw == nil:
 		v, ok = m.plain[k.v]
-	case m.foreign != nil:
-		var e foreignEntry[K, V]
-		e, ok = m.foreign.entries[k.raw.bytes]
+	case m.nonPlain != nil:
+		var e preservedEntry[K, V]
+		e, ok = m.nonPlain.entries[k.raw.bytes]
 		v = e.value
 	}
 
@@ -60,7 +60,7 @@ func (m keyMap[K, V]) meterEntry(b []byte, k preserved[K]) {
 	}
 
 	others := m.size() - len(m.plain)
-	meter.Entry(b, others, unsafe.Sizeof(""), unsafe.Sizeof(foreignEntry[K, V]{}))
+	meter.Entry(b, others, unsafe.Sizeof(""), unsafe.Sizeof(preservedEntry[K, V]{}))
 	meter.Entry(b, others, unsafe.Sizeof(k.v), unsafe.Sizeof([]string{}))
 }
 
@@ -83,19 +83,19 @@ func (m *keyMap[K, V]) put(k preserved[K], v V) {
 		return
 	}
 
-	if m.foreign == nil {
-		m.foreign = &foreignKeys[K, V]{map[string]foreignEntry[K, V]{}, map[K][]string{}}
+	if m.nonPlain == nil {
+		m.nonPlain = &preservedKeys[K, V]{map[string]preservedEntry[K, V]{}, map[K][]string{}}
 	}
 
-	f := m.foreign
-	f.entries[k.raw.bytes] = foreignEntry[K, V]{k, v}
+	f := m.nonPlain
+	f.entries[k.raw.bytes] = preservedEntry[K, V]{k, v}
 	if index, found := slices.BinarySearch(f.variants[k.v], k.raw.bytes); !found && !k.raw.hidden {
 		f.variants[k.v] = slices.Insert(f.variants[k.v], index, k.raw.bytes)
 	}
 }
 
 func (m *keyMap[K, V]) delete(k preserved[K]) {
-	f := m.foreign
+	f := m.nonPlain
 	if k.raw == nil {
 		delete(m.plain, k.v)
 	}
@@ -113,7 +113,7 @@ func (m *keyMap[K, V]) delete(k preserved[K]) {
 	}
 
 	if len(f.entries) == 0 {
-		m.foreign = nil
+		m.nonPlain = nil
 	}
 }
 
@@ -125,8 +125,8 @@ func (m keyMap[K, V]) all(yield func(preserved[K], V) bool) {
 		}
 	}
 
-	if m.foreign != nil {
-		for _, e := range m.foreign.entries {
+	if m.nonPlain != nil {
+		for _, e := range m.nonPlain.entries {
 			if !yield(e.key, e.value) {
 				return
 			}
@@ -137,12 +137,12 @@ func (m keyMap[K, V]) all(yield func(preserved[K], V) bool) {
 // variants yields the entries whose keys this build reads as k: the plain one first, then by their bytes.
 func (m keyMap[K, V]) variants(k K) iter.Seq2[preserved[K], V] {
 	return func(yield func(preserved[K], V) bool) {
-		if v, ok := m.plain[k]; ok && !yield(plain(k), v) || m.foreign == nil {
+		if v, ok := m.plain[k]; ok && !yield(plain(k), v) || m.nonPlain == nil {
 			return
 		}
 
-		for _, b := range m.foreign.variants[k] {
-			if e := m.foreign.entries[b]; !yield(e.key, e.value) {
+		for _, b := range m.nonPlain.variants[k] {
+			if e := m.nonPlain.entries[b]; !yield(e.key, e.value) {
 				return
 			}
 		}
@@ -152,11 +152,11 @@ func (m keyMap[K, V]) variants(k K) iter.Seq2[preserved[K], V] {
 // first returns the first variant of k, or the plain key if there is none.
 func (m keyMap[K, V]) first(k K) (key preserved[K], v V, ok bool) {
 	v, ok = m.plain[k]
-	if ok || m.foreign == nil || len(m.foreign.variants[k]) == 0 {
+	if ok || m.nonPlain == nil || len(m.nonPlain.variants[k]) == 0 {
 		return plain(k), v, ok
 	}
 
-	e := m.foreign.entries[m.foreign.variants[k][0]]
+	e := m.nonPlain.entries[m.nonPlain.variants[k][0]]
 	return e.key, e.value, true
 }
 
@@ -172,8 +172,8 @@ func (m keyMap[K, V]) isFirstVariant(k preserved[K]) bool {
 
 // keysWithVariants yields each K that has a variant that is not plain.
 func (m keyMap[K, V]) keysWithVariants(yield func(K) bool) {
-	if m.foreign != nil {
-		maps.Keys(m.foreign.variants)(yield)
+	if m.nonPlain != nil {
+		maps.Keys(m.nonPlain.variants)(yield)
 	}
 }
 
@@ -191,8 +191,8 @@ func (m keyMap[K, V]) len() int {
 // clone returns a copy that shares the values.
 func (m keyMap[K, V]) clone() keyMap[K, V] {
 	c := keyMap[K, V]{plain: maps.Clone(m.plain)}
-	if m.foreign != nil {
-		for _, e := range m.foreign.entries {
+	if m.nonPlain != nil {
+		for _, e := range m.nonPlain.entries {
 			c.put(e.key, e.value)
 		}
 	}

@@ -57,7 +57,7 @@ func (m *RegisterMap[K, V]) Get(k K) (v V, ok bool) {
 func (m *RegisterMap[K, V]) winner(k K) mapEntry[V] {
 	all := m.entryMap()
 	e := all.plain[k]
-	if all.foreign != nil { // k may have variants: the latest write among those that are not removed wins
+	if all.nonPlain != nil { // k may have variants: the latest write among those that are not removed wins
 		for _, other := range all.variants(k) {
 			if other.live && (!e.live || compareEntries(m.values, &other, &e) > 0) {
 				e = other

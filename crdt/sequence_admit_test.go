@@ -56,12 +56,12 @@ func TestSmallChangesCountTheWorkThatTheyCause(t *testing.T) {
 
 	const n = 500
 	text := NewText()
-	pen := NewPen("", 1, 0)
+	idSource := NewPen("", 1, 0)
 	for range n {
-		sure(text.Splice(pen.Draft(), 0, 0, "x"))
+		sure(text.Splice(idSource.Draft(), 0, 0, "x"))
 	}
 
-	next, signature := pen.Take(0)
+	next, signature := idSource.Take(0)
 	all := Run{next.Actor, 1, n}
 	for _, shape := range []Shape[string]{{Deleted: []Run{all}}, {Places: []Placement{{Run: all}}}} {
 		require.GreaterOrEqual(t, admissionOf(sure(TextOf(shape)).Signed(signature), text, Admission{}).Work, n)

@@ -37,7 +37,7 @@ func TestASecondPlaceHidesNothing(t *testing.T) {
 	}
 }
 
-// A friend may show a device one place of an id, and the silos another.
+// Another principal's device may show a device one place of an id, and the silos another.
 func TestNothingIsAttachedToAHiddenPlace(t *testing.T) {
 	t.Parallel()
 

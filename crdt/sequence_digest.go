@@ -69,7 +69,7 @@ func (s *sequence[E]) since(digest []byte) (*sequence[E], error) {
 // divide implements divisible: first places, then elements, then deletions. A run without elements counts like one element.
 func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 	return func(yield func(*sequence[E]) bool) {
-		piece := &sequence[E]{}
+		partial := &sequence[E]{}
 		remaining := max(1, n())
 		consume := func(count int) bool {
 			remaining -= count
@@ -77,13 +77,13 @@ func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 				return true
 			}
 
-			ok := yield(piece)
-			piece, remaining = &sequence[E]{}, max(1, n())
+			ok := yield(partial)
+			partial, remaining = &sequence[E]{}, max(1, n())
 			return ok
 		}
 
 		for p := range s.places.all {
-			piece.place(p.Run, p.v)
+			partial.place(p.Run, p.v)
 			if !consume(1) {
 				return
 			}
@@ -92,7 +92,7 @@ func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 		for chunk := range s.live.all {
 			for start, count := 0, 0; start < len(chunk.v); start += count {
 				count = min(remaining, len(chunk.v)-start)
-				piece.storeElements(Dot{chunk.Actor, chunk.From + uint64(start)}, chunk.v[start:start+count])
+				partial.storeElements(Dot{chunk.Actor, chunk.From + uint64(start)}, chunk.v[start:start+count])
 				if !consume(count) {
 					return
 				}
@@ -100,14 +100,14 @@ func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 		}
 
 		for d := range s.dead.all {
-			piece.markDead(d.Run)
+			partial.markDead(d.Run)
 			if !consume(1) {
 				return
 			}
 		}
 
-		if !piece.isEmpty() {
-			yield(piece)
+		if !partial.isEmpty() {
+			yield(partial)
 		}
 	}
 }
@@ -117,12 +117,12 @@ func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 // or element.
 const maxParts, partsPerRun = 4096, 64
 
-// parts returns the irreducible parts: one for each place, element and deletion. If there would be too many, it returns pieces
-// with pieceSize elements or runs each.
-func (s *sequence[E]) parts(pieceSize int) iter.Seq[*sequence[E]] {
+// parts returns the irreducible parts: one for each place, element and deletion. If there would be too many, it returns deltas
+// with deltaSize elements or runs each.
+func (s *sequence[E]) parts(deltaSize int) iter.Seq[*sequence[E]] {
 	limit := min(maxParts, partsPerRun*uint64(s.places.n+s.dead.n+s.numLive))
 	if addSaturated(addSaturated(s.places.ids().count(), s.dead.ids().count()), uint64(s.numLive)) > limit {
-		return s.divide(func() int { return pieceSize })
+		return s.divide(func() int { return deltaSize })
 	}
 
 	var all []*sequence[E]

@@ -183,7 +183,7 @@ func (f *forest) walk(top Dot, yield func(branch)) {
 	}
 }
 
-// inserted returns the live ids of a delta in reading order. The delta does not determine the order of passages that are attached
+// inserted returns the live ids of a delta in reading order. The delta does not determine the order of subtrees that are attached
 // to different ids outside it, so these are sorted by their ids. Ids in a cycle or without a place come last.
 func (s *sequence[E]) inserted() (runs []Run) {
 	var seen spans[struct{}]

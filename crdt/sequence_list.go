@@ -261,7 +261,7 @@ func (l *List[T]) Since(digest []byte) (*List[T], error) {
 	return l.withItems(missing), err
 }
 
-// Parts implements Lattice. With over 4,096 parts, or long deleted runs, it returns larger pieces whose join is the state.
+// Parts implements Lattice. With over 4,096 parts, or long deleted runs, it returns larger deltas whose join is the state.
 func (l *List[T]) Parts() []*List[T] {
 	var parts []*List[T]
 	for _, part := range l.core().parts() {
@@ -289,6 +289,6 @@ func (l *List[T]) admit(state *List[T], a *Admission) { l.core().admit(state.cor
 
 func (l *List[T]) divide(n func() int) iter.Seq[*List[T]] {
 	return func(yield func(*List[T]) bool) {
-		l.core().divide(n, func(piece items) bool { return yield(l.withItems(piece)) })
+		l.core().divide(n, func(partial items) bool { return yield(l.withItems(partial)) })
 	}
 }

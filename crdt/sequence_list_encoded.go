@@ -304,7 +304,7 @@ func (x items) sign(s Signature) {
 }
 
 func (x items) divide(n func() int, yield func(items) bool) {
-	sequenceIn(x).divide(n)(func(piece *sequence[listItem]) bool { return yield(itemsOf(piece)) })
+	sequenceIn(x).divide(n)(func(partial *sequence[listItem]) bool { return yield(itemsOf(partial)) })
 }
 
 func (x items) revert(m *Minter, step items, others []items) (items, error) {

@@ -158,7 +158,7 @@ func (l *MovableList[T]) admit(state *MovableList[T], a *Admission) {
 
 func (l *MovableList[T]) divide(n func() int) iter.Seq[*MovableList[T]] {
 	return func(yield func(*MovableList[T]) bool) {
-		l.core().divide(n, func(piece items) bool { return yield(movableOf(l.asList().withItems(piece))) })
+		l.core().divide(n, func(partial items) bool { return yield(movableOf(l.asList().withItems(partial))) })
 	}
 }
 

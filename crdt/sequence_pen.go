@@ -12,21 +12,20 @@ import (
 //
 // Effect replaces the dots in the drafts of other types, but not these ids: that would break runs, reorder siblings and
 // invalidate cursors. So the draft of a sequence is already its delta, and applying it twice changes nothing. But a writer must
-// not use another writer's ids, or one id would get two contents. So the actor of the ids (the writer's name) is a hash of a
-// Signature:
+// not use another writer's ids, or one id would get two contents. So the actor of the ids is a hash of a Signature:
 //
 //   - The writer's Pen provides the ids, and the draft carries the signature.
 //   - Admission and Effect check that all inserted ids have the signature's actor (checkWriter).
 //   - Effect strips the signature, so states and deltas never reveal it.
 //
-// A device's friends, the other principals' devices with which it exchanges changes, do see its drafts. So its signature also
+// A device may exchange changes with the devices of other principals, which do see its drafts. So its signature also
 // identifies its principal (Owner), and the ledger accepts the draft only from that principal (OwnedBy).
 
-// Signature proves that a writer may use a name, that is, the actor of the ids that it inserts. The name is a hash of the
-// signature. Drafts carry the signature and states do not, so reading a state does not let anyone write under that name.
+// Signature proves that a writer may use an actor (a replica id) for the ids that it inserts. That actor is a hash of the
+// signature. Drafts carry the signature and states do not, so reading a state does not let anyone write under that actor.
 type Signature struct {
-	// Owner is a hash of the principal whose devices alone may use the name. Devices need it because other devices, their
-	// friends, see their drafts and so the seed. If Owner is 0, the seed is a secret between the writer and the replicas.
+	// Owner is a hash of the principal whose devices alone may use the actor. Devices need it because the devices of other
+	// principals may see their drafts and so the seed. If Owner is 0, the seed is a secret between the writer and the replicas.
 	Owner uint64
 	Seed  uint64
 }
@@ -34,7 +33,7 @@ type Signature struct {
 // IsZero reports whether there is no signature.
 func (s Signature) IsZero() bool { return s == Signature{} }
 
-// Name returns the writer's name, which is the actor of the ids that it inserts.
+// Name returns the actor of the ids that the writer inserts.
 func (s Signature) Name() Actor {
 	var b [16]byte
 	binary.BigEndian.PutUint64(b[:], s.Owner)
@@ -47,20 +46,20 @@ func shortHash(b []byte) uint64 {
 	return max(1, binary.BigEndian.Uint64(sum[:]))
 }
 
-// Pen is the source of ids for the characters and elements that one writer inserts into the texts and lists of one variable. It
-// consists of a [Signature], which gives the actor of the ids, and a counter. It is never stored: after a crash or a restore, a
-// new seed gives a new actor. It is safe for concurrent use. The handles through which applications access variables have their
-// own pens, so applications do not need this type.
+// Pen is an id generator. It provides the ids for the characters and elements that one writer inserts into the texts and lists of
+// one variable. It consists of a [Signature], which gives the actor of the ids, and a counter. It is never stored: after a crash
+// or a restore, a new seed gives a new actor. It is safe for concurrent use. The handles through which applications access
+// variables have their own Pens, so applications do not need this type.
 type Pen struct {
 	principal string
 	last      atomic.Uint64
 
 	hashOnce  sync.Once // hashes on first use, so that a WebAssembly program without sequences does not link SHA-256
 	signature Signature
-	name      Actor
+	actor     Actor
 }
 
-// NewPen returns a pen whose counters start after last. The seed must be random, and not 0. principal is the principal of the
+// NewPen returns a Pen whose counters start after last. The seed must be random, and not 0. principal is the principal of the
 // device that pushes the drafts, or "" if the drafts go to a replica or into a transaction.
 func NewPen(principal string, seed, last uint64) *Pen {
 	p := &Pen{principal: principal, signature: Signature{Seed: seed}}
@@ -69,7 +68,7 @@ func NewPen(principal string, seed, last uint64) *Pen {
 }
 
 // Draft is like [NewDraft], for a draft that may change texts and lists.
-func (p *Pen) Draft() *Minter { return &Minter{Actor: draftActor, draft: true, pen: p} }
+func (p *Pen) Draft() *Minter { return &Minter{Actor: draftActor, draft: true, idSource: p} }
 
 // Take uses up n consecutive ids, and returns the first.
 func (p *Pen) Take(n int) (first Dot, _ Signature) {
@@ -77,18 +76,18 @@ func (p *Pen) Take(n int) (first Dot, _ Signature) {
 		if p.principal != "" {
 			p.signature.Owner = shortHash([]byte("clients " + p.principal)) // must match the ledger's hash; see OwnedBy
 		}
-		p.name = p.signature.Name()
+		p.actor = p.signature.Name()
 	})
 
-	return Dot{p.name, p.last.Add(uint64(n)) - uint64(n) + 1}, p.signature
+	return Dot{p.actor, p.last.Add(uint64(n)) - uint64(n) + 1}, p.signature
 }
 
 // takeIDs returns the first of n consecutive ids for a sequence, and the signature that its delta has to carry. m may be nil if n is 0.
 func (m *Minter) takeIDs(n int) (first Dot, _ Signature) {
 	switch {
-	case m != nil && m.pen != nil:
+	case m != nil && m.idSource != nil:
 		m.hasInserted = m.hasInserted || n > 0
-		return m.pen.Take(n)
+		return m.idSource.Take(n)
 	case n > 0:
 		first = m.Mint()
 		m.Next += uint64(n - 1)
@@ -125,12 +124,12 @@ func (f *Footprint) checkWriter() error {
 		return nil
 	}
 
-	name := f.Name()
+	actor := f.Name()
 	for r := range f.Made.Runs() {
 		switch {
 		case r.Actor == draftActor:
 			return errUnsigned
-		case r.Actor != name || f.IsZero():
+		case r.Actor != actor || f.IsZero():
 			return &ForeignChange{r.Actor}
 		}
 	}

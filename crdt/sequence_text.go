@@ -400,7 +400,7 @@ func (t *Text) Since(digest []byte) (*Text, error) {
 	return textOf(missing), err
 }
 
-// Parts implements Lattice. With over 4,096 parts, or long deleted runs, it returns larger pieces whose join is the state.
+// Parts implements Lattice. With over 4,096 parts, or long deleted runs, it returns larger deltas whose join is the state.
 func (t *Text) Parts() []*Text { return slices.Collect(convertSeq(charsIn(t).parts(64), textOf)) }
 
 // Effect implements Operation. The ids stay as their writer assigned them; see [Pen].

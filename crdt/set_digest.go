@@ -222,8 +222,8 @@ func (s *Set[E]) Since(digest []byte) (*Set[E], error) {
 	return delta, err
 }
 
-// splitSince returns the dots that the other replica has not seen, and separately the dots that are dead here but may be live
-// there. Each result is nil if it is empty.
+// splitSince returns the dots that the other replica has not seen, and separately the dots that are dead here but may be live at
+// that replica. Each result is nil if it is empty.
 func (s *Set[E]) splitSince(digest []byte) (unseen, dead *Set[E], err error) {
 	other, err := decodeSetDigest(digest)
 	if err != nil || s.IsEmpty() {
@@ -238,7 +238,7 @@ func (s *Set[E]) splitSince(digest []byte) (unseen, dead *Set[E], err error) {
 	}
 
 	for _, blk := range other.blocks {
-		// Dots that are live there and dead here can only be in blocks with live dots there.
+		// Dots that are live at the remote replica and dead here can only be in blocks in which that replica has live dots.
 		seenByBoth := s.ctx.bitmap(blk.actor, blk.prefix)
 		remoteSeen := other.ctx.bitmap(blk.actor, blk.prefix)
 		seenByBoth.and(&remoteSeen)

@@ -76,7 +76,7 @@ func ExampleMVRegister() {
 	// [both]
 }
 
-// The winner of a draw is written once; who writes another is told.
+// The winner of a draw is written once; writing another one is an error.
 func ExampleIVar() {
 	winner := crdt.NewIVar(crdttest.Strings())
 	_, err := winner.Set("Ada")
@@ -151,7 +151,7 @@ func ExampleGSet() {
 	// GSet(1)[mail-3]
 }
 
-// Tickets: used once, void for ever, whatever arrives late.
+// Tickets: used once, invalid forever, whatever arrives late.
 func ExampleTwoPhaseSet() {
 	a := crdt.NewTwoPhaseSet(crdttest.Strings())
 	b := crdt.NewTwoPhaseSet(crdttest.Strings())

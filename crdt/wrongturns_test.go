@@ -255,8 +255,8 @@ func TestBlocksRecordCounterOperations(t *testing.T) {
 	require.Panics(t, func() { c.Add(0, 1) })
 }
 
-// What died is never forgotten, by age or because nothing else is left: a delta that comes late, from a member
-// that was away for as long as you like, would bring it back.
+// A removal is never forgotten, by age or because nothing else is left: a delta that comes late, from a member
+// that was away for as long as you like, would bring the element back.
 func TestWhatWasRemovedStaysRemoved(t *testing.T) {
 	t.Parallel()
 	m := &Minter{Actor: 1}

@@ -46,9 +46,9 @@ func (h changes) alive(heard uint64, element int) (alive uint64) {
 	return alive &^ ended
 }
 
-// encodeWithoutGaps reports whether whoever heard of a change has heard of all that it had seen, here and at the making
+// isCausallyClosed reports whether whoever heard of a change has heard of all that it had seen, here and at the making
 // of each change.
-func (h changes) encodeWithoutGaps(heard uint64) bool {
+func (h changes) isCausallyClosed(heard uint64) bool {
 	for rest := heard; rest != 0; rest &= rest - 1 {
 		c := h[bits.TrailingZeros64(rest)]
 		if c.seen&^heard != 0 || !h.complete(c.seen) {
@@ -192,7 +192,7 @@ func runCausal[S any](im causalSubject[S], mean causalMeaning, draw choose) erro
 			if !slices.Equal(got, want) {
 				return fmt.Errorf("holds %v, want %v", got, want)
 			}
-			if h.encodeWithoutGaps(r.heard) && !slices.Equal(book, want) {
+			if h.isCausallyClosed(r.heard) && !slices.Equal(book, want) {
 				return fmt.Errorf("the specifications differ: %v and %v", book, want)
 			}
 

@@ -123,7 +123,7 @@ func (d *driver[S]) step(draw choose, ms []*crdt.Minter) (at int) {
 		i = late.to
 		tell("repairs")
 		d.hear(i, late.heardState)
-	case step == 12: // to disk, or back to what the disk has: then answers on their way are void
+	case step == 12: // to disk, or back to what the disk has: then answers on their way are discarded
 		if draw("crash", 2) == 0 {
 			d.disks[i] = heardState[S]{d.clone(r.state), r.heard}
 			break

@@ -128,16 +128,16 @@ func TestDraftsOfPartsWithOneMinter(t *testing.T) {
 
 // inhabitant is a replica of a house twice: with gaps that are closed, and with all of them open, as ea1da76 leaves them.
 type inhabitant struct {
-	encodeWithoutGaps, open *house
-	minter, as              crdt.Minter
-	ownClosed, ownOpen      *house
-	old                     bool // a build that closes none
+	gapless, open      *house
+	minter, as         crdt.Minter
+	ownClosed, ownOpen *house
+	old                bool // a build that closes none
 }
 
 // gapsChangeNothing drives a history in which some replicas close gaps, and compares what readers see with the same
 // history without. byAnyone makes the mistake that replicas close each other's gaps.
 func gapsChangeNothing(byAnyone bool) func(draw choose) error {
-	type message struct{ encodeWithoutGaps, open *house }
+	type message struct{ gapless, open *house }
 	return func(draw choose) error {
 		var rs []*inhabitant
 		for i := range Replicas {
@@ -148,7 +148,7 @@ func gapsChangeNothing(byAnyone bool) func(draw choose) error {
 
 		var sent []message
 		hear := func(r *inhabitant, m message) {
-			r.encodeWithoutGaps.Join(m.encodeWithoutGaps)
+			r.gapless.Join(m.gapless)
 			r.open.Join(m.open)
 		}
 
@@ -157,9 +157,9 @@ func gapsChangeNothing(byAnyone bool) func(draw choose) error {
 			switch step := draw("step", 13); {
 			case step == 12: // by a mutator, of which what is stored for drafts knows nothing
 				change := houseChange(draw)
-				m := message{change(r.encodeWithoutGaps, &r.minter), change(r.open, &r.as)}
+				m := message{change(r.gapless, &r.minter), change(r.open, &r.as)}
 				sent = append(sent, m)
-				r.ownClosed.Join(&house{Seen: m.encodeWithoutGaps.Seen}) // but for rows
+				r.ownClosed.Join(&house{Seen: m.gapless.Seen}) // but for rows
 				r.ownOpen.Join(&house{Seen: m.open.Seen})
 			case step < 5:
 				change := houseChange(draw)
@@ -170,7 +170,7 @@ func gapsChangeNothing(byAnyone bool) func(draw choose) error {
 					r.minter.LeaveGaps()
 				}
 
-				m.encodeWithoutGaps, err = crdt.Effect(change(r.encodeWithoutGaps.Clone(), crdt.NewDraft()), &r.minter, r.ownClosed)
+				m.gapless, err = crdt.Effect(change(r.gapless.Clone(), crdt.NewDraft()), &r.minter, r.ownClosed)
 				if err != nil {
 					return err
 				}
@@ -187,7 +187,7 @@ func gapsChangeNothing(byAnyone bool) func(draw choose) error {
 				hear(r, sent[draw("message", len(sent))])
 			case step == 9:
 				from := rs[draw("from", Replicas)]
-				closed, err := from.encodeWithoutGaps.Since(r.encodeWithoutGaps.Digest())
+				closed, err := from.gapless.Since(r.gapless.Digest())
 				if err != nil {
 					return err
 				}
@@ -204,8 +204,8 @@ func gapsChangeNothing(byAnyone bool) func(draw choose) error {
 					m = rs[draw("whose", Replicas)].minter
 				}
 
-				gaps := message{crdt.CloseGaps(r.encodeWithoutGaps, &m), nil}
-				if !gaps.encodeWithoutGaps.IsEmpty() && gaps.encodeWithoutGaps.Year != nil { // it says which year it is
+				gaps := message{crdt.CloseGaps(r.gapless, &m), nil}
+				if !gaps.gapless.IsEmpty() && gaps.gapless.Year != nil { // it says which year it is
 					gaps.open = &house{Year: crdt.NewLexPair(r.open.Year.First().Clone(), crdt.NewSet[uint64]())}
 				}
 
@@ -213,27 +213,27 @@ func gapsChangeNothing(byAnyone bool) func(draw choose) error {
 				sent = append(sent, gaps)
 			}
 
-			if r.encodeWithoutGaps.shown() != r.open.shown() {
-				return fmt.Errorf("with closed gaps\n%swithout\n%s", r.encodeWithoutGaps.shown(), r.open.shown())
+			if r.gapless.shown() != r.open.shown() {
+				return fmt.Errorf("with closed gaps\n%swithout\n%s", r.gapless.shown(), r.open.shown())
 			}
 		}
 
 		for range 2 {
 			for _, r := range rs {
-				r.encodeWithoutGaps.Join(crdt.CloseGaps(r.encodeWithoutGaps, &r.minter))
+				r.gapless.Join(crdt.CloseGaps(r.gapless, &r.minter))
 				for _, from := range rs {
-					hear(r, message{from.encodeWithoutGaps, from.open})
+					hear(r, message{from.gapless, from.open})
 				}
 			}
 		}
 
 		for _, r := range rs {
-			if r.encodeWithoutGaps.shown() != r.open.shown() || !r.encodeWithoutGaps.Equal(rs[0].encodeWithoutGaps) {
-				return fmt.Errorf("in the end\n%v\nwithout closed gaps\n%v\nelsewhere\n%v", r.encodeWithoutGaps, r.open, rs[0].encodeWithoutGaps)
+			if r.gapless.shown() != r.open.shown() || !r.gapless.Equal(rs[0].gapless) {
+				return fmt.Errorf("in the end\n%v\nwithout closed gaps\n%v\nelsewhere\n%v", r.gapless, r.open, rs[0].gapless)
 			}
 		}
 
-		for _, c := range []*crdt.Context{rs[0].encodeWithoutGaps.Tags.Context(), rs[0].encodeWithoutGaps.Owner.Context()} {
+		for _, c := range []*crdt.Context{rs[0].gapless.Tags.Context(), rs[0].gapless.Owner.Context()} {
 			if c.NumRuns() > Replicas {
 				return fmt.Errorf("gaps are left: %v", c)
 			}

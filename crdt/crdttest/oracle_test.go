@@ -69,7 +69,7 @@ func (o *oracle) textbook(heard uint64) (value uint64, ok bool) {
 		if heard&(1<<i) == 0 {
 			continue
 		}
-		if !o.encodeWithoutGaps(heard) || !o.encodeWithoutGaps(a.seen) {
+		if !o.isCausallyClosed(heard) || !o.isCausallyClosed(a.seen) {
 			return 0, false
 		}
 		if !a.add {
@@ -89,7 +89,7 @@ func (o *oracle) textbook(heard uint64) (value uint64, ok bool) {
 	return value, true
 }
 
-func (o *oracle) encodeWithoutGaps(heard uint64) bool {
+func (o *oracle) isCausallyClosed(heard uint64) bool {
 	for h := heard; h != 0; h &= h - 1 {
 		if o.ops[bits.TrailingZeros64(h)].seen&^heard != 0 {
 			return false

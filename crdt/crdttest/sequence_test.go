@@ -217,14 +217,14 @@ func (s sequenceType[L]) history(t *testing.T, draw choose, steps, most int, hos
 
 	for i := range 4 * Replicas {
 		to := replicas[(i+1)%Replicas].l
-		pieces, err := crdt.Pieces(replicas[i%Replicas].l, to.Digest(), s.codec, 200)
+		chunks, err := crdt.Pieces(replicas[i%Replicas].l, to.Digest(), s.codec, 200)
 		require.NoError(t, err)
 
-		for b := range pieces {
-			piece, err := s.codec.Decode(b)
+		for b := range chunks {
+			chunk, err := s.codec.Decode(b)
 			require.NoError(t, err)
 			require.LessOrEqual(t, len(b), 200)
-			to.Join(piece)
+			to.Join(chunk)
 		}
 	}
 

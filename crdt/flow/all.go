@@ -64,7 +64,7 @@ func allOf(in *Spec) *Spec {
 			paths := make([][]path, len(s.ports))
 			in.trace(codecOf, unchanged, func(from *Spec, p path) { paths[port(from)] = append(paths[port(from)], p) })
 			contributions := codecOf(in)
-			return buildPairing(func(inputs []codec) pairing {
+			return buildPerPort(func(inputs []codec) perPortCore {
 				t := &bagFold{fold: fold(), sources: s.ports, paths: paths}
 				t.fold.checks.codec = contributions
 
@@ -132,10 +132,10 @@ func (s *Spec) trace(codecOf func(*Spec) codec, next path, found func(from *Spec
 }
 
 // throughCodec returns a path that passes each element to next as a reader would decode it. A time loses its zone that way, and
-// an empty slice may become nil. Only records (elements with slices, maps, pointers, times or floats; see record.go) can change.
-// A record that cannot be decoded has no other reader, and is passed on unchanged.
+// an empty slice may become nil. Only elements with slices, maps, pointers, times or floats can change; see record.go. If such an
+// element cannot be decoded, it has no other reader, and is passed on unchanged.
 func throughCodec(c codec, next path) path {
-	if !holdsRecords(c) {
+	if !keyedByEncoding(c) {
 		return next
 	}
 
@@ -162,8 +162,8 @@ func (s *Spec) merges() bool {
 	return first.yields != nil && first.keep == nil
 }
 
-// bagFold is the logic (a pairing) of a fold over All, which treats its input as a bag, or multiset. sources, paths, inputs and
-// memos have one element for each port.
+// bagFold is the logic (a perPortCore) of a fold over All, which treats its input as a bag, or multiset. sources, paths, inputs
+// and memos have one element for each port.
 type bagFold struct {
 	fold    *groupFold // used without its field seen, so that equal elements all count
 	sources []*Spec

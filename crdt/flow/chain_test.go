@@ -14,7 +14,7 @@ import (
 
 type count = flow.Entry[string, int64]
 
-// The two wines that most people like: a fold over a fold, each change of which is a death and a birth.
+// The two wines that most people like: a fold over a fold, each change of which is a removal and an addition.
 var (
 	chainLikes = flow.Input[like]("likes")
 	chainEven  = flow.Filter("even", chainLikes, even)

@@ -83,7 +83,7 @@ func equalThemselves(items []item, c codec) (index int, ok bool) {
 	for i := range items {
 		e, same := items[i].Elem, items[i].Elem
 		// == would panic on a slice or a map. Such an element is stored by its encoding.
-		if holdsRecords(c) && e != nil && !reflect.TypeOf(e).Comparable() {
+		if keyedByEncoding(c) && e != nil && !reflect.TypeOf(e).Comparable() {
 			continue
 		}
 		if e != same {
@@ -94,14 +94,14 @@ func equalThemselves(items []item, c codec) (index int, ok bool) {
 	return 0, true
 }
 
-// mustBeReadable panics if a function has produced an element that readers would refuse. Generated codecs refuse a record with a
-// NaN.
+// mustBeReadable panics if a function has produced an element that readers would refuse. Generated codecs refuse an element with
+// a NaN.
 func mustBeReadable(results []item, c codec) {
 	if _, ok := equalThemselves(results, c); !ok {
 		panic(notSelfEqualMessage("the operator"))
 	}
 
-	if !holdsRecords(c) {
+	if !keyedByEncoding(c) {
 		return
 	}
 

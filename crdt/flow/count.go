@@ -5,8 +5,8 @@ package flow
 // costs O(1).
 //
 // A count is a distributive aggregate with an inverse, in the terms of "Data Cube" (Gray et al., Data Mining and
-// Knowledge Discovery 1, 1997), so the operator adds and subtracts. When a count changes, the old entry dies and the
-// new one is born, as in "DBSP" (Budiu et al., VLDB 2023).
+// Knowledge Discovery 1, 1997), so the operator adds and subtracts. When a count changes, the old entry is removed and the new
+// one is added, as in "DBSP" (Budiu et al., VLDB 2023).
 func CountBy[K comparable, E any](name string, in Node[E], by func(E) K) Node[Entry[K, int64]] {
 	s := declare("count-by", name, in.spec)
 	s.addProblemIf(by == nil, "its function is nil")

@@ -1,8 +1,8 @@
 package flow
 
 // When a function of an operator panics, this file finds the element that caused the panic, for Panicked.Element.
-// Operator.wrapPanic calls culprit, which replays the input on a new, empty instance of the operator: first batch by batch, and
-// then element by element within the batch that panics. The operator that has panicked is not touched.
+// Operator.wrapPanic calls findPanicElement, which replays the input on a new, empty instance of the operator: first batch by
+// batch, and then element by element within the batch that panics. The operator that has panicked is not touched.
 
 // replayer feeds a batch to a scratch instance of an operator, which is initially empty. If each is nil, it applies the whole
 // batch. Otherwise it calls each for every element, with a function applyElem that applies that element.
@@ -26,9 +26,9 @@ func replayItems(in []item, each func(elem any, apply func()), apply func([]item
 	}
 }
 
-// culprit returns the element on which a function of an operator panics when the operator is given these inputs, or nil if no
-// single element can be identified. It costs about as much as applying the inputs twice.
-func culprit(newReplayer func() replayer, inputs [][][]byte) (found any) {
+// findPanicElement returns the element on which a function of an operator panics when the operator is given these inputs, or nil
+// if no single element can be identified. It costs about as much as applying the inputs twice.
+func findPanicElement(newReplayer func() replayer, inputs [][][]byte) (found any) {
 	type input struct {
 		port  int
 		batch []byte

@@ -59,10 +59,10 @@
 // # Batches and weights
 //
 // The edges of a graph carry batches of weighted elements (Weighted), which are Z-sets. The weight of an element is
-// the number of its live supports. At a source, these are the dots of the variable that support the element: +1 for
-// each dot that is born and -1 for each that dies (Feed). Further on, the weight is the sum over all ways in which
-// the element is derived. An element is in a collection while its weight is positive. Weights stay within ±2^47: a
-// change that would exceed this is refused as a whole (WeightError).
+// the number of its live supports. At a source, these are the dots of the variable that support the element: +1 for each dot that
+// is added and -1 for each that is removed (Feed). Further on, the weight is the sum over all ways in which the element is
+// derived. An element is in a collection while its weight is positive. Weights stay within ±2^47: a change that would exceed this
+// is refused as a whole (WeightError).
 //
 // A graph could carry the dots themselves instead. Then every operator would have to decide which dots its output has seen, which
 // goes wrong where two paths lead to one element. Weights avoid this. An operator that processes each element independently (Map,
@@ -71,7 +71,8 @@
 // the folds and those with two different inputs, begin with a distinct. The distinct emits a change only when an element becomes
 // present or absent. So a pair of a join has weight 1, and two weights that are temporarily negative never multiply to a positive
 // weight. See Budiu, Chajed, McSherry, Ryzhyk and Tannen, "DBSP: Automatic Incremental View Maintenance for Rich Query
-// Languages", VLDB 2023. Here, time is a sequence of batches for each edge, and sources see each birth and death exactly once.
+// Languages", VLDB 2023. Here, time is a sequence of batches for each edge, and sources see each addition and removal exactly
+// once.
 //
 // # Sources
 //
@@ -80,7 +81,7 @@
 // into batches. Without a cluster, an Input takes these batches. Each of these feeds is a HashedFeed: a host compares their
 // hashes to find out whether two instances of a graph have the same input.
 //
-// A text yields its lines without their line endings, and omits empty lines. A line of more than 16 KiB is split into pieces. The
+// A text yields its lines without their line endings, and omits empty lines. A line of more than 16 KiB is split into chunks. The
 // cost of a change to a text is proportional to the lines from its first edit to its last. The collection of a text or a list has
 // no order. A process of package dataflow can read the order, or a whole text.
 //
@@ -89,8 +90,8 @@
 // Generated code binds each node to the codec of its elements (Bind). Compile checks the nodes and builds a Graph from them.
 // Graph.New creates an Operator, which takes and returns encoded changes, at a cost of O(change) index accesses (Work counts
 // them). A reader keeps the collection of a node in a Materialized. Batches may be split or merged: an operator's view depends
-// only on the sum of its input. A death that overtakes its birth makes a weight negative until the birth arrives. AppendState and
-// Restore save and restore an operator's state. Page reads a part of a sorted group from an OrderBy.
+// only on the sum of its input. A removal that overtakes its addition makes a weight negative until the addition arrives.
+// AppendState and Restore save and restore an operator's state. Page reads a part of a sorted group from an OrderBy.
 //
 // A program without a cluster can run a graph by hand, in one place. The example omits error handling. The last argument of Bind
 // distinguishes versions of a node's function, and may be 0 if only one version of the program runs:
@@ -123,7 +124,7 @@
 // compare every operator after each step with a recomputation from scratch (Test…FollowsItsLaw).
 //
 //	an output of a function that is not       TestMapThatIsNotInjectiveKeepsAnElement-
-//	injective dies with its first support       WhileOneSupportLives
+//	injective leaves with its first support     WhileOneSupportLives
 //	two branches of one source meet again,    TestBranchesOfOneSourceThatMeetAgain
 //	and a filter's complement removes what
 //	the filter kept
@@ -147,7 +148,7 @@
 //	a state that other code made is restored  TestRestoreRefusesWhatIsNoState
 //	an element that was added again counts    TestReaddedElementCountsOnce, and without the
 //	twice in a fold                             distinct TestFoldWithoutDistinctIsFoundOut
-//	a death arrives before its birth          TestDeathThatOvertakesItsBirthComesRight
+//	a removal arrives before its addition     TestDeathThatOvertakesItsBirthComesRight
 //	a malformed batch is applied in part, or  TestMalformedChangeIsRefusedWhole,
 //	a few bytes make a decoder allocate much    TestDecodeBatchRefuses, FuzzDecodeBatch,
 //	                                            TestDecodersAllocateInProportion
@@ -172,15 +173,15 @@ package flow
 // A function such as Map or Join creates a Spec (node.go), which has a builder. Compile (graph.go) checks the Specs, and
 // Graph.New calls a builder to create an Operator. An Operator has three layers:
 //
-//	Operator           checks ports, and names the node in errors and panics     operator.go
-//	engine             decodes and encodes batches, saves and restores states    operator.go, pairing.go
-//	core or pairing    the operator's own logic, on decoded elements             linear.go, group.go, join.go, sets.go, top.go, …
+//	Operator              checks ports, and names the node in errors and panics     operator.go
+//	engine                decodes and encodes batches, saves and restores states    operator.go, pairing.go
+//	core or perPortCore   the operator's own logic, on decoded elements             linear.go, group.go, join.go, sets.go, top.go, …
 //
 // # What operators share
 //
-// A core or a pairing has these methods: apply turns a change of an input into the change of the output. all yields the output,
-// and len returns its size. savedInput yields the input that is saved as the state. entries counts the stored entries, for
-// Work.Entries.
+// A core or a perPortCore has these methods: apply turns a change of an input into the change of the output. all yields the
+// output, and len returns its size. savedInput yields the input that is saved as the state. entries counts the stored entries,
+// for Work.Entries.
 //
 // Most operators keep their input in a value of type weights (weights.go), often called seen. Its map byKey holds the nonzero
 // weights, and positive counts the elements that are present. apply uses it in two steps. First, checkRange refuses the whole
@@ -191,7 +192,8 @@ package flow
 // those functions return, the operator panics with notPureMessage. memo.go explains why.
 //
 // mustEqualItself panics if a key does not equal itself. keyOf (record.go) returns the key that represents an element in a Go
-// map, and elementOf reverses that. A twoParts (boxed.go) builds and splits an Entry or a Pair.
+// map, and elementOf reverses that. The key is the element's encoding if == cannot compare the elements as their encodings would.
+// A twoParts (boxed.go) builds and splits an Entry or a Pair.
 //
 // # Terms
 //
@@ -202,14 +204,13 @@ package flow
 //   - A frontier has, for each source that a collection depends on, the number of the last batch that it contains. One frontier
 //     covers another if none of its numbers is lower. A node fires when it applies changes and passes its own change on.
 //   - A host is the code that runs operators and moves their batches. A port is one input of an operator, counted from 0.
-//   - A support is one reason for an element to be in a collection. It is born with a weight of +1, and dies with -1.
+//   - A support is one reason for an element to be in a collection. Adding it changes the weight by +1, and removing it by -1.
 //   - An element enters a collection when its weight becomes positive, and leaves when the weight ceases to be positive.
 //   - A group is the elements with one key, as in SQL's GROUP BY. To join means to merge a delta into a state, except in the
 //     operator Join, which is SQL's join, and in FoldBy, where it means to combine two values.
 //   - A boxed element is held as an interface value (boxed.go). An item is a boxed element with a weight.
-//   - A record is an element that == cannot compare as its encoding would, so maps hold it encoded (record.go).
-//   - A core is the logic of an operator whose inputs have one type and are treated alike. A pairing is the logic of an operator
-//     that tells its ports apart.
+//   - A core is the logic of an operator whose inputs have one type and are treated alike. A perPortCore is the logic of an
+//     operator that tells its ports apart.
 //   - A faults.Switch breaks an invariant on purpose, so that a test can show that the violation is detected.
 //   - The parameter steps counts accesses to indexes, for Work.Steps.
 //   - A fingerprint is a hash of the code of a node. Spec.Place is the file and line of its declaration.

@@ -99,13 +99,13 @@ func ValueElements[L crdt.Lattice[L], V comparable](states crdt.Codec[L], value 
 		}
 	}
 
-	born, died := each(+1), each(-1)
+	emitAdded, emitRemoved := each(+1), each(-1)
 	return Elements[L, V]{
-		states: states, elem: value, each: born, hash: L.Hash,
+		states: states, elem: value, each: emitAdded, hash: L.Hash,
 		join: func(l, delta L, emit emit) {
-			died(l, emit)
+			emitRemoved(l, emit)
 			l.Join(delta)
-			born(l, emit)
+			emitAdded(l, emit)
 		},
 	}
 }

@@ -62,8 +62,8 @@ func Example() {
 	push := func(batch []byte) {
 		batch, _ = filter.Apply(0, batch)
 		batch, _ = project.Apply(0, batch)
-		born, died, _ := view.Apply(batch)
-		fmt.Println("born", born, "died", died)
+		added, removed, _ := view.Apply(batch)
+		fmt.Println("born", added, "died", removed)
 	}
 
 	push(change(likeCodec, +1, like{"ann", "red barolo"}, like{"bob", "red barolo"}, like{"bob", "white riesling"}))
@@ -83,8 +83,8 @@ func ExampleCountBy() {
 		change(likeCodec, -1, like{"ann", "barolo"}),
 	} {
 		out, _ := op.Apply(0, batch)
-		born, died, _ := view.Apply(out)
-		fmt.Println("born", born, "died", died)
+		added, removed, _ := view.Apply(out)
+		fmt.Println("born", added, "died", removed)
 	}
 	// Output:
 	// born [{barolo 2} {riesling 1}] died []
@@ -97,8 +97,8 @@ func ExampleCountTogether() {
 		like{"ann", "barolo"}, like{"ann", "riesling"},
 		like{"bob", "barolo"}, like{"bob", "riesling"}, like{"bob", "chianti"}))
 	view := flow.NewMaterialized(flow.EntryCodec(flow.PairCodec(textCodec, textCodec), numberCodec))
-	born, _, _ := view.Reset(slices.Collect(op.Snapshot(1 << 16)))
-	for _, e := range born {
+	added, _, _ := view.Reset(slices.Collect(op.Snapshot(1 << 16)))
+	for _, e := range added {
 		fmt.Println(e.Key.A, "and", e.Key.B, e.Value)
 	}
 	// Output:
@@ -115,8 +115,8 @@ func ExampleTopBy() {
 		change(likeCodec, -1, like{"ann", "riesling"}),
 	} {
 		out, _ := op.Apply(0, batch)
-		born, died, _ := view.Apply(out)
-		fmt.Println("born", born, "died", died)
+		added, removed, _ := view.Apply(out)
+		fmt.Println("born", added, "died", removed)
 	}
 	// Output:
 	// born [{ann {ann riesling}} {bob {bob chianti}}] died []
@@ -135,8 +135,8 @@ func ExampleJoin() {
 	view := flow.NewMaterialized(wantedCodec)
 	push := func(port int, batch []byte) {
 		out, _ := op.Apply(port, batch)
-		born, died, _ := view.Apply(out)
-		fmt.Println("born", born, "died", died)
+		added, removed, _ := view.Apply(out)
+		fmt.Println("born", added, "died", removed)
 	}
 
 	push(0, change(likeCodec, +1, like{"ann", "barolo"})) // nothing in stock yet
@@ -163,8 +163,8 @@ func ExampleFoldBy() {
 	op, _ := g.New("initials")
 	out, _ := op.Apply(0, change(likeCodec, +1, like{"ann", "riesling"}, like{"ann", "barolo"}, like{"ann", "rioja"}))
 	view := flow.NewMaterialized(initialsCodec)
-	born, _, _ := view.Apply(out)
-	fmt.Println(born)
+	added, _, _ := view.Apply(out)
+	fmt.Println(added)
 	// Output: [{ann br}]
 }
 

@@ -8,8 +8,8 @@ import (
 )
 
 // Feed turns the deltas of one variable, or of one family, into weighted elements: +1 when a dot that supports an element is
-// born, and -1 when it dies. It reports each birth and death exactly once, however often a delta is delivered. A source's
-// operator applies its batches. NewFeed and NewFeedBy create feeds for the types of package crdt.
+// added, and -1 when it is removed. It reports each addition and removal exactly once, however often a delta is delivered. A
+// source's operator applies its batches. NewFeed and NewFeedBy create feeds for the types of package crdt.
 //
 // A feed is not safe for concurrent use.
 type Feed interface {
@@ -108,7 +108,7 @@ func (f *feed[L, E, Out]) joinOrReplace(key string, delta []byte, replace bool) 
 
 	var items []Weighted[Out]
 
-	// The old elements all die, and the new ones are born. AppendBatch cancels those that stay.
+	// All old elements are removed, and the new ones are added. AppendBatch cancels those that stay.
 	if replace {
 		f.elements.each(variable.state, func(e E, weight int64) { items = append(items, Weighted[Out]{variable.wrap(e), -weight}) })
 		variable.state = crdt.EmptyState(f.elements.states)

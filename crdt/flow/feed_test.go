@@ -24,7 +24,7 @@ type feeding[L crdt.Lattice[L], E comparable] struct {
 }
 
 // follow feeds random histories, whose deltas come in any order and several times, and compares after each
-// what the feed has told with a replica that joined the same.
+// what the feed has reported with a replica that joined the same.
 func (f feeding[L, E]) follow(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

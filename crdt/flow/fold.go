@@ -37,7 +37,7 @@ func buildFold(by, valueOf func(any) any, join func(a, b any) any, entry twoPart
 	return buildCore(func(in, out codec) core {
 		newGroup := func() group { return &foldTrie{valueOf: valueOf, join: join, codec: in} }
 		return &groupFold{
-			op: "FoldBy", by: by, newGroup: newGroup, entry: entry, indexed: true, records: holdsRecords(out),
+			op: "FoldBy", by: by, newGroup: newGroup, entry: entry, indexed: true, encodedKeys: keyedByEncoding(out),
 			seen: weights{codec: in}, groups: make(map[any]group),
 		}
 	})

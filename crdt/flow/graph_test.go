@@ -170,7 +170,7 @@ func TestCompileReportsAllProblemsWithTheirPlaces(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 
-	require.Len(t, all.Problems, 15) // those without a name are told so too
+	require.Len(t, all.Problems, 15) // those without a name are reported too
 }
 
 func TestCompileRefusesOneNameForDifferentSources(t *testing.T) {

@@ -17,13 +17,13 @@ type group interface {
 // groupFold folds each group of elements to a value: one entry for every group that is not empty. An
 // element counts once, whatever its weight.
 type groupFold struct {
-	op       string // the operator's name, for messages
-	by       func(any) any
-	valueOf  func(any) int128 // returns the amount that an element adds to a sum; nil in other folds
-	newGroup func() group
-	entry    twoParts
-	indexed  bool // groups hold each of their elements. Otherwise they get only the amounts
-	records  bool // the entries are records (record.go), so only their encodings show whether a value has changed
+	op          string // the operator's name, for messages
+	by          func(any) any
+	valueOf     func(any) int128 // returns the amount that an element adds to a sum; nil in other folds
+	newGroup    func() group
+	entry       twoParts
+	indexed     bool // groups hold each of their elements. Otherwise they get only the amounts
+	encodedKeys bool // == cannot compare the entries (record.go), so only their encodings show whether a value has changed
 
 	seen   weights // the input, so that an element counts once whatever its weight
 	groups map[any]group
@@ -133,7 +133,8 @@ func (f *groupFold) touch(key any, touched *touchedGroups) group {
 	return t.group
 }
 
-// finishBatch ends a batch. For each group that has changed, it appends the death of the old entry and the birth of the new one.
+// finishBatch ends a batch. For each group that has changed, it appends the removal of the old entry and the addition of the new
+// one.
 func (f *groupFold) finishBatch(out []item, touched []touchedGroup, steps *int64) []item {
 	for _, old := range touched {
 		*steps++
@@ -148,9 +149,9 @@ func (f *groupFold) finishBatch(out []item, touched []touchedGroup, steps *int64
 			}
 		}
 
-		// Skip an entry that is unchanged. Records cannot be compared with ==, so both entries are emitted. If they are equal,
-		// they cancel when the batch is encoded.
-		if exists == old.existed && !f.records && v == old.value {
+		// Skip an entry that is unchanged. If the entries cannot be compared with == (encodedKeys), both are emitted. If
+		// they are equal, they cancel when the batch is encoded.
+		if exists == old.existed && !f.encodedKeys && v == old.value {
 			continue
 		}
 

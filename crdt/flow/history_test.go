@@ -91,9 +91,9 @@ func (l law[A, B]) history(t *rapid.T) {
 			view.add(it.Elem, it.Weight)
 		}
 
-		born, died, err := follower.Apply(out)
+		added, removed, err := follower.Apply(out)
 		require.NoError(t, err)
-		require.Equal(t, was+len(born)-len(died), follower.Len())
+		require.Equal(t, was+len(added)-len(removed), follower.Len())
 	}
 
 	for range rapid.IntRange(1, 25).Draw(t, "steps") {

@@ -104,7 +104,7 @@ func TestTogetherGivesNumbersAgain(t *testing.T) {
 	build := CountTogether("together", Input[fact]("facts"), func(f fact) string { return f.Key },
 		func(f fact) string { return f.Value }, strings.Compare).spec.build
 	text := crdt.StringCodec[string]()
-	op := build([]codec{boxedCodec(EntryCodec(text, text))}, codec{}).(*coreEngine).core.(*together)
+	op := build([]codec{boxedCodec(EntryCodec(text, text))}, codec{}).(*coreEngine).core.(*cooccurrence)
 	var steps int64
 	put := func(weight int64, items ...string) []item {
 		var in []item
@@ -120,11 +120,11 @@ func TestTogetherGivesNumbersAgain(t *testing.T) {
 	put(+1, "stays")
 	for i := range 1000 {
 		name := fmt.Sprint(i)
-		born := put(+1, name)
-		require.Equal(t, []item{{counted{Pair[string, string]{name, "stays"}, 1}, 1}}, born)
+		added := put(+1, name)
+		require.Equal(t, []item{{counted{Pair[string, string]{name, "stays"}, 1}, 1}}, added)
 
-		died := put(-1, name)
-		require.Equal(t, born[0].Elem, died[0].Elem)
+		removed := put(-1, name)
+		require.Equal(t, added[0].Elem, removed[0].Elem)
 		require.LessOrEqual(t, len(op.items), 2)
 	}
 

@@ -33,12 +33,12 @@ func sharedKey(any) any { return nil }
 
 //go:noinline
 func buildJoin(op string, ka, kb func(any) any, pair twoParts) builder {
-	return buildPairing(func(in []codec) pairing {
+	return buildPerPort(func(in []codec) perPortCore {
 		return &join{sides: [2]*side{newSide(op, ka, in[0]), newSide(op, kb, in[1])}, pair: pair}
 	})
 }
 
-// join is the pairing of Join and Product. When an element enters or leaves one side, it is paired with each element of the
+// join is the perPortCore of Join and Product. When an element enters or leaves one side, it is paired with each element of the
 // other side that has the same key.
 type join struct {
 	sides           [2]*side

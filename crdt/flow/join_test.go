@@ -226,16 +226,16 @@ func TestElementRemovedOnOneSideLeavesWhatBothMade(t *testing.T) {
 		op := intersectionLaw.new(t)
 		view := flow.NewMaterialized(likeCodec)
 		apply(t, op, 0, view, likeCodec, +2, l)
-		born, _ := apply(t, op, 1, view, likeCodec, +2, l)
-		require.Equal(t, []like{l}, born)
+		added, _ := apply(t, op, 1, view, likeCodec, +2, l)
+		require.Equal(t, []like{l}, added)
 
-		_, died := apply(t, op, port, view, likeCodec, -1, l)
-		require.Empty(t, died, "one support is left on either side")
-		_, died = apply(t, op, port, view, likeCodec, -1, l)
-		require.Equal(t, []like{l}, died)
+		_, removed := apply(t, op, port, view, likeCodec, -1, l)
+		require.Empty(t, removed, "one support is left on either side")
+		_, removed = apply(t, op, port, view, likeCodec, -1, l)
+		require.Equal(t, []like{l}, removed)
 
-		born, _ = apply(t, op, port, view, likeCodec, +1, l)
-		require.Equal(t, []like{l}, born, "added again")
+		added, _ = apply(t, op, port, view, likeCodec, +1, l)
+		require.Equal(t, []like{l}, added, "added again")
 	}
 }
 
@@ -245,11 +245,11 @@ func TestDifferenceShowsWhatIsWithdrawnLater(t *testing.T) {
 	op := differenceLaw.new(t)
 	view := flow.NewMaterialized(likeCodec)
 	e := like{"ann", "barolo"}
-	born, _ := apply(t, op, 0, view, likeCodec, +1, e)
-	require.Equal(t, []like{e}, born)
+	added, _ := apply(t, op, 0, view, likeCodec, +1, e)
+	require.Equal(t, []like{e}, added)
 
-	_, died := apply(t, op, 1, view, likeCodec, +1, e)
-	require.Equal(t, []like{e}, died, "an addition takes out: not monotone")
+	_, removed := apply(t, op, 1, view, likeCodec, +1, e)
+	require.Equal(t, []like{e}, removed, "an addition takes out: not monotone")
 	require.Equal(t, "difference-non-monotone", op.Node().Op)
 }
 

@@ -132,7 +132,7 @@ func (m *mapping) apply(in []item, steps *int64) ([]item, error) {
 	}
 
 	out := keys
-	if holdsRecords(m.view.codec) {
+	if keyedByEncoding(m.view.codec) {
 		out = make([]item, len(keys))
 		for i, key := range keys {
 			out[i] = item{mustRead([]byte(key.Elem.(string)), m.view.codec), key.Weight}

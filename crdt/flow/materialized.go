@@ -19,7 +19,7 @@ func NewMaterialized[E any](c crdt.Codec[E]) *Materialized[E] {
 
 // Apply applies a change. It returns the elements that entered the collection and those that left it, each in the
 // order of the batch. It costs O(change). Errors: *BatchError and *WeightError; nothing has changed then.
-func (m *Materialized[E]) Apply(batch []byte) (born, died []E, err error) {
+func (m *Materialized[E]) Apply(batch []byte) (added, removed []E, err error) {
 	entered, left, err := m.boxed.apply(batch)
 	return unboxed[E](entered), unboxed[E](left), err
 }
@@ -27,7 +27,7 @@ func (m *Materialized[E]) Apply(batch []byte) (born, died []E, err error) {
 // Reset replaces the collection by that of snapshots, which come from Operator.Snapshot. It returns the elements
 // that entered and those that left, each in the order of their encodings. Errors wrap a *BatchError or a
 // *WeightError; nothing has changed then.
-func (m *Materialized[E]) Reset(snapshots [][]byte) (born, died []E, err error) {
+func (m *Materialized[E]) Reset(snapshots [][]byte) (added, removed []E, err error) {
 	entered, left, err := m.boxed.reset(snapshots)
 	return unboxed[E](entered), unboxed[E](left), err
 }
@@ -40,7 +40,7 @@ func (m *Materialized[E]) All() iter.Seq[E] { return m.Narrowed("") }
 func (m *Materialized[E]) Narrowed(prefix string) iter.Seq[E] {
 	return func(yield func(E) bool) {
 		for key, w := range m.boxed.view.byKey {
-			if holdsRecords(m.boxed.view.codec) && !strings.HasPrefix(key.(string), prefix) {
+			if keyedByEncoding(m.boxed.view.codec) && !strings.HasPrefix(key.(string), prefix) {
 				continue
 			}
 			if w > 0 && !yield(as[E](elementOf(m.boxed.view.codec, key))) {
@@ -85,7 +85,7 @@ func unboxed[E any](boxed []any) []E {
 // materialized is a Materialized of boxed elements.
 type materialized struct{ view weights }
 
-func (m *materialized) apply(batch []byte) (born, died []any, err error) {
+func (m *materialized) apply(batch []byte) (added, removed []any, err error) {
 	items, err := decodeInput(nil, batch, m.view.codec)
 	if err == nil {
 		err = m.view.checkRange(items)
@@ -99,20 +99,20 @@ func (m *materialized) apply(batch []byte) (born, died []any, err error) {
 	// Additions come first, so that such an element does not leave and enter in one change.
 	for _, it := range items {
 		if it.Weight > 0 && m.view.addDistinct(it.Elem, it.Weight) > 0 {
-			born = append(born, it.Elem)
+			added = append(added, it.Elem)
 		}
 	}
 
 	for _, it := range items {
 		if it.Weight < 0 && m.view.addDistinct(it.Elem, it.Weight) < 0 {
-			died = append(died, it.Elem)
+			removed = append(removed, it.Elem)
 		}
 	}
 
-	return born, died, nil
+	return added, removed, nil
 }
 
-func (m *materialized) reset(snapshots [][]byte) (born, died []any, err error) {
+func (m *materialized) reset(snapshots [][]byte) (added, removed []any, err error) {
 	next := weights{codec: m.view.codec}
 	for i, batch := range snapshots {
 		items, err := decodeInput(nil, batch, m.view.codec)

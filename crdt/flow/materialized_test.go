@@ -12,15 +12,15 @@ import (
 func TestMaterializedReset(t *testing.T) {
 	t.Parallel()
 	m := flow.NewMaterialized(textCodec)
-	born, died, err := m.Apply(change(textCodec, 2, "d", "a", "b"))
+	added, removed, err := m.Apply(change(textCodec, 2, "d", "a", "b"))
 	require.NoError(t, err)
-	require.Equal(t, []string{"a", "b", "d"}, born)
-	require.Empty(t, died)
+	require.Equal(t, []string{"a", "b", "d"}, added)
+	require.Empty(t, removed)
 
-	born, died, err = m.Reset([][]byte{change(textCodec, 1, "b"), change(textCodec, 1, "c", "e")})
+	added, removed, err = m.Reset([][]byte{change(textCodec, 1, "b"), change(textCodec, 1, "c", "e")})
 	require.NoError(t, err)
-	require.Equal(t, []string{"c", "e"}, born)
-	require.Equal(t, []string{"a", "d"}, died)
+	require.Equal(t, []string{"c", "e"}, added)
+	require.Equal(t, []string{"a", "d"}, removed)
 	require.Equal(t, 3, m.Len())
 	require.EqualValues(t, 1, m.Weight("b"))
 
@@ -36,10 +36,10 @@ func TestMaterializedReset(t *testing.T) {
 		break
 	}
 	// What has gone below nothing is not there, and is not yielded.
-	born, died, err = m.Apply(change(textCodec, -2, "b"))
+	added, removed, err = m.Apply(change(textCodec, -2, "b"))
 	require.NoError(t, err)
-	require.Empty(t, born)
-	require.Equal(t, []string{"b"}, died)
+	require.Empty(t, added)
+	require.Equal(t, []string{"b"}, removed)
 	require.False(t, m.Contains("b"))
 	require.Zero(t, m.Weight("b"))
 	require.ElementsMatch(t, []string{"c", "e"}, slices.Collect(m.All()))

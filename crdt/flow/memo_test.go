@@ -15,7 +15,7 @@ import (
 
 var ann, bob = like{"ann", "barolo"}, like{"bob", "gamay"}
 
-// wordsCodec is the codec of a record.
+// wordsCodec is the codec of an element that maps hold by its encoding.
 var wordsCodec = crdt.Codec[[]string]{
 	Append: func(b []byte, words []string) []byte { return append(b, strings.Join(words, " ")...) },
 	Decode: func(b []byte) ([]string, error) { return strings.Fields(string(b)), nil },

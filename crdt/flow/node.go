@@ -109,8 +109,8 @@ type source[H any] interface{ declared() (string, H) }
 type keyed[K, H any] interface{ family() (string, K, H) }
 
 // From returns the collection that the variable v holds. The node has the name of the variable. Several nodes from one variable
-// are one source. If the variable's handle is not a Collection, the program does not compile. A Feed turns births and deaths of
-// the variable's dots into changes of weight, following the causal stores of "Delta State Replicated Data Types" (Almeida,
+// are one source. If the variable's handle is not a Collection, the program does not compile. A Feed turns additions and removals
+// of the variable's dots into changes of weight, following the causal stores of "Delta State Replicated Data Types" (Almeida,
 // Shoker, Baquero, 2018), which define which dots a join makes live or dead.
 func From[H Collection[E], E any](v source[H]) Node[E] {
 	var name string

@@ -125,7 +125,7 @@ func (o *Operator) Replace(inputs [][][]byte) ([]byte, error) {
 // it.
 func (o *Operator) wrapPanic(inputs func() [][][]byte) {
 	if p := recover(); p != nil {
-		panic(&Panicked{o.node.Name, o.node.Place, p, culprit(o.engine.newReplayer, inputs())})
+		panic(&Panicked{o.node.Name, o.node.Place, p, findPanicElement(o.engine.newReplayer, inputs())})
 	}
 }
 

@@ -6,13 +6,13 @@ import (
 )
 
 // This file is the engine of the operators that distinguish their ports: Join, Product, Intersection, DifferenceNonMonotone, and
-// folds over All. An Operator (operator.go) calls pairingEngine with encoded batches. The engine decodes them, passes them to the
-// operator's logic, which is a pairing, and encodes the result. The state of a pairing is its inputs. So replace and restore feed
-// a new pairing, and keep it only if there was no error.
+// folds over All. An Operator (operator.go) calls perPortEngine with encoded batches. The engine decodes them, passes them to the
+// operator's logic, which is a perPortCore, and encodes the result. The state of a perPortCore is its inputs. So replace and
+// restore feed a new perPortCore, and keep it only if there was no error.
 
-// pairing is the logic of an operator that distinguishes its ports, and works on decoded elements. Its output depends only on the
-// current inputs, and not on the order in which their changes arrived.
-type pairing interface {
+// perPortCore is the logic of an operator that distinguishes its ports, and works on decoded elements. Its output depends only on
+// the current inputs, and not on the order in which their changes arrived.
+type perPortCore interface {
 	// apply applies a change of an input, and returns the change of the output, in which equal elements may repeat. It retains
 	// the elements of in, but not the slice. The only error is a *WeightError, after which nothing has changed.
 	apply(port int, in []item, steps *int64) ([]item, error)
@@ -21,36 +21,36 @@ type pairing interface {
 	discardOutput(bool)
 	// has reports whether c is in the output. Every element of the output has weight 1.
 	has(c any) bool
-	// savedInput yields the input at port. The inputs are the entire state of a pairing.
+	// savedInput yields the input at port. The inputs are the entire state of a perPortCore.
 	savedInput(port int) iter.Seq[item]
 	all() iter.Seq[item]
 	len() int
 	entries() int
 }
 
-// pairingEngine is the engine around a pairing. It has two ports, except that a bagFold may have any number.
-type pairingEngine struct {
+// perPortEngine is the engine around a perPortCore. It has two ports, except that a bagFold may have any number.
+type perPortEngine struct {
 	in          []codec
 	out         codec
-	newCore     func() pairing
-	core        pairing
+	newCore     func() perPortCore
+	core        perPortCore
 	counters    Work
 	broken      bool
 	items       []item // reusable buffer for a decoded change, empty between changes
 	batchBuffer batchBuffer
 }
 
-// buildPairing returns the builder of an operator with several types of input. newCore receives the codecs of the inputs.
-func buildPairing(newCore func(inputs []codec) pairing) builder {
+// buildPerPort returns the builder of an operator with several types of input. newCore receives the codecs of the inputs.
+func buildPerPort(newCore func(inputs []codec) perPortCore) builder {
 	return func(inputs []codec, output codec) engine {
-		return &pairingEngine{in: inputs, out: output, newCore: func() pairing { return newCore(inputs) }, core: newCore(inputs)}
+		return &perPortEngine{in: inputs, out: output, newCore: func() perPortCore { return newCore(inputs) }, core: newCore(inputs)}
 	}
 }
 
-func (d *pairingEngine) ports() int { return len(d.in) }
+func (d *perPortEngine) ports() int { return len(d.in) }
 
 // feed decodes a change of one input and applies it to core. After an error, core is unchanged.
-func (d *pairingEngine) feed(core pairing, port int, batch []byte, counters *Work) ([]item, error) {
+func (d *perPortEngine) feed(core perPortCore, port int, batch []byte, counters *Work) ([]item, error) {
 	in, err := decodeInput(d.items, batch, d.in[port])
 	if err != nil {
 		return nil, err
@@ -65,12 +65,12 @@ func (d *pairingEngine) feed(core pairing, port int, batch []byte, counters *Wor
 	return out, err
 }
 
-func (d *pairingEngine) check(port int, batch []byte) error {
+func (d *perPortEngine) check(port int, batch []byte) error {
 	_, err := decodeInput(nil, batch, d.in[port])
 	return err
 }
 
-func (d *pairingEngine) apply(port int, batch []byte) ([]byte, error) {
+func (d *perPortEngine) apply(port int, batch []byte) ([]byte, error) {
 	if d.broken {
 		return nil, ErrBroken
 	}
@@ -88,7 +88,7 @@ func (d *pairingEngine) apply(port int, batch []byte) ([]byte, error) {
 	return encoded, nil
 }
 
-func (d *pairingEngine) replace(inputs [][][]byte) ([]byte, error) {
+func (d *perPortEngine) replace(inputs [][][]byte) ([]byte, error) {
 	if d.broken {
 		return nil, ErrBroken
 	}
@@ -126,7 +126,7 @@ func (d *pairingEngine) replace(inputs [][][]byte) ([]byte, error) {
 	return encoded, nil
 }
 
-func (d *pairingEngine) newReplayer() replayer {
+func (d *perPortEngine) newReplayer() replayer {
 	core := d.newCore()
 	steps := int64(0)
 	core.discardOutput(true)
@@ -137,9 +137,9 @@ func (d *pairingEngine) newReplayer() replayer {
 	}
 }
 
-func (d *pairingEngine) snapshot() []byte { return encodeAll(d.core.all(), d.out) }
+func (d *perPortEngine) snapshot() []byte { return encodeAll(d.core.all(), d.out) }
 
-func (d *pairingEngine) state() ([][]byte, error) {
+func (d *perPortEngine) state() ([][]byte, error) {
 	if d.broken {
 		return nil, ErrBroken
 	}
@@ -152,7 +152,7 @@ func (d *pairingEngine) state() ([][]byte, error) {
 	return state, nil
 }
 
-func (d *pairingEngine) restore(state [][]byte) error {
+func (d *perPortEngine) restore(state [][]byte) error {
 	if len(state) != len(d.in) {
 		ports := "two"
 		if len(d.in) != 2 {
@@ -178,9 +178,9 @@ func (d *pairingEngine) restore(state [][]byte) error {
 	return nil
 }
 
-func (d *pairingEngine) len() int { return d.core.len() }
+func (d *perPortEngine) len() int { return d.core.len() }
 
-func (d *pairingEngine) work() Work {
+func (d *perPortEngine) work() Work {
 	w := d.counters
 	w.Entries = d.core.entries()
 	return w

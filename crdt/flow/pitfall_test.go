@@ -12,14 +12,16 @@ import (
 )
 
 // apply gives op a change and returns the follower's view of what came out.
-func apply[A, B comparable](t *testing.T, op *flow.Operator, port int, view *flow.Materialized[B], c crdt.Codec[A], weight int64, elems ...A) (born, died []B) {
+func apply[A, B comparable](t *testing.T, op *flow.Operator, port int, view *flow.Materialized[B], c crdt.Codec[A], weight int64,
+	elems ...A,
+) (added, removed []B) {
 	t.Helper()
 
 	out, err := op.Apply(port, change(c, weight, elems...))
 	require.NoError(t, err)
-	born, died, err = view.Apply(out)
+	added, removed, err = view.Apply(out)
 	require.NoError(t, err)
-	return born, died
+	return added, removed
 }
 
 func TestMapThatIsNotInjectiveKeepsAnElementWhileOneSupportLives(t *testing.T) {
@@ -27,16 +29,16 @@ func TestMapThatIsNotInjectiveKeepsAnElementWhileOneSupportLives(t *testing.T) {
 
 	op := mapLaw.new(t)
 	view := flow.NewMaterialized(textCodec)
-	born, _ := apply(t, op, 0, view, likeCodec, +1, like{"ann", "barolo"}, like{"bob", "barolo"})
-	require.Equal(t, []string{"barolo"}, born)
+	added, _ := apply(t, op, 0, view, likeCodec, +1, like{"ann", "barolo"}, like{"bob", "barolo"})
+	require.Equal(t, []string{"barolo"}, added)
 	require.EqualValues(t, 2, view.Weight("barolo"))
 
-	_, died := apply(t, op, 0, view, likeCodec, -1, like{"ann", "barolo"})
-	require.Empty(t, died)
+	_, removed := apply(t, op, 0, view, likeCodec, -1, like{"ann", "barolo"})
+	require.Empty(t, removed)
 	require.True(t, view.Contains("barolo"))
 
-	_, died = apply(t, op, 0, view, likeCodec, -1, like{"bob", "barolo"})
-	require.Equal(t, []string{"barolo"}, died)
+	_, removed = apply(t, op, 0, view, likeCodec, -1, like{"bob", "barolo"})
+	require.Equal(t, []string{"barolo"}, removed)
 	require.Zero(t, view.Weight("barolo"))
 }
 
@@ -64,7 +66,7 @@ func TestBranchesOfOneSourceThatMeetAgain(t *testing.T) {
 	require.Equal(t, 3, union.Ports())
 
 	view := flow.NewMaterialized(textCodec)
-	push := func(batch []byte) (born, died []string) {
+	push := func(batch []byte) (added, removed []string) {
 		for port := range 3 {
 			out := batch
 			if port < 2 {
@@ -76,22 +78,22 @@ func TestBranchesOfOneSourceThatMeetAgain(t *testing.T) {
 			require.NoError(t, err)
 			b, d, err := view.Apply(out)
 			require.NoError(t, err)
-			born = append(born, b...)
-			died = append(died, d...)
+			added = append(added, b...)
+			removed = append(removed, d...)
 		}
 
-		return born, died
+		return added, removed
 	}
 
-	born, died := push(change(textCodec, +1, "long", "red"))
-	require.ElementsMatch(t, []string{"long", "red"}, born)
-	require.Empty(t, died)
+	added, removed := push(change(textCodec, +1, "long", "red"))
+	require.ElementsMatch(t, []string{"long", "red"}, added)
+	require.Empty(t, removed)
 	require.EqualValues(t, 2, view.Weight("long"), "one way through its branch, one straight")
 	require.EqualValues(t, 2, view.Weight("red"))
 
-	born, died = push(change(textCodec, -1, "red"))
-	require.Empty(t, born)
-	require.Equal(t, []string{"red"}, died)
+	added, removed = push(change(textCodec, -1, "red"))
+	require.Empty(t, added)
+	require.Equal(t, []string{"red"}, removed)
 	require.EqualValues(t, 2, view.Weight("long"))
 }
 
@@ -101,16 +103,16 @@ func TestUnionKeepsWhatOneSideStillHoldsAndNeedsNoOtherSide(t *testing.T) {
 	op := unionLaw.new(t)
 	view := flow.NewMaterialized(likeCodec)
 	e := like{"ann", "barolo"}
-	born, _ := apply(t, op, 1, view, likeCodec, +1, e)
-	require.Equal(t, []like{e}, born, "the other input is still empty")
+	added, _ := apply(t, op, 1, view, likeCodec, +1, e)
+	require.Equal(t, []like{e}, added, "the other input is still empty")
 
-	born, _ = apply(t, op, 0, view, likeCodec, +1, e)
-	require.Empty(t, born)
-	_, died := apply(t, op, 1, view, likeCodec, -1, e)
-	require.Empty(t, died)
+	added, _ = apply(t, op, 0, view, likeCodec, +1, e)
+	require.Empty(t, added)
+	_, removed := apply(t, op, 1, view, likeCodec, -1, e)
+	require.Empty(t, removed)
 
-	_, died = apply(t, op, 0, view, likeCodec, -1, e)
-	require.Equal(t, []like{e}, died)
+	_, removed = apply(t, op, 0, view, likeCodec, -1, e)
+	require.Equal(t, []like{e}, removed)
 }
 
 func folds(t *testing.T) map[string]func() *flow.Operator {

@@ -109,9 +109,9 @@ func TestZerosOfBothSignsAreDifferentElements(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 2, m.Len())
 
-	_, died, err := m.Apply(change(bits, -1, 0))
+	_, removed, err := m.Apply(change(bits, -1, 0))
 	require.NoError(t, err)
-	require.Len(t, died, 1)
+	require.Len(t, removed, 1)
 	require.True(t, m.Contains(negative))
 	require.False(t, m.Contains(0))
 }

@@ -41,7 +41,7 @@ func listElements[L anyList[L, E], E comparable](states crdt.Codec[L], elem crdt
 }
 
 // TextLines describes the lines of a text that are not empty, without their order and without "\n" or "\r\n". A line of more than
-// 16 KiB is split into pieces. The cost of a delta is proportional to the lines from its first change to its last.
+// 16 KiB is split into chunks. The cost of a delta is proportional to the lines from its first change to its last.
 func TextLines(line crdt.Codec[string]) Elements[*crdt.Text, string] {
 	return Elements[*crdt.Text, string]{
 		states: crdt.CodecOf(crdt.DecodeText), elem: line, hash: (*crdt.Text).Hash, join: joinLines,
@@ -67,8 +67,8 @@ func emitLines(text string, weight int64, emit func(string, int64)) {
 	}
 }
 
-// joinLines joins a delta into a text, and emits the changes of its lines. It finds the passage that contains all changes, and
-// widens it to whole lines. It emits the old lines of that passage with weight -1, and the new lines with +1.
+// joinLines joins a delta into a text, and emits the changes of its lines. It finds the region that contains all changes, and
+// widens it to whole lines. It emits the old lines of that region with weight -1, and the new lines with +1.
 func joinLines(t, delta *crdt.Text, emit func(string, int64)) {
 	length := t.Len()
 	if length == 0 {
@@ -97,12 +97,12 @@ func joinLines(t, delta *crdt.Text, emit func(string, int64)) {
 	emitLines(before+changed+after, +1, emit)
 }
 
-// undoChanges returns the passage at pos as it was before the given changes, which must all lie within it.
-func undoChanges(passage string, pos int, changes []crdt.TextChange) string {
+// undoChanges returns the region at pos as it was before the given changes, which must all lie within it.
+func undoChanges(region string, pos int, changes []crdt.TextChange) string {
 	// A scratch text undoes the changes in reverse order. Its dots are never sent anywhere, so any replica id (Actor) will do.
 	old := crdt.NewText()
 	minter := &crdt.Minter{Actor: 1}
-	_, _ = old.Splice(minter, 0, 0, passage) // these splices are in range, and their texts are valid
+	_, _ = old.Splice(minter, 0, 0, region) // these splices are in range, and their texts are valid
 
 	for _, c := range slices.Backward(changes) {
 		_, _ = old.Splice(minter, c.Pos-pos, utf8.RuneCountInString(c.Insert), c.Removed)

@@ -75,15 +75,16 @@ func DifferenceNonMonotone[E any](name string, a, b Node[E]) Node[E] {
 }
 
 func buildIntersection(inputs []codec, output codec) engine {
-	return buildPairing(func([]codec) pairing { return newSetOperation(true, output) })(inputs, output)
+	return buildPerPort(func([]codec) perPortCore { return newSetOperation(true, output) })(inputs, output)
 }
 
 func buildDifference(inputs []codec, output codec) engine {
-	return buildPairing(func([]codec) pairing { return newSetOperation(false, output) })(inputs, output)
+	return buildPerPort(func([]codec) perPortCore { return newSetOperation(false, output) })(inputs, output)
 }
 
-// setOperation is the pairing of Intersection and DifferenceNonMonotone. If inSecond is true, its output is the elements of the
-// first input that are also in the second. Otherwise its output is the elements of the first input that are not in the second.
+// setOperation is the perPortCore of Intersection and DifferenceNonMonotone. If inSecond is true, its output is the elements of
+// the first input that are also in the second. Otherwise its output is the elements of the first input that are not in the
+// second.
 type setOperation struct {
 	inSecond bool
 	sides    [2]weights

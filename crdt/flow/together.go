@@ -19,22 +19,22 @@ func CountTogether[G, I comparable, E any](name string, in Node[E], group func(E
 	s := declare("count-together", name, in.spec)
 	s.addProblemIf(group == nil || item == nil || cmp == nil, "one of its functions is nil")
 	entry := func(a, b any, n int64) any { return Entry[Pair[I, I], int64]{Pair[I, I]{as[I](a), as[I](b)}, n} }
-	return node[Entry[Pair[I, I], int64]](s, buildTogether(boxedFunc(group), boxedFunc(item), boxedOrder(cmp), entry))
+	return node[Entry[Pair[I, I], int64]](s, buildCooccurrence(boxedFunc(group), boxedFunc(item), boxedOrder(cmp), entry))
 }
 
 //go:noinline
-func buildTogether(group, item func(any) any, cmp func(a, b any) int, entry func(a, b any, n int64) any) builder {
+func buildCooccurrence(group, item func(any) any, cmp func(a, b any) int, entry func(a, b any, n int64) any) builder {
 	return buildCore(func(in, out codec) core {
-		return &together{
+		return &cooccurrence{
 			group: group, item: item, cmp: cmp, entry: entry, codec: out, seen: weights{codec: in}, checks: purityCheck{digester: digester{codec: in}},
 			numbers: make(map[any]uint32), groups: make(map[any][]member), counts: make(map[uint64]int64),
 		}
 	})
 }
 
-// together is the core of CountTogether. Pairs take most of its memory, so it gives each item a number, and keeps the counts
+// cooccurrence is the core of CountTogether. Pairs take most of its memory, so it gives each item a number, and keeps the counts
 // in a map of plain integers. Here an item is what the application's function returns, not the type item.
-type together struct {
+type cooccurrence struct {
 	group func(any) any
 	item  func(any) any
 	cmp   func(a, b any) int
@@ -65,7 +65,7 @@ type member struct {
 // pairOf returns the map key of an unordered pair of numbers.
 func pairOf(a, b uint32) uint64 { return uint64(min(a, b))<<32 | uint64(max(a, b)) }
 
-func (t *together) apply(in []item, steps *int64) ([]item, error) {
+func (t *cooccurrence) apply(in []item, steps *int64) ([]item, error) {
 	if err := t.seen.checkRange(in); err != nil {
 		return nil, err
 	}
@@ -92,7 +92,7 @@ func (t *together) apply(in []item, steps *int64) ([]item, error) {
 	return out, nil
 }
 
-func (t *together) enter(e any, before map[uint64]int64, steps *int64) {
+func (t *cooccurrence) enter(e any, before map[uint64]int64, steps *int64) {
 	*steps += 2
 	g, i := t.group(e), t.item(e)
 	mustEqualItself(g, "CountTogether")
@@ -112,7 +112,7 @@ func (t *together) enter(e any, before map[uint64]int64, steps *int64) {
 	t.items[n].groups++
 }
 
-func (t *together) leave(e any, before map[uint64]int64, unused []uint32, steps *int64) []uint32 {
+func (t *cooccurrence) leave(e any, before map[uint64]int64, unused []uint32, steps *int64) []uint32 {
 	*steps += 2
 	g, i := t.group(e), t.item(e)
 	n, known := t.numbers[i]
@@ -145,7 +145,7 @@ func (t *together) leave(e any, before map[uint64]int64, unused []uint32, steps 
 }
 
 // addToCounts adds delta to the count of each pair of n with one of others.
-func (t *together) addToCounts(others []member, n uint32, delta int64, before map[uint64]int64, steps *int64) {
+func (t *cooccurrence) addToCounts(others []member, n uint32, delta int64, before map[uint64]int64, steps *int64) {
 	*steps += int64(len(others))
 	for _, m := range others {
 		pair := pairOf(n, m.number)
@@ -162,8 +162,8 @@ func (t *together) addToCounts(others []member, n uint32, delta int64, before ma
 	}
 }
 
-// finishBatch returns, for each count that a batch has changed, the death of the old entry and the birth of the new one.
-func (t *together) finishBatch(before map[uint64]int64, steps *int64) (out []item) {
+// finishBatch returns, for each count that a batch has changed, the removal of the old entry and the addition of the new one.
+func (t *cooccurrence) finishBatch(before map[uint64]int64, steps *int64) (out []item) {
 	for pair, oldCount := range before {
 		*steps++
 		newCount := t.counts[pair]
@@ -185,7 +185,7 @@ func findMember(members []member, n uint32) (int, bool) {
 }
 
 // number returns the number of item i, and assigns one if it has none.
-func (t *together) number(i any) uint32 {
+func (t *cooccurrence) number(i any) uint32 {
 	if n, ok := t.numbers[i]; ok {
 		return n
 	}
@@ -204,7 +204,7 @@ func (t *together) number(i any) uint32 {
 }
 
 // release frees the number n, unless its item was added again within the batch or n is already free.
-func (t *together) release(n uint32) {
+func (t *cooccurrence) release(n uint32) {
 	if int(n) >= len(t.items) {
 		return
 	}
@@ -226,7 +226,7 @@ func (t *together) release(n uint32) {
 }
 
 // entryOf returns the output entry of a pair with count n, with the two items in order.
-func (t *together) entryOf(pair uint64, n int64) any {
+func (t *cooccurrence) entryOf(pair uint64, n int64) any {
 	a, b := t.items[pair>>32].item, t.items[uint32(pair)].item
 	c := t.cmp(a, b)
 	if c == 0 {
@@ -239,9 +239,9 @@ func (t *together) entryOf(pair uint64, n int64) any {
 	return t.entry(a, b, n)
 }
 
-func (t *together) savedInput() iter.Seq[item] { return t.seen.all() }
+func (t *cooccurrence) savedInput() iter.Seq[item] { return t.seen.all() }
 
-func (t *together) all() iter.Seq[item] {
+func (t *cooccurrence) all() iter.Seq[item] {
 	return func(yield func(item) bool) {
 		for p, n := range t.counts {
 			if !yield(item{t.entryOf(p, n), 1}) {
@@ -251,8 +251,8 @@ func (t *together) all() iter.Seq[item] {
 	}
 }
 
-func (t *together) len() int { return len(t.counts) }
+func (t *cooccurrence) len() int { return len(t.counts) }
 
-func (t *together) entries() int {
+func (t *cooccurrence) entries() int {
 	return len(t.seen.byKey) + len(t.numbers) + t.numMembers + len(t.counts)
 }

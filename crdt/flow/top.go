@@ -72,7 +72,7 @@ type rankedGroup struct{ top, rest tree }
 
 // order is a total order. It compares by cmp, and breaks ties by treating the element with the lesser encoding as greater.
 func (t *topBy) order(a, b any) int {
-	if !holdsRecords(t.codec) && a == b { // equal, whatever cmp returns
+	if !keyedByEncoding(t.codec) && a == b { // equal, whatever cmp returns
 		return 0
 	}
 	if c := t.cmp(a, b); c != 0 {

@@ -1,14 +1,14 @@
 // Package meter, which is internal, limits the memory that decoding untrusted bytes may allocate. An element of a list takes the
 // size of its type, however few bytes it has on the wire. Stored values must always decode, so no decoder has a limit of its own.
-// Instead, the code that receives untrusted bytes first decodes a copy of them with [Scale.Weigh]. This dry run is called a
-// trial. It is an engine, and not for applications: see docs/stability.md.
+// Instead, the code that receives untrusted bytes first decodes a copy of them in a dry run, with [Scale.Weigh]. It is an engine,
+// and not for applications: see docs/stability.md.
 //
 // Before a decoder allocates, it reports the size and the bytes that it is reading. If those bytes lie inside the copy of a
-// trial, the size counts towards that trial's limit. So the accounting works across nested codecs, and across code that any
-// release has generated. While no trial runs, a report costs one atomic load.
+// dry run, the size counts towards that dry run's limit. So the accounting works across nested codecs, and across code that any
+// release has generated. While no dry run is in progress, a report costs one atomic load.
 //
-// Trials run at the gateway that receives a client's request, at the silo of the called grain, and on devices. A report is
-// matched to its trial by the address of the bytes, because a crdt.Codec has no context. The price is a second decoding of
+// Dry runs take place at the gateway that receives a client's request, at the silo of the called grain, and on devices. A report
+// is matched to its dry run by the address of the bytes, because a crdt.Codec has no context. The price is a second decoding of
 // untrusted lists and maps. A new decoder of lists or maps must call [Grow] or [Entry].
 package meter
 
@@ -22,30 +22,30 @@ import (
 	"unsafe"
 )
 
-// PerByte is how many bytes of allocations may be counted per byte of input. Strings and the trial's copy are not counted.
+// PerByte is how many bytes of allocations may be counted per byte of input. Strings and the dry run's copy are not counted.
 // Including them, the total stays below 16 bytes per byte of input.
 const PerByte = 12
 
 // ErrTooMuch reports that decoding the bytes takes more memory than a Scale allows.
 var ErrTooMuch = errors.New("it takes too much memory for its size")
 
-// Scale is the allocation limit of a trial (a dry run of the decoder).
+// Scale is the allocation limit of a dry run of the decoder.
 type Scale struct {
 	// Spare is the number of bytes that are allowed in addition to PerByte per byte of input.
 	Spare int
 	// Reserve is called with the running total before each allocation, once the total exceeds Free. If it returns an error, the
-	// trial ends. It may be nil.
+	// dry run ends. It may be nil.
 	Reserve func(total int) error
 }
 
-// Free is the number of bytes that a trial may allocate without calling Scale.Reserve.
+// Free is the number of bytes that a dry run may allocate without calling Scale.Reserve.
 const Free = 16 << 10
 
 // For returns the Scale for messages of up to maxMessage bytes.
 func For(maxMessage int) Scale { return Scale{Spare: 16 * max(maxMessage, 1<<20)} }
 
-// trial is the state of one call of Weigh. Only the goroutine that decodes the trial's copy of the input changes it.
-type trial struct {
+// dryRun is the state of one call of Weigh. Only the goroutine that decodes the dry run's copy of the input changes it.
+type dryRun struct {
 	start, end   uintptr // the address range of the copy
 	total, limit int64
 	reserve      func(int) error
@@ -53,25 +53,25 @@ type trial struct {
 }
 
 var (
-	running   atomic.Pointer[[]*trial] // nil if no trial is running; the list is copied on write
+	running   atomic.Pointer[[]*dryRun] // nil if no dry run is in progress; the list is copied on write
 	runningMu sync.Mutex
 )
 
-// Weigh runs a trial: it calls decode with a copy of b, and stops it before it allocates too much. The error is ErrTooMuch, or
-// the error from Reserve. Weigh ignores other decoding errors and panics, and leaves them to the code that does the real
-// decoding.
+// Weigh measures the memory that decoding b needs, in a dry run: it calls decode with a copy of b, and stops it before it
+// allocates too much. The error is ErrTooMuch, or the error from Reserve. Weigh ignores other decoding errors and panics, and
+// leaves them to the code that does the real decoding.
 func (s Scale) Weigh(b []byte, decode func([]byte)) (err error) {
 	inputCopy := append(make([]byte, 0, len(b)+1), b...) // the extra byte gives an empty slice at the end an address inside the copy too
-	t := &trial{start: address(inputCopy), limit: PerByte*int64(len(b)) + int64(s.Spare), reserve: s.Reserve}
+	t := &dryRun{start: address(inputCopy), limit: PerByte*int64(len(b)) + int64(s.Spare), reserve: s.Reserve}
 	t.end = t.start + uintptr(len(inputCopy))
-	updateRunning(func(trials []*trial) []*trial { return append(trials, t) })
+	updateRunning(func(dryRuns []*dryRun) []*dryRun { return append(dryRuns, t) })
 
 	defer func() {
 		_ = recover()
-		updateRunning(func(trials []*trial) []*trial {
-			return slices.DeleteFunc(trials, func(o *trial) bool { return o == t })
+		updateRunning(func(dryRuns []*dryRun) []*dryRun {
+			return slices.DeleteFunc(dryRuns, func(o *dryRun) bool { return o == t })
 		})
-		runtime.KeepAlive(inputCopy) // keeps other allocations from reusing its addresses during the trial
+		runtime.KeepAlive(inputCopy) // keeps other allocations from reusing its addresses during the dry run
 		err = t.err
 	}()
 
@@ -79,7 +79,7 @@ func (s Scale) Weigh(b []byte, decode func([]byte)) (err error) {
 	return nil
 }
 
-// WeighValue is like Weigh, for the encoding of a value of type typ. It skips the trial if b is too short for any such value to
+// WeighValue is like Weigh, for the encoding of a value of type typ. It skips the dry run if b is too short for any such value to
 // reach a limit.
 func (s Scale) WeighValue(b []byte, typ reflect.Type, decode func([]byte)) error {
 	safeBytes := int64(s.Spare)
@@ -97,31 +97,31 @@ func (s Scale) WeighValue(b []byte, typ reflect.Type, decode func([]byte)) error
 	})
 }
 
-// updateRunning replaces the list of running trials with the result of applying f to a copy of it.
-func updateRunning(f func([]*trial) []*trial) {
+// updateRunning replaces the list of active dry runs with the result of applying f to a copy of it.
+func updateRunning(f func([]*dryRun) []*dryRun) {
 	runningMu.Lock()
 	defer runningMu.Unlock()
 
-	var trials []*trial
+	var dryRuns []*dryRun
 	if current := running.Load(); current != nil {
-		trials = slices.Clone(*current)
+		dryRuns = slices.Clone(*current)
 	}
 
-	trials = f(trials)
-	if len(trials) == 0 {
+	dryRuns = f(dryRuns)
+	if len(dryRuns) == 0 {
 		running.Store(nil)
 	} else {
-		running.Store(&trials)
+		running.Store(&dryRuns)
 	}
 }
 
 func address(b []byte) uintptr { return uintptr(unsafe.Pointer(unsafe.SliceData(b))) }
 
-// trialOf returns the trial that decodes b, or nil.
-func trialOf(b []byte) *trial {
-	if trials := running.Load(); trials != nil {
+// dryRunOf returns the dry run that decodes b, or nil.
+func dryRunOf(b []byte) *dryRun {
+	if dryRuns := running.Load(); dryRuns != nil {
 		addr := address(b)
-		for _, t := range *trials {
+		for _, t := range *dryRuns {
 			if t.start <= addr && addr <= t.end {
 				return t
 			}
@@ -131,9 +131,9 @@ func trialOf(b []byte) *trial {
 	return nil
 }
 
-// charge adds bytes to the total. If the trial is over its limit, charge ends it with a panic, so that no decoder mistakes the
+// charge adds bytes to the total. If the dry run is over its limit, charge ends it with a panic, so that no decoder mistakes the
 // refusal for an error in a single element.
-func (t *trial) charge(bytes int64) {
+func (t *dryRun) charge(bytes int64) {
 	t.total += bytes
 	switch {
 	case t.err != nil:
@@ -148,30 +148,30 @@ func (t *trial) charge(bytes int64) {
 	}
 }
 
-// Counts reports whether b is being decoded in a trial.
-func Counts(b []byte) bool { return running.Load() != nil && trialOf(b) != nil }
+// Counts reports whether b is being decoded in a dry run.
+func Counts(b []byte) bool { return running.Load() != nil && dryRunOf(b) != nil }
 
 // Take counts n values of the given size that the decoder of b is about to allocate.
 func Take(b []byte, n int, size uintptr) {
 	if running.Load() != nil {
-		chargeTrial(b, n, size)
+		chargeDryRun(b, n, size)
 	}
 }
 
-func chargeTrial(b []byte, n int, size uintptr) {
-	if t := trialOf(b); t != nil {
+func chargeDryRun(b []byte, n int, size uintptr) {
+	if t := dryRunOf(b); t != nil {
 		t.charge(int64(n) * int64(size))
 	}
 }
 
-// Refuse ends the trial of b, if there is one. It is for encodings that no encoder produces, and whose cost cannot be counted.
+// Refuse ends the dry run of b, if there is one. It is for encodings that no encoder produces, and whose cost cannot be counted.
 func Refuse(b []byte) {
-	if t := trialOf(b); t != nil {
+	if t := dryRunOf(b); t != nil {
 		t.charge(t.limit + 1)
 	}
 }
 
-// Grow is slices.Grow for the decoder of b. If b is nil, no trial counts the added capacity.
+// Grow is slices.Grow for the decoder of b. If b is nil, no dry run counts the added capacity.
 func Grow[S ~[]T, T any](b []byte, s S, n int) S {
 	if n <= cap(s)-len(s) {
 		return s
@@ -235,5 +235,5 @@ func chargeEntry(b []byte, entries int, key, value uintptr) {
 		extraBytes += slotsPerEntry * slotSize
 	}
 
-	chargeTrial(b, 1, extraBytes)
+	chargeDryRun(b, 1, extraBytes)
 }

@@ -10,7 +10,7 @@ import (
 // Generated decoders report their lists and maps, but not what they allocate for pointer fields. This file computes an upper
 // bound for those allocations from the Go type (see shape) and from the number of nested protobuf messages in the bytes. A target
 // is the value that a pointer points to. It also gives WeighValue the maximum cost of one byte, so that small values need no
-// trial.
+// dry run.
 
 // Pointers counts the memory that the pointers of the T encoded in b may point to. Generated code allocates that memory without
 // reporting it. Lists and maps in the value report their own allocations, including those for the pointers in their elements.
@@ -23,7 +23,7 @@ func Pointers[T any](b []byte) {
 // Failed counts the pointer target that the decoder of a T may have allocated for bytes that were not a valid message. It is for
 // callers that continue after an error.
 func Failed[T any](b []byte) {
-	if t := trialOf(b); t != nil {
+	if t := dryRunOf(b); t != nil {
 		t.charge(shapeOf(reflect.TypeOf((*T)(nil)).Elem()).largestTarget)
 	}
 }
@@ -31,7 +31,7 @@ func Failed[T any](b []byte) {
 // chargePointers does not know field numbers. It assumes that each nested message allocates the largest pointer target, until all
 // targets are counted.
 func chargePointers(b []byte, typ reflect.Type) {
-	if t := trialOf(b); t != nil {
+	if t := dryRunOf(b); t != nil {
 		s := shapeOf(typ)
 		t.chargeMessages(b, s.largestTarget, s.targetBytes, 0)
 	}
@@ -43,7 +43,7 @@ const maxDepth = 4096
 // chargeMessages counts size for each nested message in b, until remaining is used up. It returns the rest of remaining, and
 // whether b looks like a message: b consists only of fields, or has a length-delimited field. Strings and other bytes seldom do.
 // Each field also counts one byte, which bounds the running time.
-func (t *trial) chargeMessages(b []byte, size, remaining int64, depth int) (_ int64, isMessage bool) {
+func (t *dryRun) chargeMessages(b []byte, size, remaining int64, depth int) (_ int64, isMessage bool) {
 	for len(b) > 0 && remaining > 0 && depth < maxDepth {
 		number, typ, tag := protowire.ConsumeTag(b)
 		if tag < 0 || typ == protowire.StartGroupType {

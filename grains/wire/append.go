@@ -91,10 +91,10 @@ func Sealed(b []byte, start int) []byte {
 		b[start-1] = byte(size)
 		return b
 	}
-	return sealLong(b, start)
+	return fillLongLength(b, start)
 }
 
-func sealLong(b []byte, start int) []byte {
+func fillLongLength(b []byte, start int) []byte {
 	var buf [10]byte
 	size := len(b) - start
 	prefix := AppendVarint(buf[:0], uint64(size))

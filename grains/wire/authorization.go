@@ -52,7 +52,8 @@ type Asked struct {
 	Method Handler
 	Args   []byte
 
-	// Weigh, if it is set, is called before Op is decoded. If it returns an error, Op must not be decoded: see decode_limits.go.
+	// Weigh, if it is set, checks how much memory Op would take, and is called before Op is decoded. If it returns an error, Op
+	// must not be decoded: see decode_limits.go.
 	Weigh func() error
 	// Early reports whether the check runs before Op and Args have arrived. Only the Who functions of rules are evaluated then.
 	// Their refusal is final unless Looked is set.

@@ -6,14 +6,13 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// ChangeNames assigns names (numeric identifiers) to the operations of a transaction on one variable, so that an operation can
-// refer to the earlier operations that it has observed. The operation's index within the transaction would not work as a name:
-// grains that the transaction calls concurrently see different operations, and none of them knows their order in the ledger's
-// log. So a name is a hash of the operation's bytes and of the number of equal operations before it. The zero value is ready for
-// use.
+// ChangeNames assigns numeric ids to the operations of a transaction on one variable, so that an operation can refer to the
+// earlier operations that it has observed. The operation's index within the transaction would not work as an id: grains that the
+// transaction calls concurrently see different operations, and none of them knows their order in the ledger's log. So an id is a
+// hash of the operation's bytes and of the number of equal operations before it. The zero value is ready for use.
 type ChangeNames struct{ countByHash map[uint64]uint64 }
 
-// Next returns the name of the transaction's next operation, which is a nonzero multiple of [crdt.BlockDots].
+// Next returns the id of the transaction's next operation, which is a nonzero multiple of [crdt.BlockDots].
 func (n *ChangeNames) Next(op []byte) uint64 {
 	if n.countByHash == nil {
 		n.countByHash = map[uint64]uint64{}

@@ -3,9 +3,9 @@ package wire
 import "errors"
 
 // This file has the checks and rewrites that a silo applies to a call from a client or a device, before the call runs. Closed
-// refuses the framework's methods that only silos may call. The two Renamed methods replace the idempotency keys ("names" here)
-// by which duplicate requests are recognized, such as the id of a published event. Package gateway passes a function that scopes
-// those names to the sender.
+// refuses the framework's methods that only silos may call. The two Renamed methods replace the idempotency keys by which
+// duplicate requests are recognized, such as the id of a published event. Package gateway passes a function that scopes those
+// keys to the sender.
 
 var (
 	errEventDelivery = errors.New("only silos bring events to grains: publish the event")
@@ -59,8 +59,8 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 	return nil
 }
 
-// Renamed applies rename to the names in a call's arguments by which a stream deduplicates events. It also rewrites a durable
-// call that the arguments store. Arguments that cannot be decoded are returned unchanged.
+// Renamed applies rename to the idempotency keys in a call's arguments by which a stream deduplicates events. It also rewrites a
+// durable call that the arguments store. Arguments that cannot be decoded are returned unchanged.
 func (k Kind) Renamed(method uint32, args []byte, rename func(string) string) []byte {
 	if k.events == nil || k.events.Renamed == nil {
 		return args

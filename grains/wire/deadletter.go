@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// Letter is a dead letter: background work that has run out of attempts (was "given up"), with everything that is needed to retry
-// it.
+// Letter is a dead letter: background work that has run out of attempts, with everything that is needed to retry it.
 type Letter struct {
 	Source string // FromStream, FromCall or FromTick
 	// Name distinguishes the work from all other work with the same Source, Grain and Method. It stays the same if the work runs

@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// A few bytes can decode to a large value. So the input from a client or a device is weighed before it is used: package meter
+// A few bytes can decode to a large value. So the input from a client or a device is checked before it is used: package meter
 // decodes a copy in a dry run, and measures the memory that this takes. This file finds the right decoder for a call, an
 // operation or a delta. Bytes that cannot be decoded pass this check, and are rejected by the real decoding.
 
@@ -36,11 +36,11 @@ func WeighCall(k Kind, method uint32, args []byte, s meter.Scale) error {
 	return nil
 }
 
-// checkDecodedSize weighs the arguments of a call. If they are a Carrier, such as a published event, they hold an application's value
-// that is still encoded. Then that value is weighed, with the codec that k has for it. The type of that codec is known only
-// at run time.
+// checkDecodedSize measures the memory that the arguments of a call take when decoded. If they are a Carrier, such as a published
+// event, they hold an application's value that is still encoded. Then that value is measured, with the codec that k has for it.
+// The type of that codec is known only at run time.
 func (m *Method[A, R]) checkDecodedSize(k Kind, b []byte, s meter.Scale) error {
-	if _, isCarrier := any((*A)(nil)).(Carrier); !isCarrier {
+	if _, wrapsValue := any((*A)(nil)).(Carrier); !wrapsValue {
 		return s.WeighValue(b, reflect.TypeOf((*A)(nil)).Elem(), func(b []byte) { _, _ = m.Args.Decode(b) })
 	}
 
@@ -66,7 +66,8 @@ func (m *StreamMethod[A, R]) checkDecodedSize(_ Kind, b []byte, s meter.Scale) e
 	return s.WeighValue(p.args, reflect.TypeOf((*A)(nil)).Elem(), func(b []byte) { _, _ = m.Args.Decode(b) })
 }
 
-// TrialLattice is a Lattice whose encodings can be weighed. Its methods decode an encoding in a dry run, and discard the result.
+// TrialLattice is a Lattice whose encodings can be checked for the memory that decoding them takes. Its methods decode an
+// encoding in a dry run, and discard the result.
 type TrialLattice interface {
 	TryOperation(op []byte)
 	TryDelta(delta []byte)

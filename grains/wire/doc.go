@@ -32,6 +32,11 @@
 // as putBatch, takeSegment and decodeReminderChange are generated into format_gen.go, from pb tags and directives. A put function
 // appends a message, and a take function decodes one into its argument.
 //
+// Untrusted bytes are first decoded in a dry run, in which package meter measures the memory that they need. Outside of a dry
+// run, meter measures nothing.
+//
+// Some code is kept unreachable from browser programs, so that their WebAssembly bundles stay small.
+//
 // # What a grain stores
 //
 // A [Core] links the fields of a grain's struct to the host's side of the grain, an [Activation]. There are two kinds of state:
@@ -95,7 +100,7 @@
 //     own silo behaves like a call to another silo.
 //
 //   - Background work consists of the calls that silos make by themselves, such as reminder ticks, durable calls and event
-//     deliveries. To give such work up is to stop retrying it, which makes it a dead letter.
+//     deliveries. Work that runs out of attempts becomes a dead letter.
 //
 //   - A worker is a grain with //grain:worker, which each silo runs locally. A sealed kind ([KindOptions.Sealed]) is a kind of
 //     the framework's own grains, such as those of sagas and streams.
@@ -108,8 +113,7 @@
 //   - A stream is a method that returns an iterator, in the files stream*.go and in [StreamMethod]. Where a comment is about
 //     events, subscribers or kinds, as in events.go and subscription.go, it is a stream of published events, as in the glossary.
 //
-//   - A post ([Post]) is a durable call. It is stored together with the reminders of a grain. A tick is one firing of a reminder
-//     or a timer.
+//   - A durable call ([Post]) is stored together with the reminders of a grain. A tick is one firing of a reminder or a timer.
 //
 //   - The outcome of a call ("fate" in [WithoutFate]) is that it ran, that it did not run (ErrNotExecuted), or unknown
 //     (ErrUnknown). The type knownOutcome tells the error encoder what is known about the outcome, so that it drops inner errors
@@ -117,9 +121,6 @@
 //
 //   - A request's [Values] are named strings and its [Origin], which identifies who started it. They propagate to the calls that
 //     the request causes.
-//
-//   - To weigh untrusted bytes is to decode them in a dry run, while package meter measures the memory that they need. Outside of
-//     a dry run, meter measures nothing.
 //
 //   - A [Slot] or [Cell] is a field of transactional state, and not a slot of the key space. A draft is the uncommitted value
 //     that an open transaction has given it.
@@ -134,9 +135,6 @@
 //   - A [Writer] is the identity under which a device makes changes. It is new each time the device opens its database.
 //
 //   - An ingress is the instance of a source of a dataflow graph. It numbers the updates that enter the graph.
-//
-//   - A page is a program for the browser, except in [Query]. Some code is kept unreachable from pages, so that their WebAssembly
-//     bundles stay small.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package wire

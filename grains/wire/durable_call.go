@@ -9,10 +9,10 @@ import (
 	"slices"
 )
 
-// A post is a durable call. Post, which the stub calls, stores it as a Reminder with Post set, in the transactional state of the
-// calling or the called grain (reminder.go). The silo that stores it checks the limits with Admit. Package cluster/reminder later
-// makes the call with Deliver, as often as needed. Every attempt carries the same call key, an idempotency key by which the
-// method can detect a duplicate.
+// This file implements durable calls. Post, which the stub calls, stores one as a Reminder with Post set, in the transactional
+// state of the calling or the called grain (reminder.go). The silo that stores it checks the limits with Admit. Package
+// cluster/reminder later makes the call with Deliver, as often as needed. Every attempt carries the same call key, an idempotency
+// key by which the method can detect a duplicate.
 
 // A grain stores at most maxDurableCalls pending durable calls, with at most maxDurableCallBytes of arguments in total. A single
 // call may exceed the byte limit.
@@ -109,9 +109,9 @@ func checkCallKeyFits(ctx context.Context, to ID, method string) error {
 	return nil
 }
 
-// Post stores a durable call on behalf of a stub's method, and returns. Silos retry the call until it succeeds or is given up.
-// Inside a transaction, the call is made only if the transaction commits, and only after the commit. The stub of a method with
-// //grain:durable is
+// Post stores a durable call on behalf of a stub's method, and returns. Silos retry the call until it succeeds or runs out of
+// attempts. Inside a transaction, the call is made only if the transaction commits, and only after the commit. The stub of a
+// method with //grain:durable is
 //
 //	func (r userRef) Charge(ctx context.Context, a int64) error {
 //		return wire.Post(ctx, r.Ref, &methodUserCharge, a)

@@ -43,21 +43,21 @@ type Engine interface {
 // variable's type.
 //
 // The set and the record are two variables, and a run may be interrupted between their writes. So SetHandle.Assign of package
-// variable first records what it is about to add or remove as doubtful, then writes the set, and then records its additions as
-// written. A later run removes a doubtful element from the set unless it outputs that element itself.
+// variable first records what it is about to add or remove as uncertain, then writes the set, and then records its additions as
+// written. A later run removes an uncertain element from the set unless it outputs that element itself.
 type Recorder interface {
-	// Outputs returns the elements that the process has written to the variable. Doubtful elements may be in the variable
+	// Outputs returns the elements that the process has written to the variable. Uncertain elements may be in the variable
 	// although the process no longer outputs them: their write was begun, or is being undone.
-	Outputs(ctx context.Context, variable ID) (written, doubtful map[string]struct{}, err error)
+	Outputs(ctx context.Context, variable ID) (written, uncertain map[string]struct{}, err error)
 	// RecordOutputs changes that record.
 	RecordOutputs(ctx context.Context, variable ID, c OutputChange) error
 }
 
 // OutputChange describes the changes that a process is about to make, or has made, to a variable.
 type OutputChange struct {
-	Begun   []string // will be added: doubtful until Written
+	Begun   []string // will be added: uncertain until Written
 	Written []string // were added
-	Doubted []string // will be removed: doubtful from now on, because a replica may still deliver them
+	Doubted []string // will be removed: uncertain from now on, because a replica may still deliver them
 }
 
 // Sharer is implemented by the engine of a process's turn. A process over a family has one run per key. Shared returns a named

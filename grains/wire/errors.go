@@ -232,9 +232,9 @@ func (e *receivedError) Unwrap() []error { return e.causes }
 
 const (
 	// The field numbers of an encoded error (see formats.go), and the maximum number of causes that a decoder accepts.
-	errText, errFramework, errEntry, errDoubt, errCall, errCallError = 1, 2, 3, 4, 5, 6
-	errQuota, errReason                                              = 7, 8
-	maxCauses                                                        = 64
+	errText, errFramework, errEntry, errInDoubtID, errCall, errCallError = 1, 2, 3, 4, 5, 6
+	errQuota, errReason                                                  = 7, 8
+	maxCauses                                                            = 64
 )
 
 // maxErrorStruct limits the size of the encoding of one error struct. A larger error keeps its text but loses its identity. The
@@ -377,7 +377,7 @@ func appendErrorAt(b []byte, err error, t *ErrorTable, outcome knownOutcome, dep
 		}
 	}
 	if inDoubt := (*InDoubt)(nil); outcome != methodNotRun && errors.As(err, &inDoubt) {
-		b = appendMessage(b, errDoubt, putBlockID(nil, &inDoubt.ID))
+		b = appendMessage(b, errInDoubtID, putBlockID(nil, &inDoubt.ID))
 	}
 	if callErr := (*CallError)(nil); errors.As(err, &callErr) && !callErr.Call.IsZero() {
 		b = appendMessage(b, errCall, putBlockID(nil, &callErr.Call))
@@ -431,7 +431,7 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 
 				return nil
 			})
-		case errDoubt:
+		case errInDoubtID:
 			id, err := DecodeMessage(f, decodeBlockID)
 			e.causes = append(e.causes, &InDoubt{id})
 			return err

@@ -252,7 +252,7 @@ func ReadSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) (T
 	defer atomic.AddInt32(&s.users, -1)
 
 	if err := touch(ctx, s, false); err != nil {
-		return decodeGiven(s, err)
+		return decodeSuppliedValue(s, err)
 	}
 
 	return s.codec.Copy(*current(s)), nil
@@ -264,8 +264,8 @@ type Given struct{ Value []byte }
 
 func (*Given) Error() string { return "the state is read without its lock" }
 
-// decodeGiven returns the value that err holds if it is a *Given, and any other error unchanged.
-func decodeGiven[T any](s *Slot[T], err error) (zero T, _ error) {
+// decodeSuppliedValue returns the value that err holds if it is a *Given, and any other error unchanged.
+func decodeSuppliedValue[T any](s *Slot[T], err error) (zero T, _ error) {
 	g, ok := err.(*Given)
 	if !ok {
 		return zero, err

@@ -187,9 +187,9 @@ func FoldIs[S, E any](field interface{ log() *Log[S, E] }, fingerprint uint64) {
 	field.log().fingerprint = fingerprint
 }
 
-// encode appends the first record: a snapshot of all full segments, or the mark of a deletion.
+// encode appends the first record: a snapshot of all full segments, or the tombstone of a deleted journal.
 func (l *journal[S, E]) encode(b []byte) []byte {
-	if l.marked {
+	if l.tombstoned {
 		return AppendDeletionMark(b, l.remainingSegments)
 	}
 
@@ -255,7 +255,7 @@ func (l *journal[S, E]) usableSnapshot(record []byte) (own snapshot, err error) 
 }
 
 func (l *journal[S, E]) decode(record []byte) error {
-	if l.readMark(record) {
+	if l.readTombstone(record) {
 		return nil
 	}
 
@@ -356,8 +356,8 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 		return fmt.Errorf("journal %s of %s: %w", l.name, l.grain.id, ErrTurnOver)
 	}
 
-	// A deletion that was interrupted must be finished or revoked first. Otherwise its mark would hide these events.
-	if err := l.settleDeletion(ctx, activation); err != nil {
+	// A deletion that was interrupted must be finished or revoked first. Otherwise its tombstone would hide these events.
+	if err := l.finishDeletion(ctx, activation); err != nil {
 		return err
 	}
 

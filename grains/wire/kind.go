@@ -281,11 +281,11 @@ type Past interface {
 	States() ([]Object, error)
 	// Changed reports whether another transaction has changed the variable since the operation was prepared.
 	Changed() (bool, error)
-	// Change returns the operation's name within its transaction; see ChangeNames. An operation may have observed the additions
-	// of earlier operations under provisional dots, which are derived from these names.
+	// Change returns the operation's id within its transaction; see ChangeNames. An operation may have observed the additions
+	// of earlier operations under provisional dots, which are derived from these ids.
 	Change() uint64
 	// Before returns the actor's own record as it was before an earlier operation of the same transaction. The record shows which
-	// real dots that operation received. found is false if the transaction has no operation with that name.
+	// real dots that operation received. found is false if the transaction has no operation with that id.
 	Before(change uint64) (own []byte, found bool)
 }
 

@@ -12,7 +12,7 @@ type Lookup struct {
 	Unlink func(ctx context.Context, c Caller, key string) error
 	// Drop is used in place of Unlink if the cluster is linked with other regions. It also deletes the states of the key itself,
 	// because the erasure may have been made in another region.
-	Drop func(ctx context.Context, c Caller, key string, how Dropping) error
+	Drop func(ctx context.Context, c Caller, key string, erasure Dropping) error
 	// Find returns the key of the grain of Kind that refers to a key, or "". It is set if Drop is.
 	Find func(ctx context.Context, c Caller, key string) (string, error)
 }

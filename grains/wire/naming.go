@@ -8,9 +8,8 @@ import (
 )
 
 // An offline device applies a change under an actor id of its own, and shows the effect. Later the ledger applies the same change
-// under the ledger's actor id, so the change gets other dots ("names" here). The ledger also translates the dots that the change
-// has observed. A crdt.Naming controls both. This file has the interfaces that devices and the ledger require of a variable's
-// type for this.
+// under the ledger's actor id, so the change gets other dots. The ledger also translates the dots that the change has observed. A
+// crdt.Naming controls both. This file has the interfaces that devices and the ledger require of a variable's type for this.
 
 // ErrStale means that a change cannot be made on the device and must be sent to the silos, but it has observed earlier changes of
 // this device that the silos know under other dots.

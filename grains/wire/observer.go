@@ -48,9 +48,9 @@ type Hear func(ctx context.Context, t Told) error
 
 // ObserverHost is implemented by nodes that support observers.
 type ObserverHost interface {
-	// Observe registers an observer, and returns its reference. The node calls hear, the handler, for each call, one at a time,
+	// Observe registers an observer, and returns its reference. The node calls handler for each call, one at a time,
 	// until stop is called.
-	Observe(hear Hear) (ref ObserverRef, stop func(), err error)
+	Observe(handler Hear) (ref ObserverRef, stop func(), err error)
 	// Tell starts sending a call. Inside a transaction, the call is sent after the commit. An error means that the call was not
 	// sent: ErrObserverGone, ErrOverloaded or ErrTooLarge.
 	Tell(ctx context.Context, to ObserverRef, t Told) error

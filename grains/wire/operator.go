@@ -17,14 +17,14 @@ type OperatorError struct {
 
 // Error describes the panic and how to recover from it.
 func (e *OperatorError) Error() string {
-	element, culprit := "", "what it panics at"
+	element, badInput := "", "what it panics at"
 	if e.Element != "" {
 		element = " at the element " + e.Element
-		culprit = "that element"
+		badInput = "that element"
 	}
 
 	return fmt.Sprintf("a function of operator %q (%s) panicked%s: %s. The view is complete again when %s is removed or changed, or the function is fixed",
-		e.Operator, e.Place, element, e.Panic, culprit)
+		e.Operator, e.Place, element, e.Panic, badInput)
 }
 
 // Append appends e as a message, in field n.

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// An observer may be another principal's, and what it is told may come from a client.
+// An observer may be another principal's, and its notifications may come from a client.
 func TestObserversLearnNoOrigin(t *testing.T) {
 	t.Parallel()
 	values := ValuesOf(WithValue(t.Context(), "language", "nl"))

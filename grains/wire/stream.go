@@ -72,7 +72,7 @@ func (m *StreamMethod[A, R]) ErrorTable() *ErrorTable { return m.Errors }
 // turn.
 func (m *StreamMethod[A, R]) Joins(s *Streams, args []byte) bool {
 	p, err := decodePull(args)
-	return err == nil && s.joins(p)
+	return err == nil && s.needsNoTurn(p)
 }
 
 // Serve implements Handler.
@@ -214,7 +214,7 @@ func (c *streamCall[A, R]) close(ctx context.Context, e Engine, to ID) {
 func (c *streamCall[A, R]) Method() Handler { return c.m }
 
 // Joins is StreamMethod.Joins for a reader in this process.
-func (c *streamCall[A, R]) Joins(s *Streams) bool { return s.joins(c.pull) }
+func (c *streamCall[A, R]) Joins(s *Streams) bool { return s.needsNoTurn(c.pull) }
 
 // Traits lets the engine retry every call except the first: the grain's side answers a retry with the same batch. The closing
 // call is one-way.
@@ -288,7 +288,7 @@ type item[R any] struct {
 type batchStatus uint8
 
 const (
-	batchGood batchStatus = iota
+	batchOK batchStatus = iota
 	batchLost
 	batchOverloaded
 	batchContextEnded // the context of the call ended; older readers treat it as batchLost
@@ -329,7 +329,7 @@ func (d itemDecoder[R]) add(b *batch[R], f Field) error {
 // statusError returns the error that the batch's status represents, or nil if the status is good.
 func (b *batch[R]) statusError(to ID, method string) error {
 	switch b.status {
-	case batchGood:
+	case batchOK:
 		return nil
 	case batchOverloaded:
 		return &CallError{To: to, Method: method, Cause: ErrOverloaded, Detail: b.detail}

@@ -76,8 +76,8 @@ type stream struct {
 
 // anySource is a *source, whatever its type parameters.
 type anySource interface {
-	// joins reports whether a call is answered without a turn of its own.
-	joins(p pull) bool
+	// needsNoTurn reports whether a call is answered without a turn of its own.
+	needsNoTurn(p pull) bool
 	// end aborts the stream. If the method is suspended, end resumes it in the turn of ctx, and waits until it returns.
 	end(ctx context.Context, cause error)
 	// interrupt aborts the stream only if the method is running. The method then has a turn already, so the caller needs
@@ -125,13 +125,13 @@ func (s *Streams) beginCall(id uint64) *stream {
 	return st
 }
 
-// joins reports whether a call is answered without a turn of its own.
-func (s *Streams) joins(p pull) bool {
+// needsNoTurn reports whether a call is answered without a turn of its own.
+func (s *Streams) needsNoTurn(p pull) bool {
 	s.mu.Lock()
 	st := s.all[p.id]
 	open := st != nil && !st.revoked
 	s.mu.Unlock()
-	return open && st.source.joins(p)
+	return open && st.source.needsNoTurn(p)
 }
 
 // add stores a new stream, and counts an active call on it as beginCall does. If a stream with that id exists already, it returns

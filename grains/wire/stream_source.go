@@ -15,11 +15,11 @@ import (
 //
 // A call carries a pull: the stream's id, the number of the batch (seq; 0 opens the stream), the maximum number of elements
 // (want), and whether the reader has stopped (over). A batch holds the elements, as values or encoded, and reports whether the
-// method has returned (end). It is full at batchBytes. Any status other than batchGood ends the iteration with an error.
+// method has returned (end). It is full at batchBytes. Any status other than batchOK ends the iteration with an error.
 //
 // The invariant is that the method runs only in a turn of its grain. So a call that resumes the method keeps its turn until the
 // method is suspended or has returned, even after the call has been answered (holdTurn). A call that finds the method already
-// running releases its turn while it waits (StreamHost.Aside), or takes no turn at all (joins). Ending a suspended method
+// running releases its turn while it waits (StreamHost.Aside), or takes no turn at all (needsNoTurn). Ending a suspended method
 // requires a turn too (source.end).
 
 const (
@@ -105,7 +105,7 @@ func (p *turnContext) Value(key any) any {
 	return nil
 }
 
-// pull answers one call of a reader. It runs in the turn of ctx, or outside any turn if joins has returned true. args
+// pull answers one call of a reader. It runs in the turn of ctx, or outside any turn if needsNoTurn has returned true. args
 // returns the method's arguments, and is called only to open the stream.
 func (m *StreamMethod[A, R]) pull(ctx context.Context, impl any, p pull, encoded bool, args func() (A, error)) (*batch[R], error) {
 	engine := engineOf(impl)
@@ -349,10 +349,10 @@ func (s *source[A, R]) flush(pending *pendingBatch[R]) {
 	}
 }
 
-// joins implements anySource. A call needs no turn if its answer is ready, or if the method is running in an earlier turn. If
-// such a call asks for the next batch, joins starts that batch under the same lock, so the method is not suspended before the
-// batch is ready.
-func (s *source[A, R]) joins(p pull) bool {
+// needsNoTurn implements anySource. A call needs no turn if its answer is ready, or if the method is running in an earlier turn.
+// If such a call asks for the next batch, needsNoTurn starts that batch under the same lock, so the method is not suspended
+// before the batch is ready.
+func (s *source[A, R]) needsNoTurn(p pull) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

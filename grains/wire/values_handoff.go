@@ -6,13 +6,13 @@ import (
 )
 
 // This file decides which parts of a request's Values are passed to code that is not called directly: stored work, subscribers
-// and observers. Each of its methods accepts nil values. "The texts" are the named strings of a Values, without its origin,
-// claims and other metadata.
+// and observers. Each of its methods accepts nil values. A Values has named strings, and also an origin, claims and other
+// metadata.
 
-// ForStorage returns the values that are stored with a durable call or the run of a saga: the texts and the origin.
+// ForStorage returns the values that are stored with a durable call or the run of a saga: the named strings and the origin.
 func (v *Values) ForStorage() *Values { return v.WithClaims(nil).withWork(nil) }
 
-// ForObserver returns the values that an observer gets: only the texts. The observer may belong to another principal.
+// ForObserver returns the values that an observer gets: only the named strings. The observer may belong to another principal.
 func (v *Values) ForObserver() *Values {
 	if v == nil || len(v.all) == 0 {
 		return nil
@@ -21,26 +21,26 @@ func (v *Values) ForObserver() *Values {
 	return &Values{all: v.all, size: v.size}
 }
 
-// ForEvent returns the values that are stored with an event: the texts without the call key (see CallKeyOf). That idempotency key
-// names the publisher's work, and all subscribers of all its events would share it.
+// ForEvent returns the values that are stored with an event: the named strings without the call key (see CallKeyOf). That
+// idempotency key names the publisher's work, and all subscribers of all its events would share it.
 func (v *Values) ForEvent() *Values {
-	texts := v.ForObserver()
-	if texts == nil {
+	named := v.ForObserver()
+	if named == nil {
 		return nil
 	}
 
-	i, found := texts.find(callKeyName)
+	i, found := named.find(callKeyName)
 	if !found {
-		return texts
+		return named
 	}
-	if len(texts.all) == 1 {
+	if len(named.all) == 1 {
 		return nil
 	}
 
-	texts.size -= len(callKeyName) + len(texts.all[i].text)
-	texts.all = slices.Concat(texts.all[:i], texts.all[i+1:])
+	named.size -= len(callKeyName) + len(named.all[i].text)
+	named.all = slices.Concat(named.all[:i], named.all[i+1:])
 
-	return texts
+	return named
 }
 
 // Size returns the length of all names and texts together, in bytes.
@@ -71,15 +71,15 @@ func DecodeEventValues(b []byte) (*Values, error) {
 	return stored.ForEvent(), nil
 }
 
-// WithEventValues returns a context that has the texts of an event in place of its own. It keeps the [Cause] of ctx.
-func WithEventValues(ctx context.Context, texts *Values) context.Context {
-	if texts == nil {
+// WithEventValues returns a context that has the named strings of an event in place of its own. It keeps the [Cause] of ctx.
+func WithEventValues(ctx context.Context, named *Values) context.Context {
+	if named == nil {
 		return ctx
 	}
 
 	return WithValues(ctx, ValuesOf(ctx).withChange(func(next *Values) {
-		next.all = texts.all
-		next.size = texts.size
+		next.all = named.all
+		next.size = named.size
 	}))
 }
 
@@ -98,8 +98,8 @@ func WithSeriesValues(ctx context.Context, args []byte) context.Context {
 		}
 
 		if field.Number == eventValuesField {
-			texts, _ := DecodeValues(field)
-			return WithEventValues(ctx, texts)
+			named, _ := DecodeValues(field)
+			return WithEventValues(ctx, named)
 		}
 	}
 

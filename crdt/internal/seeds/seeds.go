@@ -44,8 +44,8 @@ func UpTo(t testing.TB, n int) iter.Seq[uint64] {
 
 func base() uint64 {
 	if f := flag.Lookup("rapid.seed"); f != nil {
-		if given, err := strconv.ParseUint(f.Value.String(), 10, 64); err == nil && given != 0 {
-			return given
+		if flagSeed, err := strconv.ParseUint(f.Value.String(), 10, 64); err == nil && flagSeed != 0 {
+			return flagSeed
 		}
 	}
 

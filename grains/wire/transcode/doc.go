@@ -39,8 +39,8 @@
 //     a function that converts it (message.go).
 //
 // The encoder embeds a scanner, whose methods (text, number, object, array) read the next JSON value. It writes a nested message
-// between open and seal, which fills in the length. Inner functions return an *[Error]. Its methods inField and atIndex prepend a
-// name or an index to the path. They return nil for a nil error, so code calls them without a check.
+// between beginField and endField, which fills in the length. Inner functions return an *[Error]. Its methods inField and atIndex
+// prepend a name or an index to the path. They return nil for a nil error, so code calls them without a check.
 //
 // # Terms
 //

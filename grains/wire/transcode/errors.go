@@ -128,7 +128,7 @@ func (e *encoder) errorValue(number uint32, all []Field) *Error {
 		e.putBytes(number, encoded)
 		return err
 	}
-	defer e.seal(e.open(number))
+	defer e.endField(e.beginField(number))
 
 	e.putBytes(errorText, text)
 	if len(name) == 0 {
@@ -139,7 +139,7 @@ func (e *encoder) errorValue(number uint32, all []Field) *Error {
 	if known == nil {
 		return e.fail("the package has no error " + truncateInput(name)).inField("name")
 	}
-	defer e.seal(e.open(errorEntry))
+	defer e.endField(e.beginField(errorEntry))
 
 	e.out = wire.AppendUint(e.out, entryNumber, known.Number)
 	if known.Type == nil {

@@ -92,16 +92,16 @@ type span struct {
 	present    bool
 }
 
-// open begins a field whose length is not known yet, and returns where its content begins.
-func (e *encoder) open(number uint32) int {
+// beginField begins a field whose length is not known yet, and returns where its content begins.
+func (e *encoder) beginField(number uint32) int {
 	e.out = append(protowire.AppendTag(e.out, protowire.Number(number), protowire.BytesType), 0)
 	return len(e.out)
 }
 
-// seal writes the length of the field that open has begun.
-func (e *encoder) seal(start int) { e.out = wire.Sealed(e.out, start) }
+// endField writes the length of the field that beginField has begun.
+func (e *encoder) endField(start int) { e.out = wire.Sealed(e.out, start) }
 
-func (e *encoder) sealUnlessEmpty(number uint32, start int) {
+func (e *encoder) endFieldUnlessEmpty(number uint32, start int) {
 	headerLen := protowire.SizeTag(protowire.Number(number)) + 1
 	e.out = wire.SealedUnlessEmpty(e.out, start-headerLen, headerLen)
 }
@@ -127,9 +127,9 @@ func (e *encoder) standalone(t *Type) *Error {
 
 // wrapped encodes a value as a message in a field, even an empty one.
 func (e *encoder) wrapped(number uint32, t *Type) *Error {
-	start := e.open(number)
+	start := e.beginField(number)
 	err := e.standalone(t)
-	e.seal(start)
+	e.endField(start)
 	return err
 }
 
@@ -162,9 +162,9 @@ func (e *encoder) field(number uint32, t *Type) *Error {
 	case ErrorValue:
 		return e.errorValue(number, t.Fields)
 	case Struct, Reference, Observer:
-		start := e.open(number)
+		start := e.beginField(number)
 		err := e.standalone(t)
-		e.sealUnlessEmpty(number, start)
+		e.endFieldUnlessEmpty(number, start)
 		return err
 	case Pointer:
 		if t.Of[0].Nullable() {
@@ -205,7 +205,7 @@ func (e *encoder) list(number uint32, t *Type) *Error {
 	elem := t.Of[0]
 	count := 0
 	if elem.isPacked() {
-		defer e.sealUnlessEmpty(number, e.open(number))
+		defer e.endFieldUnlessEmpty(number, e.beginField(number))
 	}
 
 	err := e.array(func(n int) *Error {
@@ -351,20 +351,20 @@ func (e *encoder) reorder(start int, spans []span) {
 func (e *encoder) zero(number uint32, t *Type) {
 	switch {
 	case t.Class == Struct:
-		start := e.open(number)
+		start := e.beginField(number)
 		e.zeroStandalone(t)
-		e.sealUnlessEmpty(number, start)
+		e.endFieldUnlessEmpty(number, start)
 	case t.Class == Array && t.Of[0].isPacked():
-		start := e.open(number)
+		start := e.beginField(number)
 		for range t.Len {
 			e.out = appendBits(e.out, t.Of[0], 0)
 		}
-		e.sealUnlessEmpty(number, start)
+		e.endFieldUnlessEmpty(number, start)
 	case t.Class == Array:
 		for range t.Len {
-			start := e.open(number)
+			start := e.beginField(number)
 			e.zeroStandalone(t.Of[0])
-			e.seal(start)
+			e.endField(start)
 		}
 	}
 }
@@ -424,9 +424,9 @@ func firstFieldBytes(message []byte) []byte {
 }
 
 func (e *encoder) namedEntry(number uint32, t *Type, name []byte) *Error {
-	defer e.seal(e.open(number))
+	defer e.endField(e.beginField(number))
 
-	key := e.open(1)
+	key := e.beginField(1)
 	if t.Of[0].Class == String {
 		e.out = wire.PutBytes(e.out, name)
 	} else {
@@ -437,7 +437,7 @@ func (e *encoder) namedEntry(number uint32, t *Type, name []byte) *Error {
 		e.out = wire.PutUint(e.out, bits)
 	}
 
-	e.seal(key)
+	e.endField(key)
 	return e.wrapped(2, t.Of[1])
 }
 
@@ -476,11 +476,11 @@ func (e *encoder) observerRef(t *Type) *Error {
 	// An observer's type embeds a wire.ObserverRef, whose fields are Node, Run and Number.
 	embedded := t.Fields[0]
 	number := func(field int) protowire.Number { return protowire.Number(embedded.Type.Fields[field].Number) }
-	start := e.open(embedded.Number)
+	start := e.beginField(embedded.Number)
 	e.out = wire.AppendString(e.out, number(0), ref.Node)
 	e.out = wire.AppendUint(e.out, number(1), ref.Run)
 	e.out = wire.AppendUint(e.out, number(2), ref.Number)
-	e.sealUnlessEmpty(embedded.Number, start)
+	e.endFieldUnlessEmpty(embedded.Number, start)
 
 	return e.wrap(observerErr)
 }
