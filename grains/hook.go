@@ -79,8 +79,8 @@ func Arguments[A any](ctx context.Context) (args A, err error) {
 		return args, err
 	}
 
-	if carrier, ok := decoded.(wire.Carrier); ok {
-		encoded, codec := carrier.Carried(request.Kind)
+	if wrapper, ok := decoded.(wire.Carrier); ok {
+		encoded, codec := wrapper.Carried(request.Kind)
 		if codec, ok := codec.(wire.Codec[A]); ok {
 			return codec.Decode(encoded)
 		}

@@ -6,10 +6,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// keeper connects a State to its storage. It is an alias so that the embedded field is not exported.
+// stateStorage connects a State to its storage. It is an alias so that the embedded field is not exported.
 //
 //lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
-type keeper[T any] = wire.Keeper[T]
+type stateStorage[T any] = wire.Keeper[T]
 
 // State is a field of a grain that outlives its activations: an object in memory that the grain saves when it has
 // changed it. A grain can have several.
@@ -35,7 +35,7 @@ type keeper[T any] = wire.Keeper[T]
 // Use a [txn.State] for data that several grains change together atomically.
 type State[T any] struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
-	keeper[T]
+	stateStorage[T]
 	// Value is what the grain has in memory. Until something is saved, it is the zero T, or the value given to [NewState].
 	Value T
 }
@@ -54,7 +54,7 @@ type State[T any] struct {
 // The initial value is not stored. Indexes, siloctl and SQL do not show it, and a build with another initial value changes it for
 // all grains that have saved nothing. If it depends on the key, check IsSaved in OnActivate instead.
 func NewState[T any](initial T) State[T] {
-	return State[T]{keeper: wire.NewKeeper(initial), Value: initial}
+	return State[T]{stateStorage: wire.NewKeeper(initial), Value: initial}
 }
 
 // Save stores Value. Call it in a turn of the grain, outside of transactions. Errors:

@@ -68,10 +68,10 @@ func TestTheVerdictNamesTheCause(t *testing.T) {
 
 	for name, c := range cases {
 		require.Contains(t, errs, name+"/bank.go:")
-		if verdict := name + "/grain_gen.lock: "; c.want == "" {
-			require.NotContains(t, out, verdict+"refuses")
+		if summaryPrefix := name + "/grain_gen.lock: "; c.want == "" {
+			require.NotContains(t, out, summaryPrefix+"refuses")
 		} else {
-			require.Contains(t, out, verdict+c.want)
+			require.Contains(t, out, summaryPrefix+c.want)
 		}
 	}
 }

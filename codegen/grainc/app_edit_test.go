@@ -27,8 +27,8 @@ type draft struct {
 	// careful says that the edit goes the way that the manual names. Cell is what the table says of it, "" for nothing.
 	careful bool
 	cell    string
-	// doubtful says that the manual does not promise that the edit is accepted, even if it is careful.
-	doubtful bool
+	// mayBeRefused says that the manual does not promise that the edit is accepted, even if it is careful.
+	mayBeRefused bool
 	// last says that no further edit may follow before grainc runs.
 	last bool
 }
@@ -39,7 +39,7 @@ type edit struct {
 	apply     func(*draft) bool
 	// alone says that it is the only edit of its run: together with others it could be a change that no tool can see.
 	alone bool
-	// since2 says that a lock file of format 1 lacks what is needed to judge it.
+	// since2 says that a lock file of format 1 lacks what is needed to check it.
 	since2 bool
 }
 
@@ -203,7 +203,7 @@ func (d *draft) resize(factor float64) bool {
 	}
 
 	m.typ.scalar = resized(m)
-	d.doubtful = d.doubtful || factor < 1 && d.sharesWithStored(r)
+	d.mayBeRefused = d.mayBeRefused || factor < 1 && d.sharesWithStored(r)
 	return true
 }
 
@@ -231,7 +231,7 @@ func (d *draft) retypeField() bool {
 		m.typ = d.otherType(m.typ, r.flat)
 	}
 
-	d.doubtful = d.doubtful || d.sharesWithStored(r)
+	d.mayBeRefused = d.mayBeRefused || d.sharesWithStored(r)
 	return true
 }
 
@@ -313,7 +313,7 @@ func (d *draft) copyType(t valueType, copies map[int]int, takesNames bool) value
 }
 
 func (d *draft) migrateText() bool {
-	d.doubtful = true
+	d.mayBeRefused = true
 	return d.isText() && d.migrate(true)
 }
 
@@ -436,7 +436,7 @@ func (d *draft) addOne() bool {
 func (d *draft) remove() bool {
 	t := d.t
 	d.things = slices.DeleteFunc(d.things, func(o *thing) bool { return o == t })
-	d.doubtful = t.sort == latticeField
+	d.mayBeRefused = t.sort == latticeField
 
 	if !d.careful || t.locked == "" {
 		return true
@@ -483,7 +483,7 @@ func (d *draft) revive() bool {
 	}
 
 	t := d.removed[len(d.removed)-1].clone()
-	d.removed, d.things, d.doubtful = d.removed[:len(d.removed)-1], append(d.things, t), true
+	d.removed, d.things, d.mayBeRefused = d.removed[:len(d.removed)-1], append(d.things, t), true
 	d.tidy()
 	t.revivals++
 
@@ -526,19 +526,19 @@ func (d *draft) changeSort() bool {
 		return false
 	}
 
-	d.doubtful = true
+	d.mayBeRefused = true
 	return true
 }
 
 func (d *draft) resubscribe() bool {
 	d.t.form = "Sales"
-	d.doubtful = true
+	d.mayBeRefused = true
 	return d.t.sort == subscription
 }
 
 func (d *draft) reorderArguments() bool {
 	slices.Reverse(d.t.slots)
-	d.doubtful = true
+	d.mayBeRefused = true
 	return d.t.sort == callSort && len(d.t.slots) > 1
 }
 
@@ -548,7 +548,7 @@ func (d *draft) swap(a, b *naming, alike bool) bool {
 	nameA, nameB := a.now, b.now
 	d.rename(a, nameB)
 	d.rename(b, nameA)
-	d.doubtful = true
+	d.mayBeRefused = true
 
 	return a != b && (d.careful || !alike)
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// oracle writes values with one build and reads them with another. It judges by the ids of the model alone.
+// oracle writes values with one build and reads them with another. It decides by the ids of the model alone.
 type oracle struct {
 	r                *rand.Rand
 	codecs, compares *program

@@ -86,7 +86,7 @@ func TestRandomEdits(t *testing.T) {
 	for _, tr := range run.trials {
 		assert.False(t, tr.promised && tr.build == nil, "an edit that the manual allows is refused\n%s", tr)
 		if tr.build != nil {
-			o.judge(t, tr)
+			o.verify(t, tr)
 		}
 
 		if t.Failed() && !testing.Verbose() {
@@ -102,15 +102,16 @@ func TestRandomEdits(t *testing.T) {
 
 	misread := 0
 	for _, tr := range run.unlocked {
-		misread += o.judgeUnlocked(t, tr)
+		misread += o.verifyUnlocked(t, tr)
 	}
 
 	assert.Positive(t, misread, "no build without its lock file has misread anything")
 	t.Logf("%s\n%d values read; %d builds without a lock file misread %d things, and a silo finds all", run.counts(), o.reads, len(run.unlocked), misread)
 }
 
-// judgeUnlocked fails the test unless a silo finds what a build without its lock file misreads. It returns how many things that is.
-func (o *oracle) judgeUnlocked(t *testing.T, tr *trial) (misread int) {
+// verifyUnlocked fails the test unless a silo finds what a build without its lock file misreads. It returns how many things that
+// is.
+func (o *oracle) verifyUnlocked(t *testing.T, tr *trial) (misread int) {
 	old := tr.before[len(tr.before)-1]
 	found := o.differences(old, tr.build)
 	for _, v := range o.violations(old, tr.build) {
@@ -183,7 +184,7 @@ func (run *editRun) edit() {
 			}
 
 			run.withoutLock(tr, generate)
-			if tr.build == nil && tr.lock != "" { // a file of format 1 cannot judge all edits that follow
+			if tr.build == nil && tr.lock != "" { // a file of format 1 cannot check all edits that follow
 				write(run.t, tr.lock, tr.dir, lock.Name)
 			}
 		})
@@ -258,7 +259,7 @@ func (run *editRun) randomTrial(h *history, format1 bool) *trial {
 			}
 
 			tr.app = a
-			tr.promised = tr.promised && d.careful && !d.doubtful
+			tr.promised = tr.promised && d.careful && !d.mayBeRefused
 			tr.edits = append(tr.edits, e.name+map[bool]string{false: " (bare)"}[d.careful])
 
 			if d.last || e.alone {

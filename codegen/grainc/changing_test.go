@@ -175,8 +175,8 @@ func (l *lab) run(trials []*trial, also func(*trial, generator)) {
 	}
 }
 
-// judge fails the test unless an accepted build and each one before it read each other's data, and a silo says so too.
-func (o *oracle) judge(t *testing.T, tr *trial) {
+// verify fails the test unless an accepted build and each one before it read each other's data, and a silo says so too.
+func (o *oracle) verify(t *testing.T, tr *trial) {
 	for n, old := range tr.before {
 		for _, v := range o.violations(old, tr.build) {
 			assert.Fail(t, "an accepted edit harms stored data", "against build %d: %s\n%s", n, v.text, tr)
@@ -266,7 +266,7 @@ func TestTableOfChanges(t *testing.T) {
 	o := newOracle(t, 1, l.builds)
 	for _, tr := range slices.Concat(bare, careful) {
 		if tr.build != nil {
-			o.judge(t, tr)
+			o.verify(t, tr)
 		}
 	}
 

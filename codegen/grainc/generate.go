@@ -225,7 +225,7 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 	}
 	if !r.report(dir, problems) {
 		if !numbers.IsNew() {
-			r.addVerdict(relative(dir, name), problems)
+			r.addRefusalSummary(relative(dir, name), problems)
 		}
 		return nil
 	}
@@ -271,9 +271,9 @@ func lacksTransparency(generated string) bool {
 	return strings.Contains(generated, "Lineage: 0x") && !strings.Contains(generated, emit.TransparentField)
 }
 
-// addVerdict adds lines to r.changes that state why a change is incompatible with the lock file, and which changes the user can
-// allow with -accept. The command "martinelli dev" looks for these lines.
-func (r *result) addVerdict(lockFile string, problems []load.Problem) {
+// addRefusalSummary adds lines to r.changes that state why a change is incompatible with the lock file, and which changes the
+// user can allow with -accept. The command "martinelli dev" looks for these lines.
+func (r *result) addRefusalSummary(lockFile string, problems []load.Problem) {
 	worst := load.BreaksNothing
 	for _, p := range problems {
 		if p.Accept != "" {

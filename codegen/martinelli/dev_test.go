@@ -40,7 +40,7 @@ func TestDevServesAllAtOneAddress(t *testing.T) {
 	dev := w.dev()
 	require.Equal(t, "one after []", dev.get("/api/word"))
 	require.Equal(t, "vite /main.tsx", dev.get("/main.tsx"))
-	require.Equal(t, "monitor /live/values.html", dev.get(livePath+"values.html"))
+	require.Equal(t, "monitor /live/values.html", dev.get(dashboardPath+"values.html"))
 	require.Contains(t, dev.get(issuerPath+"/.well-known/openid-configuration"), `"`+dev.get("/env/OIDC_ISSUER")+`"`)
 
 	token := strings.Split(dev.get(tokenPath+"?name=ada&email=ada@example.com"), ".")

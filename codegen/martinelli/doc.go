@@ -30,7 +30,7 @@
 //
 // # dev
 //
-// dev serves everything on one loopback address: the server, the page, and, under /_dev/, the live page (the dashboard) and a
+// dev serves everything on one loopback address: the server, the page, and, under /_dev/, the dashboard and a
 // login that accepts any name. That login runs in dev, so a built program lacks it. If dev runs at another address, the same
 // names are different users. Everything that dev stores is in the directory .martinelli.
 //
@@ -121,7 +121,7 @@ package main
 //
 // # Terms
 //
-//   - page: the application's web front end, a Vite project in the directory web. The live page is the silo's monitoring page.
+//   - page: the application's web front end, a Vite project in the directory web.
 //   - server: the application's own program, which dev runs as a child process.
 //   - client: the npm package @martinelli/client.
 //   - edge node: the part of the application that runs in the browser, as WebAssembly. The Vite plugin builds it.

@@ -210,7 +210,7 @@ func (w *world) start(cmd *exec.Cmd) *running {
 	require.NoError(w.t, cmd.Start())
 	r := &running{t: w.t, cmd: cmd, output: bufio.NewReader(output), alive: alive}
 	w.t.Cleanup(func() { r.end(os.Kill) })
-	r.url = regexp.MustCompile(`(http://\S+)` + livePath).FindStringSubmatch(r.says(livePath))[1]
+	r.url = regexp.MustCompile(`(http://\S+)` + dashboardPath).FindStringSubmatch(r.says(dashboardPath))[1]
 
 	return r
 }

@@ -23,7 +23,7 @@ import (
 // The paths that dev answers itself.
 const (
 	devPathPrefix = "/_dev"
-	livePath      = devPathPrefix + "/live/"
+	dashboardPath = devPathPrefix + "/live/"
 	issuerPath    = devPathPrefix + "/login"
 	tokenPath     = devPathPrefix + "/token"
 )
@@ -58,7 +58,7 @@ func openProxy(addr string, proj project) (_ *proxy, err error) {
 		return nil, errors.Join(err, l.Close())
 	}
 
-	mux.Handle(livePath, p.afterRestart(http.StripPrefix(devPathPrefix, proxyTo(p.monitor, "the server"))))
+	mux.Handle(dashboardPath, p.afterRestart(http.StripPrefix(devPathPrefix, proxyTo(p.monitor, "the server"))))
 	mux.Handle("/", p.afterRestart(p.application(proj.hasPage())))
 	p.server = &http.Server{Handler: onlyLocal(mux), ReadHeaderTimeout: 10 * time.Second, ErrorLog: log.New(proj.out, "martinelli: ", 0)}
 	go p.server.Serve(l) // runs until proxy.close

@@ -58,7 +58,7 @@ func (s search) run(ctx context.Context, requestedSeeds int) error {
 
 	fmt.Fprintf(s.out, "running seed %d again...\n", failed.seed)
 	if rerun := s.runSeed(ctx, failed.seed); ctx.Err() == nil {
-		fmt.Fprintln(s.out, s.verdict(*failed, rerun))
+		fmt.Fprintln(s.out, s.describeRerun(*failed, rerun))
 	}
 
 	fmt.Fprintln(s.out, "To replay it:", s.replayCommand(failed.seed))
@@ -130,8 +130,8 @@ func (s search) runSeed(ctx context.Context, seed int) outcome {
 // exitLines matches the lines that show how a process exited. Other lines may contain real durations and temporary paths.
 var exitLines = regexp.MustCompile(`(?m)^(` + replay.StepsPrefix + `|` + replay.OutOfMemory + `|panic: |fatal error: ).*`)
 
-// verdict returns a message that says whether the second run of a seed reproduced the failure of the first.
-func (s search) verdict(first, second outcome) string {
+// describeRerun returns a message that reports whether the second run of a seed reproduced the failure of the first.
+func (s search) describeRerun(first, second outcome) string {
 	const advice = " Check whether the test depends on something outside the simulation, such as a socket or another process."
 	same := first.timedOut == second.timedOut && slices.Equal(exitLines.FindAllString(first.output, -1), exitLines.FindAllString(second.output, -1))
 	switch {

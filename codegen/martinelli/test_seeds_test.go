@@ -28,7 +28,7 @@ func TestTheVerdictOnASecondRun(t *testing.T) {
 		{false, failure(""), outcome{}, "Without exact replay"},
 		{false, failure(""), failure(""), "failed again."},
 	} {
-		require.Contains(t, search{pkg: testPackage{hasExactReplay: c.hasExactReplay}}.verdict(c.first, c.second), c.want)
+		require.Contains(t, search{pkg: testPackage{hasExactReplay: c.hasExactReplay}}.describeRerun(c.first, c.second), c.want)
 	}
 }
 

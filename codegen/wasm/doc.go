@@ -18,7 +18,8 @@ package wasm
 // # Terms
 //
 //   - module: a WebAssembly binary, except in "Go's module cache" and "main module".
-//   - part: a section of a function's code that a jump or a resuming goroutine can enter. Local 0 selects it: see jumps.go.
+//   - basic block: a section of a function's code that a jump or a resuming goroutine can enter. Local 0 selects it: see
+//     jumps.go. A plain "block" is WebAssembly's control instruction.
 //   - immediate: an operand that is encoded in the instruction itself.
 //   - rule: a rules.Rule is a permission. A dataflow.Rule declares a process, a trigger or an invariant.
 //   - overlay: files that the go command reads in place of those on the disk (go build -overlay).

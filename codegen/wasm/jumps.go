@@ -5,19 +5,19 @@ import (
 	"slices"
 )
 
-// WebAssembly has no goto. So Go's compiler splits a function into parts, and puts a switch over local 0 before them:
+// WebAssembly has no goto. So Go's compiler splits a function into basic blocks, and puts a switch over local 0 before them:
 //
 //	loop
 //	  block block block
 //	    local.get 0; br_table
-//	  end; part 0
-//	  end; part 1
-//	  end; part 2
+//	  end; basic block 0
+//	  end; basic block 1
+//	  end; basic block 2
 //	end
 //
-// Each jump sets local 0 and branches back to the loop. But a later part begins at the end of a block that is still open, so one
-// branch reaches it. Browsers compile and run that faster, and it compresses better. The switch stays: backward jumps need it,
-// and so does a goroutine that resumes.
+// Each jump sets local 0 and branches back to the loop. But a later basic block begins at the end of a WebAssembly block that is
+// still open, so one branch reaches it. Browsers compile and run that faster, and it compresses better. The switch stays:
+// backward jumps need it, and so does a goroutine that resumes.
 
 // shortenJumps returns a code section whose forward jumps are direct. A function of another form is left unchanged.
 func shortenJumps(section []byte) ([]byte, error) {
@@ -49,30 +49,30 @@ func shortenFunction(out []byte, code []instruction) (_ []byte, ok bool) {
 		return nil, false
 	}
 
-	// parts counts the blocks between the loop and "local.get 0". The end of each begins one part.
-	partOf := code[tableAt].labels()
-	parts := tableAt - loopAt - 2
-	if slices.Max(partOf) >= parts {
+	// basicBlocks counts the WebAssembly blocks between the loop and "local.get 0". The end of each begins one basic block.
+	basicBlockOf := code[tableAt].labels()
+	basicBlocks := tableAt - loopAt - 2
+	if slices.Max(basicBlockOf) >= basicBlocks {
 		return nil, false
 	}
 
 	loopByte := len(out) + len(appendCode(nil, code[:loopAt]))
 	out = appendCode(out, code[:tableAt+1])
 
-	// A label counts the open blocks between a branch and its target. Inside a part, these are first the part's own blocks
-	// (nested), then one for each later part, and then the loop. part is -1 until the first block has ended. hasBackwardJump is
-	// set once a backward jump was seen.
-	part := -1
+	// A label counts the open WebAssembly blocks between a branch and its target. Inside a basic block, these are first those
+	// that it has opened itself (nested), then one for each later basic block, and then the loop. current is the index of the
+	// basic block, or -1 before the first one. hasBackwardJump is set once a backward jump was seen.
+	current := -1
 	nested := 0
 	hasBackwardJump := false
 	for pos := tableAt + 1; pos < len(code); pos++ {
-		i, toLoop := code[pos], nested+parts-1-part // toLoop is the label of the loop, seen from here
-		// A jump is "i32.const n; local.set 0; br toLoop". partOf maps n to the part that it goes to.
+		i, toLoop := code[pos], nested+basicBlocks-1-current // toLoop is the label of the loop, seen from here
+		// A jump is "i32.const n; local.set 0; br toLoop". basicBlockOf maps n to the basic block that it goes to.
 		if rest := code[pos:]; len(rest) > 3 && i.op == opI32Const && rest[1].is(opLocalSet, 0) && rest[2].is(opBr, toLoop) {
-			target := partOf[min(i.arg, len(partOf)-1)]
-			label := nested + target - part - 1
+			target := basicBlockOf[min(i.arg, len(basicBlockOf)-1)]
+			label := nested + target - current - 1
 			switch {
-			case target <= part: // a backward jump still needs the loop
+			case target <= current: // a backward jump still needs the loop
 				out = appendCode(out, rest[:3])
 				hasBackwardJump = true
 			case code[pos-1].is(opIf, noResult) && rest[3].op == opEnd: // "if; jump; end" becomes one br_if
@@ -88,14 +88,14 @@ func shortenFunction(out []byte, code []instruction) (_ []byte, ok bool) {
 		}
 
 		switch {
-		case i.op == opBrTable, (i.op == opBr || i.op == opBrIf) && i.arg == toLoop, readsPartSelector(code, pos):
+		case i.op == opBrTable, (i.op == opBr || i.op == opBrIf) && i.arg == toLoop, readsSelector(code, pos):
 			return nil, false // it may depend on what a jump has left in local 0
 		case i.op == opBlock, i.op == opLoop, i.op == opIf:
 			nested++
 		case i.op == opEnd && nested > 0:
 			nested--
 		case i.op == opEnd:
-			part++
+			current++
 		}
 
 		out = append(out, i.bytes...)
@@ -109,9 +109,9 @@ func shortenFunction(out []byte, code []instruction) (_ []byte, ok bool) {
 	return out, true
 }
 
-// readsPartSelector reports whether an instruction reads local 0, except as part of Go's indirect call, which has just put a
+// readsSelector reports whether an instruction reads local 0, except as part of Go's indirect call, which has just put a
 // value there.
-func readsPartSelector(code []instruction, pos int) bool {
+func readsSelector(code []instruction, pos int) bool {
 	return code[pos].is(opLocalGet, 0) && !(code[pos-2].is(opLocalSet, 0) && code[pos-1].op == opI32Const)
 }
 

@@ -9,8 +9,8 @@ import (
 // The tests of samples/browser and of the edge's store run programs whose jumps are shortened.
 
 const (
-	// A function of three parts, in a block that it leaves when its goroutine is suspended. The values 0 and 1 of local 0 lead to
-	// the first part, 2 to the second, and all others to the third.
+	// A function of three basic blocks, in a block that it leaves when its goroutine is suspended. The values 0 and 1 of local 0
+	// lead to the first basic block, 2 to the second, and all others to the third.
 	opening   = "\x01\x01\x7f" + "\x02\x40"
 	theSwitch = "\x40" + "\x02\x40\x02\x40\x02\x40" + "\x20\x00\x0e\x03\x00\x00\x01\x02"
 	closing   = "\x0b\x00\x0b\x41\x01\x0b"
@@ -20,8 +20,8 @@ const (
 	lookalike = "\x44\x41\x03\x21\x00\x0c\x02\x0b\x0b\x1a" + "\x20\x01\x29\x03\x0b\x1a" + "\x42\x80\x80\x80\x80\x80\x80\x80\x80\x80\x7f\x1a"
 )
 
-func function(outer string, parts [3]string) string {
-	return opening + outer + theSwitch + "\x0b" + parts[0] + "\x0b" + parts[1] + "\x0b" + parts[2] + closing
+func function(outer string, basicBlocks [3]string) string {
+	return opening + outer + theSwitch + "\x0b" + basicBlocks[0] + "\x0b" + basicBlocks[1] + "\x0b" + basicBlocks[2] + closing
 }
 
 func jump(value, label string) string { return "\x41" + value + "\x21\x00\x0c" + label }

@@ -7,14 +7,14 @@ import (
 )
 
 // This pass of Optimize makes calls compress better. Before each call, Go stores the return address as a constant: the number of
-// the function, and in the low bits the number of the part to resume at (see jumps.go). So no two functions have the same bytes
-// there. After the pass, a function keeps its own address in a new local 1, and adds the part to that. Its other locals move up
-// by one. Browsers fold the sum into a constant again.
+// the function, and in the low bits the number of the basic block to resume at (see jumps.go). So no two functions have the same
+// bytes there. After the pass, a function keeps its own address in a new local 1, and adds the block number to it. Its other
+// locals move up by one. Browsers fold the sum into a constant again.
 
 const (
 	// firstFunction is the number that Go's linker gives the first function of the code section.
-	firstFunction = 0x1000
-	partBits      = 16
+	firstFunction  = 0x1000
+	basicBlockBits = 16
 
 	// goType is the type of Go's functions: one parameter and one result, both i32. It is the first in the type section.
 	goType = "\x60\x01\x7f\x01\x7f"
@@ -41,9 +41,9 @@ func goFunctions(types, functions []byte) (isGo []bool) {
 // a return address, which is harmless: the sum has the same value.
 func makeReturnsRelative(section []byte, isGo []bool) ([]byte, error) {
 	return rewriteCode(section, func(f body) ([]byte, bool) {
-		baseAddress := uint64(firstFunction+f.index) << partBits
+		baseAddress := uint64(firstFunction+f.index) << basicBlockBits
 		isReturnAddress := func(i instruction) bool {
-			return i.op == opI64Const && i.unsignedValue()>>partBits == baseAddress>>partBits
+			return i.op == opI64Const && i.unsignedValue()>>basicBlockBits == baseAddress>>basicBlockBits
 		}
 		if f.index >= len(isGo) || !isGo[f.index] || !slices.ContainsFunc(f.code, isReturnAddress) {
 			return nil, false

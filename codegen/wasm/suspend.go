@@ -11,8 +11,8 @@ import "encoding/binary"
 //	end
 //	i32.const 1
 //
-// The label depends on how many parts follow (see jumps.go), so it differs from call to call. The pass replaces each such branch
-// with "if; i32.const 1; return; end", which is longer, but the same everywhere.
+// The label depends on how many basic blocks follow (see jumps.go), so it differs from call to call. The pass replaces each such
+// branch with "if; i32.const 1; return; end", which is longer, but the same everywhere.
 
 // returnIfSuspended is the instruction sequence that replaces each such branch.
 var returnIfSuspended = []byte{opIf, noResult, opI32Const, 1, opReturn, opEnd}

@@ -88,12 +88,12 @@ type Deleted struct {
 // deletionService is the part of a silo's wire.EventService that concerns deletions.
 type deletionService interface {
 	Deleter
-	// WatchDeletions calls f for each deletion in the key or the part that q selects. f must not block.
+	// WatchDeletions calls f for each deletion in the key or the partition that q selects. f must not block.
 	WatchDeletions(q wire.EventQuery, f func(key string, upTo uint64)) (cancel func())
 }
 
-// behindSuffix ends the key of the ledger record that has a part's full progress, including the keys that are behind: see the
-// type progress.
+// behindSuffix ends the key of the ledger record that has a partition's full progress, including the keys that are behind: see
+// the type progress.
 const behindSuffix = "/behind"
 
 // WithoutDeleted is for silos, which use it to erase a topic's key from the ledger. note and value are the ID and the value of a

@@ -11,8 +11,8 @@ import (
 
 // This file starts the delivery to methods with //grain:subscribe. Generated code calls Subscribed, which gives a kind the
 // hidden method ReceiveEvent. Each silo with that kind then runs a deliverer. Its one goroutine checks, whenever slots have
-// moved, which parts of the streams this silo holds, and starts or stops a partDelivery (part.go) for each. A partDelivery
-// calls ReceiveEvent on the grain with the event's key, wherever that grain is.
+// moved, which partitions of the streams this silo holds, and starts or stops a partitionDelivery (part.go) for each. A
+// partitionDelivery calls ReceiveEvent on the grain with the event's key, wherever that grain is.
 
 // Subscribed returns the kind k, extended by the methods that receive events. It is for generated code.
 func Subscribed(k wire.Kind, handlers ...Handler) wire.Kind {
@@ -92,8 +92,8 @@ func fetchData(ctx context.Context, log wire.EventLog, topic wire.ID, position u
 	return nil, fmt.Errorf("read event %d of %s: %w", position, topic, ctx.Err())
 }
 
-// deliverer runs the delivery of events to the grains of one kind, for the parts that this silo holds. Each part of a stream is
-// delivered by the silo that holds the slot of the part's ID (see partID).
+// deliverer runs the delivery of events to the grains of one kind, for the partitions that this silo holds. Each partition of a
+// stream is delivered by the silo that holds the slot of the partition's ID (see partitionID).
 type deliverer struct {
 	wire.EventHost
 	events    wire.EventService // the host's Log
@@ -104,14 +104,14 @@ type deliverer struct {
 	moved     chan struct{}   // capacity one: signals that slots have moved since the last assign
 
 	mu      sync.Mutex
-	workers map[part]worker
+	workers map[partition]worker
 }
 
-// partPinner is implemented by a silo's log. It delays the move of a part until its calls have returned and its progress is
-// written.
-type partPinner interface {
-	// PinPart calls leave when the part's slot is sealed for a move. busy reports whether a call is in flight.
-	PinPart(part wire.ID, leave func(), busy func() bool) (release func())
+// partitionPinner is implemented by a silo's log. It delays the move of a partition until its calls have returned and its
+// progress is written.
+type partitionPinner interface {
+	// PinPart calls leave when the partition's slot is sealed for a move. busy reports whether a call is in flight.
+	PinPart(partition wire.ID, leave func(), busy func() bool) (release func())
 }
 
 // siloWatcher is implemented by a silo's log, which knows the membership.
@@ -121,15 +121,15 @@ type siloWatcher interface {
 	WatchSilos(ctx context.Context) (lostSilo func(wire.ID) bool)
 }
 
-// worker is a part that this silo delivers, and the function that stops it.
+// worker is a partition that this silo delivers, and the function that stops it.
 type worker struct {
-	*partDelivery
+	*partitionDelivery
 	cancel context.CancelFunc
 }
 
 // startDeliverer starts a deliverer. stop ends the reading at once, and waits for the calls in flight until its context ends.
 func startDeliverer(h wire.EventHost, kind string, m *wire.Method[deliveryRequest, bool], handlers []Handler) (stop func(context.Context)) {
-	d := &deliverer{EventHost: h, events: h.Log.(wire.EventService), kind: kind, method: m, moved: make(chan struct{}, 1), workers: map[part]worker{}}
+	d := &deliverer{EventHost: h, events: h.Log.(wire.EventService), kind: kind, method: m, moved: make(chan struct{}, 1), workers: map[partition]worker{}}
 	for _, h := range handlers {
 		d.receivers = append(d.receivers, &receiver{Handler: h})
 	}
@@ -183,25 +183,25 @@ func (d *deliverer) awaitMove(ctx context.Context) {
 	}
 }
 
-// part is a part of a stream, and the method that receives it.
-type part struct {
+// partition identifies one partition of a stream, together with the method that receives it.
+type partition struct {
 	*receiver
 	number int
 }
 
-// partID returns a grain ID for a part. That grain is never called: the ID only determines the part's slot, and names its
-// progress records.
-func (d *deliverer) partID(p part) wire.ID {
+// partitionID returns a grain ID for a partition. That grain is never called: the ID only determines the partition's slot, and
+// names its progress records.
+func (d *deliverer) partitionID(p partition) wire.ID {
 	return wire.NewID(d.kind, fmt.Sprintf("%s/%s/%d", p.method, p.stream, p.number))
 }
 
-// assign starts the delivery of each part that this silo holds, and stops that of all others. It restarts a part whose
+// assign starts the delivery of each partition that this silo holds, and stops that of all others. It restarts a partition whose
 // fencing token has changed.
 func (d *deliverer) assign(readCtx context.Context, running *sync.WaitGroup) {
 	for _, r := range d.receivers {
 		for n := 1; n <= wire.EventParts; n++ {
-			p := part{r, n}
-			token, held := d.Holds(d.partID(p))
+			p := partition{r, n}
+			token, held := d.Holds(d.partitionID(p))
 			d.mu.Lock()
 			w, active := d.workers[p]
 			if active && (!held || w.token != token) {
@@ -212,9 +212,9 @@ func (d *deliverer) assign(readCtx context.Context, running *sync.WaitGroup) {
 
 			if held && !active {
 				ctx, cancel := context.WithCancel(readCtx)
-				f := &partDelivery{deliverer: d, part: p, token: token}
+				f := &partitionDelivery{deliverer: d, partition: p, token: token}
 				d.workers[p] = worker{f, cancel}
-				release := d.events.(partPinner).PinPart(d.partID(p), cancel, func() bool { return f.inFlight.Load() > 0 })
+				release := d.events.(partitionPinner).PinPart(d.partitionID(p), cancel, func() bool { return f.inFlight.Load() > 0 })
 				running.Go(func() {
 					defer release()
 					f.run(ctx)

@@ -45,9 +45,9 @@
 // Events that are queued behind the first event of their key are sent in one call, and each gets its own turn. If that call is
 // not answered, the attempt counts against its first event, and all the events are redelivered one by one.
 //
-// Each method reads the stream in 16 parts (partitions), each on one silo at a time. A part has up to 1,024 events, or
-// 8 MiB, in flight. In addition, about 500 keys of each part may fail or be slow, fewer if keys are long. Beyond that
-// the part waits, and siloctl status reports it.
+// Each method reads the stream in 16 partitions, each on one silo at a time. A partition has up to 1,024 events, or
+// 8 MiB, in flight. In addition, about 500 keys of each partition may fail or be slow, fewer if keys are long. Beyond that
+// the partition waits, and siloctl status reports it.
 //
 // If events expire before the method gets them, the silo logs an error, increments martinelli_stream_expired_total, and
 // shows that in siloctl status for an hour. If the method only begins at a position that is older than all events, the
@@ -56,7 +56,7 @@
 // # Sizes
 //
 // An event may be no larger than silo.Config.MaxMessage, and no larger than half of the stream's MaxBytes. With its
-// name, key and request values it must fit the max_payload of NATS: 1 MiB by default, and 8 MiB with natsserver. A
+// ID, key and request values it must fit the max_payload of NATS: 1 MiB by default, and 8 MiB with natsserver. A
 // transaction that commits before its silo has reached NATS assumes these sizes. If the event then turns out too large,
 // it becomes a dead letter.
 //
@@ -67,16 +67,16 @@
 //
 // # Delivery
 //
-// A part's events pass through a window, in which each key has a queue. A queue that fails or is slow leaves the window, keeps 64
-// KiB in memory, and reads the rest again by its key. The ledger has two records for each part. One holds the position before
-// which all events have been delivered; earlier releases read it too. The other holds the keys that are behind and the counts of
-// attempts, and exists only while there are any.
+// A partition's events pass through a window, in which each key has a queue. A queue that fails or is slow leaves the window,
+// keeps 64 KiB in memory, and reads the rest again by its key. The ledger has two records for each partition. One holds the
+// position before which all events have been delivered; earlier releases read it too. The other holds the keys that are behind
+// and the counts of attempts, and exists only while there are any.
 //
-// Events that wait behind the first event of their key are sent in the same call, as a series (a batch) of up to 64 more events
-// and 32 KiB. No event waits for a series to fill. The grain's silo starts no further event of a series after 10 ms
+// Events that wait behind the first event of their key are sent in the same call, as a batch of up to 64 more events
+// and 32 KiB. No event waits for a batch to fill. The grain's silo starts no further event of a batch after 10 ms
 // (tuning.Values.SeriesTime). Its reply has the outcome of the last event that ran, and the number of events that succeeded
 // before it. The sender keeps the rest, and next sends about twice as many events as the grain handled. Events are sent one by
-// one if the method has //grain:tries 1, if they were in a series that has failed, or if events of the key were deleted within
+// one if the method has //grain:tries 1, if they were in a batch that has failed, or if events of the key were deleted within
 // the last minute. A deletion has that effect on one in 256 other keys too.
 package stream
 
@@ -85,16 +85,16 @@ package stream
 // A provider (wire.EventLog, "the log" below) stores the events. Grains and silos use the log directly. Clients call a
 // publisher grain, which uses the log for them (stream.go, kind.go). There are two ways to deliver events to grains:
 //
-//   - Subscribed methods. A deliverer (deliver.go) starts a partDelivery (part.go) for each part that its silo holds. The
-//     partDelivery reads the part, and calls the grains. A tracker (tracker.go) records which events are delivered, and
-//     progress.go encodes that progress for the ledger.
+//   - Subscribed methods. A deliverer (deliver.go) starts a partitionDelivery (part.go) for each partition that its silo holds.
+//     The partitionDelivery reads the partition, and calls the grains. A tracker (tracker.go) records which events are delivered,
+//     and progress.go encodes that progress for the ledger.
 //   - Subscribe. One goroutine reads one key, and runs each event in a turn of the grain (subscribe.go, attempts.go).
 //
 // At least once
 //
 // The progress in the ledger only ever covers events that have succeeded, have become dead letters, were deleted or have expired.
-// It is written only afterwards, and the part's next silo starts from it. So a crash causes redeliveries, but skips no event. A
-// part that moves first waits up to 30 seconds for its calls in flight, and writes its progress.
+// It is written only afterwards, and the partition's next silo starts from it. So a crash causes redeliveries, but skips no
+// event. A partition that moves first waits up to 30 seconds for its calls in flight, and writes its progress.
 //
 // Marks
 //
@@ -106,17 +106,15 @@ package stream
 // Terms
 //
 //   - topic: the events of one key of a stream.
-//   - part: a partition, one of the 16 sets into which a hash divides the keys of a stream.
+//   - partition: one of the 16 sets into which a hash divides the keys of a stream. The API calls it a [Part].
 //   - mark: an element of a read that is not an event. See above, and wire.EventMark.
-//   - name of an event: its ID, by which the log deduplicates a repeated publish.
-//   - window: the most recently read events of a part, from the oldest one whose delivery the reader still waits for.
+//   - window: the most recently read events of a partition, from the oldest one whose delivery the reader still waits for.
 //   - queue: the undelivered events of one key, a keyQueue.
 //   - behind: describes a queue or key that the window no longer waits for, because it fails or is slow.
 //   - spilled: describes a queue that keeps only some of its events in memory, and must read the others from the log again.
-//   - series: a batch of events of one key that are sent to the grain in one call.
-//   - progress: which events of a part were delivered. The ledger has it in two records. The plain record names no keys, and
+//   - progress: which events of a partition were delivered. The ledger has it in two records. The plain record names no keys, and
 //     earlier releases read it too. The full record also has the keys that are behind, and the counts of attempts.
-//   - reader: the goroutine that reads a part or a topic from the log.
+//   - reader: the goroutine that reads a partition or a topic from the log.
 //   - slot: a set of grain IDs that one silo serves at a time. Its fencing token increases when it moves to another silo.
 //   - turn: one execution of a method or a timer in a grain.
 //   - durable call: a call that a transaction stores, and that is made after the commit.

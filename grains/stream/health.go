@@ -10,9 +10,9 @@ import (
 )
 
 // This file reports on subscribed methods for siloctl status and the metrics. The goroutines of part.go count events and record
-// failures as they run. The silo calls examine, which collects them from the parts that this silo delivers.
+// failures as they run. The silo calls examine, which collects them from the partitions that this silo delivers.
 
-// receiver is a subscribed method on one silo, with the counters that all its parts on that silo share.
+// receiver is a subscribed method on one silo, with the counters that all its partitions on that silo share.
 type receiver struct {
 	Handler
 	delivered, failed, expiries atomic.Int64
@@ -58,8 +58,8 @@ func (r *receiver) mayWarn() bool {
 	return now-last >= int64(warnInterval) && r.lastWarned.CompareAndSwap(last, now)
 }
 
-// reportExpiry reports to administrators that events of a part or a grain have expired unread.
-func (f *partDelivery) reportExpiry(subject string, mark wire.Event) {
+// reportExpiry reports to administrators that events of a partition or a grain have expired unread.
+func (f *partitionDelivery) reportExpiry(subject string, mark wire.Event) {
 	upTo := mark.Position
 	if mark.OrDeleted {
 		subject += " (" + orDeletedText + ")"
@@ -71,7 +71,7 @@ func (f *partDelivery) reportExpiry(subject string, mark wire.Event) {
 		slog.String("method", f.kind+"."+f.Handler.method), slog.String("of", subject), slog.Uint64("up to", upTo))
 }
 
-// examine reports the health warnings and metrics of the parts that this silo delivers.
+// examine reports the health warnings and metrics of the partitions that this silo delivers.
 func (d *deliverer) examine(findings *wire.Findings) {
 	for _, r := range d.receivers {
 		method := d.kind + "." + r.method
@@ -88,7 +88,7 @@ func (d *deliverer) examine(findings *wire.Findings) {
 
 		waiting := 0
 		lag := time.Duration(0)
-		for _, f := range d.partsOf(r) {
+		for _, f := range d.partitionsOf(r) {
 			f.readFailure.Report(findings, fromTemplate(warnReadFails))
 			f.rereadFailure.Report(findings, fromTemplate(warnReadFails))
 			f.ledgerFailure.Report(findings, fromTemplate(warnProgressFails))
@@ -120,22 +120,22 @@ func (d *deliverer) examine(findings *wire.Findings) {
 	}
 }
 
-// partsOf returns the parts of a method that this silo delivers.
-func (d *deliverer) partsOf(r *receiver) (parts []*partDelivery) {
+// partitionsOf returns the partitions of a method that this silo delivers.
+func (d *deliverer) partitionsOf(r *receiver) (partitions []*partitionDelivery) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	for p, w := range d.workers {
 		if p.receiver == r {
-			parts = append(parts, w.partDelivery)
+			partitions = append(partitions, w.partitionDelivery)
 		}
 	}
 
-	return parts
+	return partitions
 }
 
 // eachQueue calls do for each queue, with f.mu held.
-func (f *partDelivery) eachQueue(do func(*keyQueue)) {
+func (f *partitionDelivery) eachQueue(do func(*keyQueue)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 

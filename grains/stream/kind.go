@@ -34,8 +34,8 @@ func kindOf[E any](name string, codec wire.Codec[E], declErr error) wire.Kind {
 	return wire.NewEventKind(publisher, wire.EventKind{Codec: codec, Memory: NewMemory, Renamed: renameEvent, Problem: declErr})
 }
 
-// renameEvent returns the encoded arguments of a publishing call, with rename applied to the event's name. This is how a name
-// chosen by a session is scoped to its principal. renameEvent leaves other calls unchanged. It also leaves a name that is too
+// renameEvent returns the encoded arguments of a publishing call, with rename applied to the event's ID. This is how an ID
+// chosen by a session is scoped to its principal. renameEvent leaves other calls unchanged. It also leaves an ID that is too
 // long unchanged, so that the method refuses it.
 func renameEvent(method uint32, args []byte, rename func(string) string) []byte {
 	if method != publishMethod.Number && method != publishLaterMethod.Number {
@@ -117,11 +117,11 @@ type errDeadlineInDoubt struct{}
 func (errDeadlineInDoubt) Error() string   { return wire.ErrUnknown.Error() }
 func (errDeadlineInDoubt) Unwrap() []error { return []error{wire.ErrUnknown, context.DeadlineExceeded} }
 
-// longestCallKey is a placeholder for the name that a transaction's event gets after the commit. Admit checks the event's size
+// longestCallKey is a placeholder for the ID that a transaction's event gets after the commit. Admit checks the event's size
 // with it.
 const longestCallKey = "0123456789abcdef-0123456789abcdef"
 
-// publishLaterMethod is the durable call that Publish makes inside a transaction. Its function Admit refuses a bad key, name or
+// publishLaterMethod is the durable call that Publish makes inside a transaction. Its function Admit refuses a bad key, ID or
 // size before the commit.
 var publishLaterMethod = wire.Method[event, struct{}]{
 	Number: 2, Name: "PublishLater", Traits: wire.Traits{Durable: true}, Args: eventCodec, Result: wire.EmptyCodec,

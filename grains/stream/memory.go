@@ -14,7 +14,7 @@ import (
 )
 
 // This file is the provider for tests: a wire.EventLog that keeps each stream as a slice in memory. It imitates the behavior of
-// NATS that grains can observe: it deduplicates events by name for two minutes, expires the oldest events, and yields marks.
+// NATS that grains can observe: it deduplicates events by ID for two minutes, expires the oldest events, and yields marks.
 // Events expire only when the stream is used.
 
 // NewMemory returns a Config.Streams that keeps all events in the memory of this process, for tests. Give the same provider to
@@ -27,7 +27,7 @@ func NewMemoryWith(r Retention) wire.EventProvider {
 }
 
 const (
-	// dedupWindow is how long an event's name suppresses duplicates, as in NATS.
+	// dedupWindow is how long an event's ID suppresses duplicates, as in NATS.
 	dedupWindow = 2 * time.Minute
 	// readAhead is how many bytes a reader takes at a time.
 	readAhead = 256 << 10
@@ -52,20 +52,20 @@ type memoryStream struct {
 	expired  uint64        // the position of the last event that has expired
 	events   []storedEvent // its elements never change, so readers use them without the lock
 	bytes    int64
-	names    map[eventName]stamp
-	deleted  map[[sha256.Size]byte]stamp // hashed names of deleted events. They suppress duplicates for the rest of dedupWindow, as in NATS
+	recent   map[dedupKey]stamp
+	deleted  map[[sha256.Size]byte]stamp // hashed IDs of deleted events. They suppress duplicates for the rest of dedupWindow, as in NATS
 	appended chan struct{}               // closed and replaced by each Append, to wake readers
 }
 
 type storedEvent struct {
 	wire.Event
-	part int
+	partition int
 }
 
-// eventName is the name of an event, with its key.
-type eventName struct{ key, id string }
+// dedupKey is the ID of an event, with its key.
+type dedupKey struct{ key, id string }
 
-func (n eventName) hash() [sha256.Size]byte {
+func (n dedupKey) hash() [sha256.Size]byte {
 	return sha256.Sum256(fmt.Appendf(nil, "%q%q", n.key, n.id))
 }
 
@@ -95,7 +95,7 @@ func (m *memory) streamOf(stream string) *memoryStream {
 
 	s := m.streams[stream]
 	if s == nil {
-		s = &memoryStream{Retention: m.retention, names: map[eventName]stamp{}, deleted: map[[sha256.Size]byte]stamp{}, appended: make(chan struct{})}
+		s = &memoryStream{Retention: m.retention, recent: map[dedupKey]stamp{}, deleted: map[[sha256.Size]byte]stamp{}, appended: make(chan struct{})}
 		m.streams[stream] = s
 	}
 
@@ -106,8 +106,8 @@ func (m *memory) streamOf(stream string) *memoryStream {
 func (s *memoryStream) expire() {
 	for len(s.events) > 0 && (s.MaxBytes > 0 && s.bytes > s.MaxBytes || s.MaxAge > 0 && time.Since(s.events[0].Time) > s.MaxAge) {
 		e := s.events[0].Event
-		if name := (eventName{e.Key, e.ID}); s.names[name].position == e.Position {
-			delete(s.names, name)
+		if dedup := (dedupKey{e.Key, e.ID}); s.recent[dedup].position == e.Position {
+			delete(s.recent, dedup)
 		}
 		s.events, s.expired, s.bytes = s.events[1:], e.Position, s.bytes-int64(eventSize(e))
 	}
@@ -123,13 +123,13 @@ func (m *memory) Append(_ context.Context, stream string, e wire.Event) (uint64,
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	name := eventName{e.Key, e.ID}
-	if stored, found := s.names[name]; found && time.Since(stored.time) <= dedupWindow+e.Age.Abs() {
+	dedup := dedupKey{e.Key, e.ID}
+	if stored, found := s.recent[dedup]; found && time.Since(stored.time) <= dedupWindow+e.Age.Abs() {
 		return stored.position, nil
 	}
 
 	if len(s.deleted) > 0 {
-		if stored, found := s.deleted[name.hash()]; found && time.Since(stored.time) <= dedupWindow {
+		if stored, found := s.deleted[dedup.hash()]; found && time.Since(stored.time) <= dedupWindow {
 			return stored.position, nil
 		}
 	}
@@ -141,7 +141,7 @@ func (m *memory) Append(_ context.Context, stream string, e wire.Event) (uint64,
 	s.events, s.bytes = append(s.events, storedEvent{e, Part(e.Key)}), s.bytes+int64(eventSize(e))
 
 	if e.ID != "" {
-		s.names[name] = stamp{e.Position, e.Time}
+		s.recent[dedup] = stamp{e.Position, e.Time}
 	}
 
 	s.expire()
@@ -167,9 +167,9 @@ func (m *memory) Delete(_ context.Context, stream, key string) (Deleted, error) 
 		}
 
 		s.bytes -= int64(eventSize(e.Event))
-		if name := (eventName{key, e.ID}); e.ID != "" {
-			delete(s.names, name)
-			s.deleted[name.hash()] = stamp{e.Position, e.Time}
+		if dedup := (dedupKey{key, e.ID}); e.ID != "" {
+			delete(s.recent, dedup)
+			s.deleted[dedup.hash()] = stamp{e.Position, e.Time}
 		}
 	}
 
@@ -216,7 +216,7 @@ func (m *memory) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Eve
 			bytes := 0
 			events = events[sort.Search(len(events), func(i int) bool { return events[i].Position > after }):]
 			for ; len(events) > 0 && bytes < readAhead; events = events[1:] {
-				if e := &events[0]; q.Part != 0 && e.part == q.Part || q.Part == 0 && e.Key == q.Key {
+				if e := &events[0]; q.Part != 0 && e.partition == q.Part || q.Part == 0 && e.Key == q.Key {
 					after, bytes = e.Position, bytes+eventSize(e.Event)
 					if !yield(e.Event, nil) {
 						return

@@ -121,7 +121,7 @@ func ParseKeyToken(token string) (string, error) {
 	return string(b), nil
 }
 
-// Part returns the part (partition) of a stream that the events of a key are in, from 1 to wire.EventParts. The NATS server
+// Part returns the partition of a stream that the events of a key are in, from 1 to wire.EventParts. The NATS server
 // computes the same partition from the key's token.
 func Part(key string) int {
 	h := fnv.New32a()

@@ -15,32 +15,32 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file delivers one part of a stream to one subscribed method. The deliverer (deliver.go) starts run when this silo
-// gets the part. run loads the part's progress from the ledger, and then reads the log into the tracker (tracker.go). Each
-// key with undelivered events has a goroutine, deliverKey, which calls the key's grain until each event has succeeded or is
+// This file delivers one partition of a stream to one subscribed method. The deliverer (deliver.go) starts run when this silo
+// gets the partition. run loads the partition's progress from the ledger, and then reads the log into the tracker (tracker.go).
+// Each key with undelivered events has a goroutine, deliverKey, which calls the key's grain until each event has succeeded or is
 // a dead letter. One more goroutine, flush, writes the progress back. All of them use the tracker under mu.
 
 const (
 	// flushInterval is how often the progress is written to the ledger, if it has changed.
 	flushInterval = 500 * time.Millisecond
-	// idleFlushInterval is how often the progress is written if only other parts had events. The stored position then moves past
-	// those events, so their expiry is not mistaken for a loss in this part.
+	// idleFlushInterval is how often the progress is written if only other partitions had events. The stored position then moves
+	// past those events, so their expiry is not mistaken for a loss in this partition.
 	idleFlushInterval = 30 * time.Second
-	// maxRefills is how many queues of a part may read the log concurrently.
+	// maxRefills is how many queues of a partition may read the log concurrently.
 	maxRefills = 8
 )
 
-// partDelivery delivers a part, for as long as this silo holds the part's slot under one fencing token.
-type partDelivery struct {
+// partitionDelivery delivers a partition, for as long as this silo holds the partition's slot under one fencing token.
+type partitionDelivery struct {
 	*deliverer
-	part
+	partition
 	token      uint64
 	calls      sync.WaitGroup // the goroutines of deliverKey
 	inFlight   atomic.Int32   // how many of them are in a call
 	spaceFreed chan struct{}  // capacity one: wakes the reader when the window may have space
 	refills    chan struct{}  // a semaphore with capacity maxRefills
 
-	// The current failures, for examine: reading the part, reading a key again, using the ledger, and too many keys behind.
+	// The current failures, for examine: reading the partition, reading a key again, using the ledger, and too many keys behind.
 	readFailure, rereadFailure, ledgerFailure, overflowFailure wire.Failing
 
 	mu      sync.Mutex
@@ -48,11 +48,11 @@ type partDelivery struct {
 	changed bool     // whether the progress has changed since the last flush
 }
 
-// run delivers the part until ctx ends. It then waits for the calls in flight, and writes the progress once more.
-func (f *partDelivery) run(ctx context.Context) {
+// run delivers the partition until ctx ends. It then waits for the calls in flight, and writes the progress once more.
+func (f *partitionDelivery) run(ctx context.Context) {
 	f.spaceFreed = make(chan struct{}, 1)
 	f.refills = make(chan struct{}, maxRefills)
-	id := f.partID(f.part)
+	id := f.partitionID(f.partition)
 	records := [...]ledgerRecord{{id: id}, {id: wire.NewID(id.Kind(), id.Key()+behindSuffix)}}
 	var p progress
 	opened := f.retry(ctx, &f.ledgerFailure, func() (err error) {
@@ -94,7 +94,7 @@ func (f *partDelivery) run(ctx context.Context) {
 }
 
 // retry calls attempt until it succeeds, and records each outcome in failing. It returns false if ctx ends first.
-func (f *partDelivery) retry(ctx context.Context, failing *wire.Failing, attempt func() error) bool {
+func (f *partitionDelivery) retry(ctx context.Context, failing *wire.Failing, attempt func() error) bool {
 	for n := 0; ctx.Err() == nil; n++ {
 		start := time.Now()
 		err := attempt()
@@ -131,8 +131,8 @@ var (
 	errTooManyBehind = errors.New("a partition of the stream has reached its limit of keys that are behind")
 )
 
-// read reads the part until an error occurs. The queues keep delivering meanwhile.
-func (f *partDelivery) read(ctx context.Context) error {
+// read reads the partition until an error occurs. The queues keep delivering meanwhile.
+func (f *partitionDelivery) read(ctx context.Context) error {
 	timer := time.NewTimer(windowWait)
 	defer timer.Stop()
 
@@ -164,7 +164,7 @@ func (f *partDelivery) read(ctx context.Context) error {
 		switch e.Mark {
 		case wire.MarkExpired:
 			f.reportExpiry(fmt.Sprint("part ", f.number), e)
-		case wire.MarkExpiredBefore: // not certainly a loss: earlier releases record no progress for a part that is idle
+		case wire.MarkExpiredBefore: // not certainly a loss: earlier releases record no progress for a partition that is idle
 			f.Logger.Warn("events may have expired while no silo delivered them", slog.String("stream", f.stream),
 				slog.String("method", f.kind+"."+f.Handler.method), slog.Int("part", f.number), slog.Uint64("up to", e.Position))
 		}
@@ -175,7 +175,7 @@ func (f *partDelivery) read(ctx context.Context) error {
 
 // enqueue waits for space in the window, adds an event to the tracker, and starts a goroutine if the key has none. It returns
 // false if ctx ends first.
-func (f *partDelivery) enqueue(ctx context.Context, e wire.Event, timer *time.Timer) bool {
+func (f *partitionDelivery) enqueue(ctx context.Context, e wire.Event, timer *time.Timer) bool {
 	for ctx.Err() == nil {
 		now := time.Now()
 		f.mu.Lock()
@@ -212,7 +212,7 @@ func (f *partDelivery) enqueue(ctx context.Context, e wire.Event, timer *time.Ti
 }
 
 // update calls do with f.mu held, marks the progress as changed, and wakes the reader to check the window again.
-func (f *partDelivery) update(do func()) {
+func (f *partitionDelivery) update(do func()) {
 	f.mu.Lock()
 	do()
 	f.changed = true
@@ -225,8 +225,8 @@ func (f *partDelivery) update(do func()) {
 }
 
 // deliverKey delivers the events of one key, one after the other, until its queue is empty. If ctx ends, it leaves the rest
-// to the part's next silo.
-func (f *partDelivery) deliverKey(ctx context.Context, q *keyQueue) {
+// to the partition's next silo.
+func (f *partitionDelivery) deliverKey(ctx context.Context, q *keyQueue) {
 	for more := true; more && ctx.Err() == nil; {
 		f.mu.Lock()
 		e, ok := f.tracker.first(q)
@@ -245,7 +245,7 @@ func (f *partDelivery) deliverKey(ctx context.Context, q *keyQueue) {
 
 // refill reads the next events of a queue that has spilled, up to queueBytes, from the log. more reports whether the queue has
 // events left.
-func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ error) {
+func (f *partitionDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ error) {
 	select {
 	case f.refills <- struct{}{}:
 		defer func() { <-f.refills }()
@@ -272,7 +272,7 @@ func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ er
 			return true, err
 		}
 
-		if e.Mark == 0 && e.Position <= last { // the part's reader adds later events
+		if e.Mark == 0 && e.Position <= last { // the partition's reader adds later events
 			size += eventSize(e)
 			if size > queueBytes && len(events) > 0 {
 				upTo = e.Position - 1
@@ -300,10 +300,10 @@ func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ er
 }
 
 // deliverWithRetries calls the method with the first event of a queue until it has succeeded, or the event is a dead letter or
-// deleted. A series may make a later event the first. A call that no grain has accepted is repeated without counting as an
+// deleted. A batch may make a later event the first. A call that no grain has accepted is repeated without counting as an
 // attempt. The same holds, for up to wire.OutageTime, for a call that fails because a grain that it called lost its silo. It
 // returns false if ctx ends first.
-func (f *partDelivery) deliverWithRetries(ctx context.Context, q *keyQueue, e wire.Event) (done bool) {
+func (f *partitionDelivery) deliverWithRetries(ctx context.Context, q *keyQueue, e wire.Event) (done bool) {
 	grainID := wire.NewID(f.kind, e.Key)
 	limit := f.maxAttempts()
 	var outageStart time.Time // when the event first failed because a silo was lost
@@ -376,7 +376,7 @@ func (f *partDelivery) deliverWithRetries(ctx context.Context, q *keyQueue, e wi
 }
 
 // skipIfDeleted reports whether e, the first event of a queue, was deleted. If so, it clears the queue's health warning.
-func (f *partDelivery) skipIfDeleted(q *keyQueue, e wire.Event) bool {
+func (f *partitionDelivery) skipIfDeleted(q *keyQueue, e wire.Event) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -389,7 +389,7 @@ func (f *partDelivery) skipIfDeleted(q *keyQueue, e wire.Event) bool {
 }
 
 // waitToRetry waits between two attempts to deliver an event. A deletion of the event ends the wait.
-func (f *partDelivery) waitToRetry(ctx context.Context, q *keyQueue, e wire.Event, d time.Duration) {
+func (f *partitionDelivery) waitToRetry(ctx context.Context, q *keyQueue, e wire.Event, d time.Duration) {
 	wake := make(chan struct{}, 1)
 	f.mu.Lock()
 	q.wake = wake
@@ -409,7 +409,7 @@ func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
 }
 
 // argsOf returns the argument with which ReceiveEvent delivers e.
-func (f *partDelivery) argsOf(e wire.Event) deliveryRequest {
+func (f *partitionDelivery) argsOf(e wire.Event) deliveryRequest {
 	if len(e.Data) > f.events.MaxMessage() {
 		return deliveryRequest{Method: f.Handler.method, At: e.Position, Large: true, Origin: e.Origin}
 	}
@@ -417,7 +417,7 @@ func (f *partDelivery) argsOf(e wire.Event) deliveryRequest {
 }
 
 // recordFailure records why the first event of a queue is still undelivered.
-func (f *partDelivery) recordFailure(q *keyQueue, attempts int, template *wire.Trouble, err error) {
+func (f *partitionDelivery) recordFailure(q *keyQueue, attempts int, template *wire.Trouble, err error) {
 	f.update(func() {
 		next := &warning{template, err, time.Now()}
 		if q.warning != nil {
@@ -430,7 +430,7 @@ func (f *partDelivery) recordFailure(q *keyQueue, attempts int, template *wire.T
 }
 
 // giveUp turns an event into a dead letter. It returns false if ctx ends first.
-func (f *partDelivery) giveUp(ctx context.Context, q *keyQueue, e wire.Event, attempts int, cause error) bool {
+func (f *partitionDelivery) giveUp(ctx context.Context, q *keyQueue, e wire.Event, attempts int, cause error) bool {
 	args := f.argsOf(e)
 	args.Again = true
 	letter := wire.Letter{
@@ -478,9 +478,9 @@ type ledgerRecord struct {
 }
 
 // flush periodically writes the progress to its two ledger records, the plain one in records[0] and the full one in records[1]
-// (see the type progress), and once more when ctx ends. It stops early if another silo has taken over. upTo is how far the part
-// had been read at the last write.
-func (f *partDelivery) flush(ctx context.Context, records []ledgerRecord, upTo uint64) {
+// (see the type progress), and once more when ctx ends. It stops early if another silo has taken over. upTo is how far the
+// partition had been read at the last write.
+func (f *partitionDelivery) flush(ctx context.Context, records []ledgerRecord, upTo uint64) {
 	ticker := time.NewTicker(flushInterval)
 	defer ticker.Stop()
 
@@ -525,18 +525,18 @@ func (f *partDelivery) flush(ctx context.Context, records []ledgerRecord, upTo u
 	}
 }
 
-// holds reports whether this silo still holds the part, and the part is not about to move.
-func (f *partDelivery) holds() bool {
-	token, held := f.Holds(f.partID(f.part))
+// holds reports whether this silo still holds the partition, and the partition is not about to move.
+func (f *partitionDelivery) holds() bool {
+	token, held := f.Holds(f.partitionID(f.partition))
 	return held && token == f.token
 }
 
 var errTakenOver = errors.New("another silo delivers the part")
 
 // write replaces a record by compare-and-swap. If another silo has written the record meanwhile, write replaces it only
-// while this silo holds the part: the other write was then the last one of the part's previous silo. Otherwise it returns
-// errTakenOver.
-func (f *partDelivery) write(n *ledgerRecord, value []byte) (err error) {
+// while this silo holds the partition: the other write was then the last one of the partition's previous silo. Otherwise it
+// returns errTakenOver.
+func (f *partitionDelivery) write(n *ledgerRecord, value []byte) (err error) {
 	ctx, cancel := context.WithTimeout(f.callCtx, 4*flushInterval)
 	defer cancel()
 

@@ -6,11 +6,12 @@ import (
 	"time"
 )
 
-// This file encodes how far a part has been delivered. The tracker produces a progress value, partDelivery.flush writes it to the
-// ledger, and the part's next silo starts from it. Events that were delivered after the last write are redelivered.
+// This file encodes how far a partition has been delivered. The tracker produces a progress value, partitionDelivery.flush writes
+// it to the ledger, and the partition's next silo starts from it. Events that were delivered after the last write are
+// redelivered.
 
-// progress describes which events of a part were delivered: all events up to upTo and the events whose positions are in the field
-// had, except for the ranges of positions that the field behind lists by key.
+// progress describes which events of a partition were delivered: all events up to upTo and the events whose positions are in the
+// field deliveredAhead, except for the ranges of positions that the field behind lists by key.
 //
 // The ledger stores it in two records. The full record has all of these fields, and exists only while keys are behind or attempts
 // have failed. Silos of earlier releases know only the other record, called the plain record, so its position stays before the

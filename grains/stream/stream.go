@@ -174,7 +174,7 @@ const (
 	replyTime = 200 * time.Millisecond
 )
 
-// newID returns a random, unique event name.
+// newID returns a random, unique event ID.
 func newID() string {
 	return strconv.FormatUint(rand.Uint64(), 36) + strconv.FormatUint(rand.Uint64(), 36)
 }

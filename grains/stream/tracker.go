@@ -7,13 +7,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the bookkeeping of one partDelivery (part.go), which calls it under its lock. Events enter a window in the
+// This file is the bookkeeping of one partitionDelivery (part.go), which calls it under its lock. Events enter a window in the
 // order of their positions, and each also joins the queue of its key. The window drops its oldest events once they are
 // delivered, and the reader waits while it is full. If it is full because its oldest event fails or is slow, that event's
 // queue falls behind: the window no longer waits for it. Such a queue keeps few events in memory, and reads the others from
 // the log again by its key. So it holds up no other key, however many events it has.
 
-// The limits of a part's memory use.
+// The limits of a partition's memory use.
 const (
 	windowEvents, windowBytes = 1024, 8 << 20
 	// windowWait is how long a full window waits for its oldest event if most other events are undelivered too. That indicates a
@@ -22,16 +22,16 @@ const (
 	// queueBytes limits the events that a queue has in memory while it is behind. It may always have one event.
 	queueBytes = 64 << 10
 	// behindBytes limits the events in memory of all queues that are behind, and behindKeyBytes limits the bytes of their keys in
-	// the progress record. Beyond either limit the part waits: so many keys fail only in an outage, and reading further would
-	// only create more dead letters.
+	// the progress record. Beyond either limit the partition waits: so many keys fail only in an outage, and reading further
+	// would only create more dead letters.
 	behindBytes, behindKeyBytes = 64 << 20, 32 << 10
 	// keyOverhead is how many bytes a key takes in the progress record in addition to its text.
 	keyOverhead = 40
 )
 
-// tracker knows which events of a part were read and are not delivered yet. It does no I/O, and its owner locks it.
+// tracker knows which events of a partition were read and are not delivered yet. It does no I/O, and its owner locks it.
 type tracker struct {
-	readUpTo uint64 // the part was read up to here
+	readUpTo uint64 // the partition was read up to here
 	newest   newest
 	window   []entry
 	queues   map[string]*keyQueue // the queues that have undelivered events, by key
@@ -64,7 +64,7 @@ type keyQueue struct {
 	loaded  []wire.Event  // the events in memory. The first is being delivered
 	bytes   int           // the size of loaded
 	waiting int           // the number of undelivered events, including spilled ones, as far as this silo has seen them
-	last    uint64        // the position of the key's newest event that the part's reader has read
+	last    uint64        // the position of the key's newest event that the partition's reader has read
 	deleted uint64        // the events up to here are skipped
 	wake    chan struct{} // capacity one: a deletion ends the delay between attempts. Nil before the first delay
 
@@ -75,7 +75,7 @@ type keyQueue struct {
 	spilledAfter uint64
 
 	// Only the queue's goroutine uses these two.
-	seriesLen     int    // how many events may be sent with the first; 0 before the first series
+	batchLen      int    // how many events may be sent with the first; 0 before the first batch
 	unbatchedUpTo uint64 // the events up to here are sent one by one
 
 	// The following fields describe the first event.
@@ -189,7 +189,8 @@ func (t *tracker) trimWindow() {
 	}
 }
 
-// add adds the next event of the part, for which the window must have space. It returns the event's queue if the queue is new.
+// add adds the next event of the partition, for which the window must have space. It returns the event's queue if the queue is
+// new.
 func (t *tracker) add(e wire.Event, now time.Time) (newQueue *keyQueue) {
 	defer t.trimWindow()
 
@@ -285,9 +286,9 @@ func (t *tracker) hasMore(q *keyQueue) bool {
 }
 
 // progress returns which events were delivered. Each event that was read is in the window or has left it. progress.upTo is right
-// before the window, and progress.had lists the delivered events inside it. An event that has left the window was delivered,
-// unless its queue is behind: then it is in the span from the queue's first undelivered event up to keyQueue.lastEvicted. The
-// next silo reads the part after upTo, and those spans by their keys.
+// before the window, and progress.deliveredAhead lists the delivered events inside it. An event that has left the window was
+// delivered, unless its queue is behind: then it is in the span from the queue's first undelivered event up to
+// keyQueue.lastEvicted. The next silo reads the partition after upTo, and those spans by their keys.
 //
 // progress also drops the entries of t.deliveredAhead, t.deleted and t.attempts that the reader has passed.
 func (t *tracker) progress() progress {

@@ -33,8 +33,8 @@ func earlier(t *testing.T, record []byte) (upTo uint64, deliveredAhead map[uint6
 	return upTo, deliveredAhead
 }
 
-// A part is delivered while some keys stall for long, and it is handed over again and again. Each event is delivered once and
-// in the order of its key, memory and records stay bounded, and no record claims an event that was not delivered.
+// A partition is delivered while some keys stall for long, and it is handed over again and again. Each event is delivered once
+// and in the order of its key, memory and records stay bounded, and no record claims an event that was not delivered.
 func TestATrackDeliversEachEventOnce(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(12) {
@@ -121,7 +121,7 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 	}
 }
 
-// When all keys fail, the part waits, and its record fits an entry of the ledger.
+// When all keys fail, the partition waits, and its record fits an entry of the ledger.
 func TestTheKeysThatAreBehindAreBounded(t *testing.T) {
 	t.Parallel()
 

@@ -29,7 +29,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
 
-// gathered is what a cluster has told.
+// gathered is the telemetry that a cluster has emitted.
 type gathered struct {
 	spans  *tracetest.SpanRecorder
 	reader *metric.ManualReader

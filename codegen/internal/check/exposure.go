@@ -16,24 +16,24 @@ import (
 // omitted, two builds that compute different results would get the same hash. So the rules here err on the side of including too
 // much, at the cost that a harmless change may change the hash.
 //
-// While the normalizer walks the code, noteCall and noteReference record which types are exposed, that is, passed to code of
-// other Go modules. Where the type is not known, all types count as exposed. writeExposed then adds the methods and names of
-// those types to the normal form. Those methods may expose more, so normalizer.finish repeats both steps until nothing new is
-// found.
+// While the normalizer walks the code, noteCall and noteReference record which types escape, that is, are passed to code of
+// other Go modules. Where the type is not known, all types count as escaping. writeEscaped then adds the methods and names of
+// those types to the normal form. Those methods may let more types escape, so normalizer.finish repeats both steps until nothing
+// new is found.
 //
 // n.includes reports whether a package's source is part of the normal form. Martinelli's own packages count as another module.
 // n.named holds the named types of included packages that have been encountered so far. n.put writes text, and n.writeObject
 // writes a reference to a function and queues its body.
 
-// exposure is what code depends on without naming it. A call through an interface runs a method of whichever type the interface
-// holds. A function of another module that gets a value in an interface may call its exported methods, as fmt calls String, and
-// may read the names of its type and fields, as encoding/json does.
-type exposure struct {
+// escapeAnalysis records what code depends on without naming it. A call through an interface runs a method of whichever type the
+// interface holds. A function of another module that gets a value in an interface may call its exported methods, as fmt calls
+// String, and may read the names of its type and fields, as encoding/json does.
+type escapeAnalysis struct {
 	dispatched    map[string]bool     // names of the interface methods that the code mentions; normalizer.writeObject adds them
 	visibilities  typeutil.Map        // maps named types to their visibility
 	minVisibility visibility          // the minimum visibility, which applies to every type
 	inKnownCall   map[*ast.Ident]bool // uses of other modules' functions that noteCall has dealt with
-	written       map[exposedPart]bool
+	written       map[escapedMember]bool
 }
 
 // visibility is how much of a type the code of other Go modules may observe at run time.
@@ -44,15 +44,15 @@ const (
 	seesNames              // and also the names of the type and of its fields
 )
 
-// exposedPart identifies a part of normalizer.named[typeIndex] that writeExposed has written: one method or, if method is "", the
-// names of the type and its fields.
-type exposedPart struct {
+// escapedMember identifies a member of normalizer.named[typeIndex] that writeEscaped has written: one method or, if method is "",
+// the names of the type and its fields.
+type escapedMember struct {
 	typeIndex int
 	method    string
 }
 
-func newExposure() exposure {
-	return exposure{dispatched: map[string]bool{}, inKnownCall: map[*ast.Ident]bool{}, written: map[exposedPart]bool{}}
+func newEscapeAnalysis() escapeAnalysis {
+	return escapeAnalysis{dispatched: map[string]bool{}, inKnownCall: map[*ast.Ident]bool{}, written: map[escapedMember]bool{}}
 }
 
 // verbPrintingNames matches the verbs of package fmt that print names: %T, %+v and %#v.
@@ -81,7 +81,8 @@ func (n *normalizer) visibilityOf(f *types.Func, call *ast.CallExpr) visibility 
 	return seesNames
 }
 
-// noteCall records what a call of another module's function exposes: all its arguments, if any parameter takes an interface.
+// noteCall records what escapes through a call of another module's function: all its arguments, if any parameter takes an
+// interface.
 func (n *normalizer) noteCall(call *ast.CallExpr) {
 	f := callee(n.info, call)
 	if f == nil || f.Pkg() == nil || n.includes(f.Pkg()) {
@@ -97,12 +98,12 @@ func (n *normalizer) noteCall(call *ast.CallExpr) {
 
 	if takesInterface(f.Origin().Signature().Params()) {
 		for _, arg := range call.Args {
-			n.expose(n.info.TypeOf(arg), n.visibilityOf(f, call))
+			n.markEscaped(n.info.TypeOf(arg), n.visibilityOf(f, call))
 		}
 	}
 }
 
-// noteReference records what a use of another module's function exposes, besides the arguments of a call. A function that
+// noteReference records what escapes through a use of another module's function, besides the arguments of a call. A function that
 // takes interfaces and is used as a value may get any type. A generic function may reflect on its type arguments, except in
 // a few known packages.
 func (n *normalizer) noteReference(id *ast.Ident, o types.Object) {
@@ -117,7 +118,7 @@ func (n *normalizer) noteReference(id *ast.Ident, o types.Object) {
 
 	if path := f.Pkg().Path(); !slices.Contains([]string{"cmp", "slices", "maps", "iter", flowPath}, path) {
 		for t := range n.info.Instances[id].TypeArgs.Types() {
-			n.expose(t, seesNames)
+			n.markEscaped(t, seesNames)
 		}
 	}
 }
@@ -131,8 +132,8 @@ func takesInterface(t types.Type) bool {
 	return types.IsInterface(t) || slices.ContainsFunc(componentsOf(t), takesInterface)
 }
 
-// expose records that another module gets values of t, and so of the types that t is made of.
-func (n *normalizer) expose(t types.Type, level visibility) {
+// markEscaped records that another module gets values of t, and so of the types that t is made of.
+func (n *normalizer) markEscaped(t types.Type, level visibility) {
 	t = types.Unalias(t)
 	if t == nil {
 		return
@@ -150,7 +151,7 @@ func (n *normalizer) expose(t types.Type, level visibility) {
 
 		n.visibilities.Set(t, level)
 		for arg := range named.TypeArgs().Types() {
-			n.expose(arg, level)
+			n.markEscaped(arg, level)
 		}
 
 		if !n.includes(named.Obj().Pkg()) {
@@ -163,19 +164,19 @@ func (n *normalizer) expose(t types.Type, level visibility) {
 	}
 
 	for _, part := range componentsOf(t.Underlying()) {
-		n.expose(part, level)
+		n.markEscaped(part, level)
 	}
 }
 
-// writeExposed writes the methods and names that the code so far depends on, and that are not written yet.
-func (n *normalizer) writeExposed() {
+// writeEscaped writes the methods and names that the code so far depends on, and that are not written yet.
+func (n *normalizer) writeEscaped() {
 	for i, t := range n.named {
 		level, _ := n.visibilities.At(t).(visibility)
 		level = max(level, n.minVisibility)
 
 		markWritten := func(method string) bool {
-			wasWritten := n.written[exposedPart{i, method}]
-			n.written[exposedPart{i, method}] = true
+			wasWritten := n.written[escapedMember{i, method}]
+			n.written[escapedMember{i, method}] = true
 			return !wasWritten
 		}
 		if level == seesNames && markWritten("") {

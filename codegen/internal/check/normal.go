@@ -22,7 +22,7 @@ import (
 // normalizer writes code in a form without the names that the module has chosen. Functions, types and variables are numbered in
 // the order in which they are encountered, fields are identified by their position and their number in the lock file, and
 // constants by their value. Declarations of other modules keep their names. Where the code can observe names at run time, those
-// names are added: see exposure.
+// names are added: see escapeAnalysis.
 //
 // Devices compare hashes of this form with those of silos whose code is generated years later. Do not change it without need.
 type normalizer struct {
@@ -36,19 +36,19 @@ type normalizer struct {
 	named   []*types.Named     // the module's named types, in the order in which they were encountered
 	fields  map[*types.Var]int // the position of each field in its struct
 
-	exposure
+	escapeAnalysis
 }
 
 func (c *checker) newNormalizer() *normalizer {
-	return &normalizer{c: c, info: c.p.Info, objects: map[token.Pos]int{}, fields: map[*types.Var]int{}, exposure: newExposure()}
+	return &normalizer{c: c, info: c.p.Info, objects: map[token.Pos]int{}, fields: map[*types.Var]int{}, escapeAnalysis: newEscapeAnalysis()}
 }
 
 func (n *normalizer) put(format string, args ...any) { fmt.Fprintf(&n.text, format+" ", args...) }
 
-// finish writes every declaration that was referred to, and returns the whole form. writeExposed (exposure.go) adds the methods
+// finish writes every declaration that was referred to, and returns the whole form. writeEscaped (exposure.go) adds the methods
 // that may be called through interfaces. Their bodies may refer to more, so both steps repeat until nothing is pending.
 func (n *normalizer) finish() string {
-	for n.writeExposed(); len(n.pending) > 0; n.writeExposed() {
+	for n.writeEscaped(); len(n.pending) > 0; n.writeEscaped() {
 		for len(n.pending) > 0 {
 			o := n.pending[0]
 			n.pending = n.pending[1:]

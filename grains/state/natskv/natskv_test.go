@@ -237,8 +237,8 @@ func TestAKeyThatDoesNotFitDoesNoHarm(t *testing.T) {
 func TestLongKeysThatAreStoredStayReadable(t *testing.T) {
 	t.Parallel()
 	kv := bucket(t, dial(t, broker(t, 16<<10)))
-	told := natskv.Open(natskv.Config{MaxControlLine: 16 << 10, Bucket: func(context.Context) (jetstream.KeyValue, error) { return kv, nil }})
-	_, err := told.Save(t.Context(), ownerOf(8000), field, state.Record{Value: []byte("old")})
+	configured := natskv.Open(natskv.Config{MaxControlLine: 16 << 10, Bucket: func(context.Context) (jetstream.KeyValue, error) { return kv, nil }})
+	_, err := configured.Save(t.Context(), ownerOf(8000), field, state.Record{Value: []byte("old")})
 	require.NoError(t, err)
 
 	p := natskv.New(kv)

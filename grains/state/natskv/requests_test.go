@@ -15,8 +15,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state/natskv"
 )
 
-// fate is what becomes of a request. It calls serve if the request reaches the leader.
-type fate func(ctx context.Context, serve func() error) error
+// behavior is how the fake bucket handles a request. It calls serve if the request reaches the leader.
+type behavior func(ctx context.Context, serve func() error) error
 
 func served(_ context.Context, serve func() error) error { return serve() }
 
@@ -32,11 +32,11 @@ func answerLost(ctx context.Context, serve func() error) error {
 	return deadLeader(ctx, nil)
 }
 
-// shaky is a bucket with one key. Its next requests have the fates, and the last fate lasts.
+// shaky is a bucket with one key. It applies behaviors to its next requests in order, and repeats the last one.
 type shaky struct {
 	jetstream.KeyValue
-	now   stored
-	fates []fate
+	now       stored
+	behaviors []behavior
 }
 
 type stored struct {
@@ -49,9 +49,9 @@ func (s stored) Value() []byte    { return s.value }
 func (s stored) Revision() uint64 { return s.revision }
 
 func (s *shaky) request(ctx context.Context, serve func() error) error {
-	next := s.fates[0]
-	if len(s.fates) > 1 {
-		s.fates = s.fates[1:]
+	next := s.behaviors[0]
+	if len(s.behaviors) > 1 {
+		s.behaviors = s.behaviors[1:]
 	}
 	return next(ctx, serve)
 }
@@ -101,7 +101,7 @@ func TestLoadsAndSavesOutlastAnElection(t *testing.T) {
 		return err
 	}
 
-	for name, fates := range map[string][]fate{
+	for name, behaviors := range map[string][]behavior{
 		"no leader yet":             {noLeader, noLeader, served, noLeader, served},
 		"a dead leader":             {deadLeader, served, deadLeader, served},
 		"the first answer is lost":  {answerLost, noLeader, served},
@@ -118,15 +118,15 @@ func TestLoadsAndSavesOutlastAnElection(t *testing.T) {
 					defer cancel()
 
 					before := kv.now.revision
-					kv.fates = fates
+					kv.behaviors = behaviors
 					saved, err := p.Save(ctx, ownerOf(1), field, state.Record{Version: version, Value: value})
 					require.NoError(t, err)
 					require.Equal(t, before+1, kv.now.revision, "it is written once")
 
-					kv.fates = []fate{served}
+					kv.behaviors = []behavior{served}
 					_, err = p.Save(ctx, ownerOf(1), field, state.Record{Version: saved, Value: value})
 					require.NoError(t, err, "its version counts")
-					kv.fates = fates
+					kv.behaviors = behaviors
 					all, err := p.Load(ctx, ownerOf(1), []state.Field{field})
 					require.NoError(t, err)
 					require.Equal(t, value, all[0].Value)
@@ -142,7 +142,7 @@ func TestARepeatedSaveOverwritesNobody(t *testing.T) {
 	t.Parallel()
 	for _, token := range []uint64{1, 2} {
 		synctest.Test(t, func(t *testing.T) {
-			kv := &shaky{fates: []fate{served}}
+			kv := &shaky{behaviors: []behavior{served}}
 			other := ownerOf(1)
 			other.Token = token
 			p := natskv.New(kv)
@@ -155,7 +155,7 @@ func TestARepeatedSaveOverwritesNobody(t *testing.T) {
 				return deadLeader(ctx, nil)
 			}
 
-			kv.fates = []fate{overtaken, served}
+			kv.behaviors = []behavior{overtaken, served}
 			_, err = p.Save(t.Context(), ownerOf(1), field, state.Record{Version: version, Value: []byte("mine")})
 			require.Error(t, err)
 			require.NotErrorIs(t, err, state.ErrChanged, "nobody knows that it has changed nothing")
@@ -168,7 +168,7 @@ func TestALoadWithoutADeadlineGivesUp(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		_, err := natskv.New(&shaky{fates: []fate{noLeader}}).Load(t.Context(), ownerOf(1), []state.Field{field})
+		_, err := natskv.New(&shaky{behaviors: []behavior{noLeader}}).Load(t.Context(), ownerOf(1), []state.Field{field})
 		require.ErrorIs(t, err, nats.ErrNoResponders)
 		require.Equal(t, 30*time.Second, time.Since(began))
 	})

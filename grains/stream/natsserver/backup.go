@@ -18,12 +18,11 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// This file adds the states of grains and the events to a backup of the cluster. The silo that takes the backup briefly holds the
-// ledger, which means that it pauses all changes to the ledger. The backup must have the states and events as of that moment. A
-// NATS snapshot is not sufficient: it omits the keys that are written while it is taken. So there are three steps. Prepare copies
-// the states to a temporary file, the spool file. capture, while the ledger is held, adds their last changes and records where
-// each stream of events ends. write then sends the spool file, and the events up to those ends. copier.go copies messages, and
-// restore.go defines the format.
+// This file adds the states of grains and the events to a backup of the cluster. The silo that takes the backup briefly pauses
+// all changes to the ledger. The backup must have the states and events as of that moment. A NATS snapshot is not sufficient: it
+// omits the keys that are written while it is taken. So there are three steps. Prepare copies the states to a temporary file, the
+// spool file. capture, while the ledger is paused, adds their last changes and records where each stream of events ends. write
+// then sends the spool file, and the events up to those ends. copier.go copies messages, and restore.go defines the format.
 
 const (
 	bucketStream      = "KV_" + bucketName
@@ -56,8 +55,8 @@ type backup struct {
 	startedAt time.Time // when the copy of the states began
 }
 
-// Prepare is for silos, which call it before they hold the ledger for a backup. They call capture while they hold the ledger, and
-// write afterwards. All work stops, and all resources are released, when ctx ends.
+// Prepare is for silos, which call it before they pause the ledger for a backup. They call capture while the ledger is paused,
+// and write afterwards. All work stops, and all resources are released, when ctx ends.
 func (s *node) Prepare(ctx context.Context) (capture func(context.Context) (write func(io.Writer) error, err error), err error) {
 	waitCtx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()

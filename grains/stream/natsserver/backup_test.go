@@ -21,7 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-type keeper interface {
+type backupLog interface {
 	Prepare(context.Context) (func(context.Context) (func(io.Writer) error, error), error)
 	Restored(context.Context) error
 }
@@ -88,7 +88,7 @@ func TestABackupHasOneMoment(t *testing.T) {
 	ctx, end := context.WithTimeout(t.Context(), time.Minute)
 	defer end()
 
-	capture, err := b.log.(keeper).Prepare(ctx)
+	capture, err := b.log.(backupLog).Prepare(ctx)
 	require.NoError(t, err)
 	before := more()
 	a.publish(t, "two")
@@ -110,7 +110,7 @@ func TestABackupHasOneMoment(t *testing.T) {
 	next := restoredFrom(held, backup.Bytes())
 	x := next.join(t, "x")
 	next.start(t, x)
-	require.NoError(t, x.log.(keeper).Restored(t.Context()))
+	require.NoError(t, x.log.(backupLog).Restored(t.Context()))
 	var counts []int
 	sum := int64(0)
 	for key := range keys {
@@ -132,7 +132,7 @@ func TestABackupHasOneMoment(t *testing.T) {
 	// The start was cut off, and offers the backup again.
 	x.stop(t)
 	next.start(t, x)
-	require.NoError(t, x.log.(keeper).Restored(t.Context()))
+	require.NoError(t, x.log.(backupLog).Restored(t.Context()))
 	x.reads(t, "one", "two", "new")
 
 	for e, err := range x.log.Read(t.Context(), wire.EventQuery{Stream: "large"}) {
@@ -144,7 +144,7 @@ func TestABackupHasOneMoment(t *testing.T) {
 	cut := restoredFrom(c, backup.Bytes()[:backup.Len()-1])
 	y := cut.join(t, "y")
 	cut.start(t, y)
-	require.ErrorContains(t, y.log.(keeper).Restored(t.Context()), "load the events and states of the backup")
+	require.ErrorContains(t, y.log.(backupLog).Restored(t.Context()), "load the events and states of the backup")
 }
 
 func TestABackupWithoutEvents(t *testing.T) {
@@ -158,7 +158,7 @@ func TestABackupWithoutEvents(t *testing.T) {
 	next.site.Archive = nil
 	x := next.join(t, "x")
 	next.start(t, x)
-	require.NoError(t, x.log.(keeper).Restored(t.Context()))
+	require.NoError(t, x.log.(backupLog).Restored(t.Context()))
 	require.Greater(t, x.publish(t, "new"), last)
 
 	x.reads(t, "new")

@@ -74,7 +74,7 @@ func TestARestoreBringsNothingDeletedBack(t *testing.T) {
 	version, err := a.server.States().Save(ctx, by, f, state.Record{Value: []byte("deleted value")})
 	require.NoError(t, err)
 
-	capture, err := a.log.(keeper).Prepare(ctx)
+	capture, err := a.log.(backupLog).Prepare(ctx)
 	require.NoError(t, err)
 	_, err = a.server.States().Save(ctx, by, f, state.Record{Version: version})
 	require.NoError(t, err)
@@ -92,7 +92,7 @@ func TestARestoreBringsNothingDeletedBack(t *testing.T) {
 	next := restoredFrom(c, natsserver.Aged(backup.Bytes(), 2*time.Hour))
 	x := next.join(t, "x")
 	next.start(t, x)
-	require.NoError(t, x.log.(keeper).Restored(ctx))
+	require.NoError(t, x.log.(backupLog).Restored(ctx))
 	all, err := x.server.States().Load(ctx, by, []state.Field{f})
 	require.NoError(t, err)
 	require.Zero(t, all[0])
@@ -104,7 +104,7 @@ func TestABackupFailsIfMarkersMayHaveExpired(t *testing.T) {
 	t.Parallel()
 
 	a := withBucket(t, newCluster(), time.Second)
-	capture, err := a.log.(keeper).Prepare(t.Context())
+	capture, err := a.log.(backupLog).Prepare(t.Context())
 	time.Sleep(time.Second)
 
 	if err == nil {
@@ -144,7 +144,7 @@ func TestABackupHoldsDeletionsBack(t *testing.T) {
 	ctx, abandon := context.WithCancel(t.Context())
 	defer abandon()
 
-	capture, err := a.log.(keeper).Prepare(ctx)
+	capture, err := a.log.(backupLog).Prepare(ctx)
 	require.NoError(t, err)
 	require.NoError(t, check())
 	write, err := capture(ctx)
@@ -225,7 +225,7 @@ func TestAServerThatHasMissedADeletionShowsNothingOfIt(t *testing.T) {
 // tryBackup returns as much of a backup as was written.
 func tryBackup(ctx context.Context, s *silo) string {
 	var backup strings.Builder
-	if capture, err := s.log.(keeper).Prepare(ctx); err == nil {
+	if capture, err := s.log.(backupLog).Prepare(ctx); err == nil {
 		if write, err := capture(ctx); err == nil {
 			_ = write(&backup)
 		}

@@ -44,8 +44,8 @@
 // for an election, up to ten seconds after a crash or after a restart of all silos. Loads and saves of states wait too,
 // until their context ends.
 //
-// In a scale-down, the servers that stay take over the copies (replicas of streams) and the Raft votes of the others. If they
-// would otherwise be a minority, of the servers or of the copies of a stream, the silos that stop wait for that. Otherwise it
+// In a scale-down, the servers that stay take over the replicas of streams and the Raft votes of the others. If they
+// would otherwise be a minority, of the servers or of the replicas of a stream, the silos that stop wait for that. Otherwise it
 // happens when a silo has been away for five minutes after a graceful shutdown. A silo that returns afterwards publishes and
 // reads at once, and stores events again after at most six minutes.
 //
@@ -54,28 +54,28 @@
 // drain may take ten minutes for this. Nothing is handed over if fewer than three servers stay, or while the cluster has silos of
 // release 0.5. Then drain and remove one silo at a time.
 //
-// After siloctl remove, the silo's server leaves the Raft group, and another silo gets copies of its streams. If half of the
+// After siloctl remove, the silo's server leaves the Raft group, and another silo gets replicas of its streams. If half of the
 // servers or more are removed, the remaining servers resume once all of them are running. Other silos join after that. siloctl
-// drain waits until the servers have adapted to the last change, and until each stream of that silo has a complete copy
+// drain waits until the servers have adapted to the last change, and until each stream of that silo has a complete replica
 // elsewhere. If it gives up, run the command again.
 //
 // # Zones
 //
-// If silos are in three zones or more, the three copies of each stream, and of the states, are in different zones.
-// siloctl status names each zone whose loss would stop streams. It does not count a copy that has been away or behind
+// If silos are in three zones or more, the three replicas of each stream, and of the states, are in different zones.
+// siloctl status names each zone whose loss would stop streams. It does not count a replica that has been away or behind
 // for ten seconds.
 //
-// Copies move one at a time, while publishing continues: when silos get zones, when a zone is added or comes back, and right
-// after a stream is created. NATS drops the old copy when the new one is complete. It also drops it if the new one stalls for
-// some seconds, or its silo dies. The stream then has two complete copies until that silo catches up or is removed. A copy on a
-// silo without a zone does not move.
+// Replicas move one at a time, while publishing continues: when silos get zones, when a zone is added or comes back, and right
+// after a stream is created. NATS drops the old replica when the new one is complete. It also drops it if the new one stalls for
+// some seconds, or its silo dies. The stream then has two complete replicas until that silo catches up or is removed. A replica
+// on a silo without a zone does not move.
 //
-// The leader of a stream moves to silo.Config.LeaderZone, if the stream has a copy there.
+// The leader of a stream moves to silo.Config.LeaderZone, if the stream has a replica there.
 //
 // Beginning a read requires a quorum of all the servers. So if all silos have zones, and there are three zones or more, each zone
-// has fewer voting servers than the others together. Its other silos are spares: they store no events, and publish and read
-// through the rest. A server becomes a spare when its zone has had too many for a minute. A spare joins again when its zone may
-// have another voting server, and NATS readmits it no sooner than five minutes after it has left.
+// has fewer voting servers than the others together. Its other silos run standby servers: they store no events, and publish and
+// read through the rest. A server becomes a standby when its zone has had too many for a minute. A standby joins again when its
+// zone may have another voting server, and NATS readmits it no sooner than five minutes after it has left.
 //
 // # Damaged and missing files
 //
@@ -93,7 +93,7 @@ package natsserver
 //
 // A silo calls Server.Open, and gets a node (natsserver.go). The node's goroutine reads from the ledger which servers should run,
 // and starts or stops this silo's server (servers.go). On the silo whose server is the meta leader, the same goroutine removes
-// servers and places copies (maintain.go, zones.go). Once the server is ready, the node passes appends and reads to package
+// servers and places replicas (maintain.go, zones.go). Once the server is ready, the node passes appends and reads to package
 // natsstream, and states to package natskv (states.go), both over in-process connections.
 //
 // The server set
@@ -104,8 +104,9 @@ package natsserver
 //   - From has the events in its directory of the previous epoch, and copies them to the new servers. Nobody publishes until it
 //     has cleared From, and has set Moved so that all silos may remove the old directories.
 //   - Joining has added itself to Servers, and may have no data yet. The leader clears the field when that server has caught up,
-//     is gone, or has taken too long.
-//   - Leaving was taken out of Servers to become a spare, but still has a vote. The leader removes the vote and clears the field.
+//     was removed, or has taken too long.
+//   - Leaving was taken out of Servers to become a standby, but still has a vote. The leader removes the vote and clears the
+//     field.
 //
 // Retiring and Retired name the servers of silos that leave in a scale-down (retire.go, handover.go).
 //
@@ -121,17 +122,15 @@ package natsserver
 //   - store: that id. It identifies the silo's data directory, and does not change when the silo restarts.
 //   - members: the addresses of the cluster's silos by store id, including silos that are down.
 //   - staying: describes a silo that is running and is not leaving the cluster.
-//   - gone: describes a silo that was removed from the cluster, as opposed to one that is only down.
 //   - departed: describes a silo that has shut down gracefully, and has been down for longer than a restart takes.
-//   - to retire: to take the copies and the vote away from a server whose silo is still a member.
+//   - to retire: to take the replicas and the vote away from a server whose silo is still a member.
 //   - server set: the servers that store events and vote. The silos agree on it in the ledger.
 //   - meta leader, or the leader: the leader of JetStream's meta group, the Raft group of all servers. Each stream also has a
 //     Raft group and a leader of its own.
 //   - epoch: a generation of the servers' directories. A standalone server and a NATS cluster use different directories, so the
 //     events move to a new epoch when the set grows from one server or shrinks to one (move.go).
-//   - spare: a server outside the set. It runs without JetStream, and forwards its silo's requests.
-//   - copy: a replica of a stream on one server. In backup.go and copier.go it is the data that a backup has read so far.
-//   - current: describes a server or a copy that NATS reports as caught up with the leader of its Raft group.
+//   - standby: a non-voting server outside the set. It runs without JetStream, and forwards its silo's requests.
+//   - current: describes a server or a replica that NATS reports as caught up with the leader of its Raft group.
 //   - to admit: to add a server to the meta group. Only the meta leader can do that.
 //   - route: a connection between two servers.
 //   - bucket: the key-value bucket with the states of grains. NATS stores it as a stream.

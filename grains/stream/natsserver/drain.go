@@ -8,9 +8,9 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// This file prevents siloctl drain and remove from removing the last copy of events. An administrator can replace silos faster
-// than the servers adapt, which means moving their copies and votes. So the silo calls KeepsAlone first. A silo is drained only
-// when the servers have adapted, and the last silo with events is not removed.
+// This file prevents siloctl drain and remove from removing the last replica of a stream. An administrator can replace silos
+// faster than the servers adapt, which means moving their replicas and votes. So the silo calls KeepsAlone first. A silo is
+// drained only when the servers have adapted, and the last silo with events is not removed.
 
 // KeepsAlone implements wire.EventKeeper. It reports whether only the silo with that store id has the events. If store is this
 // silo's id, it also returns an error while the other servers still need this one.
@@ -46,7 +46,7 @@ func (g serverSet) isChanging(members map[string]string) bool {
 	return g.Joining != "" || g.Leaving != "" || len(g.Retiring) > 0 || removed
 }
 
-// checkReplicated returns an error if this silo may have the only complete copy of a stream.
+// checkReplicated returns an error if this silo may have the only complete replica of a stream.
 func (s *node) checkReplicated() error {
 	local := s.serving.Load()
 	if local == nil {
@@ -67,11 +67,12 @@ func (s *node) checkReplicated() error {
 		return errors.New("some streams have no leader")
 	}
 
-	return checkCopiedElsewhere(s.site.Store, streams)
+	return checkReplicatedElsewhere(s.site.Store, streams)
 }
 
-// checkCopiedElsewhere returns an error if a stream has a copy on the server named store, and no current copy on another server.
-func checkCopiedElsewhere(store string, streams []*server.StreamInfo) error {
+// checkReplicatedElsewhere returns an error if a stream has a replica on the server named store, and no current replica on
+// another server.
+func checkReplicatedElsewhere(store string, streams []*server.StreamInfo) error {
 	for _, info := range streams {
 		if info.Cluster == nil {
 			continue

@@ -36,9 +36,9 @@ func TestASiloStaysUntilAnotherCopyIsComplete(t *testing.T) {
 		Config:  server.StreamConfig{Name: "sales"},
 		Cluster: &server.ClusterInfo{Leader: "a", Replicas: []*server.PeerInfo{other}},
 	}}
-	require.ErrorContains(t, checkCopiedElsewhere("a", streams), "sales")
-	require.NoError(t, checkCopiedElsewhere("b", streams))
+	require.ErrorContains(t, checkReplicatedElsewhere("a", streams), "sales")
+	require.NoError(t, checkReplicatedElsewhere("b", streams))
 
 	other.Current = true
-	require.NoError(t, checkCopiedElsewhere("a", streams))
+	require.NoError(t, checkReplicatedElsewhere("a", streams))
 }

@@ -287,7 +287,7 @@ func (s *node) quarantine(dir string, names []string) error {
 
 // canRestore reports whether a missing listed file may be restored next to the files that its stream has now. It may not if the
 // stream has just left this server, was emptied, or is being fetched from scratch. With several servers the newest file may not
-// be restored either: NATS truncates a copy that differs from the leader's.
+// be restored either: NATS truncates a replica that differs from the leader's.
 func canRestore(dir, name string, listed []string, standalone bool) bool {
 	entries, err := os.ReadDir(filepath.Join(dir, path.Dir(name)))
 	if err != nil {

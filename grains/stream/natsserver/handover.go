@@ -23,7 +23,7 @@ const (
 )
 
 // HandOver is for silos, which call it when they begin to stop. It returns when the servers that stay can continue without this
-// one. An ordinary restart moves nothing, and waits only for copies that lag. It also returns if fewer than three servers
+// one. An ordinary restart moves nothing, and waits only for replicas that lag. It also returns if fewer than three servers
 // stay, as when the whole cluster stops. It fails when ctx ends, or when the servers have not answered for ten seconds.
 func (s *node) HandOver(ctx context.Context) error {
 	s.stopping.Store(true)
@@ -51,7 +51,7 @@ func (s *node) HandOver(ctx context.Context) error {
 func (s *node) requestRetirement(ctx context.Context) (needed bool, err error) {
 	self := s.site.Store
 	local := s.serving.Load()
-	if local == nil || !local.JetStreamEnabled() || !local.JetStreamIsClustered() { // it is standalone or a spare, or it has lost its vote
+	if local == nil || !local.JetStreamEnabled() || !local.JetStreamIsClustered() { // it is standalone or a standby, or it has lost its vote
 		return false, nil
 	}
 
@@ -89,8 +89,8 @@ func (s *node) requestRetirement(ctx context.Context) (needed bool, err error) {
 		return true, replace(g)
 	}
 
-	// A copy on a server that stays may still be catching up, as after an earlier retirement. A stream without a leader is not
-	// listed, and may have a copy here.
+	// A replica on a server that stays may still be catching up, as after an earlier retirement. A stream without a leader is not
+	// listed, and may have a replica here.
 	isFilling := func(p peers) bool { return slices.Contains(p.all, self) && !p.isCompleteOn(remaining) }
 
 	return err != nil || slices.ContainsFunc(streams, isFilling), err

@@ -81,7 +81,7 @@ func TestFewerThanThreeZones(t *testing.T) {
 	require.Equal(t, "a: it has 3 of 5 servers", all[0].Name+": "+all[0].Cause)
 }
 
-// The target of a move has stalled, and NATS has dropped the old copy.
+// The target of a move has stalled, and NATS has dropped the old replica.
 func TestACopyThatLacksEventsDoesNotCount(t *testing.T) {
 	t.Parallel()
 

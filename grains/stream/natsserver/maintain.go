@@ -12,30 +12,31 @@ import (
 
 // This file manages the servers as a whole, on the node's goroutine. step (servers.go) calls maintain on the silo whose server is
 // the meta leader. maintain compares the server set with what NATS reports, and makes the next change: it removes servers,
-// changes the number of copies of streams, completes a join, or moves copies and leaders between zones (zones.go). lowerQuorum
-// and countEmptyLogs are for the time without a leader: seekLeader calls them on any silo of the set.
+// changes the number of replicas of streams, completes a join, or moves replicas and leaders between zones (zones.go).
+// lowerQuorum and countEmptyLogs are for the time without a leader: seekLeader calls them on any silo of the set.
 
 // maintain removes the servers of removed silos, and ensures that each stream is stored on as many servers as replicasFor
 // requires, in different zones. Only the leader's silo calls it. settled reports that nothing is left to do.
 //
-// A server that is gone is removed from the set in the ledger last, after NATS has dropped it and has adapted the numbers of
-// copies. So after a failure or a change of leader, the ledger still shows what is to be done. maintain returns when it has
-// changed a number of copies or the set, and the next step continues.
-func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[string]string, gone []string) (settled bool, err error) {
-	// next is the new set: without the servers that are gone, and with the change of a leaving server into a spare completed.
+// The server of a removed silo is deleted from the set in the ledger last, after NATS has dropped it and has adapted the numbers
+// of replicas. So after a failure or a change of leader, the ledger still shows what is to be done. maintain returns when it has
+// changed a number of replicas or the set, and the next step continues.
+func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[string]string, removed []string) (settled bool, err error) {
+	// next is the new set: without the servers of removed silos, and with the change of a leaving server into a standby
+	// completed.
 	next := g
-	next.Servers = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
+	next.Servers = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(removed, id) })
 	next.Leaving = ""
 	next.Retiring = intersect(g.Retiring, next.Servers)
 
-	if len(gone) > 0 || g.Leaving != "" {
+	if len(removed) > 0 || g.Leaving != "" {
 		if err := s.removeServers(next.Servers); err != nil {
 			return false, err
 		}
 	}
 
 	zones, leaderZone := s.zones(members)
-	if err := s.watch(); err != nil { // a new stream may have too few copies, or have them in one zone
+	if err := s.watch(); err != nil { // a new stream may have too few replicas, or have them in one zone
 		return false, err
 	}
 
@@ -58,7 +59,7 @@ func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[
 	s.zoneRisks.Store(new(l.zoneRisks()))
 
 	// If the retirement cannot continue now, the changes below may be what it is waiting for.
-	changed, retireErr := s.retire(g, replace, members, gone, l)
+	changed, retireErr := s.retire(g, replace, members, removed, l)
 	if changed {
 		return false, retireErr
 	}
@@ -66,7 +67,7 @@ func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[
 		return false, err
 	}
 
-	if g.Joining != "" && s.isJoinOver(g.Joining, gone) {
+	if g.Joining != "" && s.isJoinOver(g.Joining, removed) {
 		next.Joining = ""
 	}
 
@@ -78,7 +79,7 @@ func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[
 		next.Epoch, next.From = g.Epoch+1, next.Servers[0]
 	}
 
-	if len(gone) > 0 || next.Joining != g.Joining || g.Leaving != "" {
+	if len(removed) > 0 || next.Joining != g.Joining || g.Leaving != "" {
 		return false, replace(next)
 	}
 	if len(g.Retiring) > 0 {
@@ -106,14 +107,14 @@ func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[
 	return l.allListed && spread && leadersPlaced && caughtUp && g.isSettled(members, zones), err
 }
 
-// isJoinOver reports whether the wait for the joining server id is over: it has caught up, is gone, or has taken longer than
-// joinTimeout.
-func (s *node) isJoinOver(id string, gone []string) bool {
+// isJoinOver reports whether the wait for the joining server id is over: it has caught up, its silo was removed, or it has taken
+// longer than joinTimeout.
+func (s *node) isJoinOver(id string, removed []string) bool {
 	if s.local.joiningSince.IsZero() {
 		s.local.joiningSince = time.Now()
 	}
 
-	over := id == s.site.Store || slices.Contains(gone, id) || time.Since(s.local.joiningSince) > joinTimeout
+	over := id == s.site.Store || slices.Contains(removed, id) || time.Since(s.local.joiningSince) > joinTimeout
 	if info, err := s.local.Jsz(&server.JSzOptions{}); err == nil && info.Meta != nil {
 		over = over || slices.ContainsFunc(info.Meta.Replicas, func(p *server.PeerInfo) bool { return p.Name == id && p.Current && !p.Offline })
 	}
@@ -124,7 +125,7 @@ func (s *node) isJoinOver(id string, gone []string) bool {
 	return over
 }
 
-// lowerQuorum lowers the quorum to remaining, the number of servers that are left after the others are permanently gone. So
+// lowerQuorum lowers the quorum to remaining, the number of servers that are left after the silos of the others were removed. So
 // all remaining servers must vote for the new leader.
 func (s *node) lowerQuorum(remaining int) error {
 	if remaining == s.local.quorum && time.Since(s.local.lastRescue) < 2*apiTimeout { // each request postpones the election
@@ -267,8 +268,8 @@ func (s *node) listStreams(c *nats.Conn, timeout time.Duration) (infos []*server
 	}
 }
 
-// scale sets the number of copies of each stream. It raises the number to what the reachable servers can hold, and lowers it only
-// if the set has too few servers. It reports whether it has changed a stream.
+// scale sets the number of replicas of each stream. It raises the number to what the reachable servers can hold, and lowers it
+// only if the set has too few servers. It reports whether it has changed a stream.
 func (s *node) scale(c *nats.Conn, streams []*server.StreamInfo, servers int) (scaled bool, _ error) {
 	maxReplicas := replicasFor(servers)
 	available := replicasFor(min(servers, s.countActive(s.local.Server)))

@@ -15,7 +15,7 @@ import (
 
 // This file moves all streams to a new epoch, when one server becomes a NATS cluster or a cluster shrinks to one server. step
 // (servers.go) calls move on the silo that serverSet.From names. move starts a second server, which only this process can reach,
-// on the old directory, pipes a snapshot of each stream into the new servers, and waits until the copies are complete
+// on the old directory, pipes a snapshot of each stream into the new servers, and waits until the replicas are complete
 // (verify.go). The file ends with the helpers for requests to JetStream's API, which the whole package uses.
 
 // apiTimeout is how long a server may take to answer. A server without a leader does not answer at all.
@@ -44,16 +44,16 @@ func (s *node) move(g serverSet) error {
 		stopTracking()
 	}()
 
-	wantCopies, err := s.copyStreams(source, s.local.Server, func() int { return replicasFor(s.countActive(s.local.Server)) })
+	wantReplicas, err := s.copyStreams(source, s.local.Server, func() int { return replicasFor(s.countActive(s.local.Server)) })
 	if err != nil {
 		return err
 	}
 
-	return s.awaitCopies(source, wantCopies)
+	return s.awaitReplicas(source, wantReplicas)
 }
 
-// copyStreams copies all streams of one server to another, and returns the required number of copies of each stream.
-func (s *node) copyStreams(from, to *server.Server, replicas func() int) (wantCopies map[string]int, err error) {
+// copyStreams copies all streams of one server to another, and returns the required number of replicas of each stream.
+func (s *node) copyStreams(from, to *server.Server, replicas func() int) (wantReplicas map[string]int, err error) {
 	source, err := s.connect(from, siloUser)
 	if err != nil {
 		return nil, err
@@ -76,19 +76,19 @@ func (s *node) copyStreams(from, to *server.Server, replicas func() int) (wantCo
 		return nil, err
 	}
 
-	wantCopies = map[string]int{}
+	wantReplicas = map[string]int{}
 	for name, state := range streamStatesOf(info) {
 		if err := s.removeStream(targetJS, name); err != nil { // it may be left over from an interrupted attempt
 			return nil, err
 		}
 
-		wantCopies[name] = replicas()
-		if err := s.copyStream(source, target, name, wantCopies[name], timeoutFor(state.Bytes)); err != nil {
+		wantReplicas[name] = replicas()
+		if err := s.copyStream(source, target, name, wantReplicas[name], timeoutFor(state.Bytes)); err != nil {
 			return nil, fmt.Errorf("stream %s: %w", name, err)
 		}
 	}
 
-	return wantCopies, nil
+	return wantReplicas, nil
 }
 
 // timeoutFor returns how long a server may take for a reply if it must first read or write that many bytes.
@@ -108,7 +108,7 @@ func (s *node) removeStream(js jetstream.JetStream, stream string) error {
 	return nil
 }
 
-// copyStream pipes a snapshot of a stream from one server into a restore on another. Positions, times and names of events are
+// copyStream pipes a snapshot of a stream from one server into a restore on another. Positions, times and IDs of events are
 // preserved. The servers may take longTimeout for the first and the last reply, and apiTimeout for each chunk.
 func (s *node) copyStream(source, target *nats.Conn, name string, replicas int, longTimeout time.Duration) error {
 	inbox := nats.NewInbox()

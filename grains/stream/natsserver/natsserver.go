@@ -320,7 +320,7 @@ func (s *node) connectOptions(dialer nats.InProcessConnProvider) []nats.Option {
 	return []nats.Option{nats.InProcessServer(dialer), nats.UserInfo(siloUser, s.password)}
 }
 
-// initialReplicas returns on how many servers a new stream is stored. Servers that are down get their copies later (see scale).
+// initialReplicas returns on how many servers a new stream is stored. Servers that are down get their replicas later (see scale).
 func (s *node) initialReplicas() int {
 	if srv := s.serving.Load(); srv != nil {
 		return replicasFor(s.countActive(srv))
@@ -356,7 +356,7 @@ func reachableFrom(srv *server.Server) map[string]bool {
 	return names
 }
 
-// replicasFor returns how many copies of a stream are kept by a server set of the given size.
+// replicasFor returns how many replicas of a stream are kept by a server set of the given size.
 func replicasFor(servers int) int { return min(max(servers, 1), 3) }
 
 // Close implements wire.EventLog.

@@ -11,19 +11,19 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// This file retires the servers of silos that leave in a scale-down: the meta leader moves their copies, and removes their votes.
-// A silo that stops cannot know whether it will return, and retiring is too expensive for every restart. So a server is marked in
-// serverSet.Retiring in only two cases:
+// This file retires the servers of silos that leave in a scale-down: the meta leader moves their replicas, and removes their
+// votes. A silo that stops cannot know whether it will return, and retiring is too expensive for every restart. So a server is
+// marked in serverSet.Retiring in only two cases:
 //
-//   - The servers that stay would be a minority of the voters, or of the copies of a stream. A stopping silo detects that, marks
-//     all servers that do not stay, and keeps its own server running until it is retired (handover.go).
+//   - The servers that stay would be a minority of the voters, or of the replicas of a stream. A stopping silo detects that,
+//     marks all servers that do not stay, and keeps its own server running until it is retired (handover.go).
 //   - Its silo has departed: it has been down for longer than a restart takes. The leader marks the server.
 //
-// A server loses its vote only when a majority of each stream's copies is complete on the servers that remain. They then have
-// every acknowledged event. If its silo returns, it is a spare until NATS readmits it, and then joins without data.
+// A server loses its vote only when a majority of each stream's replicas is complete on the servers that remain. They then have
+// every acknowledged event. If its silo returns, it is a standby until NATS readmits it, and then joins without data.
 
 const (
-	// minRemaining is how many servers must remain when others retire. Fewer could not store three copies.
+	// minRemaining is how many servers must remain when others retire. Fewer could not store three replicas.
 	minRemaining = 3
 	// readmitDelay is how long NATS refuses a server that was removed from the meta group.
 	readmitDelay = 5 * time.Minute
@@ -66,10 +66,10 @@ func (g serverSet) awaitsReadmission(id string) bool {
 
 // dueToRetire returns the new value of Retiring. It adds the departed servers, and drops the servers whose silos have returned
 // while they still vote. The result is empty if too few servers would remain.
-func (g serverSet) dueToRetire(staying, departed, voters, gone []string) []string {
+func (g serverSet) dueToRetire(staying, departed, voters, removed []string) []string {
 	returned := intersect(staying, voters)
 	due := intersect(g.Servers, slices.Concat(without(g.Retiring, returned), departed))
-	if len(without(g.Servers, slices.Concat(due, gone))) < minRemaining {
+	if len(without(g.Servers, slices.Concat(due, removed))) < minRemaining {
 		return nil
 	}
 
@@ -97,13 +97,13 @@ func (g serverSet) withRetired(members map[string]string) serverSet {
 
 // retire takes the next step in retiring servers. Only the leader's silo calls it. changed reports that the set or the leader
 // has changed, so the caller's information is out of date.
-func (s *node) retire(g serverSet, replace func(serverSet) error, members map[string]string, gone []string, l layout) (changed bool, err error) {
+func (s *node) retire(g serverSet, replace func(serverSet) error, members map[string]string, removed []string, l layout) (changed bool, err error) {
 	staying, departed := s.silos()
 	if len(staying) == 0 {
 		return false, nil
 	}
 
-	if due := g.dueToRetire(staying, departed, l.voters.all, gone); !slices.Equal(due, g.Retiring) {
+	if due := g.dueToRetire(staying, departed, l.voters.all, removed); !slices.Equal(due, g.Retiring) {
 		g.Retiring = due
 		return true, replace(g)
 	}
@@ -111,7 +111,7 @@ func (s *node) retire(g serverSet, replace func(serverSet) error, members map[st
 		return false, nil
 	}
 
-	remaining := without(g.Servers, slices.Concat(g.Retiring, gone))
+	remaining := without(g.Servers, slices.Concat(g.Retiring, removed))
 	ready := intersect(remaining, l.voters.ready)
 	if 2*len(ready) <= len(remaining) {
 		return false, fmt.Errorf("the servers of departing silos keep their votes, because only %d of the %d others answer", len(ready), len(remaining))
@@ -131,10 +131,10 @@ func (s *node) retire(g serverSet, replace func(serverSet) error, members map[st
 	return true, replace(g.withRetired(members))
 }
 
-// isCompleteOn reports whether the given servers can continue a stream by themselves. They must have a majority of its copies,
-// one of them with every acknowledged event. The other copies need only be nearly current (peers.nearlyCurrent), because while
-// events keep coming, NATS reports only the fastest follower as current. That is not enough while a copy is moving between
-// servers, because a nearly current copy may then be new.
+// isCompleteOn reports whether the given servers can continue a stream by themselves. They must have a majority of its replicas,
+// one of them with every acknowledged event. The other replicas need only be nearly current (peers.nearlyCurrent), because while
+// events keep coming, NATS reports only the fastest follower as current. That is not enough while a replica is moving between
+// servers, because a nearly current replica may then be new.
 func (p peers) isCompleteOn(servers []string) bool {
 	current := len(intersect(p.ready, servers))
 	usable := current
@@ -145,9 +145,9 @@ func (p peers) isCompleteOn(servers []string) bool {
 	return current > 0 && 2*usable > len(p.all)
 }
 
-// ensureStreamMajorities reports whether a majority of each stream's copies is complete on the remaining servers. It starts to
-// move one copy of each stream that has too few copies there. All streams move at once, because the silos that stop have only
-// seconds.
+// ensureStreamMajorities reports whether a majority of each stream's replicas is complete on the remaining servers. It starts to
+// move one replica of each stream that has too few replicas there. All streams move at once, because the silos that stop have
+// only seconds.
 func (s *node) ensureStreamMajorities(l layout, remaining []string) (haveMajorities bool, err error) {
 	load := l.load()
 	haveMajorities = l.allListed
@@ -157,17 +157,17 @@ func (s *node) ensureStreamMajorities(l layout, remaining []string) (haveMajorit
 		}
 
 		haveMajorities = false
-		remainingCopies := intersect(p.all, remaining)
+		remainingReplicas := intersect(p.all, remaining)
 		targets := without(intersect(remaining, l.voters.ready), p.all)
 		sources := intersect(without(p.all, remaining), slices.Concat(p.ready, p.nearlyCurrent))
-		if p.moving || 2*len(remainingCopies) > len(p.all) || len(targets) == 0 || len(sources) == 0 {
+		if p.moving || 2*len(remainingReplicas) > len(p.all) || len(targets) == 0 || len(sources) == 0 {
 			continue
 		}
 
-		sameZone := func(id string) int { return len(l.zones.in(l.zones[id], remainingCopies)) }
+		sameZone := func(id string) int { return len(l.zones.in(l.zones[id], remainingReplicas)) }
 		target := slices.MinFunc(targets, func(a, b string) int { return cmp.Or(sameZone(a)-sameZone(b), load[a]-load[b]) })
 		load[target]++
-		err = errors.Join(err, s.moveCopy(p.stream, sources[0], target))
+		err = errors.Join(err, s.moveReplica(p.stream, sources[0], target))
 	}
 
 	return haveMajorities, err
@@ -207,7 +207,7 @@ func (s *node) followRetirement(g serverSet) (proceed bool) {
 		return !retired && (!slices.Contains(g.Retiring, s.site.Store) || s.local.JetStreamIsLeader())
 	}
 
-	if retired && (s.local == nil || !s.local.spare) {
+	if retired && (s.local == nil || !s.local.standby) {
 		s.stop()
 		s.removeOldEpochs(g.Epoch)
 	}
@@ -216,7 +216,7 @@ func (s *node) followRetirement(g serverSet) (proceed bool) {
 }
 
 // Needs is for silos, which call it before they automatically remove the store id of an unresponsive silo from the cluster. It
-// returns an error while the server of that store has not finished retiring, because it may have the only copies of events.
+// returns an error while the server of that store has not finished retiring, because it may have the only replicas of streams.
 func (s *node) Needs(store string) error {
 	g, _, err := s.readSet()
 	if err != nil {

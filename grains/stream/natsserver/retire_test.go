@@ -141,7 +141,7 @@ func TestAServerRetiresOnlyWhenItsSiloHasDeparted(t *testing.T) {
 	}, time.Minute, 50*time.Millisecond)
 	require.NoError(t, silos[0].log.(embeddedLog).Needs("d"))
 
-	// The silo returns as a spare, and the three servers survive a failure without it.
+	// The silo returns as a standby, and the three servers survive a failure without it.
 	c.setStates(nil, nil)
 	c.start(t, silos[3])
 	silos[3].reads(t, "one", "two")

@@ -83,8 +83,8 @@ func (s *node) knowsMembers() bool {
 	return known
 }
 
-// redial makes a spare's server dial the servers that have joined or changed their address since it started. Those servers do not
-// dial spares.
+// redial makes a standby's server dial the servers that have joined or changed their address since it started. Those servers do
+// not dial standbys.
 func (s *node) redial(g serverSet) {
 	if routes := s.routes(g.Servers); slices.ContainsFunc(routes, s.local.lacksRoute) {
 		s.reroute(g, routes)

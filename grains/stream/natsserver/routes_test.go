@@ -169,7 +169,7 @@ func (s *silo) names(cluster string) bool {
 	return c.ConnectionState().NegotiatedProtocol != ""
 }
 
-// An earlier release has left a restored cluster so: its first silo waits to join servers that are all gone.
+// An earlier release has left a restored cluster in a state in which its first silo waits to join servers that were all removed.
 func TestASiloThatJoinsNobodyBeginsAnew(t *testing.T) {
 	t.Parallel()
 

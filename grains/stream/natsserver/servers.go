@@ -42,9 +42,9 @@ type serverSet struct {
 	Moved int `json:"moved,omitempty"`
 	// Joining is the server that has begun to join. Only one joins at a time: two without data could elect each other.
 	Joining string `json:"joining,omitempty"`
-	// Leaving is the server that has become a spare, while the others still count its vote.
+	// Leaving is the server that has become a standby, while the others still count its vote.
 	Leaving string `json:"leaving,omitempty"`
-	// Retiring lists the servers of the set that are to lose their copies and votes, in the order of Servers. See retire.go.
+	// Retiring lists the servers of the set that are to lose their replicas and votes, in the order of Servers. See retire.go.
 	Retiring []string `json:"retiring,omitempty"`
 	// Retired has the times at which servers lost their votes that way. An entry is ignored if its server is in Servers.
 	Retired map[string]time.Time `json:"retired,omitempty"`
@@ -67,19 +67,19 @@ const (
 	joinTimeout = 30 * time.Second
 )
 
-// next returns the set that is needed before the silo self can serve, and whether that differs from g. gone lists the servers
-// whose silos were removed. A spare does not join. Nor does any server join a set of which half was removed, because only a
+// next returns the set that is needed before the silo self can serve, and whether that differs from g. removed lists the servers
+// whose silos were removed. A standby does not join. Nor does any server join a set of which half was removed, because only a
 // leader can admit it.
-func (g serverSet) next(self string, members map[string]string, gone []string, spare bool) (serverSet, bool) {
+func (g serverSet) next(self string, members map[string]string, removed []string, standby bool) (serverSet, bool) {
 	memberIDs := slices.Sorted(maps.Keys(members))
 	staying := len(slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return members[id] == "" }))
 	updated := g
 	switch {
-	case len(gone) == len(g.Servers): // a new cluster, or one that was restored from a backup
+	case len(removed) == len(g.Servers): // a new cluster, or one that was restored from a backup
 		updated = serverSet{Epoch: g.Epoch + 1, Servers: memberIDs, Moved: g.Moved}
 	case staying == 0: // there is nobody to join
 		return g, false
-	case slices.Contains(gone, g.From): // the events that it had are lost with it
+	case slices.Contains(removed, g.From): // the events that it had are lost with it
 		updated.From = ""
 	// Nothing else changes while events move.
 	case g.From != "":
@@ -90,7 +90,7 @@ func (g serverSet) next(self string, members map[string]string, gone []string, s
 		updated.Servers = memberIDs
 		updated.From = g.Servers[0]
 		// This silo joins, if no other change is in progress and a majority of the set remains.
-	case !slices.Contains(g.Servers, self) && !spare && g.Joining == "" && g.Leaving == "" && 2*staying > len(g.Servers):
+	case !slices.Contains(g.Servers, self) && !standby && g.Joining == "" && g.Leaving == "" && 2*staying > len(g.Servers):
 		updated.Servers = append(slices.Clone(g.Servers), self)
 		updated.Joining = self
 	default:
@@ -158,13 +158,13 @@ type localServer struct {
 	lastCheck        time.Time
 	joiningSince     time.Time // since when this server, as the leader, has waited for a joining server
 	excessSince      time.Time // since when a zone has had too many servers
-	stopTracking     func()    // see trackFiles; nil for a spare
-	spare            bool      // whether the server stores nothing, and only forwards requests
+	stopTracking     func()    // see trackFiles; nil for a standby
+	standby          bool      // whether the server stores nothing, and only forwards requests
 
 	watcher      *nats.Conn // the subscription that counts elections; see node.watch
 	elections    atomic.Int64
 	lastTransfer map[string]time.Time // when the leadership of each stream was last transferred
-	laggingSince map[string]time.Time // since when each stream has had a copy that is not ready
+	laggingSince map[string]time.Time // since when each stream has had a replica that is not ready
 }
 
 func (r *localServer) lacksRoute(route *url.URL) bool {
@@ -173,7 +173,7 @@ func (r *localServer) lacksRoute(route *url.URL) bool {
 
 // hasLeader reports whether the servers have a leader that answers. A request that is sent before that gets no answer.
 func (s *node) hasLeader() bool {
-	if !s.local.spare { // a spare has no JetStream state to inspect, and can only send a request
+	if !s.local.standby { // a standby has no JetStream state to inspect, and can only send a request
 		info, err := s.local.Jsz(&server.JSzOptions{})
 		if err != nil || info.Meta == nil || info.Meta.Leader == "" {
 			return false
@@ -254,14 +254,14 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		return false, fmt.Errorf("read the list of servers: %w", err)
 	}
 
-	gone := s.removedServers(g.Servers, members)
+	removed := s.removedServers(g.Servers, members)
 
 	// In two cases no member has the events of the set, and serverSet.next must bootstrap a new set. Either the set comes from a
 	// backup, and names the silos of the original cluster. Or this silo was joining, has received nothing yet, and all the others
-	// are gone.
+	// were removed.
 	restored := s.site.Restoring && s.events == nil && !slices.Contains(g.Servers, s.site.Store)
-	if restored || g.Joining == s.site.Store && len(gone) == len(g.Servers)-1 && s.hasNoStreams(g) {
-		gone = g.Servers
+	if restored || g.Joining == s.site.Store && len(removed) == len(g.Servers)-1 && s.hasNoStreams(g) {
+		removed = g.Servers
 	}
 
 	if !s.followRetirement(g) {
@@ -269,34 +269,34 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	}
 
 	zones, _ := s.zones(members)
-	spare := g.isSpare(s.site.Store, zones)
-	maybeSpare := zones[s.site.Store] != "" && !s.knowsMembers() // it may not know the others' zones yet, and be a spare
-	if next, differs := g.next(s.site.Store, members, gone, spare || maybeSpare); differs {
+	standby := g.isStandby(s.site.Store, zones)
+	maybeStandby := zones[s.site.Store] != "" && !s.knowsMembers() // it may not know the others' zones yet, and be a standby
+	if next, differs := g.next(s.site.Store, members, removed, standby || maybeStandby); differs {
 		if err := replace(next); err != nil {
 			return false, err
 		}
 
 		// The events are lost with all servers, or with the one that they were moving from, and no backup replaces them.
-		if len(gone) > 0 && s.archive == nil && (len(gone) == len(g.Servers) || slices.Contains(gone, g.From)) {
-			s.reportDataLoss(gone)
+		if len(removed) > 0 && s.archive == nil && (len(removed) == len(g.Servers) || slices.Contains(removed, g.From)) {
+			s.reportDataLoss(removed)
 		}
 
 		return false, nil
 	}
 
-	if !spare && !slices.Contains(g.Servers, s.site.Store) {
+	if !standby && !slices.Contains(g.Servers, s.site.Store) {
 		s.setReason("this silo's server joins the others when a change among them is done")
 		return false, nil
 	}
 
 	s.servers.Store(&g.Servers)
 
-	// Restart the server for a new epoch, when it becomes or ceases to be a spare, or if its JetStream does not fit that role.
-	// NATS turns JetStream off in a server that was a spare, if it finds its own removal in the meta group's Raft log.
-	if s.local != nil && (s.local.Epoch != g.Epoch || s.local.spare != spare || len(g.Servers) > 1 && s.local.JetStreamEnabled() == spare) {
+	// Restart the server for a new epoch, when it becomes or ceases to be a standby, or if its JetStream does not fit that role.
+	// NATS turns JetStream off in a server that was a standby, if it finds its own removal in the meta group's Raft log.
+	if s.local != nil && (s.local.Epoch != g.Epoch || s.local.standby != standby || len(g.Servers) > 1 && s.local.JetStreamEnabled() == standby) {
 		s.stop()
 	}
-	if s.local != nil && spare {
+	if s.local != nil && standby {
 		s.redial(g)
 	}
 
@@ -310,7 +310,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	if len(g.Servers) > 1 && !s.hasLeader() {
 		s.setReason("the servers of %d silos have no leader yet. If this lasts, start those that are away, or remove those that are gone permanently",
 			len(g.Servers))
-		return false, s.seekLeader(g, replace, gone)
+		return false, s.seekLeader(g, replace, removed)
 	}
 
 	s.local.leaderlessSince = time.Time{}
@@ -332,8 +332,8 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		return false, err
 	}
 
-	// A spare that has no vote any more needs no directory, not even that of the current epoch.
-	if spare && g.Leaving != s.site.Store {
+	// A standby that has no vote any more needs no directory, not even that of the current epoch.
+	if standby && g.Leaving != s.site.Store {
 		s.removeOldEpochs(g.Epoch)
 	} else {
 		s.removeOldEpochs(g.Moved)
@@ -347,13 +347,13 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		return g.isSettled(members, zones), nil
 	}
 
-	return s.maintain(g, replace, members, gone)
+	return s.maintain(g, replace, members, removed)
 }
 
 // seekLeader does what this silo can to help while the servers have no leader. It withdraws a new server that was never admitted,
-// restarts a server whose routes are stale, lowers the quorum if half of the voters are gone, cancels its own change into a
-// spare, or has the vote of a new server counted.
-func (s *node) seekLeader(g serverSet, replace func(serverSet) error, gone []string) error {
+// restarts a server whose routes are stale, lowers the quorum if half of the voters were removed, cancels its own change into a
+// standby, or has the vote of a new server counted.
+func (s *node) seekLeader(g serverSet, replace func(serverSet) error, removed []string) error {
 	if s.local.leaderlessSince.IsZero() {
 		s.local.leaderlessSince = time.Now()
 	}
@@ -363,34 +363,34 @@ func (s *node) seekLeader(g serverSet, replace func(serverSet) error, gone []str
 		voters++
 	}
 
-	remaining := slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
+	remaining := slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(removed, id) })
 
 	// If the remaining servers are not a majority, they can never elect a leader by themselves.
-	quorumLost := len(gone) > 0 && 2*len(remaining) <= voters
+	quorumLost := len(removed) > 0 && 2*len(remaining) <= voters
 
 	// The vote of a new server is needed if it has raised the majority, or if a majority needs all remaining servers.
-	needsNew := g.Joining != "" && voters%2 == 0 || len(gone) > 0 && len(remaining) == voters/2+1
+	needsNew := g.Joining != "" && voters%2 == 0 || len(removed) > 0 && len(remaining) == voters/2+1
 
 	// Servers add themselves at the end of the list.
 	newest := len(remaining) > 1 && remaining[len(remaining)-1] == self
 	switch {
-	// This server came last and has no data, and half of the others or more are gone.
-	case newest && 2*len(gone) >= len(g.Servers)-1 && (g.Joining == self || waited > joinTimeout) && s.hasNoStreams(g):
+	// This server came last and has no data, and half of the others or more were removed.
+	case newest && 2*len(removed) >= len(g.Servers)-1 && (g.Joining == self || waited > joinTimeout) && s.hasNoStreams(g):
 		// NATS may never have admitted this server, so the others wait for its vote in vain. It joins again when they have a
 		// leader.
 		s.stop()
 		g.Servers = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return id == self })
 		g.Joining = ""
 		return replace(g)
-	case !s.local.spare && slices.ContainsFunc(s.routes(g.Servers), s.local.lacksRoute): // silos have new addresses since it started
+	case !s.local.standby && slices.ContainsFunc(s.routes(g.Servers), s.local.lacksRoute): // silos have new addresses since it started
 		s.stop()
-	case quorumLost && !s.local.spare:
+	case quorumLost && !s.local.standby:
 		return s.lowerQuorum(len(remaining))
 	case !quorumLost && g.Leaving == self && waited > gracePeriod: // the others may need its vote
 		g.Servers = append(slices.Clone(g.Servers), self)
 		g.Leaving = ""
 		return replace(g)
-	case needsNew && !s.local.spare && waited > gracePeriod:
+	case needsNew && !s.local.standby && waited > gracePeriod:
 		return s.countEmptyLogs(voters/2 + 1)
 	}
 
@@ -463,8 +463,8 @@ func (s *node) start(g serverSet) (err error) {
 		return err
 	}
 
-	s.local = &localServer{Server: srv, serverSet: g, routes: routes, cluster: cluster, spare: !o.JetStream, lastTransfer: map[string]time.Time{}}
-	if !s.local.spare {
+	s.local = &localServer{Server: srv, serverSet: g, routes: routes, cluster: cluster, standby: !o.JetStream, lastTransfer: map[string]time.Time{}}
+	if !s.local.standby {
 		s.local.stopTracking = s.trackFiles(s.dirOf(g.Epoch))
 	}
 
@@ -529,7 +529,7 @@ func (s *node) stop() {
 
 	s.local.Shutdown()
 	s.local.WaitForShutdown()
-	if !s.local.spare {
+	if !s.local.standby {
 		s.local.stopTracking()
 	}
 

@@ -23,9 +23,9 @@ func TestNext(t *testing.T) {
 	t.Parallel()
 	list := func(s string) []string { return strings.Split(s, "")[:len(s)] }
 	for name, c := range map[string]struct {
-		is                  serverSet
-		self, members, gone string
-		want                serverSet
+		is                     serverSet
+		self, members, removed string
+		want                   serverSet
 	}{
 		"a new cluster":          {serverSet{}, "b", "abc", "", serverSet{Epoch: 1, Servers: list("abc")}},
 		"all is as it should be": {serverSet{Epoch: 1, Servers: list("abc")}, "b", "abc", "", serverSet{Epoch: 1, Servers: list("abc")}},
@@ -58,7 +58,7 @@ func TestNext(t *testing.T) {
 			members[id] = "127.0.0.1:7000"
 		}
 
-		got, other := c.is.next(c.self, members, list(c.gone), false)
+		got, other := c.is.next(c.self, members, list(c.removed), false)
 		require.Equal(t, c.want, got, name)
 		require.Equal(t, !reflect.DeepEqual(c.is, got), other, name)
 	}
@@ -84,7 +84,7 @@ func TestCompare(t *testing.T) {
 		"it was deleted again":    {[]streamStates{{}, {}}, "stream s is complete on 0 of 2 silos"},
 		"nobody answers":          {nil, "stream s is complete on 0 of 2 silos"},
 	} {
-		missing, _ := compareCopies(old, c.there, map[string]int{"s": 2})
+		missing, _ := compareReplicas(old, c.there, map[string]int{"s": 2})
 		require.Equal(t, c.missing, missing, name)
 	}
 }

@@ -166,7 +166,7 @@ func (b *bucket) open(ctx context.Context, s *node) (state.Fencer, error) {
 }
 
 // limitMarkers sets markerTTL on a bucket that an earlier release has created. An update replaces all settings, so limitMarkers
-// skips a bucket whose number of copies is about to change. The bucket works without the limit, and the next start tries again.
+// skips a bucket whose number of replicas is about to change. The bucket works without the limit, and the next start tries again.
 func (s *node) limitMarkers(ctx context.Context, js jetstream.JetStream) {
 	bucket, err := js.Stream(ctx, bucketStream)
 	if err == nil {

@@ -17,7 +17,7 @@ import (
 )
 
 // This file checks that servers really have the streams that they should. launch calls checkAllOpened after it has started a
-// standalone server. move calls awaitCopies after it has copied the streams to a new epoch, before the old directory may be
+// standalone server. move calls awaitReplicas after it has copied the streams to a new epoch, before the old directory may be
 // removed. Both run on the node's goroutine.
 
 // stallTimeout is how long copying between servers may make no progress before it starts from scratch.
@@ -61,11 +61,11 @@ func checkAllOpened(srv *server.Server) error {
 	return err
 }
 
-// awaitCopies waits until each stream of the source server is complete on as many servers of the set as wantCopies specifies. The
-// reply to JetStream's restore request (see copyStream) is not enough: a server sends it before the others have copies, and
-// deletes the stream again if another server is the leader by then. awaitCopies fails if the copies make no progress for
+// awaitReplicas waits until each stream of the source server is complete on as many servers of the set as wantReplicas specifies.
+// The reply to JetStream's restore request (see copyStream) is not enough: a server sends it before the others have replicas, and
+// deletes the stream again if another server is the leader by then. awaitReplicas fails if the replicas make no progress for
 // stallTimeout.
-func (s *node) awaitCopies(source *server.Server, wantCopies map[string]int) error {
+func (s *node) awaitReplicas(source *server.Server, wantReplicas map[string]int) error {
 	var c *nats.Conn
 	if len(s.local.Servers) > 1 {
 		var err error
@@ -89,7 +89,7 @@ func (s *node) awaitCopies(source *server.Server, wantCopies map[string]int) err
 			return err
 		}
 
-		missing, events := compareCopies(streamStatesOf(sourceInfo), targets, wantCopies)
+		missing, events := compareReplicas(streamStatesOf(sourceInfo), targets, wantReplicas)
 		if missing == "" {
 			return nil
 		}
@@ -107,9 +107,9 @@ func (s *node) awaitCopies(source *server.Server, wantCopies map[string]int) err
 	return s.ctx.Err()
 }
 
-// compareCopies describes a stream of source that is complete on fewer of the targets than wantCopies requires; missing is "" if
-// there is none. events is the total number of messages in all copies, from which the caller detects progress.
-func compareCopies(source streamStates, targets []streamStates, wantCopies map[string]int) (missing string, events uint64) {
+// compareReplicas describes a stream of source that is complete on fewer of the targets than wantReplicas requires; missing is ""
+// if there is none. events is the total number of messages in all replicas, from which the caller detects progress.
+func compareReplicas(source streamStates, targets []streamStates, wantReplicas map[string]int) (missing string, events uint64) {
 	for name, want := range source {
 		complete := 0
 		for _, target := range targets {
@@ -120,8 +120,8 @@ func compareCopies(source streamStates, targets []streamStates, wantCopies map[s
 			events += got.Msgs
 		}
 
-		if complete < max(wantCopies[name], 1) {
-			missing = fmt.Sprintf("stream %s is complete on %d of %d silos", name, complete, wantCopies[name])
+		if complete < max(wantReplicas[name], 1) {
+			missing = fmt.Sprintf("stream %s is complete on %d of %d silos", name, complete, wantReplicas[name])
 		}
 	}
 

@@ -15,18 +15,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file spreads votes and copies over zones, so that streams survive the loss of any one zone. maintain calls it on the silo
-// whose server is the leader. It builds a layout, which describes where all votes and copies are, and then moves at most one copy
-// at a time.
+// This file spreads votes and replicas over zones, so that streams survive the loss of any one zone. maintain calls it on the
+// silo whose server is the leader. It builds a layout, which describes where all votes and replicas are, and then moves at most
+// one replica at a time.
 //
-// NATS could place the copies of a stream on servers with different tags. But it then refuses a stream if there are fewer tags
-// than copies, ignores servers without a tag, and never moves an existing stream. So NATS places copies freely, and this code
+// NATS could place the replicas of a stream on servers with different tags. But it then refuses a stream if there are fewer tags
+// than replicas, ignores servers without a tag, and never moves an existing stream. So NATS places replicas freely, and this code
 // moves them. The only tag of a server is its name, which a move uses to specify its target.
 //
 // All JetStream servers vote for their leader, without which nobody can begin to read. So a zone must have fewer than half of
-// them. Its other silos are spares: their servers run without JetStream.
+// them. Its other silos have standby servers, which run without JetStream.
 
-// excessDelay is how long a zone must have too many servers before one becomes a spare. NATS does not readmit that server for
+// excessDelay is how long a zone must have too many servers before one becomes a standby. NATS does not readmit that server for
 // five minutes, and an administrator who removes silos one by one may need it soon. Tests shorten the delay.
 var excessDelay = time.Minute
 
@@ -70,9 +70,9 @@ func (z zones) dominant() (zone string, limit int) {
 	return "", 0
 }
 
-// isSpare reports whether a silo stays out of the server set: it is currently leaving the set, it has just retired, or its zone
+// isStandby reports whether a silo stays out of the server set: it is currently leaving the set, it has just retired, or its zone
 // is the dominant one (zones.dominant) and has as many servers as it may.
-func (g serverSet) isSpare(id string, z zones) bool {
+func (g serverSet) isStandby(id string, z zones) bool {
 	if g.awaitsReadmission(id) {
 		return true
 	}
@@ -81,8 +81,8 @@ func (g serverSet) isSpare(id string, z zones) bool {
 	return !slices.Contains(g.Servers, id) && (id == g.Leaving || zone != "" && z[id] == zone && len(z.in(zone, g.Servers)) >= limit)
 }
 
-// excessServer returns a server that has to become a spare, or "". It returns "" while some silos have no zone yet, because NATS
-// would not readmit the server for five minutes.
+// excessServer returns a server that has to become a standby, or "". It returns "" while some silos have no zone yet, because
+// NATS would not readmit the server for five minutes.
 func (g serverSet) excessServer(members map[string]string, z zones) string {
 	zone, limit := z.dominant()
 	if inZone := z.in(zone, g.Servers); len(inZone) > limit && len(z) == len(members) {
@@ -93,16 +93,16 @@ func (g serverSet) excessServer(members map[string]string, z zones) string {
 
 // isSettled reports whether no server has to join or leave.
 func (g serverSet) isSettled(members map[string]string, z zones) bool {
-	spares := 0
+	standbys := 0
 	for id := range members {
-		if g.isSpare(id, z) || g.isRetired(id) { // a retired server notices by itself when it may join
-			spares++
+		if g.isStandby(id, z) || g.isRetired(id) { // a retired server notices by itself when it may join
+			standbys++
 		} else if !slices.Contains(g.Servers, id) {
 			return false
 		}
 	}
 
-	return len(g.Servers)+spares == len(members) && g.Joining == "" && g.Leaving == "" && len(g.Retiring) == 0 && g.excessServer(members, z) == ""
+	return len(g.Servers)+standbys == len(members) && g.Joining == "" && g.Leaving == "" && len(g.Retiring) == 0 && g.excessServer(members, z) == ""
 }
 
 // peers describes the servers of one Raft group: those that have one stream, or the voters of the meta group.
@@ -115,7 +115,7 @@ type peers struct {
 	lags          bool // whether some servers have not been ready for a while, so that they may lack events
 }
 
-// A copy is nearly current if it has answered within nearlyCurrentTimeout, and lacks at most nearlyCurrentLag entries of its
+// A replica is nearly current if it has answered within nearlyCurrentTimeout, and lacks at most nearlyCurrentLag entries of its
 // Raft log.
 const (
 	nearlyCurrentTimeout = 2 * time.Second
@@ -153,10 +153,10 @@ func peersOfStream(info *server.StreamInfo) peers {
 	return p
 }
 
-// isSteady reports whether all these servers are ready and no copy is moving, so that their Raft group can tolerate a change.
+// isSteady reports whether all these servers are ready and no replica is moving, so that their Raft group can tolerate a change.
 func (p peers) isSteady() bool { return !p.moving && len(p.ready) == len(p.all) && len(p.all) > 0 }
 
-// complete returns the servers whose copies can be relied on. A copy that has lagged only for a moment still counts.
+// complete returns the servers whose replicas can be relied on. A replica that has lagged only for a moment still counts.
 func (p peers) complete() []string {
 	if p.lags {
 		return p.ready
@@ -164,11 +164,11 @@ func (p peers) complete() []string {
 	return p.all
 }
 
-// layout describes where all votes and copies are, as the meta leader sees it.
+// layout describes where all votes and replicas are, as the meta leader sees it.
 type layout struct {
 	zones     zones
 	servers   []string
-	leaving   string // the server that is to become a spare
+	leaving   string // the server that is to become a standby
 	voters    peers
 	streams   []peers
 	allListed bool // whether streams has every stream
@@ -213,19 +213,19 @@ func (s *node) layout(g serverSet, members map[string]string, z zones, streams [
 	return l, nil
 }
 
-// moving reports whether a copy of any stream is moving.
+// moving reports whether a replica of any stream is moving.
 func (l layout) moving() bool {
 	return slices.ContainsFunc(l.streams, func(p peers) bool { return p.moving })
 }
 
-// mayLeave reports whether a server is to become a spare, and is no longer needed: all voters and all copies are ready, and the
-// server has no copy.
+// mayLeave reports whether a server is to become a standby, and is no longer needed: all voters and all replicas are ready, and
+// the server has no replica.
 func (l layout) mayLeave() bool {
 	return l.leaving != "" && l.allListed && l.voters.isSteady() && len(l.voters.all) == len(l.servers) &&
 		!slices.ContainsFunc(l.streams, func(p peers) bool { return !p.isSteady() || slices.Contains(p.all, l.leaving) })
 }
 
-// load returns how many copies each server has.
+// load returns how many replicas each server has.
 func (l layout) load() map[string]int {
 	load := map[string]int{}
 	for _, p := range l.streams {
@@ -237,9 +237,9 @@ func (l layout) load() map[string]int {
 	return load
 }
 
-// proposeMove proposes to move a copy of stream p to one of servers whose zone has fewer of the stream's other copies. Among
-// equal targets it picks the one with the fewest streams. A copy on the server that is to become a spare moves in any case. Both
-// results are "" if there is no such move.
+// proposeMove proposes to move a replica of stream p to one of servers whose zone has fewer of the stream's other replicas. Among
+// equal targets it picks the one with the fewest streams. A replica on the server that is to become a standby moves in any case.
+// Both results are "" if there is no such move.
 func (l layout) proposeMove(p peers, servers []string) (from, to string) {
 	load := l.load()
 	servers = slices.DeleteFunc(slices.Clone(servers), func(id string) bool {
@@ -266,7 +266,7 @@ func (l layout) proposeMove(p peers, servers []string) (from, to string) {
 	return "", ""
 }
 
-// zoneRisks returns a health warning for each zone that has half of the votes, or without which no majority of the copies of a
+// zoneRisks returns a health warning for each zone that has half of the votes, or without which no majority of the replicas of a
 // stream is complete.
 func (l layout) zoneRisks() (risks []wire.Trouble) {
 	for _, zone := range slices.Compact(slices.Sorted(maps.Values(l.zones))) {
@@ -318,9 +318,9 @@ func (s *node) watch() error {
 	return nil
 }
 
-// spread begins to move one copy of a stream to a better zone, unless a copy is moving already. It reports whether all copies
-// are where they should be. NATS drops the old copy when the new one is complete, and also if the new one stalls while the
-// others are a majority.
+// spread begins to move one replica of a stream to a better zone, unless a replica is moving already. It reports whether all
+// replicas are where they should be. NATS drops the old replica when the new one is complete, and also if the new one stalls
+// while the others are a majority.
 func (s *node) spread(l layout) (done bool, err error) {
 	if len(l.zones) == 0 {
 		return true, nil
@@ -338,7 +338,7 @@ func (s *node) spread(l layout) (done bool, err error) {
 
 		done = false
 		if from, to := l.proposeMove(p, l.voters.ready); from != "" && p.isSteady() {
-			err = s.moveCopy(p.stream, from, to)
+			err = s.moveReplica(p.stream, from, to)
 			if err == nil { // otherwise try to move another stream
 				break
 			}
@@ -348,7 +348,7 @@ func (s *node) spread(l layout) (done bool, err error) {
 	return done, err
 }
 
-func (s *node) moveCopy(stream, from, to string) error {
+func (s *node) moveReplica(stream, from, to string) error {
 	c, err := s.connect(s.local.Server, systemUser)
 	if err != nil {
 		return err
@@ -364,12 +364,12 @@ func (s *node) moveCopy(stream, from, to string) error {
 	return nil
 }
 
-// preferLeaders transfers the leadership of each stream to a copy in zone. done reports whether all streams with a copy in the
-// zone have their leader there.
+// preferLeaders transfers the leadership of each stream to a replica in zone. done reports whether all streams with a replica in
+// the zone have their leader there.
 func (s *node) preferLeaders(c *nats.Conn, l layout, zone string) (done bool, err error) {
 	done = true
 	for _, p := range l.streams {
-		// Skip a stream without a copy in the zone, or whose leader, the last element of p.all, is there already.
+		// Skip a stream without a replica in the zone, or whose leader, the last element of p.all, is there already.
 		if len(l.zones.in(zone, p.all)) == 0 || len(p.ready) > 0 && l.zones[p.all[len(p.all)-1]] == zone {
 			continue
 		}

@@ -51,7 +51,7 @@ func (c *cluster) joinAll(t *testing.T, names ...string) (all []*silo) {
 	return all
 }
 
-// awaitSpread waits until so many streams have a copy in each of three zones, and their leaders in one unless that is "".
+// awaitSpread waits until so many streams have a replica in each of three zones, and their leaders in one unless that is "".
 func (s *silo) awaitSpread(t *testing.T, streams int, leaders string) {
 	t.Helper()
 
@@ -185,7 +185,7 @@ func TestTheLossOfAZoneStopsNothing(t *testing.T) {
 	stopAll(t, silos...)
 }
 
-// One zone has half of the servers, so one of them becomes a spare. It serves through the others, and takes the place of its
+// One zone has half of the servers, so one of them becomes a standby. It serves through the others, and takes the place of its
 // neighbour later.
 func TestALargeZoneHasSpares(t *testing.T) {
 	t.Parallel()
@@ -228,8 +228,8 @@ func TestALargeZoneHasSpares(t *testing.T) {
 
 var serverSetID = wire.NewID("martinelli.streams", "servers")
 
-// withSpare returns the silos a1, a2, b and c. The second is a spare.
-func withSpare(t *testing.T) (*cluster, []*silo) {
+// withStandby returns the silos a1, a2, b and c. The second is a standby.
+func withStandby(t *testing.T) (*cluster, []*silo) {
 	c := newCluster()
 	c.notes[serverSetID] = []byte(`{"epoch":1,"servers":["a1","b","c"],"named":true}`)
 	silos := c.joinAll(t, "a1", "a2", "b", "c")
@@ -241,7 +241,7 @@ func withSpare(t *testing.T) (*cluster, []*silo) {
 func TestASpareTakesThePlaceOfItsNeighbour(t *testing.T) {
 	t.Parallel()
 
-	c, silos := withSpare(t)
+	c, silos := withStandby(t)
 	c.start(t, silos...)
 	a1, a2 := silos[0], silos[1]
 	a2.publish(t, "one")
@@ -256,11 +256,11 @@ func TestASpareTakesThePlaceOfItsNeighbour(t *testing.T) {
 	stopAll(t, silos[1:]...)
 }
 
-// Two zones are lost permanently. The spare begins to join when the first is removed, but nobody can let it in.
+// Two zones are lost permanently. The standby begins to join when the first is removed, but nobody can let it in.
 func TestOneVoterAndASpareAreLeft(t *testing.T) {
 	t.Parallel()
 
-	c, silos := withSpare(t)
+	c, silos := withStandby(t)
 	c.start(t, silos...)
 	a1, a2 := silos[0], silos[1]
 	a1.publish(t, "one")
@@ -295,7 +295,7 @@ func TestHalfOfTheVotersAreLeft(t *testing.T) {
 	silos[1].reads(t, "one", "two")
 }
 
-// A server has become a spare. Another is lost while NATS still counts the votes of all four.
+// A server has become a standby. Another is lost while NATS still counts the votes of all four.
 func TestALeavingServerComesBackForItsVote(t *testing.T) {
 	t.Parallel()
 
@@ -317,11 +317,11 @@ func TestALeavingServerComesBackForItsVote(t *testing.T) {
 	stopAll(t, silos...)
 }
 
-// A voter gets another address. The server of a spare dials it, and does not stop for that.
+// A voter gets another address. The server of a standby dials it, and does not stop for that.
 func TestASpareDialsAllVoters(t *testing.T) {
 	t.Parallel()
 
-	c, silos := withSpare(t)
+	c, silos := withStandby(t)
 	moved := c.join(t, "moved")
 	c.remove(moved)
 	c.start(t, silos[1])

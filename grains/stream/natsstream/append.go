@@ -17,11 +17,11 @@ import (
 )
 
 // This file publishes an event, on the caller's goroutine. Append resends it until NATS acknowledges it, refuses it permanently,
-// or ctx ends. NATS drops a duplicate by the event's name, but only within its window of two minutes or less. So an attempt that
-// may come after that window first looks for the event in the stream (findDuplicate in dedup.go). An error reports whether the
-// event may have been stored: it wraps wire.ErrUnknown or wire.ErrNotExecuted.
+// or ctx ends. NATS drops a duplicate by the event's message ID, but only within its window of two minutes or less. So an attempt
+// that may come after that window first looks for the event in the stream (findDuplicate in dedup.go). An error reports whether
+// the event may have been stored: it wraps wire.ErrUnknown or wire.ErrNotExecuted.
 
-// headerBytes is the size of the headers, not counting the event's name and key.
+// headerBytes is the size of the headers, not counting the event's message ID and key.
 const headerBytes = 50
 
 // originHeader identifies who published an event.
@@ -100,7 +100,7 @@ func (l *log) Check(name string, e wire.Event) error {
 	// First a cheap bound: encoding at most triples a string, and the headers have the ID twice and the key once. Only an event
 	// near the limit is measured exactly.
 	if maxData := maxSize - int64(headerBytes+6*len(e.ID)+3*len(e.Key)); int64(len(e.Data)) > maxData {
-		maxData = maxSize - int64(headerBytes+len(plainName(e))+len(keyedName(e)))
+		maxData = maxSize - int64(headerBytes+len(plainMsgID(e))+len(keyedMsgID(e)))
 		if int64(len(e.Data)) > maxData {
 			return fmt.Errorf("the event has %d bytes, and NATS takes %d. Publish less at a time, or raise its max_payload: %w",
 				len(e.Data), maxData, wire.ErrTooLarge)
@@ -186,17 +186,17 @@ func (a *appendOp) attempt(ctx context.Context) (uint64, error) {
 		}
 	}
 
-	// The framework has generated the ID, and no other event has it. So the name needs no key.
+	// The framework has generated the ID, and no other event has it. So the message ID needs no key.
 	if a.Unique {
 		return a.publish(ctx, plainHeader(a.Event))
 	}
 
-	return a.attemptNamed(ctx, s.window)
+	return a.attemptWithAppID(ctx, s.window)
 }
 
-// attemptNamed makes an attempt for an event that the application has named. As long as a silo of release 0.3 or earlier may have
-// stored the event under its plain name within the window, attemptNamed looks for that copy first.
-func (a *appendOp) attemptNamed(ctx context.Context, window time.Duration) (uint64, error) {
+// attemptWithAppID makes an attempt for an event whose ID the application has chosen. As long as a silo of release 0.3 or earlier
+// may have stored the event under its plain message ID within the window, attemptWithAppID looks for that copy first.
+func (a *appendOp) attemptWithAppID(ctx context.Context, window time.Duration) (uint64, error) {
 	if until, now := a.plainUntil(), time.Now(); now.Sub(until) < window {
 		if now.Before(until) {
 			until = now
@@ -207,7 +207,7 @@ func (a *appendOp) attemptNamed(ctx context.Context, window time.Duration) (uint
 		}
 	}
 
-	return a.publish(ctx, nats.Header{nats.MsgIdHdr: {keyedName(a.Event)}})
+	return a.publish(ctx, nats.Header{nats.MsgIdHdr: {keyedMsgID(a.Event)}})
 }
 
 // publish sends the event once, and returns its sequence.
@@ -243,9 +243,9 @@ func (a *appendOp) publish(ctx context.Context, h nats.Header) (sequence uint64,
 	switch code := codeOf(err); {
 	case code == codeTooLarge:
 		return 0, fmt.Errorf("%w: %w", err, wire.ErrTooLarge)
-		// The event may be stored: the server is still storing an event of this name, or has not answered. With any other code the
-		// server has refused it, and with ErrNoStreamResponse no stream has received it.
-	case code == codeNameInProcess, code == 0 && !errors.Is(err, jetstream.ErrNoStreamResponse):
+		// The event may be stored: the server is still storing an event of this message ID, or has not answered. With any other
+		// code the server has refused it, and with ErrNoStreamResponse no stream has received it.
+	case code == codeMsgIDInProcess, code == 0 && !errors.Is(err, jetstream.ErrNoStreamResponse):
 		a.inDoubt = true
 		if a.since.IsZero() {
 			a.since = sent

@@ -17,14 +17,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file prevents an event from being stored twice. The server drops an event whose name it has seen, but it remembers names
-// only for a short window, and ignores keys. So names include the key, and Append calls findDuplicate when the server may have
-// forgotten a name. findDuplicate reads the names of the key's recent events into a cache (the type scan), which later calls
-// share.
+// This file prevents an event from being stored twice. The server drops an event whose message ID it has seen, but it remembers
+// message IDs only for a short window, and ignores keys. So message IDs include the key, and Append calls findDuplicate when the
+// server may have forgotten a message ID. findDuplicate reads the message IDs of the key's recent events into a cache (the type
+// scan), which later calls share.
 //
-// An event has two names. The keyed name consists of its ID and its key. The plain name is the ID alone, which other events can
-// have too. Releases before 0.3 store events under the plain name, and so does 0.3 until it has replaced those releases on all
-// silos.
+// An event has two message IDs (values of Nats-Msg-Id). The keyed one consists of the event's ID and its key. The plain one is
+// the event's ID alone, which other events can have too. Releases before 0.3 store events under the plain message ID, and so does
+// 0.3 until it has replaced those releases on all silos.
 
 const (
 	// maxClockSkew is how far the clocks of silos may differ. The age of a transaction's event may have been measured with two
@@ -32,41 +32,42 @@ const (
 	maxClockSkew = 5 * time.Minute
 	// scanTTL is how long scans are kept after their last use. It is longer than the server's window.
 	scanTTL = 5 * time.Minute
-	// switchDelay is how much later than this silo another silo may learn that plain names are no longer used.
+	// switchDelay is how much later than this silo another silo may learn that plain message IDs are no longer used.
 	switchDelay = 5 * time.Second
-	// keyedHeader carries the keyed name when the plain name is ambiguous, because another ID may have the same encoding.
+	// keyedHeader carries the keyed message ID when the plain message ID is ambiguous, because another ID may have the same
+	// encoding.
 	keyedHeader = "Martinelli-Name"
 	// fewEvents is how many events a scan fetches one by one, before it creates a consumer.
 	fewEvents = 4
 )
 
-// plainName is the ID as releases before 0.3 write it in a header. "a b" and "a%20b" have the same plain name.
-func plainName(e wire.Event) string {
+// plainMsgID is the ID as releases before 0.3 write it in a header. "a b" and "a%20b" have the same plain message ID.
+func plainMsgID(e wire.Event) string {
 	if strings.ContainsFunc(e.ID, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return stream.KeyToken(e.ID)
 	}
 	return e.ID
 }
 
-// keyedName returns a name that is unique for each ID and key. It contains a space, which no plain name does.
-func keyedName(e wire.Event) string { return stream.KeyToken(e.ID) + " " + stream.KeyToken(e.Key) }
+// keyedMsgID returns a message ID that is unique for each ID and key. It contains a space, which no plain message ID does.
+func keyedMsgID(e wire.Event) string { return stream.KeyToken(e.ID) + " " + stream.KeyToken(e.Key) }
 
 func plainHeader(e wire.Event) nats.Header {
-	name := plainName(e)
-	h := nats.Header{nats.MsgIdHdr: {name}}
-	if strings.Contains(name, "%") {
-		h.Set(keyedHeader, keyedName(e))
+	msgID := plainMsgID(e)
+	h := nats.Header{nats.MsgIdHdr: {msgID}}
+	if strings.Contains(msgID, "%") {
+		h.Set(keyedHeader, keyedMsgID(e))
 	}
 
 	return h
 }
 
-// nameIn returns the keyed name of a stored event if its headers have one, and otherwise its plain name.
-func nameIn(h nats.Header) string { return cmp.Or(h.Get(keyedHeader), h.Get(nats.MsgIdHdr)) }
+// msgIDIn returns the keyed message ID of a stored event if its headers have one, and otherwise its plain message ID.
+func msgIDIn(h nats.Header) string { return cmp.Or(h.Get(keyedHeader), h.Get(nats.MsgIdHdr)) }
 
-// plainUntil returns the time after which no silo has stored an application's event under its plain name. A silo serves only once
-// no silo of the cluster runs a release that uses plain names. So that time is switchDelay after this silo was first seen
-// serving. Until the silo serves, the result keeps advancing.
+// plainUntil returns the time after which no silo has stored an application's event under its plain message ID. A silo serves
+// only once no silo of the cluster runs a release that uses plain message IDs. So that time is switchDelay after this silo was
+// first seen serving. Until the silo serves, the result keeps advancing.
 func (l *log) plainUntil() time.Time {
 	isServing := true
 	if l.site.Upgraded != nil {
@@ -98,27 +99,28 @@ func (l *log) subject(name, key string) string {
 	return l.Prefix + "." + name + "." + strconv.Itoa(stream.Part(key)-1) + "." + stream.KeyToken(key)
 }
 
-// scan caches the names of a key's recent events. After an outage, all events of the key that have waited look for their
-// names in one scan.
+// scan caches the message IDs of a key's recent events. After an outage, all events of the key that have waited look for their
+// message IDs in one scan.
 type scan struct {
 	lastUsed time.Time     // guarded by log.mu
 	lock     chan struct{} // capacity one: guards the fields below. Unlike a mutex, it can be awaited with a context
 
-	startedAt   time.Time // a scan periodically starts from scratch, which drops old names
+	startedAt   time.Time // a scan periodically starts from scratch, which drops old message IDs
 	from, to    time.Time // the scan has all events stored between these times, by this silo's clock
 	upTo        uint64    // the last sequence that was read
-	names       map[string]scanEntry
+	msgIDs      map[string]scanEntry
 	clockOffset *time.Duration // how far the server's clock is ahead of this silo's; nil until it is needed
 }
 
-// scanEntry describes the last event with a given name.
+// scanEntry describes the last event with a given message ID.
 type scanEntry struct {
 	sequence uint64    // in the stream
 	storedAt time.Time // by this silo's clock
 }
 
-// findDuplicate returns the sequence of a copy of e, under either name, that was stored at the time from or later, or 0 if there
-// is none. It may miss a copy that was stored after until, but only one so recent that the server still remembers its name.
+// findDuplicate returns the sequence of a copy of e, under either message ID, that was stored at the time from or later, or 0 if
+// there is none. It may miss a copy that was stored after until, but only one so recent that the server still remembers its
+// message ID.
 func (l *log) findDuplicate(ctx context.Context, streamName string, e wire.Event, from, until time.Time, window time.Duration) (uint64, error) {
 	subject := l.subject(streamName, e.Key)
 	l.mu.Lock()
@@ -139,20 +141,21 @@ func (l *log) findDuplicate(ctx context.Context, streamName string, e wire.Event
 	}
 
 	// Start the scan from scratch if it does not reach back to the time from, or is too old.
-	if s.names == nil || from.Before(s.from) || time.Since(s.startedAt) > 2*scanTTL {
+	if s.msgIDs == nil || from.Before(s.from) || time.Since(s.startedAt) > 2*scanTTL {
 		s.startedAt = time.Now()
-		s.from, s.to, s.upTo, s.names, s.clockOffset = from.Add(-time.Minute), time.Time{}, 0, map[string]scanEntry{}, nil
+		s.from, s.to, s.upTo, s.msgIDs, s.clockOffset = from.Add(-time.Minute), time.Time{}, 0, map[string]scanEntry{}, nil
 	}
 
-	// Extend the scan until it reaches the time until, and ends so recently that the server still remembers all later names.
+	// Extend the scan until it reaches the time until, and ends so recently that the server still remembers all later message
+	// IDs.
 	for maxAge := window / 4; s.to.Before(until) || time.Since(s.to) > maxAge; maxAge = max(maxAge, ackTimeout) { // repeat if extending took long
 		if err := l.extend(ctx, s, streamName, e.Key); err != nil {
 			return 0, fmt.Errorf("look for an earlier copy of the event: %w", err)
 		}
 	}
 
-	for _, name := range []string{keyedName(e), plainName(e)} {
-		if n, ok := s.names[name]; ok && !n.storedAt.Before(from) {
+	for _, msgID := range []string{keyedMsgID(e), plainMsgID(e)} {
+		if n, ok := s.msgIDs[msgID]; ok && !n.storedAt.Before(from) {
 			return n.sequence, nil
 		}
 	}
@@ -160,12 +163,12 @@ func (l *log) findDuplicate(ctx context.Context, streamName string, e wire.Event
 	return 0, nil
 }
 
-// extend reads the names that a scan lacks.
+// extend reads the message IDs that a scan lacks.
 func (l *log) extend(ctx context.Context, s *scan, name, key string) error {
 	start := time.Now()
 	last, err := l.getMessage(ctx, name, getRequest{LastFor: l.subject(name, key)})
 	if err == nil && last != nil && last.Seq > s.upTo {
-		err = l.readNames(ctx, s, name, key, last)
+		err = l.readMsgIDs(ctx, s, name, key, last)
 	}
 	if err == nil {
 		s.to = start
@@ -174,8 +177,8 @@ func (l *log) extend(ctx context.Context, s *scan, name, key string) error {
 	return err
 }
 
-// readNames adds the names up to the last event of a key to its scan.
-func (l *log) readNames(ctx context.Context, s *scan, name, key string, last *storedMessage) error {
+// readMsgIDs adds the message IDs up to the last event of a key to its scan.
+func (l *log) readMsgIDs(ctx context.Context, s *scan, name, key string, last *storedMessage) error {
 	if s.clockOffset == nil {
 		info, err := l.streamInfo(ctx, name)
 		if err != nil {
@@ -194,7 +197,7 @@ func (l *log) readNames(ctx context.Context, s *scan, name, key string, last *st
 	add := func(e wire.Event, _ error) (more bool) {
 		s.upTo = e.Position
 		if e.ID != "" {
-			s.names[e.ID] = scanEntry{e.Position, e.Time.Add(-*s.clockOffset)}
+			s.msgIDs[e.ID] = scanEntry{e.Position, e.Time.Add(-*s.clockOffset)}
 		}
 		return s.upTo < last.Seq
 	}
@@ -205,14 +208,14 @@ func (l *log) readNames(ctx context.Context, s *scan, name, key string, last *st
 			return err
 		}
 
-		h, _ := nats.DecodeHeadersMsg(m.Header) // an event without headers has no name
-		if !add(wire.Event{Position: m.Seq, ID: nameIn(h), Time: m.Time}, nil) {
+		h, _ := nats.DecodeHeadersMsg(m.Header) // an event without headers has no message ID
+		if !add(wire.Event{Position: m.Seq, ID: msgIDIn(h), Time: m.Time}, nil) {
 			return nil
 		}
 	}
 
 	// The consumer may be on a lagging server, so it must read until it reaches the last event that the leader has reported.
-	r := &reader{log: l, EventQuery: wire.EventQuery{Stream: name, Key: key, After: s.upTo, Marks: true}, namesSince: from, yield: add}
+	r := &reader{log: l, EventQuery: wire.EventQuery{Stream: name, Key: key, After: s.upTo, Marks: true}, msgIDsSince: from, yield: add}
 	if err := r.run(ctx); err != errStopped {
 		return err
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Names that a header writes alike, and one name under two keys, are those of different events.
+// Message IDs that a header writes alike, and one message ID under two keys, are those of different events.
 func TestNoTwoEventsAreTakenForOne(t *testing.T) {
 	t.Parallel()
 	for name, log := range map[string]wire.EventLog{
@@ -117,10 +117,10 @@ func TestANameCountsOnlyWithinTheWindow(t *testing.T) {
 	}
 }
 
-// forgetful is a server that remembers names for a moment only.
+// forgetful is a server that remembers message IDs for a moment only.
 const forgetful = 200 * time.Millisecond
 
-// outage is a network that fails once, just after it has carried a text, for longer than the server remembers names.
+// outage is a network that fails once, just after it has carried a text, for longer than the server remembers message IDs.
 type outage struct {
 	text   string
 	failed atomic.Pointer[time.Time]

@@ -13,7 +13,7 @@ import (
 )
 
 // This file deletes the events of one key, by purging the key's subject. Each attempt first records in the ledger which events
-// are about to be deleted (announce in deletion_record.go), so that readers do not mistake the deletion for an expiry. Delete
+// are about to be deleted (recordIntent in deletion_record.go), so that readers do not mistake the deletion for an expiry. Delete
 // retries until NATS confirms the purge, refuses it permanently, or ctx ends.
 
 // codePurgeFailed is the server's answer if a stream denies purges.
@@ -61,11 +61,11 @@ func (l *log) purge(ctx context.Context, name, key string, maybePurged *uint64, 
 	}
 
 	if !before.Config.DenyPurge {
-		announced, err := l.announce(ctx, name, subject, before.Turn, listed)
+		intendedUpTo, err := l.recordIntent(ctx, name, subject, before.Turn, listed)
 		if err != nil {
 			return zero, err
 		}
-		upTo = max(upTo, announced)
+		upTo = max(upTo, intendedUpTo)
 	}
 
 	// Count the key's events first. If the answer to the purge is lost, the next attempt purges none, and reports this count.

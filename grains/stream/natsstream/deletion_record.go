@@ -11,9 +11,9 @@ import (
 )
 
 // This file distinguishes deleted events from expired ones at the beginning of a stream. Both raise the stream's first sequence,
-// and NATS does not report which has happened. Readers must report only an expiry. So before a deletion purges, announce records
-// in the stream's timeline how far the purge may move the first sequence. A reader that finds the first sequence past its own
-// position reads that record, after it has queried the server. holes.go covers deleted events in the middle of a stream.
+// and NATS does not report which has happened. Readers must report only an expiry. So before a deletion purges, recordIntent
+// writes into the stream's timeline how far the purge may move the first sequence. A reader that finds the first sequence past
+// its own position reads that record, after it has queried the server. holes.go covers deleted events in the middle of a stream.
 
 // deletionRecord records that the events from the sequence From up to, but not including, To are deleted or about to be.
 type deletionRecord struct {
@@ -56,11 +56,11 @@ func (r *reader) expired(ctx context.Context, s jetstream.StreamState) (uint64, 
 // purgeSet maps subjects to the sequence up to which their events are about to be deleted.
 type purgeSet map[string]uint64
 
-// announce records in the ledger that the events of a subject are about to be deleted, and returns the sequence of the last of
-// them, or 0 if there is none. It lists those events as holes, computes the next deletion record from the current one and from
+// recordIntent records in the ledger that the events of a subject are about to be deleted, and returns the sequence of the last
+// of them, or 0 if there is none. It lists those events as holes, computes the next deletion record from the current one and from
 // the stream, and writes it by compare-and-swap. It fails with errConcurrentDeletion if the timeline is no longer in the given
 // generation, or another deletion has changed the record meanwhile.
-func (l *log) announce(ctx context.Context, stream, subject string, generation int, listed *listing) (uint64, error) {
+func (l *log) recordIntent(ctx context.Context, stream, subject string, generation int, listed *listing) (uint64, error) {
 	last, err := l.getMessage(ctx, stream, getRequest{LastFor: subject})
 	if last == nil {
 		return 0, err
@@ -72,8 +72,8 @@ func (l *log) announce(ctx context.Context, stream, subject string, generation i
 	}
 
 	select {
-	case l.timelineOf(stream).announcing <- struct{}{}:
-		defer func() { <-l.timelineOf(stream).announcing }()
+	case l.timelineOf(stream).intentLock <- struct{}{}:
+		defer func() { <-l.timelineOf(stream).intentLock }()
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
@@ -119,7 +119,7 @@ var errConcurrentDeletion = errors.New("other silos delete events of the stream 
 // nextDeletionRecord returns the record that follows h when the events in purges are deleted too, without its holes. To is the
 // first event that will be kept, and From follows the last event that may have expired.
 //
-// Other deletions may be announced and not purged yet, and together they move the first sequence further than each does alone. So
+// Other deletions may be recorded and not purged yet, and together they move the first sequence further than each does alone. So
 // the pending deletions of h whose events still exist are added to purges.
 func (l *log) nextDeletionRecord(ctx context.Context, stream string, h deletionRecord, purges purgeSet) (next deletionRecord, _ error) {
 	for _, seq := range h.Pending {

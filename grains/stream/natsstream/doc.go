@@ -14,10 +14,10 @@
 //
 // The key is percent-encoded: every byte except letters, digits, hyphens and underscores is written as % and two
 // upper-case hex digits, and an empty key as a single %. If the event is a string or bytes, it is the message's data as
-// it is. Other events are protobuf messages, which grainc -proto describes. The header Nats-Msg-Id names the event for
-// deduplication: if two events with the same name arrive within two minutes, only the first is stored, regardless of
-// their keys. PublishOnce writes its name, a space and the key into that header, both encoded like keys. JetStream's
-// acknowledgement contains the position.
+// it is. Other events are protobuf messages, which grainc -proto describes. The header Nats-Msg-Id holds the message ID, which is
+// used for deduplication: if two events with the same message ID arrive within two minutes, only the first is stored, regardless
+// of their keys. PublishOnce writes the name that it was given, a space and the key into that header, both encoded like keys.
+// JetStream's acknowledgement contains the position.
 //
 // The server stores the event under streams.sales.PART.KEY, where PART is a number from 0 to 15 that it computes from
 // the key. Read with a consumer, of streams.sales.*.KEY for example. The sequence number of a message is its position,
@@ -48,8 +48,8 @@
 //
 // If a connection to NATS closes permanently, the package reconnects.
 //
-// A silo that retries publishing an event looks for it in the stream once NATS may have forgotten its name. If NATS
-// remembered names for as long as any outage, it would keep every name in memory.
+// A silo that retries publishing an event looks for it in the stream once NATS may have forgotten its message ID. If NATS
+// remembered message IDs for as long as any outage, it would keep every message ID in memory.
 //
 // # Size
 //
@@ -79,8 +79,7 @@ package natsstream
 //     repeats.
 //   - generation of a timeline: its field Turn, which increases with each new shift or loss. It is unrelated to the turns of
 //     grains.
-//   - name of an event: its Nats-Msg-Id, by which NATS drops duplicates.
-//   - window: the deduplication window, the time for which NATS remembers names.
+//   - window: the deduplication window, the time for which NATS remembers message IDs.
 //   - hole: deleted sequences that follow an event that is kept.
 //   - mark: an element of a read that is not an event. MarkPassed means that the query has no further event up to a position.
 //     MarkExpired means that the events up to that position expired while the reader was behind, and MarkExpiredBefore that they
@@ -89,6 +88,6 @@ package natsstream
 //   - purge: the NATS request that deletes the messages of a subject.
 //   - consumer: a cursor on the server, through which a reader gets messages. A pull is one request to it for a batch of
 //     messages.
-//   - plain name, keyed name: an event's ID alone, and its ID with its key (dedup.go).
-//   - part: a partition, one of the 16 sets into which a hash divides the keys of a stream.
+//   - plain and keyed message ID: an event's ID alone, and its ID with its key (dedup.go).
+//   - partition: one of the 16 sets into which a hash divides the keys of a stream.
 //   - wire.Failing: tracks how long some work has been failing, for a health warning.

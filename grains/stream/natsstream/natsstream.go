@@ -52,7 +52,7 @@ const (
 	maxPending = 8192
 	// maxReaders is how many readers may read one stream at a time. The server's default is 1,000.
 	maxReaders = 100_000
-	// ackTimeout is how long the server may take for an answer. An event is then sent again, under the same name.
+	// ackTimeout is how long the server may take for an answer. An event is then sent again, under the same message ID.
 	ackTimeout = 5 * time.Second
 	// defaultMaxPayload is the default of the server's max_payload. It is assumed until a server has answered.
 	defaultMaxPayload = 1 << 20
@@ -165,7 +165,7 @@ type log struct {
 
 // settings are the settings of a stream on the server. A value is replaced and never changed, so it can be used without the lock.
 type settings struct {
-	window         time.Duration // how long the server remembers names
+	window         time.Duration // how long the server remembers message IDs
 	maxBytes       int64
 	maxMessageSize int64 // the maximum message size; 0 or less for no limit
 	stale          bool  // the server has to be asked before the next event is sent
@@ -229,9 +229,9 @@ func (l *log) explain(err error) error {
 
 func (l *log) name(stream string) string { return l.Prefix + "_" + stream }
 
-// destination returns the subject transform by which the server adds the part to an event's subject. With fenced, the function in
-// it is spelled "Partition" instead of "partition", which means the same to the server. Release 0.2 refuses a stream with that
-// spelling, as if another program had made it: see fence.
+// destination returns the subject transform by which the server adds the partition to an event's subject. With fenced, the
+// function in it is spelled "Partition" instead of "partition", which means the same to the server. Release 0.2 refuses a stream
+// with that spelling, as if another program had made it: see fence.
 func (l *log) destination(stream string, fenced bool) string {
 	function := "partition"
 	if fenced {
@@ -256,7 +256,7 @@ const (
 	codeMaxBytesRequired jetstream.ErrorCode = 10113
 	codeNoTier           jetstream.ErrorCode = 10120
 	codeMaxBytesTooHigh  jetstream.ErrorCode = 10122
-	codeNameInProcess    jetstream.ErrorCode = 10158
+	codeMsgIDInProcess   jetstream.ErrorCode = 10158
 )
 
 // codeOf returns the code of a JetStream API error, or 0 for other errors.
@@ -303,7 +303,7 @@ func (l *log) settingsOf(stream string) *settings {
 func (l *log) streamInfo(ctx context.Context, stream string) (*jetstream.StreamInfo, error) {
 	subject := l.Prefix + "." + stream + "."
 	wanted := jetstream.StreamConfig{
-		// The server remembers names for two minutes, or less if MaxAge or its own limits are less.
+		// The server remembers message IDs for two minutes, or less if MaxAge or its own limits are less.
 		Name: l.name(stream), Subjects: []string{subject + "*"}, Storage: jetstream.FileStorage, MaxAge: l.MaxAge, MaxBytes: max(l.MaxBytes, -1),
 		AllowDirect: true, MaxConsumers: maxReaders,
 		// Grains drop duplicates by their positions. So positions must keep increasing even if a stream is recreated after its
@@ -376,7 +376,7 @@ func (l *log) streamInfo(ctx context.Context, stream string) (*jetstream.StreamI
 }
 
 // markStale makes the next publish ask the server about the stream first. The stream may have been removed. Or the
-// connection is stuck, and an event would wait in its buffers until the server has forgotten the event's name.
+// connection is stuck, and an event would wait in its buffers until the server has forgotten the event's message ID.
 func (l *log) markStale(stream string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

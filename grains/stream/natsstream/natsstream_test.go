@@ -59,7 +59,7 @@ func take(t *testing.T, log wire.EventLog, q wire.EventQuery, n int) (all []wire
 	return all
 }
 
-// Each log keeps order, drops duplicates, and finds events by key, part and position.
+// Each log keeps order, drops duplicates, and finds events by key, partition and position.
 func TestLogs(t *testing.T) {
 	t.Parallel()
 	for name, p := range map[string]grains.EventProvider{

@@ -19,7 +19,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file reads a key or a part of a stream, on the goroutine that ranges over Read. A reader creates a temporary consumer
+// This file reads a key or a partition of a stream, on the goroutine that ranges over Read. A reader creates a temporary consumer
 // after its last sequence, and pulls batches from it. After a failure it creates a new one. The server skips expired events
 // silently, so the reader checks for expiry with each new consumer, and whenever it may have fallen behind. Heartbeats become the
 // mark MarkPassed. Internally, the reader counts in sequences, and turns them into positions (timeline.go) when it yields.
@@ -60,10 +60,10 @@ type reader struct {
 	*log
 	wire.EventQuery
 	yield func(wire.Event, error) bool
-	// namesSince, if set, makes the reader read only the headers of events, starting at that time on the server's clock.
-	namesSince time.Time
+	// msgIDsSince, if set, makes the reader read only the headers of events, starting at that time on the server's clock.
+	msgIDsSince time.Time
 
-	timelineCache *timelineCache // nil if namesSince is set: such a reader yields sequences, and not positions
+	timelineCache *timelineCache // nil if msgIDsSince is set: such a reader yields sequences, and not positions
 	generation    int
 	shifts        shifts
 	deleted       deletionRecord
@@ -129,7 +129,7 @@ func (r *reader) mark(m wire.EventMark, upTo uint64) error {
 
 // locate compares the stream with its timeline, and turns After into a sequence under the current shifts.
 func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
-	if !r.namesSince.IsZero() {
+	if !r.msgIDsSince.IsZero() {
 		return r.streamInfo(ctx, r.Stream)
 	}
 
@@ -137,7 +137,7 @@ func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if r.After != wire.NoEvent {
 		after = r.shifts.position(r.After)
 	}
-	if r.Part != 0 { // a part's reader got After from the stream, which must still have it. Other readers may be given any position
+	if r.Part != 0 { // a partition's reader got After from the stream, which must still have it. Other readers may be given any position
 		delivered = after
 	}
 
@@ -166,7 +166,7 @@ func (r *reader) open(ctx context.Context) (string, error) {
 
 	config := jetstream.ConsumerConfig{
 		Name: rand.Text(), AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true, InactiveThreshold: abandonedAfter,
-		FilterSubject: r.subject(r.Stream, r.Key), HeadersOnly: !r.namesSince.IsZero(),
+		FilterSubject: r.subject(r.Stream, r.Key), HeadersOnly: !r.msgIDsSince.IsZero(),
 	}
 
 	if r.Part != 0 {
@@ -182,7 +182,7 @@ func (r *reader) open(ctx context.Context) (string, error) {
 		err = r.mark(wire.MarkPassed, info.State.LastSeq)
 	case r.After == 0 && config.HeadersOnly:
 		config.DeliverPolicy = jetstream.DeliverByStartTimePolicy
-		config.OptStartTime = &r.namesSince
+		config.OptStartTime = &r.msgIDsSince
 		// The query asks for all events: begin at the oldest event that is kept, without a mark.
 	case r.After == 0:
 		r.After = expired
@@ -375,7 +375,7 @@ func (c *consumer) decode(m *nats.Msg) (e wire.Event, more bool, err error) {
 	}
 
 	key, err := stream.ParseKeyToken(m.Subject[strings.LastIndexByte(m.Subject, '.')+1:])
-	e = wire.Event{Position: meta.Sequence.Stream, Key: key, ID: nameIn(m.Header), Data: m.Data, Time: meta.Timestamp, Origin: originIn(m.Header)}
+	e = wire.Event{Position: meta.Sequence.Stream, Key: key, ID: msgIDIn(m.Header), Data: m.Data, Time: meta.Timestamp, Origin: originIn(m.Header)}
 	e.Values = valuesIn(m.Header)
 
 	if err != nil {

@@ -112,7 +112,7 @@ type timelineCache struct {
 	timeline
 	seen checkpoint // the newest event that this silo's readers have received, in this generation
 
-	announcing chan struct{} // a mutex (capacity one), so that the deletions of this silo do not compete for the record
+	intentLock chan struct{} // a mutex (capacity one), so that the deletions of this silo do not compete for the record
 }
 
 func (k *timelineCache) snapshot() (timeline, checkpoint) {
@@ -154,7 +154,7 @@ func (l *log) cacheTimeline(stream string, t timeline) {
 
 	k := l.timelines[stream]
 	if k == nil {
-		k = &timelineCache{announcing: make(chan struct{}, 1)}
+		k = &timelineCache{intentLock: make(chan struct{}, 1)}
 		l.timelines[stream] = k
 	}
 
@@ -268,7 +268,7 @@ func (l *log) reconcile(ctx context.Context, stream string, known ...checkpoint)
 			}
 		}
 
-		if missing.Seq != 0 && missing.Time.IsZero() && !waited { // the reader of another part may know where the new events begin
+		if missing.Seq != 0 && missing.Time.IsZero() && !waited { // the reader of another partition may know where the new events begin
 			waited = backoff.Sleep(ctx, time.Second)
 			continue
 		}

@@ -249,7 +249,7 @@ func TestTheStreamOfAnotherClusterIsRefused(t *testing.T) {
 	}
 }
 
-// A part has had five events more than the ledger's note says. The stream has lost them, and has two new ones.
+// A partition has had five events more than the ledger's note says. The stream has lost them, and has two new ones.
 func TestAStreamThatHasPartlyGrownBack(t *testing.T) {
 	p := newPast(t)
 	before := p.silo("c")

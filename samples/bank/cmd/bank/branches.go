@@ -21,7 +21,7 @@ import (
 )
 
 // This file has the cluster of "bank live": several silos in one process, on an in-memory network, with simulated customers. The
-// variable and the views give the live page some dataflow to show. tour (live.go) injects the faults.
+// variable and the views give the dashboard some dataflow to show. injectFaults (live.go) causes the faults.
 
 //go:generate go tool grainc .
 

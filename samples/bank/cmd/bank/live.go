@@ -13,10 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 )
 
-// Each step of the tour is a fault, which lasts long enough to be observed, followed by a calm period.
+// Each fault lasts long enough to be observed, and is followed by a period without faults.
 const faultTime, calmTime = 20 * time.Second, 15 * time.Second
 
-// showLive runs a busy bank on several silos, and serves their live page.
+// showLive runs a busy bank on several silos, and serves their dashboard.
 func showLive(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("live", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
@@ -54,15 +54,15 @@ func showLive(ctx context.Context, args []string, out io.Writer) error {
 	fmt.Fprintf(out, "open http://%s/live/ (Ctrl-C ends this)\n", l.Addr())
 	if *calm {
 		<-ctx.Done()
-	} else if err := tour(ctx, b, out); !errors.Is(err, context.Canceled) {
+	} else if err := injectFaults(ctx, b, out); !errors.Is(err, context.Canceled) {
 		return err
 	}
 
 	return nil
 }
 
-// tour injects one fault after another, until ctx ends.
-func tour(ctx context.Context, b *branches, out io.Writer) error {
+// injectFaults injects one fault after another, until ctx ends.
+func injectFaults(ctx context.Context, b *branches, out io.Writer) error {
 	last := len(b.silos) - 1
 	steps := []struct {
 		description string

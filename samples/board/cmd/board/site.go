@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/samples/board"
 )
 
-// who authenticates a request by treating the bearer token as the user's name. A real server would verify a login here.
-func who(r *http.Request) (string, error) {
+// authenticate treats the bearer token as the user's name. A real server would verify a login here.
+func authenticate(r *http.Request) (string, error) {
 	name := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 	return name, board.CheckName(name)
 }
@@ -18,7 +18,7 @@ func who(r *http.Request) (string, error) {
 // newSite serves the built page from dir, and the endpoints that the page calls. NoBlocks keeps devices from starting
 // transactions of their own.
 func newSite(s *silo.Silo, dir string) http.Handler {
-	api := s.API(who, silo.APIConfig{Serve: []string{
+	api := s.API(authenticate, silo.APIConfig{Serve: []string{
 		"board.Account", "board.Board", "saga:purchase", "boards", "roles", "offers", "candidates", "plans", "inbox", "open-cards",
 		"layout", "columns", "titles", "assignees", "due", "done", "comments", "descriptions", "visits", "carets", "attachments", "uploads",
 	}})
@@ -26,7 +26,7 @@ func newSite(s *silo.Silo, dir string) http.Handler {
 	files := http.FileServer(http.Dir(dir))
 	mux := http.NewServeMux()
 	mux.Handle("/api/", http.StripPrefix("/api", api))
-	mux.Handle("/edge", s.Edges(who, silo.EdgeConfig{NoBlocks: true}))
+	mux.Handle("/edge", s.Edges(authenticate, silo.EdgeConfig{NoBlocks: true}))
 
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, ".wasm") && strings.Contains(r.Header.Get("Accept-Encoding"), "br") {

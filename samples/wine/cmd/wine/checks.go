@@ -28,7 +28,7 @@ type finalState struct {
 // checkAll waits until the cluster has converged, and compares its state with the expected state. Differences go into the report.
 // An error means that the checks could not be made.
 func (d *demo) checkAll(ctx context.Context) error {
-	want := d.expected.after(d.market.bought())
+	want := d.expected.after(d.purchaseDriver.bought())
 	s := d.progress.startStep("check", len(want.recs))
 	d.report.check("views equal a recomputation from scratch", settleViews(ctx, d.client, want))
 	_, err := settleRecs(ctx, d.client, want, s)
@@ -49,10 +49,10 @@ func (d *demo) checkAll(ctx context.Context) error {
 	}
 
 	d.report.check("nothing that was bought is recommended", b.checkRecs())
-	d.report.check("no money is made or lost", b.checkMoney(d.market))
-	d.report.check("no bottle is made or lost", b.checkBottles(d.market))
-	d.report.check("each order has one debit and one bottle", b.checkOrders(d.market))
-	d.report.check("nobody is charged for what was not acknowledged, nor twice", b.checkAcks(d.market))
+	d.report.check("no money is made or lost", b.checkMoney(d.purchaseDriver))
+	d.report.check("no bottle is made or lost", b.checkBottles(d.purchaseDriver))
+	d.report.check("each order has one debit and one bottle", b.checkOrders(d.purchaseDriver))
+	d.report.check("nobody is charged for what was not acknowledged, nor twice", b.checkAcks(d.purchaseDriver))
 	d.checkGuests(ctx, b.parcels)
 	s.finish("%d variables on each silo", variables)
 
@@ -62,7 +62,7 @@ func (d *demo) checkAll(ctx context.Context) error {
 func (d *demo) readFinalState(ctx context.Context) (*finalState, error) {
 	b := &finalState{map[wine.UserID]wine.Wallet{}, map[wine.WineID]wine.Shelf{}, map[wine.UserID][]wine.Order{}, map[wine.UserID][]wine.WineID{}, nil}
 	var mu sync.Mutex
-	accounts := forEach(ctx, d.market.accounts, func(ctx context.Context, a *account) error {
+	accounts := forEach(ctx, d.purchaseDriver.accounts, func(ctx context.Context, a *account) error {
 		return retry(ctx, func(ctx context.Context) error {
 			wallet, err := wine.GetUser(d.client, a.user).Balance(ctx)
 			if err != nil {
@@ -90,7 +90,7 @@ func (d *demo) readFinalState(ctx context.Context) (*finalState, error) {
 		})
 	})
 
-	cellars := forEach(ctx, slices.Collect(maps.Keys(d.market.stock)), func(ctx context.Context, id wine.WineID) error {
+	cellars := forEach(ctx, slices.Collect(maps.Keys(d.purchaseDriver.stock)), func(ctx context.Context, id wine.WineID) error {
 		return retry(ctx, func(ctx context.Context) error {
 			shelf, err := wine.GetCellar(d.client, id).Shelf(ctx)
 			if err != nil {
@@ -131,7 +131,7 @@ func joinProblems(lines []string) error {
 	return errors.New(summarize(lines))
 }
 
-func (b *finalState) checkMoney(m *market) error {
+func (b *finalState) checkMoney(m *purchaseDriver) error {
 	var lines []string
 	var deposited, left, paid wine.Money
 	for _, a := range m.accounts {
@@ -155,7 +155,7 @@ func (b *finalState) checkMoney(m *market) error {
 	return joinProblems(lines)
 }
 
-func (b *finalState) checkBottles(m *market) error {
+func (b *finalState) checkBottles(m *purchaseDriver) error {
 	var lines []string
 	for id, stocked := range m.stock {
 		if s := b.shelves[id]; s.Bottles < 0 || s.Bottles+s.Sold != stocked || s.Price != m.prices[id] {
@@ -167,7 +167,7 @@ func (b *finalState) checkBottles(m *market) error {
 }
 
 // checkOrders matches each order with its debit, which has the same number, and with a sold bottle.
-func (b *finalState) checkOrders(m *market) error {
+func (b *finalState) checkOrders(m *purchaseDriver) error {
 	var lines []string
 	sold := map[wine.WineID]int64{}
 	for _, p := range b.parcels {
@@ -209,7 +209,7 @@ func (b *finalState) checkOrders(m *market) error {
 }
 
 // checkAcks compares the stored orders with the orders that were acknowledged to the buyers.
-func (b *finalState) checkAcks(m *market) error {
+func (b *finalState) checkAcks(m *purchaseDriver) error {
 	var lines []string
 	for _, a := range m.accounts {
 		acknowledged := sortOrders(slices.Clone(a.orders))

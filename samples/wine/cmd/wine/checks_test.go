@@ -14,10 +14,10 @@ import (
 )
 
 // day is a day's business in which all is right: ann bought two bottles, bob none.
-func day() (*market, *finalState) {
+func day() (*purchaseDriver, *finalState) {
 	first := wine.Order{ID: "ann#1", Wine: "rioja", Price: 10}
 	second := wine.Order{ID: "ann#2", Wine: "barolo", Price: 30}
-	return &market{
+	return &purchaseDriver{
 		accounts: []*account{
 			{user: "ann", deposited: 100, orders: []wine.Order{second, first}},
 			{user: "bob", deposited: 5},
@@ -32,7 +32,7 @@ func day() (*market, *finalState) {
 	}
 }
 
-func (b *finalState) check(m *market) map[string]error {
+func (b *finalState) check(m *purchaseDriver) map[string]error {
 	return map[string]error{
 		"money": b.checkMoney(m), "bottles": b.checkBottles(m), "matched": b.checkOrders(m), "acknowledged": b.checkAcks(m), "never again": b.checkRecs(),
 	}
@@ -49,29 +49,35 @@ func TestChecksPassWhereAllIsRight(t *testing.T) {
 func TestChecksFindWhatIsWrong(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		spoil func(m *market, b *finalState)
+		spoil func(m *purchaseDriver, b *finalState)
 		found []string // by these checks, and no others
 	}{
-		"charged twice": {func(_ *market, b *finalState) { b.wallets["ann"] = wine.Wallet{Balance: 30, Spent: 70, Orders: 3} }, []string{"money", "matched"}},
-		"money lost":    {func(_ *market, b *finalState) { b.wallets["bob"] = wine.Wallet{Balance: 4} }, []string{"money"}},
-		"overdrawn":     {func(_ *market, b *finalState) { b.wallets["bob"] = wine.Wallet{Balance: -5, Spent: 10} }, []string{"money", "matched"}},
-		"bottle lost":   {func(_ *market, b *finalState) { b.shelves["rioja"] = wine.Shelf{Bottles: 1, Sold: 1, Price: 10} }, []string{"bottles"}},
+		"charged twice": {func(_ *purchaseDriver, b *finalState) {
+			b.wallets["ann"] = wine.Wallet{Balance: 30, Spent: 70, Orders: 3}
+		}, []string{"money", "matched"}},
+		"money lost": {func(_ *purchaseDriver, b *finalState) { b.wallets["bob"] = wine.Wallet{Balance: 4} }, []string{"money"}},
+		"overdrawn":  {func(_ *purchaseDriver, b *finalState) { b.wallets["bob"] = wine.Wallet{Balance: -5, Spent: 10} }, []string{"money", "matched"}},
+		"bottle lost": {func(_ *purchaseDriver, b *finalState) {
+			b.shelves["rioja"] = wine.Shelf{Bottles: 1, Sold: 1, Price: 10}
+		}, []string{"bottles"}},
 		"bottle sold without order": {
-			func(_ *market, b *finalState) { b.shelves["rioja"] = wine.Shelf{Bottles: 1, Sold: 2, Price: 10} }, []string{"matched"},
+			func(_ *purchaseDriver, b *finalState) {
+				b.shelves["rioja"] = wine.Shelf{Bottles: 1, Sold: 2, Price: 10}
+			}, []string{"matched"},
 		},
 		"order lost": {
-			func(_ *market, b *finalState) { b.orders["ann"] = b.orders["ann"][:1] }, []string{"money", "matched", "acknowledged"},
+			func(_ *purchaseDriver, b *finalState) { b.orders["ann"] = b.orders["ann"][:1] }, []string{"money", "matched", "acknowledged"},
 		},
 		"order under another's number": {
-			func(m *market, b *finalState) {
+			func(m *purchaseDriver, b *finalState) {
 				b.orders["ann"][1].ID = "ann#1"
 				sortOrders(b.orders["ann"])
 				m.accounts[0].orders[0].ID = "ann#1"
 			}, []string{"matched"},
 		},
-		"order that nobody was told of": {func(m *market, _ *finalState) { m.accounts[0].orders = m.accounts[0].orders[:1] }, []string{"acknowledged"}},
-		"another price":                 {func(m *market, _ *finalState) { m.prices["rioja"] = 11 }, []string{"bottles", "matched"}},
-		"bought and recommended":        {func(_ *market, b *finalState) { b.recs["ann"] = []wine.WineID{"barolo"} }, []string{"never again"}},
+		"order that nobody was told of": {func(m *purchaseDriver, _ *finalState) { m.accounts[0].orders = m.accounts[0].orders[:1] }, []string{"acknowledged"}},
+		"another price":                 {func(m *purchaseDriver, _ *finalState) { m.prices["rioja"] = 11 }, []string{"bottles", "matched"}},
+		"bought and recommended":        {func(_ *purchaseDriver, b *finalState) { b.recs["ann"] = []wine.WineID{"barolo"} }, []string{"never again"}},
 	} {
 		m, b := day()
 		c.spoil(m, b)
@@ -100,10 +106,10 @@ func TestOutageIsTheLongestPauseAfterTheKill(t *testing.T) {
 	t.Parallel()
 
 	at := func(ms int) time.Time { return time.UnixMilli(int64(ms)) }
-	m := &market{times: []time.Time{at(9000), at(100), at(5000), at(4000)}}
+	m := &purchaseDriver{times: []time.Time{at(9000), at(100), at(5000), at(4000)}}
 	require.Equal(t, 4*time.Second, m.outage(at(4500)))
 	require.Equal(t, 4*time.Second, m.outage(at(3900)))
-	require.Equal(t, 1500*time.Millisecond, (&market{times: []time.Time{at(100), at(4500)}}).outage(at(3000)))
+	require.Equal(t, 1500*time.Millisecond, (&purchaseDriver{times: []time.Time{at(100), at(4500)}}).outage(at(3000)))
 	require.Zero(t, m.outage(at(9000)), "nothing was bought after it")
 }
 
@@ -118,7 +124,7 @@ func TestASlowFailoverWarnsBeforeItFails(t *testing.T) {
 	} {
 		died := time.Unix(100, 0)
 		r := &report{}
-		r.recordPurchases(&market{times: []time.Time{died, died.Add(outage)}}, died, 0)
+		r.recordPurchases(&purchaseDriver{times: []time.Time{died, died.Add(outage)}}, died, 0)
 		require.Equal(t, want.ok, r.ok(), outage)
 
 		var text, asJSON bytes.Buffer

@@ -25,17 +25,17 @@ import (
 
 // demo is one run of the demonstration.
 type demo struct {
-	options  demoOptions
-	in       *input
-	dir      string
-	fleet    *fleet
-	client   *cluster.Client
-	progress *progress
-	report   *report
-	market   *market
-	guests   *guests
-	payments *payment.Server
-	album    album
+	options        demoOptions
+	in             *input
+	dir            string
+	fleet          *fleet
+	client         *cluster.Client
+	progress       *progress
+	report         *report
+	purchaseDriver *purchaseDriver
+	guests         *guests
+	payments       *payment.Server
+	album          album
 	// expected is the expected state after all ratings and photographs, and before the first purchase.
 	expected *expectation
 }
@@ -284,8 +284,8 @@ func (d *demo) photographs(ctx context.Context) (err error) {
 
 // buy makes the purchases, kills a silo after a third of them, and starts it again after two thirds. Guests order meanwhile.
 func (d *demo) buy(ctx context.Context) error {
-	m := newMarket(d.in, d.client, d.options.seed, d.options.buyers, d.options.purchases)
-	d.market = m
+	m := newPurchaseDriver(d.in, d.client, d.options.seed, d.options.buyers, d.options.purchases)
+	d.purchaseDriver = m
 	s := d.progress.startStep("fill cellars and wallets", len(m.stock)+len(m.accounts))
 	if err := m.open(ctx, s); err != nil {
 		return err

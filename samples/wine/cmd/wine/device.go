@@ -12,7 +12,7 @@ import (
 )
 
 // device is the page in a browser with a profile of its own. Its methods perform a customer's actions, and check what the page
-// shows. After the first error they do nothing; the devices of a story share that error.
+// shows. After the first error they do nothing; the devices of a scenario share that error.
 type device struct {
 	name    string
 	browser *browser.Browser

@@ -18,6 +18,6 @@
 //   - settle: to poll until the cluster has converged to the expected state.
 //   - held out: favourites that are loaded late, to measure how many of them are recommended (the hit rate).
 //   - album: the photographs that the demonstration uploads.
-//   - market: the driver of the purchases from wallets. Guests order by card instead, through a saga.
-//   - story: a scenario for browsers, made of scenes. The stage is the shop with the browsers of one story.
+//   - purchase: an order that purchaseDriver pays from a wallet. Guests order by card instead, through a saga.
+//   - scenario: a sequence of steps in browsers, which the flag --story selects.
 package main

@@ -21,7 +21,8 @@ import (
 )
 
 // This file has "wine edge". It builds the page, starts three silos that serve it, and loads ratings, bottles and money.
-// Then headless browsers play the stories of story_friends.go and story_devices.go. With --serve you use your own browser instead.
+// Then headless browsers run the scenarios of story_friends.go and story_devices.go. With --serve you use your own browser
+// instead.
 
 const (
 	// initialBalance is the money that the page's customer starts with.
@@ -38,7 +39,7 @@ type webShop struct {
 	graph    *walk.Graph // built from all favourites, before the customer changes any
 }
 
-// runEdge opens the shop for browsers, and plays the story or lets a person play.
+// runEdge opens the shop for browsers, and then runs the scenarios or lets a person use it.
 func runEdge(ctx context.Context, o edgeOptions, stdin io.Reader, stdout io.Writer) (err error) {
 	if _, err := browser.Find(); err != nil && !o.serve {
 		return fmt.Errorf("%w; or use your own browser, with --serve", err)
@@ -60,7 +61,7 @@ func runEdge(ctx context.Context, o edgeOptions, stdin io.Reader, stdout io.Writ
 	if err == nil && o.serve {
 		err = w.serve(ctx, stdin, stdout)
 	} else if err == nil {
-		err = w.playStories(ctx, o)
+		err = w.runScenarios(ctx, o)
 	}
 
 	if w.fleet != nil {
@@ -84,13 +85,13 @@ func runEdge(ctx context.Context, o edgeOptions, stdin io.Reader, stdout io.Writ
 	return err
 }
 
-// playStories begins with the story "friends", because the other story changes what everybody is recommended.
-func (w *webShop) playStories(ctx context.Context, o edgeOptions) (err error) {
-	if o.story != "devices" {
-		err = playFriends(ctx, w, filepath.Join(o.shots, "friends"))
+// runScenarios begins with the scenario "friends", because the other scenario changes what everybody is recommended.
+func (w *webShop) runScenarios(ctx context.Context, o edgeOptions) (err error) {
+	if o.scenario != "devices" {
+		err = runFriendsScenario(ctx, w, filepath.Join(o.shots, "friends"))
 	}
-	if o.story != "friends" && err == nil {
-		err = playDevices(ctx, w, filepath.Join(o.shots, "devices"))
+	if o.scenario != "friends" && err == nil {
+		err = runDevicesScenario(ctx, w, filepath.Join(o.shots, "devices"))
 	}
 
 	return err

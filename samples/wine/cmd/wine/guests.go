@@ -54,7 +54,7 @@ type guestOrder struct {
 	failure *txn.Failure // nil if it was shipped
 }
 
-// guests order by card, from the cellars of the market, while its purchases go on.
+// guests order by card, from the same cellars as the purchaseDriver, while its purchases go on.
 type guests struct {
 	c        grains.Caller
 	orders   []*guestOrder
@@ -72,7 +72,7 @@ type guestCounts struct {
 }
 
 // newGuests decides what is ordered. Four in ten orders are designed to fail, each in a different way.
-func newGuests(m *market, seed uint64) *guests {
+func newGuests(m *purchaseDriver, seed uint64) *guests {
 	rng := rand.New(rand.NewPCG(seed, 0x6775657374))
 	wines := slices.Sorted(maps.Keys(m.stock))
 	g := &guests{c: m.c}
@@ -196,7 +196,7 @@ func (g *guests) chargesMatch(charges []payment.Charge, prices map[wine.WineID]w
 // checkGuests compares the finished orders with parcels and charges.
 func (d *demo) checkGuests(ctx context.Context, sent []checkout.Parcel) {
 	charges, faults := d.payments.Books()
-	counts, err := d.guests.chargesMatch(charges, d.market.prices)
+	counts, err := d.guests.chargesMatch(charges, d.purchaseDriver.prices)
 	counts.AtKill = d.report.Guests.AtKill
 	counts.Faults = faults
 	d.report.Guests = counts
@@ -211,7 +211,7 @@ func (d *demo) checkGuests(ctx context.Context, sent []checkout.Parcel) {
 		return fmt.Sprintf("%d are unfinished, the first is %+v", page.Total, page.Runs[0]), nil
 	}))
 
-	if d.market.total >= manyPurchases {
+	if d.purchaseDriver.total >= manyPurchases {
 		d.report.require("some sagas meet the kill, some ship, some refund", counts.AtKill > 0 && counts.Shipped > 0 && counts.Refunded > 0, "%+v", counts)
 	}
 }

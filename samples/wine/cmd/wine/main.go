@@ -112,7 +112,7 @@ func parseDemo(args []string, stderr io.Writer) (*demoOptions, int) {
 // edgeOptions are the flags of the demonstration in browsers.
 type edgeOptions struct {
 	data, shots string
-	story       string // "" for both
+	scenario    string // "" for both
 	seed        uint64
 	users       int
 	serve, keep bool
@@ -127,7 +127,7 @@ func parseEdge(args []string, stderr io.Writer) (*edgeOptions, int) {
 	f.IntVar(&o.users, "users", 1000, "take the ratings of only so many users; 0 takes all")
 
 	f.Func("story", "play only the story of this `name`: friends or devices", func(name string) error {
-		o.story = name
+		o.scenario = name
 		if name != "friends" && name != "devices" {
 			return errors.New("give friends or devices")
 		}

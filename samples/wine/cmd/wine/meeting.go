@@ -6,7 +6,7 @@ import (
 	"regexp"
 )
 
-// This file connects two browsers of a story without a silo. One shows an invitation and the other a reply. The script
+// This file connects two browsers of a scenario without a silo. One shows an invitation and the other a reply. The script
 // carries each across as a person would: as a pasted message, or as a QR code in front of a simulated camera.
 
 // meet connects two browsers. carry transfers the invitation or the reply from one browser to the other.

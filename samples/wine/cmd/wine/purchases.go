@@ -39,8 +39,8 @@ type account struct {
 	soldOut   map[wine.WineID]bool // the wines for which a purchase found no bottle
 }
 
-// market is the driver of the purchases.
-type market struct {
+// purchaseDriver makes the purchases, and records their results.
+type purchaseDriver struct {
 	c        grains.Caller
 	accounts []*account
 	stock    map[wine.WineID]int64 // the initial number of bottles in each cellar
@@ -78,11 +78,11 @@ type resolutions struct {
 	ByRetry   int `json:"by_retry"`   // resolved by repeating the call under txn.Retry
 }
 
-// newMarket chooses the buyers, their balances and the stock. Most wines are well stocked and most wallets are full, but one in
-// sixteen accounts and one in twenty cellars is nearly empty.
-func newMarket(in *input, c grains.Caller, seed uint64, buyers, total int) *market {
+// newPurchaseDriver chooses the buyers, their balances and the stock. Most wines are well stocked and most wallets are full, but
+// one in sixteen accounts and one in twenty cellars is nearly empty.
+func newPurchaseDriver(in *input, c grains.Caller, seed uint64, buyers, total int) *purchaseDriver {
 	rng := rand.New(rand.NewPCG(seed, 0x6d61726b6574))
-	m := &market{
+	m := &purchaseDriver{
 		c: c, total: total, buyers: buyers,
 		stock: map[wine.WineID]int64{}, prices: map[wine.WineID]wine.Money{},
 	}
@@ -117,7 +117,7 @@ func newMarket(in *input, c grains.Caller, seed uint64, buyers, total int) *mark
 }
 
 // open fills the cellars and wallets. Each call is a transaction, so it can be retried under its id.
-func (m *market) open(ctx context.Context, s *step) error {
+func (m *purchaseDriver) open(ctx context.Context, s *step) error {
 	type fill func(ctx context.Context) error
 	var fills []fill
 	for id, bottles := range m.stock {
@@ -161,7 +161,7 @@ func callOnce(ctx context.Context, call func(ctx context.Context) error) error {
 }
 
 // run runs the buyers until the total number of purchases is complete.
-func (m *market) run(ctx context.Context) error {
+func (m *purchaseDriver) run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for n := range m.buyers {
 		g.Go(func() error {
@@ -186,7 +186,7 @@ func (m *market) run(ctx context.Context) error {
 }
 
 // next claims one of the remaining purchases, and reports whether there was one.
-func (m *market) next() bool {
+func (m *purchaseDriver) next() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -198,7 +198,7 @@ func (m *market) next() bool {
 	return true
 }
 
-func (m *market) recordCompletion() {
+func (m *purchaseDriver) recordCompletion() {
 	m.progress.add(1)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -215,7 +215,7 @@ func (m *market) recordCompletion() {
 }
 
 // buy purchases one recommended wine, and waits until the outcome is known.
-func (m *market) buy(ctx context.Context, a *account) error {
+func (m *purchaseDriver) buy(ctx context.Context, a *account) error {
 	ctx, cancel := context.WithTimeout(ctx, purchaseTimeout)
 	defer cancel()
 
@@ -248,7 +248,7 @@ func (m *market) buy(ctx context.Context, a *account) error {
 
 // choose picks one of the account's recommendations, preferring wines that were not sold out. It waits for a wine that the
 // account has not bought yet, because the replica that answers may not have seen the last purchase.
-func (m *market) choose(ctx context.Context, a *account) (wine.WineID, error) {
+func (m *purchaseDriver) choose(ctx context.Context, a *account) (wine.WineID, error) {
 	for {
 		var recs []wine.WineID
 		err := retry(ctx, func(ctx context.Context) error {
@@ -279,7 +279,7 @@ func (m *market) choose(ctx context.Context, a *account) (wine.WineID, error) {
 
 // purchase buys the wine, and returns the order or the shop's error. It retries a call that was not executed, and uses resolve
 // for a call whose outcome is in doubt.
-func (m *market) purchase(ctx context.Context, a *account, id wine.WineID) (wine.Order, error) {
+func (m *purchaseDriver) purchase(ctx context.Context, a *account, id wine.WineID) (wine.Order, error) {
 	call := func(ctx context.Context) (wine.Order, error) {
 		ctx, cancel := context.WithTimeout(ctx, purchaseAttemptTimeout)
 		defer cancel()
@@ -308,7 +308,7 @@ func (m *market) purchase(ctx context.Context, a *account, id wine.WineID) (wine
 
 // resolve determines the outcome of a purchase that is in doubt. final is false if the transaction was aborted, or was not
 // executed under its id. It is then safe to buy again.
-func (m *market) resolve(ctx context.Context, a *account, txID txn.ID,
+func (m *purchaseDriver) resolve(ctx context.Context, a *account, txID txn.ID,
 	call func(context.Context) (wine.Order, error), inDoubtErr error) (order wine.Order, final bool, err error) {
 	useOutcome := a.rng.IntN(2) == 0
 	for err = inDoubtErr; ; {
@@ -348,14 +348,14 @@ func (m *market) resolve(ctx context.Context, a *account, txID txn.ID,
 	}
 }
 
-func (m *market) outcome(ctx context.Context, txID txn.ID) (txn.Result, error) {
+func (m *purchaseDriver) outcome(ctx context.Context, txID txn.ID) (txn.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, purchaseAttemptTimeout)
 	defer cancel()
 	return txn.Outcome(ctx, m.c, txID)
 }
 
 // replyOf gets the order of a purchase that is known to be committed.
-func (m *market) replyOf(ctx context.Context, txID txn.ID, call func(context.Context) (wine.Order, error)) (order wine.Order, err error) {
+func (m *purchaseDriver) replyOf(ctx context.Context, txID txn.ID, call func(context.Context) (wine.Order, error)) (order wine.Order, err error) {
 	err = retry(ctx, func(ctx context.Context) error {
 		order, err = call(txn.Retry(ctx, txID))
 		return err
@@ -363,14 +363,14 @@ func (m *market) replyOf(ctx context.Context, txID txn.ID, call func(context.Con
 	return order, err
 }
 
-func (m *market) countResolution(count func(*resolutions)) {
+func (m *purchaseDriver) countResolution(count func(*resolutions)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	count(&m.resolved)
 }
 
 // outage returns the longest interval after since without a successful purchase.
-func (m *market) outage(since time.Time) time.Duration {
+func (m *purchaseDriver) outage(since time.Time) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -388,7 +388,7 @@ func (m *market) outage(since time.Time) time.Duration {
 }
 
 // bought returns the wines that each account has bought, according to the driver's records.
-func (m *market) bought() map[string][]string {
+func (m *purchaseDriver) bought() map[string][]string {
 	all := map[string][]string{}
 	for _, a := range m.accounts {
 		for _, o := range a.orders {

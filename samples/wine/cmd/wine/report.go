@@ -93,7 +93,7 @@ func (r *report) recordPhotos(p photoResult) {
 	}
 }
 
-func (r *report) recordPurchases(m *market, killedAt time.Time, victim int) {
+func (r *report) recordPurchases(m *purchaseDriver, killedAt time.Time, victim int) {
 	r.Purchases, r.InDoubt, r.Killed, r.Outage = m.counts, m.resolved, victim+1, m.outage(killedAt).Seconds()
 	answered := m.counts.Done + m.counts.refused()
 	r.require("every purchase is answered", answered == m.total, "%d of %d", answered, m.total)

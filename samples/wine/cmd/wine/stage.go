@@ -10,29 +10,30 @@ import (
 	"time"
 )
 
-// sceneTimeout is the time limit for each scene of a story. One scene starts three browsers, which is slow on a busy machine.
-const sceneTimeout = 2 * time.Minute
+// scenarioStepTimeout is the time limit for each step of a scenario. One step starts three browsers, which is slow on a busy
+// machine.
+const scenarioStepTimeout = 2 * time.Minute
 
-// stage is the shop with the browsers of one story.
-type stage struct {
+// scenarioRunner runs one scenario, and holds its shop and its browsers.
+type scenarioRunner struct {
 	*webShop
 	devices []*device
 	err     error // the first error of any device
 }
 
-type scene struct {
-	name string
-	play func(context.Context) (note string)
+type scenarioStep struct {
+	name    string
+	execute func(context.Context) (note string)
 }
 
-func (s *stage) newDevice(name string) *device {
+func (s *scenarioRunner) newDevice(name string) *device {
 	d := &device{name: name, err: &s.err}
 	s.devices = append(s.devices, d)
 	return d
 }
 
-// play plays scenes, and saves screenshots in the directory shots.
-func (s *stage) play(ctx context.Context, shots string, scenes []scene) error {
+// execute runs the steps, and saves screenshots in the directory shots.
+func (s *scenarioRunner) execute(ctx context.Context, shots string, steps []scenarioStep) error {
 	if err := os.MkdirAll(shots, 0o755); err != nil {
 		return err
 	}
@@ -43,14 +44,14 @@ func (s *stage) play(ctx context.Context, shots string, scenes []scene) error {
 		}
 	})
 
-	for i, scene := range scenes {
-		step := s.progress.startStep(scene.name, 1)
-		sceneCtx, cancel := context.WithTimeout(ctx, sceneTimeout)
-		note := scene.play(sceneCtx)
+	for i, current := range steps {
+		step := s.progress.startStep(current.name, 1)
+		stepCtx, cancel := context.WithTimeout(ctx, scenarioStepTimeout)
+		note := current.execute(stepCtx)
 		cancel()
-		name := filepath.Join(shots, fmt.Sprintf("%02d-%s", i+1, strings.ReplaceAll(scene.name, " ", "-")))
+		name := filepath.Join(shots, fmt.Sprintf("%02d-%s", i+1, strings.ReplaceAll(current.name, " ", "-")))
 		if err := errors.Join(s.err, s.capture(ctx, name)); err != nil {
-			return fmt.Errorf("%s: %w", scene.name, err)
+			return fmt.Errorf("%s: %w", current.name, err)
 		}
 
 		step.finish("%s", note)
@@ -59,9 +60,9 @@ func (s *stage) play(ctx context.Context, shots string, scenes []scene) error {
 	return nil
 }
 
-// capture saves a screenshot and the console of each device, even after a failure. Errors in a console fail the story.
-func (s *stage) capture(ctx context.Context, name string) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, sceneTimeout)
+// capture saves a screenshot and the console of each device, even after a failure. Errors in a console fail the scenario.
+func (s *scenarioRunner) capture(ctx context.Context, name string) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, scenarioStepTimeout)
 	defer cancel()
 
 	s.forEachDevice(func(d *device) {
@@ -79,20 +80,20 @@ func (s *stage) capture(ctx context.Context, name string) (err error) {
 	return err
 }
 
-func (s *stage) forEachDevice(f func(*device)) {
+func (s *scenarioRunner) forEachDevice(f func(*device)) {
 	for _, d := range s.devices {
 		f(d)
 	}
 }
 
 // do calls f unless something has failed.
-func (s *stage) do(f func() error) {
+func (s *scenarioRunner) do(f func() error) {
 	if s.err == nil {
 		s.err = f()
 	}
 }
 
-func (s *stage) check(ok bool, format string, args ...any) {
+func (s *scenarioRunner) check(ok bool, format string, args ...any) {
 	if !ok {
 		s.do(func() error { return fmt.Errorf(format, args...) })
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // checkCustomer checks that each of the customer's changes has reached the silos exactly once.
-func (s *devicesStory) checkCustomer(ctx context.Context, want *expectation, bought []string) error {
+func (s *devicesScenario) checkCustomer(ctx context.Context, want *expectation, bought []string) error {
 	disconnect, err := s.connect(ctx)
 	if err != nil {
 		return err
@@ -44,7 +44,7 @@ func (s *devicesStory) checkCustomer(ctx context.Context, want *expectation, bou
 }
 
 // compareCustomer describes how the customer's variables, wallet and bottles differ from what they should be.
-func (s *devicesStory) compareCustomer(ctx context.Context, want *expectation, bought []string) (string, error) {
+func (s *devicesScenario) compareCustomer(ctx context.Context, want *expectation, bought []string) (string, error) {
 	c := s.client
 	u := s.customer
 	favorites, err := wine.Favorites.At(c, u).All(ctx)

@@ -15,16 +15,16 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine/internal/site"
 )
 
-// This file has the story "devices" of "wine edge". Each method in the list of playDevices is a scene: it acts in the
+// This file has the scenario "devices" of "wine edge". Each method in the list of runDevicesScenario is a step: it acts in the
 // browsers, waits for what they must show, and returns a note for the progress output. After the first error the devices do
-// nothing, and stage.play reports it.
+// nothing, and scenarioRunner.execute reports it.
 
 // reloadAfter is how many writes of the burst are acknowledged before the page is reloaded.
 const reloadAfter = 10
 
-// devicesStory is the story of one customer with two browsers, which keep working while all silos are stopped.
-type devicesStory struct {
-	*stage
+// devicesScenario is the scenario of one customer with two browsers, which keep working while all silos are stopped.
+type devicesScenario struct {
+	*scenarioRunner
 	laptop, phone *device
 
 	favorites []string // what the customer's favourites should be
@@ -33,12 +33,12 @@ type devicesStory struct {
 	photoWine string
 }
 
-// playDevices plays the devicesStory.
-func playDevices(ctx context.Context, w *webShop, shots string) error {
-	s := &devicesStory{stage: &stage{webShop: w}, favorites: slices.Clone(w.in.favorites[string(w.customer)])}
+// runDevicesScenario runs the devicesScenario.
+func runDevicesScenario(ctx context.Context, w *webShop, shots string) error {
+	s := &devicesScenario{scenarioRunner: &scenarioRunner{webShop: w}, favorites: slices.Clone(w.in.favorites[string(w.customer)])}
 	s.laptop, s.phone = s.newDevice("laptop"), s.newDevice("phone")
 
-	return s.play(ctx, shots, []scene{
+	return s.execute(ctx, shots, []scenarioStep{
 		{"sign in", s.signIn},
 		{"stop all silos", s.stopSilos},
 		{"share favourites offline", s.shareFavorites},
@@ -54,22 +54,22 @@ func playDevices(ctx context.Context, w *webShop, shots string) error {
 }
 
 // recommended returns what a device that is offline should recommend, best first.
-func (s *devicesStory) recommended() []string {
+func (s *devicesScenario) recommended() []string {
 	return s.graph.Recommend(s.favorites, nil, wine.Recommended)
 }
 
 // awaitFavorites waits until a device that is offline shows the favourites, and the recommendations that follow from them.
-func (s *devicesStory) awaitFavorites(ctx context.Context, d *device) {
+func (s *devicesScenario) awaitFavorites(ctx context.Context, d *device) {
 	d.awaitRows(ctx, "favorites", s.favorites)
 	d.awaitRows(ctx, "recs", s.recommended())
 }
 
-func (s *devicesStory) title(id string) string {
+func (s *devicesScenario) title(id string) string {
 	entry, _ := s.in.catalogue.Wine(id)
 	return entry.Title()
 }
 
-func (s *devicesStory) signIn(ctx context.Context) string {
+func (s *devicesScenario) signIn(ctx context.Context) string {
 	s.laptop.open(ctx, s.dir, s.url(0, s.customer), 1280, 800)
 	s.phone.open(ctx, s.dir, s.url(1, s.customer), 390, 2200)
 	var times []float64
@@ -89,7 +89,7 @@ func (s *devicesStory) signIn(ctx context.Context) string {
 	return fmt.Sprintf("a laptop at silo 1 and a phone at silo 2; first output after %.0f and %.0f ms", times[0], times[1])
 }
 
-func (s *devicesStory) stopSilos(ctx context.Context) string {
+func (s *devicesScenario) stopSilos(ctx context.Context) string {
 	s.do(s.fleet.stop)
 	s.forEachDevice(func(d *device) {
 		d.awaitText(ctx, "#connection", "Offline")
@@ -102,7 +102,7 @@ func (s *devicesStory) stopSilos(ctx context.Context) string {
 
 // shareFavorites tests that the silos apply each change only once. The phone removes a wine that the laptop has added, and both
 // will push both changes. A second application of the addition would not be covered by the removal, so the wine would be back.
-func (s *devicesStory) shareFavorites(ctx context.Context) string {
+func (s *devicesScenario) shareFavorites(ctx context.Context) string {
 	before := s.recommended()
 	s.check(len(before) >= 2, "too few wines are recommended: give more --users")
 	if s.err != nil {
@@ -134,7 +134,7 @@ func without(all []string, ids ...string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(id string) bool { return slices.Contains(ids, id) })
 }
 
-func (s *devicesStory) choosePhoto(ctx context.Context) string {
+func (s *devicesScenario) choosePhoto(ctx context.Context) string {
 	s.do(func() error {
 		known, _ := splitPhotographs(s.in.catalogue, s.options.seed)
 
@@ -168,13 +168,13 @@ func (s *devicesStory) choosePhoto(ctx context.Context) string {
 	return "it waits on the laptop"
 }
 
-func (s *devicesStory) buyOffline(ctx context.Context) string {
+func (s *devicesScenario) buyOffline(ctx context.Context) string {
 	s.phone.click(ctx, "#recs [data-action=buy]")
 	s.phone.awaitText(ctx, "#notice", "You are offline. Buying needs a connection")
 	return "the page says that buying needs a connection"
 }
 
-func (s *devicesStory) reloadOffline(ctx context.Context) string {
+func (s *devicesScenario) reloadOffline(ctx context.Context) string {
 	var pending string
 	s.laptop.eval(ctx, `$("pending").textContent`, &pending)
 	ms := s.laptop.reload(ctx)
@@ -195,7 +195,7 @@ const burst = `void (async wines => {
 })(%s)`
 
 // reloadInBurst runs while the laptop has no peer, so only its own store can keep the writes.
-func (s *devicesStory) reloadInBurst(ctx context.Context) string {
+func (s *devicesScenario) reloadInBurst(ctx context.Context) string {
 	var wines []string
 	for _, entry := range s.wines {
 		wines = append(wines, string(entry.ID))
@@ -223,13 +223,13 @@ func (s *devicesStory) reloadInBurst(ctx context.Context) string {
 	return fmt.Sprintf("%d writes were acknowledged, and none of those is lost", acknowledged)
 }
 
-func (s *devicesStory) meetAgain(ctx context.Context) string {
+func (s *devicesScenario) meetAgain(ctx context.Context) string {
 	meet(ctx, s.laptop, s.phone, byMessage)
 	s.awaitFavorites(ctx, s.phone)
 	return "the laptop invites the phone, which then has those writes too"
 }
 
-func (s *devicesStory) startSilos(ctx context.Context) string {
+func (s *devicesScenario) startSilos(ctx context.Context) string {
 	s.do(func() error { return s.fleet.startAll(ctx) })
 	s.favorites = append(s.favorites, s.photoWine)
 	s.forEachDevice(func(d *device) {
@@ -246,7 +246,7 @@ func (s *devicesStory) startSilos(ctx context.Context) string {
 	return fmt.Sprintf("%d favourites and one upload have arrived once; the photograph shows %s", len(s.favorites), s.title(s.photoWine))
 }
 
-func (s *devicesStory) buyOnline(ctx context.Context) string {
+func (s *devicesScenario) buyOnline(ctx context.Context) string {
 	recs := s.phone.rows(ctx, "recs")
 	s.check(len(recs) > 0, "nothing is recommended")
 	if s.err != nil {
@@ -266,7 +266,7 @@ func (s *devicesStory) buyOnline(ctx context.Context) string {
 }
 
 // checkAtSilos compares the silos' state with a recomputation, and then checks that the devices show the same recommendations.
-func (s *devicesStory) checkAtSilos(ctx context.Context, bought []string) {
+func (s *devicesScenario) checkAtSilos(ctx context.Context, bought []string) {
 	favorites := maps.Clone(s.in.favorites)
 	favorites[string(s.customer)] = slices.Sorted(slices.Values(s.favorites))
 	want := expectFor([]string{string(s.customer)}, favorites, map[string][]string{string(s.customer): bought})
@@ -275,7 +275,7 @@ func (s *devicesStory) checkAtSilos(ctx context.Context, bought []string) {
 }
 
 // loadNewBuild changes the catalogue. The reload finds the new build, and the next one runs it.
-func (s *devicesStory) loadNewBuild(ctx context.Context) string {
+func (s *devicesScenario) loadNewBuild(ctx context.Context) string {
 	const name = "Cuvée <b>Nouvelle</b>" // the markup must be shown literally
 	s.do(func() error {
 		return site.Write(s.siteDir(), append(slices.Clone(s.wines), site.Wine{ID: "new", Name: name, Winery: "The wine shop"}))

@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine"
 )
 
-// This file has the story "friends" of "wine edge". While all silos are stopped, the browsers of Alice and Bob connect directly
-// and edit their shared list. Carol connects too, and must not receive any of the list. Then Bob pushes the changes of both, and
-// none may count twice when Alice comes online. Each scene returns a note for the progress output.
+// This file has the scenario "friends" of "wine edge". While all silos are stopped, the browsers of Alice and Bob connect
+// directly and edit their shared list. Carol connects too, and must not receive any of the list. Then Bob pushes the changes of
+// both, and none may count twice when Alice comes online. Each step returns a note for the progress output.
 
 // Alice and Bob have joined a list. Carol is a customer too, and has not.
 const (
@@ -47,20 +47,20 @@ func addFriends(in *input) error {
 	return errors.New("fewer than three users have three favourites: give more --users, or other --data")
 }
 
-// friendsStory is the story of three customers who meet while all silos are stopped.
-type friendsStory struct {
-	*stage
+// friendsScenario is the scenario of three customers who meet while all silos are stopped.
+type friendsScenario struct {
+	*scenarioRunner
 	alice, bob, carol *device
 
 	shared []string // the expected contents of the list
 	toasts int
 }
 
-// playFriends plays the friendsStory. It changes nobody's own favourites, and leaves the silos running.
-func playFriends(ctx context.Context, w *webShop, shots string) error {
-	s := &stage{webShop: w}
-	p := &friendsStory{stage: s, alice: s.newDevice(alice), bob: s.newDevice(bob), carol: s.newDevice(carol)}
-	return s.play(ctx, shots, []scene{
+// runFriendsScenario runs the friendsScenario. It changes nobody's own favourites, and leaves the silos running.
+func runFriendsScenario(ctx context.Context, w *webShop, shots string) error {
+	s := &scenarioRunner{webShop: w}
+	p := &friendsScenario{scenarioRunner: s, alice: s.newDevice(alice), bob: s.newDevice(bob), carol: s.newDevice(carol)}
+	return s.execute(ctx, shots, []scenarioStep{
 		{"three sign in", p.signIn},
 		{"Alice invites offline", p.invite},
 		{"Alice and Bob share a list", p.shareList},
@@ -72,7 +72,7 @@ func playFriends(ctx context.Context, w *webShop, shots string) error {
 }
 
 // recommended returns what a device should recommend, best first.
-func (p *friendsStory) recommended(d *device) []string {
+func (p *friendsScenario) recommended(d *device) []string {
 	favorites := p.in.favorites[d.name]
 	if d != p.carol {
 		favorites = slices.Concat(favorites, p.shared)
@@ -81,7 +81,7 @@ func (p *friendsStory) recommended(d *device) []string {
 }
 
 // awaitList waits until devices show the list, and the recommendations that follow from it.
-func (p *friendsStory) awaitList(ctx context.Context, all ...*device) {
+func (p *friendsScenario) awaitList(ctx context.Context, all ...*device) {
 	for _, d := range all {
 		d.awaitText(ctx, "#list-name", string(theirList))
 		d.awaitRows(ctx, "shared", p.shared)
@@ -92,7 +92,7 @@ func (p *friendsStory) awaitList(ctx context.Context, all ...*device) {
 }
 
 // share has a customer put the best recommendation on the list, and raise a glass.
-func (p *friendsStory) share(ctx context.Context, d *device) {
+func (p *friendsScenario) share(ctx context.Context, d *device) {
 	best := p.recommended(d)
 	p.check(len(best) > 0, "too few wines are recommended: give more --users")
 	if p.err != nil {
@@ -107,7 +107,7 @@ func (p *friendsStory) share(ctx context.Context, d *device) {
 }
 
 // signIn signs in all three customers. Bob uses a silo of his own, so that he can come online alone.
-func (p *friendsStory) signIn(ctx context.Context) string {
+func (p *friendsScenario) signIn(ctx context.Context) string {
 	for d, silo := range map[*device]int{p.alice: 0, p.bob: 1, p.carol: 0} {
 		d.open(ctx, p.dir, p.url(silo, wine.UserID(d.name)), 1280, 800)
 		d.await(ctx, "navigator.serviceWorker.controller")
@@ -134,7 +134,7 @@ void (RTCPeerConnection = class extends RTCPeerConnection {
 	}
 })`
 
-func (p *friendsStory) invite(ctx context.Context) string {
+func (p *friendsScenario) invite(ctx context.Context) string {
 	p.do(p.fleet.stop)
 	p.forEachDevice(func(d *device) { d.awaitText(ctx, "#connection", "Offline") })
 	p.alice.click(ctx, "#invite")
@@ -144,7 +144,7 @@ func (p *friendsStory) invite(ctx context.Context) string {
 	return "all silos are stopped; Bob has scanned her QR code, and shows his reply"
 }
 
-func (p *friendsStory) shareList(ctx context.Context) string {
+func (p *friendsScenario) shareList(ctx context.Context) string {
 	byCamera(ctx, p.bob, p.alice)
 	awaitConnected(ctx, p.alice, p.bob)
 	p.alice.awaitRows(ctx, "friends", []string{bob})
@@ -167,7 +167,7 @@ func (p *friendsStory) shareList(ctx context.Context) string {
 	return "both add wines, Bob removes one of hers, and the recommendations of both follow"
 }
 
-func (p *friendsStory) reload(ctx context.Context) string {
+func (p *friendsScenario) reload(ctx context.Context) string {
 	p.alice.reload(ctx)
 	p.awaitList(ctx, p.alice)
 	p.share(ctx, p.alice)
@@ -177,7 +177,7 @@ func (p *friendsStory) reload(ctx context.Context) string {
 	return "she still has Bob's changes; they meet again by a pasted text, and he gets what she has done since"
 }
 
-func (p *friendsStory) meetCarol(ctx context.Context) string {
+func (p *friendsScenario) meetCarol(ctx context.Context) string {
 	meet(ctx, p.alice, p.carol, byMessage)
 	p.carol.awaitRows(ctx, "friends", []string{alice})
 	p.share(ctx, p.alice)
@@ -187,7 +187,7 @@ func (p *friendsStory) meetCarol(ctx context.Context) string {
 	return "she is connected to Alice, and no wine of the list has reached her browser"
 }
 
-func (p *friendsStory) carolHasNothing(ctx context.Context) {
+func (p *friendsScenario) carolHasNothing(ctx context.Context) {
 	p.carol.awaitText(ctx, "#list-hint", "You share no list")
 	p.carol.awaitText(ctx, "#pending", "No changes wait")
 	p.carol.awaitRows(ctx, "recs", p.recommended(p.carol))
@@ -199,7 +199,7 @@ func (p *friendsStory) carolHasNothing(ctx context.Context) {
 	}
 }
 
-func (p *friendsStory) bobOnline(ctx context.Context) string {
+func (p *friendsScenario) bobOnline(ctx context.Context) string {
 	p.do(func() error {
 		var g errgroup.Group
 		for i := 1; i < silos; i++ {
@@ -213,7 +213,7 @@ func (p *friendsStory) bobOnline(ctx context.Context) string {
 	return fmt.Sprintf("her silo is still stopped; he has pushed her changes: %d wines and %d toasts", len(p.shared), p.toasts)
 }
 
-func (p *friendsStory) aliceOnline(ctx context.Context) string {
+func (p *friendsScenario) aliceOnline(ctx context.Context) string {
 	p.do(func() error { return p.fleet.start(ctx, 0) })
 	p.awaitPush(ctx, p.alice)
 	p.carol.awaitText(ctx, "#connection", "Online")
@@ -222,7 +222,7 @@ func (p *friendsStory) aliceOnline(ctx context.Context) string {
 }
 
 // awaitPush waits until a device has pushed all its changes, and then checks the list on the silos and on both devices.
-func (p *friendsStory) awaitPush(ctx context.Context, d *device) {
+func (p *friendsScenario) awaitPush(ctx context.Context, d *device) {
 	d.awaitText(ctx, "#connection", "Online")
 	d.awaitText(ctx, "#pending", "No changes wait")
 
@@ -240,7 +240,7 @@ func (p *friendsStory) awaitPush(ctx context.Context, d *device) {
 }
 
 // compareList describes how the list on the silos differs from the expected one.
-func (p *friendsStory) compareList(ctx context.Context) (string, error) {
+func (p *friendsScenario) compareList(ctx context.Context) (string, error) {
 	wines, err := wine.Lists.At(p.client, theirList).All(ctx)
 	if err != nil {
 		return "", err
