@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 )
 
-// Who may give orders has shown something, or is on the same machine.
+// An administrator must present a credential, or be on the same machine.
 func TestWhoOperates(t *testing.T) {
 	t.Parallel()
 

@@ -13,7 +13,7 @@ import (
 //	Serve           []string      // kinds ("shop.User", "favorites", "saga:buy"), file stores ("photos")
 //	                              // or methods ("shop.User.Purchase"); * matches any text
 //	Origins         []string      // other origins whose pages may call, with the user's cookies: "https://*.shop.example"
-//	Query           []string      // query parameters that the function who or your middleware reads; other unknown ones are refused
+//	Query           []string      // query parameters that authenticate or your middleware reads; other unknown ones are refused
 //	Prefix          string        // prepended to each principal ("user:"). Use the same in EdgeConfig, as for the next two fields
 //	RefuseAnonymous bool          // refuses the empty principal
 //	Reserved        []string      // principals that no caller may have
@@ -29,31 +29,31 @@ type APIConfig = api.Config
 // API returns a handler that serves grains, variables, views, sagas and streams as JSON: by plain requests, by server-sent
 // events, and by the WebSocket of the TypeScript client. docs/http.md has the routes. Mount it in your own HTTPS server:
 //
-//	mux.Handle("/api/", http.StripPrefix("/api", s.API(who, silo.APIConfig{Serve: []string{"shop.User", "favorites"}})))
+//	mux.Handle("/api/", http.StripPrefix("/api", s.API(authenticate, silo.APIConfig{Serve: []string{"shop.User", "favorites"}})))
 //
-// The function who returns the principal of each request, as for [Silo.Edges]. It must not read the body. Rules, hooks, quotas,
-// [Silo.Revoke] and [Silo.Recheck] treat the caller as a session.
+// The authenticate function returns the principal of each request, as for [Silo.Edges]. It must not read the body. Rules, hooks,
+// quotas, [Silo.Revoke] and [Silo.Recheck] treat the caller as a session.
 //
 // A silo may reject a request with an idempotency key before it looks up the key, because of a quota, a shutdown or overload. The
-// error's fate, which says whether the request has run, is then "unknown", because an earlier attempt may have run. Two kinds of
+// outcome of the request (the field "fate" of the error) is then "unknown", because an earlier attempt may have run. Two kinds of
 // clients get "not-run" instead, because they track their own attempts: WebSocket clients, and release 0.4 of the TypeScript
 // client. Silos recognize that release by its keys: four long numbers joined by hyphens, sent from a browser or Node.js. If your
 // own keys have that form, "not-run" says nothing about earlier attempts. So use UUIDs, or include a letter.
 //
-// POST /sagas/{name}/{id}/result calls the saga's Start and then its Wait. If APIConfig.Serve or the rules deny either method,
-// no run starts. An Authorize hook is asked about Wait only after the run has started, so the caller can get status 403 while
-// the run continues. Once the run has started, an error has the fate "run" or "unknown", never "not-run".
+// POST /sagas/{name}/{id}/result calls the saga's Start and then its Wait. If APIConfig.Serve or the rules deny either method, no
+// run starts. An Authorize hook is asked about Wait only after the run has started, so the caller can get status 403 while the
+// run continues. Once the run has started, an error reports the outcome "run" or "unknown", never "not-run".
 //
 // If an argument is invalid, the handler answers every request with status 500. The log and siloctl status say why.
 //
 // Event streams and sockets end when the silo stops. Shutdown of the HTTP server ends event streams too.
-func (s *Silo) API(who func(*http.Request) (principal string, err error), config APIConfig) http.Handler {
+func (s *Silo) API(authenticate func(*http.Request) (principal string, err error), config APIConfig) http.Handler {
 	srv := serverOf(s)
 	srv.warnUnguarded("api", "caller")
 	srv.prefixes.Store(config.Prefix, nil)
 	_, inDirectory := srv.config.Files.(*files.Directory)
 
-	return api.New(who, config, api.Silo{
+	return api.New(authenticate, config, api.Silo{
 		Kinds: srv.config.Grains, MaxMessage: srv.config.MaxMessage, Host: srv.edgeHost, Logger: srv.log, Metrics: &srv.api, Engine: &srv.entryPoint,
 		Region: srv.regionForAPI(), Secrets: srv.secretsForAPI, FilesOnDisk: inDirectory || srv.config.Files == nil, Activity: srv.activity,
 	})

@@ -12,15 +12,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// sickLog fails so often to prepare a backup.
-type sickLog struct {
+// failingLog fails to prepare a backup a given number of times.
+type failingLog struct {
 	slowLog
 	fails int
 }
 
-func (l *sickLog) Open(wire.EventSite) (wire.EventLog, error) { return l, nil }
+func (l *failingLog) Open(wire.EventSite) (wire.EventLog, error) { return l, nil }
 
-func (l *sickLog) Prepare(context.Context) (func(context.Context) (func(io.Writer) error, error), error) {
+func (l *failingLog) Prepare(context.Context) (func(context.Context) (func(io.Writer) error, error), error) {
 	l.fails--
 	if l.fails >= 0 {
 		return nil, errors.New("its server is down")
@@ -35,10 +35,10 @@ func (l *sickLog) Prepare(context.Context) (func(context.Context) (func(io.Write
 }
 
 func TestASiloThatCannotGetTheEventsBlocksNoBackup(t *testing.T) {
-	onCampus(t, func(c *campus) {
-		c.config.Streams = &sickLog{fails: 1000}
+	onTestNetwork(t, func(c *testNetwork) {
+		c.config.Streams = &failingLog{fails: 1000}
 		c.start("a:1", "a:1", "")
-		c.config.Streams = &sickLog{fails: 1}
+		c.config.Streams = &failingLog{fails: 1}
 		c.start("b:1", "a:1", "")
 		time.Sleep(5 * time.Second)
 		require.True(c, c.backUp("new").HasStreams())

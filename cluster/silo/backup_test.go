@@ -50,7 +50,7 @@ func stopBacked(t *testing.T, silos []*silo.Silo) {
 		stops.Go(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 			defer cancel()
-			_ = s.Stop(ctx) // what it says is of no matter here
+			_ = s.Stop(ctx) // its result does not matter here
 		})
 	}
 

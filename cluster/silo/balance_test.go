@@ -19,7 +19,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/graintest/purse"
 )
 
-// Three hot purses are on one silo, which does not lead. They part while others pay, but only once all silos allow it.
+// Three hot purses are on one silo, which does not lead. They move to different silos while others pay, but only once all silos
+// allow it.
 func TestSlotsMoveByLoad(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -44,7 +45,7 @@ func TestSlotsMoveByLoad(t *testing.T) {
 			return i
 		}
 
-		// heat calls them until they part, for eight rounds at most, and returns on how many silos they are.
+		// heat calls them until they are on different silos, for eight rounds at most, and returns on how many silos they are.
 		heat := func() int {
 			time.Sleep(6 * time.Second)
 			var hot []int64

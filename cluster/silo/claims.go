@@ -9,8 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// WithClaims adapts a function that also returns claims to the parameter who of [Silo.Edges] and [Silo.API]. Rules, hooks and
-// grains see the claims. Return only claims that you have verified. For OpenID Connect, use package cluster/login instead.
+// WithClaims adapts a function that also returns claims to the authenticate parameter of [Silo.Edges] and [Silo.API]. Rules,
+// hooks and grains see the claims. Return only claims that you have verified. For OpenID Connect, use package cluster/login
+// instead.
 //
 // Your own function may call the returned function, with the request that it was given. The claims apply if your function returns
 // the same principal.
@@ -19,13 +20,13 @@ import (
 // ends, and its client reconnects. Silos do not store these claims, so a change that another user's device (a friend: see
 // [Friends]) pushes on its author's behalf waits until the author connects. A silo knows that logins have such claims only after
 // the first such login since it started. So with Config.Friends, give claims to all logins, even if the claims are empty.
-func WithClaims(who func(*http.Request) (principal string, c grains.Claims, err error)) func(*http.Request) (principal string, err error) {
-	if who == nil {
+func WithClaims(authenticate func(*http.Request) (principal string, c grains.Claims, err error)) func(*http.Request) (principal string, err error) {
+	if authenticate == nil {
 		return nil // the handlers report the missing function
 	}
 
 	return func(r *http.Request) (string, error) {
-		principal, rawClaims, err := who(r)
+		principal, rawClaims, err := authenticate(r)
 		if err != nil {
 			return "", err
 		}
@@ -40,9 +41,9 @@ func WithClaims(who func(*http.Request) (principal string, c grains.Claims, err 
 	}
 }
 
-// EdgePipeWith is [Silo.EdgePipe] with the arguments of [Silo.Edges]. The function who gets a request that has only the client's
-// token.
-func (s *Silo) EdgePipeWith(who func(*http.Request) (principal string, err error), options ...EdgeConfig) session.Conn {
+// EdgePipeWith is [Silo.EdgePipe] with the arguments of [Silo.Edges]. The authenticate function gets a request that has only the
+// client's token.
+func (s *Silo) EdgePipeWith(authenticate func(*http.Request) (principal string, err error), options ...EdgeConfig) session.Conn {
 	srv := serverOf(s)
-	return gateway.NewHandler(who, srv.edgeHost, srv.log, options...).Pipe()
+	return gateway.NewHandler(authenticate, srv.edgeHost, srv.log, options...).Pipe()
 }

@@ -246,7 +246,7 @@ type Config struct {
 	// StopTimeout is how long [Run] and [Serve] let the silo hand its grains and variables over when it is told to stop. Raise it
 	// for large amounts of data, together with the time after which the process is killed. Default 15 seconds.
 	StopTimeout time.Duration
-	// Forget is how long a silo must be silent before it is removed permanently. Then it has no part in the cluster's logs any
+	// Forget is how long a silo must be silent before it is removed permanently. Then it has no replica of the cluster's logs any
 	// more, and cannot come back with its DataDir. If it is longer, the logs keep more for silos that are down. Writes to
 	// variables that only the removed silo has are lost. So a silo that has recorded an [ErrNotHandedOver] is removed only by an
 	// administrator. Default 1 hour.

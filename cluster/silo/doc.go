@@ -61,15 +61,15 @@
 //
 //   - A copy that was taken after the last marker that reached the others. That is up to two seconds, plus any time for which the
 //     silo was paused or cut off afterwards.
-//   - A copy that no other silo exposes as stale. Before it opens its logs, a silo asks up to 16 of the silos that it knows,
+//   - A copy that no other silo detects as stale. Before it opens its logs, a silo asks up to 16 of the silos that it knows,
 //     voters first, and waits for a second at most. The copy passes if none answers, or if all that answer have missed the newer
 //     markers.
 //
-// If all silos start from copies of one instant, the cluster goes back in time. Clients notice that, because they poll
-// their silo's progress twice per second. A session token fails with variable.ErrSessionLost if the silo that served it
-// last has lost writes. While that silo is down, the error is variable.ErrBehind, unless new writes have given the
-// variable the hash of the lost state. Copies of different ages may refuse each other permanently
-// (*consensus.MixedCopies). The silos that do start have lost what only the refused directories have.
+// If all silos start from copies of one instant, the cluster is rolled back to that instant. Clients notice that, because they
+// poll their silo's progress twice per second. A session token fails with variable.ErrSessionLost if the silo that served it last
+// has lost writes. While that silo is down, the error is variable.ErrBehind, unless new writes have given the variable the hash
+// of the lost state. Copies of different ages may refuse each other permanently (*consensus.MixedCopies). The silos that do start
+// have lost what only the refused directories have.
 //
 // A silo with a restored directory would bootstrap a new cluster, so it first asks the silos of Config.Join. It does not start if
 // one of them has a restored directory too, or belongs to a different cluster from the one that was backed up ([SecondRestore]).
@@ -198,13 +198,13 @@ package silo
 
 // For maintainers
 //
-// This package creates the components (the parts) of a silo, and decides the order in which they start and stop. The parts are
-// the packages under internal. Each has a Config of what it depends on, and knows nothing about the silo as a whole. Three types
-// hold everything:
+// This package creates the components of a silo, and decides the order in which they start and stop. The components are the
+// packages under internal. Each has a Config of what it depends on, and knows nothing about the silo as a whole. Three types hold
+// everything:
 //
 //	Silo     the application's handle
 //	server   the state that lasts from Start until Stop: the Config, the services, and the current run
-//	run      one incarnation, with its parts
+//	run      one incarnation, with its components
 //
 // An incarnation lasts from one start of the silo until the silo stops or the others remove it. The type run represents one
 // incarnation, and so does Run in view.Run and consensus.Run. After a removal, server.supervise closes the run and begins
@@ -218,9 +218,9 @@ package silo
 //	serve.go, monitor.go      HTTP, together with metrics.go and live.go
 //	network*.go, disk.go      the in-memory network and disk, for tests
 //
-// Each of the other files covers one feature: its exported names, its validation of the Config, and its wiring to a part.
+// Each of the other files covers one feature: its exported names, its validation of the Config, and its wiring to a component.
 //
-// The parts, by their fields in run
+// The components, by their fields in run
 //
 //	life        Go runs a loop until the incarnation ends. Opened registers a resource to close, in reverse order. Fail
 //	            and Halt end the silo or its startup with an error. Abort cancels the startup, and reports whether it had
@@ -248,19 +248,18 @@ package silo
 //
 //   - A store is the data directory as the cluster knows it: a consensus.Store. Its id outlasts incarnations. A file store is
 //     something else: see package grains/files.
-//   - A view, or table, is one numbered version of the membership: a view.Table. The standing describes what this silo may serve
-//     at the moment.
+//   - A view, or table, is one numbered version of the membership: a view.Table.
 //   - The logs are Raft groups: the membership log, ledger 0 ("the ledger", on all silos), and with Config.Ledgers the ledgers
 //     numbered from 1.
-//   - A store is dismissed when it can never be a member again. An incarnation that is removed only loses its lease and its
-//     slots.
+//   - A store that is removed, or that is an old copy, can never be a member again. An incarnation that is removed only loses its
+//     lease and its slots.
 //   - A format is a numbered version of what silos store and send. The cluster uses a format once the builds of its silos know
 //     it.
 //   - The entry point is an engine.Door. It passes the calls that are made through a Silo to the engines of the current
 //     incarnation.
 //   - Lull is the clock of idle periods, during which an in-memory test skips periodic work: see package idle. It is nil over
 //     TCP.
-//   - A restore epoch is a period in the history of ledger 0. A cluster uses epochs to detect that it has gone back in time: see
+//   - A restore epoch is a period in the history of ledger 0. A cluster uses epochs to detect that it has been rolled back: see
 //     package epochs.
 //   - A kind is a declaration in Config.Grains: a wire.Kind. One of Grain, Variable, Node (a view or an index), Process and
 //     Events (a stream) usually describes it, and the others are nil.
@@ -269,7 +268,7 @@ package silo
 //   - A voter is a store with a vote in a log. A silo has left when it has handed its slots over and is no longer in the view.
 //     Its store may still vote then.
 //   - The hooks are Config.Authorize and Config.AuthorizeRead. A principal is the identity of an external caller.
-//   - A session is the WebSocket connection of a device or a client. A request's fate is whether it has run.
+//   - A session is the WebSocket connection of a device or a client.
 //   - Friends are devices of different principals that exchange variables offline. A grant is a silo's signed permission to do
 //     so. A peer ticket is the secret with which the devices of one principal authenticate each other.
 //   - An observer is a callback of a client that grains can call. A range is an edge.Range: the keys of a family with one prefix.

@@ -23,17 +23,17 @@ type EdgeConfig = gateway.Config
 // Edges returns the handler at which edge nodes, browsers and clients without a listening port connect by WebSocket.
 // Mount it in your own HTTPS server:
 //
-//	mux.Handle("/edge", s.Edges(who))
+//	mux.Handle("/edge", s.Edges(authenticate))
 //
-// The function who returns the principal of a request, from its cookie, its certificate or its token. Config.Authorize and
-// Config.AuthorizeRead see that principal. A client's token is in the header "Authorization: Bearer …". An error refuses the
+// The authenticate function returns the principal of a request, from its cookie, its certificate or its token. Config.Authorize
+// and Config.AuthorizeRead see that principal. A client's token is in the header "Authorization: Bearer …". An error refuses the
 // session, and its text goes to the client. It is called again every five minutes, with the same request and the client's current
-// token; an error or another principal then ends the session. If who is nil, every session is refused. [Silo.Revoke] makes the
-// silo call it at once. The request's context does not have the values that a router's middleware has put there.
+// token; an error or another principal then ends the session. If authenticate is nil, every session is refused. [Silo.Revoke]
+// makes the silo call it at once. The request's context does not have the values that a router's middleware has put there.
 //
 // A device whose login is refused loses its peer ticket, the secret with which it authenticates to the principal's other devices.
-// If the function who cannot determine whether a login is valid, have its error wrap grains.ErrNotExecuted. The session ends in
-// that case too, but the node retries soon, and keeps its peers. A timeout of the function is not a refusal either.
+// If the authenticate function cannot determine whether a login is valid, have its error wrap grains.ErrNotExecuted. The session
+// ends in that case too, but the node retries soon, and keeps its peers. A timeout of the function is not a refusal either.
 //
 // Set Config.Rules, or both hooks. Otherwise, without Config.Authorize every device may change every variable and call every grain. Without
 // Config.AuthorizeRead every device may read everything, whatever Authorize says. Edges logs a warning if one is missing.
@@ -42,7 +42,7 @@ type EdgeConfig = gateway.Config
 //
 // Sessions end when the silo stops or has to join again. Stopping the HTTP server does not end them. A silo that stops gives
 // their calls and transactions 2 seconds to finish.
-func (s *Silo) Edges(who func(*http.Request) (principal string, err error), options ...EdgeConfig) http.Handler {
+func (s *Silo) Edges(authenticate func(*http.Request) (principal string, err error), options ...EdgeConfig) http.Handler {
 	srv := serverOf(s)
 	srv.warnUnguarded("edges", "device")
 	prefix := ""
@@ -51,7 +51,7 @@ func (s *Silo) Edges(who func(*http.Request) (principal string, err error), opti
 	}
 
 	srv.prefixes.Store(prefix, nil)
-	return gateway.NewHandler(who, srv.edgeHost, srv.log, options...)
+	return gateway.NewHandler(authenticate, srv.edgeHost, srv.log, options...)
 }
 
 // warnUnguarded logs a warning if a handler is created without rules, and without one of the two hooks.

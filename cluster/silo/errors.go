@@ -82,8 +82,8 @@ func publicError(err error) error {
 	if mismatch, ok := errors.AsType[*schemas.Misfit](err); ok {
 		return (*WrongBuild)(mismatch)
 	}
-	if rival, ok := errors.AsType[*bootstrap.Rival](err); ok {
-		return (*SecondRestore)(rival)
+	if conflict, ok := errors.AsType[*bootstrap.Rival](err); ok {
+		return (*SecondRestore)(conflict)
 	}
 
 	return err

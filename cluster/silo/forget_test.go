@@ -161,7 +161,7 @@ func TestBlocksOfFewQuietClientsAreKept(t *testing.T) {
 	})
 }
 
-// What is kept for clients that are gone without a goodbye is bounded in all.
+// The total amount of data that is kept for clients that have left without closing is bounded.
 func TestWhatIsKeptForQuietClientsIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file folds Config.Rules into the hooks Authorize and AuthorizeRead, so that the parts of a silo only have to call the
-// hooks. startServer calls compileRules once, and newRun calls installGuard for each incarnation.
+// This file merges Config.Rules into the hooks Authorize and AuthorizeRead, so that the components of a silo only have to call
+// the hooks. startServer calls compileRules once, and newRun calls installGuard for each incarnation.
 
 // compileRules validates the rules and the hook settings, and returns the compiled rules, which are nil if there are no rules.
 func (c Config) compileRules(kinds map[string]wire.Kind) (compiled *rules.Book, err error) {

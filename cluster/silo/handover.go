@@ -108,15 +108,15 @@ func (s *run) finishHandover(ctx context.Context, complete bool) error {
 	}
 
 	// A silo that is cut off cannot compare its variables with other replicas. Like a silo that crashes, it relies on the other
-	// replicas for most variables. stranded means that it may have writes that exist nowhere else.
-	stranded := err != nil && (left || s.rights.HasNotedStranded() || s.variables.SoleCopies() > 0)
-	if ended && (err == nil || stranded) {
+	// replicas for most variables. mayHaveSoleCopies means that it may have writes that exist nowhere else.
+	mayHaveSoleCopies := err != nil && (left || s.rights.HasNotedStranded() || s.variables.SoleCopies() > 0)
+	if ended && (err == nil || mayHaveSoleCopies) {
 		s.recordHandover(ctx, err == nil, recordLimit)
 	}
-	if err != nil && (ended || stranded || !s.variables.Synced()) {
+	if err != nil && (ended || mayHaveSoleCopies || !s.variables.Synced()) {
 		s.self.Log.Warn(unreplicatedWritesMessage, "error", err)
 	}
-	if !stranded {
+	if !mayHaveSoleCopies {
 		return nil
 	}
 

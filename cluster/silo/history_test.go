@@ -29,7 +29,7 @@ import (
 )
 
 // startAll starts the first of the silos a, b and c, with their directories in one.
-func (c *campus) startAll(n int, dir string) []*server {
+func (c *testNetwork) startAll(n int, dir string) []*server {
 	addrs := []string{"a:1", "b:1", "c:1"}[:n]
 	silos := make([]*server, n)
 	var starts sync.WaitGroup
@@ -49,14 +49,14 @@ func (c *campus) startAll(n int, dir string) []*server {
 }
 
 // copyAll copies the directories in "data" to "copy", at one instant.
-func (c *campus) copyAll() {
+func (c *testNetwork) copyAll() {
 	time.Sleep(3*time.Second + time.Microsecond)
 	synctest.Wait()
 	require.NoError(c, os.CopyFS(filepath.Join(c.root, "copy"), os.DirFS(filepath.Join(c.root, "data"))))
 }
 
 // restartAll kills all silos, and starts them from some directories.
-func (c *campus) restartAll(silos []*server, dir string) []*server {
+func (c *testNetwork) restartAll(silos []*server, dir string) []*server {
 	for _, s := range silos {
 		c.config.Network.Kill(s.Addr())
 	}
@@ -72,7 +72,7 @@ func (c *campus) restartAll(silos []*server, dir string) []*server {
 	return c.startAll(len(silos), dir)
 }
 
-func (c *campus) connect(config cluster.Config) *cluster.Client {
+func (c *testNetwork) connect(config cluster.Config) *cluster.Client {
 	client, err := cluster.Connect(c.Context(), config)
 	require.NoError(c, err)
 	c.Cleanup(func() { _ = client.Close() }) // its silos may be gone
@@ -82,7 +82,7 @@ func (c *campus) connect(config cluster.Config) *cluster.Client {
 func TestAClusterFromCopiesGivesOutNewIDs(t *testing.T) {
 	for name, ledgers := range map[string]int{"one ledger": 1, "several": 3} {
 		t.Run(name, func(t *testing.T) {
-			onCampus(t, func(c *campus) {
+			onTestNetwork(t, func(c *testNetwork) {
 				var last atomic.Pointer[wire.BlockID]
 				c.config.Ledgers = ledgers
 
@@ -134,7 +134,7 @@ func TestAClusterFromCopiesGivesOutNewIDs(t *testing.T) {
 }
 
 func TestAClusterFromCopiesNamesCrossingsAnew(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		shown := variable.By[string](variable.GCounter("shown"))
 		ids := make(chan string, 10) // more than there are runs of the action
 		rule := dataflow.Invariant("stop", shown, variable.AtLeast(1), func(ctx context.Context, _ grains.Caller, _ string) error {
@@ -165,7 +165,7 @@ func TestClientsAndSessionsNoticeCopies(t *testing.T) {
 		"a write whose dot is given out again": func(ctx context.Context, at grains.Caller) error { return sessions.Numbers.On(at).Add(ctx, 2) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onCampus(t, func(c *campus) {
+			onTestNetwork(t, func(c *testNetwork) {
 				ctx := c.Context()
 				silos := c.startAll(3, "data")
 				var there atomic.Pointer[server]
@@ -221,7 +221,7 @@ func TestClientsAndSessionsNoticeCopies(t *testing.T) {
 
 // A running client has no mark of the ledger from after the copy.
 func TestAClientNoticesThatOnlyAWriteOutsideOfBlocksIsLost(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.startAll(1, "data")
 		client := c.connect(c.client("client:1", "a:1"))
 		c.copyAll()
@@ -233,7 +233,7 @@ func TestAClientNoticesThatOnlyAWriteOutsideOfBlocksIsLost(t *testing.T) {
 }
 
 // device opens the store of a name, with a connection to a silo.
-func (c *campus) device(name string, s *server) *edge.Node {
+func (c *testNetwork) device(name string, s *server) *edge.Node {
 	n, err := edge.Open(c.Context(), edge.Config{
 		Grains: c.config.Grains, Dir: filepath.Join(c.root, name), Sync: "ws://127.0.0.1/edge",
 		Dial: func(context.Context, string) (session.Conn, error) { return s.EdgePipe("ann"), nil },
@@ -244,8 +244,8 @@ func (c *campus) device(name string, s *server) *edge.Node {
 	return n
 }
 
-// isAhead reports whether the device of a name finds that a silo has gone back in time.
-func (c *campus) isAhead(name string, s *server) bool {
+// isAhead reports whether the device of a name finds that a silo has been rolled back.
+func (c *testNetwork) isAhead(name string, s *server) bool {
 	n := c.device(name, s)
 	err := n.CatchUp(c.Context())
 	require.NoError(c, n.Close())
@@ -258,7 +258,7 @@ func (c *campus) isAhead(name string, s *server) bool {
 func TestADeviceNoticesThatOnlyAWriteOutsideOfBlocksIsLost(t *testing.T) {
 	for name, replicas := range map[string]int{"on all silos": 3, "on one": 1} {
 		t.Run(name, func(t *testing.T) {
-			onCampus(t, func(c *campus) {
+			onTestNetwork(t, func(c *testNetwork) {
 				clicks := variable.GCounter("clicks", variable.Replicas(replicas))
 				c.config.Grains = []grains.Kind{variable.GCounterKind(clicks)}
 				ctx := c.Context()
@@ -305,7 +305,7 @@ func TestADeviceNoticesThatOnlyAWriteOutsideOfBlocksIsLost(t *testing.T) {
 }
 
 func TestADeviceWaitsForAStoreOnlyIfAllSilosHaveJustStarted(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		clicks := variable.GCounter("clicks")
 		c.config.Grains = []grains.Kind{variable.GCounterKind(clicks)}
 		ctx := c.Context()
@@ -344,7 +344,7 @@ func TestADeviceWaitsForAStoreOnlyIfAllSilosHaveJustStarted(t *testing.T) {
 }
 
 func TestADeviceAtALaggingSiloNoticesThatItsLastHandInIsLost(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		clicks := variable.GCounter("clicks")
 		c.config.Grains = []grains.Kind{variable.GCounterKind(clicks)}
 		ctx := c.Context()

@@ -63,7 +63,7 @@ func TestFoundingByAFile(t *testing.T) {
 	require.ErrorContains(t, err, "yields 1: [a:1]")
 	require.ErrorContains(t, err, "Config.Join")
 
-	// The file names one that is long gone; whoever believed it looks again. They announce themselves, too.
+	// The file names a silo that stopped long ago, so the silos that read it resolve Join again. They announce themselves, too.
 	put(t, path, "a:1", "b:1", "gone:1")
 	ctx := within(t, 60*time.Second)
 	var starts sync.WaitGroup
@@ -164,7 +164,7 @@ func TestOneSeedOfManyIsEnough(t *testing.T) {
 	require.NoError(t, joins.Stop(ctx))
 }
 
-// What cannot tell how many silos there are is refused before anything is opened.
+// A Config that does not determine the number of silos is refused before anything is opened.
 func TestJoinsThatCannotWork(t *testing.T) {
 	t.Parallel()
 

@@ -30,7 +30,7 @@ func randomFaults(t *testing.T, seed uint64) {
 	const silos = 6
 	rng := rand.New(rand.NewPCG(seed, 0))
 	f := newFleet(t, silos, silo.Config{Ledgers: 4, LedgerReplicas: 3 + 2*int(seed%2)})
-	client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
+	client, err := cluster.Connect(t.Context(), f.clientConfig("client:1"))
 	require.NoError(t, err)
 	defer client.Close()
 

@@ -65,14 +65,14 @@ func newFleet(t *testing.T, silos int, config silo.Config, zones ...string) *fle
 
 	f.start(all...)
 	var err error
-	f.operator, err = cluster.Operate(t.Context(), f.visitor("operator:1"), "")
+	f.operator, err = cluster.Operate(t.Context(), f.clientConfig("operator:1"), "")
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, f.operator.Close()) })
 
 	return f
 }
 
-func (f *fleet) visitor(at string) cluster.Config {
+func (f *fleet) clientConfig(at string) cluster.Config {
 	return cluster.Config{Silos: f.config.Join, Listen: at, Grains: f.config.Grains, Network: f.config.Network.Messages, Logger: f.config.Logger}
 }
 
@@ -124,7 +124,7 @@ func (f *fleet) kill(which ...int) {
 	}
 
 	for _, i := range which {
-		_ = f.up[i].Stop(dead) // nobody hears it
+		_ = f.up[i].Stop(dead) // its messages reach no other silo
 		delete(f.up, i)
 	}
 }
@@ -248,7 +248,7 @@ func TestReplicasOfLedgersFollowTheSilos(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3, silo.Config{Ledgers: 3})
-		client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
+		client, err := cluster.Connect(t.Context(), f.clientConfig("client:1"))
 		require.NoError(t, err)
 		defer client.Close()
 
@@ -292,7 +292,7 @@ func TestBlocksLeaveALeaderThatStandsStill(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3, silo.Config{Ledgers: 3, Lease: 10 * time.Second})
-		client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
+		client, err := cluster.Connect(t.Context(), f.clientConfig("client:1"))
 		require.NoError(t, err)
 		defer client.Close()
 

@@ -280,7 +280,7 @@ func (w liveCluster) Members() (all []live.Member, err error) {
 		// still counts as a replica of variables.
 		role := max(ledgers.Standing(stores, m.ID), ledgers.Standing(ledger, m.ID))
 		if !m.Alive() && !m.Keeps() && role == link.NotInLog {
-			continue // it is gone permanently
+			continue // it was removed permanently
 		}
 
 		member := live.Member{

@@ -119,7 +119,7 @@ func TestMonitorOfAFailure(t *testing.T) {
 	h := s.Handler()
 	says(t, h, "/healthz", 200, "ok")
 	on.CutPower(0, 1)
-	short := within(t, time.Second) // the fate of the deposit is unknown for as long as its caller waits
+	short := within(t, time.Second) // the outcome of the deposit is unknown for as long as its caller waits
 	_, err = bank.GetAccount(s, "alice").Deposit(short, 1)
 	require.Error(t, err)
 

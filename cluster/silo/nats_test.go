@@ -39,8 +39,8 @@ func broker(t *testing.T, port int) *server.Server {
 	return s
 }
 
-// Silos that know of each other by NATS alone found one cluster in whatever order they are started, and the
-// server with them; one that comes later joins it, and who has ended is not named any more.
+// Silos that know of each other by NATS alone bootstrap one cluster in whatever order they are started, and the server with them;
+// one that comes later joins it, and a silo that has stopped is no longer listed.
 func TestFoundingByNATS(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()

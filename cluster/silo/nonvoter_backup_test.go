@@ -10,7 +10,7 @@ import (
 )
 
 func TestABackupSaysThatItLacksADeadNonVoter(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		c.withNonVoter()
 		c.config.Network.Kill("d:1")
 		time.Sleep(15 * time.Second)
@@ -29,7 +29,7 @@ func TestABackupSaysThatItLacksADeadNonVoter(t *testing.T) {
 }
 
 func TestABackupRightAfterADrainIsComplete(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		c.withNonVoter()
 		c.config.Network.Delay(func(from, to string) time.Duration {
 			if from == "d:1" && to != "operator:1" { // the handover takes a while

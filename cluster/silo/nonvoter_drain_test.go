@@ -14,7 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-func (c *campus) status() (r *cluster.Report) {
+func (c *testNetwork) status() (r *cluster.Report) {
 	require.NoError(c, c.operate(func(o *cluster.Operator) (err error) {
 		r, err = o.Inspect(c.Context(), cluster.Inspection{})
 		return err
@@ -23,7 +23,7 @@ func (c *campus) status() (r *cluster.Report) {
 }
 
 func TestACrashedNonVoterIsAProblemUntilItIsForgotten(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		log, err := os.Create(filepath.Join(c.root, "log"))
 		require.NoError(c, err)
 		defer log.Close()
@@ -42,7 +42,7 @@ func TestACrashedNonVoterIsAProblemUntilItIsForgotten(t *testing.T) {
 }
 
 func TestADrainFailsIfTheHandoverDoes(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		c.withNonVoter()
 		c.config.Network.Messages.Tamper(func(from, _ string, s actor.Service) (bool, time.Duration) {
 			return from == "d:1" && (s == link.ServiceVariables || s == link.ServiceRepairs), 0
@@ -53,7 +53,7 @@ func TestADrainFailsIfTheHandoverDoes(t *testing.T) {
 }
 
 func TestAHandoverIsRecordedThoughTheLedgerIsSlow(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.withNonVoter()
 		c.config.Network.Messages.Tamper(func(from, _ string, s actor.Service) (bool, time.Duration) {
 			if from == "d:1" && s == link.ServicePropose {

@@ -21,7 +21,7 @@ var (
 const someKeys = 40
 
 // withNonVoter starts the voters a, b and c, and d, which has no vote. It adds 1 to some keys of onOneSilo.
-func (c *campus) withNonVoter() []*server {
+func (c *testNetwork) withNonVoter() []*server {
 	c.config.Grains = append(c.config.Grains, variable.CounterKindBy(onOneSilo), variable.CounterKindBy(onThreeSilos))
 	silos := append(c.stocked(), c.start("d:1", "a:1", ""))
 	time.Sleep(5 * time.Second)
@@ -34,7 +34,7 @@ func (c *campus) withNonVoter() []*server {
 }
 
 // hasAllKeys requires that reads at Majority show what withNonVoter has written.
-func (c *campus) hasAllKeys(s *server) {
+func (c *testNetwork) hasAllKeys(s *server) {
 	for key := range someKeys {
 		n, err := onOneSilo.At(s, fmt.Sprint(key)).Value(variable.WithLevel(c.Context(), variable.Majority))
 		require.NoError(c, err)
@@ -43,7 +43,7 @@ func (c *campus) hasAllKeys(s *server) {
 }
 
 func TestAMajorityReadNeverMissesAWriteBehindAPartition(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.withNonVoter()
 		ctx := variable.WithLevel(c.Context(), variable.Majority)
 		c.cutOff("c:1")
@@ -68,7 +68,7 @@ func TestAMajorityReadNeverMissesAWriteBehindAPartition(t *testing.T) {
 
 // The silo that is cut off does not learn that the others have replaced it.
 func TestAReadAtAllNeverMissesAWriteAtReplacedReplicas(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.withNonVoter()
 		all := variable.WithLevel(c.Context(), variable.All)
 		c.cutOff("d:1")
@@ -92,7 +92,7 @@ func TestAReadAtAllNeverMissesAWriteAtReplacedReplicas(t *testing.T) {
 }
 
 func TestLevelsGoOnWithoutASiloThatHasHandedOver(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.withNonVoter()
 		c.stop(silos[3])
 		time.Sleep(time.Second)

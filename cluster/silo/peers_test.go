@@ -110,10 +110,10 @@ func TestOnlySilosRelayPeerSignals(t *testing.T) {
 		defer device.Close(nil)
 		defer runs[0].edges.PeerPart().Attach(&gateway.Guest{Principal: "alice", Session: silo})()
 
-		heard := make(chan string, 2) // all that is sent
+		received := make(chan string, 2) // all that is sent
 		device.HandleNotify(session.ServiceSignal, func(b []byte) error {
 			signal, err := peering.DecodeSignal(b)
-			heard <- signal.Body
+			received <- signal.Body
 			return err
 		})
 
@@ -131,6 +131,6 @@ func TestOnlySilosRelayPeerSignals(t *testing.T) {
 		require.NoError(t, err)
 		synctest.Wait()
 		runs[1].edges.RelaySignal(append([]byte("\x05alice"), signal(3, "from a silo")...))
-		require.Equal(t, "from a silo", <-heard)
+		require.Equal(t, "from a silo", <-received)
 	})
 }

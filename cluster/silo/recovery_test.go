@@ -41,7 +41,7 @@ func accountID(n int) bank.AccountID {
 }
 
 // openBank starts three silos with their directories in "data", and fills the accounts.
-func (c *campus) openBank(ledgers int) []*server {
+func (c *testNetwork) openBank(ledgers int) []*server {
 	c.config.Grains = bank.Grains()
 	c.config.Ledgers = ledgers
 
@@ -55,7 +55,7 @@ func (c *campus) openBank(ledgers int) []*server {
 }
 
 // transferRound has each account n send n+1 to the next. The transfers also change variables.
-func (c *campus) transferRound(s *server, note string) {
+func (c *testNetwork) transferRound(s *server, note string) {
 	for n := range recoveryAccounts {
 		_, err := bank.GetAccount(s, accountID(n)).Transfer(c.Context(), accountID(n+1), int64(n+1), note)
 		require.NoError(c, err)
@@ -74,7 +74,7 @@ func moveMoney(ctx context.Context, s *server, from, to int, amount int64) error
 	})
 }
 
-func (c *campus) balances(s *server) (each []int64, total int64) {
+func (c *testNetwork) balances(s *server) (each []int64, total int64) {
 	for n := range recoveryAccounts {
 		balance, err := bank.GetAccount(s, accountID(n)).Balance(c.Context())
 		require.NoError(c, err)
@@ -87,7 +87,7 @@ func (c *campus) balances(s *server) (each []int64, total int64) {
 }
 
 // requireRounds checks that the variables of each account show that many transfers.
-func (c *campus) requireRounds(s *server, rounds int) {
+func (c *testNetwork) requireRounds(s *server, rounds int) {
 	time.Sleep(3 * time.Second)
 	for n := range recoveryAccounts {
 		notes, err := bank.Journal.At(s, accountID(n)).Len(c.Context())
@@ -101,7 +101,7 @@ func (c *campus) requireRounds(s *server, rounds int) {
 }
 
 // crash kills silos, and leaves their directories in "crashed" as they were at that instant.
-func (c *campus) crash(silos ...*server) {
+func (c *testNetwork) crash(silos ...*server) {
 	for _, s := range silos {
 		c.config.Network.Kill(s.Addr())
 	}
@@ -119,13 +119,13 @@ func (c *campus) crash(silos ...*server) {
 }
 
 // copyDir replaces a directory by the copy of another.
-func (c *campus) copyDir(from, to string) {
+func (c *testNetwork) copyDir(from, to string) {
 	require.NoError(c, os.RemoveAll(filepath.Join(c.root, to)))
 	require.NoError(c, os.CopyFS(filepath.Join(c.root, to), os.DirFS(filepath.Join(c.root, from))))
 }
 
 // prepareRecovery does what siloctl recover does.
-func (c *campus) prepareRecovery(to string, partial bool, dirs ...string) (*survivors.Report, error) {
+func (c *testNetwork) prepareRecovery(to string, partial bool, dirs ...string) (*survivors.Report, error) {
 	var paths []string
 	for _, dir := range dirs {
 		paths = append(paths, filepath.Join(c.root, dir))
@@ -141,7 +141,7 @@ func (c *campus) prepareRecovery(to string, partial bool, dirs ...string) (*surv
 }
 
 // recoverFrom starts the silo a from some survivors, in the directory "new".
-func (c *campus) recoverFrom(dirs ...string) *server {
+func (c *testNetwork) recoverFrom(dirs ...string) *server {
 	_, err := c.prepareRecovery("new", false, dirs...)
 	require.NoError(c, err)
 
@@ -149,7 +149,7 @@ func (c *campus) recoverFrom(dirs ...string) *server {
 }
 
 // fingerprint returns the time and the hash of each file below a directory.
-func (c *campus) fingerprint(dir string) map[string]string {
+func (c *testNetwork) fingerprint(dir string) map[string]string {
 	all := map[string]string{}
 	require.NoError(c, filepath.Walk(filepath.Join(c.root, dir), func(path string, info fs.FileInfo, err error) error {
 		if err != nil {
@@ -171,7 +171,7 @@ func (c *campus) fingerprint(dir string) map[string]string {
 func TestASurvivorBecomesANewCluster(t *testing.T) {
 	for name, ledgers := range map[string]int{"one ledger": 1, "several": 3} {
 		t.Run(name, func(t *testing.T) {
-			onCampus(t, func(c *campus) {
+			onTestNetwork(t, func(c *testNetwork) {
 				silos := c.openBank(ledgers)
 				c.transferRound(silos[0], "first")
 				want, _ := c.balances(silos[0])
@@ -216,7 +216,7 @@ func TestASurvivorBecomesANewCluster(t *testing.T) {
 
 // A graceful stop leaves a checkpoint. It may also remove the silo's vote, which does not matter.
 func TestRecoveryFromASnapshotAndTheLogAfterIt(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.openBank(1)
 		c.transferRound(silos[0], "first")
 		c.stop(silos[2])
@@ -240,7 +240,7 @@ func TestRecoveryFromASnapshotAndTheLogAfterIt(t *testing.T) {
 
 // etcd's --force-new-cluster panics on such a directory (etcd-io/etcd issue 13848).
 func TestRecoveryFromARemovedSilo(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.openBank(1)
 		c.transferRound(silos[0], "first")
 		want, _ := c.balances(silos[0])
@@ -258,7 +258,7 @@ func TestRecoveryFromARemovedSilo(t *testing.T) {
 }
 
 func TestRecoveryUsesTheBestOfAllSurvivors(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.openBank(1)
 		c.transferRound(silos[0], "first")
 		require.NoError(c, bank.Journal.At(silos[2], "deleted").Add(variable.WithLevel(c.Context(), variable.All), "erased-note"))
@@ -303,7 +303,7 @@ func TestRecoveryUsesTheBestOfAllSurvivors(t *testing.T) {
 }
 
 func TestRecoveryTakesLedgersBackToAConsistentCut(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.openBank(3)
 		round := func() {
 			for n := range recoveryAccounts {
@@ -338,7 +338,7 @@ func TestRecoveryTakesLedgersBackToAConsistentCut(t *testing.T) {
 func TestRecoveryUnderLoadConservesMoney(t *testing.T) {
 	for seed := range uint64(2) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			onCampus(t, func(c *campus) {
+			onTestNetwork(t, func(c *testNetwork) {
 				var mu sync.Mutex
 				random := rand.New(rand.NewPCG(seed, 0))
 				draw := func(n int) int {
@@ -384,7 +384,7 @@ func TestRecoveryUnderLoadConservesMoney(t *testing.T) {
 }
 
 func TestRecoveryRefusesVariablesThatAreAheadOfTheLog(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.openBank(1)
 		c.copyAll()
 		c.transferRound(silos[0], "first")
@@ -405,7 +405,7 @@ func TestRecoveryRefusesVariablesThatAreAheadOfTheLog(t *testing.T) {
 }
 
 func TestRecoveryWithoutALedgerMustBePartial(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.openBank(3)
 		time.Sleep(time.Second)
 		c.crash(silos...)
@@ -429,7 +429,7 @@ func TestRecoveryWithoutALedgerMustBePartial(t *testing.T) {
 }
 
 func TestRecoveryCanBeRepeatedAfterAWrongBuild(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.openBank(1)
 		c.transferRound(silos[0], "first")
 		time.Sleep(time.Second)
@@ -453,7 +453,7 @@ func TestRecoveryCanBeRepeatedAfterAWrongBuild(t *testing.T) {
 }
 
 func TestRecoveryWithholdsTheRightsOfLostSilos(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.startAll(3, "data")
 		everywhere := variable.WithLevel(c.Context(), variable.All)
 		require.NoError(c, sessions.Stock.On(silos[1]).Add(everywhere, 10))
@@ -475,7 +475,7 @@ func TestRecoveryWithholdsTheRightsOfLostSilos(t *testing.T) {
 }
 
 func TestRecoveryCopiesTheStoredFiles(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		scans := files.Of("scans", files.Limits{})
 		bucket := filepath.Join(c.root, "bucket")
 		require.NoError(c, os.Mkdir(bucket, 0o700))

@@ -37,25 +37,25 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// campus is a network in simulated time, on which clusters come and go.
-type campus struct {
+// testNetwork is a network in simulated time, on which clusters come and go.
+type testNetwork struct {
 	*testing.T
 	config Config
 	root   string
 }
 
-func onCampus(t *testing.T, test func(c *campus)) {
+func onTestNetwork(t *testing.T, test func(c *testNetwork)) {
 	t.Parallel()
 	root := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		test(&campus{t, Config{
+		test(&testNetwork{t, Config{
 			Grains: sessions.Grains(func(context.Context, string) {}), Network: NewNetwork(), Logger: slog.New(slog.DiscardHandler),
 		}, root})
 	})
 }
 
 // try starts a silo. Dir is the name of its directory; without one it is in memory.
-func (c *campus) try(addr, join, dir string) (*server, error) {
+func (c *testNetwork) try(addr, join, dir string) (*server, error) {
 	config := c.config
 	config.Advertise = addr
 	config.Join = join
@@ -75,31 +75,31 @@ func (c *campus) try(addr, join, dir string) (*server, error) {
 	return s, err
 }
 
-func (c *campus) start(addr, join, dir string) *server {
+func (c *testNetwork) start(addr, join, dir string) *server {
 	s, err := c.try(addr, join, dir)
 	require.NoError(c, err)
 	return s
 }
 
-func (c *campus) stop(s *server) {
+func (c *testNetwork) stop(s *server) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	_ = s.Stop(ctx) // it may have been killed
 }
 
-func (c *campus) client(listen, silos string) cluster.Config {
+func (c *testNetwork) client(listen, silos string) cluster.Config {
 	return cluster.Config{Silos: silos, Listen: listen, Network: c.config.Network.Messages, Grains: sessions.Shared(), Logger: c.config.Logger}
 }
 
-// operate gives orders to the cluster of a:1.
-func (c *campus) operate(do func(*cluster.Operator) error) error {
+// operate connects to the cluster of a:1 as an administrator.
+func (c *testNetwork) operate(do func(*cluster.Operator) error) error {
 	o, err := cluster.Operate(c.Context(), c.client("operator:1", "a:1"), "")
 	require.NoError(c, err)
 	defer o.Close()
 	return do(o)
 }
 
-func (c *campus) warningNames() (names []string) {
+func (c *testNetwork) warningNames() (names []string) {
 	time.Sleep(3 * health.ExamineEvery)
 	require.NoError(c, c.operate(func(o *cluster.Operator) error {
 		r, err := o.Inspect(c.Context(), cluster.Inspection{})
@@ -113,7 +113,7 @@ func (c *campus) warningNames() (names []string) {
 }
 
 // backUp takes a backup, and restores it into some directories.
-func (c *campus) backUp(dirs ...string) (b *cluster.Backup) {
+func (c *testNetwork) backUp(dirs ...string) (b *cluster.Backup) {
 	dir := filepath.Join(c.root, "backup for "+dirs[0])
 	require.NoError(c, c.operate(func(o *cluster.Operator) (err error) {
 		b, err = o.Backup(c.Context(), dir, cluster.BackupOptions{})
@@ -128,7 +128,7 @@ func (c *campus) backUp(dirs ...string) (b *cluster.Backup) {
 	return b
 }
 
-func (c *campus) transactionAt(s *server) (id wire.BlockID) {
+func (c *testNetwork) transactionAt(s *server) (id wire.BlockID) {
 	require.NoError(c, txn.Atomic(c.Context(), s, func(ctx context.Context) error {
 		id = wire.BlockID(link.BranchOf(wire.BlockOf(ctx)).Holder.Attempt.ID)
 		_, err := sessions.GetDesk(s, 1).Add(ctx, 1)
@@ -141,7 +141,7 @@ func (c *campus) transactionAt(s *server) (id wire.BlockID) {
 func TestARestoredClusterGivesOutNewIDs(t *testing.T) {
 	for name, ledgers := range map[string]int{"one ledger": 1, "several": 3} {
 		t.Run(name, func(t *testing.T) {
-			onCampus(t, func(c *campus) {
+			onTestNetwork(t, func(c *testNetwork) {
 				c.config.Ledgers = ledgers
 				s := c.start("a:1", "a:1", "")
 				before := c.transactionAt(s)
@@ -165,7 +165,7 @@ func TestARestoredClusterGivesOutNewIDs(t *testing.T) {
 }
 
 func TestOnlyACrossingThatWasUnderWayKeepsItsID(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		shown := variable.By[string](variable.GCounter("shown"))
 		var down atomic.Bool
 		var ids sync.Map
@@ -224,7 +224,7 @@ func (l pipeListener) Accept() (net.Conn, error) {
 }
 
 // webClient reaches the edges of whichever silo is there.
-func (c *campus) webClient(there *atomic.Pointer[server]) cluster.Config {
+func (c *testNetwork) webClient(there *atomic.Pointer[server]) cluster.Config {
 	l := pipeListener{make(chan net.Conn), c.Context().Done()}
 	go func() {
 		_ = http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // until the test ends
@@ -249,7 +249,7 @@ func (c *campus) webClient(there *atomic.Pointer[server]) cluster.Config {
 }
 
 func TestClientsAndSessionsOfTheOldClusterAreTold(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		ctx := c.Context()
 		old := c.start("a:1", "a:1", "old")
 		var there atomic.Pointer[server]
@@ -342,7 +342,7 @@ func TestClientsAndSessionsOfTheOldClusterAreTold(t *testing.T) {
 }
 
 func TestOneBackupFoundsOneCluster(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		const all = "a:1,b:1,c:1"
 		old := c.start("a:1", "a:1", "")
 		c.backUp("a", "b", "c", "d")
@@ -383,7 +383,7 @@ func TestOneBackupFoundsOneCluster(t *testing.T) {
 }
 
 func TestALedgerKnowsThatItWentBack(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		write := func(s *server, transactions int) history.Mark {
 			for range transactions {
 				c.transactionAt(s)
@@ -391,7 +391,7 @@ func TestALedgerKnowsThatItWentBack(t *testing.T) {
 			return s.serving.Load().ledgers.Eras.Mark()
 		}
 
-		judge := func(s *server, cluster string, m history.Mark) history.Relation {
+		relationOf := func(s *server, cluster string, m history.Mark) history.Relation {
 			r := s.serving.Load()
 			v, err := r.history.JudgeMark(c.Context(), cmp.Or(cluster, r.self.Store.Cluster()), m)
 			require.NoError(c, err)
@@ -408,16 +408,16 @@ func TestALedgerKnowsThatItWentBack(t *testing.T) {
 		s = c.start("a:1", "a:1", "data")
 		later := write(s, 1)
 		for _, m := range []history.Mark{kept, next, later} {
-			require.Equal(c, history.Same, judge(s, "", m))
+			require.Equal(c, history.Same, relationOf(s, "", m))
 		}
 
 		c.stop(s)
 
 		s = c.start("a:1", "a:1", "copy")
 		require.Greater(c, write(s, 20).Position, later.Position)
-		require.Equal(c, history.Same, judge(s, "", kept))
-		require.Equal(c, history.WentBack, judge(s, "", next))
-		require.Equal(c, history.WentBack, judge(s, "", later))
+		require.Equal(c, history.Same, relationOf(s, "", kept))
+		require.Equal(c, history.WentBack, relationOf(s, "", next))
+		require.Equal(c, history.WentBack, relationOf(s, "", later))
 
 		ended, end := context.WithCancel(c.Context())
 		end()
@@ -427,8 +427,8 @@ func TestALedgerKnowsThatItWentBack(t *testing.T) {
 		c.stop(s)
 		c.start("a:1", "a:1", "new")
 		s = c.start("b:1", "a:1", "")
-		require.Equal(c, history.Restored, judge(s, id, kept))
-		require.Equal(c, history.Stranger, judge(s, "other", kept))
+		require.Equal(c, history.Restored, relationOf(s, id, kept))
+		require.Equal(c, history.Stranger, relationOf(s, "other", kept))
 	})
 }
 
@@ -462,7 +462,7 @@ func (l *slowLog) Prepare(ctx context.Context) (func(context.Context) (func(io.W
 }
 
 func TestTheEventsOfABackupAreKeptUntilTheyAreRestored(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		log := &slowLog{holds: []byte(strings.Repeat("event ", backups.BackupChunk/2))}
 		c.config.Streams = log
 		s := c.start("a:1", "a:1", "")

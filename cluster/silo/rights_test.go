@@ -22,7 +22,7 @@ import (
 )
 
 // stocked starts the silos a, b and c. The last has the rights to all of a stock of 10.
-func (c *campus) stocked() []*server {
+func (c *testNetwork) stocked() []*server {
 	silos := make([]*server, 3)
 	var starts sync.WaitGroup
 	for i, addr := range []string{"a:1", "b:1", "c:1"} {
@@ -41,7 +41,7 @@ func (c *campus) stocked() []*server {
 }
 
 // sellOut has some silos take one by one, all at once, until each was refused five times. It returns how many they took.
-func (c *campus) sellOut(silos ...*server) int64 {
+func (c *testNetwork) sellOut(silos ...*server) int64 {
 	var sold atomic.Int64
 	var all sync.WaitGroup
 	for _, s := range silos {
@@ -62,29 +62,29 @@ func (c *campus) sellOut(silos ...*server) int64 {
 	return sold.Load()
 }
 
-func (c *campus) cutOff(addr string) {
+func (c *testNetwork) cutOff(addr string) {
 	c.config.Network.Cut("a:1", addr)
 	c.config.Network.Cut("b:1", addr)
 }
 
-func (c *campus) remove(addr string, force bool) {
+func (c *testNetwork) remove(addr string, force bool) {
 	require.NoError(c, c.operate(func(o *cluster.Operator) error { return o.Remove(c.Context(), addr, force, nil) }))
 	time.Sleep(5 * time.Second)
 }
 
-func (c *campus) release(store string) error {
+func (c *testNetwork) release(store string) error {
 	return c.operate(func(o *cluster.Operator) error { return o.ReturnRights(c.Context(), store) })
 }
 
-// drain takes the silo c away in order, and switches its machine off.
-func (c *campus) drain(s *server) {
+// drain shuts the silo c down gracefully, and switches its machine off.
+func (c *testNetwork) drain(s *server) {
 	require.NoError(c, c.operate(func(o *cluster.Operator) error { return o.Drain(c.Context(), "c:1", nil) }))
 	c.stop(s)
 	c.cutOff("c:1")
 }
 
 func TestRightsReturnOnceAfterADrain(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.stocked()
 		require.NoError(c, sessions.Stock.On(silos[2]).Take(c.Context(), 3))
 		c.drain(silos[2])
@@ -96,12 +96,12 @@ func TestRightsReturnOnceAfterADrain(t *testing.T) {
 }
 
 func TestTheRightsOfASiloThatLooksDeadWaitForAnOperator(t *testing.T) {
-	for name, goes := range map[string]func(c *campus, store string){
-		"removed":   func(c *campus, store string) { c.remove(store, false) },
-		"forgotten": func(c *campus, _ string) { time.Sleep(c.config.Forget + 10*time.Second) },
+	for name, goes := range map[string]func(c *testNetwork, store string){
+		"removed":   func(c *testNetwork, store string) { c.remove(store, false) },
+		"forgotten": func(c *testNetwork, _ string) { time.Sleep(c.config.Forget + 10*time.Second) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onCampus(t, func(c *campus) {
+			onTestNetwork(t, func(c *testNetwork) {
 				c.config.Forget = time.Minute
 				silos := c.stocked()
 				store := string(silos[2].serving.Load().self.ID)
@@ -117,7 +117,7 @@ func TestTheRightsOfASiloThatLooksDeadWaitForAnOperator(t *testing.T) {
 }
 
 func TestAStoreThatIsHeldBackHoldsBackAll(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.stocked()
 		other := string(c.start("d:1", "a:1", "").serving.Load().self.ID)
 		c.config.Network.Kill("d:1")
@@ -133,7 +133,7 @@ func TestAStoreThatIsHeldBackHoldsBackAll(t *testing.T) {
 
 // An earlier release has left no record of the stores that it removed.
 func TestTheRightsOfAnUnknownStoreAreHeldBack(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		s := c.start("a:1", "a:1", "")
 		stock := sessions.Stock.On(s)
 		require.NoError(c, errors.Join(stock.Add(c.Context(), 10), stock.Give(c.Context(), rights.StoreActors|5, 10)))
@@ -144,7 +144,7 @@ func TestTheRightsOfAnUnknownStoreAreHeldBack(t *testing.T) {
 }
 
 func TestRightsReturnAfterEachRestore(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.stocked()
 		c.backUp("new")
 
@@ -162,7 +162,7 @@ func TestRightsReturnAfterEachRestore(t *testing.T) {
 }
 
 func TestTheRightsOfASiloThatIsCutOffAreHeldBack(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.stocked()
 		store := string(silos[2].serving.Load().self.ID)
 		release := c.release
@@ -186,7 +186,7 @@ func TestTheRightsOfASiloThatIsCutOffAreHeldBack(t *testing.T) {
 
 // Only b has heard what c took last.
 func TestRightsWaitForASiloThatMayKnowWhatWasTaken(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.stocked()
 		store := string(silos[2].serving.Load().self.ID)
 		var lost atomic.Bool
@@ -214,7 +214,7 @@ func TestRightsWaitForASiloThatMayKnowWhatWasTaken(t *testing.T) {
 }
 
 func TestAHeldStoreThatTheMembershipHasForgottenHoldsBackAll(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.stocked()
 		for _, s := range silos {
 			if r := s.serving.Load(); r.ledgers.LedgerLog.IsLeader() {
@@ -233,7 +233,7 @@ func TestAHeldStoreThatTheMembershipHasForgottenHoldsBackAll(t *testing.T) {
 
 // The silo crashed while it joined: the ledger knows its store, and the membership does not.
 func TestRightsOfAStoreThatNeverBecameAMember(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		r := c.stocked()[0].serving.Load().rights
 		require.ErrorIs(c, c.release("joiner"), cluster.ErrUnknownSilo)
 		_, err := r.Blocks.Leader.Do(c.Context(), &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commit.Logged{Silo: "joiner"})})
@@ -244,7 +244,7 @@ func TestRightsOfAStoreThatNeverBecameAMember(t *testing.T) {
 }
 
 func TestWritesThatAskAtOnceLearnOneHeir(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		silos := c.stocked()
 		gone := rights.ActorOf(silos[2].run.self.ID)
 		c.backUp("new")

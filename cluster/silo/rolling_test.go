@@ -23,7 +23,7 @@ func TestARollingRestartAbortsNoBlock(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3, silo.Config{})
-		client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
+		client, err := cluster.Connect(t.Context(), f.clientConfig("client:1"))
 		require.NoError(t, err)
 		defer client.Close()
 

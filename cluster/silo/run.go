@@ -34,12 +34,12 @@ import (
 )
 
 // run is one incarnation of a silo: from when it asks to be a member until it has left, was removed, or stops. It creates its
-// parts, each from the earlier ones, and decides the order in which they start and stop. The parts are the packages under
-// internal, and do not know this type.
+// components, each from the earlier ones, and decides the order in which they start and stop. The components are the packages
+// under internal, and do not know this type.
 //
-// run.go, run_open.go and run_serve.go define the startup order, and stop.go the shutdown order. Each part imports only the parts
-// that are listed before it in integration/house_test.go. In the messages of the parts, and in most of their comments, Config is
-// silo.Config. New work goes into a part: a test keeps this type at 25 fields and 60 methods or fewer.
+// run.go, run_open.go and run_serve.go define the startup order, and stop.go the shutdown order. Each component imports only the
+// components that are listed before it in integration/house_test.go. In the messages of the components, and in most of their
+// comments, Config is silo.Config. New work goes into a component: a test keeps this type at 25 fields and 60 methods or fewer.
 type run struct {
 	silo   *server
 	config Config // the silo's Config, with a watched disk and with hooks that check the rules
@@ -76,7 +76,7 @@ type run struct {
 	reporter   *reports.Reporter
 }
 
-// newRun creates the parts that open no resources. abort cancels the startup.
+// newRun creates the components that open no resources. abort cancels the startup.
 func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *run {
 	s := &run{silo: silo, config: silo.config, life: lifetime.New(views.Lull, abort, func(err error) { silo.fail(publicError(err)) })}
 	if s.config.DataDir != "" {
@@ -113,9 +113,9 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 
 // begin starts an incarnation, and returns when it serves. After a failed step it closes what the earlier steps have opened.
 //
-// Besides the error of a step, two things end a startup. A part may cancel ctx with a reason, through life.Halt, life.Fail or
-// life.Refuse; lifetime.Halted returns that reason. Or the disk stalls: the steps run on a goroutine of their own, so that begin
-// need not wait for them then.
+// Besides the error of a step, two things end a startup. A component may cancel ctx with a reason, through life.Halt, life.Fail
+// or life.Refuse; lifetime.Halted returns that reason. Or the disk stalls: the steps run on a goroutine of their own, so that
+// begin need not wait for them then.
 func (s *server) begin(ctx context.Context) (_ *run, err error) {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)

@@ -44,8 +44,8 @@ import (
 //     first.
 //  4. It opens the logs (openLogs), and loads the variables of a backup, if there is one.
 //
-// Whatever is opened is registered with s.life.Opened, which closes it in reverse order. Handlers that other silos need
-// early get an atomic pointer to their part (s.admission, s.admin), which is nil until that part exists.
+// Whatever is opened is registered with s.life.Opened, which closes it in reverse order. Handlers that other silos need early get
+// an atomic pointer to their component (s.admission, s.admin), which is nil until that component exists.
 
 // open locks the data directory, gives the incarnation its number, and starts the node at Config.Listen.
 func (s *run) open(views *view.Holder) (err error) {
@@ -401,14 +401,14 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 }
 
 // mixedCopiesErrorFunc returns the function that creates the error for a directory whose variables are inconsistent with those of
-// another silo, the witness. It returns nil with Config.AcceptMixedCopies.
-func (s *run) mixedCopiesErrorFunc() func(witness view.SiloID, older bool) error {
+// another silo (peer). It returns nil with Config.AcceptMixedCopies.
+func (s *run) mixedCopiesErrorFunc() func(peer view.SiloID, older bool) error {
 	if s.config.AcceptMixedCopies {
 		s.self.Log.Warn("Config.AcceptMixedCopies is set, so new writes may be lost. Take a backup, and restore it without that setting")
 		return nil
 	}
 
-	return func(witness view.SiloID, older bool) error {
-		return epochs.Misfit(s.config.DataDir, s.self.Store.Where(string(witness)), older)
+	return func(peer view.SiloID, older bool) error {
+		return epochs.Misfit(s.config.DataDir, s.self.Store.Where(string(peer)), older)
 	}
 }

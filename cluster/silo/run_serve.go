@@ -31,10 +31,10 @@ import (
 )
 
 // This file has the last startup steps, which server.begin calls after those of run_open.go. startEngines creates the engines and
-// the remaining parts, and registers their handlers. finishRestore completes a restore. serve works in this order:
+// the remaining components, and registers their handlers. finishRestore completes a restore. serve works in this order:
 //
 //  1. It starts the loops that a silo needs before it is a member, and waits until both logs are replayed.
-//  2. It checks the directory and the build against the cluster: the variables (trial), the releases of the other silos,
+//  2. It checks the directory and the build against the cluster: the variables (epochs.Trial), the releases of the other silos,
 //     the providers of states and files, the schemas (record.Enter) and the region.
 //  3. It joins the membership, and waits until the others have admitted the incarnation.
 //  4. It starts the background work that requires a member.
@@ -42,7 +42,8 @@ import (
 // The cluster's format depends on the view, and on which stores have a replica of ledger 0. Both change during these steps, so
 // serve calls CountFormat, which recomputes the format, several times.
 
-// startEngines starts the engines that serve calls, variables, views and transactions, and creates the parts that depend on them.
+// startEngines starts the engines that serve calls, variables, views and transactions, and creates the components that depend on
+// them.
 func (s *run) startEngines(context.Context) (err error) {
 	leaders := ledgers.NewLeaders(ledgers.LeadersConfig{
 		Self: s.self, Health: s.health, Ledgers: s.ledgers, Format: s.membership.Format, MaxMessage: s.config.MaxMessage,
@@ -150,7 +151,7 @@ func (s *run) startEngines(context.Context) (err error) {
 	return nil
 }
 
-// registerHandlers registers the handlers through which other nodes reach the parts.
+// registerHandlers registers the handlers through which other nodes reach the components.
 func (s *run) registerHandlers() {
 	backup := backups.New(backups.Config{
 		Self: s.self, Life: s.life, Lattices: s.lattices, Ledgers: s.ledgers, Variables: s.variables, Administrators: s.config.administrators(),
@@ -187,7 +188,7 @@ func (s *run) registerHandlers() {
 // those checks gets no slots.
 func (s *run) serve(ctx context.Context) error {
 	s.membership.CountFormat(s.ledgers.LedgerLog)
-	trial := epochs.NewTrial(epochs.TrialConfig{Self: s.self, Life: s.life, Variables: s.variables, Dir: s.config.DataDir})
+	verifier := epochs.NewTrial(epochs.TrialConfig{Self: s.self, Life: s.life, Variables: s.variables, Dir: s.config.DataDir})
 	watcher := membership.NewWatcher(membership.WatcherConfig{
 		Self: s.self, Membership: s.membership, LedgerLog: s.ledgers.LedgerLog, MaxMessage: s.config.MaxMessage,
 	})
@@ -226,7 +227,7 @@ func (s *run) serve(ctx context.Context) error {
 	// The directories of several ledgers may be copies that were taken at different times. Compare detects that.
 	s.life.Go(s.hosts.Leaders.Compare)
 	stores, _ := s.ledgers.Members()
-	if err := trial.Pass(ctx, s.history, stores); err != nil {
+	if err := verifier.Pass(ctx, s.history, stores); err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}
 

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A run only makes, starts and stops its parts. New work belongs in a package under internal.
+// A run only creates, starts and stops its components. New work belongs in a package under internal.
 func TestARunStaysSmall(t *testing.T) {
 	t.Parallel()
 

@@ -51,8 +51,8 @@ func lacking(build []grains.Kind, kinds ...string) []grains.Kind {
 	return slices.DeleteFunc(build, func(k grains.Kind) bool { return slices.Contains(kinds, k.Name()) })
 }
 
-// estate is a cluster under simulated time whose silos are started with one build after another.
-type estate struct {
+// upgradeCluster is a cluster under simulated time whose silos are started with one build after another.
+type upgradeCluster struct {
 	t      *testing.T
 	config silo.Config // of each silo
 	root   string      // of the data directories; "" keeps the data in memory
@@ -63,14 +63,14 @@ type estate struct {
 	logged bytes.Buffer // warnings
 }
 
-// onEstate runs a test on a cluster that the first silos are to found.
-func onEstate(t *testing.T, initialMembers int, test func(*testing.T, *estate)) {
+// onUpgradeCluster runs a test on a cluster that the first silos will bootstrap.
+func onUpgradeCluster(t *testing.T, initialMembers int, test func(*testing.T, *upgradeCluster)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) { test(t, newEstate(t, initialMembers)) })
+	synctest.Test(t, func(t *testing.T) { test(t, newUpgradeCluster(t, initialMembers)) })
 }
 
-func newEstate(t *testing.T, initialMembers int) *estate {
-	e := &estate{t: t, memory: map[int]*silo.Memory{}, up: map[int]*silo.Silo{}}
+func newUpgradeCluster(t *testing.T, initialMembers int) *upgradeCluster {
+	e := &upgradeCluster{t: t, memory: map[int]*silo.Memory{}, up: map[int]*silo.Silo{}}
 	var addrs []string
 	for i := range initialMembers {
 		addrs = append(addrs, fleetAddr(i))
@@ -86,25 +86,25 @@ func newEstate(t *testing.T, initialMembers int) *estate {
 	return e
 }
 
-func (e *estate) Write(b []byte) (int, error) {
+func (e *upgradeCluster) Write(b []byte) (int, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.logged.Write(b)
 }
 
 // warnings returns the lines that were logged since the last call and have some words.
-func (e *estate) warnings(words string) []string {
+func (e *upgradeCluster) warnings(words string) []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	defer e.logged.Reset()
 	return slices.DeleteFunc(strings.Split(e.logged.String(), "\n"), func(line string) bool { return !strings.Contains(line, words) })
 }
 
-func (e *estate) dir(i int) string {
+func (e *upgradeCluster) dir(i int) string {
 	return filepath.Join(e.root, strings.TrimSuffix(fleetAddr(i), ":1"))
 }
 
-func (e *estate) try(i int, build []grains.Kind) error {
+func (e *upgradeCluster) try(i int, build []grains.Kind) error {
 	c := e.config
 	c.Advertise = fleetAddr(i)
 	c.Grains = build
@@ -134,7 +134,7 @@ func (e *estate) try(i int, build []grains.Kind) error {
 }
 
 // start starts silos at once, and lets the cluster settle.
-func (e *estate) start(build func() []grains.Kind, which ...int) {
+func (e *upgradeCluster) start(build func() []grains.Kind, which ...int) {
 	e.t.Helper()
 	errs := make([]error, len(which))
 	var starts sync.WaitGroup
@@ -147,7 +147,7 @@ func (e *estate) start(build func() []grains.Kind, which ...int) {
 	time.Sleep(3 * time.Second)
 }
 
-func (e *estate) stop(which ...int) {
+func (e *upgradeCluster) stop(which ...int) {
 	var stops sync.WaitGroup
 	for _, i := range which {
 		s := e.up[i]
@@ -163,7 +163,7 @@ func (e *estate) stop(which ...int) {
 	stops.Wait()
 }
 
-func (e *estate) stopAll() {
+func (e *upgradeCluster) stopAll() {
 	var all []int
 	for i := range e.up {
 		all = append(all, i)
@@ -171,7 +171,7 @@ func (e *estate) stopAll() {
 	e.stop(all...)
 }
 
-func (e *estate) upgrade(build func() []grains.Kind, which ...int) {
+func (e *upgradeCluster) upgrade(build func() []grains.Kind, which ...int) {
 	e.t.Helper()
 	for _, i := range which {
 		e.stop(i)
@@ -180,7 +180,7 @@ func (e *estate) upgrade(build func() []grains.Kind, which ...int) {
 }
 
 // refused requires that a silo does not start, because of one kind.
-func (e *estate) refused(i int, build []grains.Kind, kind string, words ...string) {
+func (e *upgradeCluster) refused(i int, build []grains.Kind, kind string, words ...string) {
 	e.t.Helper()
 	err := e.try(i, build)
 	wrong, is := errors.AsType[*silo.WrongBuild](err)
@@ -193,7 +193,7 @@ func (e *estate) refused(i int, build []grains.Kind, kind string, words ...strin
 }
 
 // files returns the contents of a silo's directory by name, without some files.
-func (e *estate) files(i int, without ...string) map[string]string {
+func (e *upgradeCluster) files(i int, without ...string) map[string]string {
 	all := map[string]string{}
 	require.NoError(e.t, fs.WalkDir(os.DirFS(e.dir(i)), ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || slices.Contains(without, name) {
@@ -211,7 +211,7 @@ func (e *estate) files(i int, without ...string) map[string]string {
 // runFiles count the incarnations of a store. A silo writes them before it speaks to others.
 var runFiles = []string{"incarnation", "runs.json"}
 
-func (e *estate) operate(do func(*cluster.Operator)) {
+func (e *upgradeCluster) operate(do func(*cluster.Operator)) {
 	var addrs []string
 	for _, s := range e.up {
 		addrs = append(addrs, s.Addr())
@@ -227,7 +227,7 @@ func (e *estate) operate(do func(*cluster.Operator)) {
 	do(o)
 }
 
-func (e *estate) report() (r *cluster.Report) {
+func (e *upgradeCluster) report() (r *cluster.Report) {
 	e.operate(func(o *cluster.Operator) {
 		var err error
 		r, err = o.Inspect(e.t.Context(), cluster.Inspection{Schema: true})
@@ -237,7 +237,7 @@ func (e *estate) report() (r *cluster.Report) {
 	return r
 }
 
-func (e *estate) kind(name string) cluster.KindReport {
+func (e *upgradeCluster) kind(name string) cluster.KindReport {
 	kinds := e.report().Kinds
 	i := slices.IndexFunc(kinds, func(k cluster.KindReport) bool { return k.Name == name })
 	require.GreaterOrEqual(e.t, i, 0, name)
@@ -245,7 +245,7 @@ func (e *estate) kind(name string) cluster.KindReport {
 }
 
 // restored backs the cluster up, stops it, and returns another whose first silo has the backup.
-func (e *estate) restored() *estate {
+func (e *upgradeCluster) restored() *upgradeCluster {
 	backup := filepath.Join(e.t.TempDir(), "backup")
 	e.operate(func(o *cluster.Operator) {
 		_, err := o.Backup(e.t.Context(), backup, cluster.BackupOptions{})
@@ -254,7 +254,7 @@ func (e *estate) restored() *estate {
 
 	e.stopAll()
 	root := e.t.TempDir()
-	next := newEstate(e.t, 1)
+	next := newUpgradeCluster(e.t, 1)
 	next.root = root
 	next.config.Ledgers = e.config.Ledgers
 	_, err := cluster.RestoreBackup(backup, next.dir(0))
@@ -263,12 +263,12 @@ func (e *estate) restored() *estate {
 	return next
 }
 
-func (e *estate) write(i int) {
+func (e *upgradeCluster) write(i int) {
 	require.NoError(e.t, theatre.Motto.On(e.up[i]).Set(e.t.Context(), "play on"))
 	require.NoError(e.t, theatre.GetPurse(e.up[i], "ada").Fill(e.t.Context(), theatre.Payment{Coins: 500}))
 }
 
-func (e *estate) requireWritten(i int) {
+func (e *upgradeCluster) requireWritten(i int) {
 	e.t.Helper()
 	motto, _, err := theatre.Motto.On(e.up[i]).Value(e.t.Context())
 	require.NoError(e.t, err)
@@ -281,7 +281,7 @@ var retypedWords = []string{"stored as string", "reads it as uint64", "Go back t
 
 func TestARestartWithOtherTypesChangesNothing(t *testing.T) {
 	root := t.TempDir()
-	onEstate(t, 1, func(t *testing.T, e *estate) {
+	onUpgradeCluster(t, 1, func(t *testing.T, e *upgradeCluster) {
 		e.root = root
 		e.start(firstBuild, 0)
 		e.write(0)
@@ -299,7 +299,7 @@ func TestARestartWithOtherTypesChangesNothing(t *testing.T) {
 }
 
 func TestABackupIsNotRestoredWithOtherTypes(t *testing.T) {
-	onEstate(t, 1, func(t *testing.T, e *estate) {
+	onUpgradeCluster(t, 1, func(t *testing.T, e *upgradeCluster) {
 		e.config.Ledgers = 2
 		e.start(firstBuild, 0)
 		e.write(0)
@@ -315,7 +315,7 @@ func TestABackupIsNotRestoredWithOtherTypes(t *testing.T) {
 }
 
 func TestANewSiloWithOtherTypesJoinsNothing(t *testing.T) {
-	onEstate(t, 1, func(t *testing.T, e *estate) {
+	onUpgradeCluster(t, 1, func(t *testing.T, e *upgradeCluster) {
 		e.start(firstBuild, 0)
 		e.write(0)
 		e.refused(1, retypedBuild(), "motto", retypedWords...)
@@ -329,7 +329,7 @@ func TestANewSiloWithOtherTypesJoinsNothing(t *testing.T) {
 }
 
 // upgradeWithoutTheFourth gives three initial members a new variable while a fourth silo is away.
-func (e *estate) upgradeWithoutTheFourth() {
+func (e *upgradeCluster) upgradeWithoutTheFourth() {
 	before := func() []grains.Kind { return lacking(firstBuild(), "motto") }
 	e.start(before, 0, 1, 2)
 	e.start(before, 3)
@@ -340,7 +340,7 @@ func (e *estate) upgradeWithoutTheFourth() {
 // A silo is away while the others get a new variable. It comes back with another type for that name.
 func TestASiloThatWasAwayLearnsTheSchemasFirst(t *testing.T) {
 	root := t.TempDir()
-	onEstate(t, 3, func(t *testing.T, e *estate) {
+	onUpgradeCluster(t, 3, func(t *testing.T, e *upgradeCluster) {
 		e.root = root
 		e.upgradeWithoutTheFourth()
 		e.write(0)
@@ -355,7 +355,7 @@ func TestASiloThatWasAwayLearnsTheSchemasFirst(t *testing.T) {
 
 // Nobody answers its question, and the ledger brings changes of the variable. It must not take them in by its own type.
 func TestASiloStopsAtTheFirstSchemaThatItMisreads(t *testing.T) {
-	onEstate(t, 3, func(t *testing.T, e *estate) {
+	onUpgradeCluster(t, 3, func(t *testing.T, e *upgradeCluster) {
 		e.upgradeWithoutTheFourth()
 		for i := range 3 { // the logs still connect, so it cannot register, and only its replica can tell
 			e.config.Network.Messages.Cut(fleetAddr(3), fleetAddr(i))
@@ -368,7 +368,7 @@ func TestOfTwoConflictingBuildsThatStartAtOnceOneIsLetIn(t *testing.T) {
 	without := func() []grains.Kind { return lacking(firstBuild(), "motto", "theatre.Purse") }
 	for name, builds := range map[string][2]func() []grains.Kind{"types": {firstBuild, retypedBuild}, "versions": {firstBuild, oneWayBuild}} {
 		t.Run(name, func(t *testing.T) {
-			onEstate(t, 3, func(t *testing.T, e *estate) {
+			onUpgradeCluster(t, 3, func(t *testing.T, e *upgradeCluster) {
 				e.config.Ledgers = 2
 				e.start(without, 0, 1, 2)
 				var errs [2]error
@@ -386,7 +386,7 @@ func TestOfTwoConflictingBuildsThatStartAtOnceOneIsLetIn(t *testing.T) {
 }
 
 func TestGoingBackToANarrowerBuildWarns(t *testing.T) {
-	onEstate(t, 1, func(t *testing.T, e *estate) {
+	onUpgradeCluster(t, 1, func(t *testing.T, e *upgradeCluster) {
 		e.start(firstBuild, 0)
 		e.upgrade(widerBuild, 0)
 		require.Empty(t, e.warnings("level="))
@@ -401,7 +401,7 @@ func TestGoingBackToANarrowerBuildWarns(t *testing.T) {
 }
 
 func TestAnOperatorAcceptsOtherTypesByKind(t *testing.T) {
-	onEstate(t, 1, func(t *testing.T, e *estate) {
+	onUpgradeCluster(t, 1, func(t *testing.T, e *upgradeCluster) {
 		e.start(firstBuild, 0)
 		e.stop(0)
 		e.config.AcceptSchemas = []string{"theatre.Purse"}
@@ -418,7 +418,7 @@ func TestAnOperatorAcceptsOtherTypesByKind(t *testing.T) {
 }
 
 func TestABuildThatLacksKindsOrSchemasWarnsOnce(t *testing.T) {
-	onEstate(t, 1, func(t *testing.T, e *estate) {
+	onUpgradeCluster(t, 1, func(t *testing.T, e *upgradeCluster) {
 		e.start(firstBuild, 0)
 		e.write(0)
 		e.upgrade(func() []grains.Kind { return lacking(firstBuild(), "motto", "theatre.Purse") }, 0)
@@ -437,7 +437,7 @@ func TestABuildThatLacksKindsOrSchemasWarnsOnce(t *testing.T) {
 func TestAMigrationWithoutAWayBackRequiresThatAllSilosStop(t *testing.T) {
 	for name, old := range map[string]func() []grains.Kind{"stopped": firstBuild, "killed, without schemas": theatre.Grains} {
 		t.Run(name, func(t *testing.T) {
-			onEstate(t, 3, func(t *testing.T, e *estate) {
+			onUpgradeCluster(t, 3, func(t *testing.T, e *upgradeCluster) {
 				e.start(old, 0, 1, 2)
 				e.write(0)
 				e.stop(2)
@@ -475,7 +475,7 @@ func TestMoreReplicasRequireThatAllSilosStop(t *testing.T) {
 		}
 	}
 
-	onEstate(t, 3, func(t *testing.T, e *estate) {
+	onUpgradeCluster(t, 3, func(t *testing.T, e *upgradeCluster) {
 		e.start(replicas(2), 0, 1, 2)
 		e.upgrade(replicas(1), 0, 1, 2)
 		e.write(0)
@@ -492,7 +492,7 @@ func TestMoreReplicasRequireThatAllSilosStop(t *testing.T) {
 }
 
 func TestAMigrationIsNotRemovedBeforeItsBackfill(t *testing.T) {
-	onEstate(t, 1, func(t *testing.T, e *estate) {
+	onUpgradeCluster(t, 1, func(t *testing.T, e *upgradeCluster) {
 		e.start(firstBuild, 0)
 		e.write(0)
 		e.stop(0)

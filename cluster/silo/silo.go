@@ -187,7 +187,7 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 }
 
 // supervise runs from Start until Stop. It replaces an incarnation that the others have removed. It ends early if the silo is
-// drained, if its store is dismissed, or if it cannot rejoin.
+// drained, if its store can never be a member again, or if it cannot rejoin.
 func (s *server) supervise() {
 	defer close(s.supervisorDone)
 
@@ -361,8 +361,8 @@ func (s *server) fail(err error) {
 // Stop shuts the silo down gracefully. Calls made through the silo are refused from now on. Everything that it holds first moves
 // to the other silos: each grain moves when its turn has ended, while calls from other nodes continue. If ctx ends before that,
 // or no other silo can take anything, turns that are still running are aborted. Acknowledged writes are kept nevertheless. A silo
-// that has left the cluster waits for its parts for at most one more second after the deadline of ctx; closing files is never
-// interrupted.
+// that has left the cluster waits for its components for at most one more second after the deadline of ctx; closing files is
+// never interrupted.
 //
 // The silo also copies its variables to the silos that stay. If that does not finish in time, Stop returns [ErrNotHandedOver].
 // Without a deadline, it continues while it makes progress.

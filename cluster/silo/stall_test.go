@@ -21,8 +21,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
 
-// sickly is a cluster whose disks can stall. Time is real, so the limit is short.
-type sickly struct {
+// stallCluster is a cluster whose disks can stall. Time is real, so the limit is short.
+type stallCluster struct {
 	t     *testing.T
 	ctx   context.Context
 	net   *silo.Network
@@ -32,8 +32,8 @@ type sickly struct {
 	silos []*silo.Silo
 }
 
-func newSickly(t *testing.T, limit time.Duration, addrs ...string) *sickly {
-	c := &sickly{t, within(t, 90*time.Second), silo.NewNetwork(), silo.NewDisk(), limit, addrs, make([]*silo.Silo, len(addrs))}
+func newStallCluster(t *testing.T, limit time.Duration, addrs ...string) *stallCluster {
+	c := &stallCluster{t, within(t, 90*time.Second), silo.NewNetwork(), silo.NewDisk(), limit, addrs, make([]*silo.Silo, len(addrs))}
 	var starts sync.WaitGroup
 	for i := range addrs {
 		starts.Go(func() { assert.NoError(t, c.start(i)) })
@@ -44,9 +44,9 @@ func newSickly(t *testing.T, limit time.Duration, addrs ...string) *sickly {
 	return c
 }
 
-func (c *sickly) dir(i int) string { return fmt.Sprint("/silo-", i) }
+func (c *stallCluster) dir(i int) string { return fmt.Sprint("/silo-", i) }
 
-func (c *sickly) start(i int) error {
+func (c *stallCluster) start(i int) error {
 	s, err := silo.Start(c.ctx, silo.Config{
 		Grains: bank.Grains(), Network: c.net, Advertise: c.addrs[i], Join: strings.Join(c.addrs, ","),
 		Disk: c.disk, DataDir: c.dir(i), DiskTimeout: c.limit, Logger: slog.New(slog.DiscardHandler),
@@ -60,7 +60,7 @@ func (c *sickly) start(i int) error {
 }
 
 // restart starts a silo when the incarnation before it has let go of the directory.
-func (c *sickly) restart(i int) {
+func (c *stallCluster) restart(i int) {
 	var err error
 	require.Eventually(c.t, func() bool {
 		err = c.start(i)
@@ -70,13 +70,13 @@ func (c *sickly) restart(i int) {
 	require.NoError(c.t, err)
 }
 
-func (c *sickly) stall(path string, ops disk.Ops) (resume func()) {
+func (c *stallCluster) stall(path string, ops disk.Ops) (resume func()) {
 	resume = c.disk.Stall(path, ops)
 	c.t.Cleanup(resume)
 	return resume
 }
 
-func (c *sickly) inspect(t require.TestingT) *cluster.Report {
+func (c *stallCluster) inspect(t require.TestingT) *cluster.Report {
 	report, err := cluster.Inspect(c.ctx, cluster.Config{
 		Silos:   strings.Join(c.addrs, ","),
 		Network: c.net.Messages,
@@ -88,7 +88,7 @@ func (c *sickly) inspect(t require.TestingT) *cluster.Report {
 }
 
 // fails waits until a silo says that its disk has stalled.
-func (c *sickly) fails(i int, path string) {
+func (c *stallCluster) fails(i int, path string) {
 	select {
 	case err := <-c.silos[i].Failed():
 		failed, _ := errors.AsType[*consensus.DiskFailed](err)
@@ -105,7 +105,7 @@ func (c *sickly) fails(i int, path string) {
 func accountOf(n int) bank.AccountID { return bank.AccountID(fmt.Sprint("account-", n)) }
 
 // allSave waits until each of twelve grains has saved, and adds up what was acknowledged.
-func (c *sickly) allSave(at *silo.Silo, saved *[12]int64) {
+func (c *stallCluster) allSave(at *silo.Silo, saved *[12]int64) {
 	for n := range saved {
 		require.Eventually(c.t, func() bool {
 			_, err := bank.GetAccount(at, accountOf(n)).Deposit(within(c.t, 2*time.Second), 1)
@@ -115,7 +115,7 @@ func (c *sickly) allSave(at *silo.Silo, saved *[12]int64) {
 	}
 }
 
-func (c *sickly) hasAll(at *silo.Silo, saved *[12]int64) {
+func (c *stallCluster) hasAll(at *silo.Silo, saved *[12]int64) {
 	for n, want := range saved {
 		require.EventuallyWithT(c.t, func(t *assert.CollectT) {
 			balance, err := bank.GetAccount(at, accountOf(n)).Balance(c.ctx)
@@ -145,7 +145,7 @@ func TestOneStalledDiskOfThreeStopsNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 
-			c := newSickly(t, 2*time.Second, "a:1", "b:1", "c:1")
+			c := newStallCluster(t, 2*time.Second, "a:1", "b:1", "c:1")
 			var saved [12]int64
 			c.allSave(c.silos[0], &saved)
 			i := -1
@@ -183,7 +183,7 @@ func TestOneStalledDiskOfThreeStopsNothing(t *testing.T) {
 // The disk stalls while the only silo serves, stops or starts. The silo waits in no case, and has all that it has acknowledged.
 func TestTheOnlySiloLosesNothingToAStalledDisk(t *testing.T) {
 	t.Parallel()
-	c := newSickly(t, time.Second, "a:1")
+	c := newStallCluster(t, time.Second, "a:1")
 	var saved [12]int64
 	c.allSave(c.silos[0], &saved)
 	require.NoError(t, bank.Journal.At(c.silos[0], "alice").Add(c.ctx, "before"))
@@ -217,7 +217,7 @@ func TestTheOnlySiloLosesNothingToAStalledDisk(t *testing.T) {
 func TestADiskThatHesitatesIsATrouble(t *testing.T) {
 	t.Parallel()
 
-	c := newSickly(t, 30*time.Second, "a:1")
+	c := newStallCluster(t, 30*time.Second, "a:1")
 	resume := c.stall(c.dir(0), disk.Syncs)
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		require.Contains(t, strings.Join(c.inspect(t).Warnings, "\n"), "silo disk: the disk of the data directory does not answer")

@@ -14,7 +14,7 @@ import (
 // After a power cut, each log is replayed when it has elected a leader. If the membership log is first, all silos answer an
 // administrator while their ledgers are still empty. The order is random, so the test has several rounds.
 func TestABackupOfSilosThatStartHasTheWholeLedger(t *testing.T) {
-	onCampus(t, func(c *campus) {
+	onTestNetwork(t, func(c *testNetwork) {
 		c.config.Disk = NewDisk()
 		silos := make([]*server, 2)
 		var starting sync.WaitGroup

@@ -19,8 +19,8 @@ import (
 
 // This file shuts an incarnation down. Silo.Stop calls leave, and then close. leave hands over, in this order: slots and
 // variables (handover.go), the leadership of the logs, sessions, votes, and replicas of ledgers. Then it waits for clients to
-// switch to other silos. close ends any remaining sessions and closes the parts. Both go through s.disks, so that neither waits
-// for a stalled disk.
+// switch to other silos. close ends any remaining sessions and closes the components. Both go through s.disks, so that neither
+// waits for a stalled disk.
 
 // leave hands everything that the silo holds, including leadership, over to the other silos. Its error is an ErrNotHandedOver.
 func (s *run) leave(ctx context.Context) error {

@@ -33,7 +33,7 @@ func stopBesideAStarvedClient(t *testing.T, callsTake time.Duration) {
 
 	f := newFleet(t, 3, silo.Config{Incoming: []grains.Interceptor{slow}})
 	time.Sleep(5 * time.Second) // each silo has its slots
-	c, err := cluster.Connect(t.Context(), f.visitor("client:1"))
+	c, err := cluster.Connect(t.Context(), f.clientConfig("client:1"))
 	require.NoError(t, err)
 	defer func() { assert.NoError(t, c.Close()) }()
 

@@ -100,7 +100,7 @@ func TestStopGivesUpOnAllLedgersAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 4, silo.Config{Ledgers: 6})
 		f.placed()
-		gone := &heard{Handler: slog.DiscardHandler, what: "this silo is gone", at: make(chan time.Time, 1)}
+		gone := &logWatcher{Handler: slog.DiscardHandler, what: "this silo is gone", at: make(chan time.Time, 1)}
 		f.kill(0)
 		f.config.Logger = slog.New(gone)
 		f.start(0)
@@ -180,9 +180,9 @@ func TestASiloThatStopsCutOffWarnsOfItsWrites(t *testing.T) {
 
 // cutOffWithAWrite returns three silos. The others have removed the first, which alone has 7 payments.
 // The second result tells when it logs the message.
-func cutOffWithAWrite(t *testing.T, message string) (*fleet, *heard) {
+func cutOffWithAWrite(t *testing.T, message string) (*fleet, *logWatcher) {
 	f := newFleet(t, 3, silo.Config{Grains: theatre.Grains()})
-	log := &heard{Handler: slog.DiscardHandler, what: message, at: make(chan time.Time, 1)}
+	log := &logWatcher{Handler: slog.DiscardHandler, what: message, at: make(chan time.Time, 1)}
 	f.kill(0)
 	f.config.Logger = slog.New(log)
 	f.start(0)
@@ -195,18 +195,18 @@ func cutOffWithAWrite(t *testing.T, message string) (*fleet, *heard) {
 	return f, log
 }
 
-// heard tells when a message is logged first.
-type heard struct {
+// logWatcher records when a message is first logged.
+type logWatcher struct {
 	slog.Handler
 	what string
 	at   chan time.Time
 	then func() // runs before the silo goes on; may be nil
 }
 
-func (h *heard) Enabled(context.Context, slog.Level) bool { return true }
-func (h *heard) WithAttrs([]slog.Attr) slog.Handler       { return h }
+func (h *logWatcher) Enabled(context.Context, slog.Level) bool { return true }
+func (h *logWatcher) WithAttrs([]slog.Attr) slog.Handler       { return h }
 
-func (h *heard) Handle(_ context.Context, r slog.Record) error {
+func (h *logWatcher) Handle(_ context.Context, r slog.Record) error {
 	if strings.HasPrefix(r.Message, h.what) {
 		if h.then != nil {
 			h.then()
@@ -228,7 +228,7 @@ func TestASilentSiloIsRemovedAfterOneLease(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFleet(t, 3, c)
 			f.placed()
-			client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
+			client, err := cluster.Connect(t.Context(), f.clientConfig("client:1"))
 			require.NoError(t, err)
 			defer func() { require.NoError(t, client.Close()) }()
 

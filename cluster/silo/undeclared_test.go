@@ -34,7 +34,7 @@ func longLine() string {
 	return strings.Repeat("x", 700<<10)
 }
 
-func (e *estate) writeAll(i int) {
+func (e *upgradeCluster) writeAll(i int) {
 	t, ctx, s := e.t, e.t.Context(), e.up[i]
 	require.NoError(t, theatre.Motto.On(s).Set(ctx, "play on"))
 	require.NoError(t, theatre.GetPurse(s, "ada").Fill(ctx, theatre.Payment{Coins: 507}))
@@ -54,7 +54,7 @@ func (e *estate) writeAll(i int) {
 	require.NoError(t, saved.SetTenantPayRent(ctx, saved.GetTenant(s, 1), grains.In(time.Minute)))
 }
 
-func (e *estate) requireAll(i int) {
+func (e *upgradeCluster) requireAll(i int) {
 	t, ctx, s := e.t, e.t.Context(), e.up[i]
 	e.requireWritten(i)
 	paid, err := theatre.Receipts.At(s, "ada").Contains(ctx, "first")
@@ -83,7 +83,7 @@ func (e *estate) requireAll(i int) {
 	require.Len(t, ticks, 1)
 }
 
-func (e *estate) requireListed() {
+func (e *upgradeCluster) requireListed() {
 	e.t.Helper()
 	r := e.report()
 	require.Equal(e.t, []cluster.Undeclared{
@@ -97,7 +97,7 @@ func (e *estate) requireListed() {
 func TestUndeclaredDataOutlivesAllSilosAndABackup(t *testing.T) {
 	for _, ledgers := range []int{1, 2} {
 		t.Run(fmt.Sprint(ledgers, " ledgers"), func(t *testing.T) {
-			onEstate(t, 3, func(t *testing.T, e *estate) {
+			onUpgradeCluster(t, 3, func(t *testing.T, e *upgradeCluster) {
 				e.config.Ledgers = ledgers
 				e.start(fullBuild, 0, 1, 2)
 				e.writeAll(0)
@@ -148,13 +148,13 @@ func TestUndeclaredDataOutlivesAllSilosAndABackup(t *testing.T) {
 
 // The log of a silo that was killed has entries that only a build with the variable can apply.
 func TestALogWithChangesOfADroppedVariableSaysWhatToDo(t *testing.T) {
-	onEstate(t, 1, func(t *testing.T, e *estate) {
+	onUpgradeCluster(t, 1, func(t *testing.T, e *upgradeCluster) {
 		e.start(fullBuild, 0)
 		e.writeAll(0)
 		e.config.Network.Kill(fleetAddr(0))
 		dead, cancel := context.WithCancel(t.Context())
 		cancel()
-		_ = e.up[0].Stop(dead) // nobody hears it
+		_ = e.up[0].Stop(dead) // its messages reach no other silo
 		err := e.try(0, bareBuild())
 		require.ErrorAs(t, err, new(*commit.Unknown))
 		require.ErrorContains(t, err, "SIGTERM")

@@ -102,7 +102,7 @@ func TestTheMajorityGoesOnWithoutAnUnreachableLeader(t *testing.T) {
 
 				// The membership's leader would give up all logs together, so the ledgers are tested on another silo.
 				if strings.Contains(test.name, "ledger") {
-					f.moveMembershipLeadFrom(test.leader(f.report()))
+					f.moveMembershipLeadershipFrom(test.leader(f.report()))
 				}
 
 				before := f.report()
@@ -133,8 +133,9 @@ func TestTheMajorityGoesOnWithoutAnUnreachableLeader(t *testing.T) {
 	}
 }
 
-// moveMembershipLeadFrom has the silo at addr step down if it leads the membership log. It keeps the lead of its ledgers.
-func (f *fleet) moveMembershipLeadFrom(addr string) {
+// moveMembershipLeadershipFrom has the silo at addr step down if it leads the membership log. It keeps the leadership of its
+// ledgers.
+func (f *fleet) moveMembershipLeadershipFrom(addr string) {
 	for _, s := range f.up {
 		if s.Addr() == addr {
 			require.NoError(f.t, silo.StepDownInMembership(s))

@@ -19,7 +19,7 @@ func TestAHealthyClusterOfThreeSurvivesALossRightAfterAJoin(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				f := newFleet(t, 2, silo.Config{Ledgers: ledgers})
-				client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
+				client, err := cluster.Connect(t.Context(), f.clientConfig("client:1"))
 				require.NoError(t, err)
 				defer client.Close()
 

@@ -115,7 +115,7 @@ func goOnWithoutAZone(t *testing.T, loseZone func(*fleet)) {
 			return ledgers
 		}
 
-		client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
+		client, err := cluster.Connect(t.Context(), f.clientConfig("client:1"))
 		require.NoError(t, err)
 		defer client.Close()
 
@@ -155,7 +155,7 @@ func TestAClusterGetsItsZonesByARollingRestart(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 6, silo.Config{Grains: zoneGrains(), Ledgers: 3})
-		client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
+		client, err := cluster.Connect(t.Context(), f.clientConfig("client:1"))
 		require.NoError(t, err)
 		defer client.Close()
 

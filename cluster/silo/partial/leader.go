@@ -34,8 +34,8 @@ type Log interface {
 
 // leader is the state that a silo needs while it leads.
 type leader struct {
-	amend func(entries [][]byte, first int) bool
-	cuts  txnhost.Cuts
+	amend         func(entries [][]byte, first int) bool
+	snapshotReads txnhost.Cuts
 
 	epochMu    sync.Mutex
 	epochBegun bool // this incarnation has begun its epoch
@@ -119,7 +119,7 @@ func (s *Silo) validate(ctx context.Context, r *link.LeaderRequest) *link.Leader
 		return notLeaderReply()
 	}
 	if r.Cut != (commit.ID{}) {
-		return s.leader.cuts.Take(s.Ledger, r, maxMessage/2)
+		return s.leader.snapshotReads.Take(s.Ledger, r, maxMessage/2)
 	}
 
 	reply := &link.LeaderReply{Status: link.LeaderOK, Stale: s.Ledger.Validate(r.Reads)}

@@ -1,5 +1,5 @@
-// Package partial, which is internal, assembles the parts of a silo that serve global variables (those that linked regions
-// share), for simulations. Go does not let packages outside cluster/silo import those parts. It is an engine, and not for
+// Package partial, which is internal, assembles the components of a silo that serve global variables (those that linked regions
+// share), for simulations. Go does not let packages outside cluster/silo import those components. It is an engine, and not for
 // applications: see docs/stability.md.
 //
 // A [Silo] has the real replica of ledger 0, variable host, transaction coordinator, and links between regions. It has no Raft,
@@ -117,7 +117,7 @@ func NewLedger(kinds map[string]wire.Kind, initialMembers []string) *commit.Ledg
 	return commit.NewLedger(config)
 }
 
-// Open opens the variables, and creates the other parts. It mirrors cluster/silo/run_open.go and hosts.Open.
+// Open opens the variables, and creates the other components. It mirrors cluster/silo/run_open.go and hosts.Open.
 func Open(c Config) (*Silo, error) {
 	s := &Silo{Config: c, Ledger: NewLedger(c.Kinds, c.Founders)}
 	s.Life = lifetime.New(nil, func(error) {}, c.Fatal)

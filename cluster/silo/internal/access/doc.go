@@ -1,7 +1,7 @@
 // Package access decides what clients, devices and administrators may do.
 //
-// The handlers in packages requests and edges ask the [Policy] before a client or a device reads or changes something. The
-// Policy asks the hooks of silo.Config, into which package silo has folded the rules. The handlers of siloctl's requests ask
+// The handlers in packages requests and edges ask the [Policy] before a client or a device reads or changes something. The Policy
+// asks the hooks of silo.Config, into which package silo has merged the rules. The handlers of siloctl's requests ask
 // [Administrators].
 //
 // # Terms

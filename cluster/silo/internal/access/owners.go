@@ -46,7 +46,7 @@ func (o *ownerCache) put(client uint64, principal string) {
 }
 
 // MayUse returns an error unless a principal may use the ids that begin with a client number. A client that used another
-// principal's id could get the reply that is kept for that id, or end its transaction.
+// principal's id could get the reply that is cached for that id, or end its transaction.
 func (s *Policy) MayUse(ctx context.Context, principal string, client uint64) error {
 	if s.owners.has(client, principal) {
 		return nil

@@ -11,21 +11,21 @@ import (
 
 // This file writes the advice of the health warning about contention.
 
-// obstacle is a reason why a kind cannot be attracted that only the leader of the membership log can see. Its numeric values are
-// sent to other silos.
-type obstacle int
+// spreadReason is a reason why a kind stays spread instead of being co-located. Only the leader of the membership log can
+// determine it. Its numeric values are sent to other silos.
+type spreadReason int
 
 const (
-	noObstacle obstacle = iota
-	obstacleBuild
-	obstaclePinned
-	obstaclePools
-	obstacleHost
-	obstacleMemory
-	obstacleLoad
+	noSpreadReason spreadReason = iota
+	spreadReasonBuild
+	spreadReasonPinned
+	spreadReasonPools
+	spreadReasonHost
+	spreadReasonMemory
+	spreadReasonLoad
 )
 
-// adviceTTL is how long a blocker or an obstacle is mentioned in the advice after it was last seen.
+// adviceTTL is how long a blocker or a spreadReason is mentioned in the advice after it was last seen.
 const adviceTTL = 10 * time.Second
 
 const (
@@ -37,7 +37,7 @@ const (
 
 // Advice implements the Placement of package txn/host.
 func (s *Attractor) Advice(kind string) string {
-	reason, remedy := s.whyNotAttracted(kind)
+	reason, remedy := s.whyNotColocated(kind)
 
 	sentences := []string{s.whyCommitsQueue(kind)}
 	if reason != "" {
@@ -68,9 +68,9 @@ func (s *Attractor) whyCommitsQueue(kind string) string {
 	return ""
 }
 
-// whyNotAttracted returns the reason why a kind is not placed with its ledger, and the remedy that would place it there. Either
+// whyNotColocated returns the reason why a kind is not placed with its ledger, and the remedy that would place it there. Either
 // may be empty.
-func (s *Attractor) whyNotAttracted(kind string) (reason, remedy string) {
+func (s *Attractor) whyNotColocated(kind string) (reason, remedy string) {
 	t := s.Self.Views.Current()
 	grain := s.Kinds[kind].Grain()
 	blocked := s.counter.blockerOf(kind)
@@ -100,22 +100,22 @@ func (s *Attractor) whyNotAttracted(kind string) (reason, remedy string) {
 		return "its transactions span ledgers", ""
 	}
 
-	return s.obstacleTo(kind).explain()
+	return s.spreadReasonFor(kind).explain()
 }
 
-func (o obstacle) explain() (reason, remedy string) {
+func (o spreadReason) explain() (reason, remedy string) {
 	switch o {
-	case obstacleBuild:
+	case spreadReasonBuild:
 		return "another silo's build has other fields or directives for a kind in its transactions", "Finish the deployment"
-	case obstaclePinned:
+	case spreadReasonPinned:
 		return "a move could end timers, observers or streams of a kind in its transactions", advicePlace
-	case obstaclePools:
+	case spreadReasonPools:
 		return "too many sets of kinds are placed separately already", advicePlace
-	case obstacleHost:
+	case spreadReasonHost:
 		return "the leader does not host all kinds in its transactions", "Give all silos the same kinds"
-	case obstacleMemory:
+	case spreadReasonMemory:
 		return "the leader's memory would not hold them", "Set or raise Config.MemoryLimit, or lower Config.IdleAfter"
-	case obstacleLoad:
+	case spreadReasonLoad:
 		return "their methods take too much time for one silo", "Move that work to other kinds"
 	}
 

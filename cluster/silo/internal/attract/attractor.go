@@ -69,10 +69,10 @@ type Attractor struct {
 	lastTick    time.Time
 	checkedView uint64 // the last view in which a complete round has found nothing to move
 
-	mu          sync.Mutex
-	rates       map[string]usage    // of the last period; the map is replaced, and never modified
-	obstacles   map[string]obstacle // of the last round; also replaced, and never modified
-	obstaclesAt time.Time
+	mu              sync.Mutex
+	rates           map[string]usage        // of the last period; the map is replaced, and never modified
+	spreadReasons   map[string]spreadReason // of the last round; also replaced, and never modified
+	spreadReasonsAt time.Time
 }
 
 // New returns the Attractor of an incarnation. It measures nothing before Start.
@@ -126,8 +126,8 @@ func (s *Attractor) tick() {
 		rates = s.takeRates(period)
 	}
 
-	hasAttracted := slices.ContainsFunc(t.Relocations(), func(r view.Relocation) bool { return r.WithLedger })
-	wantsRound := isOn && s.wantsRound(rates, silos, hasAttracted)
+	hasColocated := slices.ContainsFunc(t.Relocations(), func(r view.Relocation) bool { return r.WithLedger })
+	wantsRound := isOn && s.wantsRound(rates, silos, hasColocated)
 	wasAsked := s.roundRequested.Swap(false)
 
 	switch {
@@ -136,7 +136,7 @@ func (s *Attractor) tick() {
 		if leader, known := s.MembershipLog.Leader(); known && wantsRound {
 			_ = s.Self.Peers.With(link.ServiceSampled).Notify(view.SiloID(leader.ID), nil) // on failure, the next tick sends it again
 		}
-	case wantsRound || wasAsked || hasAttracted && t.Number != s.checkedView: // a new member may have another build or setting
+	case wantsRound || wasAsked || hasColocated && t.Number != s.checkedView: // a new member may have another build or setting
 		s.runRound(t)
 	}
 }
@@ -151,22 +151,22 @@ func (s *Attractor) takeRates(period time.Duration) map[string]usage {
 	return rates
 }
 
-// wantsRound reports whether a move could save controller.minGain if all silos had this silo's load, or attracted kinds may be
+// wantsRound reports whether a move could save controller.minGain if all silos had this silo's load, or co-located kinds may be
 // filling this silo's memory.
-func (s *Attractor) wantsRound(rates map[string]usage, silos int, hasAttracted bool) bool {
+func (s *Attractor) wantsRound(rates map[string]usage, silos int, hasColocated bool) bool {
 	var all usage
 	for _, kind := range slices.Sorted(maps.Keys(rates)) {
 		all.add(rates[kind])
 	}
 
 	predicted := predict(all, silos, 1)
-	load := max(predicted.spread, predicted.attracted)
+	load := max(predicted.spread, predicted.colocated)
 	if load*time.Duration(silos) >= s.controller.minGain {
 		return true
 	}
 
 	// Without calls, the grain host frees memory by itself.
-	return hasAttracted && load > 0 && s.sample().isLowOnMemory()
+	return hasColocated && load > 0 && s.sample().isLowOnMemory()
 }
 
 // sample returns the rates of the last period, with the current memory usage.
@@ -200,35 +200,37 @@ func (s *Attractor) serveSample(_ context.Context, request []byte) ([]byte, erro
 		return nil, err
 	}
 
-	s.setObstacles(q.Obstacles)
+	s.setSpreadReasons(q.Obstacles)
 	return json.Marshal(s.sample())
 }
 
-func (s *Attractor) setObstacles(obstacles map[string]obstacle) {
-	if len(obstacles) == 0 { // a round that happened to count no conflicts carries no information
+func (s *Attractor) setSpreadReasons(spreadReasons map[string]spreadReason) {
+	if len(spreadReasons) == 0 { // a round that happened to count no conflicts carries no information
 		return
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.obstacles = obstacles
-	s.obstaclesAt = time.Now()
+	s.spreadReasons = spreadReasons
+	s.spreadReasonsAt = time.Now()
 }
 
-// recentObstacles returns the last obstacles that a round has found, or nil if they are older than maxAge.
-func (s *Attractor) recentObstacles(maxAge time.Duration) map[string]obstacle {
+// recentSpreadReasons returns the last spread reasons that a round has found, or nil if they are older than maxAge.
+func (s *Attractor) recentSpreadReasons(maxAge time.Duration) map[string]spreadReason {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if time.Since(s.obstaclesAt) >= maxAge {
+	if time.Since(s.spreadReasonsAt) >= maxAge {
 		return nil
 	}
 
-	return s.obstacles
+	return s.spreadReasons
 }
 
-func (s *Attractor) obstacleTo(kind string) obstacle { return s.recentObstacles(adviceTTL)[kind] }
+func (s *Attractor) spreadReasonFor(kind string) spreadReason {
+	return s.recentSpreadReasons(adviceTTL)[kind]
+}
 
 // runRound runs one round on the leader, and proposes what the controller decides. A proposal that fails is made again in a later
 // round.
@@ -237,7 +239,7 @@ func (s *Attractor) runRound(t *view.Table) {
 	r := round{table: t, leader: view.SiloID(leader.ID), samples: s.collect(t)}
 
 	d := s.controller.step(time.Since(s.startedAt), r)
-	s.setObstacles(d.obstacles)
+	s.setSpreadReasons(d.spreadReasons)
 
 	if len(d.move.Kinds) == 0 {
 		if len(r.samples) == len(t.Living()) {
@@ -266,7 +268,7 @@ func (s *Attractor) collect(t *view.Table) map[view.SiloID]sample {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), maxGap/2)
 	defer cancel()
 
-	request, _ := json.Marshal(sampleRequest{Obstacles: s.recentObstacles(maxGap)}) // cannot fail: it encodes only names and numbers
+	request, _ := json.Marshal(sampleRequest{Obstacles: s.recentSpreadReasons(maxGap)}) // cannot fail: it encodes only names and numbers
 
 	var mu sync.Mutex
 	samples := map[view.SiloID]sample{}
@@ -305,7 +307,7 @@ func (s *Attractor) logMove(d decision) {
 	if d.costs != (costs{}) {
 		details = append(details,
 			"busy_per_second_if_spread", d.costs.spread.Round(time.Millisecond),
-			"busy_per_second_at_leader", d.costs.attracted.Round(time.Millisecond))
+			"busy_per_second_at_leader", d.costs.colocated.Round(time.Millisecond))
 	}
 
 	if d.move.WithLedger {

@@ -53,8 +53,8 @@ type decision struct {
 	move view.Relocate
 	// costs are those of the kinds that move. They are zero if the load was not the reason.
 	costs costs
-	// obstacles records, for each contended kind, why it stays spread.
-	obstacles map[string]obstacle
+	// spreadReasons records, for each contended kind, why it stays spread.
+	spreadReasons map[string]spreadReason
 }
 
 func newController(minGain time.Duration, maxPools int) *controller {
@@ -99,7 +99,7 @@ func (c *controller) step(now time.Duration, r round) decision {
 	c.view = r.table.Number
 	c.lastRound = now
 
-	d := decision{move: forcedMove(r), obstacles: map[string]obstacle{}}
+	d := decision{move: forcedMove(r), spreadReasons: map[string]spreadReason{}}
 	if isSteady && !r.table.FixesPlacement() {
 		for _, set := range r.sets() {
 			c.evaluateSet(now, r, set, &d)
@@ -112,18 +112,18 @@ func (c *controller) step(now time.Duration, r round) decision {
 	return d
 }
 
-// forcedMove spreads the attracted kinds that must not stay attracted, whatever the load is.
+// forcedMove spreads the co-located kinds that must not stay co-located, whatever the load is.
 func forcedMove(r round) view.Relocate {
-	attracted := r.attracted()
-	excluded := slices.DeleteFunc(slices.Clone(attracted), func(kind string) bool { return !r.isExcluded(kind) })
+	colocated := r.colocated()
+	excluded := slices.DeleteFunc(slices.Clone(colocated), func(kind string) bool { return !r.isExcluded(kind) })
 
 	switch {
 	case r.table.FixesPlacement():
-		return view.Relocate{Kinds: attracted, Motive: view.MotiveFixed}
+		return view.Relocate{Kinds: colocated, Motive: view.MotiveFixed}
 	case len(excluded) > 0:
 		return view.Relocate{Kinds: excluded, Motive: view.MotiveBuild}
-	case r.fillsLeaderMemory(attracted):
-		return view.Relocate{Kinds: attracted, Motive: view.MotiveMemory}
+	case r.fillsLeaderMemory(colocated):
+		return view.Relocate{Kinds: colocated, Motive: view.MotiveMemory}
 	}
 
 	return view.Relocate{}
@@ -135,10 +135,10 @@ func (c *controller) evaluateSet(now time.Duration, r round, set []string, d *de
 	preferred := predicted.prefers(c.minGain)
 	streak := c.extendStreak(set, preferred)
 
-	move := view.Relocate{WithLedger: preferred == prefersAttracted, Motive: motiveFor(preferred, predicted)}
+	move := view.Relocate{WithLedger: preferred == prefersColocated, Motive: moveReasonFor(preferred, predicted)}
 	for _, kind := range set {
-		isAttracted := r.table.Relocation(kind).WithLedger
-		if move.WithLedger && !r.table.WithLedger(kind) || preferred == prefersSpread && isAttracted && !r.total(kind).Pinned {
+		isColocated := r.table.Relocation(kind).WithLedger
+		if move.WithLedger && !r.table.WithLedger(kind) || preferred == prefersSpread && isColocated && !r.total(kind).Pinned {
 			move.Kinds = append(move.Kinds, kind)
 		}
 	}
@@ -147,18 +147,18 @@ func (c *controller) evaluateSet(now time.Duration, r round, set []string, d *de
 		move.Kinds = r.withWholePools(move.Kinds)
 	}
 
-	mainObstacle := obstacleLoad
+	mainReason := spreadReasonLoad
 	if move.WithLedger {
-		mainObstacle = r.obstacleTo(move.Kinds, c.maxPools)
+		mainReason = r.spreadReasonFor(move.Kinds, c.maxPools)
 	}
-	if predicted.conflicts > 0 && mainObstacle != noObstacle {
+	if predicted.conflicts > 0 && mainReason != noSpreadReason {
 		for _, kind := range set {
-			d.obstacles[kind] = mainObstacle
+			d.spreadReasons[kind] = mainReason
 		}
 	}
 
 	mustStay := func(kind string) bool { return !c.kinds[kind].mayMove(now, move.Motive) }
-	isBlocked := move.WithLedger && mainObstacle != noObstacle || r.total(move.Kinds...).Pinned
+	isBlocked := move.WithLedger && mainReason != noSpreadReason || r.total(move.Kinds...).Pinned
 	if len(move.Kinds) == 0 || len(d.move.Kinds) > 0 || streak < minStreak || isBlocked || slices.ContainsFunc(move.Kinds, mustStay) {
 		return
 	}
@@ -184,9 +184,9 @@ func (c *controller) extendStreak(set []string, preferred preference) (longest i
 	return longest
 }
 
-func motiveFor(preferred preference, predicted costs) view.Motive {
+func moveReasonFor(preferred preference, predicted costs) view.Motive {
 	switch {
-	case preferred != prefersAttracted:
+	case preferred != prefersColocated:
 		return view.MotiveLeaderLoad
 	case predicted.isContended():
 		return view.MotiveContention
@@ -197,13 +197,13 @@ func motiveFor(preferred preference, predicted costs) view.Motive {
 
 // mayMove reports whether the kind has stayed in place for long enough. After maxMoves-1 moves, the required time is longer than
 // the moves count as recent. So the last allowed move is reserved for contention.
-func (h *history) mayMove(now time.Duration, motive view.Motive) bool {
+func (h *history) mayMove(now time.Duration, moveReason view.Motive) bool {
 	moves := len(h.moves)
 
 	switch {
 	case moves >= maxMoves:
 		return false
-	case moves == 0 || motive == view.MotiveContention:
+	case moves == 0 || moveReason == view.MotiveContention:
 		return true
 	}
 

@@ -106,8 +106,8 @@ func (c *cluster) run(u usage, d time.Duration) {
 	}
 }
 
-// motive is that of the last move of a and b, or 0. The kind c must not have moved.
-func (c *cluster) motive() view.Motive {
+// moveReason is that of the last move of a and b, or 0. The kind c must not have moved.
+func (c *cluster) moveReason() view.Motive {
 	t := c.registry.Table()
 	require.Zero(c.t, t.Relocation("c"))
 	require.Equal(c.t, t.Relocation("a").Motive, t.Relocation("b").Motive)
@@ -146,7 +146,7 @@ func TestWhichLoadsAreAttracted(t *testing.T) {
 
 			c := newCluster(t, test.silos, test.versions...)
 			c.run(test.load, 2*time.Second)
-			require.Equal(t, test.want, c.motive())
+			require.Equal(t, test.want, c.moveReason())
 
 			c.run(test.load, time.Minute)
 			require.LessOrEqual(t, len(c.moves), 1, "a steady load moves nothing again")
@@ -176,7 +176,7 @@ func TestWhichLoadsAreSpreadAgain(t *testing.T) {
 			c := newCluster(t, test.silos)
 			c.run(contended, 5*time.Second)
 			c.run(test.load, 2*time.Second)
-			require.Equal(t, test.want, c.motive())
+			require.Equal(t, test.want, c.moveReason())
 		})
 	}
 }
@@ -198,20 +198,20 @@ func TestObstacles(t *testing.T) {
 
 	for name, test := range map[string]struct {
 		edit func(*round)
-		want obstacle
+		want spreadReason
 	}{
-		"a timer":       {func(r *round) { editKind(r, 1, "b", func(u *usage) { u.Pinned = true }) }, obstaclePinned},
-		"another build": {func(r *round) { delete(r.samples[siloID(1)].Kinds, "b") }, obstacleBuild},
-		"large grains":  {func(r *round) { editKind(r, 1, "b", func(u *usage) { u.Bytes = assumedMemoryLimit }) }, obstacleMemory},
-		"a full leader": {func(r *round) { setMemory(r, 0.7) }, obstacleMemory},
+		"a timer":       {func(r *round) { editKind(r, 1, "b", func(u *usage) { u.Pinned = true }) }, spreadReasonPinned},
+		"another build": {func(r *round) { delete(r.samples[siloID(1)].Kinds, "b") }, spreadReasonBuild},
+		"large grains":  {func(r *round) { editKind(r, 1, "b", func(u *usage) { u.Bytes = assumedMemoryLimit }) }, spreadReasonMemory},
+		"a full leader": {func(r *round) { setMemory(r, 0.7) }, spreadReasonMemory},
 		"slow methods": {func(r *round) {
 			editKind(r, 1, "b", func(u *usage) {
 				u.Work = time.Minute
 				u.Transactions = 5000
 			})
-		}, obstacleLoad},
-		"a silent silo":  {func(r *round) { delete(r.samples, siloID(1)) }, noObstacle},
-		"without leader": {func(r *round) { r.leader = "" }, noObstacle},
+		}, spreadReasonLoad},
+		"a silent silo":  {func(r *round) { delete(r.samples, siloID(1)) }, noSpreadReason},
+		"without leader": {func(r *round) { r.leader = "" }, noSpreadReason},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -220,7 +220,7 @@ func TestObstacles(t *testing.T) {
 			c.edit = test.edit
 			c.run(contended, 10*time.Second)
 			require.Empty(t, c.moves)
-			require.Equal(t, test.want, c.last.obstacles["a"])
+			require.Equal(t, test.want, c.last.spreadReasons["a"])
 		})
 	}
 
@@ -232,7 +232,7 @@ func TestObstacles(t *testing.T) {
 		c.edit = func(r *round) { r.leader = siloID(-1) }
 		c.run(contended, 10*time.Second)
 		require.Empty(t, c.moves)
-		require.Equal(t, obstacleHost, c.last.obstacles["a"])
+		require.Equal(t, spreadReasonHost, c.last.spreadReasons["a"])
 	})
 
 	t.Run("too many pools", func(t *testing.T) {
@@ -242,7 +242,7 @@ func TestObstacles(t *testing.T) {
 		c.controller.maxPools = 1
 		c.run(contended, 10*time.Second)
 		require.Empty(t, c.moves)
-		require.Equal(t, obstaclePools, c.last.obstacles["a"])
+		require.Equal(t, spreadReasonPools, c.last.spreadReasons["a"])
 	})
 }
 
@@ -258,13 +258,13 @@ func TestSpreadingAddsNoPoolBeyondTheLimit(t *testing.T) {
 	alone.Partners = nil
 	c.run(alone, 5*time.Second)
 	require.Equal(t, 2, c.registry.Table().Pools())
-	require.Equal(t, view.MotiveLeaderLoad, c.motive())
+	require.Equal(t, view.MotiveLeaderLoad, c.moveReason())
 
 	alone = contended
 	alone.Partners = nil
 	c.run(alone, 5*time.Second)
 	require.Equal(t, 2, c.registry.Table().Pools())
-	require.Equal(t, view.MotiveContention, c.motive())
+	require.Equal(t, view.MotiveContention, c.moveReason())
 }
 
 func TestForcedMovesDoNotWait(t *testing.T) {
@@ -287,7 +287,7 @@ func TestForcedMovesDoNotWait(t *testing.T) {
 
 		change(c)
 		c.run(contended, tickEvery)
-		require.Equal(t, want, c.motive())
+		require.Equal(t, want, c.moveReason())
 
 		c.run(contended, time.Minute)
 		require.Len(t, c.moves, 2, "contention must not attract them again")
@@ -355,7 +355,7 @@ func TestNothingMovesWhileASiloJoinsOrLeaves(t *testing.T) {
 	require.Len(t, c.moves, 1)
 }
 
-// In CockroachDB, figures that were out of date just after a transfer made leases thrash (cockroachdb/cockroach issue 93540).
+// In CockroachDB, metrics that were out of date just after a transfer made leases thrash (cockroachdb/cockroach issue 93540).
 // Here a move itself makes methods seem slow, because each grain is activated again.
 func TestTheFiguresOfAMoveDoNotUndoIt(t *testing.T) {
 	t.Parallel()

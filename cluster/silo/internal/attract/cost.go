@@ -3,7 +3,7 @@ package attract
 import "time"
 
 // This file predicts how much time per second the busiest silo spends on a set of kinds, both when they are spread and when they
-// are attracted. The busiest silo is assumed to be the one that leads the most ledgers. The time of methods is measured. The
+// are co-located. The busiest silo is assumed to be the one that leads the most ledgers. The time of methods is measured. The
 // runtime's own work is spread over many goroutines, so it is counted and multiplied by the following costs. These are fitted to
 // the CPU time of silo processes under the purchases and transfers of integration/bench.
 const (
@@ -25,9 +25,9 @@ const (
 
 // costs is the predicted time of the busiest silo per second.
 type costs struct {
-	spread, attracted time.Duration
+	spread, colocated time.Duration
 	conflicts         time.Duration // the part of spread that contention causes
-	// concentration is the factor by which attraction multiplies the busiest silo's share of the grains.
+	// concentration is the factor by which co-location multiplies the busiest silo's share of the grains.
 	concentration float64
 }
 
@@ -54,7 +54,7 @@ func predict(u usage, silos int, share float64) costs {
 
 	return costs{
 		spread:    time.Duration(perSilo*(work+remote) + share*(commits+forwards) + conflicts),
-		attracted: time.Duration(share * (work + commits)),
+		colocated: time.Duration(share * (work + commits)),
 		conflicts: time.Duration(conflicts),
 
 		concentration: share * float64(silos),
@@ -66,11 +66,11 @@ type preference int8
 
 const (
 	indifferent preference = iota
-	prefersAttracted
+	prefersColocated
 	prefersSpread
 )
 
-// A move must save the busiest silo the fraction minSaving of its time. Attraction must save savingPerSilo more for each unit by
+// A move must save the busiest silo the fraction minSaving of its time. Co-location must save savingPerSilo more for each unit by
 // which costs.concentration exceeds 3, up to maxSaving: the larger a cluster is, the more of it a wrong prediction leaves idle.
 const (
 	minSaving     = 0.1
@@ -85,14 +85,14 @@ func (c costs) prefers(minGain time.Duration) preference {
 	}
 
 	switch {
-	case saves(c.spread, c.attracted, min(minSaving+savingPerSilo*max(c.concentration-3, 0), maxSaving)):
-		return prefersAttracted
-	case saves(c.attracted, c.spread, minSaving):
+	case saves(c.spread, c.colocated, min(minSaving+savingPerSilo*max(c.concentration-3, 0), maxSaving)):
+		return prefersColocated
+	case saves(c.colocated, c.spread, minSaving):
 		return prefersSpread
 	}
 
 	return indifferent
 }
 
-// isContended reports whether conflicts make up most of what attraction would save.
-func (c costs) isContended() bool { return c.conflicts > 0 && 2*c.conflicts > c.spread-c.attracted }
+// isContended reports whether conflicts make up most of what co-location would save.
+func (c costs) isContended() bool { return c.conflicts > 0 && 2*c.conflicts > c.spread-c.colocated }

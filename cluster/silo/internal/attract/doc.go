@@ -2,7 +2,7 @@
 // transactions are cheaper there, and spreads them again when they no longer are. Any placement is safe, so a wrong decision
 // costs only time.
 //
-// Package silo starts one [Attractor] for each incarnation. These are its parts:
+// Package silo starts one [Attractor] for each incarnation. These are its files:
 //
 //   - usage.go counts the attempts of transactions. The grain host's Meter measures methods and memory.
 //   - cost.go predicts the load of the busiest silo for both placements.
@@ -13,11 +13,11 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - A kind is attracted while a view.Relocate places it with its ledgers, and is spread otherwise.
+//   - A kind is co-located (with its ledgers' leaders) while a view.Relocate places it there, and is spread otherwise. This is
+//     unrelated to the co-location of one tenant's grains by //grain:group.
 //   - A sample is what one silo has measured between two of its ticks. A round is the latest sample of each silo.
 //   - Two kinds are partners if one transaction has used both. Partners, and their partners, form a set that moves together.
-//   - An obstacle is a reason for which a kind cannot be attracted. A blocker is the reason why a transaction would span silos
-//     even if all kinds that may move were attracted.
+//   - A blocker is the reason why a transaction would span silos even if all kinds that may move were co-located.
 //   - A kind is pinned if one of its grains has had a timer, an observer or an open iterator, which a move could end.
 //   - A pool is one table of slots in the membership, which some kinds share. A view is one numbered version of the membership.
 //

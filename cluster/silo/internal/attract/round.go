@@ -28,7 +28,7 @@ func (r round) isSteady() bool {
 	return r.table.Settled() && len(r.leaders()) > 0
 }
 
-// leaders returns the silos to which attracted grains go, each with its share of them.
+// leaders returns the silos to which co-located grains go, each with its share of them.
 func (r round) leaders() map[view.SiloID]float64 {
 	shares := map[view.SiloID]float64{}
 
@@ -127,8 +127,8 @@ func (r round) sets() (sets [][]string) {
 	return sets
 }
 
-// attracted lists the kinds that are attracted, by name.
-func (r round) attracted() (kinds []string) {
+// colocated lists the kinds that are co-located, by name.
+func (r round) colocated() (kinds []string) {
 	for _, relocation := range r.table.Relocations() {
 		if relocation.WithLedger {
 			kinds = append(kinds, relocation.Kind)
@@ -162,32 +162,32 @@ func (r round) fillsLeaderMemory(kinds []string) bool {
 	return false
 }
 
-// obstacleTo returns what keeps spread kinds from being attracted, if the table may have at most maxPools pools.
-func (r round) obstacleTo(kinds []string, maxPools int) obstacle {
+// spreadReasonFor returns what keeps spread kinds from being co-located, if the table may have at most maxPools pools.
+func (r round) spreadReasonFor(kinds []string, maxPools int) spreadReason {
 	total := r.total(kinds...)
 	needsPool := slices.ContainsFunc(kinds, func(kind string) bool { return r.table.Relocation(kind).Since == 0 })
 
 	switch {
 	case slices.ContainsFunc(kinds, r.isExcluded):
-		return obstacleBuild
+		return spreadReasonBuild
 	case total.Pinned:
-		return obstaclePinned
+		return spreadReasonPinned
 	case needsPool && r.table.Pools() >= maxPools:
-		return obstaclePools
+		return spreadReasonPools
 	}
 
 	leaders := r.leaders()
 	for _, id := range slices.Sorted(maps.Keys(leaders)) {
 		m, _ := r.table.Member(id)
 		if slices.ContainsFunc(kinds, func(kind string) bool { return !m.Hosts(kind) }) {
-			return obstacleHost
+			return spreadReasonHost
 		}
 
 		extraBytes := int64(leaders[id]*float64(total.Bytes)) - r.usageOn(id, kinds).Bytes
 		if !r.samples[id].hasCapacityFor(extraBytes) {
-			return obstacleMemory
+			return spreadReasonMemory
 		}
 	}
 
-	return noObstacle
+	return noSpreadReason
 }

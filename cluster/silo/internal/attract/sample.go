@@ -14,7 +14,7 @@ type sample struct {
 }
 
 // usage describes one kind on one silo. A transaction is counted for one of its kinds, and only if it would run on a single silo
-// once its kinds are attracted. In a sample, the counts and Work are per second.
+// once its kinds are co-located. In a sample, the counts and Work are per second.
 type usage struct {
 	Transactions float64  `json:"transactions,omitempty"`
 	Callees      float64  `json:"callees,omitempty"`   // the other grains that the first attempts have called
@@ -70,6 +70,6 @@ func (s sample) isLowOnMemory() bool { return float64(s.Memory) > highWatermark*
 
 // sampleRequest asks a silo for its sample.
 type sampleRequest struct {
-	// Obstacles are the obstacles that the last round has found, by kind.
-	Obstacles map[string]obstacle `json:"obstacles,omitempty"`
+	// Obstacles holds the reasons why kinds stay spread, by kind. They are from the last round.
+	Obstacles map[string]spreadReason `json:"obstacles,omitempty"`
 }

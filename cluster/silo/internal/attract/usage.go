@@ -29,14 +29,14 @@ type countedKind struct {
 	mayMove bool
 
 	counts usage
-	// blocker explains the last conflict of the kind that attraction could not have prevented.
+	// blocker explains the last conflict of the kind that co-location could not have prevented.
 	blocker   blocker
 	blockedAt time.Time
 	// blockedConflicts counts the conflicts that have had a blocker, in the same period as counts.
 	blockedConflicts float64
 }
 
-// blocker describes why a transaction would span silos even if all kinds that may move were attracted. The zero value means that
+// blocker describes why a transaction would span silos even if all kinds that may move were co-located. The zero value means that
 // it would not.
 type blocker struct {
 	kind           string // a kind that cannot move
@@ -58,7 +58,7 @@ func newCounter(views *view.Holder, ledgers view.Ledgers, meter *grainhost.Meter
 // Observe counts an attempt for the first of its kinds that may move.
 //
 // A conflict is a retry that was wounded again (aborted by an older transaction, as in wound-wait). Single wounds are common and
-// cheap, and say little about hot grains. Once a kind is attracted, serial execution (running conflicting transactions one at a
+// cheap, and say little about hot grains. Once a kind is co-located, serial execution (running conflicting transactions one at a
 // time) prevents such wounds, so an attempt that has waited for serial execution is a conflict too.
 func (c *counter) Observe(a txnhost.Attempt) {
 	if !c.enabled.Load() {

@@ -23,10 +23,10 @@
 //     Open ends the hold. Drained is the position up to which this silo's variables have the changes of transactions.
 //   - A capture is the snapshots that one silo has taken for one backup. A part is one stream of bytes of a capture.
 //   - The archive is the events of streams in a backup.
-//   - The puller is the administrator's side, which fetches the parts.
-//   - Owed changes are changes of variables that the ledger still keeps, because a silo has not confirmed them as durable.
-//   - An outline describes bytes of a part without sending them, so that the puller asks only for the bytes that it lacks: see
-//     backup.Sender.
+//   - Unconfirmed changes (Owed in the API) are changes of variables that the ledger still keeps, because a silo has not
+//     confirmed them as durable.
+//   - An outline (link.BackupReply.Outline) lists the keys, sizes and hashes of a chunk's sections. It is sent first, so that
+//     siloctl asks only for the sections that it lacks: see backup.Sender.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package backups

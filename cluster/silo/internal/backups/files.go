@@ -36,14 +36,14 @@ func (s *Backups) describeFiles(r *link.BackupRequest, reply *link.BackupReply) 
 func (s *Backups) pullFile(r *link.BackupRequest) (*link.BackupReply, error) {
 	p := s.captures.file(r, func(ctx context.Context, w io.Writer) error {
 		switch err := s.Files.Storage.BackUp(ctx, w, r.File); {
-		case err == nil, errors.Is(err, fs.ErrNotExist): // The puller notices missing bytes by the file's hash, unless the file is empty.
+		case err == nil, errors.Is(err, fs.ErrNotExist): // The backup's client notices missing bytes by the file's hash, unless the file is empty.
 			return nil
 		case errors.Is(err, files.ErrUnreadable):
 			s.Self.Log.Warn("a backup leaves out a file that cannot be read", "name", r.File, "error", err)
 			return nil
 		default:
-			// The puller recognizes the text of seam.ErrStorage at the start of the message. The cause is not wrapped, because a
-			// part treats any io.EOF as its end.
+			// The backup's client recognizes the text of seam.ErrStorage at the start of the message. The cause is not wrapped,
+			// because a part treats any io.EOF as its end.
 			return fmt.Errorf("%w: %v", seam.ErrStorage, err)
 		}
 	})

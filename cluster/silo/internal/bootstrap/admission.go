@@ -19,9 +19,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file runs on silos that already belong to a cluster. They answer the applications of stores that want to join a log
-// (link.ServiceAdmit). The first byte of an application is the number of the Raft group. A silo that has moved applies again, so
-// that the leaders learn its address.
+// This file runs on silos that already belong to a cluster. They answer the join requests of stores that want to join a log
+// (link.ServiceAdmit). The first byte of a join request is the number of the Raft group. A silo that has moved repeats its join
+// request, so that the leaders learn its address.
 
 // AdmissionConfig is what [Admission] depends on.
 type AdmissionConfig struct {
@@ -51,8 +51,8 @@ func NewAdmission(c AdmissionConfig) *Admission {
 
 var errBootstrapping = actor.Refuse("the cluster is still being bootstrapped")
 
-// unsharedFilesMessage is the refusal of a silo that must remain the only one in its cluster. The applicant recognizes this text,
-// and gives up.
+// unsharedFilesMessage is the refusal of a silo that must remain the only one in its cluster. The joining silo recognizes this
+// text, and gives up.
 const unsharedFilesMessage = "the cluster's only silo keeps its files to itself. Restore a backup with Config.Files set, and join that cluster"
 
 // Admitting returns the handler of link.ServiceAdmit. The parameter admission returns nil until the logs are open.
@@ -88,11 +88,11 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 		return nil, actor.Refuse(unsharedFilesMessage)
 	}
 
-	// The applicant's build must be from the release before this silo's, or from a newer one, and must know the format that the
-	// cluster writes.
+	// The joining silo's build must be from the release before this silo's, or from a newer one, and must know the format that
+	// the cluster writes.
 	if a.Format < view.Oldest || s.Self.IsOldApplicant(a.ID) {
 		err := &view.TooOld{Addr: from.Addr}
-		if s.lastTooOld.Swap(a.ID) != a.ID { // the applicant keeps retrying, so log only once
+		if s.lastTooOld.Swap(a.ID) != a.ID { // the joining silo keeps retrying, so log only once
 			s.Self.Log.Warn("a silo was refused admission", "error", err)
 		}
 		return nil, actor.Refuse(err.Error())
@@ -104,7 +104,7 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 	}
 
 	admission, err := group.Admit(ctx, a)
-	// Another member has the applicant's address. Vacate frees it if that member is dead or has moved. That is done for a
+	// Another member has the joining silo's address. Vacate frees it if that member is dead or has moved. That is done for a
 	// store that has been a member (Joined), and for a new one only with Config.Rejoin.
 	if errors.As(err, new(*consensus.AddressTaken)) && (a.Joined || s.Rejoin) && s.Membership.Vacate(ctx, group, a.Server) {
 		admission, err = group.Admit(ctx, a)
@@ -125,8 +125,8 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 	return consensus.EncodeAdmission(admission)
 }
 
-// Readmit applies again whenever this silo knows no leader of a log, until ctx ends. The silo may have moved, so that the leader
-// cannot reach it. Any silo that gets the application forwards it.
+// Readmit repeats the join request whenever this silo knows no leader of a log, until ctx ends. The silo may have moved, so that
+// the leader cannot reach it. Any silo that gets the request forwards it.
 func (s *Admission) Readmit(ctx context.Context) {
 	delay := readmitEvery
 	if s.Self.Before.Addr != s.Self.Addr {
@@ -147,11 +147,11 @@ func (s *Admission) Readmit(ctx context.Context) {
 	}
 }
 
-// readmitEvery is longer than an election takes. readmitDelayAfterMove is how long a silo that has moved waits before it first
-// applies.
+// readmitEvery is longer than an election takes. readmitDelayAfterMove is how long a silo that has moved waits before its first
+// join request.
 const readmitEvery, readmitDelayAfterMove = 2 * time.Second, 100 * time.Millisecond
 
-// readmitTo sends the application for one log to the seeds and the log's members, until one of them answers.
+// readmitTo sends the join request for one log to the seeds and the log's members, until one of them answers.
 func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus.Group) {
 	// The deadline begins after the lookup, because a slow name server would otherwise use it up each time.
 	addrs, _, _ := s.Joiner.resolveJoin(ctx) // after an error, the addresses that the log knows may suffice

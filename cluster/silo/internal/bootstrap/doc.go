@@ -29,16 +29,14 @@
 //   - A group is a Raft group: that of the membership log, or that of ledger 0. A part of a store is its identity in the group of
 //     ledger 0.
 //   - A seed is an address that silo.Config.Join yields.
-//   - An application (consensus.Application) is a store's request to be added to a group. The applicant is the silo that sends
-//     it.
+//   - A join request (consensus.Application) is a store's request to be added to a group.
 //   - A silo has moved if it has restarted at a different address.
 //   - An old copy is a data directory that lacks progress which its store has already reported to other silos, such as a restored
 //     disk snapshot.
 //   - The initial members (Founders in exported names) are the silos that bootstrap a cluster together. Each first promises,
 //     durably, to bootstrap with exactly that list.
-//   - An invitation is an administrator's command to bootstrap with a list (siloctl init).
+//   - An init request ([Joiner.Invite]) is an administrator's command to bootstrap with a list (siloctl init).
 //   - A foreign silo belongs to another cluster, or has a different secret or TLS: see actor.Foreign.
-//   - A rival is a silo of Config.Join that restores a backup too, or that belongs to an unrelated cluster.
 //   - Views.Lull is the clock by which in-memory tests skip idle periodic work: see package idle.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md

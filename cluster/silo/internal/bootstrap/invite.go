@@ -14,7 +14,7 @@ import (
 
 // This file implements siloctl init. A silo that only waits to join can be told to bootstrap a cluster with a list of silos.
 // Package operations calls Invitable and Invite for the administrator's requests. The startup waits in joinOrAwaitInit, which an
-// invitation interrupts.
+// init request interrupts.
 
 // Belongs reports which cluster this silo belongs to, if any, and whether it waits for one.
 func (s *Joiner) Belongs() *link.AdminReply {
@@ -64,13 +64,13 @@ func (s *Joiner) Invite(from actor.Peer, list []string) *link.AdminReply {
 	s.Self.Log.Info("an administrator has told this silo to bootstrap a cluster", "of", list, "from", from.Addr, "principal", from.Principal)
 	for {
 		select {
-		case s.invitations <- list:
+		case s.initRequests <- list:
 			return reply
 		default:
 		}
 
 		select { // the newest list replaces an earlier one
-		case <-s.invitations:
+		case <-s.initRequests:
 		default:
 		}
 	}
@@ -97,15 +97,15 @@ func (s *Joiner) joinOrAwaitInit(ctx context.Context, giveUp context.CancelCause
 	for {
 		attempt, interrupt := context.WithCancel(ctx)
 
-		// invitation yields the list of an invitation that has interrupted this attempt, or nil.
-		invitation := make(chan []string, 1) // buffered for its single send
+		// initRequest yields the list of an init request that has interrupted this attempt, or nil.
+		initRequest := make(chan []string, 1) // buffered for its single send
 		go func() {
 			select {
-			case list := <-s.invitations:
+			case list := <-s.initRequests:
 				interrupt()
-				invitation <- list
+				initRequest <- list
 			case <-attempt.Done():
-				invitation <- nil
+				initRequest <- nil
 			}
 		}()
 
@@ -116,7 +116,7 @@ func (s *Joiner) joinOrAwaitInit(ctx context.Context, giveUp context.CancelCause
 		}
 
 		interrupt()
-		next := <-invitation
+		next := <-initRequest
 		switch {
 		case err == nil || context.Cause(ctx) != nil:
 			return initialMembers, cluster, err

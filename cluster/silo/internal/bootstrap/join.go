@@ -55,15 +55,15 @@ type Config struct {
 // Joiner finds the other silos by Config.Join, and bootstraps a cluster with them or joins their cluster.
 type Joiner struct {
 	Config
-	waiting     atomic.Bool   // the silo is waiting for a cluster to join, or for an invitation
-	invitations chan []string // holds the newest list with which an administrator has told the silo to bootstrap
-	announced   bool
-	unanswered  unansweredSilos // used while the cluster is being bootstrapped
+	waiting      atomic.Bool   // the silo is waiting for a cluster to join, or for an init request
+	initRequests chan []string // holds the newest list with which an administrator has told the silo to bootstrap
+	announced    bool
+	unanswered   unansweredSilos // used while the cluster is being bootstrapped
 }
 
 // New returns the Joiner of an incarnation. It starts nothing.
 func New(c Config) *Joiner {
-	return &Joiner{Config: c, invitations: make(chan []string, 1)}
+	return &Joiner{Config: c, initRequests: make(chan []string, 1)}
 }
 
 // resolveInterval is how long a discovered list of addresses is used while the other silos do not agree on it. Then Join is
@@ -115,7 +115,7 @@ func (s *Joiner) Belong(ctx context.Context) (initialMembers []consensus.Server,
 }
 
 // BelongToLedger makes this silo's store a member of the ledger's group, too: as an initial member if it has bootstrapped the
-// cluster, and otherwise by applying for admission.
+// cluster, and otherwise by sending a join request.
 func (s *Joiner) BelongToLedger(ctx context.Context, cluster string, initialMembers []consensus.Server) (*consensus.Store, string, error) {
 	if len(initialMembers) > 0 {
 		return s.Self.Store.FoundPart(ledgers.LedgerPart, initialMembers)
@@ -319,7 +319,7 @@ func (s *Joiner) withoutSelf(addrs []string) []string {
 }
 
 // join makes a store a member of a group of the cluster that the silos of Join belong to. Each round resolves Join, finds the
-// seeds that answer, and applies through them for resolveInterval at most. The rounds continue while no silo admits the store
+// seeds that answer, and sends them join requests for resolveInterval at most. The rounds continue while no silo admits the store
 // (*consensus.NotJoined).
 func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store *consensus.Store, group byte) (string, error) {
 	ownLogAddr, err := address.OfLog(s.Self.Addr)
@@ -329,7 +329,7 @@ func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store
 
 	request := s.newRequester(giveUp)
 	var refusal error // set if no retry can succeed
-	apply := func(ctx context.Context, seed string, a consensus.Application) (consensus.Admission, error) {
+	requestAdmission := func(ctx context.Context, seed string, a consensus.Application) (consensus.Admission, error) {
 		a.Format = view.Format
 		b, err := consensus.EncodeApplication(a)
 		if err == nil {
@@ -374,7 +374,7 @@ func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store
 		if err == nil {
 			attemptCtx, cancel := context.WithTimeout(ctx, resolveInterval)
 			var cluster string
-			cluster, err = consensus.Join(attemptCtx, store, ownLogAddr, seeds, apply)
+			cluster, err = consensus.Join(attemptCtx, store, ownLogAddr, seeds, requestAdmission)
 			cancel()
 			err = cmp.Or(refusal, err)
 			if err == nil || !errors.As(err, new(*consensus.NotJoined)) {

@@ -23,7 +23,7 @@ func (dual) LookupNetIP(context.Context, string, string) (all []netip.Addr, err 
 	return all, nil
 }
 
-// Three silos whose name has addresses of both families found a cluster of three, of the family of Advertise.
+// Three silos whose name has addresses of both families bootstrap a cluster of three, of the family of Advertise.
 func TestExpectCountsOneFamilyOfAName(t *testing.T) {
 	t.Parallel()
 	source := discovery.DNS{Name: "silos.test", Port: 7946, Resolver: dual{}}
@@ -37,7 +37,7 @@ func TestExpectCountsOneFamilyOfAName(t *testing.T) {
 	}
 }
 
-// Who waits for the addresses of all silos says what is wrong with those that there are.
+// A silo that waits for the addresses of all silos reports what is wrong with the addresses that it has found.
 func TestAddressesThatAreMissing(t *testing.T) {
 	t.Parallel()
 

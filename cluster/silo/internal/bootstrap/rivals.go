@@ -23,8 +23,8 @@ import (
 // calls RestoreAlone, which asks the silos of Config.Join. WatchRivals keeps asking afterwards, to cover the silos that did not
 // answer.
 
-// Rival is the error for a conflicting silo, whose presence means that a backup must not be restored. Applications get it as a
-// silo.SecondRestore.
+// Rival is the error for a conflicting silo: a silo of Config.Join that restores a backup too, or that belongs to an unrelated
+// cluster. Its presence means that a backup must not be restored. Applications get it as a silo.SecondRestore.
 type Rival struct{ Addr, Cluster string }
 
 func (r *Rival) Error() string {
@@ -55,16 +55,16 @@ func (s *Joiner) RestoreAlone(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("silo: bootstrapping a cluster from a backup: %w", err)
 	}
-	if other := s.findRival(ctx, m.Cluster); other != nil {
+	if other := s.findConflictingSilo(ctx, m.Cluster); other != nil {
 		return other
 	}
 
 	return nil
 }
 
-// findRival looks for a silo of Config.Join that restores a backup, or that belongs neither to this cluster nor to sourceCluster,
-// the cluster that was backed up.
-func (s *Joiner) findRival(ctx context.Context, sourceCluster string) *Rival {
+// findConflictingSilo looks for a silo of Config.Join that restores a backup, or that belongs neither to this cluster nor to
+// sourceCluster, the cluster that was backed up.
+func (s *Joiner) findConflictingSilo(ctx context.Context, sourceCluster string) *Rival {
 	addrs, _, _ := s.resolveJoin(ctx) // a name may not resolve before the first silo serves
 	members := cmp.Or(s.Self.Views.Current(), &view.Table{})
 	addrs = slices.DeleteFunc(s.withoutSelf(addrs), func(addr string) bool {
@@ -108,7 +108,7 @@ func (s *Joiner) WatchRivals(sourceCluster string) {
 	}
 
 	s.Health.Poll(RivalsEvery, warning, func(ctx context.Context, f *wire.Findings) error {
-		if other := s.findRival(ctx, sourceCluster); other != nil && other.Cluster != "" {
+		if other := s.findConflictingSilo(ctx, sourceCluster); other != nil && other.Cluster != "" {
 			found := warning
 			found.Cause = fmt.Sprintf("%s belongs to cluster %s", other.Addr, other.Cluster)
 			f.Trouble(found)

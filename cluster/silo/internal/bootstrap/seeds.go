@@ -18,7 +18,7 @@ import (
 )
 
 // This file asks other silos what they know about their stores (link.ServiceFounding). probeSeeds finds the silos that are worth
-// applying to. CheckForOldCopy uses the same request to give other silos the chance to refuse this directory.
+// sending a join request to. CheckForOldCopy uses the same request to give other silos the chance to refuse this directory.
 
 // seedGrace is how long other seeds may still answer after the first seed that belongs to a cluster. The quickest seed may be cut
 // off from its cluster.

@@ -18,19 +18,19 @@ import (
 )
 
 const (
-	// pollEvery is how often the silo in charge reads the queue. Retries use exponential backoff from that interval up to
+	// pollEvery is how often the queue's owner reads the queue. Retries use exponential backoff from that interval up to
 	// maxBackoff.
 	pollEvery, maxBackoff = time.Second, time.Minute
 	// settleTime is the minimum time that an account waits, so that its user's last calls have ended. They could store data
 	// again.
 	settleTime = time.Minute
-	// takeOverTime is how long the silo that stored a deletion request may take to end the login itself. After that, the silo in
-	// charge ends it.
+	// takeOverTime is how long the silo that stored a deletion request may take to end the login itself. After that, the queue's
+	// owner ends it.
 	takeOverTime = 2 * time.Second
 	// maxPurges limits how often the silos replace their files for one round of a batch.
 	maxPurges = 3
-	// maxObstacleLength limits the text of a stored error, in characters.
-	maxObstacleLength = 300
+	// maxErrorLength limits the text of a stored error, in characters.
+	maxErrorLength = 300
 )
 
 // Run finishes the deletions in the queue, until the incarnation ends.
@@ -43,7 +43,7 @@ func (d *Deleter) Run() {
 	delay := pollEvery
 	var retryAt time.Time
 	life.Repeat(pollEvery, func() {
-		if !d.isInCharge() {
+		if !d.ownsQueue() {
 			return
 		}
 
@@ -112,8 +112,8 @@ func (d *Deleter) attempt(ctx context.Context, all []account, last batch) bool {
 	}
 
 	// If one of these writes fails, the next attempt repeats it.
-	if obstacle := errorText(err); obstacle != e.last.Obstacle {
-		_ = d.queue.updateBatch(ctx, e.last.Began, func(b *batch) { b.Obstacle = obstacle })
+	if lastError := errorText(err); lastError != e.last.Obstacle {
+		_ = d.queue.updateBatch(ctx, e.last.Began, func(b *batch) { b.Obstacle = lastError })
 	}
 
 	for _, a := range due {
@@ -129,7 +129,7 @@ func errorText(err error) string {
 	if err == nil {
 		return ""
 	}
-	return strings.ToValidUTF8(fmt.Sprintf("%.*s", maxObstacleLength, err.Error()), "?")
+	return strings.ToValidUTF8(fmt.Sprintf("%.*s", maxErrorLength, err.Error()), "?")
 }
 
 // erasure is one attempt at a batch.
@@ -140,8 +140,8 @@ type erasure struct {
 	failed   bool      // an account was left out
 }
 
-// succeeded reports whether err is nil. Otherwise it stores err as the obstacle (the reason for the failure) of that account,
-// which does not hold up other accounts.
+// succeeded reports whether err is nil. Otherwise it stores err as the last error of that account, and the failure does not hold
+// up other accounts.
 func (e *erasure) succeeded(ctx context.Context, a account, err error) bool {
 	if err == nil {
 		return true
@@ -277,7 +277,7 @@ func (e *erasure) deleteKeys(ctx context.Context, accounts []account) (deleted [
 			continue
 		}
 
-		if a.Obstacle != "" { // A stale obstacle would only hide a later one.
+		if a.Obstacle != "" { // A stale error would only hide a later one.
 			_ = e.queue.update(ctx, a.Principal, func(a *account) { a.Obstacle = "" })
 			a.Obstacle = ""
 		}

@@ -151,7 +151,7 @@ func (d *Deleter) List(ctx context.Context, principal string, limit int) (record
 	list.Unconfirmed = region.Unpurged()
 
 	for _, a := range all[:min(limit, len(all))] {
-		entry := records.DeletedAccount{Principal: a.Principal, Deleted: a.Deleted, Urgent: a.Urgent, Obstacle: d.obstacleOf(a, last)}
+		entry := records.DeletedAccount{Principal: a.Principal, Deleted: a.Deleted, Urgent: a.Urgent, Obstacle: d.lastErrorOf(a, last)}
 		if !a.Deleted.After(last.Includes) {
 			entry.Due = last.Began
 		} else if !d.plan.IsZero() {
@@ -164,8 +164,9 @@ func (d *Deleter) List(ctx context.Context, principal string, limit int) (record
 	return list, err
 }
 
-// obstacleOf returns what has kept an account from being erased. It is empty if the account only waits for its batch.
-func (d *Deleter) obstacleOf(a account, last batch) string {
+// lastErrorOf returns the text of the error that has kept an account from being erased. It is empty if the account only waits for
+// its batch.
+func (d *Deleter) lastErrorOf(a account, last batch) string {
 	switch {
 	case len(d.deletingSilos()) == 0:
 		return "no running silo has silo.Config.Accounts. Start a build that has it"
@@ -199,8 +200,8 @@ func (d *Deleter) checkBuilds() error {
 	return nil
 }
 
-// isInCharge reports whether this silo reports on the queue, and works on it if it has a plan.
-func (d *Deleter) isInCharge() bool {
+// ownsQueue reports whether this silo reports on the queue, and works on it if it has a plan.
+func (d *Deleter) ownsQueue() bool {
 	all := d.deletingSilos()
 	if len(all) == 0 { // the cluster was rolled back to a build without silo.Accounts
 		all = d.hosts.Self.Views.Current().Living()
@@ -210,7 +211,7 @@ func (d *Deleter) isInCharge() bool {
 
 // Examine reports how many accounts wait, and what keeps them from being erased.
 func (d *Deleter) Examine(f *wire.Findings) {
-	if !d.isInCharge() {
+	if !d.ownsQueue() {
 		return
 	}
 
@@ -226,9 +227,9 @@ func (d *Deleter) Examine(f *wire.Findings) {
 	}
 
 	for _, a := range slices.Backward(all) {
-		if obstacle := d.obstacleOf(a, last); obstacle != "" {
+		if lastError := d.lastErrorOf(a, last); lastError != "" {
 			warning.Count = warning.Count + 1
-			warning.Cause = obstacle
+			warning.Cause = lastError
 		}
 	}
 

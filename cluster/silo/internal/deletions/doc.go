@@ -16,9 +16,8 @@
 //
 //   - An erasure removes deleted data down to the bytes on the silos' disks. To purge is its last step, in which each silo
 //     rewrites its logs and database files. A batch is one erasure of all accounts that are due.
-//   - The silo in charge works on the queue. It is the first live silo that has silo.Config.Accounts.
+//   - The owner of the queue is the silo that processes it. It is the first live silo that has silo.Config.Accounts.
 //   - An account is urgent if an administrator waits for its erasure, so its batch begins without delay.
-//   - An obstacle is the stored text of the error that has kept an account or a batch from being erased.
 //   - An alias is another principal of the same person, which a linked region has assigned.
 //   - A file store is a declared collection of uploaded files: see package grains/files.
 package deletions

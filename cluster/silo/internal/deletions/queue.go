@@ -28,7 +28,7 @@ type account struct {
 	LoginEnded bool `json:"loginEnded,omitempty"`
 	// Urgent reports whether an administrator waits for the next attempt, which then begins without delay.
 	Urgent bool `json:"urgent,omitempty"`
-	// Obstacle is why the last attempt has left this account out.
+	// Obstacle is the text of the error for which the last attempt has left this account out.
 	Obstacle string `json:"obstacle,omitempty"`
 }
 
@@ -38,7 +38,7 @@ type batch struct {
 	Began time.Time `json:"began,omitzero"`
 	// Includes is set while that batch runs. The accounts that were deleted up to that time are in it, and so are urgent ones.
 	Includes time.Time `json:"includes,omitzero"`
-	// Obstacle is why the last attempt has failed for all accounts.
+	// Obstacle is the text of the error with which the last attempt has failed for all accounts.
 	Obstacle string `json:"obstacle,omitempty"`
 }
 

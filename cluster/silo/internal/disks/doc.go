@@ -1,7 +1,7 @@
 // Package disks watches the disks of an incarnation, and keeps the incarnation from waiting for a disk that has stalled.
 //
 // Package silo calls [Watch] before it opens anything, and passes the steps of its startup and shutdown through
-// [Disks.UnlessStalled]. [Dir] is the data directory as the other parts of a silo get it.
+// [Disks.UnlessStalled]. [Dir] is the data directory as the other components of a silo get it.
 //
 // # Terms
 //

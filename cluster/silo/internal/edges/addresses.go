@@ -40,7 +40,7 @@ func (a Addresses) OnRevoke(principal string, end func(isCertain bool)) (stop fu
 }
 
 // transfers are the running requests of staff, and downloads by signed URL. Revoke ends sessions before it changes the ticket
-// epoch, so a download that begins between these steps has a new session and a valid URL. The order that follows the change of
+// epoch, so a download that begins between these steps has a new session and a valid URL. The command that follows the change of
 // the epoch ends such a download.
 type transfers struct{ running sync.Map }
 

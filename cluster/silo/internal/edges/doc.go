@@ -3,7 +3,8 @@
 //
 // Package gateway implements the protocol. This package creates its gateway.Host when the first session arrives, and gives it
 // functions that reach the ledger, the variables and the other silos. silo.Silo.Edges and silo.Silo.API ask for that host.
-// silo.Silo.Revoke and silo.Silo.Recheck send orders through [Edges.OrderAll], and to linked regions through [Edges.TellRegions].
+// silo.Silo.Revoke and silo.Silo.Recheck send commands through [Edges.OrderAll], and to linked regions through
+// [Edges.TellRegions].
 //
 // # Terms
 //
@@ -15,14 +16,15 @@
 //   - Friends are devices of different principals that exchange variables offline. A grant is the cluster's signed permission for
 //     that.
 //   - A certificate is the cluster's signed statement of which principal's device has a key.
-//   - The bulletin is the ledger's revocation list of grants and certificates. Its serial number grows with each revocation.
+//   - The revocation list (grant.Bulletin) is the ledger's list of revoked grants and certificates. Its serial number grows with
+//     each revocation.
 //   - A record is a state of ledger 0 that only silos write. Ledger.Get reads this silo's replica, which may be behind.
 //     Blocks.Load asks the leader. Blocks.Write commits only if the versions that were read are current, and otherwise returns
 //     ErrStale.
 //   - A restore epoch is a period in the history of ledger 0, and a mark is a restore epoch with a position: see package epochs.
 //     A lineage is a mark, followed by the end positions of the earlier restore epochs.
-//   - An order is a command that all live silos must execute: see revoke.go. A silo that may have missed one suspends its
-//     sessions: see suspend.go.
+//   - A command (an Order in the API) is a request that all live silos must execute: see revoke.go. A silo that may have missed
+//     one suspends its sessions: see suspend.go.
 //   - To revoke a principal is to end its sessions, tickets and grants. A recheck asks the rules and hooks again about the
 //     sessions that read a variable. A hook is silo.Config.Authorize or AuthorizeRead.
 //   - A global variable is one that all linked regions share. The origin of a revocation is the region that has created it.

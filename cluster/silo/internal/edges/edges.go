@@ -66,13 +66,13 @@ type Edges struct {
 
 	revocationsPending atomic.Bool // revocations of other regions may have arrived since endForeignTickets has last run
 	mergingStates      bool        // the ledger is merging the states of another region; only onApply uses this field
-	toRelay            chan []byte // encoded orders
+	toRelay            chan []byte // encoded commands
 	early              earlyRevocations
 
-	mu          sync.Mutex
-	host        *gateway.Host // nil until the first session arrives
-	closed      bool
-	missedOrder bool // a revocation or a recheck arrived before the host was created
+	mu            sync.Mutex
+	host          *gateway.Host // nil until the first session arrives
+	closed        bool
+	missedCommand bool // a revocation or a recheck arrived before the host was created
 }
 
 // New returns the Edges of an incarnation. It starts nothing.
@@ -104,7 +104,7 @@ func (s *Edges) Host() *gateway.Host {
 			}, s.Self.Views),
 		}
 
-		if s.missedOrder || s.Self.Incarnation > 1 { // A silo that was down has missed the orders that were sent meanwhile.
+		if s.missedCommand || s.Self.Incarnation > 1 { // A silo that was down has missed the commands that were sent meanwhile.
 			s.host.ReadFresh()
 		}
 	}
@@ -112,12 +112,12 @@ func (s *Edges) Host() *gateway.Host {
 	return s.host
 }
 
-// hostForOrder is like Present, for a revocation or a recheck. If there is no host yet, it records that the host, once it is
-// created, has missed an order.
-func (s *Edges) hostForOrder() *gateway.Host {
+// hostForCommand is like Present, for a revocation or a recheck. If there is no host yet, it records that the host, once it is
+// created, has missed a command.
+func (s *Edges) hostForCommand() *gateway.Host {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.missedOrder = s.missedOrder || s.host == nil
+	s.missedCommand = s.missedCommand || s.host == nil
 	return s.host
 }
 

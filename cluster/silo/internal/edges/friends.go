@@ -14,12 +14,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file gives package gateway what it needs to serve friends: the key that signs grants, and the bulletin of revoked grants.
-// The bulletin is a record of ledger 0. Silo.Revoke and Silo.Recheck add to it, and devices that are online are notified.
+// This file gives package gateway what it needs to serve friends: the key that signs grants, and the list of revoked grants. The
+// revocation list is a record of ledger 0. Silo.Revoke and Silo.Recheck add to it, and devices that are online are notified.
 
-// bulletinRecord is where the ledger keeps the grant.Bulletin. There is none before the first certificate, so a cluster without
-// friends records no revocations.
-var bulletinRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "bulletin"), State: wire.PlaceState}
+// revocationListRecord is where the ledger keeps the revocation list, a grant.Bulletin. There is none before the first
+// certificate, so a cluster without friends records no revocations.
+var revocationListRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "bulletin"), State: wire.PlaceState}
 
 // friendsConfig returns the gateway's configuration for friends, or nil if the silo serves no friends.
 func (s *Edges) friendsConfig() *gateway.FriendsConfig {
@@ -29,16 +29,16 @@ func (s *Edges) friendsConfig() *gateway.FriendsConfig {
 
 	return &gateway.FriendsConfig{
 		Friends: *s.Friends, Cluster: s.Self.Store.Cluster(), Ledger: s.Ledger, Logger: s.Self.Log, Tally: &s.friendStats,
-		Office: s.signerAndBulletin, CatchUp: s.Past.CatchUp, Applied: s.LedgerLog.WaitApplied, Lineage: s.lineage, Logins: s.Logins,
+		Office: s.signerAndRevocationList, CatchUp: s.Past.CatchUp, Applied: s.LedgerLog.WaitApplied, Lineage: s.lineage, Logins: s.Logins,
 	}
 }
 
-// signerAndBulletin returns the cluster's signer of grants, and the current bulletin. It creates the bulletin if there is none,
-// and catches up with the ledger, so it requires a majority.
-func (s *Edges) signerAndBulletin(ctx context.Context) (authority grant.Signer, b grant.Bulletin, err error) {
+// signerAndRevocationList returns the cluster's signer of grants, and the current revocation list. It creates the revocation list
+// if there is none, and catches up with the ledger, so it requires a majority.
+func (s *Edges) signerAndRevocationList(ctx context.Context) (authority grant.Signer, b grant.Bulletin, err error) {
 	key, err := s.PeerKey(ctx)
-	if err == nil && !s.hasBulletin() {
-		err = s.changeBulletin(ctx, func(b grant.Bulletin) grant.Bulletin {
+	if err == nil && !s.hasRevocationList() {
+		err = s.changeRevocationList(ctx, func(b grant.Bulletin) grant.Bulletin {
 			b.Serial = max(b.Serial, 1)
 			return b
 		})
@@ -52,21 +52,21 @@ func (s *Edges) signerAndBulletin(ctx context.Context) (authority grant.Signer, 
 		return authority, b, fmt.Errorf("serving friends requires a majority of the silos: %w", err)
 	}
 
-	_, value, _ := s.Ledger.Get(bulletinRecord)
+	_, value, _ := s.Ledger.Get(revocationListRecord)
 	b, err = grant.DecodeBulletin(value)
 	b.Lineage = s.lineage(s.Ledger.Pos())
 
 	return signing.NewAuthority(key, s.Self.Store.Cluster()), b, err
 }
 
-func (s *Edges) hasBulletin() bool {
-	_, _, exists := s.Ledger.Get(bulletinRecord)
+func (s *Edges) hasRevocationList() bool {
+	_, _, exists := s.Ledger.Get(revocationListRecord)
 	return exists
 }
 
 // lineage returns the restore epoch of a position that this silo has applied, and the end positions of the earlier epochs, newest
 // first. An epoch's After is the last position of the previous epoch. With a lineage, a device can tell without a silo whether
-// the cluster has gone back in time between two states.
+// the cluster was rolled back between two states.
 func (s *Edges) lineage(position uint64) (l grant.Lineage) {
 	for _, epoch := range slices.Backward(s.Eras.History().Eras) {
 		if epoch.After < position && len(l) < grant.MaxLineage {
@@ -82,8 +82,8 @@ func (s *Edges) lineage(position uint64) (l grant.Lineage) {
 	return l
 }
 
-func (s *Edges) changeBulletin(ctx context.Context, change func(grant.Bulletin) grant.Bulletin) error {
-	return s.changeRecord(ctx, bulletinRecord, func(value []byte) ([]byte, error) {
+func (s *Edges) changeRevocationList(ctx context.Context, change func(grant.Bulletin) grant.Bulletin) error {
+	return s.changeRecord(ctx, revocationListRecord, func(value []byte) ([]byte, error) {
 		b, err := grant.DecodeBulletin(value)
 		return change(b).Append(nil), err
 	})
@@ -92,17 +92,17 @@ func (s *Edges) changeBulletin(ctx context.Context, change func(grant.Bulletin) 
 // everySubject makes endGrants end all certificates and grants.
 const everySubject grant.Subject = 0
 
-// endGrants adds a revocation to the bulletin. recorded is false if there is no bulletin, because nothing was ever granted. If it
-// is true, the caller orders tickets to be renewed, which notifies the devices.
+// endGrants adds a revocation to the revocation list. recorded is false if there is no revocation list, because nothing was ever
+// granted. If it is true, the caller sends the command to renew tickets, which notifies the devices.
 func (s *Edges) endGrants(ctx context.Context, subject grant.Subject) (recorded bool, err error) {
-	// This silo's replica may not have the bulletin yet.
-	if s.Friends != nil && !s.hasBulletin() {
+	// This silo's replica may not have the revocation list yet.
+	if s.Friends != nil && !s.hasRevocationList() {
 		err = s.Past.CatchUp(ctx)
 	}
 
-	recorded = err == nil && s.hasBulletin()
+	recorded = err == nil && s.hasRevocationList()
 	if recorded {
-		err = s.changeBulletin(ctx, func(b grant.Bulletin) grant.Bulletin {
+		err = s.changeRevocationList(ctx, func(b grant.Bulletin) grant.Bulletin {
 			b = b.Revoke(subject, time.Now().UnixNano())
 			if subject == everySubject {
 				b.Floor = b.Serial
@@ -129,7 +129,7 @@ func (s *Edges) EndGrants(ctx context.Context, variable wire.ID) error {
 		return err
 	}
 
-	// With the empty principal, which has no tickets, the order only sends devices the new revocations. Earlier releases know
-	// this order.
+	// With the empty principal, which has no tickets, the command only sends devices the new revocations. Earlier releases know
+	// this command.
 	return s.OrderAll(ctx, orderRenewTickets, wire.ID{})
 }

@@ -18,9 +18,9 @@ import (
 // groupedRecord is where the ledger keeps the device.Kinds that groups change. A cluster without groups has none.
 var groupedRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "grouped"), State: wire.PlaceState}
 
-// cutsConfig returns what package gateway needs to send groups atomically, which it does in consistent snapshots that it calls
-// cuts. Feed notifies the gateway of the record, and of the entries that the ledger applies.
-func (s *Edges) cutsConfig() gateway.CutsConfig {
+// snapshotsConfig returns what package gateway needs to send groups atomically, which it does in consistent snapshots (cuts, in
+// its API). Feed notifies the gateway of the record, and of the entries that the ledger applies.
+func (s *Edges) snapshotsConfig() gateway.CutsConfig {
 	return gateway.CutsConfig{
 		Feed:    func(notify func(commit.Fed)) func() { return s.Ledger.Feed(groupedRecord, notify) },
 		CatchUp: s.catchUp, Applied: s.LedgerLog.WaitApplied, Announce: s.announceGrouped,

@@ -40,7 +40,7 @@ func (s *Edges) newHolds(clients *gateway.Clients) *gateway.Holds {
 			}
 			return s.Ledger.Tombstone(owner, device), s.Ledger.Halted()
 		},
-		Mark: s.Eras.MarkForDevices, Judge: s.Past.Judge, Friends: s.friendsConfig(), Cuts: s.cutsConfig(),
+		Mark: s.Eras.MarkForDevices, Judge: s.Past.Judge, Friends: s.friendsConfig(), Cuts: s.snapshotsConfig(),
 		Committed: func(variable wire.ID, pos uint64) {
 			s.Variables.Committed(variable, pos)
 			clients.Committed(variable, pos)

@@ -49,7 +49,7 @@ var (
 	doneRecord   = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "done revocations"), State: wire.PlaceState}
 )
 
-// revocation is an order for other regions: a recheck, or the end of a principal's sessions. Its fields are stored in this order
+// revocation is a command for other regions: a recheck, or the end of a principal's sessions. Its fields are stored in this order
 // and big-endian, so the encodings of one origin sort by time.
 type revocation struct {
 	Origin uint64
@@ -96,7 +96,7 @@ func without(all, excluded []string) []string {
 
 // TellRegions makes the linked regions execute an OrderEndSessions or an OrderRecheck. It requires a majority of this region's
 // silos, and waits for no other region. ctx must have a deadline.
-func (s *Edges) TellRegions(ctx context.Context, order byte, subject wire.ID) error {
+func (s *Edges) TellRegions(ctx context.Context, command byte, subject wire.ID) error {
 	regions := s.Hosts.Regions
 	if len(regions.Linked()) == 0 {
 		return nil
@@ -105,7 +105,7 @@ func (s *Edges) TellRegions(ctx context.Context, order byte, subject wire.ID) er
 	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { *c = wire.Consistency{} }) // The caller's level and token are for its own variables.
 	kind, _ := wire.SplitGroup(subject.Kind())                                             // the whole view is rechecked
 	r := revocation{
-		Origin: uint64(regions.Actor()), Time: time.Now().UnixNano(), Order: order, Kind: gateway.HashOf(kind), Key: gateway.HashOf(subject.Key()),
+		Origin: uint64(regions.Actor()), Time: time.Now().UnixNano(), Order: command, Kind: gateway.HashOf(kind), Key: gateway.HashOf(subject.Key()),
 		Written: wire.WrittenOf(subject), Subject: grant.OfVariable(signing.Scheme{}, subject), Epoch: sha256.Sum256([]byte(subject.Key())),
 	}
 
@@ -153,7 +153,7 @@ func (s *Edges) sendUntilDone(ctx context.Context, r revocation) error {
 			err = s.send(ctx, []string{r.encode()})
 		}
 
-		if err == nil || !backoff.Sleep(ctx, orderRetryDelay) {
+		if err == nil || !backoff.Sleep(ctx, commandRetryDelay) {
 			return err
 		}
 	}
@@ -257,7 +257,7 @@ func (s *Edges) executeRevocations(revocations []revocation) {
 		s.transfers.interrupt()
 	}
 
-	switch host := s.hostForOrder(); {
+	switch host := s.hostForCommand(); {
 	case host == nil:
 	case endAll:
 		host.EndAllSessions()

@@ -22,16 +22,16 @@ import (
 // in the region together with a revocation can still reach such a session first.
 
 const (
-	// relayQueueSize is how many orders may wait for the goroutine that sends them. Further orders are dropped, and the other
+	// relayQueueSize is how many commands may wait for the goroutine that sends them. Further commands are dropped, and the other
 	// silos get those revocations from the ledger.
 	relayQueueSize = 256
-	// maxRelayed is the maximum number of revocations in one order.
+	// maxRelayed is the maximum number of revocations in one command.
 	maxRelayed = 256
 	// ledgerWaitTimeout is how long a read waits for the ledger. The session then asks again.
 	ledgerWaitTimeout = time.Second
 )
 
-// startRelay starts the goroutine that sends the orders that relay queues, until the incarnation ends.
+// startRelay starts the goroutine that sends the commands that relay queues, until the incarnation ends.
 func (s *Edges) startRelay() {
 	life := s.Hosts.Life
 	s.toRelay = make(chan []byte, relayQueueSize)
@@ -41,11 +41,11 @@ func (s *Edges) startRelay() {
 
 		for {
 			select {
-			case order := <-s.toRelay:
+			case command := <-s.toRelay:
 				wg.Go(func() {
 					ctx, cancel := link.Bounded(life.Context())
 					defer cancel()
-					_ = s.sendOrderToOthers(ctx, order) // A silo that does not answer gets no changes from this one either.
+					_ = s.sendCommandToOthers(ctx, command) // A silo that does not answer gets no changes from this one either.
 				})
 			case <-life.Done():
 				return

@@ -16,10 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A principal's sessions may be on any silo. So they are ended or rechecked by an order, a command that OrderAll sends to all
-// live silos, and that ServeRevoke executes on each silo.
+// A principal's sessions may be on any silo. So they are ended or rechecked by a command that OrderAll sends to all live silos,
+// and that ServeRevoke executes on each silo.
 
-// The orders that a request of link.ServiceRevoke can carry. The numbers are sent to other silos, so do not change them. A
+// The commands that a request of link.ServiceRevoke can carry. The numbers are sent to other silos, so do not change them. A
 // principal is sent as the key of an ID.
 const (
 	OrderEndSessions  byte = iota + 1 // end the sessions of a principal
@@ -30,34 +30,34 @@ const (
 	orderRelayed                      // execute the revocations in the key, unless ledger 0 is applied up to the position in the kind
 )
 
-// orderRetryDelay is the delay before an order is sent again.
-const orderRetryDelay = 100 * time.Millisecond
+// commandRetryDelay is the delay before a command is sent again.
+const commandRetryDelay = 100 * time.Millisecond
 
-// OrderAll makes each live silo execute an order, and waits for that. A silo that dies meanwhile counts as done: it has lost its
+// OrderAll makes each live silo execute a command, and waits for that. A silo that dies meanwhile counts as done: it has lost its
 // sessions, or will lose them before it passes on later changes (suspend.go). Its cached principals expire when it serves again.
-func (s *Edges) OrderAll(ctx context.Context, order byte, subject wire.ID) error {
-	b := link.Revocation{Order: order, About: subject}.Append(nil)
+func (s *Edges) OrderAll(ctx context.Context, command byte, subject wire.ID) error {
+	b := link.Revocation{Order: command, About: subject}.Append(nil)
 	others := make(chan error, 1)
-	go func() { others <- s.sendOrderToOthers(ctx, b) }()
+	go func() { others <- s.sendCommandToOthers(ctx, b) }()
 	_, err := s.ServeRevoke(ctx, b)
 	return errors.Join(err, <-others)
 }
 
-// sendOrderToOthers is OrderAll without this silo, for an encoded order.
-func (s *Edges) sendOrderToOthers(ctx context.Context, b []byte) error {
+// sendCommandToOthers is OrderAll without this silo, for an encoded command.
+func (s *Edges) sendCommandToOthers(ctx context.Context, b []byte) error {
 	members := slices.DeleteFunc(s.Self.Views.Current().Living(), func(m view.Member) bool { return m.ID == s.Self.ID })
 	failures := make([]error, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
-		wg.Go(func() { failures[i] = s.sendOrder(ctx, m, b) })
+		wg.Go(func() { failures[i] = s.sendCommand(ctx, m, b) })
 	}
 
 	wg.Wait()
 	return errors.Join(failures...)
 }
 
-// sendOrder repeats an order until the silo has answered or is dead, or ctx ends.
-func (s *Edges) sendOrder(ctx context.Context, m view.Member, b []byte) error {
+// sendCommand repeats a command until the silo has answered or is dead, or ctx ends.
+func (s *Edges) sendCommand(ctx context.Context, m view.Member, b []byte) error {
 	for {
 		attemptCtx, cancel := context.WithTimeout(ctx, time.Second)
 		_, err := s.Self.Peers.With(link.ServiceRevoke).Request(attemptCtx, m.ID, b)
@@ -66,7 +66,7 @@ func (s *Edges) sendOrder(ctx context.Context, m view.Member, b []byte) error {
 		if current, ok := s.Self.Views.Current().Member(m.ID); err == nil || !ok || !current.Alive() {
 			return nil
 		}
-		if !backoff.Sleep(ctx, orderRetryDelay) {
+		if !backoff.Sleep(ctx, commandRetryDelay) {
 			return fmt.Errorf("silo %s has not answered (%s). Try again: %w: %w", m.Addr, wire.WithoutFate(err.Error()), ctx.Err(), wire.ErrUnknown)
 		}
 	}
@@ -98,7 +98,7 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 		s.transfers.end(map[uint64]bool{gateway.HashOf(r.About.Key()): true})
 	}
 
-	host := s.hostForOrder()
+	host := s.hostForCommand()
 	if err != nil || host == nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func (s *Edges) endHashed(principals map[uint64]bool) {
 	s.transfers.end(principals)
 	s.Logins.ForgetWhere(isRevoked)
 
-	if host := s.hostForOrder(); host != nil {
+	if host := s.hostForCommand(); host != nil {
 		host.EndHashed(principals)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 )
 
-// Orders skip a silo that the others have declared dead, which they do only after its lease has expired. So a silo without a
+// Commands skip a silo that the others have declared dead, which they do only after its lease has expired. So a silo without a
 // lease may have missed a revocation. It still serves its sessions from what it has, because variables work without a majority.
 // But it must not pass on what the others have written since, and the ledger can deliver that before the silo learns of its
 // removal. The other silos refuse its calls and reads themselves: see view.Holder.WasRemoved.
@@ -35,7 +35,7 @@ func (s *Edges) FollowLedger() {
 
 // suspendWithoutLease suspends the sessions, unless the silo has a lease or gets one soon.
 func (s *Edges) suspendWithoutLease() {
-	if !s.mayHaveMissedOrders() {
+	if !s.mayHaveMissedCommands() {
 		return
 	}
 
@@ -52,7 +52,7 @@ func (s *Edges) suspendWithoutLease() {
 // awaitLease reports whether the silo gets a lease within maxLeaseWait, or turns out to need none.
 func (s *Edges) awaitLease() bool {
 	deadline := time.Now().Add(maxLeaseWait)
-	for s.mayHaveMissedOrders() {
+	for s.mayHaveMissedCommands() {
 		if s.Membership.WasRemoved() || time.Now().After(deadline) || !backoff.Sleep(s.Hosts.Life.Context(), leasePollInterval) {
 			return false
 		}
@@ -61,8 +61,8 @@ func (s *Edges) awaitLease() bool {
 	return true
 }
 
-// mayHaveMissedOrders is false for a silo that has left the membership, which drains its sessions instead.
-func (s *Edges) mayHaveMissedOrders() bool {
+// mayHaveMissedCommands is false for a silo that has left the membership, which drains its sessions instead.
+func (s *Edges) mayHaveMissedCommands() bool {
 	return !s.Membership.Standing().Leased(s.Membership.Now()) && !s.Membership.HasLeft()
 }
 

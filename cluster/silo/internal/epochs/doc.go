@@ -1,4 +1,4 @@
-// Package epochs detects whether a cluster has gone back in time. It divides the history of ledger 0 into restore epochs, which
+// Package epochs detects whether a cluster has been rolled back. It divides the history of ledger 0 into restore epochs, which
 // exported names call eras. [Eras] keeps the record of the epochs in ledger 0. [Past] checks the marks of clients and devices
 // against that record. [Trial] keeps a data directory out of the cluster if its variables are from a different point in time than
 // the cluster's.
@@ -9,7 +9,7 @@
 // starting from the current time. So a session token that names a lower version of the membership comes from the old cluster.
 //
 // A start from copies of the directories is indistinguishable from a restart. So ids change once a silo that has run before
-// begins an epoch: the sequences of new client numbers then begin with the leader's time, and the ids of new crossings of
+// begins an epoch: the sequences of new client numbers then begin with the leader's time, and the ids of new threshold events of
 // invariants (see Terms) end with the epoch. Sequences stay small while a member runs an earlier release. Client numbers are not
 // skipped here, because replicas of earlier releases could not apply a skip, and each other ledger would have to admit the
 // numbers in between.
@@ -29,18 +29,17 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - A cluster goes back in time when a backup is restored, or when silos start from copies of their directories.
+//   - A cluster is rolled back when a backup is restored, or when silos start from copies of their directories.
 //   - An epoch is a range of entries of ledger 0, and has a random id. An epoch begins at each restore, and before the first
 //     entry that an incarnation appends as the leader. The history is the ledger's record of its epochs and restores.
 //   - A mark identifies a state that a reader has seen. A mark of the ledger is an epoch and a position. A mark of a store's
 //     variables is the store, an incarnation and a count of fsyncs.
 //   - The ids of epochs grow with time. Era.After is the last position before an epoch. The history is Resumed once the ledger
-//     may have gone back in time; only then do new ids change.
+//     may have been rolled back; only then do new ids change.
 //   - A client number is assigned by the ledger. The id of a transaction is such a number and a sequence.
-//   - A crossing is the event that an invariant's variable passes its threshold.
-//   - A straggler is a silo that is still down just after the whole cluster has started.
-//   - After a restart, variables are unverified ("on trial") until they have been compared with the cluster. Then they are
-//     trusted.
+//   - A threshold event (Crossing in the API) occurs when an invariant's variable passes its threshold.
+//   - After a restart, variables are unverified (OnTrial in the API) until they have been compared with the cluster. Then they
+//     are trusted.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package epochs

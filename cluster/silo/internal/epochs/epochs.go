@@ -98,7 +98,7 @@ func (s *Eras) MarkForDevices(pos uint64) device.Mark {
 func (s *Eras) TellOfEra(entry []byte, reply *link.LeaderReply) {
 	// A longer entry cannot be a commit.Register, and is not decoded. The two formats below are those of devices' pushes.
 	const maxRegisterSize = 32
-	if form := commit.Form(entry); form == versions.FormatOfDevices || form == versions.FormatOfGroups {
+	if minFormat := commit.Form(entry); minFormat == versions.FormatOfDevices || minFormat == versions.FormatOfGroups {
 		reply.Era = s.History().Mark(reply.Applied).Era
 	} else if len(entry) <= maxRegisterSize {
 		if all, _ := commit.DecodeEntry(entry); len(all) == 1 {
@@ -126,8 +126,8 @@ func (s *Eras) HearOfEra(reply *link.LeaderReply) {
 	}
 }
 
-// CrossingSuffix returns the suffix of the ids of new crossings of invariants. It is empty while a silo of an earlier release may
-// take a crossing over, because that silo would repeat it without the suffix.
+// CrossingSuffix returns the suffix of the ids of new threshold events of invariants. It is empty while a silo of an earlier
+// release may take such an event over, because that silo would repeat it without the suffix.
 func (s *Eras) CrossingSuffix() string {
 	if !s.Membership.IsServing() || versions.HasEarlierRelease(s.Self.Views.Current()) { // before the silo serves, its view may be stale
 		return ""
@@ -165,8 +165,8 @@ func (s *Eras) begin(group *consensus.Group) error {
 	known := s.readHistory()
 	next := known.Begin(after, time.Now(), rand.Uint64())
 
-	// The ledger may have gone back in time if this store has run before, because it may be a copy. Entries before the first
-	// epoch are from an earlier release, which has recorded no history.
+	// The ledger may have been rolled back if this store has run before, because it may be a copy. Entries before the first epoch
+	// are from an earlier release, which has recorded no history.
 	next.Resumed = known.Resumed || s.Self.Before.Number != 0 || len(known.Eras) == 0 && after > 0
 	entry, err := group.Submit(next.Entry(known.version, s.Ledger.NextClient()))
 	if err != nil {

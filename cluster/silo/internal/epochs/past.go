@@ -61,30 +61,31 @@ func (s *Past) uptime() time.Duration {
 }
 
 // JudgeMark reports whether ledger 0 has the state that a mark names. cluster is the id of the cluster that created the mark. A
-// replica that is behind would seem to have gone back, so JudgeMark catches up before it returns that verdict. After an error,
-// ask again later.
+// replica that is behind would seem to have been rolled back, so JudgeMark catches up before it returns that result. After an
+// error, ask again later.
 func (s *Past) JudgeMark(ctx context.Context, cluster string, m history.Mark) (history.Verdict, error) {
-	judge := func() history.Verdict {
+	compareMark := func() history.Verdict {
 		pos := s.Ledger.Pos()
 		return s.Eras.History().Judge(s.Self.Store.Cluster(), pos, cluster, m)
 	}
 
 	knownEpochs := s.Eras.History().Eras
 	epochEnded := len(knownEpochs) > 0 && knownEpochs[len(knownEpochs)-1].ID > m.Era // the replica has all of the mark's epoch that the ledger will ever have
-	if v := judge(); v.Relation != history.WentBack || epochEnded {
+	if v := compareMark(); v.Relation != history.WentBack || epochEnded {
 		return v, nil // every replica begins with the record of restores
 	}
 	if err := s.CatchUp(ctx); err != nil {
 		return history.Verdict{}, err
 	}
 
-	return judge(), nil
+	return compareMark(), nil
 }
 
-// StragglerTime is how long a cluster that has just started waits for stores to report whether they have gone back in time.
+// StragglerTime is how long a cluster that has just started waits for stores to report whether they have been rolled back.
 const StragglerTime = 20 * time.Second
 
-// AskUptime asks other silos how long the cluster has been up. A silo that restarts while they are up waits for no stragglers.
+// AskUptime asks other silos how long the cluster has been up. A silo that restarts while they are up does not wait for stores
+// that are down.
 func (s *Past) AskUptime() {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), identity.AskTimeout)
 	defer cancel()
@@ -118,7 +119,7 @@ const lostChangesMessage = "a client or a device says that it has seen changes t
 // A mark without a Store belongs to ledger 0, and is checked against the history. A mark with a Store belongs to that store's
 // variables: its Era is an incarnation, and its Position a count of fsyncs. Only that store can tell whether it has lost the
 // state. The stores are asked unless all marks of the ledger are from this incarnation's first epoch, or later. A store that does
-// not answer delays the verdict only during StragglerTime, and afterwards counts as having the state.
+// not answer delays the answer only during StragglerTime, and afterwards counts as having the state.
 func (s *Past) Judge(ctx context.Context, past *device.Past) (device.Verdict, error) {
 	var stores []variablehost.Progress
 	var oldest uint64 // the oldest epoch among the marks of the ledger
@@ -134,7 +135,7 @@ func (s *Past) Judge(ctx context.Context, past *device.Past) (device.Verdict, er
 		}
 
 		if err != nil || v.Relation != history.Same {
-			return verdicts[v.Relation], err
+			return deviceResults[v.Relation], err
 		}
 
 		oldest = min(cmp.Or(oldest, m.Era), m.Era)
@@ -168,8 +169,8 @@ func (s *Past) Judge(ctx context.Context, past *device.Past) (device.Verdict, er
 	return device.Same, nil
 }
 
-// Serve is the handler of link.ServicePast. It answers with the verdict, and with new marks of the ledger and of this store's
-// variables. The node has made sure that the client belongs to this cluster.
+// Serve is the handler of link.ServicePast. It answers with the result of Judge, and with new marks of the ledger and of this
+// store's variables. The node has made sure that the client belongs to this cluster.
 func (s *Past) Serve(ctx context.Context, _ actor.Peer, payload []byte) ([]byte, error) {
 	if !s.Membership.IsServing() {
 		return nil, identity.ErrStarting
@@ -181,16 +182,16 @@ func (s *Past) Serve(ctx context.Context, _ actor.Peer, payload []byte) ([]byte,
 	}
 
 	past.Cluster = s.Self.Store.Cluster()
-	verdict, err := s.Judge(ctx, &past)
+	result, err := s.Judge(ctx, &past)
 	if err != nil {
 		return nil, err
 	}
 
 	marks := []device.Mark{s.Eras.MarkForDevices(0), gateway.MarkOf(s.Variables.Progress())}
-	return (&device.Past{Marks: marks, Verdict: verdict}).Append(nil), nil
+	return (&device.Past{Marks: marks, Verdict: result}).Append(nil), nil
 }
 
-// verdicts maps each relation to the verdict that devices receive.
-var verdicts = map[history.Relation]device.Verdict{
+// deviceResults maps each relation to the device.Verdict that devices receive.
+var deviceResults = map[history.Relation]device.Verdict{
 	history.Same: device.Same, history.WentBack: device.WentBack, history.Restored: device.Restored, history.Stranger: device.Stranger,
 }

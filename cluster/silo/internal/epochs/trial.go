@@ -111,15 +111,15 @@ func (t *Trial) compare(other actor.Peer, remote variablehost.Seen, otherServes 
 	return false
 }
 
-// Misfit returns the error of a directory that is older than another silo's, or newer than it. witness is the address of that
-// silo.
-func Misfit(dir, witness string, older bool) error {
+// Misfit returns the error for an inconsistent directory: one that is older than another silo's, or newer than it. peerAddr is
+// the address of that silo.
+func Misfit(dir, peerAddr string, older bool) error {
 	if !older {
-		return consensus.NewerCopy(dir, "it has writes to variables that the silo at "+witness+" has lost")
+		return consensus.NewerCopy(dir, "it has writes to variables that the silo at "+peerAddr+" has lost")
 	}
 
 	return &consensus.MixedCopies{
-		Dir: dir, Proof: "it lacks writes to variables that it has made, and that the silo at " + witness + " has",
+		Dir: dir, Proof: "it lacks writes to variables that it has made, and that the silo at " + peerAddr + " has",
 		Advice: "If a majority of the other silos starts, run siloctl remove with this silo's address, and start it with a new directory. " +
 			"Otherwise restore a backup. If there is none, see Config.AcceptMixedCopies",
 	}
@@ -138,12 +138,12 @@ func (t *Trial) Pass(ctx context.Context, past *Past, stores consensus.Members) 
 	own := t.Variables.Seen()
 	for {
 		askCtx, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
-		verdict, err := past.JudgeMark(askCtx, t.Self.Store.Cluster(), history.Mark{Era: own.Era, Position: own.Position})
+		result, err := past.JudgeMark(askCtx, t.Self.Store.Cluster(), history.Mark{Era: own.Era, Position: own.Position})
 		cancel()
 
-		if verdict.Relation == history.WentBack {
+		if result.Relation == history.WentBack {
 			return consensus.NewerCopy(t.Dir,
-				fmt.Sprintf("its variables have changes up to position %d of the ledger, which the cluster has only up to %d", own.Position, verdict.Position))
+				fmt.Sprintf("its variables have changes up to position %d of the ledger, which the cluster has only up to %d", own.Position, result.Position))
 		}
 
 		if err == nil {

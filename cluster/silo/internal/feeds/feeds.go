@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// The trails of a silo share totalTrailBytes, but each gets at least minTrailBytes.
-	totalTrailBytes, minTrailBytes = 64 << 20, 4 << 20
-	// retentionMinutes is how long a trail keeps an entry, and how long it outlasts its last reader.
+	// The buffers of a silo share totalBufferBytes, but each gets at least minBufferBytes.
+	totalBufferBytes, minBufferBytes = 64 << 20, 4 << 20
+	// retentionMinutes is how long a buffer keeps an entry, and how long it outlasts its last reader.
 	retentionMinutes = 15
 	// notifyEvery is how often the other silos are notified that there is a reader.
 	notifyEvery = time.Second
@@ -39,14 +39,14 @@ type Config struct {
 	Blocks  *txnhost.Coordinator
 }
 
-// Feeds has the trails of an incarnation.
+// Feeds has the buffers of an incarnation.
 type Feeds struct {
 	Config
 
-	mu           sync.Mutex                // acquired before the locks of ledgers
-	trails       map[*commit.Ledger]*trail // nil while there is no reader
-	lastRead     time.Time                 // the time of the last read
-	lastNotified time.Time                 // when the other silos were last notified of a read
+	mu           sync.Mutex                       // acquired before the locks of ledgers
+	buffers      map[*commit.Ledger]*changeBuffer // nil while there is no reader
+	lastRead     time.Time                        // the time of the last read
+	lastNotified time.Time                        // when the other silos were last notified of a read
 }
 
 // New returns the Feeds of an incarnation. It starts nothing.
@@ -65,13 +65,13 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 		return reply, nil
 	}
 
-	r, t := s.keepTrails(q.Ledger)
+	r, t := s.keepBuffers(q.Ledger)
 	switch {
 	case q.Op == records.FeedKeep:
 		return reply, nil
 	case r == nil:
 		return nil, fmt.Errorf("it has no replica of ledger %d", q.Ledger)
-		// Only the requests for ledger 0 are passed on. One is enough, because keepTrails starts the trails of all ledgers.
+		// Only the requests for ledger 0 are passed on. One is enough, because keepBuffers starts the buffers of all ledgers.
 	case q.Ledger == 0:
 		s.notifyOthers()
 	}
@@ -87,7 +87,7 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 		reply.Reached = t.end()
 		return reply, err
 	case records.FeedRead:
-		return reply, s.readTrail(ctx, r, t, q, reply)
+		return reply, s.readBuffer(ctx, r, t, q, reply)
 	case records.FeedCopy:
 		return reply, copyPage(ctx, r, q, reply)
 	}
@@ -95,10 +95,10 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 	return nil, fmt.Errorf("%.50q is not a step of a feed that this build knows", q.Op)
 }
 
-// readTrail answers records.FeedRead with a page of the entries after q.After. It first waits for the position q.Until. If that
-// is 0, it catches up, and tells the reader which position that was. The reply has Lost set if the trail does not contain
+// readBuffer answers records.FeedRead with a page of the entries after q.After. It first waits for the position q.Until. If that
+// is 0, it catches up, and tells the reader which position that was. The reply has Lost set if the buffer does not contain
 // q.After.
-func (s *Feeds) readTrail(ctx context.Context, r *ledgers.Replica, t *trail, q records.FeedRequest, reply *records.FeedReply) (err error) {
+func (s *Feeds) readBuffer(ctx context.Context, r *ledgers.Replica, t *changeBuffer, q records.FeedRequest, reply *records.FeedReply) (err error) {
 	reply.Until = q.Until
 	if q.Until == 0 {
 		reply.Until, err = s.catchUp(ctx, r, q.Settled)
@@ -171,15 +171,15 @@ func copyPage(ctx context.Context, r *ledgers.Replica, q records.FeedRequest, re
 	})
 }
 
-// keepTrails records that there is a reader, and gives each replica a trail. It returns the replica and the trail of one ledger,
-// or nil.
-func (s *Feeds) keepTrails(number int) (replica *ledgers.Replica, replicaTrail *trail) {
+// keepBuffers records that there is a reader, and gives each replica a buffer. It returns the replica and the buffer of one
+// ledger, or nil.
+func (s *Feeds) keepBuffers(number int) (replica *ledgers.Replica, replicaBuffer *changeBuffer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	s.lastRead = time.Now()
-	if s.trails == nil {
-		s.trails = map[*commit.Ledger]*trail{}
+	if s.buffers == nil {
+		s.buffers = map[*commit.Ledger]*changeBuffer{}
 		go func() { // ends with the incarnation, or after the last reader
 			for backoff.Sleep(s.Life.Context(), time.Minute) && s.expireEntries() {
 			}
@@ -187,32 +187,32 @@ func (s *Feeds) keepTrails(number int) (replica *ledgers.Replica, replicaTrail *
 	}
 
 	all := s.Ledgers.All()
-	for ledger := range s.trails {
+	for ledger := range s.buffers {
 		if !slices.ContainsFunc(all, func(r *ledgers.Replica) bool { return r.Ledger == ledger }) {
-			delete(s.trails, ledger) // the replica has moved away
+			delete(s.buffers, ledger) // the replica has moved away
 		}
 	}
 
-	limit := max(totalTrailBytes/len(all), minTrailBytes)
+	limit := max(totalBufferBytes/len(all), minBufferBytes)
 	for _, r := range all {
-		t := s.trails[r.Ledger]
+		t := s.buffers[r.Ledger]
 		if t == nil {
-			t = &trail{limit: limit}
-			s.trails[r.Ledger] = t
+			t = &changeBuffer{limit: limit}
+			s.buffers[r.Ledger] = t
 			r.Ledger.SetTrail(t)
 		}
 
 		t.resize(limit)
 		if r.Number == number {
 			replica = r
-			replicaTrail = t
+			replicaBuffer = t
 		}
 	}
 
-	return replica, replicaTrail
+	return replica, replicaBuffer
 }
 
-// Erase removes the values of some grains from the trails, as far as the replicas have applied their deletion.
+// Erase removes the values of some grains from the buffers, as far as the replicas have applied their deletion.
 func (s *Feeds) Erase(grains []wire.ID) {
 	erased := map[wire.ID]bool{}
 	for _, id := range grains {
@@ -222,19 +222,19 @@ func (s *Feeds) Erase(grains []wire.ID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, t := range s.trails {
+	for _, t := range s.buffers {
 		t.erase(erased)
 	}
 }
 
-// expireEntries is called once per minute. It drops old entries, and drops the trails if there has been no reader for too long.
-// It reports whether there are still trails.
+// expireEntries is called once per minute. It drops old entries, and drops the buffers if there has been no reader for too long.
+// It reports whether there are still buffers.
 func (s *Feeds) expireEntries() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	isRead := time.Since(s.lastRead) < retentionMinutes*time.Minute
-	for ledger, t := range s.trails {
+	for ledger, t := range s.buffers {
 		t.expire(retentionMinutes)
 		if !isRead {
 			ledger.SetTrail(nil)
@@ -242,13 +242,13 @@ func (s *Feeds) expireEntries() bool {
 	}
 
 	if !isRead {
-		s.trails = nil
+		s.buffers = nil
 	}
 
 	return isRead
 }
 
-// notifyOthers makes all silos keep trails.
+// notifyOthers makes all silos keep buffers.
 func (s *Feeds) notifyOthers() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

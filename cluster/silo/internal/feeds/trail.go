@@ -12,11 +12,11 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The ledger calls Begin and Add under its own lock, as it applies its log. Readers call page. A trail drops its oldest entries
+// The ledger calls Begin and Add under its own lock, as it applies its log. Readers call page. A buffer drops its oldest entries
 // when it is over its size limit, or when they are too old. A reader that has missed entries is told so.
 
-// trail is a buffer of the latest entries of one replica. It implements commit.Trail.
-type trail struct {
+// changeBuffer is a buffer of the latest entries of one replica. It implements commit.Trail.
+type changeBuffer struct {
 	mu      sync.Mutex      // acquired after the ledger's lock
 	base    commit.Point    // the point before the first entry
 	entries []records.Entry // all after base; replies share their steps
@@ -25,7 +25,7 @@ type trail struct {
 	ticks   []uint64 // the last position at each call of expire
 }
 
-func (t *trail) Begin(point commit.Point) {
+func (t *changeBuffer) Begin(point commit.Point) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -35,7 +35,7 @@ func (t *trail) Begin(point commit.Point) {
 	t.ticks = nil
 }
 
-func (t *trail) Add(point commit.Point, steps []commit.TrailStep) {
+func (t *changeBuffer) Add(point commit.Point, steps []commit.TrailStep) {
 	e := records.Entry{Point: point}
 	for _, source := range steps {
 		step := records.Step{Stage: source.Stage}
@@ -48,10 +48,10 @@ func (t *trail) Add(point commit.Point, steps []commit.TrailStep) {
 				step.Writes = append(step.Writes, records.StoredOf(w))
 			}
 
-			// A new home or a new record of the silos' builds and their schemas may change the answer to FeedSchemas, so the
-			// reader is told.
-			_, isHome := txnhost.HomeOf(commit.Write{Key: w.Key})
-			e.Schemas = e.Schemas || isHome || w.Key == builds.Key
+			// Two records may change the answer to FeedSchemas, so the reader is told of their writes: the record of which
+			// provider has a kind's saved states, and the record of the silos' builds and their schemas.
+			_, isProviderRecord := txnhost.HomeOf(commit.Write{Key: w.Key})
+			e.Schemas = e.Schemas || isProviderRecord || w.Key == builds.Key
 		}
 
 		e.Steps = append(e.Steps, step)
@@ -65,7 +65,7 @@ func (t *trail) Add(point commit.Point, steps []commit.TrailStep) {
 }
 
 // trim drops the entries up to a position, and those over the limit. The caller holds mu.
-func (t *trail) trim(upTo uint64) {
+func (t *changeBuffer) trim(upTo uint64) {
 	for len(t.entries) > 0 && (t.size > t.limit || t.entries[0].Pos <= upTo) {
 		t.base, t.size = t.entries[0].Point, t.size-t.entries[0].Size()
 		t.entries[0] = records.Entry{}
@@ -73,15 +73,15 @@ func (t *trail) trim(upTo uint64) {
 	}
 }
 
-func (t *trail) resize(limit int) {
+func (t *changeBuffer) resize(limit int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.limit = limit
 	t.trim(0)
 }
 
-// expire is called periodically. It drops the entries that the trail already had the given number of calls ago.
-func (t *trail) expire(calls int) {
+// expire is called periodically. It drops the entries that the buffer already had the given number of calls ago.
+func (t *changeBuffer) expire(calls int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -94,7 +94,7 @@ func (t *trail) expire(calls int) {
 
 // erase turns each write of some grains into a deletion, if a deletion of its state follows. All writes keep their positions. It
 // iterates backward, so it sees the deletion first. It copies what it changes, because replies share the steps.
-func (t *trail) erase(grains map[wire.ID]bool) {
+func (t *changeBuffer) erase(grains map[wire.ID]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -120,21 +120,21 @@ func (t *trail) erase(grains map[wire.ID]bool) {
 }
 
 // pointBefore returns the point that the entry with the given index follows. The caller holds mu.
-func (t *trail) pointBefore(index int) commit.Point {
+func (t *changeBuffer) pointBefore(index int) commit.Point {
 	if index == 0 {
 		return t.base
 	}
 	return t.entries[index-1].Point
 }
 
-func (t *trail) end() commit.Point {
+func (t *changeBuffer) end() commit.Point {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.pointBefore(len(t.entries))
 }
 
-// page returns the first entries after a point. It returns false if the trail does not contain that point.
-func (t *trail) page(after commit.Point) (_ []records.Entry, reached commit.Point, ok bool) {
+// page returns the first entries after a point. It returns false if the buffer does not contain that point.
+func (t *changeBuffer) page(after commit.Point) (_ []records.Entry, reached commit.Point, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 

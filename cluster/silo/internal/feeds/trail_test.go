@@ -12,10 +12,10 @@ import (
 
 func TestATrailIsBoundedAndHasNoGaps(t *testing.T) {
 	ledger := commit.NewLedger(commit.Config{})
-	kept := &trail{limit: 35_000}
+	buffer := &changeBuffer{limit: 35_000}
 	ledger.Apply(1, commit.EncodeEntry(commit.Register{}))
-	ledger.SetTrail(kept)
-	marks := []commit.Point{kept.end()}
+	ledger.SetTrail(buffer)
+	marks := []commit.Point{buffer.end()}
 	write := func() {
 		pos := ledger.Pos() + 1
 		key := commit.StateKey{Grain: wire.NewID("shop.Note", ""), State: uint32(pos)}
@@ -27,11 +27,11 @@ func TestATrailIsBoundedAndHasNoGaps(t *testing.T) {
 	}
 	passed := func() (some []int) {
 		for i, mark := range marks {
-			if _, _, ok := kept.page(mark); ok {
+			if _, _, ok := buffer.page(mark); ok {
 				some = append(some, i)
 			}
 			mark.Hash++
-			_, _, ok := kept.page(mark)
+			_, _, ok := buffer.page(mark)
 			require.False(t, ok, "that is another past")
 		}
 		return some
@@ -41,9 +41,9 @@ func TestATrailIsBoundedAndHasNoGaps(t *testing.T) {
 	}
 	require.Equal(t, []int{2, 3, 4, 5}, passed())
 
-	kept.expire(1)
+	buffer.expire(1)
 	write()
-	kept.expire(1)
+	buffer.expire(1)
 	require.Equal(t, []int{5, 6}, passed())
 
 	var stored bytes.Buffer
@@ -55,22 +55,22 @@ func TestATrailIsBoundedAndHasNoGaps(t *testing.T) {
 
 	ledger.SetTrail(nil)
 	write()
-	require.Zero(t, kept.size)
+	require.Zero(t, buffer.size)
 }
 
 func TestErasingLeavesWhatWasStoredSince(t *testing.T) {
-	kept := &trail{limit: 1 << 20}
+	buffer := &changeBuffer{limit: 1 << 20}
 	key := commit.StateKey{Grain: wire.NewID("shop.Note", "ada"), State: 1}
-	kept.Add(commit.Point{Pos: 1}, []commit.TrailStep{
+	buffer.Add(commit.Point{Pos: 1}, []commit.TrailStep{
 		{Writes: []commit.Write{{Key: key, Value: []byte("old")}}},
 		{Writes: []commit.Write{{Key: key, Delete: true}}},
 		{Writes: []commit.Write{{Key: key, Value: []byte("new")}}},
 	})
 
-	sent := kept.entries[0]
-	kept.erase(map[wire.ID]bool{key.Grain: true})
-	require.Equal(t, sent.Steps[1], kept.entries[0].Steps[0])
-	require.Equal(t, "new", string(kept.entries[0].Steps[2].Writes[0].Value))
+	sent := buffer.entries[0]
+	buffer.erase(map[wire.ID]bool{key.Grain: true})
+	require.Equal(t, sent.Steps[1], buffer.entries[0].Steps[0])
+	require.Equal(t, "new", string(buffer.entries[0].Steps[2].Writes[0].Value))
 	require.Equal(t, "old", string(sent.Steps[0].Writes[0].Value), "a reply may still read it")
-	require.Equal(t, kept.entries[0].Size(), kept.size)
+	require.Equal(t, buffer.entries[0].Size(), buffer.size)
 }

@@ -12,8 +12,8 @@
 //   - A row (view.Row) is one slot in the membership table, together with its holder. Sealing a row keeps new work from starting
 //     in it, because the slot is moving. The row is drained once its work has ended. A pin is work that runs elsewhere, but that
 //     the seal waits for. Before it is sealed, a row winds down: it serves calls, but starts no background work (winddown.go).
-//   - The standing (view.Standing) is what this silo may currently serve: its slots and its lease. A grant is the silo's right to
-//     serve one slot, and includes the fencing token.
+//   - A view.Standing is a snapshot of what this silo may currently serve: its slots and its lease. A grant is the silo's right
+//     to serve one slot, and includes the fencing token.
 //   - An attempt is one run of a transaction's atomic block. A notice is a message about an attempt, sent between its coordinator
 //     and a silo that hosts one of its grains. A wound is the notice that aborts an attempt in favour of an older one
 //     (wound-wait).

@@ -12,7 +12,7 @@ import (
 
 // Dismissed returns a channel that is closed when the store has been permanently removed from the membership log, or is an old
 // copy.
-func (s *Self) Dismissed() <-chan struct{} { return s.dismissed }
+func (s *Self) Dismissed() <-chan struct{} { return s.excluded }
 
 // Dismissal returns the reason why Dismissed is closed.
 func (s *Self) Dismissal() error {
@@ -23,7 +23,7 @@ func (s *Self) Dismissal() error {
 }
 
 // Dismiss closes Dismissed.
-func (s *Self) Dismiss() { s.dismissOnce.Do(func() { close(s.dismissed) }) }
+func (s *Self) Dismiss() { s.excludeOnce.Do(func() { close(s.excluded) }) }
 
 // watchCopy ends the incarnation if this directory turns out to be an older or second copy.
 func (s *Self) watchCopy() {
@@ -34,11 +34,11 @@ func (s *Self) watchCopy() {
 	}
 }
 
-// WatchDismissal dismisses the store once the membership log has removed it. Ledger 0 removes the store afterwards, and may need
-// the store's vote to do so. So WatchDismissal first waits for the ledger, for at most dismissalTimeout.
+// WatchDismissal excludes the store once the membership log has removed it. Ledger 0 removes the store afterwards, and may need
+// the store's vote to do so. So WatchDismissal first waits for the ledger, for at most exclusionTimeout.
 func (s *Self) WatchDismissal(membershipLog, ledger *consensus.Group) {
 	AwaitRemoval(s.life.Context(), membershipLog)
-	bounded, cancel := context.WithTimeout(s.life.Context(), dismissalTimeout)
+	bounded, cancel := context.WithTimeout(s.life.Context(), exclusionTimeout)
 	defer cancel()
 
 	AwaitRemoval(bounded, ledger)
@@ -63,6 +63,6 @@ func AwaitRemoval(ctx context.Context, group *consensus.Group) {
 	}
 }
 
-// dismissalTimeout is longer than the ledger needs to follow the membership log: one lease duration, plus a few checks of its
+// exclusionTimeout is longer than the ledger needs to follow the membership log: one lease duration, plus a few checks of its
 // voters.
-const dismissalTimeout = 10 * time.Second
+const exclusionTimeout = 10 * time.Second

@@ -18,13 +18,13 @@ import (
 // This file detects old copies of data directories. A copy lacks votes and log entries that its store has acknowledged, so it
 // must not take part in the logs.
 //
-//  1. Advance saves a new mark every two seconds, and only then sends it to the voters. So a power failure loses no mark that
-//     other silos know.
+//  1. Advance saves a new progress marker every two seconds, and only then sends it to the voters. So a power failure loses no
+//     marker that other silos know.
 //  2. At the beginning of each connection, both silos send their consensus.Run (Introduce). It names the incarnation, and the
-//     newest mark that the directory had when the incarnation began.
-//  3. Store.Meet compares that mark with the newest mark that it knows for the store. If the directory lacked the newest mark,
-//     Meet refuses the connection, and sends the known Run as the reason.
-//  4. The refused silo verifies that reason (Refused). If the reason is true, the store is dismissed.
+//     newest marker that the directory had when the incarnation began.
+//  3. Store.Meet compares that marker with the newest marker that it knows for the store. If the directory lacked the newest
+//     marker, Meet refuses the connection, and sends the known Run as the reason.
+//  4. The refused silo verifies that reason (Refused). If the reason is true, the store is permanently excluded.
 
 // identity implements actor.Identity. It introduces this silo's store on each connection, and checks the other side's.
 type identity struct {
@@ -46,9 +46,9 @@ func (i identity) Meet(other actor.Introduction) (refusal []byte, err error) {
 	}
 
 	if other.Cluster == "" {
-		i.releases.recordApplicant(intro)
+		i.releases.recordJoiner(intro)
 	} else if err := i.releases.checkPeer(intro); err != nil {
-		return []byte("{}"), err // the old silo reads {} as a mark that belongs to no store, and so does not mistake itself for an old copy
+		return []byte("{}"), err // the old silo reads {} as a marker that belongs to no store, and so does not mistake itself for an old copy
 	}
 
 	err = i.store.Meet(intro.Run)
@@ -68,44 +68,45 @@ func (i identity) Refused(refusal []byte) error {
 	return i.store.Outdate(known)
 }
 
-// markInterval is the time between marks, and so the maximum age of a directory copy that other silos cannot distinguish from the
-// newest one. A silo that is paused or partitioned announces no marks, which adds to that age.
-const markInterval = 2 * time.Second
+// markerInterval is the time between progress markers, and so the maximum age of a directory copy that other silos cannot
+// distinguish from the newest one. A silo that is paused or partitioned announces no markers, which adds to that age.
+const markerInterval = 2 * time.Second
 
-// Advance saves a mark every markInterval, and when the silo begins to serve, until ctx ends.
+// Advance saves a progress marker every markerInterval, and when the silo begins to serve, until ctx ends.
 func (s *Self) Advance(ctx context.Context, monitor *health.Health, serving <-chan struct{}) {
-	tick := time.NewTicker(markInterval)
+	tick := time.NewTicker(markerInterval)
 	defer tick.Stop()
 
 	failing := monitor.Chore("directory", "the silo cannot record its progress, so an old copy of its directory would not be detected",
 		"See whether its disk works and has free space")
 
-	// Each mark records whether the silo was serving at the time. Of two copies, the one that has served more recently wins.
-	saveMark := s.Store.AdvanceWaiting
+	// Each marker records whether the silo was serving at the time. Of two copies, the one that has served more recently wins.
+	saveMarker := s.Store.AdvanceWaiting
 	startedServing := serving
 	for {
 		select {
 		case <-s.Views.Lull.Tick(tick):
-			backoff.Align(tick, markInterval)
+			backoff.Align(tick, markerInterval)
 		case <-startedServing:
-			saveMark = s.Store.Advance
+			saveMarker = s.Store.Advance
 			startedServing = nil
 		case <-ctx.Done():
 			return
 		}
 
 		if lifetime.IsClosed(serving) { // until the silo serves, its membership table may be stale
-			s.Store.SetWitnesses(witnesses(s.Views.Current().Members, s.ID))
+			s.Store.SetWitnesses(silosToAsk(s.Views.Current().Members, s.ID))
 		}
 
-		run, err := saveMark(time.Now())
+		run, err := saveMarker(time.Now())
 		failing.Note(err)
-		s.announceMark(run, err)
+		s.announceMarker(run, err)
 	}
 }
 
-// witnesses returns the silos to ask at the next start. Voters come first, because only they receive every mark.
-func witnesses(members []view.Member, self view.SiloID) []string {
+// silosToAsk returns the silos that the next start asks whether the directory is an old copy. Voters come first, because only
+// they receive every marker.
+func silosToAsk(members []view.Member, self view.SiloID) []string {
 	var voters, others []string
 	for _, m := range members {
 		switch {
@@ -120,8 +121,8 @@ func witnesses(members []view.Member, self view.SiloID) []string {
 	return append(voters, others...)
 }
 
-// announceMark sends a mark to the voters. If err shows that the mark could not be saved, it logs a warning instead.
-func (s *Self) announceMark(run consensus.Run, err error) {
+// announceMarker sends a marker to the voters. If err shows that the marker could not be saved, it logs a warning instead.
+func (s *Self) announceMarker(run consensus.Run, err error) {
 	if err != nil {
 		s.Log.Warn("cannot record this silo's progress: an old copy of its directory would not be detected", "error", err)
 		return
@@ -130,7 +131,7 @@ func (s *Self) announceMark(run consensus.Run, err error) {
 	b, _ := json.Marshal(run) // numbers and strings always encode
 	for _, m := range s.Views.Current().Members {
 		if m.Voter && m.Alive() && m.ID != s.ID {
-			// If this mark is lost, the next one makes up for it.
+			// If this marker is lost, the next one makes up for it.
 			_ = s.Node.NotifyPeer(actor.Peer{Addr: m.Addr, Silo: true, Store: string(m.ID)}, link.ServiceRun, b)
 		}
 	}

@@ -23,8 +23,8 @@ type introduction struct {
 
 func (i introduction) isTooOld() bool { return i.Format < view.Oldest }
 
-// maxOldApplicants bounds releaseCheck.oldApplicants, which grows if an old silo keeps starting with an empty directory.
-const maxOldApplicants = 1000
+// maxOldJoiners bounds releaseCheck.oldJoiners, which grows if an old silo keeps starting with an empty directory.
+const maxOldJoiners = 1000
 
 // releaseCheck decides which releases an incarnation accepts connections with. It is safe for concurrent use.
 type releaseCheck struct {
@@ -32,7 +32,7 @@ type releaseCheck struct {
 	hasServed  bool
 
 	mu                 sync.Mutex
-	oldApplicants      map[string]bool // the stores without a cluster whose last handshake was too old
+	oldJoiners         map[string]bool // the stores without a cluster whose last handshake was too old
 	sawPreviousRelease bool            // a connection with a silo of the previous release has been accepted
 	// oldMember is set if startup has found a member that is too old. It returns the address of a member that is still too old,
 	// or "".
@@ -62,21 +62,21 @@ func (c *releaseCheck) checkPeer(other introduction) error {
 	return nil
 }
 
-// recordApplicant records the release of an applicant, which is a silo that has no cluster yet. An applicant always gets its
-// connection, so that it can be told why it is not admitted.
-func (c *releaseCheck) recordApplicant(other introduction) {
+// recordJoiner records the release of a joining silo, which has no cluster yet. Such a silo always gets its connection, so that
+// it can be told why it is not admitted.
+func (c *releaseCheck) recordJoiner(other introduction) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	if !other.isTooOld() {
-		delete(c.oldApplicants, other.Store)
+		delete(c.oldJoiners, other.Store)
 		return
 	}
 
-	if c.oldApplicants == nil || len(c.oldApplicants) >= maxOldApplicants {
-		c.oldApplicants = map[string]bool{}
+	if c.oldJoiners == nil || len(c.oldJoiners) >= maxOldJoiners {
+		c.oldJoiners = map[string]bool{}
 	}
-	c.oldApplicants[other.Store] = true
+	c.oldJoiners[other.Store] = true
 }
 
 // IsOldApplicant reports whether a store without a cluster has connected to this silo while running a release older than the
@@ -85,7 +85,7 @@ func (s *Self) IsOldApplicant(store string) bool {
 	s.releases.mu.Lock()
 	defer s.releases.mu.Unlock()
 
-	return s.releases.oldApplicants[store]
+	return s.releases.oldJoiners[store]
 }
 
 // refuseTooOld refuses the silo at addr, whose release is known to be too old.

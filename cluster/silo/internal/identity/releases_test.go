@@ -81,14 +81,14 @@ func TestOldMembersAreFoundByTheirVersions(t *testing.T) {
 func TestAnApplicantIsJudgedByItsLastHandshake(t *testing.T) {
 	t.Parallel()
 	s := &Self{releases: &releaseCheck{}}
-	s.releases.recordApplicant(release04)
+	s.releases.recordJoiner(release04)
 	require.True(t, s.IsOldApplicant("other"))
 
-	s.releases.recordApplicant(lastRelease)
+	s.releases.recordJoiner(lastRelease)
 	require.False(t, s.IsOldApplicant("other"))
 
-	for i := range 2 * maxOldApplicants {
-		s.releases.recordApplicant(introduction{Run: consensus.Run{Store: fmt.Sprint(i)}})
+	for i := range 2 * maxOldJoiners {
+		s.releases.recordJoiner(introduction{Run: consensus.Run{Store: fmt.Sprint(i)}})
 	}
-	require.LessOrEqual(t, len(s.releases.oldApplicants), maxOldApplicants)
+	require.LessOrEqual(t, len(s.releases.oldJoiners), maxOldJoiners)
 }

@@ -36,8 +36,8 @@ type Self struct {
 
 	life        *lifetime.Life
 	releases    *releaseCheck
-	dismissed   chan struct{}
-	dismissOnce sync.Once
+	excluded    chan struct{}
+	excludeOnce sync.Once
 }
 
 // Start starts a node that introduces itself as the incarnation.
@@ -56,7 +56,7 @@ func Start(life *lifetime.Life, c Config, nodeConfig actor.Config) (*Self, error
 
 	s := &Self{
 		Config: c, ID: view.SiloID(c.Store.ID()), Node: node, Peers: link.Peers{Node: node, Views: c.Views},
-		life: life, releases: releases, dismissed: make(chan struct{}),
+		life: life, releases: releases, excluded: make(chan struct{}),
 	}
 
 	life.Go(s.watchCopy)

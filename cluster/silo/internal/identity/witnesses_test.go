@@ -18,5 +18,5 @@ func TestVotersAreTheFirstWitnesses(t *testing.T) {
 	}
 
 	members[0].State = view.Dead
-	require.Equal(t, []string{"97", "99", "1", "2"}, witnesses(members, "98")[:4])
+	require.Equal(t, []string{"97", "99", "1", "2"}, silosToAsk(members, "98")[:4])
 }

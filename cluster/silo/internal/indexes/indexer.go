@@ -312,6 +312,6 @@ func (k *indexer) examine(f *wire.Findings) {
 	}
 }
 
-func (o *storedView) warning(what, next string) wire.Trouble {
-	return wire.Trouble{Area: wire.AreaView, Name: o.node.Name, What: what, Next: next}
+func (o *storedView) warning(problem, next string) wire.Trouble {
+	return wire.Trouble{Area: wire.AreaView, Name: o.node.Name, What: problem, Next: next}
 }

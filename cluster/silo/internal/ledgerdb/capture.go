@@ -11,7 +11,7 @@ import (
 
 // A capture shows the states as of one moment, while the ledger keeps changing. It consists of a snapshot of pebble, and the
 // changes that pebble did not have yet. The newest generation is still mutable, so the capture holds a copy-on-write clone of its
-// changed keys, and receives each entry that the generation replaces. scan.go merges these pieces.
+// changed keys, and receives each entry that the generation replaces. scan.go merges these sources.
 
 // captured implements commit.Captured. The ledger is locked while a capture is created, so creating one copies nothing.
 type captured struct {

@@ -15,7 +15,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A ledger goes through checkpoints, streams and new listers, also while it buries devices. One in memory is its model.
+// A ledger goes through checkpoints, streams and new listers, also while it replaces devices with tombstones. One in memory is
+// its model.
 func TestReceiptsAreInTheFiles(t *testing.T) {
 	t.Parallel()
 

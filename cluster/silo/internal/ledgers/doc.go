@@ -36,8 +36,7 @@
 // The [glossary] defines the common terms. This package also uses these:
 //   - A group is a Raft group. A part of a store is the store's identity in one ledger's group.
 //   - A seed is the state with which a ledger begins after a restore.
-//   - A recall (link.ServiceRecall) is a leader's message that tells a silo to open its replica. During a visit ([Set.Visit]), a
-//     silo has a temporary non-voting replica, at its own request.
+//   - An open request (link.ServiceRecall) is a leader's message that tells a silo to open its replica.
 //   - A decision is the commit record of a transaction. A prepare is a ledger's part of a transaction that spans several ledgers,
 //     while it waits for the outcome.
 //   - Cut, in the API, means a snapshot read: the values as of one moment, for a read-only transaction.
@@ -46,9 +45,9 @@
 //   - A list is a sorted list of states that a ledger maintains, such as the reminders. A commit.Mark puts a state on a list.
 //   - A feed contains the changes of one indexed field. The reminder log (News in the API) names the grains whose reminders have
 //     changed. Other silos poll both at the leader.
-//   - Tallies are a ledger's counts of the transactions that it shares with each other ledger.
-//   - A mark (commit.MarkView) is an entry of ledger 0 that contains the number of a membership table. In that context, a keeper
-//     is a silo that stores variables, and is unrelated to the type Keeper.
+//   - The transaction counts of a ledger (commit.Tallies) count the transactions that it shares with each other ledger.
+//   - A mark (commit.MarkView) is an entry of ledger 0 that contains the number of a membership table. It determines which silos
+//     store later changes to variables.
 //   - An epoch (Era in the API) is a period in the history of ledger 0: see package epochs.
 //   - A position is the index of an entry in a ledger's log.
 //   - A state is one stored field of a grain. Its commit.StateKey consists of the grain and a number. The version of a state
@@ -60,7 +59,7 @@
 //   - The outbox of ledger 0 holds the deltas that transactions have produced for variables, until each store has confirmed that
 //     they are durable.
 //   - A silo hands its variables over by passing them to the other replicas before it leaves. It has departed if it has done so
-//     and is gone.
+//     and has stopped.
 //   - An erasure removes deleted data from the files on disk, as siloctl erase does.
 //   - An index (wire.Index) is a dataflow source that contains one field of all grains of a kind. That field is indexed.
 //   - Views.Lull is the clock by which in-memory tests skip idle periodic work: see package idle.

@@ -23,10 +23,10 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The Keeper runs one goroutine (hostLedger) for each ledger from 1 up. The goroutine waits for a recall from the ledger's
-// leader, opens the replica, runs it until the leader removes it, and closes it again. keeper_reconfigure.go contains the leader's side. The
-// files of a closed replica stay on disk, and the store may be added again. So a recall carries a version of the member list that
-// includes this store, and the replica ignores removals before that version.
+// The Keeper runs one goroutine (hostLedger) for each ledger from 1 up. The goroutine waits for an open request from the ledger's
+// leader, opens the replica, runs it until the leader removes it, and closes it again. keeper_reconfigure.go contains the
+// leader's side. The files of a closed replica stay on disk, and the store may be added again. So the request carries a version
+// of the member list that includes this store, and the replica ignores removals before that version.
 //
 // The Keeper also runs Blocks.Tend, the recovery loop, for each ledger. On a leader, it finishes the cross-ledger transactions
 // whose router has died. The router is the silo that drives their two-phase commit.
@@ -45,7 +45,7 @@ type KeeperConfig struct {
 	HandedOver func(view.Member) bool
 }
 
-// Keeper does the background work of the ledgers in a Set.
+// Keeper is the maintenance task of the ledgers in a Set: it does their background work.
 type Keeper struct {
 	KeeperConfig
 }
@@ -63,7 +63,7 @@ func (s *Keeper) Start() {
 		return
 	}
 
-	s.Self.Node.HandleNotify(link.ServiceRecall, s.handleRecall)
+	s.Self.Node.HandleNotify(link.ServiceRecall, s.handleOpenRequest)
 	s.Life.Go(func() { s.Blocks.Tend(s.Life.Context(), 0, s.Ledgers.Ledger, s.Ledgers.LedgerLog.IsLeader) })
 
 	for number := 1; number <= s.Ledgers.Layout.Count; number++ {
@@ -95,13 +95,13 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 
 			r.Ledger.Close()
 			select {
-			case <-holder.recalls: // discard a recall from before the removal
+			case <-holder.openRequests: // discard an open request from before the removal
 			default:
 			}
 		}
 
 		select {
-		case version := <-holder.recalls:
+		case version := <-holder.openRequests:
 			faults.Pause("ledgers/replica-recalled")
 			part, err := s.Self.Store.KeptPart(PartOf(number))
 			if err == nil {
@@ -147,7 +147,7 @@ const orphanCheckInterval = 3 * time.Second
 // awaitOrphaned reports whether the leader has removed a replica before the replica applied its own addition. Such a replica may
 // know no members, so nobody tells it of its removal. It counts as orphaned if the placement does not include this silo, and it
 // knows no leader although the ledger answers. A false positive does no harm while the ledger has a leader, because the leader
-// recalls its silent members.
+// sends open requests to its silent members.
 func (s *Keeper) awaitOrphaned(ctx context.Context, r *Replica) bool {
 	for backoff.Sleep(ctx, orphanCheckInterval) {
 		if members, _ := r.Group.Members(); members.Self != consensus.Waiting {
@@ -191,28 +191,28 @@ func (s *Keeper) followElections(ctx context.Context, number int, group *consens
 	}
 }
 
-// recall tells a silo that it belongs to a version of a ledger's member list, so that it opens its replica. Version 0 instead
-// asks that silo, if it leads, to add this silo as a temporary non-voting replica. A former replica requests that during an
-// erasure, so that the leader's entries overwrite the log that is left on its disk.
+// sendOpenRequest tells a silo that it belongs to a version of a ledger's member list, so that it opens its replica. Version 0
+// instead asks that silo, if it leads, to add this silo as a temporary non-voting replica. A former replica requests that during
+// an erasure, so that the leader's entries overwrite the log that is left on its disk.
 //
 // The message is two varints: the number of the ledger, and the version of its member list.
-func (s *Set) recall(id view.SiloID, number int, version uint64) {
+func (s *Set) sendOpenRequest(id view.SiloID, number int, version uint64) {
 	b := protowire.AppendVarint(protowire.AppendVarint(nil, uint64(number)), version)
 	_ = s.Self.Peers.With(link.ServiceRecall).Notify(id, b) // the caller repeats this until the replica answers
 }
 
-// handleRecall is the handler of link.ServiceRecall.
-func (s *Keeper) handleRecall(from actor.Peer, b []byte) {
+// handleOpenRequest is the handler of link.ServiceRecall.
+func (s *Keeper) handleOpenRequest(from actor.Peer, b []byte) {
 	number, n := protowire.ConsumeVarint(b)
 	if n < 0 || number < 1 || number > uint64(s.Ledgers.Layout.Count) || s.Self.SiloAt(from) == "" {
 		return
 	}
 
 	if version, n := protowire.ConsumeVarint(b[n:]); n > 0 && version == 0 {
-		s.Ledgers.holders[number].visitRequests.add(s.Self.SiloAt(from))
+		s.Ledgers.holders[number].temporaryRequests.add(s.Self.SiloAt(from))
 	} else if n > 0 {
 		select {
-		case s.Ledgers.holders[number].recalls <- version:
+		case s.Ledgers.holders[number].openRequests <- version:
 		default:
 		}
 	}

@@ -53,7 +53,7 @@ func (s *Keeper) manageReplicas(ctx context.Context, r *Replica) {
 			continue
 		}
 
-		s.recallSilent(r)
+		s.sendOpenRequests(r)
 
 		// A membership table that may be stale never counts as stable.
 		if current := s.placement(r.Number); !s.hasCurrentMembership() || !slices.Equal(current, wanted) {
@@ -74,7 +74,7 @@ func (s *Keeper) manageReplicas(ctx context.Context, r *Replica) {
 		}
 
 		for (!awaitsZone || time.Since(zonesOKAt) > membership.ZoneTime(r.Number)) && s.changeReplicas(ctx, r, wanted) {
-			s.recallSilent(r)
+			s.sendOpenRequests(r)
 		}
 
 		members, _ = r.Group.Members()
@@ -115,14 +115,14 @@ func (s *Keeper) hasCurrentMembership() bool {
 	}
 }
 
-// recallSilent recalls each live member that has not answered recently. A member that was just added is silent until its silo
-// opens the replica, and only a recall makes the silo do that.
-func (s *Keeper) recallSilent(r *Replica) {
+// sendOpenRequests sends an open request to each live member that has not answered recently. A member that was just added is
+// silent until its silo opens the replica, and only that request makes the silo do that.
+func (s *Keeper) sendOpenRequests(r *Replica) {
 	members, _ := r.Group.Members()
 	for _, m := range members.List {
 		if known, ok := s.Self.Views.Current().Member(view.SiloID(m.ID)); ok && known.Alive() &&
 			known.ID != s.Self.ID && time.Since(m.LastContact) > membership.GovernEvery {
-			s.Ledgers.recall(known.ID, r.Number, members.Version)
+			s.Ledgers.sendOpenRequest(known.ID, r.Number, members.Version)
 		}
 	}
 }
@@ -163,7 +163,7 @@ func (s *Keeper) changeReplicas(ctx context.Context, r *Replica, wanted []view.S
 		return true
 	}
 
-	c, ok := nextChange(s.roster(members, wanted), s.Ledgers.holders[r.Number].visitRequests.active())
+	c, ok := nextChange(s.roster(members, wanted), s.Ledgers.holders[r.Number].temporaryRequests.active())
 	return ok && s.Membership.Change(ctx, r.Group, c, members.Version)
 }
 

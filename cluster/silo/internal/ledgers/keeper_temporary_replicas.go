@@ -16,19 +16,18 @@ import (
 
 // A silo keeps the files of a replica that has moved away, and only newer entries can replace its log. An erasure must replace
 // those files too. So for an erasure, the silo asks the ledger's leader to add it as a temporary non-voting replica, and remains
-// one for as long as it repeats that request. The code calls this a visit. Package operations calls Visit, and the leader calls
-// nextChange.
+// one for as long as it repeats that request. Package operations calls Visit, and the leader calls nextChange.
 
-// visitTTL is how long one such request stays valid.
-const visitTTL = 3 * time.Second
+// temporaryTTL is how long one such request stays valid.
+const temporaryTTL = 3 * time.Second
 
-// visitRequests holds the silos that have asked for a temporary replica. The zero value is empty.
-type visitRequests struct {
+// temporaryRequests holds the silos that have asked for a temporary replica. The zero value is empty.
+type temporaryRequests struct {
 	mu          sync.Mutex
 	requestedAt map[view.SiloID]time.Time
 }
 
-func (v *visitRequests) add(id view.SiloID) {
+func (v *temporaryRequests) add(id view.SiloID) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
@@ -39,10 +38,10 @@ func (v *visitRequests) add(id view.SiloID) {
 	v.requestedAt[id] = time.Now()
 }
 
-func (v *visitRequests) active() []view.SiloID {
+func (v *temporaryRequests) active() []view.SiloID {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	maps.DeleteFunc(v.requestedAt, func(_ view.SiloID, requestedAt time.Time) bool { return time.Since(requestedAt) > visitTTL })
+	maps.DeleteFunc(v.requestedAt, func(_ view.SiloID, requestedAt time.Time) bool { return time.Since(requestedAt) > temporaryTTL })
 	return slices.Sorted(maps.Keys(v.requestedAt))
 }
 
@@ -57,10 +56,10 @@ func (s *Set) Visit(ctx context.Context) ([]*Replica, error) {
 	}
 
 	go func() {
-		for repeat := len(onDisk) > 0; repeat; repeat = backoff.Sleep(ctx, visitTTL/6) {
+		for repeat := len(onDisk) > 0; repeat; repeat = backoff.Sleep(ctx, temporaryTTL/6) {
 			for _, m := range s.Self.Views.Current().Living() { // any silo may become the leader
 				for i := 0; i < len(onDisk) && m.ID != s.Self.ID; i++ {
-					s.recall(m.ID, onDisk[i], 0) // version 0 requests a temporary replica
+					s.sendOpenRequest(m.ID, onDisk[i], 0) // version 0 requests a temporary replica
 				}
 			}
 		}

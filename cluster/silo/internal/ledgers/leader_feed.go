@@ -24,7 +24,7 @@ import (
 //	Feed       the id of the feed; if it differs, the follower starts from scratch, and receives all states
 //	Seq        the last change that the follower has
 //	Began      the feed's seq when the follower started; the follower needs no earlier deletion
-//	Position   the ledger's position; a leader that is behind it refuses, so the follower never goes back in time
+//	Position   the ledger's position; a leader that is behind it refuses, so the follower never sees older states
 
 // field names one txn.State of all grains of a kind.
 type field struct {

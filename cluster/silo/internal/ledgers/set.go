@@ -72,9 +72,9 @@ func Open(ctx context.Context, c Config, initialMembers []consensus.Server, seed
 
 // replicaHolder holds this silo's replica of one ledger, while there is one.
 type replicaHolder struct {
-	open          atomic.Pointer[Replica]
-	recalls       chan uint64 // capacity 1: a version of the ledger's member list that includes this silo. The leader resends it
-	visitRequests visitRequests
+	open              atomic.Pointer[Replica]
+	openRequests      chan uint64 // capacity 1: a version of the ledger's member list that includes this silo. The leader resends it
+	temporaryRequests temporaryRequests
 }
 
 // Replica is this silo's replica of one of several ledgers.
@@ -163,7 +163,7 @@ func (s *Set) openLedgers(ctx context.Context, initialMembers []consensus.Server
 	for i, placed := range s.Layout.Place(ids) {
 		number := i + 1
 		bootstraps := slices.Contains(placed, s.Self.ID)
-		s.holders[number].recalls = make(chan uint64, 1)
+		s.holders[number].openRequests = make(chan uint64, 1)
 
 		if !bootstraps && !s.Self.Store.Keeps(PartOf(number)) {
 			continue
@@ -177,7 +177,7 @@ func (s *Set) openLedgers(ctx context.Context, initialMembers []consensus.Server
 			_, _, err = s.Self.Store.FoundPart(PartOf(number), initialReplicas)
 		}
 
-		// A part that has no group yet, or was removed from its group, waits for a recall.
+		// A part that has no group yet, or was removed from its group, waits for an open request.
 		if err == nil && part.Cluster() != "" && !part.Removed() {
 			err = s.openReplica(ctx, number, part, seeds[number])
 		}

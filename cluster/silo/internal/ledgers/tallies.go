@@ -21,18 +21,19 @@ import (
 )
 
 // Several ledgers may have started from copies of data directories of different ages, for example when the directories were
-// restored from disk snapshots. A transaction across two ledgers may then be committed in one and missing in the other. Tallies
-// reveal that: one ledger counts the transactions that it has committed, and the other counts those that it has finished or still
-// has prepared.
+// restored from disk snapshots. A transaction across two ledgers may then be committed in one and missing in the other. The
+// ledgers' transaction counts (commit.Tallies) reveal that: one ledger counts the transactions that it has committed, and the
+// other counts those that it has finished or still has prepared.
 //
-// So a silo that has run before answers requests for a ledger only after it has compared that ledger's tallies with those of all
-// other ledgers that have a leader. A ledger that gets its leader later is compared by that leader. Transactions continue in the
-// meantime, so no single reading is a consistent snapshot. commit.FindGap allows for that if it gets two readings, of which the
-// second began after the first had ended.
+// So a silo that has run before answers requests for a ledger only after it has compared that ledger's transaction counts with
+// those of all other ledgers that have a leader. A ledger that gets its leader later is compared by that leader. Transactions
+// continue in the meantime, so no single reading is a consistent snapshot. commit.FindGap allows for that if it gets two
+// readings, of which the second began after the first had ended.
 
-// comparison tracks an incarnation's progress in comparing the tallies.
+// comparison tracks an incarnation's progress in comparing the transaction counts.
 type comparison struct {
-	// needed is false for a directory that is new, or that predates tallies. In that case other silos have already compared them.
+	// needed is false for a directory that is new, or that predates transaction counts. In that case other silos have already
+	// compared them.
 	needed   bool
 	verified [1 + view.MaxLedgers]atomic.Bool // indexed by ledger number: the ledger has been compared, so its requests may be answered
 	inFlight singleflight.Group
@@ -41,7 +42,7 @@ type comparison struct {
 // maxCompareDelay is the longest delay between two comparisons, while a ledger does not answer.
 const maxCompareDelay = 10 * time.Second
 
-// Compare compares the tallies until all ledgers have answered in the same comparison, or the incarnation ends.
+// Compare compares the transaction counts until all ledgers have answered in the same comparison, or the incarnation ends.
 func (s *Leaders) Compare() {
 	for delay := 50 * time.Millisecond; s.comparison.needed; delay = backoff.Next(delay, maxCompareDelay) {
 		if s.compareShared(s.Ledgers.Life.Context()) || !backoff.Sleep(s.Ledgers.Life.Context(), delay) {
@@ -74,16 +75,16 @@ func (s *Leaders) compareShared(ctx context.Context) (all bool) {
 	}
 }
 
-// compare asks all leaders for their tallies twice, and halts the silo if one ledger lacks its part of transactions that another
-// has. Otherwise it marks the ledgers that have answered as verified. It reports whether all ledgers have answered.
+// compare asks all leaders for their transaction counts twice, and halts the silo if one ledger lacks its part of transactions
+// that another has. Otherwise it marks the ledgers that have answered as verified. It reports whether all ledgers have answered.
 func (s *Leaders) compare() (all bool) {
 	numbers := make([]int, 1+s.Ledgers.Layout.Count)
 	for i := range numbers {
 		numbers[i] = i
 	}
 
-	first := s.fetchTallies(numbers)
-	second := s.fetchTallies(slices.Collect(maps.Keys(first)))
+	first := s.fetchTxnCounts(numbers)
+	second := s.fetchTxnCounts(slices.Collect(maps.Keys(first)))
 	if gap, found := commit.FindGap(first, second); found {
 		mixed := &consensus.MixedCopies{
 			Dir: s.Ledgers.Dir.Path, Proof: fmt.Sprintf("ledger %d lacks its part of %d transactions that ledger %d has", gap.Lacks, gap.Blocks, gap.Has),
@@ -105,8 +106,8 @@ func (s *Leaders) compare() (all bool) {
 	return len(second) == len(numbers)
 }
 
-// fetchTallies returns the tallies of the ledgers whose leaders answer in time.
-func (s *Leaders) fetchTallies(numbers []int) map[int]commit.Tallies {
+// fetchTxnCounts returns the transaction counts of the ledgers whose leaders answer in time.
+func (s *Leaders) fetchTxnCounts(numbers []int) map[int]commit.Tallies {
 	ctx, cancel := context.WithTimeout(s.Ledgers.Life.Context(), identity.AskTimeout)
 	defer cancel()
 

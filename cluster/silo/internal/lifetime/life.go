@@ -77,7 +77,7 @@ func (s *Life) Halt(err error) {
 func (s *Life) Refuse(err error) { s.abort(halted{err}) }
 
 // Fail ends the silo, because it could not keep its guarantees if it continued. It also ends a start that is in progress, which
-// might otherwise wait forever for the failed part.
+// might otherwise wait forever for the failed component.
 func (s *Life) Fail(err error) {
 	s.Refuse(err)
 	s.onFailure(err)
@@ -105,15 +105,15 @@ func (s *Life) Opened(close func(context.Context) error) {
 	s.closers = append(s.closers, close)
 }
 
-// Close ends the loops, and then closes the parts in reverse order of opening. hasLeft reports whether the silo has left its
-// cluster gracefully. Only then do parts get time beyond the deadline: see closePart.
+// Close ends the loops, and then closes the components in reverse order of opening. hasLeft reports whether the silo has left its
+// cluster gracefully. Only then do components get time beyond the deadline: see closeComponent.
 func (s *Life) Close(ctx context.Context, hasLeft func() bool) error {
 	s.End()
 	s.loops.Wait()
 	var errs []error
 	grace := totalGrace
 	for i := len(s.closers) - 1; i >= 0; i-- {
-		used, err := s.closePart(ctx, s.closers[i], min(grace, gracePerPart), hasLeft())
+		used, err := s.closeComponent(ctx, s.closers[i], min(grace, gracePerComponent), hasLeft())
 		grace = grace - used
 		errs = append(errs, err)
 	}
@@ -122,27 +122,27 @@ func (s *Life) Close(ctx context.Context, hasLeft func() bool) error {
 }
 
 const (
-	// gracePerPart is longer than a part takes to close if it has no work.
-	gracePerPart = 500 * time.Millisecond
-	// totalGrace is the total time that Close waits for all parts after the deadline.
+	// gracePerComponent is longer than a component takes to close if it has no work.
+	gracePerComponent = 500 * time.Millisecond
+	// totalGrace is the total time that Close waits for all components after the deadline.
 	totalGrace = time.Second
 )
 
-// closePart closes one part, and returns how much of its extra time (grace) it has used after the deadline. A silo that has left
-// may have spent all its time on handing its work over to other silos. Each part then gets some grace beyond the deadline. With
-// an expired context, even an idle part would report that its work was cut off.
-func (s *Life) closePart(ctx context.Context, part func(context.Context) error, grace time.Duration, hasLeft bool) (time.Duration, error) {
+// closeComponent closes one component, and returns how much of its extra time (grace) it has used after the deadline. A silo that
+// has left may have spent all its time on handing its work over to other silos. Each component then gets some grace beyond the
+// deadline. With an expired context, even an idle component would report that its work was cut off.
+func (s *Life) closeComponent(ctx context.Context, closeFunc func(context.Context) error, grace time.Duration, hasLeft bool) (time.Duration, error) {
 	deadline, ok := ctx.Deadline()
 	// No grace is needed if there is enough time. None is given if the caller has cancelled, or if the silo has not left
 	// gracefully.
 	if !ok || time.Until(deadline) > grace || errors.Is(ctx.Err(), context.Canceled) || !hasLeft {
-		return 0, part(ctx)
+		return 0, closeFunc(ctx)
 	}
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
 	defer cancel()
 
 	start := time.Now()
-	err := part(ctx)
+	err := closeFunc(ctx)
 	return max(0, min(time.Since(start), time.Since(deadline), grace)), err
 }

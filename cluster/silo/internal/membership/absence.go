@@ -12,7 +12,7 @@ import (
 //
 //   - After departAfter, a silo that has handed its variables over has departed: the cluster was scaled down. The logs and the
 //     servers of streams stop waiting for it. This can be undone, because the store stays a replica.
-//   - After Config.Forget, any store is gone, and is removed permanently.
+//   - After Config.Forget, any store is removed permanently.
 //
 // The leader records the silences in the log (view.Absent), and its successor continues from there. Until the cluster writes the
 // format view.CausalFormat, nothing is recorded, so no silo departs, and each leader counts from zero.
@@ -33,7 +33,7 @@ func (m *Membership) silences(members consensus.Members) map[view.SiloID]time.Du
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if m.lead == nil {
+	if m.leaderFSM == nil {
 		return nil
 	}
 
@@ -68,20 +68,20 @@ func (m *Membership) restartSilence(id view.SiloID) {
 	}
 }
 
-// goneStores reports for each store whether it will not come back: it was expelled, or has been silent for Config.Forget.
-func (m *Membership) goneStores(members consensus.Members) map[view.SiloID]bool {
+// removableStores reports for each store whether it will not come back: it was expelled, or has been silent for Config.Forget.
+func (m *Membership) removableStores(members consensus.Members) map[view.SiloID]bool {
 	silences := m.silences(members)
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	hasWaited := time.Since(m.leaderSince) > min(m.forgetAfter/4, maxLeaderWait)
-	gone := make(map[view.SiloID]bool, len(silences))
+	removable := make(map[view.SiloID]bool, len(silences))
 	for id, silence := range silences {
-		gone[id] = m.expelled[id] || hasWaited && silence > m.forgetAfter
+		removable[id] = m.expelled[id] || hasWaited && silence > m.forgetAfter
 	}
 
-	return gone
+	return removable
 }
 
 // recordAbsences proposes a new record of absent stores if the one in the log is out of date.

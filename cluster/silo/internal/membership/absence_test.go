@@ -26,7 +26,7 @@ func proposedAbsences(t *testing.T, format int) []view.Effect {
 	_, err = m.apply(view.EncodeCommands(view.Join{Member: self}, view.Join{Member: other}, view.Leave{Run: other.Run}, view.Left{Run: other.Run}))
 	require.NoError(t, err)
 
-	m.lead = view.NewLead(view.LeadConfig{}, 0, m.registry.Current())
+	m.leaderFSM = view.NewLead(view.LeadConfig{}, 0, m.registry.Current())
 	m.lastContact = map[view.SiloID]time.Time{other.ID: time.Now().Add(-10 * time.Minute)}
 	m.pending = nil
 

@@ -25,7 +25,7 @@ func TestReplacedSilosLeaveNothingBehind(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	m, err := New(Config{Member: member(0), Views: views, Log: log, Now: func() time.Duration { return time.Second }})
 	require.NoError(t, err)
-	m.lead = view.NewLead(view.LeadConfig{}, 0, m.registry.Current())
+	m.leaderFSM = view.NewLead(view.LeadConfig{}, 0, m.registry.Current())
 	watcher := NewWatcher(WatcherConfig{Self: &identity.Self{ID: member(0).ID, Config: identity.Config{Views: views, Log: log}}})
 
 	var tables []weak.Pointer[view.Table]

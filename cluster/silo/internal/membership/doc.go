@@ -19,14 +19,15 @@
 //
 // The [glossary] defines the common terms. This package also uses these:
 //   - A view (view.Table) is one numbered version of the membership.
-//   - The state machines are these. The registry (view.Registry) builds the views from the log. The keeper (view.Keeper) joins
-//     the cluster, renews this silo's lease, and acquires and releases slots. The detector (view.Detector) probes other silos.
-//     The lead (view.Lead) runs only on the leader of the log, and decides which silos are admitted or removed.
-//   - The standing (view.Standing) is what this silo may currently serve: its slots and its lease.
+//   - The state machines are these. The registry (view.Registry) builds the views from the log. The member FSM (view.Keeper)
+//     joins the cluster, renews this silo's lease, and acquires and releases slots. The detector (view.Detector) probes other
+//     silos. The leader FSM (view.Lead) runs only on the leader of the log, and decides which silos are admitted or removed.
+//   - The serving state (view.Standing) is what this silo may currently serve: its slots and its lease.
 //   - A row is one slot in a view. Sealing a row keeps new work from starting in it. The row is drained once its work has ended.
 //   - A group is a Raft group. To reconfigure it is to add, promote, demote and remove its members, and to transfer its
 //     leadership.
-//   - A store is gone when it will not come back: an administrator has expelled it, or it was silent for silo.Config.Forget.
+//   - A store is removable (Gone in package view) when it will not come back: an administrator has expelled it, or it was silent
+//     for silo.Config.Forget.
 //   - A silo has departed when it has handed over its variables, and has been away for five minutes (absence.go).
 //   - The silence of a store is the time since the leader's last contact with it.
 //   - An idle period is a time during which an in-memory test skips periodic work: see package idle. Views.Lull is the clock of
@@ -34,8 +35,8 @@
 //   - A leader is unreachable when most voters answer its heartbeats, but none of their messages arrive (unreachable.go).
 //   - To vacate an address is to take it from a dead or moved store in a group, so that another store can have it.
 //   - The leaders' zone is silo.Config.LeaderZone: the zone in which the leaders of the groups should be.
-//   - A probe is the detector's message to another silo. A vote, in Voted and view.Verdict, is the detector's report to the lead.
-//     It is not a Raft vote.
+//   - A probe is the detector's message to another silo. A vote, in Voted and view.Verdict, is the detector's report to the
+//     leader FSM. It is not a Raft vote.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package membership

@@ -89,8 +89,8 @@ func (d *Driver) Run(ctx context.Context) {
 	}
 }
 
-// execute performs one effect of a state machine. Ask, WindDown, Seal, Serving and Ended come from the keeper, Verdict and
-// SendProbe from the detector, and Propose and Reject from the lead.
+// execute performs one effect of a state machine. Ask, WindDown, Seal, Serving and Ended come from the member FSM, Verdict and
+// SendProbe from the detector, and Propose and Reject from the leader FSM.
 func (d *Driver) execute(e view.Effect) {
 	m := d.Membership
 	switch e := e.(type) {
@@ -153,11 +153,11 @@ func (d *Driver) followLeadership(ctx context.Context) {
 		m.mu.Lock()
 		switch {
 		case !state.Self:
-			m.lead = nil
-		case m.lead == nil || m.term != state.Term:
+			m.leaderFSM = nil
+		case m.leaderFSM == nil || m.term != state.Term:
 			// Each term begins with a new view.Lead, and continues the silences of stores from the record in the log.
-			m.lead = view.NewLead(m.leadConfig(), m.now(), m.registry.Current())
-			m.lead.Inherit(m.ages)
+			m.leaderFSM = view.NewLead(m.leaderFSMConfig(), m.now(), m.registry.Current())
+			m.leaderFSM.Inherit(m.ages)
 			m.term = state.Term
 			m.lastContact = nil
 			m.leaderSince = time.Now()

@@ -18,25 +18,25 @@ func stores(ids ...string) consensus.Members {
 	return m
 }
 
-// A silo that has led for longer than a store may be silent must not consider a newly admitted store gone, and remove it
+// A silo that has led for longer than a store may be silent must not consider a newly admitted store removable, and remove it
 // permanently, just because that store has not answered yet.
 func TestAStoreThatWasLetInIsNotGone(t *testing.T) {
 	t.Parallel()
 	m := newViews(t).membership
 	m.forgetAfter = time.Hour
-	require.Empty(t, m.goneStores(stores("b")), "it does not lead")
-	m.lead = view.NewLead(view.LeadConfig{}, 0, m.registry.Current())
-	require.False(t, m.goneStores(stores("b"))["b"])
+	require.Empty(t, m.removableStores(stores("b")), "it does not lead")
+	m.leaderFSM = view.NewLead(view.LeadConfig{}, 0, m.registry.Current())
+	require.False(t, m.removableStores(stores("b"))["b"])
 	m.lastContact["b"] = m.lastContact["b"].Add(-2 * time.Hour) // so long ago
 
-	gone := m.goneStores(stores("b", "new"))
-	require.True(t, gone["b"])
-	require.False(t, gone["new"])
+	removable := m.removableStores(stores("b", "new"))
+	require.True(t, removable["b"])
+	require.False(t, removable["new"])
 	heard := stores("b")
 	heard.List[0].LastContact = time.Now()
-	require.False(t, m.goneStores(heard)["b"])
+	require.False(t, m.removableStores(heard)["b"])
 	m.expelled["b"] = true
-	require.True(t, m.goneStores(heard)["b"])
+	require.True(t, m.removableStores(heard)["b"])
 }
 
 // The ledger's leader removes no store that its copy of the views does not know yet.
@@ -50,7 +50,7 @@ func TestTheLedgerWaitsForTheViews(t *testing.T) {
 	m.times = view.Times{Lease: 2 * time.Second}
 	var err error
 	self := view.Member{Run: m.self, Addr: m.addr, Kinds: []string{"k"}}
-	m.keeper, err = view.NewKeeper(view.KeeperConfig{Member: self, Times: m.times})
+	m.memberFSM, err = view.NewKeeper(view.KeeperConfig{Member: self, Times: m.times})
 	require.NoError(t, err)
 
 	join, err := view.NewJoin(self)
@@ -63,19 +63,19 @@ func TestTheLedgerWaitsForTheViews(t *testing.T) {
 	renew(9 * time.Second)
 	require.True(t, m.Standing().Leased(now))
 
-	require.False(t, m.goneFromLedger(stores("a", "b"), lacks)["b"], "it has seen b in the ledger only now")
+	require.False(t, m.removableFromLedger(stores("a", "b"), lacks)["b"], "it has seen b in the ledger only now")
 	now += time.Second / 2
-	require.False(t, m.goneFromLedger(stores("a", "b"), lacks)["b"], "these views may be older than b")
+	require.False(t, m.removableFromLedger(stores("a", "b"), lacks)["b"], "these views may be older than b")
 
 	renew(now)
-	require.False(t, m.goneFromLedger(stores("a", "b"), func() consensus.Members { return stores("a", "b") })["b"])
-	require.False(t, m.goneFromLedger(stores("a", "b"), lacks)["b"], "it was a member in between")
+	require.False(t, m.removableFromLedger(stores("a", "b"), func() consensus.Members { return stores("a", "b") })["b"])
+	require.False(t, m.removableFromLedger(stores("a", "b"), lacks)["b"], "it was a member in between")
 
 	now += time.Second / 2
 	renew(now)
-	gone := m.goneFromLedger(stores("a", "b"), lacks)
-	require.True(t, gone["b"])
-	require.False(t, gone["a"])
+	removable := m.removableFromLedger(stores("a", "b"), lacks)
+	require.True(t, removable["b"])
+	require.False(t, removable["a"])
 }
 
 func TestALeaderKnowsSinceWhenItLeads(t *testing.T) {
@@ -85,7 +85,7 @@ func TestALeaderKnowsSinceWhenItLeads(t *testing.T) {
 	m := &Membership{leaderSince: now}
 	require.False(t, m.LedAt(now.Add(time.Second)), "it does not lead")
 
-	m.lead = new(view.Lead)
+	m.leaderFSM = new(view.Lead)
 	require.False(t, m.LedAt(now.Add(-time.Second)))
 	require.True(t, m.LedAt(now.Add(time.Second)))
 }

@@ -21,7 +21,7 @@ type Config struct {
 	Times    view.Times
 	Detector view.DetectorConfig
 	Founders int                  // the number of bootstrap silos; 0 if this silo is not one of them
-	Forget   time.Duration        // how long a store must be silent before it is considered gone
+	Forget   time.Duration        // how long a store must be silent before it becomes removable
 	Now      func() time.Duration // see LeaseClock
 	Views    *view.Holder
 	Node     *actor.Node
@@ -29,8 +29,8 @@ type Config struct {
 }
 
 // Membership holds the state machines of package view for one incarnation of a silo: the registry, which the log feeds, the
-// keeper and the detector, which every silo runs, and the lead, which only the leader runs. Its methods may be called from any
-// goroutine. The state machines are stepped under mu, and the Driver executes their effects outside it.
+// member FSM and the detector, which every silo runs, and the leader FSM, which only the leader runs. Its methods may be called
+// from any goroutine. The state machines are stepped under mu, and the Driver executes their effects outside it.
 type Membership struct {
 	self           view.Run
 	addr           string
@@ -44,15 +44,15 @@ type Membership struct {
 
 	probeInterval time.Duration // the detector's Interval; zero for its default
 
-	standing atomic.Pointer[view.Standing]
+	servingState atomic.Pointer[view.Standing]
 
 	mu          sync.Mutex
 	registry    *view.Registry
-	keeper      *view.Keeper
+	memberFSM   *view.Keeper
 	detector    *view.Detector
 	ages        *view.RenewalAges
-	lead        *view.Lead                // nil while this silo does not lead
-	term        uint64                    // the Raft term for which lead was created
+	leaderFSM   *view.Lead                // nil while this silo does not lead
+	term        uint64                    // the Raft term for which leaderFSM was created
 	leaderSince time.Time                 // when this silo became the leader
 	lastContact map[view.SiloID]time.Time // when the silence of each store began, as this leader counts it
 	expelled    map[view.SiloID]bool      // the stores that an administrator has expelled, as far as this leader knows
@@ -65,7 +65,7 @@ type Membership struct {
 	format formatCache
 	silent silentVoters
 
-	missingSince map[string]time.Duration // used only by reconfigureLoop's goroutine: see goneFromLedger
+	missingSince map[string]time.Duration // used only by reconfigureLoop's goroutine: see removableFromLedger
 
 	serving chan struct{} // closed when the silo is active
 	left    chan struct{} // closed when the silo has left gracefully
@@ -86,13 +86,13 @@ func New(c Config) (*Membership, error) {
 		serving: make(chan struct{}), left: make(chan struct{}), removed: make(chan struct{}),
 	}
 
-	keeper, err := view.NewKeeper(view.KeeperConfig{Member: c.Member, Times: c.Times, WindsDown: true})
+	memberFSM, err := view.NewKeeper(view.KeeperConfig{Member: c.Member, Times: c.Times, WindsDown: true})
 	if err != nil {
 		return nil, err
 	}
 
-	ms.keeper = keeper
-	ms.standing.Store(keeper.Standing())
+	ms.memberFSM = memberFSM
+	ms.servingState.Store(memberFSM.Standing())
 	c.Views.Set(ms.registry.Table())
 
 	return ms, nil
@@ -122,8 +122,8 @@ func (m *Membership) Removed() <-chan struct{} { return m.removed }
 // directory, which they would have refused. Such a copy would reuse sequence numbers for its changes to variables.
 func (m *Membership) IsServing() bool { return lifetime.IsClosed(m.serving) }
 
-// Standing returns what the silo may serve.
-func (m *Membership) Standing() *view.Standing { return m.standing.Load() }
+// Standing returns the serving state: what the silo may serve now.
+func (m *Membership) Standing() *view.Standing { return m.servingState.Load() }
 
 // apply applies an entry of the log; the result goes to whoever proposed it.
 func (m *Membership) apply(entry []byte) ([]byte, error) {
@@ -142,7 +142,7 @@ func (m *Membership) apply(entry []byte) ([]byte, error) {
 		return nil, err
 	}
 
-	// The standing was stored first, because the hosts of grains and dataflow read it when they are told of a view.
+	// The serving state was stored first, because the hosts of grains and dataflow read it when they are told of a view.
 	m.views.Set(a.Table)
 	return a.Result(), nil
 }
@@ -173,12 +173,12 @@ func (m *Membership) restore(r io.Reader) error {
 // stepAll steps all state machines; mu is held.
 func (m *Membership) stepAll(input view.Input) {
 	now := m.now()
-	effects := m.keeper.Step(now, input, m.effects[:0])
-	m.standing.Store(m.keeper.Standing())
+	effects := m.memberFSM.Step(now, input, m.effects[:0])
+	m.servingState.Store(m.memberFSM.Standing())
 	effects = m.detector.Step(now, input, effects)
 	effects = m.ages.Step(now, input, effects)
-	if m.lead != nil {
-		effects = m.lead.Step(now, input, effects)
+	if m.leaderFSM != nil {
+		effects = m.leaderFSM.Step(now, input, effects)
 	}
 
 	m.queueEffects(effects)
@@ -208,7 +208,7 @@ func (m *Membership) queueEffects(effects []view.Effect) {
 }
 
 // tickInterval returns the time between two ticks. It is well below the gaps from which a state machine concludes that this silo
-// has stalled: Times.Stall for the lead, and half the probe interval for the detector. Those gaps come from two separate
+// has stalled: Times.Stall for the leader FSM, and half the probe interval for the detector. Those gaps come from two separate
 // settings, Lease and Silence, so either may be the shorter.
 func (m *Membership) tickInterval() time.Duration {
 	interval := 50 * time.Millisecond
@@ -222,13 +222,13 @@ func (m *Membership) tickInterval() time.Duration {
 	return interval
 }
 
-func (m *Membership) leadConfig() view.LeadConfig {
+func (m *Membership) leaderFSMConfig() view.LeadConfig {
 	return view.LeadConfig{Times: m.times, Founders: m.bootstrapSilos, Format: m.formatOf}
 }
 
 func (m *Membership) formatOf(t *view.Table) int { return t.FormatOf(m.HasCopy) }
 
-// Asked is the handler of link.ServiceAsk, by which the keeper of another silo sends a command to the leader. A silo may
+// Asked is the handler of link.ServiceAsk, by which the member FSM of another silo sends a command to the leader. A silo may
 // speak only for itself. So the command's incarnation must be the one at the other end of the connection.
 func (m *Membership) Asked(from actor.Peer, payload []byte) {
 	commands, err := view.DecodeCommands(payload)
@@ -289,7 +289,7 @@ func (m *Membership) Voted(from actor.Peer, payload []byte) {
 	m.step(v)
 }
 
-// Probed is the handler of link.ServiceProbe. A probe begins with the number of its sender's view. The keeper is told
+// Probed is the handler of link.ServiceProbe. A probe begins with the number of its sender's view. The member FSM is told
 // (view.Heard) if that is newer than this silo's.
 func (m *Membership) Probed(from actor.Peer, payload []byte) {
 	number, n := protowire.ConsumeVarint(payload)
@@ -319,15 +319,15 @@ func (m *Membership) isFrom(from actor.Peer, run view.Run) bool {
 	return ok && from.Silo && member.Addr == from.Addr && run.Incarnation == from.Incarnation && (from.Store == "" || from.Store == string(run.ID))
 }
 
-func (m *Membership) logRefusal(what string, from actor.Peer, err error) {
-	m.log.Debug("refused: "+what, "from", from.Addr, "error", err)
+func (m *Membership) logRefusal(request string, from actor.Peer, err error) {
+	m.log.Debug("refused: "+request, "from", from.Addr, "error", err)
 }
 
 // LedAt reports whether this silo is the leader, and has been since before the given time.
 func (m *Membership) LedAt(since time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.lead != nil && m.leaderSince.Before(since)
+	return m.leaderFSM != nil && m.leaderSince.Before(since)
 }
 
 // Expel makes the leader remove a store permanently. It first removes the store's incarnation, if one is alive, once its lease
@@ -336,7 +336,7 @@ func (m *Membership) Expel(id view.SiloID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if m.lead == nil {
+	if m.leaderFSM == nil {
 		return false
 	}
 
@@ -359,9 +359,9 @@ func (m *Membership) Suspects() []view.Suspect {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if m.lead == nil {
+	if m.leaderFSM == nil {
 		return nil
 	}
 
-	return m.lead.Suspects()
+	return m.leaderFSM.Suspects()
 }

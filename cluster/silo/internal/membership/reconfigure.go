@@ -15,11 +15,11 @@ import (
 
 // In this file, the leaders of the membership log and of ledger 0 each change the members of their Raft group to match the view.
 // reconfigureLoop runs on every silo, and acts only on the groups that the silo leads. A view.Electorate decides the changes, one
-// at a time. A store that is gone is removed from the membership log first, and then from ledger 0.
+// at a time. A removable store is removed from the membership log first, and then from ledger 0.
 //
 // A removal is permanent, so each group has a guard against a wrong removal: keepNeededStores for the membership log, and
-// goneFromLedger for ledger 0. Each change names the version of the member list on which it was based, and fails if the list has
-// changed since.
+// removableFromLedger for ledger 0. Each change names the version of the member list on which it was based, and fails if the list
+// has changed since.
 
 // reconfigureLoop periodically updates the members of the membership log and of ledger 0, if this silo leads them.
 func (d *Driver) reconfigureLoop(ctx context.Context) {
@@ -45,7 +45,7 @@ func (d *Driver) reconfigureLoop(ctx context.Context) {
 			members, _ := d.MembershipLog.Members()
 			m.reportVoters(table, members)
 			d.recordAbsences(table, members)
-			d.reconfigureOnce(ctx, d.MembershipLog, members, d.keepNeededStores(ctx, m.goneStores(members)))
+			d.reconfigureOnce(ctx, d.MembershipLog, members, d.keepNeededStores(ctx, m.removableStores(members)))
 		}
 
 		if d.LedgerLog.IsLeader() {
@@ -57,7 +57,7 @@ func (d *Driver) reconfigureLoop(ctx context.Context) {
 
 			members, _ := d.LedgerLog.Members()
 			d.recordDepartures(members)
-			d.reconfigureOnce(ctx, d.LedgerLog, members, m.goneFromLedger(members, func() consensus.Members {
+			d.reconfigureOnce(ctx, d.LedgerLog, members, m.removableFromLedger(members, func() consensus.Members {
 				logMembers, _ := d.MembershipLog.Members()
 				return logMembers
 			}))
@@ -68,18 +68,18 @@ func (d *Driver) reconfigureLoop(ctx context.Context) {
 // GovernEvery is how often a leader checks whether its Raft group must be reconfigured.
 const GovernEvery = 250 * time.Millisecond
 
-// goneFromLedger reports for each store of ledger 0 whether the membership log has removed it. logMembers returns the members of
-// the membership log.
+// removableFromLedger reports for each store of ledger 0 whether the membership log has removed it. logMembers returns the
+// members of the membership log.
 //
 // A store is admitted to the membership log first. But this silo's replica of that log may lag, and lack a store that the ledger
-// already has. Removing that store would be permanent. So a store is gone only if the membership log still lacks it after this
-// silo has received a lease renewal that it requested after seeing the store in the ledger.
-func (m *Membership) goneFromLedger(ledgerMembers consensus.Members, logMembers func() consensus.Members) map[view.SiloID]bool {
+// already has. Removing that store would be permanent. So a store is removable only if the membership log still lacks it after
+// this silo has received a lease renewal that it requested after seeing the store in the ledger.
+func (m *Membership) removableFromLedger(ledgerMembers consensus.Members, logMembers func() consensus.Members) map[view.SiloID]bool {
 	now := m.now()
-	standing := m.Standing()
-	members := logMembers() // read after the standing, so that the members are at least as new
+	servingState := m.Standing()
+	members := logMembers() // read after the serving state, so that the members are at least as new
 	missingSince := map[string]time.Duration{}
-	gone := map[view.SiloID]bool{}
+	removable := map[view.SiloID]bool{}
 	for _, s := range ledgerMembers.List {
 		// Version 0 means that this replica knows no members yet.
 		if _, member := members.Find(s.ID); member || members.Version == 0 {
@@ -94,11 +94,11 @@ func (m *Membership) goneFromLedger(ledgerMembers consensus.Members, logMembers 
 		missingSince[s.ID] = since
 
 		// A lease counts from the time of its request. So a lease that lasts beyond since+Lease was requested after since.
-		gone[view.SiloID(s.ID)] = standing.Leased(since + m.times.Lease)
+		removable[view.SiloID(s.ID)] = servingState.Leased(since + m.times.Lease)
 	}
 
 	m.missingSince = missingSince
-	return gone
+	return removable
 }
 
 // reportVoters proposes that the view mark as voters exactly those members that vote in the membership log. The members must be
@@ -143,7 +143,7 @@ func (d *Driver) recordDepartures(members consensus.Members) {
 }
 
 // reconfigureOnce makes at most one change to a group's members. This silo must be the group's leader.
-func (d *Driver) reconfigureOnce(ctx context.Context, group *consensus.Group, members consensus.Members, gone map[view.SiloID]bool) {
+func (d *Driver) reconfigureOnce(ctx context.Context, group *consensus.Group, members consensus.Members, removable map[view.SiloID]bool) {
 	m := d.Membership
 	if m.VacateForMembers(ctx, group, members) {
 		return
@@ -154,7 +154,7 @@ func (d *Driver) reconfigureOnce(ctx context.Context, group *consensus.Group, me
 		Table: m.views.Current(), Leader: m.self.ID, Awaited: d.isAwaited, Crashed: m.Crashed, Departed: m.HasDeparted,
 		Settled:  m.isSettled(),
 		MayExit:  func(id view.SiloID) bool { return m.MayExit(id, members) },
-		Gone:     func(id view.SiloID) bool { return gone[id] },
+		Gone:     func(id view.SiloID) bool { return removable[id] },
 		CaughtUp: func(id view.SiloID) bool { return caughtUp[id] },
 		Addr: func(member view.Member) string {
 			addr, _ := address.OfLog(member.Addr) // checked when it joined
@@ -218,20 +218,20 @@ func (m *Membership) Change(ctx context.Context, group *consensus.Group, c view.
 	return err == nil
 }
 
-// keepNeededStores clears the entries of gone for the stores that one of several ledgers may need, and restarts their silence
-// timers. Silos that failed together come back together. The first silo that brings the ledger back must not cause the removal of
-// the others while they are starting.
-func (d *Driver) keepNeededStores(ctx context.Context, gone map[view.SiloID]bool) map[view.SiloID]bool {
+// keepNeededStores clears the entries of removable for the stores that one of several ledgers may need, and restarts their
+// silence timers. Silos that failed together come back together. The first silo that brings the ledger back must not cause the
+// removal of the others while they are starting.
+func (d *Driver) keepNeededStores(ctx context.Context, removable map[view.SiloID]bool) map[view.SiloID]bool {
 	m := d.Membership
-	for id, isGone := range gone {
-		// Only a store that is gone because of its silence, and is not alive in the view, can be kept.
-		if known, ok := m.views.Current().Member(id); isGone && !(ok && known.Alive()) && !m.isExpelled(id) {
+	for id, isRemovable := range removable {
+		// Only a store that is removable because of its silence, and is not alive in the view, can be kept.
+		if known, ok := m.views.Current().Member(id); isRemovable && !(ok && known.Alive()) && !m.isExpelled(id) {
 			if d.Needed(ctx, id) != nil {
-				gone[id] = false
+				removable[id] = false
 				m.restartSilence(id)
 			}
 		}
 	}
 
-	return gone
+	return removable
 }

@@ -42,7 +42,7 @@ func (s *Watcher) Moved(t *view.Table) {
 	s.compareSettings(t)
 }
 
-// logMemberChanges logs the changes between two views: which silos, including this one, are now serving, leaving or gone.
+// logMemberChanges logs the changes between two views: which silos, including this one, are now serving, leaving or dead.
 func (s *Watcher) logMemberChanges(before, after *view.Table) {
 	oldStates := map[view.Run]view.State{}
 	if before != nil {

@@ -69,9 +69,9 @@ type Admin struct {
 	// Deleter deletes accounts.
 	Deleter *deletions.Deleter
 
-	purgeLock chan struct{}  // capacity 1: a lock, held while files are replaced
-	lastVisit lingeringVisit // guarded by purgeLock
-	swept     commit.Vector  // the erasures of other regions for which FollowErasures has dropped the kept replies
+	purgeLock         chan struct{}     // capacity 1: a lock, held while files are replaced
+	temporaryReplicas lingeringReplicas // guarded by purgeLock
+	swept             commit.Vector     // the erasures of other regions for which FollowErasures has dropped the cached replies
 }
 
 // New returns the Admin of an incarnation. It starts nothing.
@@ -285,12 +285,12 @@ func (s *Admin) checkEventCopies(store view.SiloID) *link.AdminReply {
 		return access.Refused(link.AdminLater, "silo %s is joining its cluster", s.Self.Addr)
 	}
 
-	keeper, ok := s.Events.(wire.EventKeeper)
+	eventStorage, ok := s.Events.(wire.EventKeeper)
 	if !ok {
 		return nil
 	}
 
-	switch hasOnlyCopy, err := keeper.KeepsAlone(string(store)); {
+	switch hasOnlyCopy, err := eventStorage.KeepsAlone(string(store)); {
 	case err != nil:
 		return access.Refused(link.AdminLater, "the events of streams may still need it: %v", err)
 	case hasOnlyCopy:

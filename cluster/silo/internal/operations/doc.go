@@ -23,8 +23,7 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - An order, in the API, is an administrator's request. A refusal is a permanent error: retrying, on this silo or another,
-//     would not help.
+//   - A refusal is a permanent error: retrying, on this silo or another, would not help.
 //   - A stamp identifies a silo's incarnation, and how many replicas or snapshots it has received. If it has changed since a
 //     purge, old bytes may have come back.
 //   - The field Remains holds messages for the administrator about data that the erasure could not remove.
@@ -49,8 +48,6 @@
 //     publish is to write to it. An erasure is unshared if the other regions could not be told of it. To drop a login is to
 //     delete this region's grains of it.
 //   - The holder of a slot is the silo that serves it.
-//   - A visit is the time for which a silo has temporary replicas of ledgers that have moved away from it, so that a purge can
-//     replace their old files (ledgers.Set.Visit).
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package operations

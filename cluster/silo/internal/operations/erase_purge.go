@@ -87,15 +87,15 @@ func (e *erasure) purge(ctx context.Context) error {
 		return context.Cause(ctx)
 	}
 
-	visit, endVisit := context.WithCancel(e.Hosts.Life.Context())
-	stop := context.AfterFunc(ctx, endVisit)
+	replicasCtx, releaseReplicas := context.WithCancel(e.Hosts.Life.Context())
+	stop := context.AfterFunc(ctx, releaseReplicas)
 	defer func() {
 		if stop() {
-			e.lastVisit.replace(endVisit)
+			e.temporaryReplicas.replace(releaseReplicas)
 		}
 	}()
 
-	replicas, err := e.Ledgers.Visit(visit)
+	replicas, err := e.Ledgers.Visit(replicasCtx)
 	if err != nil {
 		return err
 	}

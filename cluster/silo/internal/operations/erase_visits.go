@@ -9,15 +9,15 @@ import "time"
 // minLinger and maxLinger bound that time.
 const minLinger, maxLinger = 30 * time.Second, time.Hour
 
-// lingeringVisit keeps the temporary replicas of the last purge open. The zero value keeps none.
-type lingeringVisit struct {
+// lingeringReplicas keeps the temporary replicas of the last purge open. The zero value keeps none.
+type lingeringReplicas struct {
 	end             func()
 	purgedAt, until time.Time
 }
 
-// replace ends the current visit, and keeps a newer one instead. While purges repeat, the newer one lasts for twice their
-// interval, so that it is still there for the next purge.
-func (v *lingeringVisit) replace(end func()) {
+// replace releases the current temporary replicas, and keeps newer ones instead. The function end releases the newer ones. While
+// purges repeat, the newer ones last for twice their interval, so that they are still there for the next purge.
+func (v *lingeringReplicas) replace(end func()) {
 	now := time.Now()
 	linger := minLinger
 	if v.end != nil {
@@ -27,6 +27,6 @@ func (v *lingeringVisit) replace(end func()) {
 		}
 	}
 
-	*v = lingeringVisit{end, now, now.Add(linger)}
+	*v = lingeringReplicas{end, now, now.Add(linger)}
 	time.AfterFunc(linger, end)
 }

@@ -15,7 +15,7 @@ func TestAVisitOutlastsTheIntervalOfRepeatedPurges(t *testing.T) {
 		time.Second: minLinger, 10 * time.Minute: 20 * time.Minute, 50 * time.Minute: maxLinger, 2 * time.Hour: minLinger,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var v lingeringVisit
+			var v lingeringReplicas
 			first, endFirst := context.WithCancel(t.Context())
 			second, endSecond := context.WithCancel(t.Context())
 			v.replace(endFirst)

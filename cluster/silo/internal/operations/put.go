@@ -149,10 +149,10 @@ func (p putRequest) put(ctx context.Context, dest *target, r records.Record) (do
 			done.Tag = records.TagOf(stored)
 		}
 
-		var judgeErr error
-		done.Outcome, judgeErr = p.Judge(e, r.Tag, stored, found)
-		if judgeErr != nil {
-			return nil, refusal{judgeErr}
+		var conflictErr error
+		done.Outcome, conflictErr = p.Judge(e, r.Tag, stored, found)
+		if conflictErr != nil {
+			return nil, refusal{conflictErr}
 		}
 		if p.checkOnly || done.Outcome == records.Unchanged || done.Outcome == records.Kept {
 			return nil, nil
@@ -229,9 +229,9 @@ func (p putRequest) encode(ctx context.Context, dest *target, id wire.ID, r reco
 	}
 
 	store := dest.storeOf(e.Part)
-	given := e.Value
+	newValue := e.Value
 	version := e.Part.Version()
-	converted, err := p.Backfill.Migrate(ctx, func() ([]byte, error) { return store.Convert(given, version) })
+	converted, err := p.Backfill.Migrate(ctx, func() ([]byte, error) { return store.Convert(newValue, version) })
 	e.Value = append([]byte{}, converted...)
 
 	return e, err

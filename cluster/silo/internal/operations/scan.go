@@ -158,16 +158,16 @@ func (s *Admin) scanVariables(ctx context.Context, l records.List) (*records.Sca
 	}
 
 	members := s.Self.Views.Current()
-	keepers := members.Keepers()
+	variableSilos := members.Keepers()
 	l.Scan = &records.ScanOptions{Local: true}
-	replies := make([]records.Reply, len(keepers))
-	answered := make([]bool, len(keepers))
+	replies := make([]records.Reply, len(variableSilos))
+	answered := make([]bool, len(variableSilos))
 
 	scanCtx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
 
 	var wg sync.WaitGroup
-	for i, m := range keepers {
+	for i, m := range variableSilos {
 		if !m.Alive() {
 			continue
 		}
@@ -186,7 +186,7 @@ func (s *Admin) scanVariables(ctx context.Context, l records.List) (*records.Sca
 		if answered[i] {
 			pages = append(pages, reply.Scanned)
 		} else {
-			silent = append(silent, keepers[i].Addr)
+			silent = append(silent, variableSilos[i].Addr)
 		}
 	}
 

@@ -15,19 +15,19 @@ import (
 // ahead, so the step is repeated. The result is the latest consistent cut, as in rollback recovery (Elnozahy et al., ACM
 // Computing Surveys 2002).
 //
-// A ledger is also ahead if it has committed a transaction that a participant has aborted, or that another ledger has never
-// seen. The hashes in the tallies show that from format 8 on. For earlier transactions, see parts.go.
+// A ledger is also ahead if it has committed a transaction that a participant has aborted, or that another ledger has never seen.
+// The hashes in the transaction counts show that from format 8 on. For earlier transactions, see parts.go.
 
 // rollBackToConsistentCut rolls ledgers back until none is ahead.
 func (r *recovery) rollBackToConsistentCut(ctx context.Context) error {
 	for {
-		tallies := r.tallies()
-		number, found := r.firstAhead(tallies)
+		txnCounts := r.txnCounts()
+		number, found := r.firstAhead(txnCounts)
 		if !found {
 			return nil
 		}
 
-		possible, err := r.rollBack(ctx, number, tallies)
+		possible, err := r.rollBack(ctx, number, txnCounts)
 		if err != nil {
 			return err
 		}
@@ -37,8 +37,8 @@ func (r *recovery) rollBackToConsistentCut(ctx context.Context) error {
 	}
 }
 
-// tallies returns the tallies of all ledgers that are not missing, keyed by ledger number.
-func (r *recovery) tallies() map[int]commit.Tallies {
+// txnCounts returns the transaction counts of all ledgers that are not missing, keyed by ledger number.
+func (r *recovery) txnCounts() map[int]commit.Tallies {
 	all := map[int]commit.Tallies{}
 	for number, ledger := range r.ledgers {
 		if !r.isMissing(number) {
@@ -82,7 +82,7 @@ func (r *recovery) handleFailedRollback(ctx context.Context, ahead int) error {
 		return err
 	}
 
-	for number := range r.tallies() {
+	for number := range r.txnCounts() {
 		if err := r.replay(ctx, number, math.MaxUint64, nil); err != nil {
 			return err
 		}
@@ -92,9 +92,9 @@ func (r *recovery) handleFailedRollback(ctx context.Context, ahead int) error {
 }
 
 // firstAhead returns the lowest number of a ledger that is ahead.
-func (r *recovery) firstAhead(tallies map[int]commit.Tallies) (number int, found bool) {
-	for _, number := range slices.Sorted(maps.Keys(tallies)) {
-		if r.ledgers[number].Pos() >= r.firstUnmatched(number) || r.isAhead(number, tallies[number], tallies) {
+func (r *recovery) firstAhead(txnCounts map[int]commit.Tallies) (number int, found bool) {
+	for _, number := range slices.Sorted(maps.Keys(txnCounts)) {
+		if r.ledgers[number].Pos() >= r.firstUnmatched(number) || r.isAhead(number, txnCounts[number], txnCounts) {
 			return number, true
 		}
 	}
@@ -102,22 +102,23 @@ func (r *recovery) firstAhead(tallies map[int]commit.Tallies) (number int, found
 	return 0, false
 }
 
-// isAhead reports whether a ledger, whose tallies are own, has its part of a transaction that one of the other ledgers lacks.
+// isAhead reports whether a ledger, whose transaction counts are own, has its part of a transaction that one of the other ledgers
+// lacks.
 func (r *recovery) isAhead(number int, own commit.Tallies, others map[int]commit.Tallies) bool {
-	for _, ownTally := range own.All {
-		if slices.ContainsFunc(ownTally.Decided, func(sum uint64) bool { return r.aborted[sum] }) {
+	for _, ownCounts := range own.All {
+		if slices.ContainsFunc(ownCounts.Decided, func(sum uint64) bool { return r.aborted[sum] }) {
 			return true
 		}
 
-		other, exists := others[ownTally.Other]
+		other, exists := others[ownCounts.Other]
 		if !exists {
 			continue
 		}
 
-		otherTally := other.With(number)
-		asHome, _ := commit.Ahead(ownTally, otherTally)
-		_, asParticipant := commit.Ahead(otherTally, ownTally)
-		if asHome || asParticipant {
+		otherCounts := other.With(number)
+		asCoordinator, _ := commit.Ahead(ownCounts, otherCounts)
+		_, asParticipant := commit.Ahead(otherCounts, ownCounts)
+		if asCoordinator || asParticipant {
 			return true
 		}
 	}

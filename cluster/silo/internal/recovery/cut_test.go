@@ -14,7 +14,7 @@ import (
 )
 
 // The ledgers of the tests' transactions.
-const home, participant = 1, 2
+const coordinator, participant = 1, 2
 
 // transaction is the number of a transaction that writes one state in each of the two ledgers.
 type transaction byte
@@ -30,7 +30,7 @@ func (n transaction) share() commit.Decision {
 }
 
 func (n transaction) prepare() commit.Command {
-	return commit.Prepare{Share: n.share(), Home: home, Sum: commit.Sum{byte(n)}}
+	return commit.Prepare{Share: n.share(), Home: coordinator, Sum: commit.Sum{byte(n)}}
 }
 
 func (n transaction) conclude() commit.Command {
@@ -48,7 +48,7 @@ type survivor struct{ snapshot, log []commit.Command }
 func replayed(t *testing.T, ofHome, ofParticipant survivor) *recovery {
 	r := newRecovery(Config{Log: slog.New(slog.DiscardHandler)}, &survivors.Plan{})
 
-	for number, s := range []survivor{home: ofHome, participant: ofParticipant} {
+	for number, s := range []survivor{coordinator: ofHome, participant: ofParticipant} {
 		p := &replayer{recovery: r, number: number, ledger: commit.NewLedger(commit.Config{Number: number}), recordsParts: true}
 		r.ledgers = append(r.ledgers, p.ledger)
 
@@ -63,7 +63,7 @@ func replayed(t *testing.T, ofHome, ofParticipant survivor) *recovery {
 	return r
 }
 
-// The home's log ends with its decision to commit the first transaction.
+// The coordinator's log ends with its decision to commit the first transaction.
 func TestWhichLedgerIsAhead(t *testing.T) {
 	const first, second transaction = 1, 2
 	const neither = 0
@@ -72,25 +72,26 @@ func TestWhichLedgerIsAhead(t *testing.T) {
 		participant []commit.Command
 		ahead       int
 	}{
-		"not prepared":              {nil, home},
+		"not prepared":              {nil, coordinator},
 		"prepared":                  {[]commit.Command{first.prepare()}, neither},
 		"committed":                 {[]commit.Command{first.prepare(), first.finish(true)}, neither},
 		"a late abort":              {[]commit.Command{first.prepare(), first.finish(true), first.finish(false)}, neither},
-		"aborted":                   {[]commit.Command{first.prepare(), first.finish(false)}, home},
+		"aborted":                   {[]commit.Command{first.prepare(), first.finish(false)}, coordinator},
 		"both committed":            {[]commit.Command{first.prepare(), first.finish(true), second.prepare(), second.finish(true)}, participant},
-		"another committed instead": {[]commit.Command{first.prepare(), first.finish(false), second.prepare(), second.finish(true)}, home},
+		"another committed instead": {[]commit.Command{first.prepare(), first.finish(false), second.prepare(), second.finish(true)}, coordinator},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := replayed(t, survivor{log: []commit.Command{first.conclude()}}, survivor{log: test.participant})
 
-			ahead, found := r.firstAhead(r.tallies())
+			ahead, found := r.firstAhead(r.txnCounts())
 			require.Equal(t, test.ahead != neither, found)
 			require.Equal(t, test.ahead, ahead)
 		})
 	}
 }
 
-// In all cases the tallies agree: the home has committed the first transaction, and the participant has finished one.
+// In all cases the transaction counts agree: the coordinator has committed the first transaction, and the participant has
+// finished one.
 func TestEqualTalliesDoNotHideDifferentTransactions(t *testing.T) {
 	const first, second transaction = 1, 2
 	const neither = 0
@@ -101,11 +102,11 @@ func TestEqualTalliesDoNotHideDifferentTransactions(t *testing.T) {
 	forgotten := commit.Confirm{Client: 1, UpTo: 1}
 
 	for name, test := range map[string]struct {
-		home, participant survivor
-		ahead             int
+		coordinator, participant survivor
+		ahead                    int
 	}{
 		"a deposed home decides what the participant has yet to prepare": {
-			survivor{log: decided}, survivor{snapshot: committed(second)}, home,
+			survivor{log: decided}, survivor{snapshot: committed(second)}, coordinator,
 		},
 		"a deposed home decides what was aborted before the participant's snapshot": {
 			survivor{log: decided}, survivor{snapshot: []commit.Command{first.prepare(), first.finish(false)}, log: committed(second)}, participant,
@@ -124,12 +125,12 @@ func TestEqualTalliesDoNotHideDifferentTransactions(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := replayed(t, test.home, test.participant)
-			tallies := r.tallies()
-			require.False(t, r.isAhead(home, tallies[home], tallies))
-			require.False(t, r.isAhead(participant, tallies[participant], tallies))
+			r := replayed(t, test.coordinator, test.participant)
+			txnCounts := r.txnCounts()
+			require.False(t, r.isAhead(coordinator, txnCounts[coordinator], txnCounts))
+			require.False(t, r.isAhead(participant, txnCounts[participant], txnCounts))
 
-			ahead, found := r.firstAhead(tallies)
+			ahead, found := r.firstAhead(txnCounts)
 			require.Equal(t, test.ahead != neither, found)
 			require.Equal(t, test.ahead, ahead)
 		})
@@ -162,8 +163,8 @@ func TestHashesShowDifferentTransactionsThatNoLogNames(t *testing.T) {
 	forgotten := []commit.Command{commit.Confirm{Client: 1, UpTo: 2}}
 
 	for name, test := range map[string]struct {
-		home, participant survivor
-		differ            bool
+		coordinator, participant survivor
+		differ                   bool
 	}{
 		"a deposed home decides what was aborted, and the participant has only a snapshot": {
 			survivor{log: decided}, survivor{snapshot: slices.Concat(aborted, committed(second))}, true,
@@ -179,12 +180,12 @@ func TestHashesShowDifferentTransactionsThatNoLogNames(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := replayed(t, test.home, test.participant)
-			require.Equal(t, uint64(math.MaxUint64), min(r.firstUnmatched(home), r.firstUnmatched(participant)))
+			r := replayed(t, test.coordinator, test.participant)
+			require.Equal(t, uint64(math.MaxUint64), min(r.firstUnmatched(coordinator), r.firstUnmatched(participant)))
 
-			tallies := r.tallies()
-			require.Equal(t, test.differ, r.isAhead(home, tallies[home], tallies))
-			require.Equal(t, test.differ, r.isAhead(participant, tallies[participant], tallies))
+			txnCounts := r.txnCounts()
+			require.Equal(t, test.differ, r.isAhead(coordinator, txnCounts[coordinator], txnCounts))
+			require.Equal(t, test.differ, r.isAhead(participant, txnCounts[participant], txnCounts))
 		})
 	}
 }

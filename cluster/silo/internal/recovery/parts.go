@@ -9,25 +9,25 @@ import (
 )
 
 // A log may end with entries of a deposed leader, which the old cluster has discarded. Then each of two ledgers may have its part
-// of a transaction that the other lacks. Before format 8 the tallies only count, so they would mistake one transaction for the
-// other. So recovery also compares the transactions that the logs name.
+// of a transaction that the other lacks. Before format 8 the transaction counts have no hashes, so they would mistake one
+// transaction for the other. So recovery also compares the transactions that the logs name.
 //
 // It cannot compare transactions that are only in a snapshot, or whose outcomes the other ledger has forgotten. Only the hashes
 // of format 8 cover them.
 
 // part is what one ledger has committed of a transaction that it shares with another.
 type part struct {
-	position uint64
-	attempt  commit.Attempt
-	other    int  // the number of the other ledger
-	isHome   bool // this ledger is the home (the coordinating ledger), and the other is a participant
+	position      uint64
+	attempt       commit.Attempt
+	other         int  // the number of the other ledger
+	isCoordinator bool // this ledger is the coordinator, and the other is a participant
 }
 
 // isMissingIn reports whether the other ledger certainly lacks its part of the transaction. As a result of commit.Recall, Done
 // means that the ledger has never seen the attempt.
 func (p part) isMissingIn(other *commit.Ledger) bool {
 	outcome := commit.Recall(other, p.attempt)
-	if p.isHome {
+	if p.isCoordinator {
 		return outcome == commit.Done
 	}
 
@@ -49,7 +49,7 @@ func (r *recovery) firstUnmatched(number int) uint64 {
 // applyAndRecord applies an entry, and records the parts that it commits and the prepared transactions that it aborts.
 func (p *replayer) applyAndRecord(position uint64, entry []byte) {
 	commands, _ := commit.DecodeEntry(entry) // Apply handles an invalid entry
-	homes := homesOfPrepares(p.ledger, commands)
+	coordinators := coordinatorsOfPrepares(p.ledger, commands)
 	results, _ := commit.DecodeResults(p.ledger.Apply(position, entry))
 	if len(results) != len(commands) { // the entry is invalid, or the ledger has halted
 		return
@@ -63,8 +63,8 @@ func (p *replayer) applyAndRecord(position uint64, entry []byte) {
 			}
 		case commit.Finish:
 			// Without a prepare, the command is a late duplicate, and carries no information.
-			if home, isPrepared := homes[sumPrefix(c.Sum)]; isPrepared {
-				p.recordFinish(position, c, home)
+			if coordinator, isPrepared := coordinators[sumPrefix(c.Sum)]; isPrepared {
+				p.recordFinish(position, c, coordinator)
 			}
 		}
 	}
@@ -72,21 +72,21 @@ func (p *replayer) applyAndRecord(position uint64, entry []byte) {
 
 func (p *replayer) recordCommit(position uint64, c commit.Conclude) {
 	for _, participant := range c.Participants {
-		p.parts[p.number] = append(p.parts[p.number], part{position: position, attempt: c.Share.Attempt, other: participant, isHome: true})
+		p.parts[p.number] = append(p.parts[p.number], part{position: position, attempt: c.Share.Attempt, other: participant, isCoordinator: true})
 	}
 }
 
-func (p *replayer) recordFinish(position uint64, c commit.Finish, home int) {
+func (p *replayer) recordFinish(position uint64, c commit.Finish, coordinator int) {
 	if c.Commit {
-		p.parts[p.number] = append(p.parts[p.number], part{position: position, attempt: c.Attempt, other: home})
+		p.parts[p.number] = append(p.parts[p.number], part{position: position, attempt: c.Attempt, other: coordinator})
 	} else {
 		p.aborted[sumPrefix(c.Sum)] = true
 	}
 }
 
-// homesOfPrepares returns the home (the coordinating ledger) of each prepare that a ledger holds, keyed by the prepare's
-// checksum. It returns nil if no command finishes a prepare.
-func homesOfPrepares(ledger *commit.Ledger, commands []commit.Command) map[uint64]int {
+// coordinatorsOfPrepares returns the coordinating ledger of each prepare that a ledger holds, keyed by the prepare's checksum. It
+// returns nil if no command finishes a prepare.
+func coordinatorsOfPrepares(ledger *commit.Ledger, commands []commit.Command) map[uint64]int {
 	finishes := func(c commit.Command) bool {
 		_, ok := c.(commit.Finish)
 		return ok
@@ -95,14 +95,14 @@ func homesOfPrepares(ledger *commit.Ledger, commands []commit.Command) map[uint6
 		return nil
 	}
 
-	homes := map[uint64]int{}
-	for _, tally := range ledger.Tallies().All {
-		for _, sum := range tally.Prepared {
-			homes[sum] = tally.Other
+	coordinators := map[uint64]int{}
+	for _, counts := range ledger.Tallies().All {
+		for _, sum := range counts.Prepared {
+			coordinators[sum] = counts.Other
 		}
 	}
 
-	return homes
+	return coordinators
 }
 
 // sumPrefix returns the first eight bytes of a checksum, which is the form that a commit.Tally stores.

@@ -186,11 +186,11 @@ func (r *recovery) write(ctx context.Context, ledger *commit.Ledger) error {
 	return w.Finish(manifest)
 }
 
-// writeVariables writes the pieces (states and deltas) of all variables. A restore merges them, so their order and repetitions do
-// not matter.
+// writeVariables writes the fragments (states and deltas) of all variables. A restore merges them, so their order and repetitions
+// do not matter.
 func (r *recovery) writeVariables(ctx context.Context, ledger *commit.Ledger, dest io.Writer) error {
-	var pieces int
-	keep := func(id wire.ID, piece []byte) error {
+	var fragments int
+	keep := func(id wire.ID, fragment []byte) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -198,9 +198,9 @@ func (r *recovery) writeVariables(ctx context.Context, ledger *commit.Ledger, de
 			return nil
 		}
 
-		pieces++
-		r.logProgress("recovery: collecting the variables", "pieces", pieces)
-		_, err := dest.Write(backup.AppendRecord(nil, id, piece))
+		fragments++
+		r.logProgress("recovery: collecting the variables", "pieces", fragments)
+		_, err := dest.Write(backup.AppendRecord(nil, id, fragment))
 
 		return err
 	}
@@ -250,13 +250,13 @@ func (r *recovery) checkSeen(ledger *commit.Ledger, survivor survivors.Survivor,
 		return err
 	}
 
-	verdict := ledgerHistory.Judge(r.plan.Cluster, ledger.Pos(), r.plan.Cluster, history.Mark{Era: seen.Era, Position: seen.Position})
-	if verdict.Relation == history.Same {
+	comparison := ledgerHistory.Judge(r.plan.Cluster, ledger.Pos(), r.plan.Cluster, history.Mark{Era: seen.Era, Position: seen.Position})
+	if comparison.Relation == history.Same {
 		return nil
 	}
 
 	return r.inconsistent(fmt.Sprintf("the variables of %s may have changes of transactions up to position %d, but ledger 0 has only those up to %d. "+
-		"New transactions could lose their changes to those variables", survivor.Dir, seen.Position, verdict.Position))
+		"New transactions could lose their changes to those variables", survivor.Dir, seen.Position, comparison.Position))
 }
 
 // inconsistent returns the error for survivors that are inconsistent with each other. If the plan accepts that, it only logs the

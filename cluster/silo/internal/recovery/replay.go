@@ -91,9 +91,9 @@ type replayer struct {
 	recordsParts bool // this is the first replay of one of several ledgers
 
 	// Only for ledger 0.
-	judge  *schemas.Judge
-	file   *os.File
-	deltas *bufio.Writer
+	checker *schemas.Judge
+	file    *os.File
+	deltas  *bufio.Writer
 }
 
 func (p *replayer) open() (err error) {
@@ -109,10 +109,10 @@ func (p *replayer) open() (err error) {
 	p.deltas = bufio.NewWriter(p.file)
 
 	// A build that is incompatible with the data could apply an entry differently than the old cluster did.
-	p.judge = schemas.New(schemas.Config{Log: p.Log, Build: p.Build, AcceptSchemas: p.AcceptSchemas})
-	lattices := versions.NewLattices(versions.LatticesConfig{Views: p.Views, Kinds: p.Kinds, Ran: p.judge.Ran})
+	p.checker = schemas.New(schemas.Config{Log: p.Log, Build: p.Build, AcceptSchemas: p.AcceptSchemas})
+	lattices := versions.NewLattices(versions.LatticesConfig{Views: p.Views, Kinds: p.Kinds, Ran: p.checker.Ran})
 	p.ledger = p.stores.Ledger(lattices.LedgerConfig(nil))
-	p.ledger.WatchWrites(p.judge.NoteWrites)
+	p.ledger.WatchWrites(p.checker.NoteWrites)
 
 	return nil
 }
@@ -169,7 +169,7 @@ func (p *replayer) afterChange() error {
 	}
 
 	if p.number == 0 {
-		if err := p.judge.ByLedger(p.ledger); err != nil {
+		if err := p.checker.ByLedger(p.ledger); err != nil {
 			return err
 		}
 		p.ledger.Drain(p.saveDelta)

@@ -98,8 +98,8 @@ func (s *Regions) Has(kind string) bool {
 	return r.IsGlobal(kind) && !r.IsDropped(kind)
 }
 
-// MayShare returns an error if a built-in variable must not be written now. A region that has never answered is not an obstacle.
-// Otherwise adding a region would stop revocations between the others.
+// MayShare returns an error if a built-in variable must not be written now. A region that has never answered does not prevent the
+// write. Otherwise adding a region would stop revocations between the others.
 func (s *Regions) MayShare(kind string) error {
 	if err := s.Builds.Everywhere(kind); err != nil {
 		return fmt.Errorf("a silo of this region has an earlier release: %w", err)

@@ -27,9 +27,9 @@ import (
 const (
 	// newClusterAge is how long after its bootstrap a cluster counts as new.
 	newClusterAge = time.Minute
-	// reviewTimeout is how long a leader may leave the record of a waiting region unreviewed. After that, the leader is assumed
-	// to run a build without global variables.
-	reviewTimeout = 15 * time.Second
+	// reconcileTimeout is how long a leader may leave the record of a waiting region unreconciled. After that, the leader is
+	// assumed to run a build without global variables.
+	reconcileTimeout = 15 * time.Second
 )
 
 // beginJoining records that the region is new or restored, if the command c is about to set it up. A cluster without global
@@ -63,22 +63,22 @@ func (s *Regions) writeRecord(rec region.Record, version commit.Attempt) error {
 	return err
 }
 
-// maintainRecord reviews the record while this silo runs the links, until the incarnation ends.
+// maintainRecord reconciles the record while this silo runs the links, until the incarnation ends.
 //
-// A leader whose build has no global variables serves without a review, and would leave the other silos waiting for as long as it
-// leads. Each leader begins a new epoch of the ledger, and a review stores that epoch in the record. So the other silos notice
-// the missing review, and then serve too.
+// A leader whose build has no global variables serves without reconciling the record, and would leave the other silos waiting for
+// as long as it leads. Each leader begins a new epoch of the ledger, and reconcile stores that epoch in the record. So the other
+// silos notice that the record was not reconciled, and then serve too.
 func (s *Regions) maintainRecord() {
 	failing := s.Health.Chore("region-record", "the ledger rejects the record of the region, so a new region stays unready and lost data is not fetched",
 		"See the cause, and whether the ledger has a leader")
-	reviewed := time.Now()
+	reconciledAt := time.Now()
 	s.Life.Repeat(region.TickEvery, func() {
 		var err error
 		if links := s.status.Load(); links != nil {
-			reviewed, err = time.Now(), s.review(*links)
-		} else if !s.isUnreviewed() {
-			reviewed = time.Now()
-		} else if time.Since(reviewed) >= reviewTimeout {
+			reconciledAt, err = time.Now(), s.reconcile(*links)
+		} else if !s.isUnreconciled() {
+			reconciledAt = time.Now()
+		} else if time.Since(reconciledAt) >= reconcileTimeout {
 			err = s.stopWaiting()
 		}
 
@@ -86,8 +86,8 @@ func (s *Regions) maintainRecord() {
 	})
 }
 
-// isUnreviewed reports whether the region is waiting, and the current leader of the ledger has not reviewed the record.
-func (s *Regions) isUnreviewed() bool {
+// isUnreconciled reports whether the region is waiting, and the current leader of the ledger has not reconciled the record.
+func (s *Regions) isUnreconciled() bool {
 	st := s.state.Load()
 	_, hasLeader := s.Log.Leader()
 	return hasLeader && st.Serves() && st.record.Waits(&st.Region) && st.record.Joining.Era != s.Ledger.Era()
@@ -124,8 +124,8 @@ func (s *Regions) facts(links []region.Status, members *view.Table) region.Facts
 	return f
 }
 
-// review rewrites the record if the facts have changed it.
-func (s *Regions) review(links []region.Status) error {
+// reconcile rewrites the record if the facts have changed it.
+func (s *Regions) reconcile(links []region.Status) error {
 	f := s.facts(links, s.Views.Current())
 	rec, version := region.ReadRecord(s.Ledger)
 	if next := rec.Review(f); !bytes.Equal(next.Encode(), rec.Encode()) {

@@ -26,11 +26,11 @@ import (
 // logNearlyFull is the fraction of its size limit at which the log causes a health warning.
 const logNearlyFull = 0.8
 
-// linkCondition describes the state of a link. Unless the link works or is removed, the field "what" describes the problem, and
-// the field "next" gives advice.
+// linkCondition describes the state of a link. Unless the link works or is removed, problem describes what is wrong, and advice
+// says what to do.
 type linkCondition struct {
 	region.Status
-	state, what, next string
+	state, problem, advice string
 }
 
 // Report describes the region, or returns nil without links. Only the leader of ledger 0 knows the state of the links.
@@ -53,8 +53,8 @@ func (s *Regions) Report() *trouble.Region {
 			ErasureDue: slices.Contains(unpurged, c.Region),
 		}
 
-		if c.what != "" {
-			l.Problem = fmt.Sprintf("%s %s: %s. %s", trouble.AreaRegion, c.Region, c.what, c.next)
+		if c.problem != "" {
+			l.Problem = fmt.Sprintf("%s %s: %s. %s", trouble.AreaRegion, c.Region, c.problem, c.advice)
 		}
 
 		report.Links = append(report.Links, l)
@@ -89,17 +89,17 @@ func (s *Regions) conditions(st *state) (all []linkCondition) {
 			continue
 		case other == nil:
 			c.state = trouble.LinkConnecting
-			c.what = "its link has not begun"
-			c.next = "It begins when the leader of the ledger has its address, and all silos have a build with a global variable"
+			c.problem = "its link has not begun"
+			c.advice = "It begins when the leader of the ledger has its address, and all silos have a build with a global variable"
 		case other.Removed:
 			c.state = trouble.LinkRemoved
 		case i < 0:
 			c.state = trouble.LinkUnknown
-			c.what = "no silo runs its link"
-			c.next = "The leader of the ledger begins it within a second. If this lasts, see whether there is a leader"
+			c.problem = "no silo runs its link"
+			c.advice = "The leader of the ledger begins it within a second. If this lasts, see whether there is a leader"
 		default:
 			c.Status = running[i]
-			c.state, c.what, c.next = describeLink(c.Status)
+			c.state, c.problem, c.advice = describeLink(c.Status)
 			if c.state == trouble.LinkWorks || c.state == trouble.LinkCatchingUp {
 				c.markCatchingUp(st)
 			}
@@ -116,19 +116,19 @@ func (c *linkCondition) markCatchingUp(st *state) {
 	switch {
 	case slices.Contains(st.record.Repair.From, c.Region):
 		c.state = trouble.LinkCatchingUp
-		c.what = "this region may have lost replicas of global variables, and fetches its states to repair them"
-		c.next = "This resolves by itself. If it lasts, see siloctl status in that region, and upgrade it if it runs an earlier release"
+		c.problem = "this region may have lost replicas of global variables, and fetches its states to repair them"
+		c.advice = "This resolves by itself. If it lasts, see siloctl status in that region, and upgrade it if it runs an earlier release"
 	case c.state == trouble.LinkCatchingUp:
 	case slices.Contains(st.record.Awaited(&st.Region), c.Region), c.Behind > 0 && (!c.CaughtUp || c.Lag >= health.TroubleAfter || st.record.Waits(&st.Region)):
 		c.state = trouble.LinkCatchingUp
-		c.what = "this region fetches writes that it lacks"
-		c.next = "This resolves by itself. If it lasts, check the bandwidth between the regions"
+		c.problem = "this region fetches writes that it lacks"
+		c.advice = "This resolves by itself. If it lasts, check the bandwidth between the regions"
 	}
 }
 
 // describeLink describes a running link. Proxies end streams from time to time, so a link that reconnects within seconds counts
 // as working.
-func describeLink(l region.Status) (state, what, next string) {
+func describeLink(l region.Status) (state, problem, advice string) {
 	var cause commit.LinkCause
 	if l.Pause != nil {
 		cause = l.Pause.Cause
@@ -160,8 +160,8 @@ func (s *Regions) examine(f *wire.Findings) {
 
 	st := s.state.Load()
 	r := &st.Region
-	report := func(name, what, next string, since time.Time) {
-		f.Trouble(wire.Trouble{Area: trouble.AreaRegion, Name: name, What: what, Next: next, Since: since})
+	report := func(name, problem, advice string, since time.Time) {
+		f.Trouble(wire.Trouble{Area: trouble.AreaRegion, Name: name, What: problem, Next: advice, Since: since})
 	}
 	switch {
 	case st.record.Waits(r):
@@ -175,13 +175,13 @@ func (s *Regions) examine(f *wire.Findings) {
 		// With a zero time, a health warning counts from when it was first found.
 		switch c.state {
 		case trouble.LinkConnecting, trouble.LinkCatchingUp:
-			report(c.Region, c.what, c.next, time.Time{})
+			report(c.Region, c.problem, c.advice, time.Time{})
 		case trouble.LinkSilent, trouble.LinkPaused:
 			duration := max(c.PausedFor, c.Silence)
 			if c.Stuck { // such a link is never paused for long
 				duration = max(c.Lag, health.TroubleAfter)
 			}
-			report(c.Region, c.what, c.next, time.Now().Add(-duration))
+			report(c.Region, c.problem, c.advice, time.Now().Add(-duration))
 		}
 	}
 

@@ -57,7 +57,7 @@ func (r republisher) Loss(ctx context.Context) (variablehost.Loss, error) {
 	}
 
 	// An outage becomes a loss if the silos that are down are removed. A leader of release 0.5 has recorded losses without a
-	// position, which the next review adds.
+	// position, which the next reconciliation adds.
 	repair := r.readState().record.Repair
 	lacksPosition := repair.Losses > 0 && repair.LostAt == 0
 	mayGrow := repair.Outage || lacksPosition || repair.Overlooks(r.facts(nil, r.Views.Current()))

@@ -146,9 +146,9 @@ func (s *Regions) examineWatches(f *wire.Findings) {
 
 	for _, other := range r.Others {
 		name := other.ID.Name
-		report := func(applies bool, what, next string) {
+		report := func(applies bool, description, advice string) {
 			if applies && !other.Removed {
-				f.Trouble(wire.Trouble{Area: trouble.AreaRegion, Name: name, What: what, Next: next})
+				f.Trouble(wire.Trouble{Area: trouble.AreaRegion, Name: name, What: description, Next: advice})
 			}
 		}
 

@@ -10,13 +10,12 @@
 //
 // The [glossary] defines the common terms. This package also uses these:
 //   - A figure, in exported names, is the value of a metric.
-//   - A station is one running instance of a dataflow operator. A link carries an operator's output to a station or a view,
-//     unless it is called a link between silos or regions.
-//   - A survey is a scan of all grains, or all stations, of this silo.
+//   - An instance (Station in the API) is one running copy of a dataflow operator. A link carries an operator's output to an
+//     instance or a view, unless it is called a link between silos or regions.
 //   - A probe is a request that one silo sends to another while a live page is open, to test whether they can reach each other.
 //   - Undeclared data is data that is stored for a kind that the build does not have.
 //   - A kind is the declared name of a grain type or of a variable.
-//   - An output is what one dataflow operator produces. Surveys identify it by its Node.
+//   - An output is what one dataflow operator produces. It is identified by its Node.
 //   - A member is live unless the membership marks it as dead. view.Table.Keepers returns the members that store variables: those
 //     that are serving or leaving, and those whose stores still vote.
 //   - A log is a Raft group: the membership log or a ledger. Only its leader knows which replicas respond and are up to date.

@@ -2,25 +2,25 @@ package reports
 
 import "github.com/martinelli-go/martinelli/cluster/link"
 
-// reportGraph adds this silo's instances of operators (stations) and their links to r. Only administrators learn why an
-// operator has failed: the text may quote an element, which may be personal data.
+// reportGraph adds this silo's instances of operators and their links to r. Only administrators learn why an operator has failed:
+// the text may quote an element, which may be personal data.
 func (s *Reporter) reportGraph(r *link.ReportFlow, isAdmin bool) {
-	survey := s.Hosts.Flows.Survey()
-	r.Declared = survey.Declared
+	scan := s.Hosts.Flows.Survey()
+	r.Declared = scan.Declared
 
-	for _, x := range survey.Stations {
-		station := link.ReportStation{
+	for _, x := range scan.Stations {
+		instance := link.ReportStation{
 			Site: link.ReportSite(x.Site), Kind: x.Kind, Code: x.Code,
 			Ready: x.Ready, Counted: x.Counted, Elements: uint64(x.Elements), Failed: x.Failure != nil,
 		}
-		if station.Failed && isAdmin {
-			station.Failure = x.Failure.Error()
+		if instance.Failed && isAdmin {
+			instance.Failure = x.Failure.Error()
 		}
 
-		r.Stations = append(r.Stations, station)
+		r.Stations = append(r.Stations, instance)
 	}
 
-	for _, l := range survey.Links {
+	for _, l := range scan.Links {
 		r.Links = append(r.Links, link.ReportLink{
 			ID: l.ID, From: link.ReportSite(l.From), To: link.ReportSite(l.To), Silo: l.Silo,
 			Elements: uint64(l.Elements), Delay: l.Delay, Queued: l.Queued, Behind: l.Behind, Cut: l.Cut,

@@ -37,18 +37,18 @@ func (s *Reporter) reportLive(ctx context.Context, from actor.Peer, request link
 		return s.Self.Peers.With(link.ServiceReport).Request(ctx, target, request.Append(nil))
 	}
 
-	figures, err := s.LiveFigures(request.Keys).Encode(s.MaxMessage + link.Overhead/2)
+	metrics, err := s.LiveFigures(request.Keys).Encode(s.MaxMessage + link.Overhead/2)
 	if err != nil {
 		return nil, err
 	}
 
-	return (&link.Report{Silo: s.Self.ID, Live: figures}).Append(nil), nil
+	return (&link.Report{Silo: s.Self.ID, Live: metrics}).Append(nil), nil
 }
 
 const (
 	maxHotGrains = 10 // how many of the busiest grains the page receives
-	// maxSurveyedGrains is the maximum number of grains for which the silo scans all of them for a live page, once per second.
-	maxSurveyedGrains = 50_000
+	// maxScannedGrains is the maximum number of grains for which the silo scans all of them for a live page, once per second.
+	maxScannedGrains = 50_000
 )
 
 // LiveFigures returns the metrics that the live page shows. Calling it also makes the silo probe the other silos. Unless withKeys
@@ -67,10 +67,10 @@ func (s *Reporter) LiveFigures(withKeys bool) *live.Figures {
 		Peers: s.LiveState.probes.runRound(s.Life.Context(), s.Self), Outputs: s.outputs(),
 	}
 
-	healthWarnings, figures := s.Health.Examine()
+	healthWarnings, metrics := s.Health.Examine()
 	f.Troubles = s.limitWarnings(healthWarnings)
-	if i := slices.IndexFunc(figures, func(f wire.Figure) bool { return f.Name == "martinelli_backup_age_seconds" }); i >= 0 {
-		f.BackupAge = &figures[i].Value
+	if i := slices.IndexFunc(metrics, func(f wire.Figure) bool { return f.Name == "martinelli_backup_age_seconds" }); i >= 0 {
+		f.BackupAge = &metrics[i].Value
 	}
 
 	for _, r := range s.Self.Views.Current().CurrentRelocations() {
@@ -94,7 +94,7 @@ func (s *Reporter) LiveFigures(withKeys bool) *live.Figures {
 		f.Hot = append(f.Hot, live.HotGrain{Grain: live.Grain{Kind: g.ID.Kind(), Key: truncate(g.ID.Key())}, Calls: g.Calls})
 	}
 
-	if f.Grains <= maxSurveyedGrains {
+	if f.Grains <= maxScannedGrains {
 		for _, t := range s.Hosts.Grains.Survey(1).Turns {
 			f.Longest = &live.Turn{Grain: live.Grain{Kind: t.Kind, Key: truncate(t.Key)}, Method: t.Method, Seconds: t.For.Seconds()}
 		}
@@ -123,7 +123,7 @@ func truncate(text string) string {
 
 // outputs describes the dataflow outputs that this silo computes or subscribes to.
 func (s *Reporter) outputs() []live.Output {
-	survey, elements := s.LiveState.elements.survey(s.Hosts.Flows)
+	scan, elements := s.LiveState.elements.scan(s.Hosts.Flows)
 	byName := map[string]live.Output{}
 	update := func(name string, apply func(*live.Output)) {
 		o := byName[name]
@@ -133,10 +133,10 @@ func (s *Reporter) outputs() []live.Output {
 		byName[name] = o
 	}
 
-	for _, x := range survey.Stations {
+	for _, x := range scan.Stations {
 		update(x.Node, func(o *live.Output) {
-			// An output may have several stations. The Kind of a "gather" station is used as the operator's name only if there is
-			// no other station.
+			// An output may have several operator instances. The Kind of a "gather" instance is used as the operator's name only
+			// if there is no other instance.
 			if o.Operator == "" || x.Kind != "gather" {
 				o.Operator = x.Kind
 			}
@@ -146,7 +146,7 @@ func (s *Reporter) outputs() []live.Output {
 		})
 	}
 
-	for _, l := range survey.Links {
+	for _, l := range scan.Links {
 		update(l.From.Node, func(o *live.Output) {
 			o.Cut = o.Cut || l.Cut
 			if l.Queued { // otherwise the delay belongs to an old change
@@ -165,7 +165,7 @@ func (s *Reporter) outputs() []live.Output {
 }
 
 // elementCounter counts the elements that have arrived over dataflow links, per output. Each link has its own count, and links
-// come and go, so elementCounter sums their increases. Elements that arrive between the last survey and the end of a link are not
+// come and go, so elementCounter sums their increases. Elements that arrive between the last scan and the end of a link are not
 // counted.
 type elementCounter struct {
 	mu       sync.Mutex
@@ -173,7 +173,7 @@ type elementCounter struct {
 	byOutput map[string]uint64
 }
 
-func (r *elementCounter) survey(flows *flowhost.Host) (flowhost.Survey, map[string]uint64) {
+func (r *elementCounter) scan(flows *flowhost.Host) (flowhost.Survey, map[string]uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -181,13 +181,13 @@ func (r *elementCounter) survey(flows *flowhost.Host) (flowhost.Survey, map[stri
 		r.byOutput = map[string]uint64{}
 	}
 
-	survey := flows.Survey()
+	scan := flows.Survey()
 	previous := r.byLink
 	r.byLink = map[uint64]int64{}
-	for _, l := range survey.Links {
+	for _, l := range scan.Links {
 		r.byLink[l.ID] = l.Elements
 		r.byOutput[l.From.Node] += uint64(max(l.Elements-previous[l.ID], 0))
 	}
 
-	return survey, maps.Clone(r.byOutput)
+	return scan, maps.Clone(r.byOutput)
 }

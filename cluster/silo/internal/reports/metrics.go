@@ -89,15 +89,15 @@ func (s *Reporter) measureFlows(out Sink) {
 
 func (s *Reporter) measureCalls(out Sink) {
 	load := s.Hosts.Grains.Stats()
-	survey := s.Hosts.Grains.Survey(1)
+	scan := s.Hosts.Grains.Survey(1)
 	out.Counter("martinelli_calls_total",
 		"Calls that have reached grains here, including those that were refused or timed out in the queue.", s.Hosts.Grains.Arrived())
 	out.Gauge("martinelli_calls_active", "Calls that run or wait here.", float64(load.Calls))
 	out.Gauge("martinelli_calls_waiting", "Calls that wait here for their turn.", float64(load.Waiting))
-	out.Gauge("martinelli_queue_longest", "Length of the longest queue of calls at one grain here.", float64(survey.Queue))
+	out.Gauge("martinelli_queue_longest", "Length of the longest queue of calls at one grain here.", float64(scan.Queue))
 	longest := time.Duration(0)
-	if len(survey.Turns) > 0 {
-		longest = survey.Turns[0].For
+	if len(scan.Turns) > 0 {
+		longest = scan.Turns[0].For
 	}
 
 	out.Gauge("martinelli_turn_longest_seconds",
@@ -112,7 +112,7 @@ func (s *Reporter) measureCalls(out Sink) {
 		out.Counter("martinelli_calls_refused_total", refusedHelp, n, "reason", reason)
 	}
 
-	for kind, n := range survey.Kinds {
+	for kind, n := range scan.Kinds {
 		out.Gauge("martinelli_activations", "Grains that are in memory here, by kind.", float64(n), "kind", kind)
 	}
 
@@ -291,7 +291,7 @@ func (s *Reporter) measureQuotas(out Sink) {
 
 // measureHealth writes the metrics of health warnings and of background work.
 func (s *Reporter) measureHealth(out Sink) {
-	all, figures := s.Health.Examine()
+	all, metrics := s.Health.Examine()
 	out.Gauge("martinelli_troubles",
 		"Health warnings here: background work that has been failing for five seconds or longer. The command siloctl status describes them.", float64(len(all)))
 
@@ -308,21 +308,21 @@ func (s *Reporter) measureHealth(out Sink) {
 	compare := func(a, b wire.Figure) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), slices.Compare(a.Labels, b.Labels))
 	}
-	slices.SortFunc(figures, compare)
+	slices.SortFunc(metrics, compare)
 
 	// Several sources may report a metric with the same name and labels. Such values are summed and reported once.
-	for i, f := range figures {
+	for i, f := range metrics {
 		switch {
-		case i+1 < len(figures) && compare(f, figures[i+1]) == 0:
-			figures[i+1].Value += f.Value
+		case i+1 < len(metrics) && compare(f, metrics[i+1]) == 0:
+			metrics[i+1].Value += f.Value
 		case strings.HasSuffix(f.Name, "_total"):
 			out.Counter(f.Name, f.Help, uint64(f.Value), f.Labels...)
 		default:
 			out.Gauge(f.Name, f.Help, f.Value, f.Labels...)
 		}
 
-		if i+1 < len(figures) && figures[i+1].Name == f.Name {
-			figures[i+1].Help = f.Help // Prometheus accepts only one help text per name
+		if i+1 < len(metrics) && metrics[i+1].Name == f.Name {
+			metrics[i+1].Help = f.Help // Prometheus accepts only one help text per name
 		}
 	}
 }

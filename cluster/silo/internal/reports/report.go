@@ -139,12 +139,12 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 	}
 
 	if request.Grains {
-		survey := s.Hosts.Grains.Survey(maxReportedTurns)
-		r.Kinds = kindCounts(survey.Kinds)
+		scan := s.Hosts.Grains.Survey(maxReportedTurns)
+		r.Kinds = kindCounts(scan.Kinds)
 		r.Flow.Variables, r.Flow.Operators = kindCounts(s.Variables.Active()), kindCounts(s.Hosts.Flows.Operators())
 
 		isAdmin := s.Administrators.Include(from)
-		for _, t := range survey.Turns {
+		for _, t := range scan.Turns {
 			if !isAdmin { // keys may be personal data
 				t.Key = ""
 			}

@@ -34,10 +34,10 @@ func (s *Reporter) examineZones(f *wire.Findings) {
 		}
 
 		outages := 0
-		report := func(what string, count int) {
+		report := func(description string, count int) {
 			outages += max(count, 1)
 			f.Trouble(wire.Trouble{
-				Area: areaZone, Name: zone, What: "its loss would stop " + what, Count: count,
+				Area: areaZone, Name: zone, What: "its loss would stop " + description, Count: count,
 				Next: "Start the silos that are down. If all are up, add a third zone, or silos to the smaller zones",
 			})
 		}
@@ -118,8 +118,8 @@ func (s *Reporter) kindsLosingMajority(t *view.Table, silos []view.SiloID) (kind
 
 // examineZoneSettings warns about zone settings that do not have their intended effect.
 func examineZoneSettings(f *wire.Findings, t *view.Table, liveByZone map[string][]view.SiloID) {
-	report := func(name, what, remedy string, count int) {
-		f.Trouble(wire.Trouble{Area: areaZone, Name: name, What: what, Next: remedy, Count: count})
+	report := func(name, description, remedy string, count int) {
+		f.Trouble(wire.Trouble{Area: areaZone, Name: name, What: description, Next: remedy, Count: count})
 	}
 	switch withoutZone, leaderZones := len(liveByZone[""]), t.LeaderZones(); {
 	case withoutZone == len(t.Living()): // the cluster uses no zones

@@ -10,12 +10,11 @@
 // The [glossary] defines the common terms. This package also uses these:
 //   - An entry is what is appended to a ledger: one or more commands. A decision is the command that commits a transaction.
 //   - A client number is allocated by the ledger, and is the first part of the ids of one client's calls and transactions.
-//   - A cut is a snapshot read: the values at one moment, which a leader keeps for a read-only transaction.
+//   - A snapshot read (Cut in the API) returns the values at one moment, which a leader keeps for a read-only transaction.
 //   - An attempt is one execution of a transaction, and a notice is a message about an attempt. A wound is the notice that aborts
 //     an attempt in favour of an older transaction.
 //   - The Policy asks silo.Config.Authorize what a principal may do, and knows which principal owns each client number.
 //   - The coordinator of a transaction is the node that runs it and proposes its decision. The coordinator may be a client.
-//   - The form of an entry (commit.Form) is the lowest format that can read it.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package requests

@@ -93,8 +93,8 @@ func (s *Server) admitEntry(ctx context.Context, from actor.Peer, entry []byte) 
 	if err != nil {
 		return nil, err
 	}
-	if form := commit.Form(entry); form >= versions.FormatOfChecks && form > s.Membership.Format() {
-		return nil, fmt.Errorf("a silo with a copy of the ledger does not know entries of form %d. Upgrade or remove it: %w", form, wire.ErrNotExecuted)
+	if minFormat := commit.Form(entry); minFormat >= versions.FormatOfChecks && minFormat > s.Membership.Format() {
+		return nil, fmt.Errorf("a silo with a copy of the ledger does not know entries of form %d. Upgrade or remove it: %w", minFormat, wire.ErrNotExecuted)
 	}
 
 	hasRegister := false

@@ -159,7 +159,7 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 	now := time.Now()
 	partial := IsPartial(manifest, ledger, h)
 	h = h.Begin(pos, now, rand.Uint64())
-	h.Resumed = true // the ledger may have gone back in time
+	h.Resumed = true // the ledger may have been rolled back
 	h.Origins = append(h.Origins, history.Restore{
 		From: manifest.Cluster, Position: pos, At: now.UTC(), Cluster: cluster, View: s.Views.Current().Number, Partial: partial,
 	})

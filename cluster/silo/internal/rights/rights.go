@@ -60,7 +60,7 @@ type Config struct {
 type Rights struct {
 	Config
 
-	handoverRecorded, strandedRecorded atomic.Bool // whether the ledger has recorded that outcome of this incarnation's handover
+	handoverRecorded, failureRecorded atomic.Bool // whether the ledger has recorded that outcome of this incarnation's handover
 
 	mu                sync.Mutex
 	departureRecorded map[string]bool         // departed stores that the ledger has not released yet; false while RecordDeparture runs
@@ -306,9 +306,9 @@ func (s *Rights) SuccessorOf(ctx context.Context, owner crdt.Actor) (crdt.Actor,
 	return rec.Heir, nil
 }
 
-// Examine warns about withheld rights, once a write on this silo has needed them, and about stranded stores (see stranded.go).
+// Examine warns about withheld rights, once a write on this silo has needed them, and about failed handovers (see stranded.go).
 func (s *Rights) Examine(f *wire.Findings) {
-	s.examineStranded(f)
+	s.examineFailedHandovers(f)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

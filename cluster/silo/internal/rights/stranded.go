@@ -9,24 +9,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A store is stranded if its silo has stopped with writes to variables that may exist nowhere else. It remains stranded until a
-// later handover of the store succeeds. Only an administrator removes a stranded store.
+// This file records failed handovers. After a failed handover, a silo has stopped with writes to variables that may exist nowhere
+// else. Exported names call its store stranded. The record stays until a later handover of the store succeeds. Only an
+// administrator removes such a store.
 
 // NoteStranded records in the ledger that the handover of this incarnation has failed, and retries until ctx ends.
 func (s *Rights) NoteStranded(ctx context.Context) error {
-	return s.recordHandoverOutcome(ctx, &s.strandedRecorded, func(rec *record) { rec.Stranded = s.Self.Incarnation })
+	return s.recordHandoverOutcome(ctx, &s.failureRecorded, func(rec *record) { rec.Stranded = s.Self.Incarnation })
 }
 
 // HasNotedStranded reports whether NoteStranded has written its record.
-func (s *Rights) HasNotedStranded() bool { return s.strandedRecorded.Load() }
+func (s *Rights) HasNotedStranded() bool { return s.failureRecorded.Load() }
 
-// IsStranded reports whether a store is stranded.
+// IsStranded reports whether the last handover of a store has failed.
 func (s *Rights) IsStranded(store view.SiloID) bool {
 	rec, _ := s.readRecord(ActorOf(store))
 	return rec.Stranded > rec.Rested
 }
 
-// CheckStranded returns an error if a store is stranded.
+// CheckStranded returns an error if the last handover of a store has failed.
 func (s *Rights) CheckStranded(store view.SiloID) error {
 	if s.IsStranded(store) {
 		return fmt.Errorf("store %s has recorded that it could not hand its variables over", store)
@@ -35,8 +36,8 @@ func (s *Rights) CheckStranded(store view.SiloID) error {
 	return nil
 }
 
-// examineStranded reports the stranded stores whose silos are down.
-func (s *Rights) examineStranded(f *wire.Findings) {
+// examineFailedHandovers reports the stores whose handover has failed, and whose silos are down.
+func (s *Rights) examineFailedHandovers(f *wire.Findings) {
 	stores, _ := s.LedgerLog.Members()
 	table := s.Self.Views.Current()
 

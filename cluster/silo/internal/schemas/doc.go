@@ -1,5 +1,6 @@
-// Package schemas prevents a build from accessing data that it would misread. The Judge checks the build, and holds the silo's
-// copy of the cluster's schemas. The Exchange fetches the copies of other silos. The Record registers the build in ledger 0.
+// Package schemas prevents a build from accessing data that it would misread. The Judge checks the compatibility of the build,
+// and holds the silo's copy of the cluster's schemas. The Exchange fetches the copies of other silos. The Record registers the
+// build in ledger 0.
 //
 // The silo's copy is schemas.json in its data directory. Silos of earlier releases do not register themselves in the record, so
 // the other silos register those incarnations for them.

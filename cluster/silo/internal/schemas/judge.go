@@ -63,7 +63,7 @@ const (
 		"or give each migration its way back (//grain:migrate back) and keep the numbers of replicas. Until then go back to the previous build"
 )
 
-func newMisfit(differences []schema.Difference, advice string) *Misfit {
+func newIncompatibilityError(differences []schema.Difference, advice string) *Misfit {
 	e := &Misfit{Advice: advice}
 	for _, d := range differences {
 		e.Kinds, e.Differences = append(e.Kinds, d.Kind), append(e.Differences, d.Text)
@@ -85,7 +85,8 @@ type Config struct {
 	AcceptSchemas []string
 }
 
-// Judge checks the build of an incarnation against the cluster's schemas, and keeps the silo's copy of them.
+// Judge is the schema compatibility checker. It checks the build of an incarnation against the cluster's schemas, and keeps the
+// silo's copy of them.
 type Judge struct {
 	Config
 	checkedSerial atomic.Uint64 // the serial number of the newest record that the build was checked against
@@ -135,13 +136,13 @@ func (s *Judge) check(known builds.Known, isCurrent bool) error {
 	others := slices.DeleteFunc(slices.Clone(refused), func(d schema.Difference) bool { return d.Class == schema.Unconverted })
 	switch {
 	case slices.ContainsFunc(others, func(d schema.Difference) bool { return d.Class == schema.Regroups }):
-		return newMisfit(others, adviceRegroup)
+		return newIncompatibilityError(others, adviceRegroup)
 	case slices.ContainsFunc(others, func(d schema.Difference) bool { return d.Class != schema.TooNew }):
-		return newMisfit(others, adviceGoBack)
+		return newIncompatibilityError(others, adviceGoBack)
 	case len(others) > 0:
-		return newMisfit(others, adviceGoForward)
+		return newIncompatibilityError(others, adviceGoForward)
 	case len(refused) > 0 && isCurrent:
-		return newMisfit(refused, adviceUnconverted)
+		return newIncompatibilityError(refused, adviceUnconverted)
 	}
 
 	return nil
@@ -267,7 +268,7 @@ func (s *Judge) checkAlongside(ownStore *consensus.Store, known builds.Known, t 
 	for _, id := range stores {
 		if differences := known.Beside(id, t, s.Build, s.AcceptSchemas); len(differences) > 0 {
 			m, _ := t.Member(id)
-			e := newMisfit(differences, adviceMixedBuilds)
+			e := newIncompatibilityError(differences, adviceMixedBuilds)
 			e.Differences[len(differences)-1] += fmt.Sprintf(" (silo %s)", cmp.Or(m.Addr, ownStore.Where(string(id)), string(id)))
 			return e
 		}

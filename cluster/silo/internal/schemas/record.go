@@ -70,7 +70,7 @@ func (s *Record) Enter(ctx context.Context) error {
 	for {
 		pastDeadline := !deadline.IsZero() && time.Now().After(deadline)
 		err := s.tryToEnter(ctx, pastDeadline)
-		misfit, refused := errors.AsType[*Misfit](err)
+		incompatible, refused := errors.AsType[*Misfit](err)
 		switch {
 		case err == nil:
 			s.enterCounts = s.Blocks.Counts()
@@ -78,10 +78,10 @@ func (s *Record) Enter(ctx context.Context) error {
 			return nil
 			// An incompatibility with the data is final. An incompatibility with another silo's build is final only after the
 			// deadline.
-		case refused && (misfit.Advice != adviceMixedBuilds || pastDeadline), errors.As(err, new(*copyWriteError)):
+		case refused && (incompatible.Advice != adviceMixedBuilds || pastDeadline), errors.As(err, new(*copyWriteError)):
 			return err
 		case refused:
-			conflict = misfit
+			conflict = incompatible
 			if deadline.IsZero() {
 				deadline = time.Now().Add(4*s.Lease + s.Silence)
 			}
@@ -147,7 +147,7 @@ func (s *Record) tryToEnter(ctx context.Context, pastDeadline bool) error {
 	t := s.Self.Views.Current()
 	stores := s.Ledger.Silos()
 	if differences := s.Judge.Build.Regroups(t); len(differences) > 0 {
-		return newMisfit(differences, adviceRegroup)
+		return newIncompatibilityError(differences, adviceRegroup)
 	}
 
 	// Silos of earlier releases are registered in a separate write, which persists even if this build is refused. ErrStale then
@@ -174,7 +174,7 @@ func (s *Record) tryToEnter(ctx context.Context, pastDeadline bool) error {
 		return err
 	}
 	if differences := s.Linked(known, s.Judge.Build); len(differences) > 0 {
-		return newMisfit(differences, adviceLinked)
+		return newIncompatibilityError(differences, adviceLinked)
 	}
 
 	next := known.Enter(view.Run{ID: s.Self.ID, Incarnation: s.Self.Incarnation}, s.Judge.Build, stores)
@@ -309,7 +309,7 @@ func (s *Record) followRecord() error {
 		return d.Class != schema.TooNew || !slices.Contains(known.Kinds[d.Kind].Schemas, s.Judge.Build.Schemas[d.Kind].ID())
 	})
 	if len(tooNew) > 0 {
-		s.Life.Halt(newMisfit(tooNew, adviceGoForward))
+		s.Life.Halt(newIncompatibilityError(tooNew, adviceGoForward))
 	}
 
 	next, changed := known.Notice(s.Self.Views.Current(), s.Ledger.Silos())
@@ -325,9 +325,9 @@ func (s *Record) followRecord() error {
 
 // warn logs one line about the differences between this build and earlier builds that do not prevent it from starting.
 func (s *Record) warn(known builds.Known) {
-	verdict := known.Judge(s.Judge.Build, s.Judge.AcceptSchemas)
+	compatibility := known.Judge(s.Judge.Build, s.Judge.AcceptSchemas)
 	stored, _ := s.Variables.UndeclaredKinds() // an unreadable store terminates the silo anyway
-	missing := slices.Compact(slices.Sorted(slices.Values(append(verdict.Lacks, stored...))))
+	missing := slices.Compact(slices.Sorted(slices.Values(append(compatibility.Lacks, stored...))))
 
 	var sentences []string
 	add := func(names []string, format string) {
@@ -340,7 +340,7 @@ func (s *Record) warn(known builds.Known) {
 	add(s.Judge.Build.Undescribed, "the generated code of %s has no schema, so changes of their types are not checked: run go generate")
 	add(s.Judge.AcceptSchemas, "Config.AcceptSchemas switches the check of %s off: remove it when all silos have this build")
 
-	for _, d := range append(verdict.Accepted, verdict.Warned...) {
+	for _, d := range append(compatibility.Accepted, compatibility.Warned...) {
 		sentences = append(sentences, d.Text)
 	}
 

@@ -7,8 +7,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file rewrites the operations of one transaction on one variable. A draft is such an operation, as a replica has prepared
-// it.
+// This file rewrites the operations of one transaction on one variable. Each operation is in the form in which a replica has
+// prepared it.
 
 // restamper and admitter are implemented by the CRDT types of package variable. Only registers and maps implement restamper.
 type (
@@ -37,24 +37,24 @@ func restamp(lattice wire.Lattice, ops [][]byte, at int64) error {
 	}
 
 	original := slices.Clone(ops)
-	if err := restampDrafts(lattice, ops, at); err != nil {
+	if err := restampPreparedOps(lattice, ops, at); err != nil {
 		return err
 	}
 
-	return renameDrafts(lattice, original, ops)
+	return updateReferences(lattice, original, ops)
 }
 
-// restampDrafts visits the drafts from the last to the first, so that it knows what the later ones write.
-func restampDrafts(lattice wire.Lattice, drafts [][]byte, at int64) (err error) {
+// restampPreparedOps visits the operations from the last to the first, so that it knows what the later ones write.
+func restampPreparedOps(lattice wire.Lattice, preparedOps [][]byte, at int64) (err error) {
 	later := lattice.New()
-	for i, draft := range slices.Backward(drafts) {
-		drafts[i], err = admit(later, draft, &crdt.Stamps{At: at})
+	for i, preparedOp := range slices.Backward(preparedOps) {
+		preparedOps[i], err = admit(later, preparedOp, &crdt.Stamps{At: at})
 		if err != nil || i == 0 {
 			return err
 		}
 
 		// Each simulated effect uses its own actor, which no replica has, so that the dots of two deltas differ.
-		delta, _, err := lattice.Effect(crdt.FirstOverlay+crdt.Actor(i), nil, draft)
+		delta, _, err := lattice.Effect(crdt.FirstOverlay+crdt.Actor(i), nil, preparedOp)
 		if err == nil && len(delta) > 0 {
 			_, err = later.Join(delta)
 		}
@@ -67,21 +67,21 @@ func restampDrafts(lattice wire.Lattice, drafts [][]byte, at int64) (err error) 
 	return nil
 }
 
-// renameDrafts keeps the references between drafts valid. A draft that removes what an earlier draft has added refers to that
-// draft by a hash of its bytes (wire.ChangeNames), and restamping has changed those bytes.
-func renameDrafts(lattice wire.Lattice, original, drafts [][]byte) (err error) {
+// updateReferences keeps the references between operations valid. An operation that removes what an earlier operation has added
+// refers to that operation by a hash of its bytes (wire.ChangeNames), and restamping has changed those bytes.
+func updateReferences(lattice wire.Lattice, original, preparedOps [][]byte) (err error) {
 	var oldNames, newNames wire.ChangeNames
 	empty := lattice.New()
 	renamed := map[uint64]uint64{}
-	for i := range drafts {
+	for i := range preparedOps {
 		if i > 0 {
-			drafts[i], err = admit(empty, drafts[i], &crdt.Stamps{Renamed: renamed})
+			preparedOps[i], err = admit(empty, preparedOps[i], &crdt.Stamps{Renamed: renamed})
 			if err != nil {
 				return err
 			}
 		}
 
-		renamed[oldNames.Next(original[i])] = newNames.Next(drafts[i])
+		renamed[oldNames.Next(original[i])] = newNames.Next(preparedOps[i])
 	}
 
 	return nil

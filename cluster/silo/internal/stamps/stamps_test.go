@@ -109,21 +109,21 @@ func TestALexPairKeepsAChangeThatFollowsTheWriteOfItsFirstPart(t *testing.T) {
 	lattice := variable.OfKind(variable.Of[pair]("pair", variable.Global), codec).Variable().Lattice
 	draftActor := crdt.NewDraft().Actor
 
-	draft := func(first, second register) []byte {
+	preparedOp := func(first, second register) []byte {
 		p := crdt.NewLexPair(first, crdt.NewRegister(text))
 		p.ChangeSecond(func(r register) register { return r.Join(second) })
 		return codec.Append(nil, p)
 	}
 
-	drafts := [][]byte{
-		draft(crdt.NewRegister(text).Set(100, draftActor, "first"), nil),
-		draft(crdt.NewRegister(text).Set(100, crdt.BlockActor, "first"), crdt.NewRegister(text).Set(110, draftActor, "second")),
+	preparedOps := [][]byte{
+		preparedOp(crdt.NewRegister(text).Set(100, draftActor, "first"), nil),
+		preparedOp(crdt.NewRegister(text).Set(100, crdt.BlockActor, "first"), crdt.NewRegister(text).Set(110, draftActor, "second")),
 	}
-	require.NoError(t, restamp(lattice, drafts, 200))
+	require.NoError(t, restamp(lattice, preparedOps, 200))
 
 	state := crdt.NewLexPair(crdt.NewRegister(text), crdt.NewRegister(text))
 	var own []byte
-	for _, op := range drafts {
+	for _, op := range preparedOps {
 		encoded, newOwn, err := lattice.Effect(7, own, op)
 		require.NoError(t, err)
 		delta, err := codec.Decode(encoded)

@@ -282,7 +282,7 @@ func (d *Deletions) WatchDeletions(q wire.EventQuery, f watcher) (cancel func())
 	}
 }
 
-// DeletedLately reports whether a series of a key's events may have been sent before they were deleted. False positives are
+// DeletedLately reports whether a batch of a key's events may have been sent before they were deleted. False positives are
 // possible.
 func (d *Deletions) DeletedLately(key string) bool {
 	deletedAt := d.lastDeletion(key).Load()

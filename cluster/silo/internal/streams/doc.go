@@ -13,7 +13,6 @@
 //   - A dead letter (wire.Letter) is, in this package, an event whose delivery was abandoned.
 //   - A position is the number of an event in its stream. A mark is an element of a read that is not an event: wire.MarkPassed
 //     means that the query has no more events up to its position.
-//   - A series is a batch of events with the same key that travels to a grain in one call.
 //   - A view is, in this package, one version of the membership.
 //   - An embedded log runs a server inside each silo. A silo that stops hands its events over to the other silos.
 //   - Views.Lull is the clock by which in-memory tests skip idle periodic work: see package idle.

@@ -111,9 +111,9 @@ func (s *Streams) Deliver(log wire.EventLog, engine wire.Engine) {
 		Log: log, Examine: s.Health.Watch, Caller: wire.NewCaller(engine), Notes: s.notes, Logger: s.Self.Log, Idle: s.Self.Views.Lull.Await,
 		// Holds reports whether this silo holds the slot of an id and may start deliveries there, and returns the fencing token.
 		Holds: func(id wire.ID) (uint64, bool) {
-			standing := s.Membership.Standing()
-			g, ok := standing.Holds(id)
-			return g.Token, ok && standing.BeginBackground(g) == nil
+			servingState := s.Membership.Standing()
+			g, ok := servingState.Holds(id)
+			return g.Token, ok && servingState.BeginBackground(g) == nil
 		},
 		Watch: func(f func()) func() { return s.Self.Views.Subscribe(func(*view.Table) { f() }) },
 	}

@@ -25,7 +25,7 @@ func (s *Offers) HandOver(ctx context.Context) error {
 	}
 }
 
-// pendingOffer holds the pieces that have been collected for one silo.
+// pendingOffer holds the fragments that have been collected for one silo.
 type pendingOffer struct {
 	records []backup.Record
 	size    int
@@ -39,7 +39,7 @@ func (s *Offers) offerToActiveSilos(ctx context.Context) error {
 	}
 
 	pending := map[view.SiloID]pendingOffer{}
-	add := func(id wire.ID, piece []byte) error {
+	add := func(id wire.ID, fragment []byte) error {
 		order := table.Replicas(id, wire.Everywhere)
 		first := slices.IndexFunc(order, isReceiver)
 		if first < 0 {
@@ -48,8 +48,8 @@ func (s *Offers) offerToActiveSilos(ctx context.Context) error {
 
 		dest := order[first].ID
 		batch := pending[dest]
-		batch.records = append(batch.records, backup.Record{ID: id, State: bytes.Clone(piece)})
-		batch.size += len(id.Kind()) + len(id.Key()) + len(piece)
+		batch.records = append(batch.records, backup.Record{ID: id, State: bytes.Clone(fragment)})
+		batch.size += len(id.Kind()) + len(id.Key()) + len(fragment)
 		if batch.size < maxOfferBytes {
 			pending[dest] = batch
 			return ctx.Err()

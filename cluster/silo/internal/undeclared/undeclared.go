@@ -24,18 +24,18 @@ import (
 )
 
 // Replicas cannot compare a variable whose type they do not have. So whenever the set of silos that store variables changes, each
-// silo offers its pieces of undeclared variables to the replicas of those variables, and sends the pieces that are missing there.
-// The data then outlives the silos that stored it when its declaration was removed. A receiver that declares the kind joins the
-// pieces.
+// silo offers its fragments of undeclared variables to the replicas of those variables, and sends the fragments that are missing
+// there. The data then outlives the silos that stored it when its declaration was removed. A receiver that declares the kind
+// joins the fragments.
 
 // A request to link.ServiceUndeclared is one of these bytes, followed by variable records in the format of a backup.
 const (
-	offerPieces = 1 // each record has the hash of a piece; the answer has a byte for each, which is 1 if it is wanted
-	storePieces = 2 // each record has a piece; the answer comes when all are durable
+	offerFragments = 1 // each record has the hash of a fragment; the answer has a byte for each, which is 1 if it is wanted
+	storeFragments = 2 // each record has a fragment; the answer comes when all are durable
 )
 
 const (
-	// maxOfferBytes is how many bytes of pieces are offered at a time, unless a single piece is larger.
+	// maxOfferBytes is how many bytes of fragments are offered at a time, unless a single fragment is larger.
 	maxOfferBytes = 1 << 20
 	// offerTimeout bounds one offer and its transfer.
 	offerTimeout = time.Minute
@@ -90,7 +90,7 @@ func (s *Offers) Spread() {
 	}
 }
 
-// OfferUntilDone returns when the live replicas of all undeclared variables have this silo's pieces, or when ctx ends.
+// OfferUntilDone returns when the live replicas of all undeclared variables have this silo's fragments, or when ctx ends.
 func (s *Offers) OfferUntilDone(ctx context.Context) {
 	for delay := minBackoff; ; delay = backoff.Next(delay, maxBackoff) {
 		err := s.offerAll(ctx)
@@ -104,7 +104,7 @@ func (s *Offers) OfferUntilDone(ctx context.Context) {
 	}
 }
 
-// offerAll offers all pieces to each silo that has not been offered them yet.
+// offerAll offers all fragments to each silo that has not been offered them yet.
 func (s *Offers) offerAll(ctx context.Context) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,18 +133,18 @@ func (s *Offers) offerAll(ctx context.Context) (err error) {
 	return err
 }
 
-// offerTo sends a silo the pieces of the variables that it is a replica of.
+// offerTo sends a silo the fragments of the variables that it is a replica of.
 func (s *Offers) offerTo(ctx context.Context, t *view.Table, dest view.SiloID) error {
 	var batch []backup.Record
 	var firstErr error // one failed batch does not stop the remaining batches
 	size := 0
-	err := s.Variables.Undeclared(func(id wire.ID, piece []byte) error {
+	err := s.Variables.Undeclared(func(id wire.ID, fragment []byte) error {
 		if !t.IsReplica(id, view.DefaultReplicas, dest) {
 			return ctx.Err()
 		}
 
-		batch = append(batch, backup.Record{ID: id, State: bytes.Clone(piece)})
-		size += len(id.Kind()) + len(id.Key()) + len(piece)
+		batch = append(batch, backup.Record{ID: id, State: bytes.Clone(fragment)})
+		size += len(id.Kind()) + len(id.Key()) + len(fragment)
 		if size >= maxOfferBytes {
 			if err := s.offer(ctx, dest, batch); firstErr == nil {
 				firstErr = err
@@ -165,13 +165,13 @@ func (s *Offers) offerTo(ctx context.Context, t *view.Table, dest view.SiloID) e
 	return errors.Join(firstErr, err)
 }
 
-// offer sends the hashes of a batch of pieces to dest, and then the pieces that dest wants.
+// offer sends the hashes of a batch of fragments to dest, and then the fragments that dest wants.
 func (s *Offers) offer(ctx context.Context, dest view.SiloID, batch []backup.Record) error {
 	ctx, cancel := context.WithTimeout(ctx, offerTimeout)
 	defer cancel()
 
 	peers := s.Self.Peers.With(link.ServiceUndeclared)
-	request := []byte{offerPieces}
+	request := []byte{offerFragments}
 	for _, r := range batch {
 		request = backup.AppendRecord(request, r.ID, binary.BigEndian.AppendUint64(nil, variablehost.PieceHash(r.State)))
 	}
@@ -184,7 +184,7 @@ func (s *Offers) offer(ctx context.Context, dest view.SiloID, batch []backup.Rec
 		return fmt.Errorf("its answer is about %d pieces of %d", len(wanted), len(batch))
 	}
 
-	request = []byte{storePieces}
+	request = []byte{storeFragments}
 	for i, r := range batch {
 		if wanted[i] == 1 {
 			request = backup.AppendRecord(request, r.ID, r.State)
@@ -198,10 +198,10 @@ func (s *Offers) offer(ctx context.Context, dest view.SiloID, batch []backup.Rec
 	return err
 }
 
-// Serve is the handler of link.ServiceUndeclared. Variables.Load stores a piece, and Loaded waits until all are durable. The
-// pieces of one variable are adjacent in an offer, so the hashes of the local pieces are read only once per variable.
+// Serve is the handler of link.ServiceUndeclared. Variables.Load stores a fragment, and Loaded waits until all are durable. The
+// fragments of one variable are adjacent in an offer, so the hashes of the local fragments are read only once per variable.
 func (s *Offers) Serve(ctx context.Context, request []byte) (wanted []byte, err error) {
-	if len(request) == 0 || request[0] != offerPieces && request[0] != storePieces {
+	if len(request) == 0 || request[0] != offerFragments && request[0] != storeFragments {
 		return nil, errors.New("this silo does not know that request about undeclared variables")
 	}
 
@@ -210,12 +210,12 @@ func (s *Offers) Serve(ctx context.Context, request []byte) (wanted []byte, err 
 	for records := bufio.NewReader(bytes.NewReader(request[1:])); ; {
 		r, err := backup.ReadRecord(records)
 		switch {
-		case errors.Is(err, io.EOF) && request[0] == storePieces:
+		case errors.Is(err, io.EOF) && request[0] == storeFragments:
 			return nil, s.Variables.Loaded(ctx)
 		case errors.Is(err, io.EOF):
 			return wanted, nil
 		case err != nil:
-		case request[0] == storePieces:
+		case request[0] == storeFragments:
 			err = s.Variables.Load(r.ID, r.State)
 		case len(r.State) != 8:
 			err = fmt.Errorf("the hash of a piece has %d bytes", len(r.State))

@@ -12,7 +12,6 @@
 //     one of these pairs.
 //   - A lattice is the CRDT type of a variable. A struct of lattices is a variable with several fields, each a CRDT. A path
 //     identifies such a field by its field numbers.
-//   - The form of an entry (commit.Form) is the lowest format that can read it.
 //   - A kind is the declared name of a grain type, a variable, a view or a process.
 //   - A member counts in comparisons while it is live or its store votes. A dead voter is expected to return with the build that
 //     it had.

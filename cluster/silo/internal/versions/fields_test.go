@@ -27,7 +27,7 @@ func TestALedgerStopsAtAFieldThatOnlyOthersHave(t *testing.T) {
 	require.Equal(t, &commit.Unknown{Variable: "cards (field 3)"}, checkMissingFields(table, none, cards, own, []string{"/2", "/3"}))
 	require.NoError(t, checkMissingFields(table, none, cards, own, []string{"/9"}), "an invented field would stop every silo")
 
-	// A silo that has gone back replays its log before it has a view.
+	// A silo that was rolled back to an earlier build replays its log before it has a view.
 	later := func(string) []schema.Kind {
 		return []schema.Kind{{Types: map[string]wire.TypeSchema{"*Card": {Class: "lattice", Fields: []wire.FieldSchema{{Number: 2}, {Number: 3}}}}}}
 	}
