@@ -31,7 +31,7 @@ func TestACrossingOutlastsItsDeletedThreshold(t *testing.T) {
 	})
 }
 
-// overtaken is a turn whose variable is deleted while its replicas are aligned.
+// overtaken is a turn whose variable is deleted while its replicas are synchronized.
 type overtaken struct {
 	wire.Engine
 	wire.Fenced

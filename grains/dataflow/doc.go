@@ -109,7 +109,7 @@ package dataflow
 //   - A silo owns a key while it runs the process for that key. It loses the key when the key's slot moves to another silo.
 //   - A Rule is the declaration of a process. It has nothing to do with permissions.
 //   - An action is the application's function that an invariant or a trigger calls.
-//   - A crossing is one occasion on which the variable of an invariant reaches its threshold.
+//   - A threshold crossing, or crossing, is one occasion on which the variable of an invariant reaches its threshold.
 //   - A record is what a process stores for one key, so that another silo can continue from there.
 //   - A view is complete ("whole" in the names of exported methods) if no variable of its sources is unreachable.
 //   - A novelty is the part of a delta that was new to a replica. To join a delta is to merge it into a state.

@@ -25,7 +25,7 @@ func setFault(s *silo.Silo, name string) {
 	private(private(feeder, "hooks"), name).Elem().SetBool(true)
 }
 
-// isLocal reports whether a local station feeds the copy of a view at p.
+// isLocal reports whether a local instance feeds the copy of a view at p.
 func isLocal(t *testing.T, p wire.Place, node string) bool {
 	followed, err := wire.Of(p).Follow(t.Context(), node)
 	require.NoError(t, err)

@@ -11,7 +11,7 @@ import (
 )
 
 // An invariant is a process for each key of a family. Each run reads the variable's amount and the threshold, and compares
-// them with the key's stored record (crossings). A new crossing is saved as pending, then the action runs, and then the
+// them with the key's stored record (crossings). A new threshold crossing is saved as pending, then the action runs, and then the
 // record is saved as done. A silo that takes the key over finds a pending crossing, and runs its action again.
 
 // Limit lists the types that can be the threshold of an invariant: a constant, one register for all keys, or a register for each

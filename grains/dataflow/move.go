@@ -25,7 +25,7 @@ import (
 //
 // progress (move_progress.go) is the state of one key. load reads it from the record, and resume finishes a step that was
 // interrupted. Its Copy is the state that has been transferred. readMissing reads the old variable, and returns the rest in
-// pieces. transfer turns each piece into one step. Each step is recorded together with its writes, so any silo can continue from
+// chunks. transfer turns each chunk into one step. Each step is recorded together with its writes, so any silo can continue from
 // the record.
 
 // Move declares a process that migrates a variable to a variable of another type. It transfers the current contents and all
@@ -53,7 +53,7 @@ import (
 // the last such element is removed. A map or a register is written with the time of the old write, and a register is never
 // cleared. The move fails if it would shrink a GCounter. After a restart, a move continues from its copy.
 func Move[F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name string, from variable.Var[F], to variable.Var[T], convert func(A) B) Rule {
-	m := &move{source: from.Name, dest: to.Name, carrier: func(p variable.Place, _ string) (*variable.Carrier, error) {
+	m := &move{source: from.Name, dest: to.Name, newConverter: func(p variable.Place, _ string) (*variable.Carrier, error) {
 		return variable.NewCarrier(p, from.On(p), to.On(p), convert)
 	}}
 	r := Process(name, m.follow)
@@ -69,7 +69,7 @@ func Move[F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name str
 //	var move = dataflow.MoveEach("euros-to-cents", Euros, Cents, func(user string, n int64) int64 { return 100 * n })
 func MoveEach[K comparable, F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name string,
 	from variable.Family[K, F], to variable.Family[K, T], convert func(K, A) B) Rule {
-	m := &move{source: from.Name, dest: to.Name, isFamily: true, carrier: func(p variable.Place, key string) (*variable.Carrier, error) {
+	m := &move{source: from.Name, dest: to.Name, isFamily: true, newConverter: func(p variable.Place, key string) (*variable.Carrier, error) {
 		k, err := from.ParseKey(key)
 		if err != nil {
 			return nil, err
@@ -86,7 +86,7 @@ func MoveEach[K comparable, F variable.MoveSource[A], T variable.MoveTarget[B], 
 type move struct {
 	source, dest string
 	isFamily     bool
-	carrier      func(p variable.Place, key string) (*variable.Carrier, error)
+	newConverter func(p variable.Place, key string) (*variable.Carrier, error)
 }
 
 const (
@@ -251,8 +251,8 @@ func (m *move) isMoved(ctx context.Context, e wire.Engine, key string) (bool, er
 		return false, err
 	}
 
-	for piece := range missing {
-		if !p.Copy.Covers(piece) {
+	for chunk := range missing {
+		if !p.Copy.Covers(chunk) {
 			return false, nil
 		}
 	}

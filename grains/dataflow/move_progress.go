@@ -76,7 +76,7 @@ func (m *move) load(ctx context.Context, e wire.Engine, key string) (_ *progress
 		stepBytes:        maxStepBytes,
 		compactThreshold: compactSlack,
 	}
-	p.Carrier, err = m.carrier(wire.NewPlace(e), key)
+	p.Carrier, err = m.newConverter(wire.NewPlace(e), key)
 	if err != nil {
 		return nil, err
 	}
@@ -134,15 +134,15 @@ func (p *progress) trackDelta(entry string) {
 	p.deltaBytes = p.deltaBytes + len(entry) + entryOverhead
 }
 
-// readMissing reads the old variable, and returns the parts that p.Copy may lack, in pieces. The result is nil if the read shows
+// readMissing reads the old variable, and returns the parts that p.Copy may lack, in chunks. The result is nil if the read shows
 // no state.
-func (p *progress) readMissing(ctx context.Context, e wire.Engine) (pieces iter.Seq[[]byte], err error) {
-	var piecesErr error
-	err = e.Read(ctx, p.source, func(state wire.Object) { pieces, piecesErr = state.Pieces(p.Copy.FineDigest(), p.stepBytes) })
-	return pieces, errors.Join(err, piecesErr)
+func (p *progress) readMissing(ctx context.Context, e wire.Engine) (chunks iter.Seq[[]byte], err error) {
+	var chunksErr error
+	err = e.Read(ctx, p.source, func(state wire.Object) { chunks, chunksErr = state.Pieces(p.Copy.FineDigest(), p.stepBytes) })
+	return chunks, errors.Join(err, chunksErr)
 }
 
-// joinAndSplit joins new deltas of the old variable, and returns the result in pieces of one step each.
+// joinAndSplit joins new deltas of the old variable, and returns the result in chunks of one step each.
 func (p *progress) joinAndSplit(novelties [][]byte) (iter.Seq[[]byte], error) {
 	kind, _ := p.engine.Hosted(p.source.Kind())
 	joined := kind.Variable().Lattice.New()
@@ -170,13 +170,13 @@ func (p *progress) resume(ctx context.Context) error {
 	return p.finish(ctx, write)
 }
 
-// transfer performs a step for each piece that p.Copy lacks.
-func (p *progress) transfer(ctx context.Context, pieces iter.Seq[[]byte]) error {
-	for piece := range pieces {
-		if p.Copy.Covers(piece) {
+// transfer performs a step for each chunk that p.Copy lacks.
+func (p *progress) transfer(ctx context.Context, chunks iter.Seq[[]byte]) error {
+	for chunk := range chunks {
+		if p.Copy.Covers(chunk) {
 			continue
 		}
-		if err := p.advance(ctx, piece); err != nil {
+		if err := p.advance(ctx, chunk); err != nil {
 			return err
 		}
 	}
@@ -257,7 +257,7 @@ func (p *progress) checkHead(ctx context.Context) (err error) {
 	return err
 }
 
-// compact replaces the deltas with the pieces of their join, if the deltas take much more space. It adds before it removes, so it
+// compact replaces the deltas with the chunks of their join, if the deltas take much more space. It adds before it removes, so it
 // may be interrupted at any point. Its amortized cost is proportional to the cost of the steps.
 func (p *progress) compact(ctx context.Context) error {
 	if p.deltaBytes <= p.compactThreshold {
@@ -270,7 +270,7 @@ func (p *progress) compact(ctx context.Context) error {
 		return nil
 	}
 
-	pieces, err := p.Copy.Pieces(nil, p.stepBytes)
+	chunks, err := p.Copy.Pieces(nil, p.stepBytes)
 	if err != nil {
 		return err
 	}
@@ -279,9 +279,9 @@ func (p *progress) compact(ctx context.Context) error {
 	p.deltas = nil
 	p.deltaBytes = 0
 
-	for piece := range pieces {
+	for chunk := range chunks {
 		p.step++
-		entry := formatEntry(markDelta, p.step, piece)
+		entry := formatEntry(markDelta, p.step, chunk)
 		p.trackDelta(entry)
 
 		if err := p.commit(ctx, markHead, []string{entry}, nil, nil); err != nil {

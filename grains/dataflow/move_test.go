@@ -91,7 +91,7 @@ func TestAMoveThroughARollingUpgrade(t *testing.T) {
 		require.NoError(t, old.Hold(ctx, Words.On(old), Labels.On(old)))
 		old.Disconnect()
 
-		// A new device writes before the move does, and hands that in afterwards.
+		// A new device writes before the move does, and pushes that write afterwards.
 		time.Sleep(time.Second)
 		early := c.DeviceWith("ada", edge.Config{Grains: newKinds()})
 		early.Disconnect()

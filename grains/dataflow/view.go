@@ -154,15 +154,15 @@ func (v *View[E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 		kind, _ := v.engine.Hosted(v.name)
 		stopped := false
 		if err == nil {
-			err = f.Watch(ctx, func(born, died any, reset bool) bool {
+			err = f.Watch(ctx, func(added, removed any, reset bool) bool {
 				if node := kind.Node(); node != nil { // all watchers share the same elements, so copy them
-					born = node.Copy(born)
-					died = node.Copy(died)
+					added = node.Copy(added)
+					removed = node.Copy(removed)
 				}
 
 				c := Change[E]{Reset: reset, Local: v.Local()}
-				c.Born, _ = born.([]E)
-				c.Died, _ = died.([]E)
+				c.Born, _ = added.([]E)
+				c.Died, _ = removed.([]E)
 				stopped = !yield(c, nil)
 
 				return !stopped

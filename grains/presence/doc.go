@@ -53,6 +53,6 @@ package presence
 // # Terms
 //
 // A member is one participant in a room, from Enter to Leave. It shows a value, and watches the values of the others. A peer here
-// is another member as a watcher sees it. A room's version counts its changes. The message types are showing (the argument of
-// Show and Hide), watching (the argument of Watch) and news (the reply of Watch). A session is a connection through Silo.Edges or
-// Silo.API.
+// is another member as a watcher sees it. A room's version counts its changes. The message types are showRequest (the argument of
+// Show and Hide), watchRequest (the argument of Watch) and roomUpdate (the reply of Watch). A session is a connection through
+// Silo.Edges or Silo.API.

@@ -18,7 +18,7 @@ import (
 
 // This file is the caller's side of a room. Set only stores the value. One goroutine for each member, run, sends the newest value
 // and repeats it every renewInterval, until the member leaves. Others polls the room's Watch on its caller's goroutine, and
-// applies each reply (the type news) to its own copy of the peers.
+// applies each reply (a roomUpdate) to its own copy of the peers.
 
 const (
 	minInterval  = 50 * time.Millisecond // between two changes that a member sends, and between two that it fetches

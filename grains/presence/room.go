@@ -17,7 +17,7 @@ import (
 // This file is the grain of a room. It keeps an entry for each member, in memory only. Each change raises the room's version, and
 // Watch returns the entries that have changed since the watcher's version, or waits for a change. A value that is not renewed is
 // emptied, and its entry is removed later. All methods are readonly and run concurrently, so room.mu guards the state. The type
-// news (kind.go) is the reply of Watch.
+// roomUpdate (kind.go) is the reply of Watch.
 
 const (
 	// renewInterval is how often a member renews its value, and how long a watch waits.

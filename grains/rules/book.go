@@ -68,8 +68,8 @@ var (
 		"or rules.InBlockOf for a saga or a stream")
 )
 
-// verdict evaluates one request on the grain, variable or view id. It collects the reason why the rules have not allowed it.
-type verdict struct {
+// evaluation checks one request on the grain, variable or view id. It collects the reason why the rules have not allowed it.
+type evaluation struct {
 	*Book
 	ctx    context.Context
 	id     wire.ID
@@ -78,7 +78,7 @@ type verdict struct {
 
 // recordError keeps the first error, unless a later error means that a rule could not decide: that rule might have allowed the
 // request.
-func (v *verdict) recordError(err error) {
+func (v *evaluation) recordError(err error) {
 	if err != nil && (v.reason == nil || Undecided(err) && !Undecided(v.reason)) {
 		v.reason = err
 	}
@@ -91,7 +91,7 @@ func Undecided(err error) bool {
 }
 
 // allowsWhole reports whether one rule allows all of the request.
-func (v *verdict) allowsWhole(kind string, a action) bool {
+func (v *evaluation) allowsWhole(kind string, a action) bool {
 	for _, r := range v.index[ruleKey{kind, a}] {
 		allows, err := r.admit(v.ctx, v.id.Key())
 		v.recordError(err)
@@ -116,7 +116,7 @@ func (v *verdict) allowsWhole(kind string, a action) bool {
 type opaquePart struct{}
 
 // allowsEach reports whether each part is allowed by at least one of the filters.
-func (v *verdict) allowsEach(parts []any, filters ...partFilter) bool {
+func (v *evaluation) allowsEach(parts []any, filters ...partFilter) bool {
 	for _, part := range parts {
 		_, isOpaque := part.(opaquePart)
 		allowed := isOpaque && len(filters) > 0
@@ -136,7 +136,7 @@ func (v *verdict) allowsEach(parts []any, filters ...partFilter) bool {
 
 // allowsByParts reports whether rules allow everything that a write adds and removes. Different rules may allow different parts.
 // The operation is decoded only if the Who of at least one such rule has returned true.
-func (v *verdict) allowsByParts() bool {
+func (v *evaluation) allowsByParts() bool {
 	addFilters, addRule := v.matchingRules(actionAdd)
 	removeFilters, removeRule := v.matchingRules(actionRemove)
 	rule := cmp.Or(removeRule, addRule)
@@ -151,7 +151,7 @@ func (v *verdict) allowsByParts() bool {
 
 // allowsUpdate reports whether a write is an update of the records in a map with variable.MergeFields, and rules allow each field
 // that it changes.
-func (v *verdict) allowsUpdate() bool {
+func (v *evaluation) allowsUpdate() bool {
 	filters, rule := v.matchingRules(actionUpdate)
 	if rule == nil || wire.AskedOf(v.ctx).Early {
 		return rule != nil
@@ -172,7 +172,7 @@ func (v *verdict) allowsUpdate() bool {
 
 // matchingRules evaluates the Who of each rule about an action on the variable. It returns the part filters of the rules whose
 // Who has returned true, and the last such rule.
-func (v *verdict) matchingRules(a action) (filters []partFilter, last *Rule) {
+func (v *evaluation) matchingRules(a action) (filters []partFilter, last *Rule) {
 	for _, r := range v.index[ruleKey{v.id.Kind(), a}] {
 		allows, err := r.admit(v.ctx, v.id.Key())
 		v.recordError(err)
@@ -187,7 +187,7 @@ func (v *verdict) matchingRules(a action) (filters []partFilter, last *Rule) {
 
 // result returns the error for a request, or nil if it is allowed. If the rules about its kind have not allowed it, an Admin rule
 // still may. So may an Others rule, if the kind has no rules.
-func (v *verdict) result(allowed bool) error {
+func (v *evaluation) result(allowed bool) error {
 	if allowed || v.allowsWhole("", actionAdmin) || !v.hasRules[v.id.Kind()] && v.allowsWhole("", actionOthers) {
 		return nil
 	}
@@ -201,11 +201,11 @@ func (v *verdict) result(allowed bool) error {
 // MayAccess returns nil if a call or a write is allowed, and otherwise the reason for the denial. ctx must carry a wire.Asked.
 func (b *Book) MayAccess(ctx context.Context, a wire.Access) error {
 	if !a.Variable.IsZero() {
-		v := verdict{Book: b, ctx: ctx, id: a.Variable}
+		v := evaluation{Book: b, ctx: ctx, id: a.Variable}
 		return v.result(v.allowsWhole(a.Variable.Kind(), actionWrite) || v.allowsUpdate() || v.allowsByParts())
 	}
 
-	v := verdict{Book: b, ctx: ctx, id: a.Grain}
+	v := evaluation{Book: b, ctx: ctx, id: a.Grain}
 	if a.Method == "" {
 		return v.result(v.allowsWhole(a.Grain.Kind(), actionCommit))
 	}
@@ -223,7 +223,7 @@ func (b *Book) MayAccess(ctx context.Context, a wire.Access) error {
 
 // MayRead returns nil if a read is allowed, and otherwise the reason for the denial. ctx must carry a wire.Asked.
 func (b *Book) MayRead(ctx context.Context, r wire.Reading) error {
-	v := verdict{Book: b, ctx: ctx, id: r.Variable}
+	v := evaluation{Book: b, ctx: ctx, id: r.Variable}
 	switch {
 	case r.View != "":
 		v.id = wire.NewID(r.View, "")

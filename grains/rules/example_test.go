@@ -28,7 +28,7 @@ func Example() {
 	_ = all // give them to every silo, as silo.Config.Rules
 }
 
-// The members of a board hold and change all its notes. One function judges both the prefix and each key.
+// The members of a board hold and change all its notes. One function checks both the prefix and each key.
 func ExamplePrefix() {
 	member := func(ctx context.Context, r rules.Request[string]) (bool, error) {
 		board, _, complete := strings.Cut(r.Key, "/")

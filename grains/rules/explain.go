@@ -11,7 +11,7 @@ import (
 )
 
 // This file explains to administrators which rules caused a denial. A request is denied only if no applicable rule allows it, so
-// the explanation lists all the rules that a verdict (book.go) looks up.
+// the explanation lists all the rules that an evaluation (book.go) looks up.
 
 // callSite is the top of the call stack on which a rule was created.
 type callSite [8]uintptr

@@ -16,14 +16,15 @@ import (
 // the checks that set_engine.go and map_engine.go plug in.
 //
 // The caller specifies in the crdt.Admission whether the writer is untrusted (Stranger), and whether a device has prepared and
-// pushed the write (Handed). A check returns its results in the same struct. Refused is the verdict, and the fault Hopeless means
-// that no other replica would admit the write either. Changed reports that the check has corrected the operation. Work counts the
-// cost of the check. Mints records the highest dot of this replica that the state has seen, which the host then passes to Skip.
+// pushed the write (Handed). A check returns its results in the same struct. Refused holds the reason if the write is refused,
+// and the fault Hopeless means that no other replica would admit the write either. Changed reports that the check has corrected
+// the operation. Work counts the cost of the check. Mints records the highest dot of this replica that the state has seen, which
+// the host then passes to Skip.
 
 // errTypePanicked replaces the value of a panic. Its text is the same on all silos, because the ledger stores it.
 var errTypePanicked = errors.New("the operation makes its type panic")
 
-// Admit checks an operation against the state, and prepares it as Prepare does. It stores the verdict in a.Refused. It returns an
+// Admit checks an operation against the state, and prepares it as Prepare does. It stores a refusal in a.Refused. It returns an
 // error if the operation cannot be decoded, or if an untrusted writer's operation makes the type panic.
 func (o *object[L, O]) Admit(op []byte, a *crdt.Admission) (prepared []byte, err error) {
 	if a.Stranger {
@@ -59,7 +60,7 @@ func (r *typedOperations[L, D, O]) admitEncoded(state L, op []byte, a *crdt.Admi
 
 	r.admit(decodedOp, state, a)
 	if a.Stamps != nil {
-		a.Refused = nil // with Stamps, the state has only some deltas of the variable, so the verdict is meaningless
+		a.Refused = nil // with Stamps, the state has only some deltas of the variable, so a refusal is meaningless
 	}
 
 	if a.Refused != nil || a.Handed && !a.Changed {

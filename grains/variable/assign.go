@@ -13,10 +13,10 @@ import (
 // SetHandle.Assign makes a set contain exactly the given elements. An ordinary caller reads the set and writes the difference. A
 // dataflow process calls Assign in each turn, and must not undo the additions and removals of other writers. So it compares the
 // elements with its record (wire.Recorder) of the elements that it has assigned in earlier turns. In that record an element is
-// either written or doubtful. It is doubtful if its addition has begun or it is being retracted (removed because the process no
+// either written or uncertain. It is uncertain if its addition has begun or it is being retracted (removed because the process no
 // longer assigns it), so that a replica may or may not have it.
 //
-// A wire.OutputChange updates the record. Begun marks elements as doubtful before an addition, and Doubted does so before a
+// A wire.OutputChange updates the record. Begun marks elements as uncertain before an addition, and Doubted does so before a
 // removal. Written marks them as written, after the addition. The record stores each element as encoded by the build that wrote
 // it.
 
@@ -59,14 +59,14 @@ func hasKey[K comparable, V any](m map[K]V, k K) bool {
 // silo must neither leave behind elements that its predecessor wrote, nor add again elements that another writer removed. So the
 // order is:
 //
-//  1. Record the elements to add and those to retract as doubtful.
+//  1. Record the elements to add and those to retract as uncertain.
 //  2. Change the set.
 //  3. Record the added elements as written.
 //
-// A retracted element stays doubtful, so that it is removed again if another addition of it arrives from a replica. Occasionally
-// a turn asks all replicas, and the record forgets the doubtful elements that no replica has: see recordPruner.
+// A retracted element stays uncertain, so that it is removed again if another addition of it arrives from a replica. Occasionally
+// a turn asks all replicas, and the record forgets the uncertain elements that no replica has: see recordPruner.
 func (l *setLattice) assignByDifference(ctx context.Context, h base, recorder wire.Recorder, next map[string]encoding) error {
-	written, doubtful, err := recorder.Outputs(ctx, h.id)
+	written, uncertain, err := recorder.Outputs(ctx, h.id)
 	if err != nil {
 		return err
 	}
@@ -81,12 +81,12 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, recorder wi
 		op.Add = append(op.Add, next[b])
 		afterWrite.Written = append(afterWrite.Written, b)
 
-		// Record it even if it is already doubtful: that entry may belong to another turn, which may delete it from the record.
+		// Record it even if it is already uncertain: that entry may belong to another turn, which may delete it from the record.
 		beforeWrite.Begun = append(beforeWrite.Begun, b)
 	}
 
 	retract := map[string]encoding{} // the elements to retract
-	for _, record := range []map[string]struct{}{written, doubtful} {
+	for _, record := range []map[string]struct{}{written, uncertain} {
 		for b := range record {
 			if hasKey(next, b) {
 				continue
@@ -103,12 +103,12 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, recorder wi
 		}
 	}
 
-	// forgettable lists doubtful elements that may be forgotten if no replica has them. retracted lists written elements that the
+	// forgettable lists uncertain elements that may be forgotten if no replica has them. retracted lists written elements that the
 	// set contains, and that this turn removes. present is the part of retract that the set contains.
 	var forgettable, retracted []string
 	pruner, canForget := recorder.(recordPruner)
 	if canForget && len(op.Add) > 0 { // the record grows only with additions
-		forgettable = pruner.Ripe(h.id, max(minDoubtfulToForget, len(written)))
+		forgettable = pruner.Ripe(h.id, max(minUncertainToForget, len(written)))
 	}
 
 	var present map[string]struct{}
@@ -139,7 +139,7 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, recorder wi
 			}
 		}
 
-		// The element stays in the record as doubtful although it is removed. The set may contain it because of an addition that
+		// The element stays in the record as uncertain although it is removed. The set may contain it because of an addition that
 		// is older than the recorded one, and the recorded addition may still arrive from a replica.
 		if hasKey(written, b) {
 			beforeWrite.Doubted = append(beforeWrite.Doubted, b)
@@ -175,21 +175,21 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, recorder wi
 	}))
 }
 
-// recordPruner is a wire.Recorder that can drop doubtful elements from its record. The turn of a process on a silo implements
+// recordPruner is a wire.Recorder that can drop uncertain elements from its record. The turn of a process on a silo implements
 // it.
 type recordPruner interface {
 	// TookBack reports the retraction of elements that were recorded as written, and that the set contained.
 	TookBack(variable wire.ID, elems []string)
-	// Ripe returns the doubtful elements that are safe to forget because no write of them can still arrive, provided that there
-	// are more than threshold. Those are the elements that TookBack has reported, and any that have been doubtful for long
+	// Ripe returns the uncertain elements that are safe to forget because no write of them can still arrive, provided that there
+	// are more than threshold. Those are the elements that TookBack has reported, and any that have been uncertain for long
 	// enough.
 	Ripe(variable wire.ID, threshold int) []string
-	// Forget deletes doubtful elements from the record.
+	// Forget deletes uncertain elements from the record.
 	Forget(ctx context.Context, variable wire.ID, elems []string) error
 }
 
-// minDoubtfulToForget is the number of doubtful elements that justifies a request to all replicas.
-const minDoubtfulToForget = 32
+// minUncertainToForget is the number of uncertain elements that justifies a request to all replicas.
+const minUncertainToForget = 32
 
 // presentElements returns those of the elements that the set contains. The read makes the process run again when one of these
 // elements arrives from a replica, but not when they are removed, which the caller does next.

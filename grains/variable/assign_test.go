@@ -16,20 +16,20 @@ import (
 // process is the engine of a process's turn.
 type process struct {
 	*node
-	written, doubtful map[string]struct{}
-	did               []string // writes to the record, by what they say, and to the variable
-	tracked           int
-	cutAfterWrite     bool // the run ends when it has changed the variable
+	written, uncertain map[string]struct{}
+	did                []string // writes to the record, by what they say, and to the variable
+	tracked            int
+	cutAfterWrite      bool // the run ends when it has changed the variable
 }
 
 func newProcess() *process {
-	return &process{node: newNode(1), written: map[string]struct{}{}, doubtful: map[string]struct{}{}}
+	return &process{node: newNode(1), written: map[string]struct{}{}, uncertain: map[string]struct{}{}}
 }
 
 func (p *process) place() variable.Place { return wire.NewPlace(p) }
 
-func (p *process) Outputs(context.Context, wire.ID) (written, doubtful map[string]struct{}, err error) {
-	return maps.Clone(p.written), maps.Clone(p.doubtful), nil
+func (p *process) Outputs(context.Context, wire.ID) (written, uncertain map[string]struct{}, err error) {
+	return maps.Clone(p.written), maps.Clone(p.uncertain), nil
 }
 
 func (p *process) RecordOutputs(_ context.Context, _ wire.ID, c wire.OutputChange) error {
@@ -40,12 +40,12 @@ func (p *process) RecordOutputs(_ context.Context, _ wire.ID, c wire.OutputChang
 	}{{"begun", c.Begun, false, true}, {"written", c.Written, true, false}, {"doubted", c.Doubted, false, true}} {
 		for _, e := range part.of {
 			delete(p.written, e)
-			delete(p.doubtful, e)
+			delete(p.uncertain, e)
 			if part.written {
 				p.written[e] = struct{}{}
 			}
 			if part.doubts {
-				p.doubtful[e] = struct{}{}
+				p.uncertain[e] = struct{}{}
 			}
 
 			v, _ := text.Decode([]byte(e))
@@ -118,7 +118,7 @@ func TestAssignByDifference(t *testing.T) {
 	require.Equal(t, []string{"b", "c"}, p.held(t), "what others removed stays removed, and what they added stays")
 	require.Zero(t, p.tracked, "what a process only writes is nothing that it is run again for")
 
-	// What should be taken back and is not to be seen may come yet: the process is run again then.
+	// An element that must be retracted but is not visible may still arrive. The process then runs again.
 	require.Equal(t, []string{"doubted a", "doubted b", "write"}, p.assign(t))
 	require.Equal(t, []string{"c"}, p.held(t))
 	require.Positive(t, p.tracked)
@@ -129,10 +129,10 @@ func TestAssignByDifference(t *testing.T) {
 	require.Equal(t, []string{"c"}, p.held(t))
 	require.Empty(t, p.assign(t))
 	require.Empty(t, p.written)
-	require.Len(t, p.doubtful, 2)
+	require.Len(t, p.uncertain, 2)
 }
 
-// A write that was begun, and whose fate is unknown, is made again or taken back.
+// A write that was begun, and whose outcome is unknown, is repeated or retracted.
 func TestAssignAfterAFailure(t *testing.T) {
 	t.Parallel()
 	for _, arrived := range []bool{false, true} {
@@ -143,7 +143,7 @@ func TestAssignAfterAFailure(t *testing.T) {
 			require.ErrorIs(t, err, p.refuse)
 
 			p.refuse = nil
-			require.Len(t, p.doubtful, 1)
+			require.Len(t, p.uncertain, 1)
 			require.Empty(t, p.written)
 
 			if arrived {
@@ -154,20 +154,20 @@ func TestAssignAfterAFailure(t *testing.T) {
 				p.assign(t, "a")
 				require.Equal(t, []string{"a"}, p.held(t))
 				require.Len(t, p.written, 1)
-				require.Empty(t, p.doubtful)
+				require.Empty(t, p.uncertain)
 				continue
 			}
 
 			p.assign(t)
 			require.Empty(t, p.held(t))
 			require.Empty(t, p.written)
-			require.Len(t, p.doubtful, 1, "it may come yet")
+			require.Len(t, p.uncertain, 1, "it may come yet")
 		}
 	}
 }
 
-// A run that is cut off in the middle of taking something back leaves nothing that looks as if others had
-// removed it: the next run that wants it has it.
+// A run that is cut off while it retracts an element must not make it look as if another writer had removed it. The next run that
+// wants the element adds it.
 func TestAssignCutOffWhileTakingBack(t *testing.T) {
 	t.Parallel()
 

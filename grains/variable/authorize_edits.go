@@ -145,7 +145,7 @@ func inspectEdit[L sequence[L, V, C], V, C any](ctx context.Context, request *wi
 	}
 
 	// Peek omits the writer's recent and in-progress changes. Read includes them, and is tried if the check fails without them.
-	// readErr is the error of the read, and err is the verdict of inspect.
+	// readErr is the error of the read, and err is the result of inspect.
 	readErr := request.Place.Peek(ctx, request.Variable, inspect)
 	if readErr == nil && err != nil {
 		readErr = request.Place.Read(ctx, request.Variable, inspect)

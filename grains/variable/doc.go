@@ -274,7 +274,7 @@ package variable
 //   - A move is dataflow.Move, which transfers the changes of an old variable to a new one.
 //   - In texts and lists, each character or element has a position (crdt.Placement), which is attached to a parent position. A
 //     run (crdt.Run) is a range of consecutive ids. A shape (crdt.Shape) lists the positions, contents and deleted ids of an
-//     edit. The writer's pen (crdt.Pen) allocates the ids, and the pen's signature in the edit proves that the writer may use
+//     edit. The writer's id allocator (crdt.Pen) assigns the ids, and its signature in the edit proves that the writer may use
 //     them.
 //   - JoinTrace is a CRDT's Join that also reports the added and the removed items to callbacks.
 //   - Package meter counts the memory that untrusted bytes take, while a node decodes them in a trial run.

@@ -221,24 +221,25 @@ func copyOf[L crdt.Lattice[L]](ctx context.Context, h base) (state L, err error)
 }
 
 // draft calls change with a copy of the state and a minter for drafts. If the type may contain texts or lists, the minter has the
-// crdt.Pen of w, which allocates the ids of insertions.
+// id allocator (crdt.Pen) of w, which provides the ids of insertions.
 func (d *drafter[L]) draft(ctx context.Context, h base, w wire.Writer, change func(L, *crdt.Minter) (L, error)) (delta L, _ error) {
 	state, err := copyOf[L](ctx, h)
 	if err != nil {
 		return delta, err
 	}
 
-	// Without texts and lists no Pen is needed. A type that is not a crdt.Operation gets a minter that panics if it is used.
+	// Without texts and lists no id allocator is needed. A type that is not a crdt.Operation gets a minter that panics if it is
+	// used.
 	if !d.lattice.hasSequences || !isOperation[L]() {
 		return change(state, crdt.NewDraftOf[L]())
 	}
 
-	minter := penOf(h.id, w).Draft()
+	minter := idAllocatorOf(h.id, w).Draft()
 	delta, err = change(state, minter)
 
-	// The draft has inserted items with a device's Pen. A trial run may show that the ledger cannot translate another part of the
-	// draft (Online), so that it must go straight to a replica. Replicas do not accept ids from a device's Pen. So the change is
-	// made again, with a Pen that belongs to no device.
+	// The draft has inserted items with a device's id allocator. A trial run may show that the ledger cannot translate another
+	// part of the draft (Online), so that it must go straight to a replica. Replicas do not accept ids from a device's id
+	// allocator. So the change is made again, with an allocator that belongs to no device.
 	if err == nil && w.Principal != "" && minter.Inserts() && d.lattice.Sequences(d.lattice.ops.Append(nil, delta)).Online != "" {
 		return d.draft(ctx, h, wire.Writer{}, change)
 	}

@@ -63,10 +63,10 @@ type TextEditor struct {
 
 // batch is a group of edits that are sent as one change.
 type batch struct {
-	pen   *crdt.Pen // allocated the ids of its insertions; nil once the batch is being sent and accepts no more edits
-	delta *crdt.Text
-	bytes int
-	sent  chan struct{}
+	idAllocator *crdt.Pen // allocated the ids of its insertions; nil once the batch is being sent and accepts no more edits
+	delta       *crdt.Text
+	bytes       int
+	sent        chan struct{}
 }
 
 const (
@@ -138,7 +138,7 @@ func (e *TextEditor) splice(s crdt.Splice, merge bool) error {
 			return nil, err
 		}
 
-		// If a replacement were sent in pieces, its deletion could take effect although its insertion is refused.
+		// If a replacement were sent in chunks, its deletion could take effect although its insertion is refused.
 		if size := len(delta.Append(nil)); size > e.maxChangeBytes && s.Insert != "" {
 			const advice = "variable %s: %w: the edit has %d bytes, and the limit is %d: make it in parts"
 			return nil, fmt.Errorf(advice, e.handle.id, wire.ErrTooLarge, size, e.maxChangeBytes)
@@ -170,19 +170,19 @@ func (e *TextEditor) apply(prepare func(*crdt.Minter) (*crdt.Text, error)) ([]cr
 		return nil, err
 	}
 
-	pen := e.handle.pen(e.ctx)
+	idAllocator := e.handle.idAllocator(e.ctx)
 	limit := wire.MaxChangeOf(e.handle.engine)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
 	e.maxChangeBytes = cmp.Or(limit, e.maxChangeBytes)
-	delta, err := prepare(pen.Draft())
+	delta, err := prepare(idAllocator.Draft())
 	if err != nil || delta.IsEmpty() {
 		return nil, err
 	}
 
 	// If incoming is going to replace the copy, it needs the edit too.
-	e.enqueue(pen, delta)
+	e.enqueue(idAllocator, delta)
 	if e.replaceOnPull {
 		e.incoming.Join(delta)
 	}
@@ -193,19 +193,20 @@ func (e *TextEditor) apply(prepare func(*crdt.Minter) (*crdt.Text, error)) ([]cr
 
 // enqueue queues an edit for sending. An edit that does not fit into a message, such as the Undo of a large deletion, is split
 // into several changes.
-func (e *TextEditor) enqueue(pen *crdt.Pen, delta *crdt.Text) {
+func (e *TextEditor) enqueue(idAllocator *crdt.Pen, delta *crdt.Text) {
 	if size := len(delta.Append(nil)); size <= e.maxChangeBytes {
-		e.addToBatch(pen, delta, size)
+		e.addToBatch(idAllocator, delta, size)
 		return
 	}
-	e.enqueuePieces(pen, delta.Shape())
+	e.enqueueChunks(idAllocator, delta.Shape())
 }
 
-func (e *TextEditor) addToBatch(pen *crdt.Pen, delta *crdt.Text, size int) {
+func (e *TextEditor) addToBatch(idAllocator *crdt.Pen, delta *crdt.Text, size int) {
 	maxBytes := min(maxBatchBytes, e.maxChangeBytes/2) // a join may be a little longer than its parts
-	// One change has the signature of one pen. A batch that is being sent has no pen, and so accepts no more edits either.
-	if n := len(e.unsent); n == 0 || e.unsent[n-1].pen != pen || e.unsent[n-1].bytes+size > maxBytes {
-		e.unsent = append(e.unsent, &batch{pen: pen, delta: crdt.NewText(), sent: make(chan struct{})})
+	// One change has the signature of one id allocator. A batch that is being sent has no allocator, and so accepts no more edits
+	// either.
+	if n := len(e.unsent); n == 0 || e.unsent[n-1].idAllocator != idAllocator || e.unsent[n-1].bytes+size > maxBytes {
+		e.unsent = append(e.unsent, &batch{idAllocator: idAllocator, delta: crdt.NewText(), sent: make(chan struct{})})
 	}
 
 	last := e.unsent[len(e.unsent)-1]
@@ -296,7 +297,7 @@ func (e *TextEditor) sendFirst() error {
 		return nil
 	}
 	first := e.unsent[0]
-	first.pen = nil
+	first.idAllocator = nil
 	e.mu.Unlock()
 
 	if err := e.write(first.delta.Append(nil)); err != nil {

@@ -18,7 +18,7 @@ var decimal = wire.Codec[int64]{ // keys in graphs are their texts
 	Decode: func(b []byte) (int64, error) { return strconv.ParseInt(string(b), 10, 64) },
 }
 
-// truth is what a variable's elements weigh, said by its states.
+// truth returns the weights of a variable's elements, computed from its states.
 func truth(t require.TestingT, n *node, id wire.ID) map[string]int64 {
 	state := n.object(id).State()
 	weights := map[string]int64{}
@@ -116,7 +116,7 @@ func TestFeedsTellEachBirthAndDeathOnce(t *testing.T) {
 	})
 }
 
-// A key that is none is refused, and the feed goes on as if nothing had come.
+// An invalid key is refused, and the feed goes on as if nothing had come.
 func TestFeedsRefuseKeysThatAreNone(t *testing.T) {
 	t.Parallel()
 

@@ -339,8 +339,8 @@ func (o *object[L, O]) CloseGaps(actor crdt.Actor, own []byte) ([]byte, error) {
 // prepareNothing is typedOperations.prepare for operations that observe nothing.
 func prepareNothing[L, O any](_ L, op O, _ int64) O { return op }
 
-// lateObserver returns a typedOperations.observeLate that calls observe with each state of the past. If needed is set, it skips
-// the operations for which needed returns false.
+// lateObserver returns a typedOperations.observeLate that calls observe with each state that earlier transactions have produced
+// (wire.Past). If needed is set, it skips the operations for which needed returns false.
 func lateObserver[L, O any](observe func(L, O) O, needed func(O) bool) func(O, wire.Past) (O, error) {
 	return func(op O, past wire.Past) (O, error) {
 		if needed != nil && !needed(op) {

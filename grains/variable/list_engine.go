@@ -82,7 +82,7 @@ func (d *listDrafter[L]) probeEnd(list L) (L, error) {
 func (d *listDrafter[L]) codec() any { return d.typedCodec }
 
 // append inserts elements at the end. fetchProbe returns the shape of an insertion there, with an id for each element. append
-// fills in the contents, and signs the delta with the signature of the pen that allocated the ids.
+// fills in the contents, and signs the delta with the signature of the allocator that provided the ids.
 func (d *listDrafter[L]) append(ctx context.Context, h base, elements []encoding) error {
 	if len(elements) == 0 {
 		return nil

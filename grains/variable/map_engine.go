@@ -183,8 +183,8 @@ func (l *mapLattice) write(ctx context.Context, h base, writes ...mapWrite) erro
 
 	if len(op.Remove) > 0 {
 		// The mask is sent as one more removal: the first key again, with the mask as a field.
-		if carrier, ok := l.elemType.maskCarrier(op.Remove[0].Key); ok {
-			op.Remove = append(op.Remove, mapRemove{Key: carrier, Timestamp: op.Remove[0].Timestamp})
+		if maskKey, ok := l.elemType.maskElement(op.Remove[0].Key); ok {
+			op.Remove = append(op.Remove, mapRemove{Key: maskKey, Timestamp: op.Remove[0].Timestamp})
 		}
 	}
 

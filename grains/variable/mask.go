@@ -259,27 +259,27 @@ func allInList(stored iter.Seq[string], list []string) bool {
 // repeats its first removed element at the end, with the mask as field 536870911 (maskField) of the element. Earlier releases
 // skip that field.
 
-// maskCarrier returns the element that carries this build's mask. It returns false if no mask is needed.
-func (s *elementType) maskCarrier(first string) (string, bool) {
+// maskElement returns the element that carries this build's mask. It returns false if no mask is needed.
+func (s *elementType) maskElement(first string) (string, bool) {
 	if s.scalar || s.mask() == "" {
 		return "", false
 	}
 	return string(wire.AppendString([]byte(first), maskField, s.mask())), true
 }
 
-// Mark returns the element that carries the mask. It exposes maskCarrier to package cluster/internal/front, which encodes
+// Mark returns the element that carries the mask. It exposes maskElement to package cluster/internal/front, which encodes
 // operations itself.
-func (l *setLattice) Mark(first string) (string, bool)   { return l.elemType.maskCarrier(first) }
-func (l *rwSetLattice) Mark(first string) (string, bool) { return l.elemType.maskCarrier(first) }
-func (l *mapLattice) Mark(first string) (string, bool)   { return l.elemType.maskCarrier(first) }
+func (l *setLattice) Mark(first string) (string, bool)   { return l.elemType.maskElement(first) }
+func (l *rwSetLattice) Mark(first string) (string, bool) { return l.elemType.maskElement(first) }
+func (l *mapLattice) Mark(first string) (string, bool)   { return l.elemType.maskElement(first) }
 
 // withMask returns the list of removals for an operation: the elements, followed by the element that carries the mask if one is
 // needed.
 func (s *elementType) withMask(removes []encoding) []string {
 	all := rawStrings(removes)
 	if len(all) > 0 {
-		if carrier, ok := s.maskCarrier(all[0]); ok {
-			all = append(all, carrier)
+		if element, ok := s.maskElement(all[0]); ok {
+			all = append(all, element)
 		}
 	}
 

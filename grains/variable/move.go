@@ -51,7 +51,7 @@ func (c *Carrier) Take(delta []byte, step int64) (write func(context.Context) er
 	return c.join(delta, step, true)
 }
 
-// NewCarrier returns a carrier whose copy is empty.
+// NewCarrier returns a Carrier whose copy is empty.
 func NewCarrier[A, B any](p Place, source MoveSource[A], dest MoveTarget[B], convert func(A) B) (*Carrier, error) {
 	l, err := hostedLattice(newBase(p, source.ID()))
 	if err != nil {

@@ -19,7 +19,7 @@ func TestAMoveCarriesARemovalWhateverItsFunctionReturns(t *testing.T) {
 	calls := int64(0)
 	from := prices.On(source.place())
 	to := prices.On(target.place())
-	carrier, err := variable.NewCarrier(source.place(), from, to, func(e entry) entry {
+	converter, err := variable.NewCarrier(source.place(), from, to, func(e entry) entry {
 		calls++
 		return entry{Key: e.Key, Value: e.Value + calls}
 	})
@@ -27,7 +27,7 @@ func TestAMoveCarriesARemovalWhateverItsFunctionReturns(t *testing.T) {
 
 	carry := func(err error) map[string]int64 {
 		require.NoError(t, err)
-		write, err := carrier.Take(source.made[len(source.made)-1].delta, int64(len(source.made)))
+		write, err := converter.Take(source.made[len(source.made)-1].delta, int64(len(source.made)))
 		require.NoError(t, err)
 		require.NoError(t, write(t.Context()))
 		all, err := to.All(t.Context())

@@ -20,7 +20,7 @@ func (t *typedLattice[L, O]) EffectAs(actor crdt.Actor, own, op []byte, n *crdt.
 }
 
 // effectAs applies an operation of a device. It turns a panic into an error, because the ledger applies the operation on all
-// silos. It also fails if the naming has found an observed dot that it cannot translate.
+// silos. It also fails if the crdt.Naming has found an observed dot that it cannot translate.
 func (t *typedLattice[L, O]) effectAs(actor crdt.Actor, own, op []byte, source origin) (delta, newOwn []byte, err error) {
 	defer func() {
 		if recover() != nil {

@@ -32,7 +32,7 @@ func newPair(t *testing.T, kinds ...wire.Kind) pairOfNodes {
 	return p
 }
 
-// meet brings to each what the other lacks, by digest, and says that they are equal then.
+// meet synchronizes the two replicas by their digests, and requires that they are then equal.
 func (p pairOfNodes) meet(id wire.ID) {
 	p.t.Helper()
 	for _, pair := range [][2]wire.Object{{p.a.object(id), p.b.object(id)}, {p.b.object(id), p.a.object(id)}} {
@@ -91,7 +91,7 @@ func everyType[L crdt.Lattice[L]](t *testing.T, name string, codec wire.Codec[L]
 	})
 }
 
-// harmless says that bytes which mean something else, or nothing, change nothing where they are refused, and
+// harmless checks that bytes which mean something else, or nothing, change nothing where they are refused, and
 // never panic.
 func harmless(t *testing.T, l wire.Lattice, o wire.Object, own []byte, known []made) {
 	rapid.Check(t, func(t *rapid.T) {

@@ -26,8 +26,8 @@ type sequence[L, V, C any] interface {
 	Changes(other L) []C
 }
 
-// newSequence returns the lattice of a text or a list. Its ids come from pens and not from the actor's minter, so it has no
-// gaps to close. Only a draft that deletes counts as depending on the state.
+// newSequence returns the lattice of a text or a list. Its ids come from id allocators (crdt.Pen) and not from the actor's
+// minter, so it has no gaps to close. Only a draft that deletes counts as depending on the state.
 func newSequence[L sequence[L, V, C], V, C any](codec wire.Codec[L]) *drafts[L] {
 	l := newDrafts(codec)
 	l.hasSequences = true
@@ -40,7 +40,7 @@ func newSequence[L sequence[L, V, C], V, C any](codec wire.Codec[L]) *drafts[L] 
 func edit[L crdt.Lattice[L]](ctx context.Context, h base, prepare func(state L, minter *crdt.Minter) (L, error)) error {
 	var delta L
 	var prepareErr error
-	minter := h.pen(ctx).Draft()
+	minter := h.idAllocator(ctx).Draft()
 	if err := read(withValidatedReads(ctx), h, func(state L) { delta, prepareErr = prepare(state, minter) }); err != nil {
 		return editReadError(err)
 	}
@@ -115,7 +115,7 @@ func fetchProbe[L sequence[L, V, C], V, C any](ctx context.Context, h base, q qu
 		return shape, first, crdt.Signature{}, fmt.Errorf("variable %s: %w: an answer with %d places", h.id, wire.ErrDecode, len(shape.Places))
 	}
 
-	first, signature := h.pen(ctx).Take(n)
+	first, signature := h.idAllocator(ctx).Take(n)
 	shape.Places[0].Run = crdt.Run{Actor: first.Actor, From: first.Counter, To: first.Counter + uint64(n) - 1}
 	shape.Places, shape.Contents = shape.Places[:min(n, 1)], nil // an edit that only deletes inserts no position
 

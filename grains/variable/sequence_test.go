@@ -86,7 +86,7 @@ func TestReplicasCheckEdits(t *testing.T) {
 	}
 }
 
-// Friends know the seed of a device, and only the ledger knows who hands a change in.
+// Friends know the seed of a device, and only the ledger knows who pushes a change.
 func TestReplicasTakeNoSeedOfADevice(t *testing.T) {
 	t.Parallel()
 	draft, err := crdt.NewText().Splice(crdt.NewPen("bob", 1, 0).Draft(), 0, 0, "x")

@@ -104,7 +104,7 @@ var errMergeFields = errors.New("its generated code does not agree with it about
 
 // checkGlobal returns an error if a variable with this lattice cannot be global.
 func checkGlobal(l wire.Lattice) error {
-	if _, lends := l.(wire.LendingLattice); lends {
+	if _, isBounded := l.(wire.LendingLattice); isBounded {
 		return errors.New("a bounded counter cannot be global, because a region that is cut off could not borrow rights. Give each region its own")
 	}
 	if typed, ok := l.(interface{ lacksEffect() bool }); ok && typed.lacksEffect() {

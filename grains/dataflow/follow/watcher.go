@@ -12,8 +12,8 @@ import (
 // queues the change for each Watcher. Each reader takes its changes on its own goroutine, in Watcher.Run or with Take. So a slow
 // reader does not delay the owner or other readers.
 //
-// A view is a collection of elements, and a copy is one node's replica of it. A change has the elements that were added (born)
-// and removed (died), each as a slice of the view's element type in an any. Reset reports that an operator has restarted, so Died
+// A view is a collection of elements, and a copy is one node's replica of it. A change has the elements that were added (Born)
+// and removed (Died), each as a slice of the view's element type in an any. Reset reports that an operator has restarted, so Died
 // may have elements that nobody has removed. A frontier records which updates of its sources a copy contains.
 
 // Tapped is a copy of a view from which a second copy can be kept up to date, with the exact frontier of each state.
@@ -50,8 +50,8 @@ func (ws *Watchers) Add() *Watcher {
 }
 
 // Tell queues a change for all watchers. restarted reports whether the operator has restarted since the last change.
-func (ws *Watchers) Tell(born, died any, restarted bool) {
-	if Len(born)+Len(died) == 0 {
+func (ws *Watchers) Tell(added, removed any, restarted bool) {
+	if Len(added)+Len(removed) == 0 {
 		return
 	}
 
@@ -59,7 +59,7 @@ func (ws *Watchers) Tell(born, died any, restarted bool) {
 	defer ws.mu.Unlock()
 
 	for w := range ws.all {
-		w.enqueue(Change{born, died, restarted && Len(died) > 0})
+		w.enqueue(Change{added, removed, restarted && Len(removed) > 0})
 	}
 }
 
@@ -85,7 +85,7 @@ func (w *Watcher) Woken() <-chan struct{} { return w.wake }
 // Run implements wire.Followed.Watch for a reader whose first change is all, the whole copy. It stops the watcher when it
 // returns. It calls check before each wait, and returns check's error if there is one. Once stopped is closed, check must return
 // an error. stopped may be nil.
-func (w *Watcher) Run(ctx context.Context, all any, stopped <-chan struct{}, check func() error, onChange func(born, died any, reset bool) bool) error {
+func (w *Watcher) Run(ctx context.Context, all any, stopped <-chan struct{}, check func() error, onChange func(added, removed any, reset bool) bool) error {
 	defer w.Stop()
 
 	if !onChange(all, nil, false) {
@@ -232,17 +232,17 @@ func (n *changeSum) addElements(elements any, delta int) {
 }
 
 func (n *changeSum) change() Change {
-	born := reflect.MakeSlice(n.sliceType, 0, 0)
-	died := reflect.MakeSlice(n.sliceType, 0, 0)
+	added := reflect.MakeSlice(n.sliceType, 0, 0)
+	removed := reflect.MakeSlice(n.sliceType, 0, 0)
 	for _, summed := range n.elements {
 		if summed.sum > 0 {
-			born = reflect.Append(born, reflect.ValueOf(summed.element))
+			added = reflect.Append(added, reflect.ValueOf(summed.element))
 		} else {
-			died = reflect.Append(died, reflect.ValueOf(summed.element))
+			removed = reflect.Append(removed, reflect.ValueOf(summed.element))
 		}
 	}
 
-	return Change{born.Interface(), died.Interface(), n.reset && died.Len() > 0}
+	return Change{added.Interface(), removed.Interface(), n.reset && removed.Len() > 0}
 }
 
 // Len returns the length of a slice in an any.

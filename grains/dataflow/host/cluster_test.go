@@ -236,7 +236,7 @@ func (w *world) close() {
 	}
 }
 
-// standing is what a silo may serve by the newest view.
+// standing returns the slots that a silo may serve according to the newest view.
 func (w *world) standing(run view.Run) func() *view.Standing {
 	return func() *view.Standing {
 		if s := w.kept.Load(); s != nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Silos die and come back, one after the other; readers keep what they have, and come to the truth.
+// Silos die and come back, one after the other; readers keep what they have, and converge to the correct output.
 func TestOwnersDieAndReadersGoOn(t *testing.T) {
 	t.Parallel()
 

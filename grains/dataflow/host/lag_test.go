@@ -16,7 +16,7 @@ type willing struct{ sink }
 
 func (willing) change(*change) error { return nil }
 
-// Signs of life keep the lag small. From a change that is missing on it grows, whatever else arrives.
+// Heartbeats keep the lag small. Once a change is missing, the lag grows, whatever else arrives.
 func TestLags(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -36,7 +36,7 @@ type sink interface {
 	failed(err error)
 	// setUpstreamFailure informs the sink that the output has stopped following its inputs, because an operator has failed. Nil
 	// means that the output follows its inputs again.
-	setUpstreamFailure(why *wire.OperatorError)
+	setUpstreamFailure(cause *wire.OperatorError)
 }
 
 // link follows the output of one site for one sink, wherever the instance is, until the context of run ends.

@@ -12,7 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 )
 
-// Each change runs the process once: that it took back what it had written does not wake it.
+// Each change runs the process once: retracting its own writes does not wake it.
 func TestEachChangeRunsAProcessOnce(t *testing.T) {
 	t.Parallel()
 

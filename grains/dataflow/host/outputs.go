@@ -15,13 +15,13 @@ import (
 // its next run, on any silo, writes only the difference. The record and a set are two variables, and a silo may crash between the
 // writes to them. So the record is an intent log. A set's Assign (package variable) reads it with Outputs, and then:
 //
-//  1. calls RecordOutputs with the elements that it will add (Begun) and remove (Doubted). Both become doubtful: the set
+//  1. calls RecordOutputs with the elements that it will add (Begun) and remove (Doubted). Both become uncertain: the set
 //     may or may not hold them;
 //  2. changes the set;
 //  3. calls RecordOutputs with the elements that it has added (Written). They become written.
 //
-// The next run adds a doubtful element if it wants the element, and otherwise removes it if the set holds it. It does not add a
-// written element again, even if another writer has removed it. A removed element stays doubtful, because a replica may still
+// The next run adds an uncertain element if it wants the element, and otherwise removes it if the set holds it. It does not add a
+// written element again, even if another writer has removed it. A removed element stays uncertain, because a replica may still
 // deliver an addition of it. outputs_doubtful.go decides when such an entry may be removed.
 //
 // An entry is a mark of one character (record.Written or record.Doubtful), the id of the run, and the variable with the
@@ -33,19 +33,19 @@ func OutputsKind() wire.Kind { return record.Kind() }
 
 // Outputs implements wire.Recorder. It reads the record again, keeps all its entries in job.outputs, and returns the elements of
 // one variable.
-func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, doubtful map[string]struct{}, err error) {
+func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, uncertain map[string]struct{}, err error) {
 	entries, err := record.Read(ctx, t.records(), t.job.process.name, t.job.key)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	// Start the waiting time of the doubtful entries that the job did not know (outputs_doubtful.go).
-	t.job.doubtful.update(t.job.outputs, entries)
+	// Start the waiting time of the uncertain entries that the job did not know (outputs_doubtful.go).
+	t.job.uncertain.update(t.job.outputs, entries)
 	t.job.outputs = entries
 	t.hasReadRecord = true
-	written, doubtful = record.Outputs(entries, variable)
+	written, uncertain = record.Outputs(entries, variable)
 
-	return written, doubtful, nil
+	return written, uncertain, nil
 }
 
 // RecordOutputs implements wire.Recorder.
@@ -71,7 +71,7 @@ func (t *turn) RecordOutputs(ctx context.Context, variable wire.ID, c wire.Outpu
 			marksToRemove[output] += remove
 
 			// A write of the element may be in flight again, so its entry must not be removed yet.
-			t.job.doubtful.renew(output)
+			t.job.uncertain.renew(output)
 			if add != "" {
 				markToAdd[output] = add
 			}

@@ -12,51 +12,51 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file decides when a doubtful entry may be removed from the record of a job. An entry is doubtful while it is unknown
+// This file decides when an uncertain entry may be removed from the record of a job. An entry is uncertain while it is unknown
 // whether a set holds its element: either an addition was started, or the process has removed the element (see outputs.go). While
 // the entry exists, each run that does not want the element removes it again if it reappears. Without the entry, a late addition
 // would remain forever.
 //
 // A set's Assign calls these methods, on the goroutine of the run:
 //
-//  1. Ripe, to get the elements for which no addition can be in flight (the "ripe" elements). Assign then reads the set at all
-//     replicas.
+//  1. Ripe, to get the elements for which no addition can be in flight, and whose entries may therefore be removed. Assign then
+//     reads the set at all replicas.
 //  2. TookBack, after it has removed elements that were recorded as written, and that the set held.
-//  3. Forget, for the ripe elements that no replica holds.
+//  3. Forget, for those of the elements from step 1 that no replica holds.
 //
-// The read alone proves nothing while an addition is in flight, or exists only on a silo that is down. An element is therefore
-// ripe immediately only after TookBack. Any other element has to wait for doubtTime, or for doubtTimeWithDead while a silo is
-// down. The waiting times are kept in memory, and restart when the job moves.
+// The read alone proves nothing while an addition is in flight, or exists only on a silo that is down. Ripe therefore returns an
+// element immediately only after TookBack. Any other element has to wait for uncertainTTL, or for uncertainTTLWithDeadSilo while
+// a silo is down. The waiting times are kept in memory, and restart when the job moves.
 
 const (
-	// doubtTime is the normal waiting time. It is far longer than a run and its requests can last.
-	doubtTime = 10 * time.Minute
-	// doubtTimeWithDead is how long a silo that is down may take to deliver its last writes.
-	doubtTimeWithDead = 7 * 24 * time.Hour
+	// uncertainTTL is the normal waiting time. It is far longer than a run and its requests can last.
+	uncertainTTL = 10 * time.Minute
+	// uncertainTTLWithDeadSilo is how long a silo that is down may take to deliver its last writes.
+	uncertainTTLWithDeadSilo = 7 * 24 * time.Hour
 	// recheckInterval is how long Assign waits before it asks all replicas again, if a replica has not answered.
 	recheckInterval = time.Minute
 	// maxForgetBytes limits the size of the entries that one write removes.
 	maxForgetBytes = 16 << 10
 )
 
-// doubtfulEntries is a job's in-memory state about the doubtful entries of its record.
-type doubtfulEntries struct {
-	// since maps a record.Output to the time at which the element became doubtful. The zero time means that the job has seen the
+// uncertainEntries is a job's in-memory state about the uncertain entries of its record.
+type uncertainEntries struct {
+	// since maps a record.Output to the time at which the element became uncertain. The zero time means that the job has seen the
 	// element in the set, and has removed it (see TookBack).
 	since       map[string]time.Time
 	lastChecked time.Time // when Ripe last returned elements; zero once Forget has followed
 }
 
-func (d *doubtfulEntries) set(output string, since time.Time) {
+func (d *uncertainEntries) set(output string, since time.Time) {
 	if d.since == nil {
 		d.since = map[string]time.Time{}
 	}
 	d.since[output] = since
 }
 
-// update brings d in line with the current entries of the record. previous holds the entries that this job knew before. For a
-// doubtful entry that is new to the job, the waiting time starts now.
-func (d *doubtfulEntries) update(previous, entries map[string]struct{}) {
+// update brings d in line with the current entries of the record. previous holds the entries that this job knew before. For an
+// uncertain entry that is new to the job, the waiting time starts now.
+func (d *uncertainEntries) update(previous, entries map[string]struct{}) {
 	before := d.since
 	now := time.Now()
 	d.since = nil
@@ -66,15 +66,15 @@ func (d *doubtfulEntries) update(previous, entries map[string]struct{}) {
 		since, hasSince := before[output]
 		if mark == record.Doubtful && (!wasKnown || !hasSince) {
 			d.set(output, now)
-		} else if _, done := d.since[output]; hasSince && !done { // an element stays doubtful even if it is written later
+		} else if _, done := d.since[output]; hasSince && !done { // an element stays uncertain even if it is written later
 			d.set(output, since)
 		}
 	}
 }
 
-// renew records that an element is written or removed again. If the element is waiting, its waiting time restarts. If it was ripe
-// without waiting, it no longer is.
-func (d *doubtfulEntries) renew(output string) {
+// renew records that an element is written or removed again. If the element is waiting, its waiting time restarts. If it was
+// exempt from waiting (see TookBack), it no longer is.
+func (d *uncertainEntries) renew(output string) {
 	if d.since[output].IsZero() {
 		delete(d.since, output)
 	} else {
@@ -83,11 +83,11 @@ func (d *doubtfulEntries) renew(output string) {
 }
 
 // TookBack records that the run has removed elements that were recorded as written, and that the set held. Their additions have
-// arrived, so they are ripe immediately. An element that is waiting because of another addition keeps waiting.
+// arrived, so their entries may be removed without waiting. An element that is waiting because of another addition keeps waiting.
 func (t *turn) TookBack(variable wire.ID, elems []string) {
 	for _, e := range elems {
-		if output := record.Output(variable, e); t.job.doubtful.since[output].IsZero() {
-			t.job.doubtful.set(output, time.Time{})
+		if output := record.Output(variable, e); t.job.uncertain.since[output].IsZero() {
+			t.job.uncertain.set(output, time.Time{})
 		}
 	}
 }
@@ -95,16 +95,16 @@ func (t *turn) TookBack(variable wire.ID, elems []string) {
 // Ripe returns the elements that may be removed from the record if no replica holds them. It returns nil unless their number
 // exceeds threshold.
 func (t *turn) Ripe(variable wire.ID, threshold int) (elems []string) {
-	d := &t.job.doubtful
+	d := &t.job.uncertain
 	// d.lastChecked stays set if no Forget has followed, as when a replica did not answer.
 	if len(d.since) <= threshold || time.Since(d.lastChecked) < recheckInterval {
 		return nil
 	}
 
-	wait := doubtTime
+	wait := uncertainTTL
 	isDown := func(m view.Member) bool { return m.State != view.Active && t.scheduler.host.mayReturn(m) }
 	if v := t.scheduler.host.config.Views.Current(); v == nil || slices.ContainsFunc(v.Members, isDown) {
-		wait = doubtTimeWithDead
+		wait = uncertainTTLWithDeadSilo
 	}
 
 	prefix := record.Output(variable, "")
@@ -123,13 +123,13 @@ func (t *turn) Ripe(variable wire.ID, threshold int) (elems []string) {
 	return elems
 }
 
-// Forget removes the doubtful entries of elems from the record. It removes only entries that the run has read there.
+// Forget removes the uncertain entries of elems from the record. It removes only entries that the run has read there.
 func (t *turn) Forget(ctx context.Context, variable wire.ID, elems []string) error {
 	if err := t.checkGrant(); err != nil {
 		return fmt.Errorf("the record of what process %s writes to variable %s: %w", t.job.process.name, variable, err)
 	}
 
-	t.job.doubtful.lastChecked = time.Time{}
+	t.job.uncertain.lastChecked = time.Time{}
 	outputs := map[string]bool{}
 	for _, e := range elems {
 		outputs[record.Output(variable, e)] = true
@@ -155,7 +155,7 @@ func (t *turn) removeEntries(ctx context.Context, shouldRemove func(entry string
 
 			writes[len(writes)-1] = append(writes[len(writes)-1], entry)
 			delete(t.job.outputs, entry)
-			delete(t.job.doubtful.since, output)
+			delete(t.job.uncertain.since, output)
 		}
 	}
 

@@ -24,8 +24,8 @@ func TestWhenADoubtIsRipe(t *testing.T) {
 		run := &turn{job: &job{}, scheduler: &scheduler{host: &Host{config: Config{Views: views}}}}
 		entries := map[string]struct{}{}
 		put := func(by, elem string) { entries[record.Doubtful+by+record.Output(set, elem)] = struct{}{} }
-		ripe := func() []string {
-			run.job.doubtful.lastChecked = time.Time{}
+		forgettable := func() []string {
+			run.job.uncertain.lastChecked = time.Time{}
 			return run.Ripe(set, 0)
 		}
 
@@ -36,17 +36,17 @@ func TestWhenADoubtIsRipe(t *testing.T) {
 		run.TookBack(set, []string{"seen", "shared"})
 		left := maps.Clone(entries)
 		put("another run #001", "shared")
-		run.job.doubtful.update(left, entries)
-		require.Equal(t, []string{"seen"}, ripe())
+		run.job.uncertain.update(left, entries)
+		require.Equal(t, []string{"seen"}, forgettable())
 
-		time.Sleep(doubtTime + time.Second)
-		run.job.doubtful.update(entries, entries)
-		require.ElementsMatch(t, []string{"seen", "unseen", "shared"}, ripe())
+		time.Sleep(uncertainTTL + time.Second)
+		run.job.uncertain.update(entries, entries)
+		require.ElementsMatch(t, []string{"seen", "unseen", "shared"}, forgettable())
 		require.Empty(t, run.Ripe(set, 0), "they were offered in vain a moment ago")
 
 		table.Members[0].State = view.Dead
-		require.Equal(t, []string{"seen"}, ripe())
-		run.job.doubtful.renew(record.Output(set, "seen"))
-		require.Empty(t, ripe(), "it is written again")
+		require.Equal(t, []string{"seen"}, forgettable())
+		run.job.uncertain.renew(record.Output(set, "seen"))
+		require.Empty(t, forgettable(), "it is written again")
 	})
 }

@@ -34,8 +34,8 @@ func late(t *testing.T, w *world, actor crdt.Actor, id wire.ID, elem string) {
 	}
 }
 
-// What a process's predecessor on another silo had written reaches this one in pieces: the record without
-// the output, or the output without the record, in either order. In the end it is taken back.
+// What a process's predecessor on another silo had written reaches this one in parts: the record without
+// the output, or the output without the record, in either order. In the end it is retracted.
 func TestLateOutputsOfAPredecessorAreTakenBack(t *testing.T) {
 	t.Parallel()
 
@@ -70,7 +70,7 @@ func TestLateOutputsOfAPredecessorAreTakenBack(t *testing.T) {
 			for n, step := range order {
 				steps[step](t, w, crdt.Actor(100+10*n))
 
-				// Settled in between, so that the process has seen the pieces one by one.
+				// Settled in between, so that the process has seen the parts one by one.
 				eventually(t, func() error {
 					if !w.at(0).host.Idle() {
 						return fmt.Errorf("%+v", w.at(0).host.Progress())
@@ -121,7 +121,7 @@ func TestRemovedOutputsStayAway(t *testing.T) {
 }
 
 // A run takes off the record what it has read there. What another run puts there in the same moment, and
-// writes only then, stays on record, or nobody would ever take the write back.
+// writes only then, stays on record, or nobody would ever retract the write.
 func TestARunLeavesOthersOnRecord(t *testing.T) {
 	t.Parallel()
 
@@ -138,20 +138,20 @@ func TestARunLeavesOthersOnRecord(t *testing.T) {
 	_, _, err := mine.Outputs(ctx, result)
 	require.NoError(t, err)
 	require.NoError(t, mine.RecordOutputs(ctx, result, wire.OutputChange{Begun: []string{"x"}}))
-	_, doubtful, err := mine.Outputs(ctx, result)
+	_, uncertain, err := mine.Outputs(ctx, result)
 	require.NoError(t, err)
-	require.Contains(t, doubtful, "x")
+	require.Contains(t, uncertain, "x")
 
 	late(t, w, 200, kept, record.Doubtful+"another run #001"+record.Output(result, "x"))
 	require.NoError(t, mine.RecordOutputs(ctx, result, wire.OutputChange{Written: []string{"x"}}))
-	written, doubtful, err := mine.Outputs(ctx, result)
+	written, uncertain, err := mine.Outputs(ctx, result)
 	require.NoError(t, err)
 	require.Contains(t, written, "x")
-	require.Contains(t, doubtful, "x", "the other run's entry")
+	require.Contains(t, uncertain, "x", "the other run's entry")
 	require.NoError(t, mine.RecordOutputs(ctx, result, wire.OutputChange{Doubted: []string{"x"}}))
 
-	written, doubtful, err = mine.Outputs(ctx, result)
+	written, uncertain, err = mine.Outputs(ctx, result)
 	require.NoError(t, err)
 	require.Empty(t, written)
-	require.Contains(t, doubtful, "x")
+	require.Contains(t, uncertain, "x")
 }

@@ -95,9 +95,9 @@ func (h *Host) reachable(kind string, unanswered int) bool {
 
 	for _, m := range v.Members {
 		// A silo that is down, or is still joining, is not a replica once it has lost its vote.
-		former := !m.Keeps() && (k.Family || v.WouldBeReplica(wire.NewID(kind, ""), k.Replicas, m.ID))
+		wasReplica := !m.Keeps() && (k.Family || v.WouldBeReplica(wire.NewID(kind, ""), k.Replicas, m.ID))
 		// A silo that has left gracefully has handed over its variables, unless it was the only replica.
-		if former && (copies == 1 || h.crashed(m)) && h.mayReturn(m) {
+		if wasReplica && (copies == 1 || h.crashed(m)) && h.mayReturn(m) {
 			down = append(down, m.ID)
 		}
 	}

@@ -59,9 +59,9 @@ type job struct {
 	lacksReplica    atomic.Bool // a replica of a trigger's variable may be down; see turn.Align
 
 	// Only the goroutine that runs the job uses these three fields, and it does so without the lock.
-	outputs  map[string]struct{} // the entries of the job's record, as the last run left them
-	doubtful doubtfulEntries     // the state of the doubtful entries of that record
-	unsaved  []byte              // an action's record that turn.Finish has not managed to save yet
+	outputs   map[string]struct{} // the entries of the job's record, as the last run left them
+	uncertain uncertainEntries    // the state of the uncertain entries of that record
+	unsaved   []byte              // an action's record that turn.Finish has not managed to save yet
 
 	deps    dependencies // what the last successful run read, and everything that was read since
 	runDeps dependencies // what the current run has read so far
@@ -72,11 +72,11 @@ type job struct {
 
 // dependencies lists the data that a run depends on.
 type dependencies struct {
-	variables map[wire.ID]struct{}
-	concerns  map[wire.ID]wire.Concern // variables of which only the changes that a filter (wire.Concern) accepts matter
-	families  map[string]struct{}      // families whose keys were listed
-	views     map[string]struct{}
-	outputs   map[wire.ID]struct{} // variables that appear in the job's record; only their deletion matters
+	variables     map[wire.ID]struct{}
+	changeFilters map[wire.ID]wire.Concern // variables of which only the changes that a filter (wire.Concern) accepts matter
+	families      map[string]struct{}      // families whose keys were listed
+	views         map[string]struct{}
+	outputs       map[wire.ID]struct{} // variables that appear in the job's record; only their deletion matters
 }
 
 // sharedValue is a value that the runs of a process share.

@@ -178,7 +178,7 @@ func TestWhatOthersRemovedStaysRemoved(t *testing.T) {
 	})
 }
 
-// A process that reads what it writes comes to rest, and is run again for what others write there.
+// A process that reads what it writes becomes idle, and is run again for what others write there.
 func TestOwnOutputsThatAreRead(t *testing.T) {
 	t.Parallel()
 
@@ -429,7 +429,7 @@ func TestOutputsMove(t *testing.T) {
 	eventually(t, func() error { return m.ranked(w, w.at(1)) })
 }
 
-// The news of a run's own write to its record may come after that run has failed.
+// The notification of a run's own write to its record may come after that run has failed.
 func TestAChangeOfItsRecordLeavesAFailedJobItsRetry(t *testing.T) {
 	t.Parallel()
 	for _, acts := range []bool{false, true} {

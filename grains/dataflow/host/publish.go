@@ -77,16 +77,16 @@ func (p *publisher) emit(batch []byte, f frontiers, reset bool, now time.Time) {
 		return
 	}
 
-	pieces := slices.Collect(flow.SplitBatch(batch, maxBatchBytes(p.limit, p.node, f)))
-	if len(pieces) > maxParts {
+	chunks := slices.Collect(flow.SplitBatch(batch, maxBatchBytes(p.limit, p.node, f)))
+	if len(chunks) > maxParts {
 		p.sendHeartbeat(now) // subscribers detect the gap immediately
 		return
 	}
 
-	for i, part := range pieces {
+	for i, part := range chunks {
 		m.Batch = part
 		m.Part = uint64(i)
-		m.Last = i == len(pieces)-1
+		m.Last = i == len(chunks)-1
 		p.broadcast(&m)
 	}
 

@@ -47,18 +47,18 @@ type scheduler struct {
 	takeovers   takeovers
 
 	// The dependency indexes: the jobs that depend on each variable, family or view. See the type dependencies.
-	byVariable   map[wire.ID]map[*job]struct{}
-	byConcern    map[wire.ID]map[*job]struct{} // jobs to which only some changes of the variable matter
-	byOutput     map[wire.ID]map[*job]struct{}
-	byFamily     map[string]map[*job]struct{}
-	byView       map[string]map[*job]struct{}
-	sharedByView map[string]map[*sharedValue]struct{} // by view
+	byVariable     map[wire.ID]map[*job]struct{}
+	byChangeFilter map[wire.ID]map[*job]struct{} // jobs to which only some changes of the variable matter
+	byOutput       map[wire.ID]map[*job]struct{}
+	byFamily       map[string]map[*job]struct{}
+	byView         map[string]map[*job]struct{}
+	sharedByView   map[string]map[*sharedValue]struct{} // by view
 }
 
 func newScheduler(h *Host, workers int) *scheduler {
 	s := &scheduler{
 		host: h, workers: workers, processes: map[string]*process{}, processesOf: map[string][]*process{}, keys: map[string]map[string]struct{}{},
-		byVariable: map[wire.ID]map[*job]struct{}{}, byConcern: map[wire.ID]map[*job]struct{}{},
+		byVariable: map[wire.ID]map[*job]struct{}{}, byChangeFilter: map[wire.ID]map[*job]struct{}{},
 		byFamily: map[string]map[*job]struct{}{}, byView: map[string]map[*job]struct{}{},
 		sharedByView: map[string]map[*sharedValue]struct{}{}, logged: map[string]bool{},
 		runStarts: map[*job]time.Time{}, byOutput: map[wire.ID]map[*job]struct{}{},
@@ -155,8 +155,8 @@ func (s *scheduler) membershipChanged() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	standing := s.host.config.Standing()
-	s.takeovers.add(standing.Table().Number, standing.Left(s.host.config.Now()))
+	heldSlots := s.host.config.Standing()
+	s.takeovers.add(heldSlots.Table().Number, heldSlots.Left(s.host.config.Now()))
 
 	for _, p := range s.processes {
 		for _, j := range p.jobs {
@@ -452,15 +452,15 @@ func (s *scheduler) failed(j *job, err error) {
 	})
 }
 
-// noveltyState returns a state that holds only the novelty, for the jobs that have a concern: a function (wire.Concern) that
-// tests whether a change matters to the job. It returns nil if no job has a concern for the variable, or if anything may have
+// noveltyState returns a state that holds only the novelty, for the jobs that have a change filter: a function (wire.Concern) that
+// tests whether a change matters to the job. It returns nil if no job has a filter for the variable, or if anything may have
 // changed.
 func (s *scheduler) noveltyState(id wire.ID, novelty []byte) wire.Object {
 	s.mu.Lock()
-	hasConcerns := len(s.byConcern[id]) > 0
+	hasChangeFilters := len(s.byChangeFilter[id]) > 0
 	s.mu.Unlock()
 
-	if !hasConcerns || novelty == nil {
+	if !hasChangeFilters || novelty == nil {
 		return nil
 	}
 
@@ -505,11 +505,11 @@ func (s *scheduler) variableChanged(id wire.ID, novelty []byte) {
 	delete(s.byVariable, id)
 	delete(s.byFamily, id.Kind())
 
-	// A concern is a job's test of whether a change matters to it.
-	for j := range s.byConcern[id] {
-		if state == nil || j.deps.concerns[id](state) {
+	// A job with a change filter runs again only if its filter accepts the change.
+	for j := range s.byChangeFilter[id] {
+		if state == nil || j.deps.changeFilters[id](state) {
 			s.enqueue(j)
-			delete(s.byConcern[id], j)
+			delete(s.byChangeFilter[id], j)
 		}
 	}
 }
@@ -564,7 +564,7 @@ func addToIndex[K, V comparable](index map[K]map[V]struct{}, k K, v V) {
 // dropDependencies removes j from the indexes for every dependency that is in old and not in current.
 func (s *scheduler) dropDependencies(j *job, old, current dependencies) {
 	dropFromIndex(j, old.variables, current.variables, s.byVariable)
-	dropFromIndex(j, old.concerns, current.concerns, s.byConcern)
+	dropFromIndex(j, old.changeFilters, current.changeFilters, s.byChangeFilter)
 	dropFromIndex(j, old.families, current.families, s.byFamily)
 	dropFromIndex(j, old.outputs, current.outputs, s.byOutput)
 	dropFromIndex(j, old.views, current.views, s.byView)
@@ -572,7 +572,7 @@ func (s *scheduler) dropDependencies(j *job, old, current dependencies) {
 
 func dropFromIndex[K comparable, V any](j *job, old, current map[K]V, index map[K]map[*job]struct{}) {
 	for k := range old {
-		if _, kept := current[k]; kept {
+		if _, isCurrent := current[k]; isCurrent {
 			continue
 		}
 

@@ -15,10 +15,10 @@ const sealTime = 2 * time.Second
 // actionTime replaces sealTime for triggers and invariants, because repeating their actions would duplicate side effects.
 const actionTime = 30 * time.Second
 
-// Seal gives up the keys of processes in the given slots, before the silo hands them over to other silos. A row (view.Row) is the
-// membership's entry for one slot. No new run starts in them. Runs in progress may finish, but are cancelled after 2 seconds, or
-// after 30 seconds for actions. Runs that are waiting to catch up with other silos (catchup.go) are cancelled immediately.
-// Operators are not sealed, because two instances of one operator are harmless.
+// Seal gives up the keys of processes in the given slots, before the silo hands them over to other silos. Each slot is given as a
+// row (view.Row), its entry in the membership. No new run starts in these slots. Runs in progress may finish, but are cancelled
+// after 2 seconds, or after 30 seconds for actions. Runs that are waiting to catch up with other silos (catchup.go) are cancelled
+// immediately. Operators are not sealed, because two instances of one operator are harmless.
 //
 // Seal returns immediately. It calls drained with the rows that have no run left, starting with the rows that had no run to begin
 // with. These calls are made one at a time, on another goroutine. Each row is reported once, unless the host stops in the

@@ -13,7 +13,7 @@ import (
 // oddHandle is a handle that says that it is a collection, and whose kind has no feed.
 type oddHandle struct{ flow.Of[string] }
 
-// What is no source is refused with the reason.
+// A variable that is not a source is refused with the reason.
 func TestWhatIsNoSourceIsRefusedWithTheReason(t *testing.T) {
 	t.Parallel()
 	type declared struct{ flow.Declared[*oddHandle] }

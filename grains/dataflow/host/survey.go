@@ -100,11 +100,11 @@ func (s site) describe() Site {
 }
 
 func (s *operatorInstance) describe() SurveyedStation {
-	station := SurveyedStation{Site: s.site.describe(), Kind: s.host.kindAt(s.site), Code: s.host.codeAt(s.site)}
+	surveyed := SurveyedStation{Site: s.site.describe(), Kind: s.host.kindAt(s.site), Code: s.host.codeAt(s.site)}
 	if isClosed(s.ready) {
-		station.Ready, station.Counted, station.Elements = true, s.source == nil, s.counts.elements.Load()
+		surveyed.Ready, surveyed.Counted, surveyed.Elements = true, s.source == nil, s.counts.elements.Load()
 	}
-	return station
+	return surveyed
 }
 
 func (l *link) describe() SurveyedLink {

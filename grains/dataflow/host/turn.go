@@ -74,9 +74,9 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 
 	t.scheduler.mu.Lock()
 
-	// A concern is a filter of changes. With one, the job runs again only for the changes that it accepts.
+	// With a change filter (wire.Concern), the job runs again only for the changes that the filter accepts.
 	if c := wire.ConcernOf(ctx); c != nil {
-		addDependency(t.scheduler, t.job, variable, c, t.job.deps.concerns, t.job.runDeps.concerns, t.scheduler.byConcern)
+		addDependency(t.scheduler, t.job, variable, c, t.job.deps.changeFilters, t.job.runDeps.changeFilters, t.scheduler.byChangeFilter)
 	} else {
 		addDependency(t.scheduler, t.job, variable, struct{}{}, t.job.deps.variables, t.job.runDeps.variables, t.scheduler.byVariable)
 	}

@@ -20,8 +20,7 @@ import (
 //
 // A run calls Load first, because each Save is a compare-and-swap on the version in turn.version. An invariant calls Save before
 // its action. Finish is called after an action has succeeded. If Finish fails, the job keeps the record in job.unsaved, and the
-// next Load saves and returns it, so that this silo does not repeat the action. A crossing is one occasion on which the variable
-// of an invariant reaches its threshold.
+// next Load saves and returns it, so that this silo does not repeat the action.
 
 // recordField is the state field that stores the record of a process's key, as if the key were a grain.
 var recordField = state.Field{Number: 1, Name: "record"}
@@ -74,7 +73,7 @@ func (t *turn) Finish(_ context.Context, record []byte) error {
 	return err
 }
 
-// CrossingSuffix returns the suffix for the ID of a crossing that is recorded now.
+// CrossingSuffix returns the suffix for the ID of a threshold crossing that an invariant records now.
 func (t *turn) CrossingSuffix() string {
 	if suffix := t.scheduler.host.config.CrossingSuffix; suffix != nil {
 		return suffix()

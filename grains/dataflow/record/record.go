@@ -3,11 +3,11 @@
 // restarted, or on a device, a process writes only the difference to its record. Both silos and devices use this package. It is
 // an engine, and not for applications: see docs/stability.md.
 //
-// A record is a set of entries. An entry has a mark (written or doubtful), the id of the run of the process that created it, a
-// variable, and an element that was written there. Doubtful means that the variable may or may not hold the element. The record
-// is a set, and not one value, so that the records of two silos that ran the process one after the other merge in either order.
-// Entries identify their runs, so that a run removes only the entries that it has seen, and never one that another run is just
-// adding.
+// A record is a set of entries. An entry has a mark (written or uncertain), the id of the run of the process that created it, a
+// variable, and an element that was written there. An element is uncertain (the constant Doubtful) if the variable may or may not
+// hold it. The record is a set, and not one value, so that the records of two silos that ran the process one after the other
+// merge in either order. Entries identify their runs, so that a run removes only the entries that it has seen, and never one that
+// another run is just adding.
 //
 // A process records an element before it writes it, because record and output are two variables, which may arrive in either order
 // after a failure. The cost is one entry per element. A set's Assign drops an entry when it has removed the element again, and no
@@ -31,7 +31,7 @@ const Name = "dataflow.outputs"
 // The marks of entries. An entry begins with one.
 const (
 	Written  = "+"
-	Doubtful = "~" // a write was started, or the element is being removed
+	Doubtful = "~" // uncertain: a write was started, or the element is being removed
 )
 
 // RunLength is the length in bytes of the run ID in an entry.
@@ -89,9 +89,9 @@ func Read(ctx context.Context, e wire.Engine, process, processKey string) (map[s
 }
 
 // Outputs returns the elements of one variable that appear in the entries, as wire.Recorder does.
-func Outputs(entries map[string]struct{}, variable wire.ID) (written, doubtful map[string]struct{}) {
+func Outputs(entries map[string]struct{}, variable wire.ID) (written, uncertain map[string]struct{}) {
 	written = map[string]struct{}{}
-	doubtful = map[string]struct{}{}
+	uncertain = map[string]struct{}{}
 	prefix := Output(variable, "")
 	for entry := range entries {
 		mark, output, ok := Parse(entry)
@@ -101,11 +101,11 @@ func Outputs(entries map[string]struct{}, variable wire.ID) (written, doubtful m
 		case mark == Written:
 			written[elem] = struct{}{}
 		case mark == Doubtful:
-			doubtful[elem] = struct{}{}
+			uncertain[elem] = struct{}{}
 		}
 	}
 
-	return written, doubtful
+	return written, uncertain
 }
 
 // Variables returns the variables whose elements are revealed by a delta or a state of a record, without duplicates. Removals

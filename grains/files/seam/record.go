@@ -17,8 +17,8 @@ import (
 // each value by an ID and such a number.
 const State = 1
 
-// NotesKind and AccountsKind are the kinds of notes and of the owners' quota accounts. Their keys and values contain only hashes
-// of file keys and owners.
+// NotesKind and AccountsKind are the kinds of the cleanup markers ([Note]) and of the owners' quota accounts. Their keys and
+// values contain only hashes of file keys and owners.
 const NotesKind, AccountsKind = "martinelli.file-notes", "martinelli.file-quotas"
 
 // IsKind reports whether a kind holds values that a Host stores. No silo hosts grains of such a kind.
@@ -42,7 +42,7 @@ type Record struct {
 	Counted bool `pb:"7"`
 }
 
-// Note is a marker in the ledger for bytes that no Record refers to, either not yet or no longer. Its key is the name of the
+// Note is a cleanup marker in the ledger for bytes that no Record refers to, either not yet or no longer. Its key is the name of the
 // bytes.
 //
 //pb:options append=*Append decode=DecodeNote

@@ -41,25 +41,25 @@ func (f *filter) condition(loc string, json []byte) (condition, error) {
 		return nil, err
 	}
 
-	given, err := members(loc, json, conditionMembers)
+	byName, err := members(loc, json, conditionMembers)
 	if err != nil {
 		return nil, err
 	}
 
-	field := given["field"]
-	delete(given, "field")
-	if len(given) != 1 {
+	field := byName["field"]
+	delete(byName, "field")
+	if len(byName) != 1 {
 		return nil, invalidQuery(loc, `a condition has one operator, such as "eq". Join several with "and"`)
 	}
 
 	var operator string
 
 	// This takes the name of the only member that is left.
-	for operator = range given {
+	for operator = range byName {
 	}
 
 	operandLoc := loc + "." + operator
-	operand := given[operator]
+	operand := byName[operator]
 	switch operator {
 	case "and", "or", "not":
 		if field != nil {

@@ -8,12 +8,12 @@ import (
 )
 
 // A Live runs a query over the copy of a variable's rows that the queries on a node share (rows.go). It keeps only the matching
-// rows of its page and some spare matches that follow, and counts the others. When removals have used up the spare matches, it
+// rows of its page and some extra matches that follow, and counts the others. When removals have used up the extra matches, it
 // scans the copy again, and keeps twice as many. So it scans at most log n times, unless it falls behind the copy's changes.
 
 const (
-	// spareRows is how many matches beyond its page a query keeps at first.
-	spareRows = 32
+	// extraRows is how many matches beyond its page a query keeps at first.
+	extraRows = 32
 	// scanRows is how many rows a scan takes between two checks of its context.
 	scanRows = 1024
 )
@@ -34,7 +34,7 @@ type Live struct {
 
 // NewLive returns a query that has seen no rows. asJSON is as in [Query.Copy].
 func (q *Query) NewLive(asJSON bool) *Live {
-	return &Live{query: q, asJSON: asJSON, window: q.size + spareRows}
+	return &Live{query: q, asJSON: asJSON, window: q.size + extraRows}
 }
 
 // Update applies all changes that a reader has not taken yet, and reports whether the page may have changed. It evaluates the

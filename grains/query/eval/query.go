@@ -81,7 +81,7 @@ func CompileHosted(k *transcode.Kind, hosted wire.Kind, grouped bool, json []byt
 		json = []byte("{}")
 	}
 
-	given, err := members("query", json, []string{"where", "order", "declaredOrder", "size", "after"})
+	byName, err := members("query", json, []string{"where", "order", "declaredOrder", "size", "after"})
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +92,7 @@ func CompileHosted(k *transcode.Kind, hosted wire.Kind, grouped bool, json []byt
 	}{{"where", q.setWhere}, {"order", q.setOrder}, {"size", q.setSize}}
 
 	for _, part := range parts {
-		switch json := given[part.name]; {
+		switch json := byName[part.name]; {
 		case len(json) > MaxBytes:
 			return nil, tooLarge(part.name, "this part of a query", MaxBytes, "bytes")
 		case json != nil && string(json) != null:
@@ -102,12 +102,12 @@ func CompileHosted(k *transcode.Kind, hosted wire.Kind, grouped bool, json []byt
 		}
 	}
 
-	if err := q.setDeclared(hosted, grouped, given["declaredOrder"]); err != nil {
+	if err := q.setDeclared(hosted, grouped, byName["declaredOrder"]); err != nil {
 		return nil, err
 	}
 
 	q.finishOrder()
-	return q, q.setAfter(given["after"])
+	return q, q.setAfter(byName["after"])
 }
 
 // setRows finds the type of the rows: the elements of a view or a set, the values under one key of a view, or the entries of
@@ -142,23 +142,23 @@ func (q *Query) setOrder(json []byte) error {
 			return tooLarge(loc, "an order", MaxOrder, "fields")
 		}
 
-		given, err := members(loc, json, []string{"field", "descending", "alphabetical", "nulls"})
+		byName, err := members(loc, json, []string{"field", "descending", "alphabetical", "nulls"})
 		if err != nil {
 			return err
 		}
 
-		p, err := parsePath(loc+".field", given["field"], q.filter.row)
+		p, err := parsePath(loc+".field", byName["field"], q.filter.row)
 		if err != nil {
 			return err
 		}
 
 		s := sortField{path: p}
-		s.descending, err = boolean(loc+".descending", given["descending"])
+		s.descending, err = boolean(loc+".descending", byName["descending"])
 		if err != nil {
 			return err
 		}
 
-		s.alphabetical, err = boolean(loc+".alphabetical", given["alphabetical"])
+		s.alphabetical, err = boolean(loc+".alphabetical", byName["alphabetical"])
 		if err != nil {
 			return err
 		}
@@ -166,7 +166,7 @@ func (q *Query) setOrder(json []byte) error {
 			return invalidQuery(loc+".alphabetical", "%s has no alphabetical order. Name a string", p.typ.Name)
 		}
 
-		if nulls := given["nulls"]; nulls != nil && string(nulls) != null {
+		if nulls := byName["nulls"]; nulls != nil && string(nulls) != null {
 			placement, _ := transcode.Text(nulls) // A value that is not a string fails the next check.
 			if placement != "first" && placement != "last" {
 				return invalidQuery(loc+".nulls", `give "first" or "last"`)

@@ -124,7 +124,7 @@ func (r *Result) addToWindow(key []byte, row Row) {
 	switch {
 	case string(key) < r.query.after.key:
 		r.before += int(row.Weight)
-	case r.after > 0 && (string(key) > r.bound.key || string(key) == r.bound.key && (r.mergesEqualKeys || row.Elem >= r.bound.tie)):
+	case r.after > 0 && (string(key) > r.bound.key || string(key) == r.bound.key && (r.mergesEqualKeys || row.Elem >= r.bound.tieBreakKey)):
 		r.after += int(row.Weight)
 	default:
 		r.addWeight(string(key), row)
@@ -145,9 +145,9 @@ func (r *Result) hasPage() bool {
 
 // addWeight adds the weight of a row to its match. It inserts the match if that is new, and removes it if no weight is left.
 func (r *Result) addWeight(key string, row Row) {
-	m := &match{key: key, tie: row.Elem, row: row.Elem, weight: row.Weight}
+	m := &match{key: key, tieBreakKey: row.Elem, row: row.Elem, weight: row.Weight}
 	if r.mergesEqualKeys {
-		m.tie = ""
+		m.tieBreakKey = ""
 	}
 
 	pos, found := r.matches.search(m)

@@ -11,10 +11,10 @@ import (
 // match is a row that has passed the filter.
 type match struct {
 	key string
-	// tie orders rows whose keys are equal. It is the row, or "" where such rows count as one.
-	tie    string
-	row    string
-	weight int64
+	// tieBreakKey orders rows whose keys are equal. It is the row, or "" where such rows count as one.
+	tieBreakKey string
+	row         string
+	weight      int64
 }
 
 // compare orders two matches. A search passes the match that it looks for as other.
@@ -29,7 +29,7 @@ func (s *sortedMatches) compare(m, other *match) int {
 		return order
 	}
 
-	return strings.Compare(m.tie, other.tie)
+	return strings.Compare(m.tieBreakKey, other.tieBreakKey)
 }
 
 // blockSize bounds the number of matches in a block, which is one slice of sortedMatches.blocks. An insertion or a removal moves
@@ -58,7 +58,7 @@ func (s *sortedMatches) search(m *match) (pos position, found *match) {
 	pos.block = sort.Search(len(s.blocks)-1, func(i int) bool { return s.compare(s.blocks[i][len(s.blocks[i])-1], m) >= 0 })
 	block := s.blocks[pos.block]
 	pos.index = sort.Search(len(block), func(i int) bool { return s.compare(block[i], m) >= 0 })
-	if pos.index < len(block) && block[pos.index].key == m.key && block[pos.index].tie == m.tie {
+	if pos.index < len(block) && block[pos.index].key == m.key && block[pos.index].tieBreakKey == m.tieBreakKey {
 		found = block[pos.index]
 	}
 

@@ -19,12 +19,12 @@ import (
 
 // replica has one list of words, under every name. It counts the work that copies cause.
 type replica struct {
-	mu      sync.Mutex
-	words   []string
-	trail   uint64
-	err     error
-	mute    bool // it answers no long poll
-	changed chan struct{}
+	mu       sync.Mutex
+	words    []string
+	bufferID uint64
+	err      error
+	mute     bool // it answers no long poll
+	changed  chan struct{}
 
 	states, joins int
 	held          map[string]int // by payer
@@ -47,7 +47,7 @@ func (p *replica) read(ctx context.Context, _ wire.ID, use func(wire.Object)) er
 
 	how := wire.ConsistencyOf(ctx)
 	at := how.Tail
-	for !at.Now && p.err == nil && ctx.Err() == nil && (p.mute || at.Trail == p.trail && int(at.Number) == len(p.words)) {
+	for !at.Now && p.err == nil && ctx.Err() == nil && (p.mute || at.Trail == p.bufferID && int(at.Number) == len(p.words)) {
 		changed := p.changed
 		p.mu.Unlock()
 
@@ -63,8 +63,8 @@ func (p *replica) read(ctx context.Context, _ wire.ID, use func(wire.Object)) er
 		return errors.Join(p.err, ctx.Err())
 	}
 
-	next := wire.Tail{Trail: p.trail, Number: uint64(len(p.words))}
-	if state := strings.Join(p.words, " "); at.Trail == p.trail {
+	next := wire.Tail{Trail: p.bufferID, Number: uint64(len(p.words))}
+	if state := strings.Join(p.words, " "); at.Trail == p.bufferID {
 		for _, word := range p.words[at.Number:] {
 			next.Novelties = append(next.Novelties, []byte(word))
 		}
@@ -137,7 +137,7 @@ type fixture struct {
 func run(t *testing.T, limit int64, test func(fixture)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := &replica{words: []string{"tea"}, trail: 1, changed: make(chan struct{}), held: map[string]int{}}
+		p := &replica{words: []string{"tea"}, bufferID: 1, changed: make(chan struct{}), held: map[string]int{}}
 		s := New(p.read, limit)
 		defer s.Close(context.Canceled)
 		test(fixture{t, p, s})
@@ -349,7 +349,7 @@ func TestANewReaderDoesNotSeeAWriteThatWasLost(t *testing.T) {
 		watcher := f.open("a", "ada")
 		require.Equal(f, "=tea", next(watcher))
 
-		f.change(func() { f.trail, f.words = 2, []string{"milk"} })
+		f.change(func() { f.bufferID, f.words = 2, []string{"milk"} })
 		require.Equal(f, "=milk", next(f.open("a", "bob")))
 		require.Equal(f, "[milk]", next(watcher), "a watch never goes back")
 	})

@@ -69,12 +69,12 @@ type admitter struct {
 	placement *placementPointer
 	fence     *fence
 
-	promises promises
+	reservations reservations
 }
 
-// newAdmission returns the admission for a write that will take effect in the name of maker.
-func (ad *admitter) newAdmission(ctx context.Context, t target, maker crdt.Actor) *admission {
-	a := &admission{Admission: crdt.Admission{Maker: maker, InBlock: maker == ledgerActor}, target: t}
+// newAdmission returns the admission for a write that will take effect in the name of author.
+func (ad *admitter) newAdmission(ctx context.Context, t target, author crdt.Actor) *admission {
+	a := &admission{Admission: crdt.Admission{Maker: author, InBlock: author == ledgerActor}, target: t}
 	if grant, ok := ctx.Value(grantKey{}).(view.Grant); ok {
 		a.grant = grant
 	}
@@ -115,19 +115,19 @@ func (ad *admitter) prepare(o wire.Object, op []byte, a *admission) ([]byte, err
 	case !ok:
 		return o.Prepare(a.Now, op)
 	case a.Stranger:
-		a.Promised = ad.promises.total(a.id)
+		a.Promised = ad.reservations.total(a.id)
 	}
 
 	prepared, err := admitting.Admit(op, &a.Admission)
 	switch r := a.Refused; {
 	case err != nil:
 		return nil, err
-	case r == nil && a.Amount > 0 && a.Promised > maxPromised(a.Amount):
+	case r == nil && a.Amount > 0 && a.Promised > maxReserved(a.Amount):
 		return nil, fmt.Errorf("the counter has taken too many amounts of this size in the last minutes: use a smaller one than %d: %w",
 			a.Amount, wire.ErrTooLarge)
 	case r == nil:
-		if a.Amount > 0 && a.at.view != nil { // each replica may be promising the same amount concurrently
-			ad.promises.add(a.id, a.Amount, len(a.replicas()))
+		if a.Amount > 0 && a.at.view != nil { // each replica may be reserving the same amount concurrently
+			ad.reservations.add(a.id, a.Amount, len(a.replicas()))
 		}
 		return prepared, nil
 		// The write refers to dots of r.Actor that the state lacks. Another replica may have them, unless they are this store's.
@@ -153,42 +153,42 @@ var errNeverAdmissible = &crdt.Inadmissible{Fault: crdt.Hopeless, Reason: "no re
 
 func (e neverAdmissibleError) Unwrap() []error { return []error{e.error, errNeverAdmissible} }
 
-// promises sums, per counter, the large amounts from untrusted users that this replica has admitted recently. An amount appears
+// reservations sums, per counter, the large amounts from untrusted users that this replica has admitted recently. An amount appears
 // in the state only later, so without these sums many concurrent writes could claim the same part of the counter's remaining
-// range. The sums are kept for the current and the previous promisePeriod. Its lock is a leaf.
-type promises struct {
+// range. The sums are kept for the current and the previous reservationPeriod. Its lock is a leaf.
+type reservations struct {
 	mu                sync.Mutex
 	periodStart       time.Time
 	current, previous map[wire.ID]uint64
 }
 
-// promisePeriod is the minimum time for which an admitted amount counts. It is longer than a transaction of an untrusted user
+// reservationPeriod is the minimum time for which an admitted amount counts. It is longer than a transaction of an untrusted user
 // takes.
-const promisePeriod = time.Minute
+const reservationPeriod = time.Minute
 
-// maxPromised returns the highest total that may already be promised when amount is admitted. The limit is higher for smaller
-// amounts, because a promise still counts after its amount has appeared in the state, and promises of huge amounts must not lock
-// out smaller ones.
-func maxPromised(amount uint64) uint64 {
+// maxReserved returns the highest total that may already be reserved when amount is admitted. The limit is higher for smaller
+// amounts, because a reservation still counts after its amount has appeared in the state, and reservations of huge amounts must
+// not lock out smaller ones.
+func maxReserved(amount uint64) uint64 {
 	return uint64(bits.LeadingZeros64(amount)) * 2 * crdt.MaxAmount
 }
 
-func (p *promises) total(id wire.ID) uint64 {
+func (p *reservations) total(id wire.ID) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if age := time.Since(p.periodStart); age > 2*promisePeriod {
+	if age := time.Since(p.periodStart); age > 2*reservationPeriod {
 		p.periodStart = time.Now()
 		p.current = nil
 		p.previous = nil
-	} else if age > promisePeriod {
+	} else if age > reservationPeriod {
 		p.periodStart, p.current, p.previous = time.Now(), nil, p.current
 	}
 
 	return saturatingAdd(p.current[id], p.previous[id])
 }
 
-func (p *promises) add(id wire.ID, amount uint64, times int) {
+func (p *reservations) add(id wire.ID, amount uint64, times int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -294,7 +294,7 @@ func (h *Host) AdmitAfter(ctx context.Context, id wire.ID, now int64, inserted *
 		answer, err := h.admitHere(ctx, target{p, k, id}, r.withChanges(changes))
 		work = work + int(answer.version)
 		*inserted = answer.body
-		return firstError(err, answer.applyVerdicts(changes))
+		return firstError(err, answer.applyResults(changes))
 	}
 
 	remote := func() error {
@@ -313,7 +313,7 @@ func (h *Host) AdmitAfter(ctx context.Context, id wire.ID, now int64, inserted *
 			r.body = answer.body
 			*inserted = answer.body
 
-			if err := answer.applyVerdicts(rest[:n]); err != nil || answer.more {
+			if err := answer.applyResults(rest[:n]); err != nil || answer.more {
 				return err
 			}
 
@@ -476,8 +476,8 @@ func (h *Host) admitEach(t target, r request, minted uint64, caughtUp bool) (ans
 	return answer, nil
 }
 
-// applyVerdicts copies the refusals and corrections in the reply to an opAdmit into the changes. An existing refusal is kept.
-func (r reply) applyVerdicts(changes []*commit.Change) error {
+// applyResults copies the refusals and corrections in the reply to an opAdmit into the changes. An existing refusal is kept.
+func (r reply) applyResults(changes []*commit.Change) error {
 	if r.more && r.at < uint64(len(changes)) {
 		changes[r.at].Refusal = commit.CauseLater
 	}

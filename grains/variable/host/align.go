@@ -30,7 +30,7 @@ func (h *Host) Align(ctx context.Context, id wire.ID) (hash, absent uint64, err 
 
 	for delay := firstRetryDelay; ; delay = backoff.Next(delay, maxRetryDelay) {
 		t := target{h.placement.Load(), k, id}
-		hash, err = h.exchange.alignReplicas(ctx, t)
+		hash, err = h.exchange.syncReplicas(ctx, t)
 		if err == nil && h.cfg.Views.Current().Number > t.at.view.Number {
 			err = errNewerView
 		}
@@ -44,7 +44,7 @@ func (h *Host) Align(ctx context.Context, id wire.ID) (hash, absent uint64, err 
 	}
 }
 
-// errNewerView means that there may be a new replica, which has copied the others before they were aligned.
+// errNewerView means that there may be a new replica, which has copied the others before they were synchronised.
 var errNewerView = errors.New("the membership has changed meanwhile")
 
 // hashDownReplicas hashes the incarnations of the replicas that are down. It returns 0 if all are up.
@@ -58,8 +58,8 @@ func hashDownReplicas(replicas []view.Member) (hash uint64) {
 	return hash
 }
 
-// alignReplicas is Align for the replicas of one view.
-func (x *exchange) alignReplicas(ctx context.Context, t target) (hash uint64, err error) {
+// syncReplicas is Align for the replicas of one view.
+func (x *exchange) syncReplicas(ctx context.Context, t target) (hash uint64, err error) {
 	id := t.id
 	err = x.forEachLiveReplica(t, func(silo view.SiloID) error {
 		ctx, cancel := context.WithTimeout(ctx, replicateTimeout)

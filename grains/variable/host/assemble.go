@@ -29,11 +29,11 @@ func assemble(config Config, store storeRef, settled *view.Table, epochHistory *
 		cfg: cfg, progress: h.progress, fail: h.fail,
 		trusted: make(chan struct{}), now: seen, versions: map[uint64]uint64{},
 	}
-	h.trails = &trails{cfg: cfg, lifetime: h.lifetime, table: h.table, byID: map[wire.ID]*trail{}}
+	h.watchBuffers = &watchBuffers{cfg: cfg, lifetime: h.lifetime, table: h.table, byID: map[wire.ID]*watchBuffer{}}
 	h.pagedReads = &pagedReads{cfg: cfg, table: h.table}
 	h.unlogged = &unlogged{
 		cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, position: h.position,
-		watchers: h.watchers, trails: h.trails, handoverDue: handoverDue,
+		watchers: h.watchers, watchBuffers: h.watchBuffers, handoverDue: handoverDue,
 	}
 
 	// The parts that synchronise the replicas.
@@ -76,7 +76,7 @@ func assemble(config Config, store storeRef, settled *view.Table, epochHistory *
 	h.unloader = &unloader{cfg: cfg, store: store, placement: h.placement, table: h.table, queue: h.queue, replicator: h.replicator}
 	h.committer = &committer{
 		cfg: cfg, store: store, table: h.table, queue: h.queue, progress: h.progress, dependencies: h.dependencies, position: h.position,
-		receipts: h.receipts, unlogged: h.unlogged, watchers: h.watchers, trails: h.trails,
+		receipts: h.receipts, unlogged: h.unlogged, watchers: h.watchers, watchBuffers: h.watchBuffers,
 		replicator: h.replicator, unloader: h.unloader, changed: changed, fail: h.fail, done: make(chan struct{}),
 	}
 
@@ -84,11 +84,11 @@ func assemble(config Config, store storeRef, settled *view.Table, epochHistory *
 	h.sessions = &sessions{
 		cfg: cfg, lifetime: h.lifetime, table: h.table, queue: h.queue, progress: h.progress, remote: h.remote,
 		exchange: h.exchange, replicator: h.replicator, committer: h.committer,
-		pendingByPeer: map[view.SiloID]*unvouched{}, vouchedByPeer: map[machine.NodeID][]vouched{},
+		pendingByPeer: map[view.SiloID]*unconfirmedStamps{}, confirmedByPeer: map[machine.NodeID][]confirmedRange{},
 	}
 	h.admitter = &admitter{cfg: cfg, placement: h.placement, fence: h.fence}
 	h.writer = &writer{cfg: cfg, store: store, table: h.table, queue: h.queue, receipts: h.receipts, admitter: h.admitter}
-	h.lender = &lender{cfg: cfg, table: h.table, queue: h.queue, remote: h.remote, exchange: h.exchange, writer: h.writer}
+	h.rightsManager = &rightsManager{cfg: cfg, table: h.table, queue: h.queue, remote: h.remote, exchange: h.exchange, writer: h.writer}
 	h.lister = &lister{cfg: cfg, placement: h.placement, table: h.table, position: h.position, remote: h.remote, handover: h.handover}
 	h.subscribers = &subscribers{
 		cfg: cfg, lifetime: h.lifetime, table: h.table, progress: h.progress, position: h.position,

@@ -27,7 +27,7 @@ func notesWorld(t *testing.T, n int) *world {
 	return w
 }
 
-// plant gives a host a note under a dot, behind the back of its machine.
+// plant gives a host a note under a dot, behind the back of its state machine.
 func plant(t *testing.T, h *Host, actor crdt.Actor, note string) {
 	delta := crdt.NewSet[string]().Add(&crdt.Minter{Actor: actor}, note).Append(nil, text)
 	_, err := h.table.getOrCreate(notesID, h.cfg.Kinds[notesID.Kind()].Variable().Lattice).Join(delta)

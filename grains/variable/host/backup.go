@@ -32,7 +32,7 @@ func (h *Host) Capture(ctx context.Context) (*Capture, error) {
 func (c *Capture) Release() error { return c.snapshot.Close() }
 
 // Each calls f with the state of every variable, in the order of their stored keys, and holds only one state in memory at a time.
-// If this silo does not declare a variable's kind, f is called with each stored piece instead. Joining those pieces yields the
+// If this silo does not declare a variable's kind, f is called with each stored chunk instead. Joining those chunks yields the
 // state. state is valid only during the call.
 func (c *Capture) Each(f func(id wire.ID, state []byte) error) error {
 	var last wire.ID
@@ -80,18 +80,18 @@ func (c *Capture) Each(f func(id wire.ID, state []byte) error) error {
 
 // Loaded waits until everything that was passed to Load is durable.
 func (h *Host) Loaded(ctx context.Context) error {
-	return firstError(h.Durable(ctx), storeOf(h.store).syncPieces())
+	return firstError(h.Durable(ctx), storeOf(h.store).syncChunks())
 }
 
-// Load accepts a state, or a piece of one, from a backup or from a silo that does not declare the variable. If this build does
-// not declare it either, the piece is stored unchanged. Load returns once the data is queued. Call Loaded to wait for the disk.
+// Load accepts a state, or a chunk of one, from a backup or from a silo that does not declare the variable. If this build does
+// not declare it either, the chunk is stored unchanged. Load returns once the data is queued. Call Loaded to wait for the disk.
 func (h *Host) Load(id wire.ID, state []byte) error {
 	if !h.cfg.declares(id.Kind()) {
 		if h.IsDeleted(id) {
 			return nil
 		}
 
-		return storeOf(h.store).keepPiece(id, state)
+		return storeOf(h.store).storeChunk(id, state)
 	}
 	k := h.cfg.Kinds[id.Kind()].Variable()
 	hasChanges, err := checkDelta(k.Lattice, state)

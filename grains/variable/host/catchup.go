@@ -36,10 +36,11 @@ import (
 const (
 	// catchUpInterval is the delay between two rounds of requests to the silos that have not answered.
 	catchUpInterval = 50 * time.Millisecond
-	// listTimeout is how long the request for a silo's hashes is retried before the machine starts comparing with that silo too.
+	// listTimeout is how long the request for a silo's hashes is retried before the state machine starts comparing with that silo
+	// too.
 	listTimeout = 2 * time.Second
-	// piecesPollInterval is the delay between two checks on a variable that a silo is sending in pieces.
-	piecesPollInterval = 200 * time.Millisecond
+	// chunkPollInterval is the delay between two checks on a variable that a silo is sending in chunks.
+	chunkPollInterval = 200 * time.Millisecond
 	// maxPerRequest is the maximum number of variables in one request. It is small because writers on both silos wait while the
 	// reply is built and processed.
 	maxPerRequest = 256
@@ -132,7 +133,7 @@ func (cu *catchUp) catchUpWith(ctx context.Context, pc *placementChange, silo vi
 	backoff.Sleep(ctx, delay)
 }
 
-// noteAsked records that a silo was asked, so that the machine may compare with it too: see replicator.isFetching. If the silo
+// noteAsked records that a silo was asked, so that the state machine may compare with it too: see replicator.isFetching. If the silo
 // has not listed its hashes, this takes effect only after listTimeout, because the silo may not have the view yet.
 func (pc *placementChange) noteAsked(silo view.SiloID) {
 	pc.mu.Lock()
@@ -204,9 +205,9 @@ func staleVariablesOf(behind map[wire.ID]uint64) []staleVariable {
 	return all
 }
 
-// chunksOf splits a list into chunks of one kind, and shuffles the chunks. Within a chunk the keys keep their order, which is the
+// groupsOf splits a list into groups of one kind, and shuffles the groups. Within a group the keys keep their order, which is the
 // cheapest order for the store to write.
-func chunksOf(stale []staleVariable) (chunks [][]staleVariable) {
+func groupsOf(stale []staleVariable) (groups [][]staleVariable) {
 	maxLength := max(maxPerRequest, len(stale)/16)
 	for len(stale) > 0 {
 		n := 1
@@ -214,12 +215,12 @@ func chunksOf(stale []staleVariable) (chunks [][]staleVariable) {
 			n++
 		}
 
-		chunks = append(chunks, stale[:n])
+		groups = append(groups, stale[:n])
 		stale = stale[n:]
 	}
 
-	rand.Shuffle(len(chunks), func(i, j int) { chunks[i], chunks[j] = chunks[j], chunks[i] })
-	return chunks
+	rand.Shuffle(len(groups), func(i, j int) { groups[i], groups[j] = groups[j], groups[i] })
+	return groups
 }
 
 // setState replaces the fetchState of a silo. The caller holds mu.
@@ -265,17 +266,17 @@ func (cu *catchUp) compare(ctx context.Context, pc *placementChange, silo view.S
 // fetchAll fetches variables from a silo. It requests the next batch while the previous one is being written to disk.
 func (cu *catchUp) fetchAll(ctx context.Context, pc *placementChange, silo view.SiloID, stale []staleVariable) (delay time.Duration, err error) {
 	awaitPrevious := func() error { return nil } // waits until the previous batch is durable
-	for _, chunk := range chunksOf(stale) {
-		batch := &fetchBatch{kind: chunk[0].id.Kind()}
-		for len(chunk)+len(batch.ids) > 0 {
-			for len(chunk) > 0 && len(batch.ids) < maxPerRequest {
-				if next := chunk[0]; cu.table.hasHash(next.id, next.hash) {
+	for _, group := range groupsOf(stale) {
+		batch := &fetchBatch{kind: group[0].id.Kind()}
+		for len(group)+len(batch.ids) > 0 {
+			for len(group) > 0 && len(batch.ids) < maxPerRequest {
+				if next := group[0]; cu.table.hasHash(next.id, next.hash) {
 					batch.fetched = append(batch.fetched, next.id)
 				} else {
 					batch.ids = append(batch.ids, next.id)
 				}
 
-				chunk = chunk[1:]
+				group = group[1:]
 			}
 
 			if len(batch.ids) > 0 {
@@ -306,7 +307,7 @@ func (cu *catchUp) fetchAll(ctx context.Context, pc *placementChange, silo view.
 // noteWhenDurable returns a function that waits until everything that other replicas have sent so far is durable, and then calls
 // noteFetched.
 func (cu *catchUp) noteWhenDurable(ctx context.Context, pc *placementChange, silo view.SiloID, ids []wire.ID) (wait func() error, err error) {
-	e, err := cu.queue.putBulkMarker()
+	e, err := cu.queue.putBulkBarrier()
 	if err != nil {
 		return nil, err
 	}
@@ -376,11 +377,11 @@ func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *fetchBatch, r r
 	for n, i := range items {
 		id := b.ids[n]
 
-		// The delta is too large, so the silo sends it in pieces. The variable stays in fetchState.behind, and is requested
+		// The delta is too large, so the silo sends it in chunks. The variable stays in fetchState.behind, and is requested
 		// again.
 		if i.inPieces {
 			faults.Probe("variables/catch-up-in-pieces")
-			b.retryDelay = max(b.retryDelay, piecesPollInterval)
+			b.retryDelay = max(b.retryDelay, chunkPollInterval)
 			continue
 		}
 
@@ -514,7 +515,7 @@ func (cu *catchUp) serveSinceMany(ctx context.Context, from view.SiloID, k *wire
 		result, err := cu.replicator.serveSince(from, wire.NewID(r.kind, requested.key), requested.digest)
 		i := item{key: requested.key, delta: result.body}
 
-		// serveSince returns a wire.ErrNotExecuted while it is sending the variable in pieces.
+		// serveSince returns a wire.ErrNotExecuted while it is sending the variable in chunks.
 		i.inPieces = err != nil && notExecuted(err)
 		if err != nil && !i.inPieces {
 			return reply{}, err

@@ -322,6 +322,6 @@ func mayAddVariables(before, v *view.Table, self view.SiloID) bool {
 		return ok && m.Keeps()
 	}
 
-	isGone := func(m view.Member) bool { return !keeps(v, m.ID) || before.ZoneOf(m.ID) != v.ZoneOf(m.ID) }
-	return keeps(v, self) && (!keeps(before, self) || slices.ContainsFunc(before.Keepers(), isGone))
+	isRemovedOrMoved := func(m view.Member) bool { return !keeps(v, m.ID) || before.ZoneOf(m.ID) != v.ZoneOf(m.ID) }
+	return keeps(v, self) && (!keeps(before, self) || slices.ContainsFunc(before.Keepers(), isRemovedOrMoved))
 }

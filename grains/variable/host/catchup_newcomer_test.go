@@ -61,9 +61,9 @@ func refused(t testing.TB, h *Host, id wire.ID) {
 	t.Helper()
 	for op, body := range map[uint64][]byte{opRead: nil, opMutate: add("x"), opPrepare: remove("a")} {
 		_, err := at(t, h, op, id, body)
-		var why *NotCounted
-		require.ErrorAs(t, err, &why, "request %d", op)
-		require.Equal(t, NotCounted{id, h.cfg.Self}, *why)
+		var refusal *NotCounted
+		require.ErrorAs(t, err, &refusal, "request %d", op)
+		require.Equal(t, NotCounted{id, h.cfg.Self}, *refusal)
 		require.ErrorIs(t, err, wire.ErrNotExecuted)
 	}
 }
@@ -180,7 +180,7 @@ func TestANewReplicaHearsWhatBlocksDid(t *testing.T) {
 	w.synced()
 }
 
-// Where a variable has one replica, which changes, an operation waits for the new one to count.
+// Where a variable has one replica, which changes, an operation waits for the new one to catch up.
 func TestAnOperationWaitsForTheOnlyReplica(t *testing.T) {
 	t.Parallel()
 
@@ -219,8 +219,8 @@ func TestAnOperationWaitsForTheOnlyReplica(t *testing.T) {
 	require.Error(t, hosts[0].Mutate(ctx, moved[0], add("b")))
 }
 
-// On either side of a cut those that were replicas go on; the new one counts with a quorum of them, or when
-// those that it has not heard are gone.
+// On either side of a cut those that were replicas go on; the new one serves once it has fetched from a quorum of them, or when
+// those that have not answered are down.
 func TestANewReplicaWaitsForAQuorumOfThoseThatAreThere(t *testing.T) {
 	t.Parallel()
 

@@ -89,7 +89,7 @@ func TestAReplicaCatchesUpIfASiloCameAndWentInSkippedViews(t *testing.T) {
 		w.silent(true)
 		w.setState(1, view.Joining, false)
 		w.serves(w.host(2), id, "")
-		time.Sleep(time.Second) // node 2 stores the keepers
+		time.Sleep(time.Second) // node 2 stores the storage silos
 
 		w.close(2)
 		w.setState(2, view.Dead, true)
@@ -101,7 +101,7 @@ func TestAReplicaCatchesUpIfASiloCameAndWentInSkippedViews(t *testing.T) {
 	})
 }
 
-// The wait for the other keepers has a time limit. The wait for the earlier replicas has none.
+// The wait for the other storage silos has a time limit. The wait for the earlier replicas has none.
 func TestANewReplicaThatSkippedViewsStillWaitsForTheEarlierReplicas(t *testing.T) {
 	t.Parallel()
 
@@ -112,7 +112,7 @@ func TestANewReplicaThatSkippedViewsStillWaitsForTheEarlierReplicas(t *testing.T
 		w.setState(1, view.Joining, false)
 		w.serves(w.host(0), id, "")
 		require.NoError(t, w.host(0).Mutate(t.Context(), id, add("a")))
-		time.Sleep(time.Second) // node 2 stores the keepers
+		time.Sleep(time.Second) // node 2 stores the storage silos
 
 		w.close(2)
 		w.partition(0)

@@ -14,7 +14,7 @@ import (
 // The committer is the only goroutine that writes the deltas of declared variables to the store. Open starts it, and it ends when
 // the queue is closed and empty. For each batch from the queue (queue.go) it calls write, publish and compact, and then answers
 // the writers. A local write is joined only after its fsync, so no reader sees a dot that a crash could lose. Novelties that the
-// machine has received are already joined, and are only logged here. If the store cannot be written, the host stops.
+// state machine has received are already joined, and are only logged here. If the store cannot be written, the host stops.
 
 const (
 	// maxBulkBytes and minBulkBytes bound the size of the bulk entries (the deltas from other replicas) in a batch that has few
@@ -42,7 +42,7 @@ type committer struct {
 	receipts     *receipts
 	unlogged     *unlogged
 	watchers     *watchers
-	trails       *trails
+	watchBuffers *watchBuffers
 	replicator   *replicator
 	unloader     *unloader
 	changed      *changedKeys
@@ -81,7 +81,7 @@ func (c *committer) run() {
 			err = fmt.Errorf("%w: %w", wire.ErrUnknown, err)
 		} else {
 			for _, e := range batch {
-				if e.ticket != 0 { // a novelty that the machine has received
+				if e.ticket != 0 { // a novelty that the state machine has received
 					c.progress.noteLogged()
 				}
 			}
@@ -224,13 +224,13 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 	return err
 }
 
-// publish joins the deltas that have become durable, and notifies the machine and the watchers, in batch order.
+// publish joins the deltas that have become durable, and notifies the state machine and the watchers, in batch order.
 func (c *committer) publish(batch []*entry) {
-	c.trails.publishing.Lock()
-	defer c.trails.publishing.Unlock()
+	c.watchBuffers.publishing.Lock()
+	defer c.watchBuffers.publishing.Unlock()
 
 	for _, e := range batch {
-		// Markers have no delta. The machine's novelties and deltas that were unlogged are joined already.
+		// Barriers have no delta. The state machine's novelties and deltas that were unlogged are joined already.
 		if e.variable == nil || e.ticket != 0 || e.wasUnlogged {
 			continue
 		}
@@ -260,7 +260,7 @@ func (c *committer) publish(batch []*entry) {
 	c.changed.note(batch)
 	changed := c.replicator.onBatch(batch)
 	c.watchers.notify(changed)
-	c.trails.notify(changed)
+	c.watchBuffers.notify(changed)
 }
 
 // compact rewrites the variables of a batch whose log has grown larger than their base. It does not wait for the disk. The

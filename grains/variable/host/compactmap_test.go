@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A shelf is a sorted map.
+// A compactMap is a sorted map.
 func TestShelf(t *testing.T) {
 	t.Parallel()
 

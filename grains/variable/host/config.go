@@ -52,7 +52,7 @@ type Config struct {
 	FS vfs.FS
 	// Limit is the maximum size of one message in bytes. The default is 4 MiB. The limit for a single delta is slightly lower.
 	Limit int
-	// RepairLimit is the maximum size of one message of Repairs in bytes. Larger states are sent in pieces. The default is Limit.
+	// RepairLimit is the maximum size of one message of Repairs in bytes. Larger states are sent in chunks. The default is Limit.
 	RepairLimit int
 	// BlindWriters must be set if some clients may write variables that they may not read.
 	BlindWriters bool

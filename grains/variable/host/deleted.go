@@ -151,7 +151,7 @@ func (c *committer) remove(tags []commit.Tag, ids []wire.ID) error {
 		span := spanOf(id)
 		_ = b.DeleteRange(span.Start, span.End, nil)
 		c.table.remove(id)
-		c.trails.remove(id)
+		c.watchBuffers.remove(id)
 		changed = append(changed, change{id: id}) // a nil novelty tells watchers of the deletion
 	}
 
@@ -215,17 +215,17 @@ func (c *committer) skipDeleted(batch []*entry) {
 	}
 }
 
-// remove drops the trail of a deleted variable, and wakes its watchers.
-func (ts *trails) remove(id wire.ID) {
-	ts.mu.Lock()
-	defer ts.mu.Unlock()
+// remove drops the watch buffer of a deleted variable, and wakes its watchers.
+func (wb *watchBuffers) remove(id wire.ID) {
+	wb.mu.Lock()
+	defer wb.mu.Unlock()
 
-	if t := ts.byID[id]; t != nil {
-		ts.bytes -= t.bytes
+	if t := wb.byID[id]; t != nil {
+		wb.bytes -= t.bytes
 		if t.grown != nil {
 			close(t.grown)
 		}
-		delete(ts.byID, id)
+		delete(wb.byID, id)
 	}
 }
 

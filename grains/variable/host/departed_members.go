@@ -27,11 +27,11 @@ func (c *Config) rememberedNodes() func(machine.NodeID) bool {
 	return func(node machine.NodeID) bool { return listed[node] }
 }
 
-// forgetDeparted drops the vouching state of the stores that the membership no longer lists. The caller holds mu.
+// forgetDeparted drops the stamp confirmations of the stores that the membership no longer lists. The caller holds mu.
 func (ss *sessions) forgetDeparted() {
 	remembered := ss.cfg.rememberedNodes()
-	maps.DeleteFunc(ss.pendingByPeer, func(silo view.SiloID, _ *unvouched) bool { return !remembered(nodeOf(silo)) })
-	maps.DeleteFunc(ss.vouchedByPeer, func(node machine.NodeID, _ []vouched) bool { return !remembered(node) })
+	maps.DeleteFunc(ss.pendingByPeer, func(silo view.SiloID, _ *unconfirmedStamps) bool { return !remembered(nodeOf(silo)) })
+	maps.DeleteFunc(ss.confirmedByPeer, func(node machine.NodeID, _ []confirmedRange) bool { return !remembered(node) })
 }
 
 // forgetFollowers drops the records of what a silo follows (placement.peerFollows) for the stores that are in the previous view,

@@ -21,13 +21,13 @@ func TestNothingIsKeptForAForgottenStore(t *testing.T) {
 
 	require.NoError(t, hosts[1].Mutate(t.Context(), wire.NewID("test.Bag", ""), add("a")))
 	require.NoError(t, hosts[1].Follow("test.Lone"))
-	h.sessions.onVouch(gone, request{incarnation: 1, after: 1})
+	h.sessions.onConfirmStamps(gone, request{incarnation: 1, after: 1})
 	w.eventually("the other silo is known", func() bool { return len(h.Seen().Writes) == 1 && len(h.placement.Load().peerFollows) == 1 })
 
 	w.close(1)
 	v := w.views.Current()
 	w.views.Set(view.Frozen(v.Number+2, nil, v.Members[0]))
-	h.sessions.onVouch(w.nodes[0].id, request{incarnation: 1, after: 1})
+	h.sessions.onConfirmStamps(w.nodes[0].id, request{incarnation: 1, after: 1})
 
 	require.Empty(t, h.Lags())
 	require.Empty(t, h.Seen().Writes)

@@ -19,9 +19,9 @@ import (
 //
 //   - Copying (CopyOut). The silo still serves. It sends each variable to an active replica, or else to the first active silo in
 //     the variable's ranking. It then keeps sending the variables that change.
-//   - Frozen (HandOver). Once the silo has applied a mark (ledger_marks.go) of a view in which it is leaving, every delta that it gets
-//     from the ledger is also kept by an active silo. It refuses reads, writes and the handovers of other silos, and sends the
-//     last changes.
+//   - Frozen (HandOver). Once the silo has applied the marker (ledger_marks.go) of a view in which it is leaving, every delta
+//     that it gets from the ledger is also kept by an active silo. It refuses reads, writes and the handovers of other silos, and
+//     sends the last changes.
 //   - Left. The membership assigns other replicas, which fetch the variables from the silos that are up (catchup_newcomer.go).
 //
 // Two silos never rely on each other. A silo copies only when its own view shows it as leaving, and only to silos that are active
@@ -33,8 +33,8 @@ const (
 	stallTimeout = 10 * time.Second
 	// departurePollInterval is the delay between two checks of a condition that a leaving silo waits for.
 	departurePollInterval = 20 * time.Millisecond
-	// spareReceivers is how many active silos that are not replicas of a variable may be asked to take it.
-	spareReceivers = 2
+	// maxFallbackReceivers is how many active silos that are not replicas of a variable may be asked to take it.
+	maxFallbackReceivers = 2
 )
 
 var errFrozen = fmt.Errorf("the silo is handing its variables over: %w", wire.ErrNotExecuted)
@@ -88,22 +88,22 @@ func (h *Host) SoleCopies() (n int) {
 }
 
 // Dropped calls each with the variables that [Host.HandOver] has skipped because no active silo declares their kind. This happens
-// at the end of a rolling deployment that removes a variable. Other silos can still store such variables as pieces, which have at
+// at the end of a rolling deployment that removes a variable. Other silos can still store such variables as chunks, which have at
 // most limit bytes.
-func (h *Host) Dropped(limit int, each func(id wire.ID, piece []byte) error) error {
+func (h *Host) Dropped(limit int, each func(id wire.ID, chunk []byte) error) error {
 	for id := range h.departure.dropped {
 		v := h.table.peek(id)
 		if v == nil { // it was deleted meanwhile
 			continue
 		}
 
-		pieces, err := v.Pieces(nil, limit)
+		chunks, err := v.Pieces(nil, limit)
 		if err != nil {
 			return fmt.Errorf("variable %v: %w", id, err)
 		}
 
-		for piece := range pieces {
-			if err := each(id, piece); err != nil {
+		for chunk := range chunks {
+			if err := each(id, chunk); err != nil {
 				return err
 			}
 		}
@@ -166,7 +166,7 @@ func (d *departure) handOver(ctx context.Context) error {
 
 	d.queue.refuseWriters()
 	faults.Pause("variables/last-handover-begins")
-	if err := d.sendRest(ctx); err != nil || ledgerErr == nil {
+	if err := d.sendRemaining(ctx); err != nil || ledgerErr == nil {
 		return err
 	}
 
@@ -174,12 +174,12 @@ func (d *departure) handOver(ctx context.Context) error {
 		return err
 	}
 
-	return d.sendRest(ctx)
+	return d.sendRemaining(ctx)
 }
 
-// sendRest sends everything that the host has accepted so far. That includes writes that are waiting for the disk, because they
+// sendRemaining sends everything that the host has accepted so far. That includes writes that are waiting for the disk, because they
 // are about to be acknowledged.
-func (d *departure) sendRest(ctx context.Context) error {
+func (d *departure) sendRemaining(ctx context.Context) error {
 	err := d.queue.awaitDurable(ctx)
 	d.collect()
 	if err != nil {
@@ -190,27 +190,27 @@ func (d *departure) sendRest(ctx context.Context) error {
 }
 
 // awaitLedger waits until the ledger has delivered every delta that this silo may be the only one to keep, because no active silo
-// does. That is the case after the mark of a view in which this silo is not active. In a cluster without marks, it can only wait
-// for the commits so far.
+// does. That is the case after the marker of a view in which this silo is not active. In a cluster without view markers, it can
+// only wait for the commits so far.
 func (d *departure) awaitLedger(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
 	caughtUp := d.cfg.CatchUp == nil
 	err := pollUntil(ctx, func() bool {
-		if !caughtUp && d.position.mark.Load() == 0 {
+		if !caughtUp && d.position.viewMarker.Load() == 0 {
 			pos, err := d.cfg.CatchUp(ctx)
 			caughtUp = err == nil && d.position.await(ctx, pos)
 		}
 
-		mark := d.position.mark.Load()
-		if mark == 0 {
+		viewMarker := d.position.viewMarker.Load()
+		if viewMarker == 0 {
 			return caughtUp
 		}
 
 		own, _ := d.ownMember()
 
-		return own.State != view.Active && mark >= own.Since
+		return own.State != view.Active && viewMarker >= own.Since
 	})
 	if err != nil {
 		return fmt.Errorf("the silo has not applied the ledger up to its departure: %w", err)
@@ -264,7 +264,7 @@ func (d *departure) flush(ctx context.Context) error {
 		}
 
 		pending := len(t.pending)
-		pieces := t.pieces.Load()
+		chunks := t.chunks.Load()
 		err := t.round(ctx, d.placement.Load(), d.routeOf)
 		if err == nil && !d.hasLostReceiver() {
 			return nil
@@ -273,7 +273,7 @@ func (d *departure) flush(ctx context.Context) error {
 			continue
 		}
 
-		if len(t.pending) < pending || t.pieces.Load() > pieces {
+		if len(t.pending) < pending || t.chunks.Load() > chunks {
 			lastProgress = time.Now()
 		}
 		if time.Since(lastProgress) >= stallTimeout {
@@ -308,7 +308,7 @@ func (d *departure) routeOf(p *placement, k *wire.VariableKind, id wire.ID) rout
 		case m.State != view.Active || m.ID == p.self || listed:
 		case lacksKind(m):
 			refused = true
-		case len(r.receivers) < len(replicas)+spareReceivers:
+		case len(r.receivers) < len(replicas)+maxFallbackReceivers:
 			r.receivers = append(r.receivers, m)
 		}
 	}

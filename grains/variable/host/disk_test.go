@@ -200,7 +200,7 @@ func TestDiskFailsAtTheEnds(t *testing.T) {
 	}
 }
 
-// Form 24 is what the first release wrote. One that is newer keeps that release from opening the directory.
+// Format 24 is what the first release wrote. One that is newer keeps that release from opening the directory.
 func TestFormOfTheStore(t *testing.T) {
 	t.Parallel()
 

@@ -28,8 +28,9 @@
 //     then refuses reads and writes (departure.go).
 //   - The history lists the epochs whose replicas may have writes that this silo lacks. It is settled when only the current epoch
 //     is left (level_history.go).
-//   - A stage is like an epoch, but also ends when a storage silo changes its state (ledger_marks.go).
-//   - A mark is a ledger entry that holds the number of a view. It orders the two logs against each other (ledger_marks.go).
+//   - An epoch is divided into sub-epochs, each of which ends when a storage silo changes its state (ledger_marks.go).
+//   - A view marker ("mark" in exported names) is a ledger entry that holds the number of a view. It orders the two logs against
+//     each other (ledger_marks.go).
 //   - A region is one of several linked clusters. Regions share the variables that are declared global.
 //
 // States and deltas:
@@ -40,8 +41,8 @@
 //     the next number. A state's context is the set of dots that it has seen.
 //   - To join a delta is to merge it into a state. A novelty is the part of a delta that was new to the state.
 //   - A digest is a compact description of a state, from which another replica computes the delta that the state lacks.
-//   - A piece is one of several deltas whose join is a state, or a larger delta.
-//   - Rights are the amount that an actor may subtract from a bounded counter. A gift transfers rights to another actor. The
+//   - A large state or delta is split into chunks ("pieces" in exported names). Each chunk is itself a delta.
+//   - Rights are the amount that an actor may subtract from a bounded counter. An actor can transfer rights to another actor. The
 //     rights of a store that has left the cluster go to its successor, which [Config.Heir] returns.
 //
 // Storage:
@@ -61,18 +62,19 @@
 //     copy, such as an old snapshot of the disk. A [Seen] is the record that this check uses.
 //
 // Replication, reads and writes:
-//   - The machine is the replica.Machine: the protocol, without I/O, that keeps replicas equal. A peer is another silo that is
-//     up, not a device as in the glossary.
+//   - The state machine is the replica.Machine, which implements the replication protocol without doing any I/O. A peer is
+//     another silo that is up, not a device as in the glossary.
 //   - To pull from a silo is to compare the hashes of one variable with it, and to fetch the changes that are missing here.
 //   - The guarantees of a read or a write are its level (wire.One, wire.Majority or wire.All), its session token
 //     and its idempotency id. A receipt records that the write with a given id was made.
 //   - The freshness of a read or a write is the ledger position that the replica must have applied (ledger_freshness.go).
 //   - To replicate a write is to send it to other replicas, and to wait until they have logged it.
-//   - A stamp identifies a state that a replica has served. Session tokens consist of stamps. A replica vouches for its stamps by
-//     confirming to another replica that the other now has the stamped states.
-//   - A trail is a buffer of the latest novelties of one variable, for callers of Watch. Their wire.Tail is a cursor into it.
+//   - A stamp identifies a state that a replica has served. Session tokens consist of stamps. A replica confirms its stamps to
+//     another replica once that replica has the stamped states.
+//   - A watch buffer holds the latest novelties of one variable, for callers of Watch. Their wire.Tail is a cursor into it, and
+//     Tail.Trail is its id.
 //   - An interest is a silo's subscription to one variable, on behalf of its devices. Its source is the replica that serves it.
-//     The type news is one notification from that source.
+//     The type changeNotice is one notification from that source.
 //   - The writes of untrusted users (Stranger in crdt.Admission) are checked more strictly than others.
 //   - A process is a dataflow process, as in the glossary, and a job is that process for one key. A grant (view.Grant) is a
 //     silo's right to run the jobs of one slot. It carries a fencing token, by which replicas recognise an outdated grant.
@@ -88,8 +90,8 @@
 //     state has seen.
 //  3. Under the variable's lock, the operation is turned into a delta and a new own record. Both go into the queue.
 //  4. The committer writes all queued entries as one batch, with one fsync.
-//  5. Only then does the committer join the delta, pass the novelty to the machine and the watchers, and answer the writer.
-//  6. The machine sends the novelty to the other replicas, which join it immediately and queue it. Once it is durable, they
+//  5. Only then does the committer join the delta, pass the novelty to the state machine and the watchers, and answer the writer.
+//  6. The state machine sends the novelty to the other replicas, which join it immediately and queue it. Once it is durable, they
 //     acknowledge it and notify their watchers. A replica that was offline is repaired by comparing hashes, and then digests.
 //
 // A write in a transaction is only admitted and prepared here. The ledger computes its delta, and passes it to [Host.ApplyAt] on
@@ -109,11 +111,11 @@
 //	watchers      the callbacks on this silo that are notified of novelties (watch.go)
 //	progress      the count of fsyncs of each incarnation (rollback_progress.go)
 //	dependencies  the states of the ledger and of other stores on which the variables depend (rollback_seen.go)
-//	trails        the latest novelties of the variables that remote callers watch (watch_trail.go)
+//	watchBuffers  the latest novelties of the variables that remote callers watch (watch_trail.go)
 //	pagedReads    the encodings of large states that are being read (pagedread.go)
 //	unlogged      the deltas of the ledger that are not written yet (ledger_unlogged.go)
 //	exchange      compares and transfers single variables synchronously, also for levels (exchange.go, level.go)
-//	replicator    the machine, the peers, and transfers in pieces (replicator.go, replicator_large.go)
+//	replicator    the state machine, the peers, and chunked transfers (replicator.go, replicator_large.go)
 //	auditor       compares checksums of whole states with every other silo after a start (audit.go)
 //	announcer     tells the other silos what this silo follows (follow.go)
 //	placer        the placement: the view, the followers and the pending catch-ups (placer.go)
@@ -123,11 +125,11 @@
 //	collector     fetches the writes of earlier epochs from all stores (level_collector.go)
 //	unloader      evicts unused variables from memory (unload.go)
 //	committer     writes batches, and compacts the logs of variables (committer.go)
-//	sessions      the stamps that this silo has issued, and those that other silos have vouched for (session.go)
+//	sessions      the stamps that this silo has issued, and those that other silos have confirmed (session.go)
 //	fence         the newest fencing tokens of processes (fence.go; process.go has their reads)
-//	admitter      admits writes, and tracks the counter amounts that it has promised to untrusted users (admit.go)
+//	admitter      admits writes, and tracks the counter amounts that it has reserved for untrusted users (admit.go)
 //	writer        turns operations into queued deltas (writer.go)
-//	lender        borrows, lends and reclaims rights to bounded counters (rights.go, rights_reclaim.go)
+//	rightsManager borrows, lends and reclaims rights to bounded counters (rights.go, rights_reclaim.go)
 //	lister        lists the keys and hashes of the variables that this silo holds (list.go)
 //	subscribers   the novelties that other silos need for their devices (interest_subscriber.go)
 //
@@ -166,7 +168,7 @@
 //
 // The queue holds entries, usually with one delta each. The second argument of put selects whether to wait while the queue is
 // full. Bulk entries come from other replicas, and have a separate list so that they do not delay writers. An entry without a
-// variable is a marker: once it is done, so are all earlier entries of its list. queue.awaitDurable waits for both lists.
+// variable is a barrier: once it is done, so are all earlier entries of its list. queue.awaitDurable waits for both lists.
 //
 // position.await waits until the variables reflect the ledger up to a position. It gives up after half a second, and reports
 // whether the position was reached. Client.recent has the positions of this node's latest transactions, so that callers read
@@ -188,8 +190,8 @@
 //     deleted variables and calls watchers. Other goroutines submit work to it with queue.betweenBatches.
 //   - One goroutine of the ledger calls ApplyAt, in log order.
 //   - Host.runTicker, the announcer, the handover, the catchUp, the collector and the auditor have one goroutine each.
-//   - Each peer has a goroutine that sends its messages while it is up. It has another during transfers in pieces, and another
-//     while there are stamps to vouch for.
+//   - Each peer has a goroutine that sends its messages while it is up. It has another during chunked transfers, and another
+//     while there are stamps to confirm.
 //
 // Close lets the committer drain the queue, then stops the other goroutines (lifetime.go), and then closes the store.
 //
@@ -199,8 +201,8 @@
 //
 //	sessions.mu or replicator.receiving, replicator.mu, variable.mu, table.mu
 //	family.sorting, table.mu
-//	trails.publishing, replicator.mu, variable.mu
-//	trails.publishing, watchers.mu, trails.mu, unlogged.mu
+//	watchBuffers.publishing, replicator.mu, variable.mu
+//	watchBuffers.publishing, watchers.mu, watchBuffers.mu, unlogged.mu
 //
 // The ledger's goroutine holds the last three locks together, and meanwhile only calls TryLock on a variable. unlogged.mu may
 // also be taken under replicator.mu. The locks of the queue, the receipts, the idle lists and the deleted tags are leaves: no

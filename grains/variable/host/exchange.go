@@ -14,7 +14,7 @@ import (
 
 // This file has the steps by which two silos synchronise one variable while a caller waits. To pull, pullFrom compares hashes,
 // sends a digest, and logs the delta that comes back. To push, sendMissing asks for the other silo's digest, and sends the
-// missing changes in pieces, which the receiver passes to logDelta. Levels, sessions, the handover, audits and the borrowing of
+// missing changes in chunks, which the receiver passes to logDelta. Levels, sessions, the handover, audits and the borrowing of
 // rights are built on these steps. They run on the caller's goroutine. When they return, the transferred delta is durable at its
 // receiver.
 
@@ -97,7 +97,7 @@ func (x *exchange) logDelta(ctx context.Context, from view.SiloID, k *wire.Varia
 
 	// The sender has omitted the changes that were already visible here. They may still be waiting for the disk, in the queue's
 	// bulk list.
-	earlier, err := x.queue.putBulkMarker()
+	earlier, err := x.queue.putBulkBarrier()
 	if err != nil {
 		return err
 	}
@@ -188,14 +188,14 @@ func (x *exchange) sendMissing(ctx context.Context, dest view.SiloID, v *variabl
 
 // sendSince sends a silo the changes to a variable that a digest lacks, and waits until it has logged them.
 func (x *exchange) sendSince(ctx context.Context, dest view.SiloID, v *variable, digest []byte) error {
-	pieces, err := v.Pieces(digest, x.cfg.Limit-messageOverhead)
+	chunks, err := v.Pieces(digest, x.cfg.Limit-messageOverhead)
 	if err != nil {
 		return fmt.Errorf("%w: its digest: %w", errPermanent, err)
 	}
 
 	r := request{op: opSendDelta, kind: v.id.Kind(), key: v.id.Key()}
-	for r.body = range pieces {
-		if limit := x.cfg.RepairLimit - messageOverhead; len(r.body) > limit { // a piece that cannot be split further
+	for r.body = range chunks {
+		if limit := x.cfg.RepairLimit - messageOverhead; len(r.body) > limit { // a chunk that cannot be split further
 			return fmt.Errorf("%w: %d bytes, the limit of a message is %d: %w", errPermanent, len(r.body), limit, wire.ErrTooLarge)
 		}
 		if _, err := x.bulk.ask(ctx, dest, r.append(nil)); err != nil {

@@ -20,8 +20,9 @@ import (
 
 // A silo may follow a kind, or a share of one (a view.Share, which is a subset of its keys). It then keeps copies of variables of
 // which it is not a replica, for its dataflow views and processes. No write waits for these copies. Follow and FollowShare change
-// the placement, and the announcer's goroutine informs the other silos (opFollowing). From then on, the machines of the replicas
-// send their novelties to this silo. Gather fetches the current states immediately, for a caller that cannot wait for that.
+// the placement, and the announcer's goroutine informs the other silos (opFollowing). From then on, the state machines of the
+// replicas send their novelties to this silo. Gather fetches the current states immediately, for a caller that cannot wait for
+// that.
 
 // following lists what a silo follows, in addition to the variables of which it is a replica. It is immutable.
 type following struct {
@@ -127,8 +128,8 @@ func (complete *slotsRead) decode(b []byte) (slots view.SlotSet, _ error) {
 }
 
 // Follow keeps a copy of all variables of a kind on this silo until the host is closed, whether or not the view places them here.
-// The copies do not count towards the level of any write. The first copies arrive when the machine next compares hashes with the
-// replicas.
+// The copies do not count towards the level of any write. The first copies arrive when the state machine next compares hashes
+// with the replicas.
 func (h *Host) Follow(kind string) error {
 	if _, err := kindOf(h.cfg.Kinds, kind); err != nil || h.placement.Load().follows.kinds[kind] {
 		return err
@@ -186,8 +187,8 @@ func (h *Host) Gather(ctx context.Context, kind string, match func(wire.ID) bool
 
 func (x *exchange) gatherFrom(ctx context.Context, silo view.SiloID, k *wire.VariableKind, kind string, match func(wire.ID) bool) error {
 	differing := map[wire.ID]uint64{}
-	withFormer := guarantees{level: wire.All} // for opHashes, All includes the variables that the silo is handing over; earlier releases ignore it
-	err := x.remote.listPages(ctx, silo, request{op: opHashes, kind: kind, guarantees: withFormer}, func(i item) {
+	withMoving := guarantees{level: wire.All} // for opHashes, All includes the variables that the silo is handing over; earlier releases ignore it
+	err := x.remote.listPages(ctx, silo, request{op: opHashes, kind: kind, guarantees: withMoving}, func(i item) {
 		if id := wire.NewID(kind, i.key); match(id) && !x.table.hasHash(id, i.hash) {
 			differing[id] = i.hash
 		}
@@ -240,7 +241,7 @@ func (pl *placer) onFollowing(from view.SiloID, f following) {
 	pl.compareFollowed(from, nodeOf(from), known, f)
 }
 
-// compareFollowed makes the machine compare the kinds of which a silo now follows different variables. peer is the peer to
+// compareFollowed makes the state machine compare the kinds of which a silo now follows different variables. peer is the peer to
 // compare with, or 0 for all peers. A kind needs no comparison if the silo is a replica of all its variables (keepsAll). The
 // caller holds replicator.mu.
 func (pl *placer) compareFollowed(silo view.SiloID, peer machine.NodeID, old, current following) {

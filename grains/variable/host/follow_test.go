@@ -24,7 +24,7 @@ func TestASiloReceivesOnlyItsShare(t *testing.T) {
 		want := map[wire.ID]uint64{}
 		for step, s := range []view.Share{half(count.Name, 0), half(count.Name, 1), {Kind: count.Name}, half(count.Name, 0)} {
 			check := func() {
-				time.Sleep(3 * time.Second) // all rest meanwhile
+				time.Sleep(3 * time.Second) // all variables are unloaded meanwhile
 				w.synced()
 
 				for _, key := range keys {

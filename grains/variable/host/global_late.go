@@ -89,8 +89,8 @@ func (l *LateDeltas) tracks(kind string) bool {
 }
 
 // note records the deltas of the ledger from a position on, if they are late. It must be called before they are queued.
-func (l *LateDeltas) note(p *placement, pos, mark uint64, deltas []Delta) {
-	if !l.hasGlobal || mark != unknownMark && mark >= p.stages.wantedMark() && !l.cfg.isReplaying(p) {
+func (l *LateDeltas) note(p *placement, pos, viewMarker uint64, deltas []Delta) {
+	if !l.hasGlobal || viewMarker != unknownViewMarker && viewMarker >= p.subEpochs.wantedViewMarker() && !l.cfg.isReplaying(p) {
 		return
 	}
 
@@ -215,11 +215,11 @@ func (l *LateDeltas) Republish(ctx context.Context, r Republisher) error {
 }
 
 // republishCopies appends the local copies of variables, in batches that fit into a message. It removes each variable from pending
-// once all its pieces are committed.
+// once all its chunks are committed.
 func (l *LateDeltas) republishCopies(ctx context.Context, r Republisher, pending map[wire.ID]uint64) error {
 	limit := min(maxRepublishBytes, l.cfg.Limit/4)
 	var batch []commit.GlobalChange
-	var completed []wire.ID // the variables that have no piece after the batch
+	var completed []wire.ID // the variables that have no chunk after the batch
 	size := 0
 
 	flush := func() error {
@@ -241,20 +241,20 @@ func (l *LateDeltas) republishCopies(ctx context.Context, r Republisher, pending
 	}
 
 	for id := range pending {
-		pieces, err := l.piecesOfCopy(id, limit)
+		chunks, err := l.chunksOfCopy(id, limit)
 		if err != nil {
 			return err
 		}
 
-		for piece := range pieces {
-			change := commit.GlobalChange{Variable: id, Delta: piece}
+		for chunk := range chunks {
+			change := commit.GlobalChange{Variable: id, Delta: chunk}
 			if size+change.Size() > limit {
 				if err := flush(); err != nil {
 					return err
 				}
 			}
 
-			if len(piece) > 0 {
+			if len(chunk) > 0 {
 				batch = append(batch, change)
 				size += change.Size()
 			}
@@ -266,16 +266,16 @@ func (l *LateDeltas) republishCopies(ctx context.Context, r Republisher, pending
 	return flush()
 }
 
-// piecesOfCopy returns the local copy of a variable, as deltas of about limit bytes.
-func (l *LateDeltas) piecesOfCopy(id wire.ID, limit int) (pieces iter.Seq[[]byte], err error) {
+// chunksOfCopy returns the local copy of a variable, as deltas of about limit bytes.
+func (l *LateDeltas) chunksOfCopy(id wire.ID, limit int) (chunks iter.Seq[[]byte], err error) {
 	v := l.table.peek(id)
 	if v == nil {
 		return func(func([]byte) bool) {}, l.table.err()
 	}
 
-	v.use(func(o wire.Object) { pieces, err = o.Pieces(nil, limit) })
+	v.use(func(o wire.Object) { chunks, err = o.Pieces(nil, limit) })
 
-	return pieces, err
+	return chunks, err
 }
 
 // oldestLate returns the stored position of the oldest late delta, or noPosition. A release that does not know this record leaves

@@ -159,7 +159,7 @@ func TestAnExportWaitsForTheSilosThatMayHaveTheOnlyCopy(t *testing.T) {
 	simulate(t, 5, func(t *testing.T, w *world) {
 		id := wire.NewID(bags.Name, "k")
 		nodes := w.nodesInOrder(id)
-		time.Sleep(2 * formerViewTTL)
+		time.Sleep(2 * replacedViewTTL)
 		w.commitAdd("a", id)
 
 		time.Sleep(time.Second)

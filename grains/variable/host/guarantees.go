@@ -170,7 +170,7 @@ func (h *Host) writeWithGuarantees(ctx context.Context, t target, d guarantees, 
 		err = h.writeGlobal(ctx, t, d, op)
 	} else {
 		// This borrows rights if necessary, and then passes the write to the writer. delta is nil if the write was already made.
-		delta, err = h.lender.mutateOnce(ctx, t, op, d)
+		delta, err = h.rightsManager.mutateOnce(ctx, t, op, d)
 	}
 
 	if err == nil && d.redirected {

@@ -14,7 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// oldBuilds makes some silos answer as builds do that know neither the requests after opSinceMany nor any demand.
+// oldBuilds makes some silos answer as builds do that know neither the requests after opSinceMany nor any guarantees.
 type oldBuilds struct {
 	wires
 	nodes []int
@@ -67,7 +67,7 @@ func TestOldBuildsRefuseDemandsAndNewOnesServeThem(t *testing.T) {
 func TestClientsCannotMakeTheRequestsOfSilos(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, w *world) {
-		for _, op := range []uint64{opFollowing, opCompareHash, opDiffer, opVouch, opBorrow} {
+		for _, op := range []uint64{opFollowing, opCompareHash, opDiffer, opConfirmStamps, opBorrow} {
 			_, err := at(t, w.host(0), op, wire.NewID(seats.Name, ""), nil)
 			require.ErrorContains(t, err, "only silos make it")
 		}

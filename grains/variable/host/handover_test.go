@@ -373,7 +373,7 @@ func TestAHandOverWaitsForTheReceiversDisk(t *testing.T) {
 	require.Equal(t, "a", of(t, w.start(1), id))
 }
 
-// During a step of the machine, a variable may show a delta that is not queued yet.
+// During a step of the state machine, a variable may show a delta that is not queued yet.
 func TestNoAnswerThatPromisesTheDiskOvertakesAStep(t *testing.T) {
 	t.Parallel()
 
@@ -556,12 +556,12 @@ func TestANewReplicaWithoutAnEarlierOneAsksAllKeepers(t *testing.T) {
 			simulate(t, 3, func(t *testing.T, w *world) {
 				id := w.loneOn(0, 1)[0]
 				line := w.views.Current().Replicas(id, wire.Everywhere)
-				next, keeper := w.index(line[1].ID), w.index(line[2].ID)
+				next, storageSilo := w.index(line[1].ID), w.index(line[2].ID)
 				w.leave(0, next)
 				require.NoError(t, w.host(0).HandOver(t.Context()))
 
 				w.close(0)
-				w.partition(keeper)
+				w.partition(storageSilo)
 				w.die(0)
 				began := time.Now()
 				if reachable {
@@ -585,7 +585,7 @@ func TestANewReplicaGetsWhatWasHandedToAKeeperThatLags(t *testing.T) {
 		w.leave(0, next)
 		require.NoError(t, w.host(0).HandOver(t.Context()))
 
-		w.host(next).Applied(7) // the keeper never gets there
+		w.host(next).Applied(7) // the storage silo never gets there
 		w.close(0)
 		w.die(0)
 		began := time.Now()
@@ -602,34 +602,34 @@ func TestANewReplicaAsksAgainIfASiloLeavesBeforeItHasAnswered(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, w *world) {
 		id := wire.NewID("test.Lone", "k")
 		nodes := w.nodesInOrder(id)
-		newcomer := nodes[0]
+		newReplica := nodes[0]
 		leaver := nodes[1]
-		keeper := nodes[2]
-		w.keep(leaver, keeper)
+		storageSilo := nodes[2]
+		w.keep(leaver, storageSilo)
 		require.NoError(t, w.host(leaver).Mutate(t.Context(), id, add("a")))
 		time.Sleep(time.Second)
 
-		// The newcomer lists the keeper before the handover, and never hears from the earlier replica.
+		// The new replica lists the storage silo before the handover, and never hears from the earlier replica.
 		w.leave(leaver)
 		w.partition(leaver)
-		w.notify(newcomer, true)
+		w.notify(newReplica, true)
 		time.Sleep(time.Second)
 
 		w.mu.Lock()
-		w.cut[[2]int{leaver, keeper}] = false
-		w.cut[[2]int{keeper, newcomer}] = true // delays the keeper's own handover
+		w.cut[[2]int{leaver, storageSilo}] = false
+		w.cut[[2]int{storageSilo, newReplica}] = true // delays the storage silo's own handover
 		w.mu.Unlock()
 		require.NoError(t, w.host(leaver).HandOver(t.Context()))
 		w.close(leaver)
 		w.die(leaver)
 
 		empty := true
-		require.NoError(t, w.host(newcomer).Read(t.Context(), id, func(o wire.Object) { empty = o.Empty() }))
+		require.NoError(t, w.host(newReplica).Read(t.Context(), id, func(o wire.Object) { empty = o.Empty() }))
 		require.False(t, empty)
 	})
 }
 
-// The giver's view lags, and still shows an incarnation that has handed over and ended.
+// The sender's view lags, and still shows an incarnation that has handed over and ended.
 func TestARestartedSiloTakesNoHandoverBeforeItHasJoined(t *testing.T) {
 	t.Parallel()
 	simulate(t, 2, func(t *testing.T, w *world) {

@@ -67,7 +67,7 @@ type transfer struct {
 	skipRefused bool
 	timeout     time.Duration // applies to each request
 	maxTimeout  time.Duration
-	pieces      atomic.Int64 // counts the pieces of large variables that receivers have accepted
+	chunks      atomic.Int64 // counts the chunks of large variables that receivers have accepted
 
 	mu        sync.Mutex // guards the rest during a round
 	pending   idSet
@@ -88,7 +88,7 @@ func newTransfer(x exchange, maxTimeout time.Duration) *transfer {
 	return t
 }
 
-// transferTransport applies the timeout of a transfer to each request, and counts the pieces of large variables.
+// transferTransport applies the timeout of a transfer to each request, and counts the chunks of large variables.
 type transferTransport struct {
 	Transport
 	transfer *transfer
@@ -101,7 +101,7 @@ func (p transferTransport) Request(ctx context.Context, dest view.SiloID, payloa
 	answer, err := p.Transport.Request(ctx, dest, payload)
 	if err == nil && len(payload) > largeBytes && firstOp(payload) == opSendDelta {
 		if _, refusal := decodeReply(answer); refusal == nil {
-			p.transfer.pieces.Add(1)
+			p.transfer.chunks.Add(1)
 		}
 	}
 

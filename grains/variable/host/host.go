@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// tickInterval is how often the machine's clock is advanced.
+// tickInterval is how often the state machine's clock is advanced.
 const tickInterval = 50 * time.Millisecond
 
 var (
@@ -37,34 +37,34 @@ type Host struct {
 
 	leaderPosition func(context.Context) (uint64, error) // see SetLeaderPosition
 
-	table        *table
-	queue        *queue
-	progress     *progress
-	dependencies *dependencies
-	position     *position
-	receipts     *receipts
-	unlogged     *unlogged
-	watchers     *watchers
-	trails       *trails
-	pagedReads   *pagedReads
-	exchange     *exchange
-	replicator   *replicator
-	placer       *placer
-	announcer    *announcer
-	handover     *handover
-	departure    *departure
-	catchUp      *catchUp
-	collector    *collector
-	auditor      *auditor
-	unloader     *unloader
-	committer    *committer
-	sessions     *sessions
-	fence        *fence
-	admitter     *admitter
-	writer       *writer
-	lender       *lender
-	lister       *lister
-	subscribers  *subscribers
+	table         *table
+	queue         *queue
+	progress      *progress
+	dependencies  *dependencies
+	position      *position
+	receipts      *receipts
+	unlogged      *unlogged
+	watchers      *watchers
+	watchBuffers  *watchBuffers
+	pagedReads    *pagedReads
+	exchange      *exchange
+	replicator    *replicator
+	placer        *placer
+	announcer     *announcer
+	handover      *handover
+	departure     *departure
+	catchUp       *catchUp
+	collector     *collector
+	auditor       *auditor
+	unloader      *unloader
+	committer     *committer
+	sessions      *sessions
+	fence         *fence
+	admitter      *admitter
+	writer        *writer
+	rightsManager *rightsManager
+	lister        *lister
+	subscribers   *subscribers
 
 	unsubscribe func() // ends the subscription to the views
 	closeOnce   sync.Once
@@ -182,7 +182,7 @@ func (h *Host) runTicker(ctx context.Context) {
 		h.pagedReads.tick()
 		if elapsed%time.Second == 0 {
 			h.unloader.checkMemory()
-			h.trails.expire(time.Now())
+			h.watchBuffers.expire(time.Now())
 		}
 
 		h.unloader.schedule()

@@ -125,7 +125,7 @@ func TestVariablesAtRestReachOtherReplicas(t *testing.T) {
 	}
 }
 
-// Writers wake at the ticks at which their variables are put to rest.
+// Writers wake at the ticks at which their variables are unloaded.
 func TestWritersThatRaceWithRestLoseNothing(t *testing.T) {
 	t.Parallel()
 	simulate(t, 2, func(t *testing.T, w *world) {

@@ -124,10 +124,10 @@ type Comparison struct {
 	Summary *Summary
 }
 
-// Lacks returns, in pieces, the changes that a state lacks, and begins an interest in the variable. It returns ErrLarge if the
+// Lacks returns, in chunks, the changes that a state lacks, and begins an interest in the variable. It returns ErrLarge if the
 // variable is too large to compare. If the source has not applied c.After, an interest that other devices rely on stays in place,
 // and the caller retries later.
-func (in *Interests) Lacks(ctx context.Context, c Comparison) (pieces [][]byte, err error) {
+func (in *Interests) Lacks(ctx context.Context, c Comparison) (chunks [][]byte, err error) {
 	h := in.host
 	id := c.Variable
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
@@ -141,7 +141,7 @@ func (in *Interests) Lacks(ctx context.Context, c Comparison) (pieces [][]byte, 
 		err := fmt.Errorf("variable %v: none of its replicas is up: %w", id, wire.ErrNotExecuted)
 		for silo := range in.candidates(k, id) {
 			i := in.begin(id, silo)
-			pieces, err = in.ask(ctx, k, i, c)
+			chunks, err = in.ask(ctx, k, i, c)
 			switch {
 			case err == nil || errors.Is(err, ErrLarge):
 				i.served.Store(true)
@@ -157,7 +157,7 @@ func (in *Interests) Lacks(ctx context.Context, c Comparison) (pieces [][]byte, 
 		return err
 	})
 
-	return pieces, err
+	return chunks, err
 }
 
 // candidates yields the replicas that are up: this silo first, and then the others in the order in which reads try them. It
@@ -221,7 +221,7 @@ func (s *source) await(ctx context.Context) error {
 }
 
 // ask sends a comparison to the source of an interest.
-func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest, c Comparison) (pieces [][]byte, err error) {
+func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest, c Comparison) (chunks [][]byte, err error) {
 	h := in.host
 	s := i.source
 	switch err := s.await(ctx); {
@@ -276,8 +276,8 @@ func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest,
 	}
 
 	in.noteProgress(answer)
-	err = answer.items.each(func(i item) { pieces = append(pieces, i.delta) })
-	return pieces, err
+	err = answer.items.each(func(i item) { chunks = append(chunks, i.delta) })
+	return chunks, err
 }
 
 // Drop ends the interest in a variable.

@@ -29,7 +29,7 @@ func TestPrefixesOfAVariable(t *testing.T) {
 	require.Empty(t, p.lengths)
 }
 
-// The variables are sorted, new or at rest, and some are empty.
+// The variables are sorted, new or unloaded, and some are empty.
 func TestAPrefixIsListedWithoutTheRestOfItsFamily(t *testing.T) {
 	t.Parallel()
 

@@ -26,8 +26,8 @@ const (
 	// maxNotificationBytes limits the novelties that are queued for one subscriber. A novelty that does not fit ends the interest
 	// in its variable.
 	maxNotificationBytes = 8 << 20
-	// pieceBytes is the size of the deltas into which a large state is split for a device.
-	pieceBytes = 256 << 10
+	// chunkBytes is the size of the deltas into which a large state is split for a device.
+	chunkBytes = 256 << 10
 )
 
 // subscribers serves the silos that forward changes of variables to their devices. Each of those silos has one subscriber here,
@@ -260,7 +260,7 @@ func (subs *subscribers) serveMissingChanges(ctx context.Context, k *wire.Variab
 		c.Summary = &answer.summary
 	}
 
-	pieces, err := subs.lacks(ctx, k, c)
+	chunks, err := subs.lacks(ctx, k, c)
 	switch err {
 	case ErrLarge:
 		return reply{more: true}, nil
@@ -268,7 +268,7 @@ func (subs *subscribers) serveMissingChanges(ctx context.Context, k *wire.Variab
 		return reply{more: true, at: r.applied}, nil
 	}
 
-	for _, p := range pieces {
+	for _, p := range chunks {
 		answer.items = answer.items.with(item{delta: p})
 	}
 
@@ -285,8 +285,8 @@ func (subs *subscribers) serveMissingChanges(ctx context.Context, k *wire.Variab
 	return subs.progress.withProgress(ctx, answer)
 }
 
-// lacks returns, in pieces, the changes of the local replica that the compared state lacks.
-func (subs *subscribers) lacks(ctx context.Context, k *wire.VariableKind, c Comparison) (pieces [][]byte, err error) {
+// lacks returns, in chunks, the changes of the local replica that the compared state lacks.
+func (subs *subscribers) lacks(ctx context.Context, k *wire.VariableKind, c Comparison) (chunks [][]byte, err error) {
 	id := c.Variable
 	if err := subs.placer.checkServes(target{subs.placer.placementFor(k, id), k, id}); err != nil {
 		return nil, err
@@ -315,14 +315,14 @@ func (subs *subscribers) lacks(ctx context.Context, k *wire.VariableKind, c Comp
 		return nil, ErrLarge
 	}
 
-	all := slices.Values(pieces) // empty so far
+	all := slices.Values(chunks) // empty so far
 	v.lock()
 	o := v.peek()
 	if c.Summary != nil {
 		*c.Summary = summaryOf(o)
 	}
 	if c.Summary == nil || c.Summary.Hash != c.Hash {
-		all, err = o.Pieces(c.Digest, pieceBytes)
+		all, err = o.Pieces(c.Digest, chunkBytes)
 	}
 	v.mu.Unlock()
 
@@ -331,8 +331,8 @@ func (subs *subscribers) lacks(ctx context.Context, k *wire.VariableKind, c Comp
 	}
 
 	for p := range all {
-		pieces = append(pieces, p)
+		chunks = append(chunks, p)
 	}
 
-	return pieces, nil
+	return chunks, nil
 }

@@ -17,7 +17,7 @@ func TestWorkListsNoKeysWhileAllReplicasOfOneMayBeDown(t *testing.T) {
 	t.Parallel()
 	simulate(t, 3, func(t *testing.T, w *world) {
 		id := wire.NewID("test.Lone", "k")
-		time.Sleep(2 * formerViewTTL)
+		time.Sleep(2 * replacedViewTTL)
 		w.commitAdd("a", id)
 		time.Sleep(time.Second)
 
@@ -52,7 +52,7 @@ func TestWorkListsNoKeysWhileAllEarlierReplicasOfOneMayBeDown(t *testing.T) {
 	t.Parallel()
 	simulate(t, 3, func(t *testing.T, w *world) {
 		id := wire.NewID("test.Lone", "k")
-		time.Sleep(2 * formerViewTTL)
+		time.Sleep(2 * replacedViewTTL)
 		w.commitAdd("a", id)
 		time.Sleep(time.Second)
 

@@ -12,9 +12,9 @@ import (
 // ledger, so no caller waits for the local store. Position 0 marks deltas that are not from the ledger.
 //
 // ApplyAt first lets unlogged.deferDeltas take the deltas whose join can be postponed (ledger_unlogged.go), and queues the
-// others. It omits the deltas of variables that this silo does not hold, and reports that to the machine (unlogged.omit), so that
-// other replicas do not assume that they were applied here. In some cases it keeps such a delta anyway, and hands it over later:
-// see keepsForOthers.
+// others. It omits the deltas of variables that this silo does not hold, and reports that to the state machine (unlogged.omit),
+// so that other replicas do not assume that they were applied here. In some cases it keeps such a delta anyway, and hands it over
+// later: see keepsForOthers.
 
 // Apply accepts deltas that were created elsewhere and are durable there. The deltas of variables that this silo holds are joined
 // in order, and then sent to other replicas as if they had been written here. Apply returns once they are queued. Call Durable to
@@ -30,20 +30,20 @@ func (h *Host) Apply(deltas []Delta) error { return h.apply(0, 0, 0, deltas) }
 func (h *Host) ApplyAt(pos uint64, deltas []Delta) error { return h.apply(pos, pos, h.Mark(), deltas) }
 
 // ApplyOwed is like [Host.ApplyAt], for the deltas that a snapshot of the ledger still retains for the silos, if that ledger has
-// a mark (see ledger_marks.go). The marks of the individual deltas are unknown, so the silo keeps all of them. They are from the
-// entries between first and pos. Call [Host.ApplyMark] with the snapshot's mark afterwards.
+// a view marker (see ledger_marks.go). The view markers of the individual deltas are unknown, so the silo keeps all of them. They
+// are from the entries between first and pos. Call [Host.ApplyMark] with the snapshot's view marker afterwards.
 func (h *Host) ApplyOwed(first, pos uint64, deltas []Delta) error {
-	return h.apply(first, pos, unknownMark, deltas)
+	return h.apply(first, pos, unknownViewMarker, deltas)
 }
 
-// unknownMark is higher than the number of every view.
-const unknownMark = math.MaxUint64
+// unknownViewMarker is higher than the number of every view.
+const unknownViewMarker = math.MaxUint64
 
-// apply implements ApplyAt for the deltas of the entries between first and pos. mark is 0 if the ledger has none.
-func (h *Host) apply(first, pos, mark uint64, deltas []Delta) error {
+// apply implements ApplyAt for the deltas of the entries between first and pos. viewMarker is 0 if the ledger has none.
+func (h *Host) apply(first, pos, viewMarker uint64, deltas []Delta) error {
 	placement := h.placement.Load()
 	if pos > 0 {
-		h.Late.note(placement, first, mark, deltas)
+		h.Late.note(placement, first, viewMarker, deltas)
 
 		defer h.unlogged.noteApplied(placement, pos, deltas) // deferred so that omissions are recorded first
 		deltas = deltas[h.unlogged.deferDeltas(placement, deltas):]
@@ -61,7 +61,7 @@ func (h *Host) apply(first, pos, mark uint64, deltas []Delta) error {
 			h.unlogged.omit(pos, d.Variable.Kind())
 		}
 
-		if !holds && !h.cfg.keepsForOthers(placement, mark, k, d.Variable) {
+		if !holds && !h.cfg.keepsForOthers(placement, viewMarker, k, d.Variable) {
 			continue
 		}
 
@@ -80,7 +80,7 @@ func (h *Host) apply(first, pos, mark uint64, deltas []Delta) error {
 			// If all silos keep the variable, the delta needs no fsync of its own, because the ledger delivers it again after a
 			// crash.
 			entries = append(entries, &entry{variable: h.table.getOrCreate(d.Variable, k.Lattice), delta: d.Bytes, at: placement, handoverDue: !holds,
-				fromLedger: pos > 0, noSync: pos > 0 && placement.keptEverywhere(k)})
+				fromLedger: pos > 0, noSync: pos > 0 && placement.isStoredEverywhere(k)})
 		}
 	}
 
@@ -104,18 +104,18 @@ func (h *Host) apply(first, pos, mark uint64, deltas []Delta) error {
 }
 
 // keepsForOthers reports whether this silo must keep a delta of a variable that it does not hold, because the replicas may never
-// apply it. ledger_marks.go describes the rule. Without a mark, the silo can only guess how far the other silos lag.
-func (c *Config) keepsForOthers(at *placement, mark uint64, k *wire.VariableKind, id wire.ID) bool {
+// apply it. ledger_marks.go describes the rule. Without a view marker, the silo can only guess how far the other silos lag.
+func (c *Config) keepsForOthers(at *placement, viewMarker uint64, k *wire.VariableKind, id wire.ID) bool {
 	switch {
 	case c.isReplaying(at):
 		return true
 	case faults.Is(faults.Marks):
 		return false
-	case mark == 0:
+	case viewMarker == 0:
 		return at.heldRecently(k, id) || at.isStandby(id)
 	}
 
-	return at.stages.mustKeep(at.self, at.view.Number, mark, k, id)
+	return at.subEpochs.mustKeep(at.self, at.view.Number, viewMarker, k, id)
 }
 
 // logSkippedDelta logs a delta of the ledger that cannot be stored.

@@ -36,7 +36,7 @@ func TestACommitThatOvertakesTheFirstReplicasIsKept(t *testing.T) {
 	for _, nodes := range [][]int{{0}, {0, 1, 2}} {
 		simulate(t, len(nodes), func(t *testing.T, w *world) {
 			w.keep()
-			time.Sleep(2 * formerViewTTL)
+			time.Sleep(2 * replacedViewTTL)
 			var ids []wire.ID
 			for i := range 10 {
 				ids = append(ids, wire.NewID("test.Lone", fmt.Sprint(i)))
@@ -68,7 +68,7 @@ func TestACommitAfterTheHandoverOfTheOnlyReplicaIsKept(t *testing.T) {
 		require.NoError(t, w.host(leaves).HandOver(t.Context()))
 
 		w.close(leaves)
-		time.Sleep(2 * formerViewTTL)
+		time.Sleep(2 * replacedViewTTL)
 
 		w.commitAdd("a", id)
 		time.Sleep(time.Second)

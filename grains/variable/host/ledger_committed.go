@@ -35,8 +35,8 @@ func (h *Host) fetchCommitted(ctx context.Context, t target) error {
 		x := *h.exchange
 		x.applied = h.position.upTo.Load()
 		timeoutCtx, cancel := context.WithTimeout(ctx, pullTimeout)
-		err := x.fetchEarlierWrites(timeoutCtx, t, nil, func(pulledFrom []view.SiloID, base uint64) bool {
-			return t.hasCommits(pulledFrom, base, h.cfg.storesWithData(t.at.view))
+		err := x.fetchEarlierWrites(timeoutCtx, t, nil, func(pulledFrom []view.SiloID, completeBefore uint64) bool {
+			return t.hasCommits(pulledFrom, completeBefore, h.cfg.storesWithData(t.at.view))
 		})
 		cancel()
 
@@ -50,12 +50,12 @@ func (h *Host) fetchCommitted(ctx context.Context, t target) error {
 }
 
 // hasCommits reports whether this silo has all commits to the variable, once it has pulled from the given silos. It is an
-// earlierCheck, which describes pulledFrom and base. stores lists all members that may have data.
-func (t target) hasCommits(pulledFrom []view.SiloID, base uint64, stores []view.Member) bool {
+// earlierCheck, which describes pulledFrom and completeBefore. stores lists all members that may have data.
+func (t target) hasCommits(pulledFrom []view.SiloID, completeBefore uint64, stores []view.Member) bool {
 	h := t.at.history
-	base = max(base, h.upgradedAt) // An earlier release kept no record of the commits that it could not fetch.
+	completeBefore = max(completeBefore, h.upgradedAt) // An earlier release kept no record of the commits that it could not fetch.
 	for i := range len(h.epochs) - 1 {
-		if h.epochs[i+1].first > base && !t.hasCommitsOf(i, pulledFrom) {
+		if h.epochs[i+1].first > completeBefore && !t.hasCommitsOf(i, pulledFrom) {
 			return false
 		}
 	}
@@ -65,13 +65,13 @@ func (t target) hasCommits(pulledFrom []view.SiloID, base uint64, stores []view.
 		return false
 	}
 
-	if h.isBase(base) || t.hasBase() {
+	if h.coversUnlistedEpochs(completeBefore) || t.hasUnlistedWrites() {
 		return true
 	}
 	// Some epochs are unknown. If the cluster had data before those epochs, the stores that were not pulled from must be too few to
 	// be all replicas in one of them. Otherwise the cluster may have had only one silo at that time, so all stores are needed.
 	notPulled := t.countNotPulled(stores, pulledFrom, h.epochs[0].first)
-	return notPulled == 0 || max(base, h.epochs[0].first) > 0 && notPulled < len(t.replicas())
+	return notPulled == 0 || max(completeBefore, h.epochs[0].first) > 0 && notPulled < len(t.replicas())
 }
 
 // hasCommitsOf reports whether this silo has fetched from a store that has all commits to a variable of an earlier epoch, which

@@ -42,7 +42,7 @@ func TestATransactionMissesNoCommitWhenAllEarlierReplicasAreDown(t *testing.T) {
 			simulate(t, 5, func(t *testing.T, w *world) {
 				id := wire.NewID("test.Bags", "k")
 				nodes := w.nodesInOrder(id)
-				time.Sleep(2 * formerViewTTL)
+				time.Sleep(2 * replacedViewTTL)
 				w.commitAdd("a", id)
 
 				for i := range w.nodes {
@@ -91,7 +91,7 @@ func TestTransactionsGoOnWhileTheReplicasAreReplacedOneByOne(t *testing.T) {
 	simulate(t, 5, func(t *testing.T, w *world) {
 		id := wire.NewID("test.Bags", "k")
 		nodes := w.nodesInOrder(id)
-		time.Sleep(2 * formerViewTTL)
+		time.Sleep(2 * replacedViewTTL)
 		w.commitAdd("a", id)
 
 		for _, i := range nodes[:2] {

@@ -40,14 +40,14 @@ func TestWhichDeltasASiloKeepsForOthers(t *testing.T) {
 	kind := &wire.VariableKind{Replicas: 1}
 	steady := func(number uint64) *view.Table { return tableOf(number, active, active, active) }
 	flapping := []*view.Table{steady(1)}
-	for number := range uint64(maxStages) {
+	for number := range uint64(maxSubEpochs) {
 		flapping = append(flapping, tableOf(2+number, active, active, []view.State{leaving, active}[number%2]))
 	}
 
 	for name, c := range map[string]struct {
-		views []*view.Table
-		mark  uint64
-		keeps bool
+		views      []*view.Table
+		viewMarker uint64
+		keeps      bool
 	}{
 		"the replica is active":                   {[]*view.Table{steady(1), steady(2), steady(3)}, 2, false},
 		"its view is behind the mark":             {[]*view.Table{steady(1)}, 2, true},
@@ -64,13 +64,13 @@ func TestWhichDeltasASiloKeepsForOthers(t *testing.T) {
 		"it has forgotten the view of the mark":   {flapping, 1, true},
 		"it still remembers the view of the mark": {flapping, 2, false},
 	} {
-		var seen stages
+		var seen subEpochs
 		var own *view.Table
 		for _, v := range c.views {
 			seen = seen.with(own, v)
 			own = v
 		}
 
-		require.Equal(t, c.keeps, seen.mustKeep("a", own.Number, c.mark, kind, id), name)
+		require.Equal(t, c.keeps, seen.mustKeep("a", own.Number, c.viewMarker, kind, id), name)
 	}
 }

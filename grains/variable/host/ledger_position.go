@@ -19,10 +19,10 @@ import (
 // position tracks up to which entry of the ledger's log the local variables reflect the changes of transactions. The ledger's
 // goroutine and the committer advance it, and any goroutine may wait for it.
 type position struct {
-	upTo   atomic.Uint64 // the ledger has delivered all deltas up to this position
-	queued atomic.Uint64 // the last entry of the ledger whose deltas were queued
-	joined atomic.Uint64 // the last of those entries whose deltas are joined
-	mark   atomic.Uint64 // the last mark among the entries; see ledger_marks.go
+	upTo       atomic.Uint64 // the ledger has delivered all deltas up to this position
+	queued     atomic.Uint64 // the last entry of the ledger whose deltas were queued
+	joined     atomic.Uint64 // the last of those entries whose deltas are joined
+	viewMarker atomic.Uint64 // the last view marker among the entries; see ledger_marks.go
 
 	waiting atomic.Int32
 	mu      sync.Mutex

@@ -34,16 +34,16 @@ type unloggedDelta struct {
 	previous *unloggedDelta
 }
 
-// unlogged tracks the deltas of the ledger that are not in the store yet, and those that were not reported to the machine yet.
+// unlogged tracks the deltas of the ledger that are not in the store yet, and those that were not reported to the state machine yet.
 type unlogged struct {
-	cfg         *Config
-	placement   *placementPointer
-	table       *table
-	queue       *queue
-	position    *position
-	watchers    *watchers
-	trails      *trails
-	handoverDue signal
+	cfg          *Config
+	placement    *placementPointer
+	table        *table
+	queue        *queue
+	position     *position
+	watchers     *watchers
+	watchBuffers *watchBuffers
+	handoverDue  signal
 
 	// Owned by the ledger's goroutine:
 	lastKind lastKind
@@ -56,7 +56,7 @@ type unlogged struct {
 	lastWrite      time.Time // when a batch last had a write outside of transactions
 	flushRequested bool      // a flush was requested from the queue
 
-	applied []replica.Delta   // for the machine's next tick: see noteApplied
+	applied []replica.Delta   // for the state machine's next tick: see noteApplied
 	omitted map[string]uint64 // also for the next tick: by kind, the last position of a delta that this silo has omitted
 }
 
@@ -111,7 +111,7 @@ func (u *unlogged) logged() bool {
 	return len(u.variables) == 0
 }
 
-// isIdle reports whether no delta is unlogged, and all deltas were reported to the machine.
+// isIdle reports whether no delta is unlogged, and all deltas were reported to the state machine.
 func (u *unlogged) isIdle() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -130,7 +130,7 @@ func (u *unlogged) commonKind(p *placement, id wire.ID) *wire.VariableKind {
 	last := &u.lastKind
 	if last.at != p || last.name != id.Kind() {
 		*last = lastKind{at: p, name: id.Kind()}
-		if k := u.cfg.Kinds[id.Kind()].Variable(); p.keptEverywhere(k) {
+		if k := u.cfg.Kinds[id.Kind()].Variable(); p.isStoredEverywhere(k) {
 			last.kind = k
 		}
 	}
@@ -153,15 +153,15 @@ func (u *unlogged) deferDeltas(p *placement, deltas []Delta) (n int) {
 	u.watchers.mu.Lock()
 	defer u.watchers.mu.Unlock()
 
-	u.trails.mu.Lock()
-	defer u.trails.mu.Unlock()
+	u.watchBuffers.mu.Lock()
+	defer u.watchBuffers.mu.Unlock()
 
 	u.mu.Lock()
 	defer u.mu.Unlock()
 
 	for ; n < len(all) && len(u.watchers.all) == 0 && u.bytes < 2*tuning.Get().UnloggedBytes && !u.delaysWriters(); n++ {
 		d := &all[n]
-		if u.trails.byID[d.variable.id] != nil {
+		if u.watchBuffers.byID[d.variable.id] != nil {
 			break
 		}
 
@@ -233,7 +233,7 @@ func (v *variable) dropUnlogged() {
 	v.unjoined = 0
 }
 
-// noteApplied records the deltas that all silos get from the ledger, for the machine, which sends them to any silo that lags.
+// noteApplied records the deltas that all silos get from the ledger, for the state machine, which sends them to any silo that lags.
 func (u *unlogged) noteApplied(p *placement, pos uint64, deltas []Delta) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

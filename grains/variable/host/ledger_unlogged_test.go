@@ -152,11 +152,11 @@ func TestTheLedgerDoesNotWaitForAReaderAndWatchersHearAll(t *testing.T) {
 	require.NoError(t, h.Durable(t.Context()))
 	require.True(t, inBag(t.Context(), t, w.on(0), "2"))
 
-	trail, _, _ := h.trails.after(theBag, 0, 0, 1<<10, false)
+	earlier, _, _ := h.watchBuffers.after(theBag, 0, 0, 1<<10, false)
 	b.add(theBag, h)
 	require.NoError(t, h.Durable(t.Context()))
-	later, _, _ := h.trails.after(theBag, trail.version, trail.at, 1<<10, false)
-	require.Equal(t, trail.at+1, later.at)
+	later, _, _ := h.watchBuffers.after(theBag, earlier.version, earlier.at, 1<<10, false)
+	require.Equal(t, earlier.at+1, later.at)
 
 	heard := 0
 	other := wire.NewID("test.Bags", "a")

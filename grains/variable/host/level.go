@@ -210,7 +210,7 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 		return err
 	})
 	if err == nil {
-		err = x.fetchEarlierWrites(ctx, t, pulledFrom, func(silos []view.SiloID, base uint64) bool { return t.hasEarlierWrites(level, silos, base) })
+		err = x.fetchEarlierWrites(ctx, t, pulledFrom, func(silos []view.SiloID, number uint64) bool { return t.hasEarlierWrites(level, silos, number) })
 	}
 
 	if err != nil || x.table.hash(t.id) != hash {
@@ -224,8 +224,8 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 }
 
 // earlierCheck reports whether this silo has the earlier writes that a caller needs, once it has pulled from the given silos.
-// Those silos include this one, and base is the highest view number that target.baseView returns at any of them.
-type earlierCheck func(consulted []view.SiloID, base uint64) bool
+// Those silos include this one, and completeBefore is the highest view number that target.completeBefore returns at any of them.
+type earlierCheck func(consulted []view.SiloID, completeBefore uint64) bool
 
 // fetchEarlierWrites pulls from more silos if those in pulledFrom may lack a write of an earlier epoch.
 func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, pulledFrom []view.SiloID, hasWrites earlierCheck) error {
@@ -237,27 +237,27 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, pulledFrom 
 	}
 
 	stores := x.cfg.storesWithData(t.at.view)
-	isSufficient := func(silos []view.SiloID, base uint64) bool {
+	isSufficient := func(silos []view.SiloID, completeBefore uint64) bool {
 		isNotPulled := func(m view.Member) bool { return !slices.Contains(silos, m.ID) }
-		return !slices.ContainsFunc(stores, isNotPulled) || hasWrites(silos, base)
+		return !slices.ContainsFunc(stores, isNotPulled) || hasWrites(silos, completeBefore)
 	}
 	if isSufficient(append(pulledFrom, x.cfg.Self), 0) {
 		return nil
 	}
 
 	// callUntil also asks whether the silos that have not answered yet could be enough, so a silo is assumed to have the highest
-	// possible baseView until it answers.
-	var bases sync.Map // of view.SiloID to uint64
-	bases.Store(x.cfg.Self, uint64(0))
+	// possible value of target.completeBefore until it answers.
+	var completeBeforeBySilo sync.Map // of view.SiloID to uint64
+	completeBeforeBySilo.Store(x.cfg.Self, uint64(0))
 
 	enough := func(silos []view.SiloID) bool {
 		var highest uint64
 		for _, silo := range silos {
-			base, answered := bases.Load(silo)
+			completeBefore, answered := completeBeforeBySilo.Load(silo)
 			if !answered {
 				return isSufficient(silos, math.MaxUint64)
 			}
-			highest = max(highest, base.(uint64))
+			highest = max(highest, completeBefore.(uint64))
 		}
 
 		return isSufficient(silos, highest)
@@ -271,7 +271,7 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, pulledFrom 
 		}
 
 		if err == nil {
-			bases.Store(silo, answer.version)
+			completeBeforeBySilo.Store(silo, answer.version)
 		}
 
 		return err
@@ -308,7 +308,7 @@ func (h *Host) serveCompareHash(ctx context.Context, t target, r request) (reply
 
 	answer := reply{more: !h.table.hasHash(t.id, r.hash)}
 	if t.at.view != nil {
-		answer.view, answer.version = t.at.view.Number, t.baseView()
+		answer.view, answer.version = t.at.view.Number, t.completeBefore()
 	}
 
 	return answer, nil

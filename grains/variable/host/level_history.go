@@ -66,9 +66,9 @@ func (h *history) with(v *view.Table) *history {
 	return &next
 }
 
-// hasBase reports whether this silo has the variable's base. In this file, the base is not the stored base state. It consists of
-// the variable's writes at Majority from epochs that the history does not list.
-func (t target) hasBase() bool {
+// hasUnlistedWrites reports whether this silo has the variable's writes at Majority from the epochs that the history does not
+// list.
+func (t target) hasUnlistedWrites() bool {
 	h := t.at.history
 	first := h.epochs[0]
 	return h.complete && (first.first == 0 || isReplica(first.last, t.kind, t.id, t.at.self))
@@ -76,20 +76,22 @@ func (t target) hasBase() bool {
 
 // isSettled reports whether earlier replicas can be ignored, because they have no writes to the variable that a level or a
 // transaction needs.
-func (t target) isSettled() bool { return t.at.history.isSettled() && t.hasBase() }
+func (t target) isSettled() bool { return t.at.history.isSettled() && t.hasUnlistedWrites() }
 
-// baseView returns a view number such that this silo has all writes to the variable at Majority from before that view's epoch. It
-// is 0 if there is no such view, and in the replies of earlier releases.
-func (t target) baseView() uint64 {
-	if !t.hasBase() {
+// completeBefore returns a view number such that this silo has all writes to the variable at Majority from before that view's
+// epoch. It is 0 if there is no such view, and in the replies of earlier releases.
+func (t target) completeBefore() uint64 {
+	if !t.hasUnlistedWrites() {
 		return 0
 	}
 	return t.at.history.epochs[0].last.Number
 }
 
-// isBase reports whether a silo with the given baseView has the base, that is, the writes from epochs that this history does not
-// list.
-func (h *history) isBase(baseView uint64) bool { return h.complete && baseView >= h.epochs[0].first }
+// coversUnlistedEpochs reports whether a silo with the given completeBefore has the writes from the epochs that this history does
+// not list.
+func (h *history) coversUnlistedEpochs(completeBefore uint64) bool {
+	return h.complete && completeBefore >= h.epochs[0].first
+}
 
 // hasCollected reports whether this silo has fetched the state of the variable that a store had when the view with the given
 // number began.
@@ -112,8 +114,8 @@ func (t target) countNotPulled(members []view.Member, pulledFrom []view.SiloID, 
 
 // hasEarlierWrites reports whether this silo has every write to a variable that succeeded at Majority before the current epoch.
 // The level All also needs the writes at One, which only a single replica may have. pulledFrom lists this silo and the silos from
-// which it has just fetched the variable. base is the highest of their baseViews.
-func (t target) hasEarlierWrites(level wire.Level, pulledFrom []view.SiloID, base uint64) bool {
+// which it has just fetched the variable. completeBefore is the highest result of target.completeBefore at those silos.
+func (t target) hasEarlierWrites(level wire.Level, pulledFrom []view.SiloID, completeBefore uint64) bool {
 	epochs := t.at.history.epochs
 	for i, e := range epochs[:len(epochs)-1] {
 		replicas := e.last.Replicas(t.id, t.kind.Replicas)
@@ -122,7 +124,7 @@ func (t target) hasEarlierWrites(level wire.Level, pulledFrom []view.SiloID, bas
 		}
 	}
 
-	if t.at.history.isBase(base) || t.hasBase() {
+	if t.at.history.coversUnlistedEpochs(completeBefore) || t.hasUnlistedWrites() {
 		return true
 	}
 
@@ -195,7 +197,7 @@ func decodeHistory(b []byte) (*history, error) {
 }
 
 // history returns the stored history. A release that does not know this record leaves it unchanged, so the views that such a
-// release has seen are later replayed, or count as skipped. storage silos is the stored list of storage silos.
+// release has seen are later replayed, or count as skipped. storageSilos is the stored list of storage silos.
 func (s *store) history(storageSilos *view.Table) (*history, error) {
 	b, closer, err := s.db.Get(historyKey)
 	if errors.Is(err, pebble.ErrNotFound) {

@@ -37,9 +37,9 @@ const (
 
 	opCompareHash    = 14 // whether another replica has a different state: see level.go
 	opDiffer         = 15 // which of the given variables have different hashes: see exchange.go
-	opVouch          = 16 // confirms that the receiver has the states of a range of stamps: see session.go
+	opConfirmStamps  = 16 // confirms that the receiver has the states of a range of stamps: see session.go
 	opBorrow         = 17 // asks for rights to a bounded counter: see rights.go
-	opTail           = 18 // the novelties after a position on a trail: see watch_trail.go
+	opTail           = 18 // the novelties after a position in a watch buffer: see watch_trail.go
 	opMissingChanges = 19 // the changes that a device's state lacks: see subscribers.serveMissingChanges for the fields
 	opSubscription   = 20 // opens a subscription to novelties, or polls it: see interest_subscriber.go
 
@@ -133,7 +133,7 @@ type item struct {
 	hash     uint64 `pb:"2,fixed"` // for opHashes and opAll
 	digest   []byte `pb:"3"`       // in an opSinceMany request; for opAudit, a checksum
 	delta    []byte `pb:"4"`       // in an opSinceMany reply: the delta that the digest lacks
-	inPieces bool   `pb:"5"`       // in an opSinceMany reply: the delta is being sent in pieces instead
+	inPieces bool   `pb:"5"`       // in an opSinceMany reply: the delta is being sent in chunks instead
 }
 
 func (i item) size() int { return len(i.key) + len(i.digest) + len(i.delta) + 24 }
@@ -180,7 +180,7 @@ type reply struct {
 	items page   `pb:"3,put=.append,get=page(b).whole,type=[]Item"`
 	more  bool   `pb:"4"`
 	// For opRead: the version of the state of which body is a page, or 0 if body is the whole state. For opCompareHash: see
-	// baseView.
+	// target.completeBefore.
 	version  uint64 `pb:"6"`
 	answered bool   `pb:"7"` // for opRead: body is the answer to the question
 	// For opPrepare and opRead: the ledger position that the replica had applied. For opMutate: the position of a global write.

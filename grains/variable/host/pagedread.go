@@ -206,8 +206,8 @@ func (c *Client) read(ctx context.Context, id wire.ID, after uint64, f freshness
 		return c.readState(ctx, id, after, d, use, self)
 	}
 
-	// A position on a trail is valid at only one replica. The pin sends the read of the state to the replica that has returned
-	// the position.
+	// A position in a watch buffer is valid at only one replica. The pin sends the read of the state to the replica that has
+	// returned the position.
 	d.pin = new(string)
 	return 0, advanceTail(consistency.Tail, id, func(r request) (reply, error) {
 		ctx, cancel := context.WithTimeout(ctx, 2*tailTimeout)

@@ -24,8 +24,8 @@ type placement struct {
 	consecutiveFrom uint64
 
 	placementChanges []*placementChange // the changes with which this silo has yet to catch up: see catchup_newcomer.go
-	formerViews      []formerView       // oldest first
-	stages           stages             // for the marks of the ledger: see ledger_marks.go
+	replacedViews    []replacedView     // oldest first
+	subEpochs        subEpochs          // for the view markers of the ledger: see ledger_marks.go
 	history          *history           // the epochs that levels still need; ahead of view while the membership log is replayed
 }
 
@@ -35,31 +35,31 @@ func (p *placement) inEpoch(e epoch) bool { return p.history.current().first == 
 // placementPointer holds the current placement. Any goroutine may load it, but only the placer stores it.
 type placementPointer struct{ atomic.Pointer[placement] }
 
-// formerView is a view that was replaced by one with different storage silos.
-type formerView struct {
+// replacedView is a view that was replaced by one with different storage silos.
+type replacedView struct {
 	view *view.Table
 	end  time.Time
 }
 
-// formerViewTTL is how long a formerView is taken into account. The ledger and the membership have separate logs, and a silo's
+// replacedViewTTL is how long a replacedView is taken into account. The ledger and the membership have separate logs, and a silo's
 // ledger may lag by that much.
-const formerViewTTL = time.Minute
+const replacedViewTTL = time.Minute
 
-// formerViewsAt returns the former views for a placement that replaces p now.
-func (p *placement) formerViewsAt(now time.Time) []formerView {
-	all := slices.Clone(p.formerViews)
+// replacedViewsAt returns the replaced views for a placement that replaces p now.
+func (p *placement) replacedViewsAt(now time.Time) []replacedView {
+	all := slices.Clone(p.replacedViews)
 	if p.view != nil {
-		all = append(all, formerView{onlyStorageSilos(p.view), now})
+		all = append(all, replacedView{onlyStorageSilos(p.view), now})
 	}
-	return slices.DeleteFunc(all, func(f formerView) bool { return now.Sub(f.end) > formerViewTTL })
+	return slices.DeleteFunc(all, func(f replacedView) bool { return now.Sub(f.end) > replacedViewTTL })
 }
 
-// heldRecently reports whether this silo was a replica of a variable within formerViewTTL. If so, it still keeps the ledger's
+// heldRecently reports whether this silo was a replica of a variable within replacedViewTTL. If so, it still keeps the ledger's
 // deltas for the variable, because the current replicas may have omitted a delta whose entry they applied before they became
 // replicas.
 func (p *placement) heldRecently(k *wire.VariableKind, id wire.ID) bool {
-	return slices.ContainsFunc(p.formerViews, func(f formerView) bool {
-		return time.Since(f.end) <= formerViewTTL && isReplica(f.view, k, id, p.self)
+	return slices.ContainsFunc(p.replacedViews, func(f replacedView) bool {
+		return time.Since(f.end) <= replacedViewTTL && isReplica(f.view, k, id, p.self)
 	})
 }
 
@@ -122,9 +122,9 @@ func (p *placement) countSilos() (n int) {
 	return n
 }
 
-// keptEverywhere reports whether this silo keeps all variables of a kind, as every other silo does. If isOnAllSilos holds, all
+// isStoredEverywhere reports whether this silo keeps all variables of a kind, as every other silo does. If isOnAllSilos holds, all
 // variables have the same replicas, so it checks the zero id.
-func (p *placement) keptEverywhere(k *wire.VariableKind) bool {
+func (p *placement) isStoredEverywhere(k *wire.VariableKind) bool {
 	return k != nil && k.Lattice != nil && p.isOnAllSilos(k) && isReplica(p.view, k, wire.ID{}, p.self)
 }
 

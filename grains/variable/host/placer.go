@@ -16,12 +16,12 @@ import (
 )
 
 // The placement (placement.go) describes which silos keep which variables, and only the placer replaces it. onView is called with
-// each view of the membership. It works out what this silo has to fetch, and wakes the parts that react to a change: the machine,
-// the catchUp, the handover and the announcer. Reads and writes on this silo go through runAtNearest, which runs on the caller's
-// goroutine and chooses between this replica and another.
+// each view of the membership. It works out what this silo has to fetch, and wakes the parts that react to a change: the state
+// machine, the catchUp, the handover and the announcer. Reads and writes on this silo go through runAtNearest, which runs on the
+// caller's goroutine and chooses between this replica and another.
 
 // placer computes the placement from the views of the membership. It also decides whether this silo serves a variable. It changes
-// the placement under replicator.mu, so that the placement stays the same during a step of the machine.
+// the placement under replicator.mu, so that the placement stays the same during a step of the state machine.
 type placer struct {
 	cfg        *Config
 	lifetime   *lifetime
@@ -69,7 +69,7 @@ func (pl *placer) onView(v *view.Table) {
 
 	storageSilosDiffer := old.view == nil || !old.view.SameKeepers(v)
 	if storageSilosDiffer {
-		next.formerViews = old.formerViewsAt(time.Now())
+		next.replacedViews = old.replacedViewsAt(time.Now())
 		next.since = v.Number
 	}
 
@@ -82,7 +82,7 @@ func (pl *placer) onView(v *view.Table) {
 		pl.storeHistory(next.history, !next.inEpoch(old.history.current()))
 	}
 
-	next.stages = old.stages.with(old.view, v)
+	next.subEpochs = old.subEpochs.with(old.view, v)
 	next.placementChanges = pl.placementChangesAt(old, v)
 	pl.install(&next)
 
@@ -91,7 +91,7 @@ func (pl *placer) onView(v *view.Table) {
 	}
 
 	// The handover waits for this silo and for the receivers to be active, so it also depends on the states of the storage silos.
-	if storageSilosDiffer || !sameStage(old.view, v) {
+	if storageSilosDiffer || !sameSubEpoch(old.view, v) {
 		pl.handoverDue.raise()
 	}
 

@@ -12,7 +12,7 @@ import (
 
 // All deltas pass through the queue on their way to the store: local writes, deltas of the ledger, and deltas of other replicas.
 // The committer (committer.go) takes them in batches, so that many share one fsync. An entry's flags tell the committer where the
-// delta came from, and hence whether to join it, sync it and relay it. An entry without a delta is a marker. By waiting for it, a
+// delta came from, and hence whether to join it, sync it and relay it. An entry without a delta is a barrier. By waiting for it, a
 // caller learns that all earlier entries of its list are done.
 
 const (
@@ -47,12 +47,12 @@ type queue struct {
 
 // entry is one item that is waiting to be written to disk, usually a delta of a variable.
 type entry struct {
-	variable     *variable // nil for a marker, which has no delta and is done when all earlier entries of its list are durable
+	variable     *variable // nil for a barrier, which has no delta and is done when all earlier entries of its list are durable
 	delta        []byte
 	packed       summary    // the summary of delta as a state, if it may stay encoded: see variable_packed.go
 	own          []byte     // the variable's new own record, or nil if it is unchanged
 	receipt      string     // the idempotency id of the write, or ""
-	ticket       uint64     // the machine's number for a novelty that it has already joined; if 0, the delta is joined once it is durable
+	ticket       uint64     // the state machine's number for a novelty that it has already joined; if 0, the delta is joined once it is durable
 	noRelay      bool       // other replicas are assumed to have the delta, so it is not sent to them; comparisons repair any that do not
 	original     bool       // the write originates here, so no other replica and no ledger has it
 	fromLedger   bool       // the delta is from the ledger, which the other replicas apply too
@@ -194,9 +194,9 @@ func (q *queue) isIdle() bool {
 	return len(q.entries)+len(q.bulk) == 0 && !q.busy
 }
 
-// putBulkMarker queues a marker behind all deltas of other replicas that are visible so far. A delta becomes visible before it is
-// queued, so putBulkMarker first waits for any running step of the machine. The caller must not hold replicator.mu.
-func (q *queue) putBulkMarker() (*entry, error) {
+// putBulkBarrier queues a barrier behind all deltas of other replicas that are visible so far. A delta becomes visible before it is
+// queued, so putBulkBarrier first waits for any running step of the state machine. The caller must not hold replicator.mu.
+func (q *queue) putBulkBarrier() (*entry, error) {
 	q.joining.Lock()
 	defer q.joining.Unlock()
 	e := &entry{done: make(chan error, 1), bulk: true}
@@ -206,7 +206,7 @@ func (q *queue) putBulkMarker() (*entry, error) {
 // awaitDurable returns once all entries that were queued before the call are durable, and so are all visible deltas of other
 // replicas.
 func (q *queue) awaitDurable(ctx context.Context) error {
-	joined, err := q.putBulkMarker()
+	joined, err := q.putBulkBarrier()
 	if err != nil {
 		return err
 	}

@@ -77,7 +77,7 @@ func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, a
 		}
 
 		// A wire.Tail (watch_trail.go) turns the read into a wait for the next novelties. advanceTail calls read only if the
-		// trail lacks the Tail's position.
+		// watch buffer lacks the Tail's position.
 		if consistency.Tail == nil {
 			return read()
 		}
@@ -85,7 +85,7 @@ func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, a
 		return advanceTail(consistency.Tail, id, func(r request) (reply, error) {
 			r.applied = after
 			r.required = f.position
-			return h.tailAt(ctx, target{current, k, id}, r, func() (reply, error) { return h.trails.tail(ctx, id, r, tailTimeout) })
+			return h.tailAt(ctx, target{current, k, id}, r, func() (reply, error) { return h.watchBuffers.tail(ctx, id, r, tailTimeout) })
 		}, read)
 	}, func() (err error) {
 		t := target{h.placement.Load(), k, id}

@@ -147,17 +147,17 @@ func refusalOf(id string) string { return id + strings.Repeat("!", maxReceipt+1)
 
 // mutateOnce is like mutate, for a write that may have an id. The caller has called receipts.acquire for the id. Once a retry has
 // been refused for lack of rights, all further attempts are refused too.
-func (ln *lender) mutateOnce(ctx context.Context, t target, op []byte, d guarantees) (delta []byte, err error) {
+func (rm *rightsManager) mutateOnce(ctx context.Context, t target, op []byte, d guarantees) (delta []byte, err error) {
 	if len(d.once) > maxReceipt {
 		return nil, fmt.Errorf("variable %v: %w: the id of a write has more than %d bytes", t.id, wire.ErrTooLarge, maxReceipt)
 	}
 
 	// Only bounded counters get receipts of refusals, and only for callers that can switch to a new id afterwards.
-	if _, lends := t.kind.Lattice.(wire.LendingLattice); !lends || !strings.HasPrefix(d.once, renewableIDPrefix) || ln.cfg.hooks.ignoreGuarantees.On() {
-		return ln.mutate(ctx, t, op, d.once)
+	if _, isBounded := t.kind.Lattice.(wire.LendingLattice); !isBounded || !strings.HasPrefix(d.once, renewableIDPrefix) || rm.cfg.hooks.ignoreGuarantees.On() {
+		return rm.mutate(ctx, t, op, d.once)
 	}
 
-	refused, err := ln.writer.hasReceipt(refusalOf(d.once))
+	refused, err := rm.writer.hasReceipt(refusalOf(d.once))
 	switch {
 	case err != nil:
 		return nil, err
@@ -166,11 +166,11 @@ func (ln *lender) mutateOnce(ctx context.Context, t target, op []byte, d guarant
 		_, _, err = t.kind.Lattice.Effect(dryRunActor, nil, op) // that actor has no rights
 		err = fmt.Errorf("variable %v: an earlier attempt was refused: %w", t.id, firstError(err, &crdt.NoRights{}))
 	default:
-		delta, err = ln.mutate(ctx, t, op, d.once)
+		delta, err = rm.mutate(ctx, t, op, d.once)
 	}
 
 	if d.again && errors.As(err, new(*crdt.NoRights)) {
-		if failure := ln.writer.logRefusal(ctx, d.once); failure != nil { // not wrapped, because the failure may be a wire.ErrNotExecuted
+		if failure := rm.writer.logRefusal(ctx, d.once); failure != nil { // not wrapped, because the failure may be a wire.ErrNotExecuted
 			return nil, fmt.Errorf("variable %v: %w: an earlier attempt may still arrive: %v", t.id, wire.ErrUnknown, failure)
 		}
 		err = fmt.Errorf("%w; %s", err, finalRefusalText)
@@ -192,7 +192,7 @@ func (w *writer) logRefusal(ctx context.Context, id string) error {
 }
 
 // enqueueOnce is like enqueue, for a write with an id, for which the caller has called receipts.acquire. If the write was already
-// made, it queues only a marker, so that the caller waits until the first attempt is durable.
+// made, it queues only a barrier, so that the caller waits until the first attempt is durable.
 func (w *writer) enqueueOnce(v *variable, op []byte, p *placement, id string, a *admission) (*entry, error) {
 	isDuplicate, err := w.hasReceipt(id)
 	if err != nil {

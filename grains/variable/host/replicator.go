@@ -17,19 +17,20 @@ import (
 
 // The replication protocol is replica.Machine, which does no I/O. The replicator drives it, and runs every step under mu. The
 // steps come from the committer (onBatch), the transport (receive), Host.runTicker (tick) and the placer (onView). A step returns
-// effects, which are the actions that the machine asks for. They must not block, so messages go into a buffer per peer, from
-// which a goroutine (deliver) sends them. A full buffer drops messages, and the machine resends them. During a step, the machine
-// calls back open, shares and isFetching.
+// effects, which are the actions that the state machine asks for. They must not block, so messages go into a buffer per peer,
+// from which a goroutine (deliver) sends them. A full buffer drops messages, and the state machine resends them. During a step,
+// the state machine calls back open, shares and isFetching.
 
 const (
-	// outboxSize is how many messages may wait for a silo's transport. The machine resends those that are dropped.
+	// outboxSize is how many messages may wait for a silo's transport. The state machine resends those that are dropped.
 	outboxSize = 256
 	// reportLimit bounds the failures that are logged and remembered: see report.
 	reportLimit = 1 << 12
 )
 
-// replicator drives the replica.Machine, which keeps the local variables equal to those of the other silos. It feeds the machine
-// with messages, durable writes and ticks, and carries out its effects by sending messages and queueing received novelties.
+// replicator drives the replica.Machine, which keeps the local variables equal to those of the other silos. It feeds the state
+// machine with messages, durable writes and ticks, and carries out its effects by sending messages and queueing received
+// novelties.
 type replicator struct {
 	cfg          *Config
 	lifetime     *lifetime
@@ -42,19 +43,19 @@ type replicator struct {
 	exchange     *exchange
 	handoverDue  signal
 
-	start     time.Time  // the zero of the machine's time
+	start     time.Time  // the zero of the state machine's time
 	receiving sync.Mutex // taken before mu by receive, so that a writer waits behind one incoming message and not behind all
 
 	mu       sync.Mutex // the placer and the committer take it too
 	machine  *replica.Machine
 	effects  []replica.Effect
-	changed  []change      // announced by the machine since the last batch
-	logging  []replica.Log // the novelties that the machine has joined but are not durable yet, in the order of their tickets (sequence numbers)
+	changed  []change      // announced by the state machine since the last batch
+	logging  []replica.Log // the novelties that the state machine has joined but are not durable yet, in the order of their tickets (sequence numbers)
 	peers    map[machine.NodeID]*peer
 	reported map[report]bool
 }
 
-// init creates the machine, once the other fields are set.
+// init creates the state machine, once the other fields are set.
 func (rep *replicator) init() {
 	cfg := rep.cfg
 	maxDelta := rep.cfg.Limit - messageOverhead
@@ -71,7 +72,7 @@ func (rep *replicator) init() {
 	})
 }
 
-// nodeOf returns the id by which machines know a silo. It is the same on all silos.
+// nodeOf returns the id by which state machines know a silo. It is the same on all silos.
 func nodeOf(s view.SiloID) machine.NodeID {
 	return machine.NodeID(max(1, xxh3.HashString(string(s))))
 }
@@ -80,9 +81,9 @@ func nodeOf(s view.SiloID) machine.NodeID {
 type peer struct {
 	silo        view.SiloID
 	incarnation uint64
-	up          bool              // false once the peer is removed; a transfer in pieces then ends
+	up          bool              // false once the peer is removed; a chunked transfer then ends
 	out         chan replica.Send // has capacity outboxSize; closed when the peer is removed
-	transfers   []*variable       // the variables that are being sent to it in pieces: see replicator_large.go
+	transfers   []*variable       // the variables that are being sent to it in chunks: see replicator_large.go
 
 	failing wire.Failing // tracks the failures of those transfers
 }
@@ -93,7 +94,7 @@ type report struct {
 	peer     machine.NodeID
 }
 
-// step passes one input to the machine, and carries out the effects that it returns. The caller holds mu.
+// step passes one input to the state machine, and carries out the effects that it returns. The caller holds mu.
 func (rep *replicator) step(in replica.Input) {
 	rep.effects = rep.machine.Step(rep.age(), in, rep.effects[:0])
 	for _, e := range rep.effects {
@@ -114,7 +115,7 @@ func (rep *replicator) step(in replica.Input) {
 			rep.changed = append(rep.changed, change{e.Key, e.Novelty})
 		case replica.Large:
 			if p, v := rep.peers[e.Peer], rep.table.get(e.Key); p != nil && v != nil {
-				rep.sendInPieces(p, v)
+				rep.sendInChunks(p, v)
 			}
 		case replica.Failed:
 			rep.report(e)
@@ -124,7 +125,7 @@ func (rep *replicator) step(in replica.Input) {
 	clear(rep.effects)
 }
 
-// age returns the machine's clock.
+// age returns the state machine's clock.
 func (rep *replicator) age() time.Duration { return rep.cfg.Views.Lull.Now().Sub(rep.start) }
 
 // report logs a failure to synchronise a variable with a silo, once per pair of variable and silo.
@@ -143,7 +144,7 @@ func (rep *replicator) report(f replica.Failed) {
 	rep.cfg.Logger.Error("variable: not synchronised", "variable", f.Key.String(), "with", string(silo), "error", f.Err)
 }
 
-// open returns a variable that another silo has referred to, and creates it if necessary. The machine calls it during a step.
+// open returns a variable that another silo has referred to, and creates it if necessary. The state machine calls it during a step.
 func (rep *replicator) open(id wire.ID) (replica.Object, error) {
 	k, err := kindOf(rep.cfg.Kinds, id.Kind())
 	if err != nil {
@@ -172,8 +173,8 @@ func (rep *replicator) shares(id wire.ID, node machine.NodeID) bool {
 	return isLocalReplica && isPeerReplica || isLocalReplica && placement.isFollowing(p.silo, id) || isPeerReplica && placement.isFollowing(rep.cfg.Self, id)
 }
 
-// isFetching reports whether the catchUp is making its first attempt with a peer. The machine need not compare with that peer
-// meanwhile. If the attempt fails, the machine's comparisons fetch what they can.
+// isFetching reports whether the catchUp is making its first attempt with a peer. The state machine need not compare with that peer
+// meanwhile. If the attempt fails, the state machine's comparisons fetch what they can.
 func (rep *replicator) isFetching(node machine.NodeID) bool {
 	p, placement := rep.peers[node], rep.placement.Load()
 	return p != nil && slices.ContainsFunc(placement.placementChanges, func(pc *placementChange) bool {
@@ -200,7 +201,7 @@ func (rep *replicator) onView(v *view.Table) {
 	rep.dependencies.onView(v)
 }
 
-// addPeer tells the machine about an incarnation that is up, unless the machine already knows it. The caller holds mu.
+// addPeer tells the state machine about an incarnation that is up, unless the state machine already knows it. The caller holds mu.
 func (rep *replicator) addPeer(m view.Member) {
 	node := nodeOf(m.ID)
 	p := rep.peers[node]
@@ -236,7 +237,7 @@ func (rep *replicator) removePeer(node machine.NodeID) {
 }
 
 // deliver passes the messages for a silo to the transport, in their order, until the peer is removed. It ignores failures,
-// because the machine resends messages that do not arrive.
+// because the state machine resends messages that do not arrive.
 func (rep *replicator) deliver(p *peer) {
 	var sentVersion uint64     // the version of the Seen (rollback_seen.go) that was last sent to the silo over Config.Replicas
 	var lastFullSend time.Time // when the complete Seen was last sent
@@ -279,7 +280,7 @@ func (rep *replicator) deliver(p *peer) {
 	}
 }
 
-// receive passes a peer's message to the machine.
+// receive passes a peer's message to the state machine.
 func (rep *replicator) receive(from view.SiloID, incarnation uint64, payload []byte) {
 	rep.receiving.Lock()
 	defer rep.receiving.Unlock()
@@ -293,7 +294,7 @@ func (rep *replicator) receive(from view.SiloID, incarnation uint64, payload []b
 	}
 }
 
-// onBatch tells the machine about a batch that is durable and joined. It returns the novelties of which watchers must be
+// onBatch tells the state machine about a batch that is durable and joined. It returns the novelties of which watchers must be
 // notified.
 func (rep *replicator) onBatch(batch []*entry) []change {
 	rep.mu.Lock()
@@ -310,14 +311,14 @@ func (rep *replicator) onBatch(batch []*entry) []change {
 		}
 
 		switch {
-		case e.ticket != 0: // the machine has received this novelty; one Logged acknowledges all tickets up to its own
+		case e.ticket != 0: // the state machine has received this novelty; one Logged acknowledges all tickets up to its own
 			if i+1 == len(batch) || batch[i+1].ticket == 0 {
 				for len(rep.logging) > 0 && rep.logging[0].Ticket <= e.ticket {
 					rep.logging[0], rep.logging = replica.Log{}, rep.logging[1:]
 				}
 				rep.step(replica.Logged{Ticket: e.ticket})
 			}
-		case e.variable == nil: // a marker, or a deleted variable
+		case e.variable == nil: // a barrier, or a deleted variable
 		case e.wasUnlogged: // watchers were notified, and tick reports the delta as Applied; Add only signals that the hash has changed
 			rep.machine.Add(e.variable.id, e.variable)
 		case len(e.novelty) > 0:
@@ -361,7 +362,8 @@ func (rep *replicator) notDurable(id wire.ID) (novelties [][]byte) {
 	return novelties
 }
 
-// tick reports to the machine the deltas that the ledger has applied since the last tick, and then advances the machine's clock.
+// tick reports to the state machine the deltas that the ledger has applied since the last tick, and then advances the state
+// machine's clock.
 func (rep *replicator) tick() {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
@@ -381,10 +383,10 @@ func (rep *replicator) tick() {
 	rep.step(replica.Tick{})
 }
 
-// addStored adds a variable that Open has read to the machine. No other goroutine is running yet.
+// addStored adds a variable that Open has read to the state machine. No other goroutine is running yet.
 func (rep *replicator) addStored(v *variable) { rep.machine.Add(v.id, v) }
 
-// unload removes a variable from the machine and from memory. It returns false if a change to the variable is in flight.
+// unload removes a variable from the state machine and from memory. It returns false if a change to the variable is in flight.
 func (rep *replicator) unload(v *variable) bool {
 	v.Hash()      // cache the hash before taking the lock, because hashing may be slow
 	rep.mu.Lock() // prevents concurrent joins
@@ -392,7 +394,7 @@ func (rep *replicator) unload(v *variable) bool {
 
 	s := summary{v.Hash(), !v.empty()}
 
-	// Rest makes the machine keep only the key and the hash. If the table then refuses, Add undoes that.
+	// Rest makes the state machine keep only the key and the hash. If the table then refuses, Add undoes that.
 	if !rep.machine.Rest(v.id) {
 		return false
 	}
@@ -405,16 +407,17 @@ func (rep *replicator) unload(v *variable) bool {
 	return true
 }
 
-// markDeleted removes a variable from the machine and records its tag as deleted, with no step of the machine in between.
+// markDeleted removes a variable from the state machine and records its tag as deleted, with no step of the state machine in
+// between.
 func (rep *replicator) markDeleted(id wire.ID, tag commit.Tag) {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
-	rep.step(replica.Evicted{Key: id}) // must come first, because the machine asks which peers have shared the variable
+	rep.step(replica.Evicted{Key: id}) // must come first, because the state machine asks which peers have shared the variable
 	rep.table.deleted.add(tag)
 }
 
-// forgetDeleted removes variables whose tags are already recorded from the machine. The machine then compares all variables with
-// its peers.
+// forgetDeleted removes variables whose tags are already recorded from the state machine. The state machine then compares all
+// variables with its peers.
 func (rep *replicator) forgetDeleted(ids []wire.ID) {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
@@ -426,14 +429,14 @@ func (rep *replicator) forgetDeleted(ids []wire.ID) {
 	rep.step(replica.Replaced{})
 }
 
-// count returns how many variables the machine knows.
+// count returns how many variables the state machine knows.
 func (rep *replicator) count() int {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
 	return rep.machine.Len()
 }
 
-// eachTransfer calls f once per peer, with the failure state of its transfers in pieces.
+// eachTransfer calls f once per peer, with the failure state of its chunked transfers.
 func (rep *replicator) eachTransfer(f func(*wire.Failing)) {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()

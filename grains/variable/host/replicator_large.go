@@ -11,14 +11,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The changes to a variable that another silo lacks are sent in one message if they are small, and otherwise in pieces
-// (exchange.sendMissing). Each piece is a delta, which the receiver logs before the next is sent, so neither side needs much more
+// The changes to a variable that another silo lacks are sent in one message if they are small, and otherwise in chunks
+// (exchange.sendMissing). Each chunk is a delta, which the receiver logs before the next is sent, so neither side needs much more
 // memory than the state itself. An interrupted transfer resumes where it stopped, because the receiver's digest describes what it
 // already has.
 //
-// A transfer begins when the machine emits replica.Large, or when a silo requests a delta that is too large (serveSince). A silo
-// receives one variable at a time. peer.transfers, which replicator.mu guards, lists the pending variables, and the first of them
-// is being sent. A goroutine runs for the peer while that list is not empty.
+// A transfer begins when the state machine emits replica.Large, or when a silo requests a delta that is too large (serveSince). A
+// silo receives one variable at a time. peer.transfers, which replicator.mu guards, lists the pending variables, and the first of
+// them is being sent. A goroutine runs for the peer while that list is not empty.
 
 // maxUnsplitBytes is the size up to which a delta is sent in one message.
 const maxUnsplitBytes = 8 << 20
@@ -26,8 +26,8 @@ const maxUnsplitBytes = 8 << 20
 // maxUnsplit returns how many bytes of a variable are sent to a silo in one message.
 func (c *Config) maxUnsplit() int { return min(c.RepairLimit-messageOverhead, maxUnsplitBytes) }
 
-// sendInPieces starts a background transfer of the changes to a variable that a silo lacks. The caller holds mu.
-func (rep *replicator) sendInPieces(p *peer, v *variable) {
+// sendInChunks starts a background transfer of the changes to a variable that a silo lacks. The caller holds mu.
+func (rep *replicator) sendInChunks(p *peer, v *variable) {
 	if rep.lifetime.hasEnded() {
 		return
 	}
@@ -37,19 +37,19 @@ func (rep *replicator) sendInPieces(p *peer, v *variable) {
 
 	p.transfers = append(p.transfers, v)
 	if len(p.transfers) == 1 {
-		rep.lifetime.running.Go(func() { rep.sendAllInPieces(p) })
+		rep.lifetime.running.Go(func() { rep.sendAllInChunks(p) })
 	}
 }
 
-// isTransferring reports whether a variable is being sent to the peer in pieces, or will be.
+// isTransferring reports whether a variable is being sent to the peer in chunks, or will be.
 func (p *peer) isTransferring(v *variable) bool {
 	return slices.ContainsFunc(p.transfers, func(other *variable) bool { return other.id == v.id })
 }
 
-// sendAllInPieces sends a silo one variable after another, as long as it is up.
-func (rep *replicator) sendAllInPieces(p *peer) {
+// sendAllInChunks sends a silo one variable after another, as long as it is up.
+func (rep *replicator) sendAllInChunks(p *peer) {
 	// next removes the variable done from the list, unless done is nil, and returns the variable to send next. replica.Brought
-	// tells the machine that the transfer is complete.
+	// tells the state machine that the transfer is complete.
 	next := func(done *variable, err error) *variable {
 		rep.mu.Lock()
 		defer rep.mu.Unlock()
@@ -97,7 +97,7 @@ func (rep *replicator) sendAllInPieces(p *peer) {
 }
 
 // serveSince answers opSince with the delta that the requester's digest lacks. If the delta is too large for a message, it starts
-// a transfer in pieces, and returns a wire.ErrNotExecuted. The requester retries until the pieces have arrived, so this also
+// a chunked transfer, and returns a wire.ErrNotExecuted. The requester retries until the chunks have arrived, so this also
 // works with builds that do not know such transfers.
 func (rep *replicator) serveSince(from view.SiloID, id wire.ID, digest []byte) (reply, error) {
 	v := rep.table.peek(id)
@@ -120,7 +120,7 @@ func (rep *replicator) serveSince(from view.SiloID, id wire.ID, digest []byte) (
 		}
 
 		rep.mu.Lock()
-		rep.sendInPieces(p, v)
+		rep.sendInChunks(p, v)
 		rep.mu.Unlock()
 	}
 

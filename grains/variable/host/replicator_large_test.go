@@ -46,7 +46,7 @@ func holds(h *Host, id wire.ID) (n int) {
 	return n
 }
 
-// A state that is larger than a message reaches a new replica in pieces, whatever its build. Until all is there the
+// A state that is larger than a message reaches a new replica in chunks, whatever its build. Until all is there the
 // replica does not serve it, also when it has a part; what it has when the transfer is cut is not sent again.
 func TestALargeStateReachesANewReplica(t *testing.T) {
 	t.Parallel()
@@ -57,15 +57,15 @@ func TestALargeStateReachesANewReplica(t *testing.T) {
 	n := swell(t, hosts[0], theBag, "")
 	w.eventually("both replicas have it", func() bool { return holds(hosts[1], theBag) == n })
 
-	// The network loses all pieces but the first ones. Two replicas bring them, and may bring the same.
-	// What is left must not fit one message either, or it would come without pieces.
+	// The network loses all chunks but the first ones. Two replicas bring them, and may bring the same.
+	// What is left must not fit one message either, or it would come without chunks.
 	room := beyond * 3 / 4
 	w.mu.Lock()
 	w.refused = func(r request) bool {
 		if r.op != opSendDelta {
 			return false
 		}
-		room-- // a piece has one element
+		room-- // a chunk has one element
 		return room < 0
 	}
 	w.mu.Unlock()

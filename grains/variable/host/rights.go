@@ -15,9 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A replica may subtract from a bounded counter only as much as it has rights to. If a write lacks rights, the lender asks the
-// other silos in rounds (opBorrow), on the writer's goroutine. Each silo gives half of its own rights, or the missing amount if
-// that is more. Such a transfer of rights, a gift, is an ordinary write. It is logged before any other silo learns of it, and it
+// A replica may subtract from a bounded counter only as much as it has rights to. If a write lacks rights, the rightsManager asks
+// the other silos in rounds (opBorrow), on the writer's goroutine. Each silo gives half of its own rights, or the missing amount
+// if that is more. Such a transfer of rights is an ordinary write. It is logged before any other silo learns of it, and it
 // arrives even if its reply is lost. Both the request and the reply carry the state. If a round changes nothing, therefore, no
 // reachable silo has rights or is about to receive any. The last resort is the rights of stores that have left the cluster: see
 // rights_reclaim.go.
@@ -34,9 +34,9 @@ const (
 	refreshTimeout = 250 * time.Millisecond
 )
 
-// lender performs the writes that may need rights. It borrows the rights that they lack, and lends rights to other silos. Rights
-// are part of a counter's state, so the lender has no state of its own.
-type lender struct {
+// rightsManager performs the writes that may need rights. It borrows the rights that they lack, and lends rights to other silos.
+// Rights are part of a counter's state, so the rightsManager has no state of its own.
+type rightsManager struct {
 	cfg      *Config
 	table    *table
 	queue    *queue
@@ -46,17 +46,17 @@ type lender struct {
 }
 
 // mutate calls writer.mutate, and borrows rights if the write lacks some.
-func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) ([]byte, error) {
-	l, lends := t.kind.Lattice.(wire.LendingLattice)
-	if !lends {
-		return ln.writer.mutate(ctx, t, op, once)
+func (rm *rightsManager) mutate(ctx context.Context, t target, op []byte, once string) ([]byte, error) {
+	l, isBounded := t.kind.Lattice.(wire.LendingLattice)
+	if !isBounded {
+		return rm.writer.mutate(ctx, t, op, once)
 	}
 
 	var lastHash uint64 // the hash before the last round
 	var reclaimed bool
 	var reclaimErr error // why the rights of departed stores were not reclaimed
 	for start, delay := time.Now(), time.Duration(0); ; delay = max(backoff.Next(delay, maxBorrowDelay), time.Millisecond) {
-		delta, err := ln.writer.mutate(ctx, t, op, once)
+		delta, err := rm.writer.mutate(ctx, t, op, once)
 
 		// shortage.Want is what the write needs. shortage.Have is this store's rights after all queued writes.
 		shortage, isShortage := errors.AsType[*crdt.NoRights](err)
@@ -64,18 +64,18 @@ func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) 
 			return delta, err
 		}
 
-		own, total := ln.rights(l, t.id) // own differs from shortage.Have while writes are waiting for the disk
+		own, total := rm.rights(l, t.id) // own differs from shortage.Have while writes are waiting for the disk
 		// The whole counter seems to hold too little. On the first attempt, check whether other replicas know of more.
 		if total < shortage.Want && delay == 0 {
-			ln.refresh(ctx, t)
-			own, total = ln.rights(l, t.id)
+			rm.refresh(ctx, t)
+			own, total = rm.rights(l, t.id)
 		}
 
 		// Borrowing is stuck if the last round has changed nothing and no write waits for the disk, or if the time is up.
-		stuck := own == shortage.Have && ln.table.hasHash(t.id, lastHash) || time.Since(start) > maxBorrowTime
+		stuck := own == shortage.Have && rm.table.hasHash(t.id, lastHash) || time.Since(start) > maxBorrowTime
 		// The counter holds enough, but no silo lends any rights. Departed stores may have them.
 		if stuck && total >= shortage.Want && !reclaimed {
-			reclaimed, reclaimErr = ln.reclaim(ctx, t)
+			reclaimed, reclaimErr = rm.reclaim(ctx, t)
 			if reclaimed {
 				start = time.Now()
 				lastHash = 0
@@ -88,8 +88,8 @@ func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) 
 		}
 
 		if backoff.Sleep(ctx, rand.N(delay+1)) {
-			lastHash = ln.table.hash(t.id)
-			ln.borrow(ctx, t, l, shortage)
+			lastHash = rm.table.hash(t.id)
+			rm.borrow(ctx, t, l, shortage)
 		}
 	}
 }
@@ -117,14 +117,14 @@ func (e *shortageError) Error() string {
 func (e *shortageError) Unwrap() error { return e.shortage }
 
 // refresh fetches the counter from the reachable replicas, in case it was increased there.
-func (ln *lender) refresh(ctx context.Context, t target) {
+func (rm *rightsManager) refresh(ctx context.Context, t target) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
 
 	var wg sync.WaitGroup
 	for _, m := range t.replicas() {
-		if m.ID != ln.cfg.Self && m.Alive() {
-			wg.Go(func() { _, _ = ln.exchange.pullFrom(ctx, t, m.ID, wire.One, ln.table.hash(t.id)) }) // a replica that does not answer would not lend either
+		if m.ID != rm.cfg.Self && m.Alive() {
+			wg.Go(func() { _, _ = rm.exchange.pullFrom(ctx, t, m.ID, wire.One, rm.table.hash(t.id)) }) // a replica that does not answer would not lend either
 		}
 	}
 
@@ -132,48 +132,48 @@ func (ln *lender) refresh(ctx context.Context, t target) {
 }
 
 // rights returns this store's rights to a counter, and those of all actors together.
-func (ln *lender) rights(l wire.LendingLattice, id wire.ID) (own, total uint64) {
-	if v := ln.table.get(id); v != nil {
-		v.use(func(o wire.Object) { own, total = l.Rights(o, ln.cfg.Actor) })
+func (rm *rightsManager) rights(l wire.LendingLattice, id wire.ID) (own, total uint64) {
+	if v := rm.table.get(id); v != nil {
+		v.use(func(o wire.Object) { own, total = l.Rights(o, rm.cfg.Actor) })
 	}
 	return own, total
 }
 
 // borrow asks the replicas, and if that changes nothing, the other silos, which may have been replicas.
-func (ln *lender) borrow(ctx context.Context, t target, l wire.LendingLattice, shortage *crdt.NoRights) {
-	before := ln.table.hash(t.id)
-	ln.borrowFrom(ctx, t, l, shortage, t.replicas())
-	if ln.table.hasHash(t.id, before) {
+func (rm *rightsManager) borrow(ctx context.Context, t target, l wire.LendingLattice, shortage *crdt.NoRights) {
+	before := rm.table.hash(t.id)
+	rm.borrowFrom(ctx, t, l, shortage, t.replicas())
+	if rm.table.hasHash(t.id, before) {
 		isCurrentReplica := func(m view.Member) bool { return isReplica(t.at.view, t.kind, t.id, m.ID) }
-		ln.borrowFrom(ctx, t, l, shortage, slices.DeleteFunc(slices.Clone(t.at.view.Members), isCurrentReplica))
+		rm.borrowFrom(ctx, t, l, shortage, slices.DeleteFunc(slices.Clone(t.at.view.Members), isCurrentReplica))
 	}
 }
 
 // borrowFrom asks the given silos concurrently, until the local rights suffice.
-func (ln *lender) borrowFrom(ctx context.Context, t target, l wire.LendingLattice, shortage *crdt.NoRights, silos []view.Member) {
+func (rm *rightsManager) borrowFrom(ctx context.Context, t target, l wire.LendingLattice, shortage *crdt.NoRights, silos []view.Member) {
 	ctx, cancel := context.WithTimeout(ctx, borrowRoundTimeout)
 	defer cancel()
 
-	r := request{op: opBorrow, kind: t.id.Kind(), key: t.id.Key(), actor: ln.cfg.Actor, amount: shortage.Want - shortage.Have}
-	if v := ln.table.get(t.id); v != nil {
+	r := request{op: opBorrow, kind: t.id.Kind(), key: t.id.Key(), actor: rm.cfg.Actor, amount: shortage.Want - shortage.Have}
+	if v := rm.table.get(t.id); v != nil {
 		r.body = v.State()
 	}
 
 	var wg sync.WaitGroup
 	for _, m := range silos {
-		if m.ID == ln.cfg.Self || !m.Alive() {
+		if m.ID == rm.cfg.Self || !m.Alive() {
 			continue
 		}
 
 		wg.Go(func() {
-			answer, err := ln.remote.ask(ctx, m.ID, r.append(nil))
+			answer, err := rm.remote.ask(ctx, m.ID, r.append(nil))
 			if err == nil {
-				err = ln.exchange.logDelta(ctx, m.ID, t.kind, t.id, answer.body)
+				err = rm.exchange.logDelta(ctx, m.ID, t.kind, t.id, answer.body)
 			}
 
 			if err != nil {
-				ln.cfg.Logger.Debug("variable: borrowing rights", "variable", t.id.String(), "from", m.Addr, "error", err)
-			} else if own, _ := ln.rights(l, t.id); own >= shortage.Want {
+				rm.cfg.Logger.Debug("variable: borrowing rights", "variable", t.id.String(), "from", m.Addr, "error", err)
+			} else if own, _ := rm.rights(l, t.id); own >= shortage.Want {
 				cancel()
 			}
 		})
@@ -182,20 +182,20 @@ func (ln *lender) borrowFrom(ctx context.Context, t target, l wire.LendingLattic
 	wg.Wait()
 }
 
-// lend answers opBorrow with the state after the gift.
-func (ln *lender) lend(ctx context.Context, from view.SiloID, t target, r request) (reply, error) {
+// lend answers opBorrow with the state after the transfer.
+func (rm *rightsManager) lend(ctx context.Context, from view.SiloID, t target, r request) (reply, error) {
 	l, ok := t.kind.Lattice.(wire.LendingLattice)
 	if !ok || r.actor == 0 {
 		return reply{}, fmt.Errorf("variable %v: lending rights: %w", t.id, wire.ErrUnsupported)
 	}
-	if err := ln.receive(ctx, from, t, l, r); err != nil {
+	if err := rm.receive(ctx, from, t, l, r); err != nil {
 		return reply{}, err
 	}
 
-	for own, _ := ln.rights(l, t.id); own > 0; {
+	for own, _ := rm.rights(l, t.id); own > 0; {
 		op, err := l.Gift(r.actor, min(own, max(r.amount, own/2)))
 		if err == nil {
-			_, err = ln.writer.mutate(ctx, t, op, "")
+			_, err = rm.writer.mutate(ctx, t, op, "")
 		}
 
 		if shortage, ok := errors.AsType[*crdt.NoRights](err); ok { // writes that are waiting for the disk have used some of the rights
@@ -210,20 +210,20 @@ func (ln *lender) lend(ctx context.Context, from view.SiloID, t target, r reques
 		break
 	}
 
-	if err := ln.queue.awaitDurable(ctx); err != nil { // earlier gifts may still be waiting for the disk
+	if err := rm.queue.awaitDurable(ctx); err != nil { // earlier transfers may still be waiting for the disk
 		return reply{}, err
 	}
-	if v := ln.table.get(t.id); v != nil {
-		return boundedReply(t.id, v.State(), ln.cfg.Limit)
+	if v := rm.table.get(t.id); v != nil {
+		return boundedReply(t.id, v.State(), rm.cfg.Limit)
 	}
 
 	return reply{}, nil
 }
 
-// receive logs a borrower's state if the local rights are insufficient, and that state may contain a gift that has not arrived
+// receive logs a borrower's state if the local rights are insufficient, and that state may contain a transfer that has not arrived
 // here.
-func (ln *lender) receive(ctx context.Context, from view.SiloID, t target, l wire.LendingLattice, r request) error {
-	own, _ := ln.rights(l, t.id)
+func (rm *rightsManager) receive(ctx context.Context, from view.SiloID, t target, l wire.LendingLattice, r request) error {
+	own, _ := rm.rights(l, t.id)
 	if own >= r.amount || len(r.body) == 0 {
 		return nil
 	}
@@ -232,9 +232,9 @@ func (ln *lender) receive(ctx context.Context, from view.SiloID, t target, l wir
 	if _, err := borrowerState.Join(r.body); err != nil {
 		return fmt.Errorf("variable %v: the state of a borrower: %w", t.id, err)
 	}
-	if granted, _ := l.Rights(borrowerState, ln.cfg.Actor); granted <= own {
+	if granted, _ := l.Rights(borrowerState, rm.cfg.Actor); granted <= own {
 		return nil
 	}
 
-	return ln.exchange.logDelta(ctx, from, t.kind, t.id, r.body)
+	return rm.exchange.logDelta(ctx, from, t.kind, t.id, r.body)
 }

@@ -13,36 +13,36 @@ import (
 )
 
 // A store that has left the cluster cannot give away its rights to a bounded counter. If a replica lacks rights and cannot borrow
-// any (rights.go), it therefore writes the gift in that store's name. The gift covers all remaining rights of the store, and goes
-// to its single successor, which Config.Heir returns. Gifts are totals that merge by their maximum, so several replicas may write
-// the same gift, and it counts only once. Each of those replicas must first know everything that the store has spent and given
-// away. Any other store may be the only one to know part of that, so all stores are asked.
+// any (rights.go), it therefore writes a transfer of rights in that store's name. The transfer covers all remaining rights of the
+// store, and goes to its single successor, which Config.Heir returns. Transfers are totals that merge by their maximum, so
+// several replicas may write the same transfer, and it counts only once. Each of those replicas must first know everything that
+// the store has spent and given away. Any other store may be the only one to know part of that, so all stores are asked.
 
 // reclaimTimeout limits one attempt to reclaim rights.
 const reclaimTimeout = 2 * time.Second
 
 // reclaim transfers the rights of departed stores to their successors, and reports whether there were any. The error explains why
 // no rights were reclaimed.
-func (ln *lender) reclaim(ctx context.Context, t target) (bool, error) {
-	if ln.cfg.Heir == nil {
+func (rm *rightsManager) reclaim(ctx context.Context, t target) (bool, error) {
+	if rm.cfg.Heir == nil {
 		return false, nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, reclaimTimeout)
 	defer cancel()
 
-	c, err := ln.counter(t.id)
+	c, err := rm.counter(t.id)
 	if err != nil {
 		return false, err
 	}
 
-	stores := ln.cfg.Stores() // before calling Heir, or a store that is removed in between would be neither asked nor waited for
+	stores := rm.cfg.Stores() // before calling Heir, or a store that is removed in between would be neither asked nor waited for
 	successors := map[crdt.Actor]crdt.Actor{}
 
 	// For each actor that has rights, follow the chain of successors to the first store that has not left.
 	for holder, rights := range c.All() {
 		for rights > 0 && successors[holder] == 0 { // a successor may have left too
-			successor, err := ln.cfg.Heir(ctx, holder)
+			successor, err := rm.cfg.Heir(ctx, holder)
 			if err != nil { // a store that may still spend rights may have borrowed them from any other
 				return false, err
 			}
@@ -59,26 +59,26 @@ func (ln *lender) reclaim(ctx context.Context, t target) (bool, error) {
 		return false, nil
 	}
 
-	err = ln.fetchFromAll(ctx, t, stores)
+	err = rm.fetchFromAll(ctx, t, stores)
 	if err == nil {
-		c, err = ln.counter(t.id)
+		c, err = rm.counter(t.id)
 	}
 
 	if err != nil {
 		return false, err
 	}
 
-	gifts := crdt.NewBoundedCounter()
+	transfers := crdt.NewBoundedCounter()
 	for range successors { // as often as the longest chain of successors may need
 		for departed, successor := range successors {
-			gift, _ := c.Transfer(departed, successor, c.Rights(departed)) // cannot fail: the store has exactly that many rights
-			gifts.Join(gift)
+			rightsTransfer, _ := c.Transfer(departed, successor, c.Rights(departed)) // cannot fail: the store has exactly that many rights
+			transfers.Join(rightsTransfer)
 		}
 	}
 
-	if !gifts.IsEmpty() { // if there are none, another replica has already written them
-		// logDelta logs the gifts, and has them sent to the other replicas. No silo has sent them, so the sender is "".
-		if err := ln.exchange.logDelta(ctx, "", t.kind, t.id, gifts.Append(nil)); err != nil {
+	if !transfers.IsEmpty() { // if there are none, another replica has already written them
+		// logDelta logs the transfers, and has them sent to the other replicas. No silo has sent them, so the sender is "".
+		if err := rm.exchange.logDelta(ctx, "", t.kind, t.id, transfers.Append(nil)); err != nil {
 			return false, err
 		}
 	}
@@ -87,20 +87,20 @@ func (ln *lender) reclaim(ctx context.Context, t target) (bool, error) {
 }
 
 // counter returns a copy of a bounded counter.
-func (ln *lender) counter(id wire.ID) (*crdt.BoundedCounter, error) {
-	v := ln.table.get(id)
+func (rm *rightsManager) counter(id wire.ID) (*crdt.BoundedCounter, error) {
+	v := rm.table.get(id)
 	if v == nil {
-		return crdt.NewBoundedCounter(), ln.table.err()
+		return crdt.NewBoundedCounter(), rm.table.err()
 	}
 	return crdt.DecodeBoundedCounter(v.State())
 }
 
 // fetchFromAll fetches the missing changes to a variable from all other stores of the cluster.
-func (ln *lender) fetchFromAll(ctx context.Context, t target, stores []string) error {
+func (rm *rightsManager) fetchFromAll(ctx context.Context, t target, stores []string) error {
 	var group errgroup.Group
-	hash := ln.table.hash(t.id)
+	hash := rm.table.hash(t.id)
 	for _, store := range stores {
-		if store == string(ln.cfg.Self) {
+		if store == string(rm.cfg.Self) {
 			continue
 		}
 
@@ -109,7 +109,7 @@ func (ln *lender) fetchFromAll(ctx context.Context, t target, stores []string) e
 			if !isUp(t.at.view, view.SiloID(store)) {
 				return fmt.Errorf("store %s at %s is down, and may know what was taken: start it, or remove it", store, m.Addr)
 			}
-			if _, err := ln.exchange.pullFrom(ctx, t, m.ID, wire.One, hash); err != nil {
+			if _, err := rm.exchange.pullFrom(ctx, t, m.ID, wire.One, hash); err != nil {
 				return fmt.Errorf("cannot fetch the counter from silo %s: %v", m.Addr, err)
 			}
 

@@ -28,8 +28,8 @@ const (
 	stampBits = 24
 	// firstPosition is the position of a new incarnation. The stamps of earlier releases have smaller numbers.
 	firstPosition = 1 << 24
-	// keptIncarnations is how many incarnations a store remembers.
-	keptIncarnations = 1024
+	// maxIncarnations is how many incarnations a store remembers.
+	maxIncarnations = 1024
 )
 
 // Each key in this range holds an incarnation, and its value is that incarnation's last position.
@@ -68,7 +68,7 @@ func (s *store) beginIncarnation(p *progress, incarnation uint64) error {
 	}
 
 	b := s.db.NewBatch()
-	for ; len(p.earlier) > keptIncarnations; p.earlier = p.earlier[1:] {
+	for ; len(p.earlier) > maxIncarnations; p.earlier = p.earlier[1:] {
 		_ = b.Delete(incarnationKey(p.earlier[0].Run), nil)
 	}
 
@@ -108,7 +108,7 @@ func (pr *progress) noteLogged() { pr.received.Add(-1) }
 // the ledger. Novelties from other replicas are visible before they are durable, so it waits for them.
 func (pr *progress) awaitVisible(ctx context.Context) (_ Progress, err error) {
 	if pr.received.Load() > 0 {
-		// Those novelties are in the bulk list, and their batches are synced. So the marker needs no fsync of its own.
+		// Those novelties are in the bulk list, and their batches are synced. So the barrier needs no fsync of its own.
 		e := &entry{done: make(chan error, 1), bulk: true, noSync: true}
 		err = pr.queue.put(e, false)
 		if err == nil {
@@ -134,7 +134,7 @@ func progressOf(s wire.Stamp) Progress { return Progress{s.Silo, s.Run, s.Number
 
 // hasLost reports whether a stamp refers to a state of this store that the store has lost. That is the case if the stamp is
 // beyond the last count of its incarnation. It is also the case if the store does not know that incarnation, unless the
-// incarnation is older than all keptIncarnations that the store remembers.
+// incarnation is older than all of the maxIncarnations incarnations that the store remembers.
 func (pr *progress) hasLost(s wire.Stamp) bool {
 	p := progressOf(s)
 	now := pr.now()
@@ -147,7 +147,7 @@ func (pr *progress) hasLost(s wire.Stamp) bool {
 		return p.Position > earlier[index].Position
 	}
 
-	return len(earlier) < keptIncarnations || p.Run > earlier[0].Run
+	return len(earlier) < maxIncarnations || p.Run > earlier[0].Run
 }
 
 // Lost asks a store whether it was rolled back to before the state p. The result is false for a store that was removed, and for a

@@ -21,7 +21,7 @@ func TestWhichStampsAStoreHasLost(t *testing.T) {
 	require.False(t, h.progress.hasLost(wire.Stamp{Silo: own, Run: 11, Number: 1 << 40}), "an earlier release has made it")
 	require.False(t, h.progress.hasLost(Progress{own + 1, 11, firstPosition}.stamp()), "another store has made it")
 
-	for run := range uint64(keptIncarnations - 1) {
+	for run := range uint64(maxIncarnations - 1) {
 		h.progress.earlier = append(h.progress.earlier, Progress{Run: 20 + run})
 	}
 

@@ -326,7 +326,7 @@ func appendSeen(message []byte, seen Seen) []byte {
 // isStateless reports whether neither the requests of an operation nor its replies carry a delta.
 func isStateless(op uint64) bool {
 	switch op {
-	case opKeys, opHashes, opAll, opShared, opFollowing, opDigest, opCompareHash, opDiffer, opVouch, opAudit, opLost, opApplied:
+	case opKeys, opHashes, opAll, opShared, opFollowing, opDigest, opCompareHash, opDiffer, opConfirmStamps, opAudit, opLost, opApplied:
 		return true
 	default:
 		return false

@@ -109,7 +109,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	}
 
 	switch r.op {
-	case opFollowing, opCompareHash, opDiffer, opVouch, opBorrow, opMissingChanges, opSubscription, opAudit,
+	case opFollowing, opCompareHash, opDiffer, opConfirmStamps, opBorrow, opMissingChanges, opSubscription, opAudit,
 		opAuditOne, opRepair, opLost, opAdmit, opPrefix, opReadNow, opApplied, opShared:
 		if from == "" {
 			return reply{}, fmt.Errorf("request %d to a host of variables: %w: only silos make it", r.op, wire.ErrUnsupported)
@@ -120,8 +120,8 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	case opFollowing:
 		h.placer.onFollowing(from, followingOf(r))
 		return reply{}, nil
-	case opVouch:
-		h.sessions.onVouch(from, r)
+	case opConfirmStamps:
+		h.sessions.onConfirmStamps(from, r)
 		return reply{}, nil
 	case opShared:
 		return h.catchUp.serveShared(ctx, from, r)
@@ -208,7 +208,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	case opCompareHash:
 		return h.serveCompareHash(ctx, t, r)
 	case opBorrow:
-		return h.lender.lend(ctx, from, t, r)
+		return h.rightsManager.lend(ctx, from, t, r)
 	case opMutate, opPrepare, opRead, opReadNow, opTail, opAdmit:
 		// An older client is not aware of zones, and may ask a silo that is not a replica: see serve_substitute.go.
 		if from == "" && h.cfg.isSubstitute(t) {
@@ -240,7 +240,7 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 	var stamps []wire.Stamp
 	switch r.op {
 	case opTail:
-		return h.tailAt(ctx, t, r, func() (reply, error) { return h.trails.serveTail(ctx, t.id, r) })
+		return h.tailAt(ctx, t, r, func() (reply, error) { return h.watchBuffers.serveTail(ctx, t.id, r) })
 	case opAdmit:
 		return h.admitHere(ctx, t, r)
 	case opMutate:

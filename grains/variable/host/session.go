@@ -20,32 +20,32 @@ import (
 // (Run), a Number that increases with each stamp, the silo's View, and the state's Hash unless the state is large.
 //
 // The next replica calls ensureIncludes, and serves the session only once it has the stamped state. That is the case if it has
-// the same hash, if the first replica has vouched for the stamp, or after it has fetched from the first replica. To vouch, a
-// goroutine per peer (vouchTo) sends the peer the stamped states. It then sends an opVouch, which confirms that the peer has the
-// states of the stamps with numbers above request.before and up to request.after. Vouching lets a session continue after the
-// replica that issued its stamp has failed.
+// the same hash, if the first replica has confirmed the stamp, or after it has fetched from the first replica. To confirm stamps,
+// a goroutine per peer (runConfirmations) sends the peer the stamped states. It then sends an opConfirmStamps, which states that
+// the peer has the states of the stamps with numbers above request.before and up to request.after. This confirmation lets a
+// session continue after the replica that issued its stamp has failed.
 //
 // The high bits of a Number are the store's count of fsyncs. A store that has started from an outdated copy of its directory can
 // therefore detect that it has lost a stamped state (progress.hasLost).
 
 const (
-	// minVouchInterval is the shortest delay between two rounds of vouching. After a long round, the delay is four times that
+	// minConfirmInterval is the shortest delay between two rounds of confirmations. After a long round, the delay is four times that
 	// round's duration.
-	minVouchInterval = 20 * time.Millisecond
-	// maxUnvouched limits the variables that are pending for one silo. If it is exceeded, their stamps are never vouched for to
+	minConfirmInterval = 20 * time.Millisecond
+	// maxUnconfirmed limits the variables that are pending for one silo. If it is exceeded, their stamps are never confirmed to
 	// that silo.
-	maxUnvouched = 1 << 16
-	// maxVouchAttempts is how many consecutive rounds may go unanswered before this silo abandons their stamps, and never vouches
-	// for them.
-	maxVouchAttempts = 30
-	// maxVouched limits the ranges of stamps that are remembered per silo. A new range begins when that silo restarts or abandons
-	// stamps.
-	maxVouched = 16
-	// maxEpochs is how many changes of the storage silos a vouched stamp outlives.
+	maxUnconfirmed = 1 << 16
+	// maxConfirmAttempts is how many consecutive rounds may go unanswered before this silo abandons their stamps, and never
+	// confirms them.
+	maxConfirmAttempts = 30
+	// maxConfirmedRanges limits the ranges of stamps that are remembered per silo. A new range begins when that silo restarts or
+	// abandons stamps.
+	maxConfirmedRanges = 16
+	// maxEpochs is how many changes of the storage silos a confirmed stamp outlives.
 	maxEpochs = 16
 )
 
-// sessions tracks the stamps that this silo has issued, and those that other silos have vouched for. Its lock comes before
+// sessions tracks the stamps that this silo has issued, and those that other silos have confirmed. Its lock comes before
 // replicator.mu.
 type sessions struct {
 	cfg        *Config
@@ -58,22 +58,22 @@ type sessions struct {
 	replicator *replicator
 	committer  *committer
 
-	mu            sync.Mutex
-	number        uint64                       // the number of the last stamp
-	pendingByPeer map[view.SiloID]*unvouched   // what this silo has yet to vouch for, by peer
-	vouchedByPeer map[machine.NodeID][]vouched // what each peer has vouched for, oldest first
+	mu              sync.Mutex
+	number          uint64                              // the number of the last stamp
+	pendingByPeer   map[view.SiloID]*unconfirmedStamps  // what this silo has yet to confirm, by peer
+	confirmedByPeer map[machine.NodeID][]confirmedRange // what each peer has confirmed, oldest first
 }
 
-// unvouched holds the variables that were stamped since the last round for a silo began.
-type unvouched struct {
+// unconfirmedStamps holds the variables that were stamped since the last round for a silo began.
+type unconfirmedStamps struct {
 	ids     map[wire.ID]struct{}
-	after   uint64 // this silo has given up vouching for the stamps up to this number
+	after   uint64 // this silo has given up confirming the stamps up to this number
 	running bool
 }
 
-// vouched is a range of stamps of one incarnation of another silo. This silo has their states, for the variables of which it was
-// a replica.
-type vouched struct{ incarnation, after, upTo uint64 }
+// confirmedRange is a range of stamps of one incarnation of another silo. This silo has their states, for the variables of which
+// it was a replica.
+type confirmedRange struct{ incarnation, after, upTo uint64 }
 
 // stamp returns the stamp of a variable's state, once that state is durable. It returns no stamp if there is no session or no
 // state.
@@ -110,7 +110,7 @@ func (ss *sessions) isLowOnStamps() bool {
 	return ss.number > ss.progress.now().stamp().Number+1<<(stampBits-1)
 }
 
-// nextStamp stamps the current state of v, and records that this silo has to vouch for it to the other replicas.
+// nextStamp stamps the current state of v, and records that this silo has to confirm it to the other replicas.
 func (ss *sessions) nextStamp(t target, v *variable) wire.Stamp {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
@@ -130,35 +130,35 @@ func (ss *sessions) nextStamp(t target, v *variable) wire.Stamp {
 		if u == nil {
 			ss.forgetDeparted()
 			// Earlier stamps are left out, because they may have been abandoned before the store was forgotten.
-			u = &unvouched{ids: map[wire.ID]struct{}{}, after: ss.number - 1}
+			u = &unconfirmedStamps{ids: map[wire.ID]struct{}{}, after: ss.number - 1}
 			ss.pendingByPeer[m.ID] = u
 		}
 
 		u.ids[t.id] = struct{}{}
-		if len(u.ids) > maxUnvouched {
+		if len(u.ids) > maxUnconfirmed {
 			u.ids = map[wire.ID]struct{}{}
 			u.after = ss.number
 		}
 
 		if !u.running {
 			u.running = true
-			ss.replicator.spawn(func() { ss.vouchTo(m.ID, u) })
+			ss.replicator.spawn(func() { ss.runConfirmations(m.ID, u) })
 		}
 	}
 
 	return s
 }
 
-// vouchTo vouches to a silo, round by round, until nothing is left or the host closes.
-func (ss *sessions) vouchTo(silo view.SiloID, u *unvouched) {
-	for delay, failures := minVouchInterval, 0; ; {
+// runConfirmations confirms stamps to a silo, round by round, until nothing is left or the host closes.
+func (ss *sessions) runConfirmations(silo view.SiloID, u *unconfirmedStamps) {
+	for delay, failures := minConfirmInterval, 0; ; {
 		if !backoff.Sleep(ss.lifetime.ctx, delay) {
 			return
 		}
 
 		ss.mu.Lock()
 		ids := u.ids
-		r := request{op: opVouch, incarnation: ss.cfg.Incarnation, before: u.after, after: ss.number}
+		r := request{op: opConfirmStamps, incarnation: ss.cfg.Incarnation, before: u.after, after: ss.number}
 		u.ids = map[wire.ID]struct{}{}
 		u.running = len(ids) > 0
 		ss.mu.Unlock()
@@ -168,9 +168,9 @@ func (ss *sessions) vouchTo(silo view.SiloID, u *unvouched) {
 		}
 
 		start := time.Now()
-		err := ss.vouch(silo, ids, r)
+		err := ss.confirmStamps(silo, ids, r)
 		if err == nil {
-			delay = max(minVouchInterval, 4*time.Since(start))
+			delay = max(minConfirmInterval, 4*time.Since(start))
 			failures = 0
 			continue
 		}
@@ -179,7 +179,7 @@ func (ss *sessions) vouchTo(silo view.SiloID, u *unvouched) {
 		ss.mu.Lock()
 		delay = handoverRetryDelay
 		failures = failures + 1
-		if failures < maxVouchAttempts && !isErrorReply(err) {
+		if failures < maxConfirmAttempts && !isErrorReply(err) {
 			maps.Copy(u.ids, ids)
 		} else { // the silo may no longer be a replica of one of the variables
 			u.after = max(u.after, r.after)
@@ -188,8 +188,8 @@ func (ss *sessions) vouchTo(silo view.SiloID, u *unvouched) {
 	}
 }
 
-// vouch runs one round. It sends a silo the changes to the variables that it lacks, and then the opVouch request r.
-func (ss *sessions) vouch(silo view.SiloID, ids map[wire.ID]struct{}, r request) error {
+// confirmStamps runs one round. It sends a silo the changes to the variables that it lacks, and then the opConfirmStamps request r.
+func (ss *sessions) confirmStamps(silo view.SiloID, ids map[wire.ID]struct{}, r request) error {
 	ctx, cancel := context.WithTimeout(ss.lifetime.ctx, replicateTimeout)
 	defer cancel()
 
@@ -210,19 +210,19 @@ func (ss *sessions) vouch(silo view.SiloID, ids map[wire.ID]struct{}, r request)
 	return err
 }
 
-// onVouch handles opVouch.
-func (ss *sessions) onVouch(from view.SiloID, r request) {
+// onConfirmStamps handles opConfirmStamps.
+func (ss *sessions) onConfirmStamps(from view.SiloID, r request) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 
-	all := ss.vouchedByPeer[nodeOf(from)]
-	if i := slices.IndexFunc(all, func(v vouched) bool { return v.incarnation == r.incarnation && v.after == r.before }); i >= 0 {
+	all := ss.confirmedByPeer[nodeOf(from)]
+	if i := slices.IndexFunc(all, func(v confirmedRange) bool { return v.incarnation == r.incarnation && v.after == r.before }); i >= 0 {
 		all[i].upTo = max(all[i].upTo, r.after)
 		return
 	}
 
 	ss.forgetDeparted()
-	ss.vouchedByPeer[nodeOf(from)] = appendBounded(all, vouched{r.incarnation, r.before, r.after}, maxVouched)
+	ss.confirmedByPeer[nodeOf(from)] = appendBounded(all, confirmedRange{r.incarnation, r.before, r.after}, maxConfirmedRanges)
 }
 
 // appendBounded returns a copy of a list with e appended, and drops the oldest elements beyond limit.
@@ -230,21 +230,21 @@ func appendBounded[E any](all []E, e E, limit int) []E {
 	return append(slices.Clone(all[max(0, len(all)+1-limit):]), e)
 }
 
-// isVouched reports whether the issuer of a stamp has vouched for it to this silo.
-func (ss *sessions) isVouched(s wire.Stamp) bool {
+// isConfirmed reports whether the issuer of a stamp has confirmed it to this silo.
+func (ss *sessions) isConfirmed(s wire.Stamp) bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	return slices.ContainsFunc(ss.vouchedByPeer[machine.NodeID(s.Silo)], func(v vouched) bool {
+	return slices.ContainsFunc(ss.confirmedByPeer[machine.NodeID(s.Silo)], func(v confirmedRange) bool {
 		return v.incarnation == s.Run && v.after < s.Number && s.Number <= v.upTo
 	})
 }
 
-// ranConcurrently reports whether the incarnation that issued a stamp has ever vouched to this incarnation, which proves that
-// both ran at the same time.
+// ranConcurrently reports whether the incarnation that issued a stamp has ever confirmed stamps to this incarnation, which proves
+// that both ran at the same time.
 func (ss *sessions) ranConcurrently(s wire.Stamp) bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	return slices.ContainsFunc(ss.vouchedByPeer[machine.NodeID(s.Silo)], func(v vouched) bool { return v.incarnation == s.Run })
+	return slices.ContainsFunc(ss.confirmedByPeer[machine.NodeID(s.Silo)], func(v confirmedRange) bool { return v.incarnation == s.Run })
 }
 
 // epoch is a sequence of consecutive views with the same storage silos. It holds the number of the first view, and the last view.
@@ -276,13 +276,13 @@ func (ss *sessions) ensureIncludes(ctx context.Context, t target, s wire.Stamp) 
 		return ss.progress.checkOwn(t, s)
 	}
 
-	// A silo vouches only for the variables of which the peer was a replica when it issued the stamp.
-	if t.wasReplica(s.View) && ss.isVouched(s) {
+	// A silo confirms stamps only for the variables of which the peer was a replica when it issued the stamp.
+	if t.wasReplica(s.View) && ss.isConfirmed(s) {
 		return nil
 	}
 
 	// A store that was rolled back assigns its lost dots to other elements, and equal hashes then prove nothing. Equal hashes do
-	// suffice for a stamp without a count of fsyncs, and if the stamp's incarnation has vouched to this one. Otherwise the
+	// suffice for a stamp without a count of fsyncs, and if the stamp's incarnation has confirmed stamps to this one. Otherwise the
 	// stamp's silo is asked whether it has lost the state. If it does not answer quickly, the equal hash is accepted.
 	equal := s.Hash != 0 && ss.table.hasHash(t.id, s.Hash)
 	if equal && (progressOf(s).Position < firstPosition || ss.ranConcurrently(s)) {

@@ -113,7 +113,7 @@ func TestASessionOutlivesASiloThatHasVouched(t *testing.T) {
 	}
 }
 
-// A silo vouches only for the variables of which the other was a replica.
+// A silo confirms stamps only for the variables of which the other was a replica.
 func TestVouchingDoesNotCoverANewReplica(t *testing.T) {
 	t.Parallel()
 	simulate(t, 2, func(t *testing.T, w *world) {
@@ -177,7 +177,7 @@ func monotonic(t *testing.T, w *world, seed uint64) bool {
 
 	sessions := []context.Context{newSession(t), newSession(t), newSession(t)}
 	seen := []map[string]bool{{}, {}, {}} // false: it was seen to be removed
-	doomed := map[string]bool{}           // somebody has tried to remove it
+	removalTried := map[string]bool{}     // somebody has tried to remove it
 	reads := 0
 	for step := range 600 {
 		s, i := r.IntN(len(sessions)), r.IntN(len(w.nodes))
@@ -205,7 +205,7 @@ func monotonic(t *testing.T, w *world, seed uint64) bool {
 			}
 		case n < 55 && len(known) > 0:
 			e := slices.Sorted(maps.Keys(known))[r.IntN(len(known))]
-			doomed[e] = true
+			removalTried[e] = true
 			if set.Remove(ctx, e) == nil {
 				known[e] = false
 			}
@@ -220,7 +220,7 @@ func monotonic(t *testing.T, w *world, seed uint64) bool {
 			got := slices.Collect(all)
 			for e, was := range known {
 				known[e] = slices.Contains(got, e)
-				if known[e] != was && !(was && doomed[e]) {
+				if known[e] != was && !(was && removalTried[e]) {
 					t.Logf("step %d, session %d: element %s went from %v to %v", step, s, e, was, known[e])
 					return false
 				}

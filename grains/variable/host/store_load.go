@@ -15,7 +15,7 @@ import (
 // deltas in its log. Open calls load for all variables, before any other goroutine runs. Later, any goroutine may read a single
 // unloaded variable with store.variable.
 
-// load reads the store into the table and the machine. If this store has ever unloaded variables, all variables start out
+// load reads the store into the table and the state machine. If this store has ever unloaded variables, all variables start out
 // unloaded, because they may not fit into memory.
 func (h *Host) load(ctx context.Context) (err error) {
 	storeOf(h.store).hasUnloaded, err = storeOf(h.store).has(unloadedKey)

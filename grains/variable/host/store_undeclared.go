@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A variable of a kind that this build does not declare cannot be joined, so it is kept as pieces: the states and deltas
-// that replicas had stored. A piece from elsewhere becomes a record of the variable's log, numbered by its hash. A build
+// A variable of a kind that this build does not declare cannot be joined, so it is kept as chunks: the states and deltas
+// that replicas had stored. A chunk from elsewhere becomes a record of the variable's log, numbered by its hash. A build
 // that declares the kind joins all of them when it loads the variable.
 
 // declares reports whether this build has the type of a kind's variables.
@@ -20,25 +20,25 @@ func (c *Config) declares(kind string) bool {
 	return k != nil && k.Lattice != nil
 }
 
-// PieceHash identifies a piece of an undeclared variable, and is its sequence number in the variable's log. It has 62 bits, so
+// PieceHash identifies a chunk of an undeclared variable, and is its sequence number in the variable's log. It has 62 bits, so
 // that later deltas can get higher numbers.
-func PieceHash(piece []byte) uint64 { return xxh3.Hash(piece) >> 2 }
+func PieceHash(chunk []byte) uint64 { return xxh3.Hash(chunk) >> 2 }
 
-// keepPiece stores a piece of an undeclared variable. It is durable after the next syncPieces.
-func (s *store) keepPiece(id wire.ID, piece []byte) error {
-	if err := CheckID(id); err != nil || len(piece) == 0 {
+// storeChunk stores a chunk of an undeclared variable. It is durable after the next syncChunks.
+func (s *store) storeChunk(id wire.ID, chunk []byte) error {
+	if err := CheckID(id); err != nil || len(chunk) == 0 {
 		return err
 	}
 
 	return s.whileOpen(func() error {
 		b := s.db.NewBatch()
-		_ = b.Set(logKey(id, PieceHash(piece)), piece, nil) // a batch in memory cannot fail
+		_ = b.Set(logKey(id, PieceHash(chunk)), chunk, nil) // a batch in memory cannot fail
 		return s.commit(b, pebble.NoSync)
 	})
 }
 
-// syncPieces makes the pieces that keepPiece has stored durable.
-func (s *store) syncPieces() error {
+// syncChunks makes the chunks that storeChunk has stored durable.
+func (s *store) syncChunks() error {
 	return s.whileOpen(func() error {
 		b := s.db.NewBatch()
 		_ = b.LogData(nil, nil) // pebble does not sync an empty batch
@@ -46,33 +46,33 @@ func (s *store) syncPieces() error {
 	})
 }
 
-// Pieces returns the PieceHash of each piece that is stored for an undeclared variable. It is empty for a declared one.
+// Pieces returns the PieceHash of each chunk that is stored for an undeclared variable. It is empty for a declared one.
 func (h *Host) Pieces(id wire.ID) (map[uint64]bool, error) {
 	hashes := map[uint64]bool{}
 	if h.cfg.declares(id.Kind()) {
 		return hashes, nil
 	}
 
-	return hashes, storeOf(h.store).pieces(prefix(id), func(_ wire.ID, piece []byte) error {
-		hashes[PieceHash(piece)] = true
+	return hashes, storeOf(h.store).chunks(prefix(id), func(_ wire.ID, chunk []byte) error {
+		hashes[PieceHash(chunk)] = true
 		return nil
 	})
 }
 
-// Undeclared calls each with every piece of every variable whose kind this build does not declare, variable by variable. A piece
+// Undeclared calls each with every chunk of every variable whose kind this build does not declare, variable by variable. A chunk
 // is valid during the call. Close waits for the call to end.
-func (h *Host) Undeclared(each func(id wire.ID, piece []byte) error) error {
+func (h *Host) Undeclared(each func(id wire.ID, chunk []byte) error) error {
 	kinds, err := h.UndeclaredKinds()
 	for _, kind := range kinds {
 		if err == nil {
-			err = storeOf(h.store).pieces(kindPrefix(kind), each)
+			err = storeOf(h.store).chunks(kindPrefix(kind), each)
 		}
 	}
 
 	return err
 }
 
-func (s *store) pieces(prefix []byte, each func(id wire.ID, piece []byte) error) error {
+func (s *store) chunks(prefix []byte, each func(id wire.ID, chunk []byte) error) error {
 	return s.whileOpen(func() error {
 		return s.eachWithPrefix(s.db, prefix, func(id wire.ID, recordType byte, _ uint64, value []byte) error {
 			if recordType == partOwn || len(value) == 0 {

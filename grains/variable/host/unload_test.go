@@ -15,8 +15,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// atRest reports whether all variables of a kind are at rest on a host, and how many.
-func atRest(h *Host, kind string) (n int, all bool) {
+// countUnloaded returns how many variables of a kind are unloaded on a host, and whether all of them are.
+func countUnloaded(h *Host, kind string) (n int, all bool) {
 	h.table.mu.RLock()
 	defer h.table.mu.RUnlock()
 
@@ -37,7 +37,7 @@ func (w *world) rested(kind string, n int, nodes ...int) {
 	w.t.Helper()
 	w.eventually("all are at rest", func() bool {
 		for _, i := range nodes {
-			if got, all := atRest(w.host(i), kind); got != n || !all {
+			if got, all := countUnloaded(w.host(i), kind); got != n || !all {
 				return false
 			}
 		}
@@ -46,8 +46,8 @@ func (w *world) rested(kind string, n int, nodes ...int) {
 	})
 }
 
-// What holds nothing is put to rest on all silos. Lists and comparisons have it as before, reads do not wake it, the store
-// has little of it, and a restart changes nothing.
+// An empty variable is unloaded on all silos. Listings and comparisons still include it, reads do not load it, it takes little
+// space in the store, and a restart changes nothing.
 func TestWhatHoldsNothingIsPutToRest(t *testing.T) {
 	t.Parallel()
 
@@ -114,7 +114,7 @@ func TestWhatHoldsNothingIsPutToRest(t *testing.T) {
 	check()
 	w.rested(count.Name, n, 0, 1, 2)
 
-	// One that is written again rises, everywhere, and goes on with new dots.
+	// A variable that is written again is loaded on all silos, and continues with new dots.
 	require.NoError(t, hosts[1].Mutate(t.Context(), id(7), plus(5)))
 	require.NoError(t, hosts[2].Mutate(t.Context(), id(7), plus(6)))
 	w.synced()
@@ -174,7 +174,7 @@ func TestWhatIsAtRestStaysRemoved(t *testing.T) {
 	require.Equal(t, "block x", run(true))
 }
 
-// Whoever has got hold of a variable that is put to rest before he writes it writes the one that takes its place.
+// If a variable is unloaded after a writer has looked it up, the write goes to the variable that replaces it.
 func TestAWriteThatMeetsRest(t *testing.T) {
 	t.Parallel()
 

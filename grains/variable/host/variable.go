@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// variable is one variable in the memory of this silo: its state, and where its records are in the store. It is the machine's
+// variable is one variable in the memory of this silo: its state, and where its records are in the store. It is the state machine's
 // replica.Object. Its methods take its lock.
 type variable struct {
 	id      wire.ID
@@ -103,7 +103,7 @@ func (v *variable) Digest() []byte {
 }
 
 func (v *variable) Since(digest []byte) ([]byte, error) {
-	if len(digest) == 0 { // the machine uses an empty digest for an empty state
+	if len(digest) == 0 { // the state machine uses an empty digest for an empty state
 		if v.Hash() == 0 {
 			return nil, nil
 		}

@@ -83,7 +83,7 @@ func TestFetchedVariablesRestRiseAndSurviveACrash(t *testing.T) {
 	w.keep(0, 1)
 	w.synced()
 	w.eventually("the emptied one rests", func() bool {
-		n, _ := atRest(hosts[1], kind)
+		n, _ := countUnloaded(hosts[1], kind)
 		return n == 1
 	})
 
@@ -128,9 +128,9 @@ func TestAnIdleVariableIsPackedAgain(t *testing.T) {
 	require.Equal(t, digest, v.Digest())
 	require.Equal(t, []string{"large", "small"}, h.lister.keysHere("test.Bags"))
 
-	pieces, err := v.Pieces(nil, pieceBytes)
+	chunks, err := v.Pieces(nil, chunkBytes)
 	require.NoError(t, err)
-	require.Equal(t, [][]byte{state}, slices.Collect(pieces))
+	require.Equal(t, [][]byte{state}, slices.Collect(chunks))
 
 	novelty, err := v.Join(state)
 	require.NoError(t, err)

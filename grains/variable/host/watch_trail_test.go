@@ -80,24 +80,24 @@ func TestASlowWatcherGetsSeveralChangesAsOne(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, w *world) {
 		set := bag.On(w.client())
-		trails := w.host(0).trails
+		watchBuffers := w.host(0).watchBuffers
 		next := pull(t, set.Watch(t.Context(), nil))
 		require.Zero(t, next())
 		require.NoError(t, set.Add(t.Context(), "a"))
 		require.Equal(t, []string{"a"}, next().Added)
 
 		for i := range 5 {
-			require.NoError(t, set.Add(t.Context(), strings.Repeat(fmt.Sprint(i), maxTrailBytes/4)))
+			require.NoError(t, set.Add(t.Context(), strings.Repeat(fmt.Sprint(i), maxWatchBufferBytes/4)))
 		}
-		require.LessOrEqual(t, trails.bytes, maxTrailBytes)
+		require.LessOrEqual(t, watchBuffers.bytes, maxWatchBufferBytes)
 		require.Equal(t, 5, len(next().Added))
 
 		require.NoError(t, set.Remove(t.Context(), "a"))
 		require.NoError(t, set.Add(t.Context(), "b"))
 		time.Sleep(2 * tuning.Get().TrailTime)
 		synctest.Wait()
-		require.Empty(t, trails.byID)
-		require.Zero(t, trails.bytes)
+		require.Empty(t, watchBuffers.byID)
+		require.Zero(t, watchBuffers.bytes)
 		require.Equal(t, declare.Change[string]{Added: []string{"b"}, Removed: []string{"a"}}, next())
 	})
 }
@@ -106,7 +106,7 @@ func TestWatchersBeyondTheLimitPoll(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, w *world) {
 		n := count.At(w.client(), "k")
-		waiting := &w.host(0).trails.waiting
+		waiting := &w.host(0).watchBuffers.waiting
 		waiting.Store(maxWaiting)
 		next := pull(t, n.Watch(t.Context(), nil))
 		require.Zero(t, next())
@@ -143,7 +143,7 @@ func TestASessionWaitsOnlyForSmallAnswers(t *testing.T) {
 		next := pull(t, bag.On(session).Watch(t.Context(), nil))
 		require.Zero(t, next())
 
-		for _, size := range []int{10, 10_000, maxTrailBytes / 2, 20} {
+		for _, size := range []int{10, 10_000, maxWatchBufferBytes / 2, 20} {
 			e := strings.Repeat("x", size)
 			time.AfterFunc(time.Second, func() { assert.NoError(t, bag.On(w.on(0)).Add(t.Context(), e)) })
 			require.True(t, next().Added[0] == e)

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This is the last step of a write at its replica, after guarantees.go and the lender (rights.go). It runs on the caller's
+// This is the last step of a write at its replica, after guarantees.go and the rightsManager (rights.go). It runs on the caller's
 // goroutine. The type writer does not change the state. It queues the delta with the variable's new own record (this store's dot
 // counter, or its row of a counter, which holds the totals that it has contributed), and waits. The committer makes both durable,
 // and only then joins the delta. The state that admits a write may therefore lack earlier writes, but variable.own is always up

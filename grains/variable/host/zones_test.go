@@ -28,7 +28,7 @@ func (w *world) inZones(zones string) {
 
 func (w *world) hostOf(m view.Member) *Host { return w.host(wires{w: w}.index(m.ID)) }
 
-// The keepers stay the same. Replicas tell each other nothing by themselves, so a new one must ask.
+// The storage silos stay the same. Replicas tell each other nothing by themselves, so a new one must ask.
 func TestASiloThatZonesMakeAReplicaCatchesUp(t *testing.T) {
 	t.Parallel()
 

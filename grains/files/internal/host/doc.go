@@ -3,22 +3,22 @@
 // The ledger holds four types of values for them:
 //
 //	record    one per file, under its store and key. It holds the random name of the bytes
-//	note      a marker for each name that has bytes, or may get some, and that no record refers to
-//	account   one per owner and store: the total size of the owner's records and notes, as a varint
-//	checksum  one per file, over the names of its notes, stored like an account. An erasure uses it to verify that a scan found all notes
+//	marker    one for each name that has bytes, or may get some, and that no record refers to
+//	account   one per owner and store: the total size of the owner's records and markers, as a varint
+//	checksum  one per file, over the names of its markers, stored like an account. An erasure checks with it that a scan found them all
 //
-// An upload commits a note together with its quota reservation, and then writes the bytes. One transaction then replaces the note
-// with the record, and creates a note for the bytes of the old record. All stored bytes therefore always have a record or a note,
-// even after a crash.
+// An upload commits a cleanup marker together with its quota reservation, and then writes the bytes. One transaction then
+// replaces the marker with the record, and creates a marker for the bytes of the old record. All stored bytes therefore always
+// have a record or a marker, even after a crash.
 //
-// Only bytes with a note are removed. The provider's contents are never listed, and safety does not depend on any clock:
+// Only bytes with a marker are removed. The provider's contents are never listed, and safety does not depend on any clock:
 //
-//   - Before the bytes of an upload are removed, a transaction marks its note as abandoned. The upload's own transaction reads
-//     that note, so only one of the two commits.
-//   - A name with a note is kept while any live silo uses it. An upload marks its name as in use before the note exists. A
+//   - Before the bytes of an upload are removed, a transaction flags its marker as abandoned. The upload's own transaction reads
+//     that marker, so only one of the two commits.
+//   - A name with a marker is kept while any live silo uses it. An upload marks its name as in use before the marker exists. A
 //     download marks a name before the ledger confirms that the record is still current. A backup uses all names.
 //
-// The silo that creates a note for old bytes removes them immediately if it can. One silo sweeps all notes once a minute.
+// The silo that creates a marker for old bytes removes them immediately if it can. One silo sweeps all markers once a minute.
 //
 // A silo creates one Host per incarnation. Package files calls it for Go code, and cluster/internal/api calls ServeFile for HTTP.
 // The Host reaches the ledger and the provider only through a seam.Silo.
@@ -28,7 +28,7 @@
 // The [glossary] defines the common terms. This package also uses these:
 //   - A store is a declared collection of files. The provider keeps their bytes, in a directory or a bucket.
 //   - A name is the random name of one upload's bytes at the provider, and not a file's key. Callers see it as the file's tag.
-//   - A note is a marker in the ledger for bytes that no record refers to.
+//   - A cleanup marker, or marker (seam.Note), is a value in the ledger for bytes that no record refers to.
 //   - Bytes are released when their record is replaced or deleted.
 //   - A change is one transaction over the values above.
 //   - Tidy removes the bytes that this silo has just released. The sweep removes the bytes that any silo has left behind.
@@ -37,10 +37,10 @@
 //   - An incarnation is a silo from when it joins the cluster until it stops or joins again. seam.Silo.Life ends with it.
 //   - The owner of a file is the principal that has uploaded it. A file is Counted if it counts towards its owner's quota.
 //
-// # The states of a note
+// # The states of a marker
 //
-// The File of a seam.Note is a hash of the store and the key. It is empty if there is no note. Reserved is the number of bytes
-// that are charged to the account with the key Account. A note is in one of three states:
+// The File of a seam.Note is a hash of the store and the key. It is empty if there is no marker. Reserved is the number of bytes
+// that are charged to the account with the key Account. A marker is in one of three states:
 //
 //	upload     neither Released nor Abandoned is set: the upload may still commit
 //	abandoned  Abandoned holds the time at which the upload was given up: it can no longer commit

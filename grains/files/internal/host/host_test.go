@@ -106,7 +106,7 @@ func put(t *testing.T, h seam.Host) error {
 }
 
 func TestNoRecordNamesBytesThatASweepHasTaken(t *testing.T) {
-	for _, pause := range []time.Duration{0, 2 * lateWriteWindow} { // the note is abandoned, or gone
+	for _, pause := range []time.Duration{0, 2 * lateWriteWindow} { // the marker is abandoned, or gone
 		synctest.Test(t, func(t *testing.T) {
 			w, h := newWorld(t)
 			w.stored = func() {

@@ -17,9 +17,9 @@ import (
 )
 
 // This file removes bytes that no longer belong to any file. There are three callers of remove. Tidy runs on one goroutine of
-// each silo, for the bytes that this silo has just released. Sweep runs periodically on one silo, over all notes. Erase runs for
+// each silo, for the bytes that this silo has just released. Sweep runs periodically on one silo, over all markers. Erase runs for
 // one key. remove skips the names that any silo uses. For each other name it deletes the bytes at the provider, and only then the
-// note, which is the ledger's marker for those bytes.
+// cleanup marker that the ledger holds for those bytes.
 
 const (
 	// Silos are asked about inUseBatchSize names at a time, and up to removeConcurrency names are removed in parallel.
@@ -67,17 +67,17 @@ func (h *Host) Tidy() {
 		select {
 		case first := <-h.released:
 			removals := []removal{first}
-			notes := map[string]seam.Note{}
+			markers := map[string]seam.Note{}
 
 			for range len(h.released) {
 				removals = append(removals, <-h.released)
 			}
 
 			for _, r := range removals {
-				notes[r.name] = seam.Note{Released: true}
+				markers[r.name] = seam.Note{Released: true}
 			}
 
-			_, _ = h.remove(h.silo.Life, notes) // The sweep retries, and reports any error.
+			_, _ = h.remove(h.silo.Life, markers) // The sweep retries, and reports any error.
 			for _, r := range removals {
 				r.onAttempted()
 			}
@@ -89,9 +89,9 @@ func (h *Host) Tidy() {
 
 // Sweep implements seam.Host.
 func (h *Host) Sweep(ctx context.Context) error {
-	notes, err := h.scanNotes(ctx, func(seam.Note) bool { return true })
+	markers, err := h.scanMarkers(ctx, func(seam.Note) bool { return true })
 	if err == nil {
-		_, err = h.remove(ctx, notes)
+		_, err = h.remove(ctx, markers)
 	}
 	return err
 }
@@ -105,12 +105,12 @@ func (h *Host) Erase(ctx context.Context, id wire.ID) (existed bool, _ error) {
 	}
 
 	existed = old.Name != ""
-	notes, err := h.notesOf(ctx, fileOf(id))
+	markers, err := h.markersOf(ctx, fileOf(id))
 	if err != nil {
 		return existed, err
 	}
 
-	anyInUse, err := h.remove(ctx, notes)
+	anyInUse, err := h.remove(ctx, markers)
 	if err == nil && anyInUse {
 		err = errors.New("a backup, a download or an upload still uses its bytes. Wait for that, or end it with Revoke")
 	}
@@ -118,10 +118,10 @@ func (h *Host) Erase(ctx context.Context, id wire.ID) (existed bool, _ error) {
 	return existed, err
 }
 
-// notesOf returns all notes of a file. With several ledgers, a transaction may have committed in one ledger and not yet be
-// applied in another, so a scan may miss its notes. The file's checksum is the sum of checksumTerm over its notes, and is read in
-// a transaction. notesOf repeats the scan until the notes that it finds have that sum.
-func (h *Host) notesOf(ctx context.Context, file string) (map[string]seam.Note, error) {
+// markersOf returns all markers of a file. With several ledgers, a transaction may have committed in one ledger and not yet be
+// applied in another, so a scan may miss its markers. The file's checksum is the sum of checksumTerm over its markers, and is
+// read in a transaction. markersOf repeats the scan until the markers that it finds have that sum.
+func (h *Host) markersOf(ctx context.Context, file string) (map[string]seam.Note, error) {
 	for delay := minScanDelay; ; delay *= 2 {
 		var missing int64
 		if err := h.transact(ctx, func(v *values) error {
@@ -131,13 +131,13 @@ func (h *Host) notesOf(ctx context.Context, file string) (map[string]seam.Note, 
 			return nil, err
 		}
 
-		notes, err := h.scanNotes(ctx, func(n seam.Note) bool { return n.File == file })
-		for name := range notes {
+		markers, err := h.scanMarkers(ctx, func(n seam.Note) bool { return n.File == file })
+		for name := range markers {
 			missing -= checksumTerm(name)
 		}
 
 		if err != nil || missing == 0 {
-			return notes, err
+			return markers, err
 		}
 		if delay > maxScanDelay || !backoff.Sleep(ctx, delay) {
 			return nil, errors.New("the ledgers do not yet show all bytes that its key has had. Try again")
@@ -145,26 +145,26 @@ func (h *Host) notesOf(ctx context.Context, file string) (map[string]seam.Note, 
 	}
 }
 
-// scanNotes scans the ledger, and returns the wanted notes by the name of their bytes.
-func (h *Host) scanNotes(ctx context.Context, match func(seam.Note) bool) (map[string]seam.Note, error) {
-	notes := map[string]seam.Note{}
+// scanMarkers scans the ledger, and returns the wanted markers by the name of their bytes.
+func (h *Host) scanMarkers(ctx context.Context, match func(seam.Note) bool) (map[string]seam.Note, error) {
+	markers := map[string]seam.Note{}
 	var decodeErr error
 	err := h.silo.Scan(ctx, seam.NotesKind, func(name string, value []byte) {
 		n, err := seam.DecodeNote(value)
 		decodeErr = cmp.Or(decodeErr, err)
 		if n.File != "" && match(n) {
-			notes[name] = n
+			markers[name] = n
 		}
 	})
 
-	return notes, cmp.Or(err, decodeErr)
+	return markers, cmp.Or(err, decodeErr)
 }
 
-// remove removes the bytes of the given notes, and then the notes. anyInUse is true if it has skipped names that are in use. No
-// new download can start on released bytes, so their note is deleted immediately. An upload that no silo uses has failed or
+// remove removes the bytes of the given markers, and then the markers. anyInUse is true if it has skipped names that are in use. No
+// new download can start on released bytes, so their marker is deleted immediately. An upload that no silo uses has failed or
 // crashed. One of its requests may still be running at the provider, so it does not count as settled (see removeUpload).
-func (h *Host) remove(ctx context.Context, notes map[string]seam.Note) (anyInUse bool, failure error) {
-	for names := range slices.Chunk(slices.Collect(maps.Keys(notes)), inUseBatchSize) {
+func (h *Host) remove(ctx context.Context, markers map[string]seam.Note) (anyInUse bool, failure error) {
+	for names := range slices.Chunk(slices.Collect(maps.Keys(markers)), inUseBatchSize) {
 		used, err := h.silo.InUse(ctx, names)
 		if err != nil {
 			return anyInUse, err
@@ -179,7 +179,7 @@ func (h *Host) remove(ctx context.Context, notes map[string]seam.Note) (anyInUse
 				ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 				defer cancel()
 
-				if notes[name].Released {
+				if markers[name].Released {
 					return h.removeBytes(ctx, name, true)
 				}
 
@@ -194,15 +194,15 @@ func (h *Host) remove(ctx context.Context, notes map[string]seam.Note) (anyInUse
 }
 
 // removeUpload abandons an upload, and removes its bytes. It does nothing if the upload has committed. settled is true if no
-// request of the upload can still be running at the provider. Otherwise the note stays for lateWriteWindow, so that sweeps remove
+// request of the upload can still be running at the provider. Otherwise the marker stays for lateWriteWindow, so that sweeps remove
 // bytes that are written late.
 func (h *Host) removeUpload(ctx context.Context, name string, settled bool) error {
 	var n seam.Note
 	err := h.transact(ctx, func(v *values) error {
-		n = v.note(name)
+		n = v.marker(name)
 		if n.File != "" && !n.Released && n.Abandoned.IsZero() {
 			n.Abandoned = time.Now()
-			v.setNote(name, n)
+			v.setMarker(name, n)
 		}
 
 		return nil
@@ -214,23 +214,23 @@ func (h *Host) removeUpload(ctx context.Context, name string, settled bool) erro
 	return h.removeBytes(ctx, name, settled || time.Since(n.Abandoned).Abs() > lateWriteWindow)
 }
 
-// removeBytes deletes the bytes of a name at the provider, and then refunds them to the owner's quota. If deleteNote is set, it
-// also deletes their note.
-func (h *Host) removeBytes(ctx context.Context, name string, deleteNote bool) error {
+// removeBytes deletes the bytes of a name at the provider, and then refunds them to the owner's quota. If deleteMarker is set, it
+// also deletes their marker.
+func (h *Host) removeBytes(ctx context.Context, name string, deleteMarker bool) error {
 	if err := h.silo.Provider.Delete(ctx, name); err != nil {
 		return fmt.Errorf("%w: %w", seam.ErrStorage, err)
 	}
 
 	return h.transact(ctx, func(v *values) error {
-		n := v.note(name)
+		n := v.marker(name)
 		n.Account = ""
 		n.Reserved = 0
 
-		if deleteNote {
+		if deleteMarker {
 			n = seam.Note{}
 		}
 
-		v.setNote(name, n)
+		v.setMarker(name, n)
 		return nil
 	})
 }

@@ -19,11 +19,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An upload has three steps, of which the first two run on the caller's goroutine. reserve commits a note (a marker in the
-// ledger) for a new random name, and reserves space in the owner's quota. write streams the bytes to the provider. commit
-// replaces the note with the file's record, and releases the bytes of the old file. If write or commit fails, finish removes the
-// bytes, or leaves them to the sweep, which finds them by their note. An upload of unknown size extends its reservation as its
-// bytes arrive.
+// An upload has three steps, of which the first two run on the caller's goroutine. reserve commits a cleanup marker (seam.Note)
+// to the ledger for a new random name, and reserves space in the owner's quota. write streams the bytes to the provider. commit
+// replaces the marker with the file's record, and releases the bytes of the old file. If write or commit fails, finish removes
+// the bytes, or leaves them to the sweep, which finds them by their marker. An upload of unknown size extends its reservation as
+// its bytes arrive.
 
 const (
 	// maxType is the maximum length of a media type, in bytes.
@@ -196,14 +196,14 @@ func (u *upload) abandonedError() error {
 	return fmt.Errorf("%s: another silo has marked the upload as abandoned. Try again: %w", fileLabel(u.id), wire.ErrNotExecuted)
 }
 
-// reserve commits the note of the upload, and returns how many bytes the file may have. received is zero in the first call. A
+// reserve commits the marker of the upload, and returns how many bytes the file may have. received is zero in the first call. A
 // later call extends the reservation to at least received bytes.
 //
 // The file that is being replaced does not count against the upload. The quota is still respected whichever uploads commit,
 // because the last of them to reserve has counted all the others in full.
 func (u *upload) reserve(ctx context.Context, received int64) (reserved int64, err error) {
 	err = u.transact(ctx, func(v *values) error {
-		n := v.note(u.name)
+		n := v.marker(u.name)
 		if received > 0 && !isRunning(n) {
 			return u.abandonedError()
 		}
@@ -234,19 +234,19 @@ func (u *upload) reserve(ctx context.Context, received int64) (reserved int64, e
 		}
 
 		if !u.isCheck {
-			v.setNote(u.name, seam.Note{File: fileOf(u.id), Account: u.account, Reserved: uint64(chargeOf(reserved))})
+			v.setMarker(u.name, seam.Note{File: fileOf(u.id), Account: u.account, Reserved: uint64(chargeOf(reserved))})
 		}
 
 		return nil
 	})
-	if errors.Is(err, wire.ErrUnknown) { // at most a note was stored, so WithoutFate strips the text about an unknown outcome
+	if errors.Is(err, wire.ErrUnknown) { // at most a marker was stored, so WithoutFate strips the text about an unknown outcome
 		err = fmt.Errorf("%s: the upload could not reserve space: %s: %w", fileLabel(u.id), wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
 
 	return reserved, err
 }
 
-// isRunning reports whether the upload of a note may still commit.
+// isRunning reports whether the upload of a marker may still commit.
 func isRunning(n seam.Note) bool { return n.File != "" && n.Abandoned.IsZero() }
 
 // write stores the bytes, and returns their record.
@@ -273,10 +273,10 @@ func (u *upload) write(ctx context.Context, content io.Reader, reserved int64) (
 
 func sumOf(h *xxh3.Hasher) string { return fmt.Sprintf("%x", h.Sum128().Bytes()) }
 
-// commit replaces the note with the record. It returns the record that the key had before, if any.
+// commit replaces the marker with the record. It returns the record that the key had before, if any.
 func (u *upload) commit(ctx context.Context, r seam.Record) (replaced seam.Record, err error) {
 	err = u.transact(ctx, func(v *values) error {
-		if !isRunning(v.note(u.name)) {
+		if !isRunning(v.marker(u.name)) {
 			return u.abandonedError()
 		}
 
@@ -285,7 +285,7 @@ func (u *upload) commit(ctx context.Context, r seam.Record) (replaced seam.Recor
 			return err
 		}
 
-		v.setNote(u.name, seam.Note{})
+		v.setMarker(u.name, seam.Note{})
 		v.charge(u.account, chargeOf(int64(r.Size)))
 		replaced = old
 

@@ -13,9 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file reads and writes the records, notes, accounts and checksums in the ledger, inside Host.change. That method runs a
-// function as a transaction, possibly several times. All writes of notes go through setNote, which keeps the owner's account and
-// the file's checksum consistent with them. A note is a marker for bytes that no record refers to.
+// This file reads and writes the records, markers, accounts and checksums in the ledger, inside Host.change. That method runs a
+// function as a transaction, possibly several times. All writes of markers go through setMarker, which keeps the owner's account and
+// the file's checksum consistent with them. A cleanup marker (seam.Note) stands for bytes that no record refers to.
 
 // minCharge is the minimum size that a file counts as, so that a quota also limits the number of records.
 const minCharge = 4 << 10
@@ -34,7 +34,7 @@ func accountOf(kind, owner string) string { return hashOf(kind, owner) }
 // owner's account.
 func fileOf(id wire.ID) string { return hashOf("notes of "+id.Kind(), id.Key()) }
 
-// checksumTerm returns what the note of a name adds to the checksum of its file.
+// checksumTerm returns what the marker of a name adds to the checksum of its file.
 func checksumTerm(name string) int64 { return 1 + int64(xxh3.HashString(name)>>32) }
 
 // values decodes the ledger's values during one attempt of a transaction. After an error all values read as absent, and the
@@ -83,16 +83,16 @@ func (v *values) replaceable(id wire.ID, allows condition) (seam.Record, error) 
 	return r, nil
 }
 
-// note returns the note of a name. Its File is empty if there is no note.
-func (v *values) note(name string) seam.Note {
+// marker returns the marker of a name. Its File is empty if there is no marker.
+func (v *values) marker(name string) seam.Note {
 	n, err := seam.DecodeNote(v.get(wire.NewID(seam.NotesKind, name)))
 	v.err = cmp.Or(v.err, err)
 	return n
 }
 
-// setNote stores a note, or deletes it if n is zero. It adjusts the checksum and the account.
-func (v *values) setNote(name string, n seam.Note) {
-	old := v.note(name)
+// setMarker stores a marker, or deletes it if n is zero. It adjusts the checksum and the account.
+func (v *values) setMarker(name string, n seam.Note) {
+	old := v.marker(name)
 	v.charge(old.File, -checksumTerm(name))
 	v.charge(n.File, checksumTerm(name))
 	v.charge(old.Account, -int64(old.Reserved))
@@ -120,7 +120,7 @@ func (v *values) charge(account string, bytes int64) {
 	v.Set(wire.NewID(seam.AccountsKind, account), value)
 }
 
-// release creates a note for the bytes of a record, and moves their quota charge to the note. The caller replaces the record.
+// release creates a marker for the bytes of a record, and moves their quota charge to the marker. The caller replaces the record.
 func (v *values) release(id wire.ID, r seam.Record) {
 	n := seam.Note{File: fileOf(id), Released: true}
 	if r.Counted {
@@ -128,7 +128,7 @@ func (v *values) release(id wire.ID, r seam.Record) {
 		n.Reserved = uint64(chargeOf(int64(r.Size)))
 	}
 
-	// Subtract the record's charge. setNote adds the same amount for the note.
+	// Subtract the record's charge. setMarker adds the same amount for the marker.
 	v.charge(n.Account, -int64(n.Reserved))
-	v.setNote(r.Name, n)
+	v.setMarker(r.Name, n)
 }
