@@ -124,7 +124,7 @@ func (c *cuts) lags(v *variable) bool {
 		return c.friends.bases.lags(v)
 	}
 
-	// The staged deltas of v cannot settle until an exposed change has been answered.
+	// The staged deltas of v cannot settle until a change that the ledger may have applied has been answered.
 	return v.unsettled() && v.inDoubt(true)
 }
 
@@ -157,8 +157,8 @@ func (c *cuts) canFollow() bool {
 	return true
 }
 
-// whyBehind returns the reason why the bases cannot follow the silo for now, or "" if they are about to.
-func (c *cuts) whyBehind() string {
+// lagReason returns the reason why the bases cannot follow the silo for now, or "" if they are about to.
+func (c *cuts) lagReason() string {
 	if !c.behind() {
 		return ""
 	}
@@ -169,14 +169,14 @@ func (c *cuts) whyBehind() string {
 		}
 	}
 
-	return c.logs.whyWaiting()
+	return c.logs.waitingReason()
 }
 
-// whyMissing returns the reason why the silo does not serve v now, or why its data cannot be shown. It returns "" if no problem
+// missingReason returns the reason why the silo does not serve v now, or why its data cannot be shown. It returns "" if no problem
 // is known.
-func (c *cuts) whyMissing(v *variable) string {
+func (c *cuts) missingReason(v *variable) string {
 	if v.waitReason == "" && v.arrived && c.holdsBack(v) {
-		if reason := c.whyBehind(); reason != "" {
+		if reason := c.lagReason(); reason != "" {
 			return "a group of changes keeps it behind " + reason
 		}
 	}

@@ -44,7 +44,7 @@ func TestAPeerPassesAnAppliedGroupOnIfItHoldsEnough(t *testing.T) {
 	}
 	narrow.Release(w.key("b"))
 	w.oldPeer, w.reliable = nil, true
-	w.rest()
+	w.runUntilIdle()
 	members := []wire.ID{w.id, w.key("b"), w.key("p/1")}
 	drain := func() {
 		for all := w.due(); len(all) > 0; all = w.due() {
@@ -57,12 +57,12 @@ func TestAPeerPassesAnAppliedGroupOnIfItHoldsEnough(t *testing.T) {
 	drain()
 	require.Zero(t, wide.Count())
 
-	w.meet(narrow, absenceEnd)
+	w.connectPair(narrow, absenceEnd)
 	drain()
 	require.Zero(t, filled(absenceEnd.Machine, members...))
 	require.Equal(t, reasonPeerAhead, absenceEnd.Why())
 
-	w.meet(wide, absenceEnd)
+	w.connectPair(wide, absenceEnd)
 	drain()
 	absenceEnd.Tick()
 	require.Equal(t, 3, filled(absenceEnd.Machine, members...))
@@ -75,7 +75,7 @@ func TestStatementsInSeveralMessagesAreTakenTogether(t *testing.T) {
 	s := newScene("set", partyPlan{})
 	s.mallory.drafts = s.addToAll(s.mallory.Machine, forAll...)
 	s.connect(s.mallory)
-	s.rest()
+	s.runUntilIdle()
 
 	for i, id := range slices.Backward(forAll) {
 		require.Zero(t, filled(s.bob.Machine, forAll...))
@@ -91,7 +91,7 @@ func TestAStatementThatWaitsKeepsNothingOfItsMessage(t *testing.T) {
 	s := newScene("set", partyPlan{})
 	s.mallory.drafts = s.addToAll(s.mallory.Machine, forAll...)
 	s.connect(s.mallory)
-	s.rest()
+	s.runUntilIdle()
 	s.tellBob(friend.Message{})
 
 	for i, id := range slices.Backward(forAll) {

@@ -67,7 +67,7 @@ func (v *variable) unsettled() bool {
 func (b *bases) settle(v *variable) {
 	defer b.vars.forgetIfUnused(v)
 
-	// Wait while a fetch is due or in flight, while the first copy is missing, and while an exposed change has no answer.
+	// Wait while a fetch is due or in flight, while the first copy is missing, and while a change is in doubt (variable.inDoubt).
 	if v.requested && !b.config.faults.noStaging.On() && (v.stale || v.fetch != 0 || !v.complete && !v.arrived || v.inDoubt(true)) {
 		return
 	}
@@ -113,7 +113,7 @@ func (b *bases) settleEarly(v *variable) {
 	v.answered = nil
 	v.arrived = false
 	v.earlyComplete = false
-	b.vars.deletePieces(v)
+	b.vars.deleteChunks(v)
 	b.absorb(v, nil, deltas, receipts, complete, func(e *entry) bool { return e.done })
 	b.fetcher.compare(v)
 
@@ -220,7 +220,7 @@ func (b *bases) drop(v *variable) {
 	}
 
 	b.vars.deleteBase(v)
-	b.vars.dropPieces(v)
+	b.vars.dropChunks(v)
 	v.base = nil
 	v.receipts = nil
 	v.overlay = nil

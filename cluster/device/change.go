@@ -121,7 +121,7 @@ func (m *Machine) Stored(n int) {
 
 	for _, e := range m.logs.drafts[:end] {
 		m.holds.logChange(m.vars.get(e.Variable), e)
-		if e.remakes != nil {
+		if e.redoes != nil {
 			m.refused.replaced(e)
 		}
 	}
@@ -145,8 +145,8 @@ func (m *Machine) Stored(n int) {
 func (m *Machine) NotStored() {
 	drafts := m.logs.dropDrafts()
 	for _, e := range drafts {
-		if e.remakes != nil {
-			e.remakes.remaking = false
+		if e.redoes != nil {
+			e.redoes.redoing = false
 		}
 	}
 

@@ -10,7 +10,7 @@ import (
 )
 
 // A pending change is first a draft, and then stays in variable.log until the base contains it. Other parts add and remove
-// entries through changeLogs, which assigns positions and turns, keeps the records and the totals consistent, and notifies queue
+// entries through changeLogs, which assigns positions and ordinals, keeps the records and the totals consistent, and notifies queue
 // and groupOrder. The exported methods report those totals to the host.
 
 // changeLogs keeps the pending changes, both in the logs of their variables and in the store. It counts them and their bytes.
@@ -19,9 +19,9 @@ type changeLogs struct {
 	groups *groupOrder
 	queue  *queue
 
-	drafts []*entry // changes of this device that are not stored yet, and are in no log
-	last   uint64   // the highest store position that a change has had
-	turns  uint64   // the last turn that was assigned
+	drafts   []*entry // changes of this device that are not stored yet, and are in no log
+	last     uint64   // the highest store position that a change has had
+	ordinals uint64   // the last ordinal that was assigned
 
 	pending      int // entries in logs, plus resubmissions
 	applied      int // pending entries that the ledger has applied and that only wait for their base
@@ -62,7 +62,7 @@ func (m *Machine) Pending() (pending []Pending) {
 			p.Waits = "a group of changes keeps them behind " + m.Why()
 		}
 		if p.Waits == "" && v.friendChanges > 0 {
-			p.Waits = m.friends.pusher.whyWaiting()
+			p.Waits = m.friends.pusher.waitingReason()
 		}
 		if p.Own+p.Others > 0 {
 			pending = append(pending, p)
@@ -78,11 +78,11 @@ func (m *Machine) Count() int { return m.logs.pending - m.logs.applied + m.vars.
 // Showing reports whether there is a pending change that this build can show.
 func (m *Machine) Showing() bool { return m.logs.pending+m.vars.friendChanges > m.logs.unshown }
 
-// Waits reports whether a change that was made before a call to [Machine.Hurry] is still pending. turn is the result of that
+// Waits reports whether a change that was made before a call to [Machine.Hurry] is still pending. ordinal is the result of that
 // call. Waits checks one variable, or all variables if id is zero. It ignores changes that the device only relays for its peers:
 // see variable.onlyRelayed.
-func (m *Machine) Waits(id wire.ID, turn uint64) bool {
-	if id.IsZero() && m.friends.isRelaying(turn) {
+func (m *Machine) Waits(id wire.ID, ordinal uint64) bool {
+	if id.IsZero() && m.friends.isRelaying(ordinal) {
 		return true
 	}
 
@@ -91,7 +91,7 @@ func (m *Machine) Waits(id wire.ID, turn uint64) bool {
 		if v != nil && id.IsZero() { // skip applied changes, because their base may take longer to arrive than the application runs
 			first = v.after(v.flushed)
 		}
-		return v != nil && (len(v.resubmissions) > 0 || first < len(v.log) && v.log[first].turn <= turn && !v.onlyRelayed())
+		return v != nil && (len(v.resubmissions) > 0 || first < len(v.log) && v.log[first].ordinal <= ordinal && !v.onlyRelayed())
 	}
 
 	if !id.IsZero() || m.logs.pending == 0 {
@@ -107,8 +107,8 @@ func (m *Machine) Waits(id wire.ID, turn uint64) bool {
 	return false
 }
 
-// whyWaiting is the part of [Machine.Why] that concerns pushes and fetches.
-func (ls *changeLogs) whyWaiting() string {
+// waitingReason is the part of [Machine.Why] that concerns pushes and fetches.
+func (ls *changeLogs) waitingReason() string {
 	var first wire.ID
 	for id := range ls.vars.waiting {
 		if first.IsZero() || compareIDs(id, first) < 0 {
@@ -147,9 +147,9 @@ func (ls *changeLogs) nextPosition() uint64 {
 // notePosition records that a loaded record uses a position.
 func (ls *changeLogs) notePosition(position uint64) { ls.last = max(ls.last, position) }
 
-func (ls *changeLogs) nextTurn() uint64 {
-	ls.turns++
-	return ls.turns
+func (ls *changeLogs) nextOrdinal() uint64 {
+	ls.ordinals++
+	return ls.ordinals
 }
 
 func (ls *changeLogs) addDraft(e *entry) {
@@ -174,7 +174,7 @@ func (ls *changeLogs) dropDrafts() []*entry {
 // add appends an entry to the log of a variable. Its bytes are counted already.
 func (ls *changeLogs) add(v *variable, e *entry) {
 	ls.count(v)
-	e.turn, v.log = ls.nextTurn(), append(v.log, e)
+	e.ordinal, v.log = ls.nextOrdinal(), append(v.log, e)
 	ls.queue.add(v, e)
 	ls.groups.add(e)
 }
@@ -191,13 +191,13 @@ func (ls *changeLogs) count(v *variable) {
 func (ls *changeLogs) load(e *entry) {
 	v := ls.vars.get(e.Variable)
 
-	// variable.flushed is the turn up to which all loaded entries are applied. Machine.Waits skips those.
+	// variable.flushed is the ordinal up to which all loaded entries are applied. Machine.Waits skips those.
 	flushed := v.after(v.flushed) == len(v.log)
 	ls.add(v, e)
 	ls.countApplied(e)
 
 	if e.applied && flushed {
-		v.flushed = e.turn
+		v.flushed = e.ordinal
 	}
 
 	ls.bytes += e.Size() - len(e.Reason)
@@ -219,7 +219,7 @@ func (ls *changeLogs) remove(v *variable, e *entry) {
 	if v.lattice == nil {
 		ls.unshown--
 		if e.Refusal == 0 {
-			ls.vars.outdateUnread(v)
+			ls.vars.markUndecodedIncomplete(v)
 		}
 	}
 }
@@ -251,9 +251,9 @@ func (ls *changeLogs) countApplied(e *entry) {
 	}
 }
 
-// refuseRest gives the later changes of a sequence the same refusal as the entry refused, which the ledger has not counted. If
+// refuseLater gives the later changes of a sequence the same refusal as the entry refused, which the ledger has not counted. If
 // they were pushed, the ledger would find a gap before them, and mistake them for changes from a cloned device.
-func (ls *changeLogs) refuseRest(v *variable, refused *entry) {
+func (ls *changeLogs) refuseLater(v *variable, refused *entry) {
 	for _, e := range v.log {
 		if !e.done && e.Sequence() == refused.Sequence() && e.Number > refused.Number {
 			e.done, e.Refusal, e.Reason = true, refused.Refusal, refused.Reason
@@ -269,17 +269,17 @@ func (ls *changeLogs) moveToEnd(e *entry) {
 	ls.out.write(e.record())
 }
 
-// since returns the entries of all logs that are later than a turn, in their order.
+// since returns the entries of all logs that are later than an ordinal, in their order.
 func (ls *changeLogs) since(after uint64) (entries []*entry) {
 	for _, v := range ls.vars.byID {
 		entries = append(entries, v.log[v.after(after):]...)
 	}
-	sort.Slice(entries, func(i, j int) bool { return entries[i].turn < entries[j].turn })
+	sort.Slice(entries, func(i, j int) bool { return entries[i].ordinal < entries[j].ordinal })
 	return entries
 }
 
 // addResubmission appends an entry to the resubmissions of a variable. If e.done is set, the ledger had acknowledged the change
-// before it went back in time.
+// before it was rolled back.
 func (ls *changeLogs) addResubmission(v *variable, e *entry) {
 	if len(v.resubmissions) == 0 {
 		ls.queue.park(v)
@@ -287,7 +287,7 @@ func (ls *changeLogs) addResubmission(v *variable, e *entry) {
 	}
 
 	ls.pending++
-	e.turn, v.resubmissions = ls.nextTurn(), append(v.resubmissions, e)
+	e.ordinal, v.resubmissions = ls.nextOrdinal(), append(v.resubmissions, e)
 }
 
 // takeResubmissions removes the resubmissions of a variable, deletes their records, and returns them.
@@ -312,15 +312,15 @@ func (ls *changeLogs) takeResubmissions(v *variable) []*entry {
 // groups need a single order across all logs.
 func (ls *changeLogs) restoreOrder(reportLost func(*entry)) {
 	entries := ls.since(0)
-	turns := make([]uint64, len(entries))
+	ordinals := make([]uint64, len(entries))
 	sizes := map[uint64]uint32{}
 	for i, e := range entries {
-		turns[i], ls.vars.byID[e.Variable].log = e.turn, nil // reuse the same turns, because callers of Waits refer to them
+		ordinals[i], ls.vars.byID[e.Variable].log = e.ordinal, nil // reuse the same ordinals, because callers of Waits refer to them
 		sizes[e.Group.ID]++
 	}
 
 	sort.Slice(entries, func(i, j int) bool {
-		return cmp.Or(cmp.Compare(entries[i].order(), entries[j].order()), cmp.Compare(entries[i].turn, entries[j].turn)) < 0
+		return cmp.Or(cmp.Compare(entries[i].order(), entries[j].order()), cmp.Compare(entries[i].ordinal, entries[j].ordinal)) < 0
 	})
 	ls.groups.reset()
 
@@ -334,7 +334,7 @@ func (ls *changeLogs) restoreOrder(reportLost func(*entry)) {
 		}
 
 		v := ls.vars.byID[e.Variable]
-		e.turn, v.log = turns[i], append(v.log, e)
+		e.ordinal, v.log = ordinals[i], append(v.log, e)
 		ls.moveToEnd(e)
 		ls.groups.add(e)
 		v.invalidate()

@@ -130,8 +130,8 @@ func (o *openings) applyReceipt(e *entry, r *commit.Receipt) {
 	if o.forked[e.Sequence()] || s != nil && r.Count > s.number || e.Number == r.Count && e.Sum != r.Sum {
 		e.Refusal = commit.CauseForked
 		o.endSequence(e)
-	} else if why, refused := r.Refused(e.Number); refused {
-		e.Refusal, e.Reason = why.Cause, why.Reason
+	} else if refusal, refused := r.Refused(e.Number); refused {
+		e.Refusal, e.Reason = refusal.Cause, refusal.Reason
 	}
 }
 

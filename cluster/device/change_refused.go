@@ -34,16 +34,16 @@ type refusals struct {
 
 	all   map[uint64]*refusal // by position
 	bytes int
-	// remade maps the old dots of the changes that were made again to their new dots, for other refused changes that have
+	// redone maps the old dots of the changes that were made again to their new dots, for other refused changes that have
 	// observed the old ones. positions lists the positions of its records in the store.
-	remade    map[wire.ID]dotMap
+	redone    map[wire.ID]dotMap
 	positions []uint64
 }
 
 type refusal struct {
 	Refused
-	cluster  string // the cluster in which it was made, if the store has started over since
-	remaking bool   // a draft replaces it
+	cluster string // the cluster in which it was made, if the store has started over since
+	redoing bool   // a draft replaces it
 }
 
 func (rs *refusals) add(r *refusal) {
@@ -90,12 +90,12 @@ func (rs *refusals) checkCapacity() error {
 	return nil
 }
 
-// noteRemade notes that a change has replaced a refused one.
-func (rs *refusals) noteRemade(position uint64, old, replacement commit.Change) {
-	if rs.remade[old.Variable] == nil {
-		rs.remade[old.Variable] = dotMap{}
+// noteRedone notes that a change has replaced a refused one.
+func (rs *refusals) noteRedone(position uint64, old, replacement commit.Change) {
+	if rs.redone[old.Variable] == nil {
+		rs.redone[old.Variable] = dotMap{}
 	}
-	rs.remade[old.Variable].add(old.Opening.Name, replacement.Opening.Name, commit.Fold{After: old.After, Last: old.Last, To: replacement.After})
+	rs.redone[old.Variable].add(old.Opening.Name, replacement.Opening.Name, commit.Fold{After: old.After, Last: old.Last, To: replacement.After})
 	rs.positions = append(rs.positions, position)
 }
 
@@ -175,11 +175,11 @@ func (rs *refusals) dismiss(position uint64) {
 	}
 
 	for _, position := range rs.positions {
-		rs.out.store(numberedKey(remadePrefix, position), nil)
+		rs.out.store(numberedKey(redonePrefix, position), nil)
 	}
 
 	rs.positions = nil
-	clear(rs.remade)
+	clear(rs.redone)
 }
 
 // recordLattice is the lattice of a map whose values are records (structs) that merge field by field. An update of some fields
@@ -223,11 +223,11 @@ func (m *Machine) Removes(r Refused) bool {
 func (m *Machine) Remake(refused Refused) ([]Record, error) {
 	position := refused.Place
 	r := m.refused.all[position]
-	if r == nil || r.remaking || !r.Is(refused) {
+	if r == nil || r.redoing || !r.Is(refused) {
 		return nil, ErrDismissed
 	}
 	if r.Grouped() {
-		return m.remakeGroup(r.Group)
+		return m.redoGroup(r.Group)
 	}
 
 	v, err := m.vars.declared(r.Variable)
@@ -260,8 +260,8 @@ func (r *refusal) deletions() []Record {
 
 // replace notes that the draft e replaces the refusal r. If r has dots, it returns the record that maps them to those of e.
 func (e *entry) replace(r *refusal) []Record {
-	r.remaking = true
-	e.remakes = r
+	r.redoing = true
+	e.redoes = r
 	if r.Last == r.After {
 		return nil
 	}
@@ -271,7 +271,7 @@ func (e *entry) replace(r *refusal) []Record {
 	both[0].Reason = ""
 	both[1].Op = nil
 
-	return []Record{{numberedKey(remadePrefix, r.Place), commit.AppendChanges(nil, 1, both)}}
+	return []Record{{numberedKey(redonePrefix, r.Place), commit.AppendChanges(nil, 1, both)}}
 }
 
 // operationOf returns the operation of r, with its observed dots under their current names. groupMoves contains the new dots of
@@ -294,7 +294,7 @@ func (m *Machine) operationOf(v *variable, r *refusal, groupMoves dotMap) ([]byt
 
 		// An observed dot may have moved three times: its change was made again earlier, or is made again in this group, and
 		// the ledger may have applied it since.
-		m.refused.remade[v.id].resolve(observed, func(run crdt.Run) {
+		m.refused.redone[v.id].resolve(observed, func(run crdt.Run) {
 			groupMoves.resolve(run, func(run crdt.Run) { applied.resolve(run, each) })
 		})
 	})
@@ -327,10 +327,10 @@ func (m *Machine) recordOperationOf(l recordLattice, v *variable, op []byte) ([]
 
 // replaced is called when e, which replaces a refused change, has been stored. It dismisses that refusal.
 func (rs *refusals) replaced(e *entry) {
-	r := e.remakes
-	e.remakes = nil
+	r := e.redoes
+	e.redoes = nil
 	if r.Last > r.After {
-		rs.noteRemade(r.Place, r.Change, e.Change)
+		rs.noteRedone(r.Place, r.Change, e.Change)
 	}
 
 	rs.dismiss(r.Place)

@@ -6,7 +6,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// This file keeps a write with a wrong timestamp from winning after the cluster has gone back in time.
+// This file keeps a write with a wrong timestamp from winning after the cluster has been rolled back.
 //
 // A write to a register or a map has a timestamp. If the timestamp is in the future, the ledger clamps it to the current time. A
 // restored ledger would receive the same write later, and so would clamp it to a later time. The write would then win over the
@@ -108,21 +108,21 @@ func (pu *pusher) awaitsTimestamp(first *entry) bool {
 	return false
 }
 
-// datesOf returns the not-before times that are sent with entries.
-func datesOf(entries []*entry) (dates []Date) {
+// notBeforeTimes returns the not-before times that are sent with entries.
+func notBeforeTimes(entries []*entry) (times []Date) {
 	for i, e := range entries {
 		if e.notBefore != 0 {
-			dates = append(dates, Date{Index: uint64(i), At: e.notBefore})
+			times = append(times, Date{Index: uint64(i), At: e.notBefore})
 		}
 	}
 
-	return dates
+	return times
 }
 
-// datesByIndex is the inverse of datesOf.
-func datesByIndex(dates []Date) map[int]int64 {
-	notBefore := make(map[int]int64, len(dates))
-	for _, d := range dates {
+// notBeforeByIndex is the inverse of notBeforeTimes.
+func notBeforeByIndex(times []Date) map[int]int64 {
+	notBefore := make(map[int]int64, len(times))
+	for _, d := range times {
 		notBefore[int(d.Index)] = d.At
 	}
 	return notBefore
@@ -137,7 +137,7 @@ func (m *Machine) markFutureWrites(contact int64) {
 	}
 
 	markIfAhead := func(v *variable, e *entry) bool {
-		if !e.own || e.ahead || e.isVoid() || v.lattice == nil {
+		if !e.own || e.ahead || e.isNoOp() || v.lattice == nil {
 			return false
 		}
 
@@ -148,7 +148,7 @@ func (m *Machine) markFutureWrites(contact int64) {
 
 	for _, v := range m.vars.sorted() {
 		for _, e := range v.log {
-			if e.exposed && markIfAhead(v, e) {
+			if e.maybeApplied && markIfAhead(v, e) {
 				m.out.write(e.record())
 			}
 		}

@@ -19,17 +19,17 @@ func TestAWriteFromTheFutureIsNotHandedBack(t *testing.T) {
 	w.disconnect(phone)
 	phone.skew = int64(time.Hour)
 	w.do(phone, action{id: 0})
-	w.rest()
+	w.runUntilIdle()
 	w.do(laptop, action{id: 1})
-	w.rest()
+	w.runUntilIdle()
 	w.now += int64(2 * time.Hour)
 	restore(false)
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, winner(1, true), w.atSilo().winners)
 	require.EqualValues(t, 0b1, refusedIDs(phone))
 }
 
-// The phone hears the answer when the date of its write has passed, or never.
+// The phone hears the answer when the timestamp of its write has passed, or never.
 func TestAWriteFromTheFutureIsNotHandedBackIfItsAnswerWasLost(t *testing.T) {
 	t.Parallel()
 	for _, hearsLater := range []bool{false, true} {
@@ -50,25 +50,25 @@ func TestAWriteFromTheFutureIsNotHandedBackIfItsAnswerWasLost(t *testing.T) {
 		w.restart(phone)
 		all := w.devices
 		w.devices = all[1:]
-		w.rest()
+		w.runUntilIdle()
 		w.do(laptop, action{id: 1})
-		w.rest()
+		w.runUntilIdle()
 		w.devices = all
 		w.now = w.now + int64(2*time.Hour)
 
 		if hearsLater {
-			w.rest()
+			w.runUntilIdle()
 			w.restart(phone)
 		}
 
 		restore(false)
-		w.rest()
+		w.runUntilIdle()
 		require.Equal(t, winner(1, true), w.atSilo().winners)
 		require.EqualValues(t, 0b1, refusedIDs(phone))
 	}
 }
 
-// The phone has no contact until the date of its write has passed. It may hear the answer from its peer, or from a silo.
+// The phone has no contact until the timestamp of its write has passed. It may hear the answer from its peer, or from a silo.
 func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
 	t.Parallel()
 	const unnoticed = "never, and its clock is changed only while it is closed"
@@ -79,7 +79,7 @@ func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
 			all := w.devices
 			exchange := func() {
 				w.devices = all
-				w.meet(phone, laptop)
+				w.connectPair(phone, laptop)
 
 				for range 2 * holdBackTicks {
 					for due := w.due(); len(due) > 0; due = w.due() {
@@ -88,7 +88,7 @@ func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
 					w.tickAll()
 				}
 
-				w.part(phone, laptop)
+				w.disconnectPair(phone, laptop)
 				w.devices = all[1:]
 			}
 
@@ -103,12 +103,12 @@ func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
 
 			w.do(phone, action{id: 0})
 			exchange()
-			w.rest()
+			w.runUntilIdle()
 			require.Equal(t, winner(0, true), w.atSilo().winners)
 
 			w.now += int64(time.Minute)
 			w.do(laptop, action{id: 1})
-			w.rest()
+			w.runUntilIdle()
 
 			if hears == "from the peer" {
 				exchange()
@@ -124,20 +124,20 @@ func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
 			}
 
 			if hears == "from a silo" {
-				w.rest()
+				w.runUntilIdle()
 				w.restart(phone)
 			}
 
 			restore(false)
-			w.rest()
+			w.runUntilIdle()
 			require.Equal(t, winner(1, true), w.atSilo().winners)
 			require.EqualValues(t, 0b1, refusedIDs(phone))
 		})
 	}
 }
 
-// Both clocks are ahead, so the peer confirms the date. The phone's is set right while it is closed. The date has not passed
-// at the restore.
+// Both clocks are ahead, so the peer confirms the timestamp. The phone's is set right while it is closed. The timestamp has not
+// passed at the restore.
 func TestAWriteThatIsStillInTheFutureIsNotHandedBack(t *testing.T) {
 	t.Parallel()
 
@@ -156,7 +156,7 @@ func TestAWriteThatIsStillInTheFutureIsNotHandedBack(t *testing.T) {
 	}
 
 	w.do(phone, action{id: 0})
-	w.meet(phone, laptop)
+	w.connectPair(phone, laptop)
 
 	for range 2 * holdBackTicks {
 		for due := w.due(); len(due) > 0; due = w.due() {
@@ -165,28 +165,28 @@ func TestAWriteThatIsStillInTheFutureIsNotHandedBack(t *testing.T) {
 		w.tickAll()
 	}
 
-	w.part(phone, laptop)
-	laptop.vars.byID[w.id].log[0].notBefore = 0 // an earlier release does not wait for the date
+	w.disconnectPair(phone, laptop)
+	laptop.vars.byID[w.id].log[0].notBefore = 0 // an earlier release does not wait for the timestamp
 	w.devices = all[1:]
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, winner(0, true), w.atSilo().winners)
 
 	w.now += int64(time.Minute)
 	w.do(laptop, action{id: 1})
-	w.rest()
+	w.runUntilIdle()
 	w.devices = all
 	w.now = w.now + int64(10*time.Minute)
 	w.sync(phone)
 	phone.skew = 0
 	w.restart(phone)
 	restore(false)
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, winner(1, true), w.atSilo().winners)
 	require.EqualValues(t, 0b1, refusedIDs(phone))
 }
 
-// Both clocks are ahead, and the phone's is set right while it is closed. It stays offline until the date has passed, so it
-// never learns that the date was wrong. The laptop hands the write in, and has it from the phone or through a tablet.
+// Both clocks are ahead, and the phone's is set right while it is closed. It stays offline until the timestamp has passed, so it
+// never learns that the timestamp was wrong. The laptop pushes the write, and has it from the phone or through a tablet.
 func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 	t.Parallel()
 
@@ -215,7 +215,7 @@ func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 		}
 
 		exchange := func(a, b *simDevice) {
-			w.meet(a, b)
+			w.connectPair(a, b)
 			for range 2 * holdBackTicks {
 				for due := w.due(); len(due) > 0; due = w.due() {
 					due[0]()
@@ -223,7 +223,7 @@ func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 				w.tickAll()
 			}
 
-			w.part(a, b)
+			w.disconnectPair(a, b)
 			w.sync(b)
 			w.restart(b)
 		}
@@ -243,12 +243,12 @@ func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 		}
 
 		w.devices = all[1:2]
-		w.rest()
+		w.runUntilIdle()
 		if skew > time.Hour {
 			require.Empty(t, w.atSilo().winners)
 			require.Zero(t, laptop.Count())
 			w.devices = all[:2]
-			w.rest()
+			w.runUntilIdle()
 			return outcome{before: w.atSilo().winners, refused: uint64(refusedIDs(phone))}
 		}
 
@@ -256,13 +256,13 @@ func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 			require.Empty(t, w.atSilo().winners)
 			require.Contains(t, laptop.Why(), reasonFutureTimestamp)
 			w.now += int64(skew)
-			w.rest()
+			w.runUntilIdle()
 			require.Equal(t, winner(0, true), w.atSilo().winners)
 		}
 
 		w.now += int64(time.Minute)
 		w.do(laptop, action{id: 1})
-		w.rest()
+		w.runUntilIdle()
 		o.before = w.atSilo().winners
 		w.devices = all[:2]
 		w.now = w.now + int64(2*skew)
@@ -270,7 +270,7 @@ func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 		phone.skew = 0
 		w.restart(phone)
 		restore(false)
-		w.rest()
+		w.runUntilIdle()
 		o.after, o.refused = w.atSilo().winners, uint64(refusedIDs(phone))
 
 		return o
@@ -292,7 +292,7 @@ func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 
 // exchange lets two peers send each other all that they have.
 func (w *world) exchange(a, b *simDevice) {
-	w.meet(a, b)
+	w.connectPair(a, b)
 	for range 2 * holdBackTicks {
 		for due := w.due(); len(due) > 0; due = w.due() {
 			due[0]()
@@ -300,7 +300,7 @@ func (w *world) exchange(a, b *simDevice) {
 		w.tickAll()
 	}
 
-	w.part(a, b)
+	w.disconnectPair(a, b)
 }
 
 // bothAhead returns a world in which an offline phone has given a write to a laptop. Both clocks are an hour ahead.
@@ -326,8 +326,8 @@ func bothAhead(oldLaptop bool) (w *world, restore func(fromCopy bool)) {
 	return w, restore
 }
 
-// The laptop hands the write in at once. The phone's clock is set right while it is closed, and it stays offline until the
-// date has passed.
+// The laptop pushes the write at once. The phone's clock is set right while it is closed, and it stays offline until the timestamp
+// has passed.
 func TestAWriteThatAnOldPeerHasConfirmedIsNotHandedBack(t *testing.T) {
 	t.Parallel()
 
@@ -335,26 +335,26 @@ func TestAWriteThatAnOldPeerHasConfirmedIsNotHandedBack(t *testing.T) {
 	phone := w.devices[0]
 	laptop := w.devices[1]
 	all := w.devices
-	laptop.vars.byID[w.id].log[0].notBefore = 0 // release 811117a does not read the date
+	laptop.vars.byID[w.id].log[0].notBefore = 0 // release 811117a does not read the timestamp
 	w.devices = all[1:]
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, winner(0, true), w.atSilo().winners)
 
 	w.now += int64(time.Minute)
 	w.do(laptop, action{id: 1})
-	w.rest()
+	w.runUntilIdle()
 	w.devices = all
 	w.now = w.now + int64(2*time.Hour)
 	w.sync(phone)
 	phone.skew = 0
 	w.restart(phone)
 	restore(false)
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, winner(1, true), w.atSilo().winners)
 	require.EqualValues(t, 0b1, refusedIDs(phone))
 }
 
-// The phone hands its write in, and a tablet replaces it. The laptop still has the write, and reaches the restored cluster
+// The phone pushes its write, and a tablet replaces it. The laptop still has the write, and reaches the restored cluster
 // before the phone.
 func TestAPeerDoesNotResubmitAWriteFromTheFutureAfterARestore(t *testing.T) {
 	t.Parallel()
@@ -365,18 +365,18 @@ func TestAPeerDoesNotResubmitAWriteFromTheFutureAfterARestore(t *testing.T) {
 	tablet := w.devices[2]
 	all := w.devices
 	w.devices = []*simDevice{phone, tablet}
-	w.rest()
+	w.runUntilIdle()
 	w.now += int64(time.Minute)
 	w.do(tablet, action{id: 1})
-	w.rest()
+	w.runUntilIdle()
 	require.Len(t, laptop.vars.byID[w.id].log, 1)
 
 	w.now += int64(2 * time.Hour)
 	restore(false)
 	w.devices = all[1:]
-	w.rest()
+	w.runUntilIdle()
 	w.devices = all
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, winner(1, true), w.atSilo().winners)
 	require.EqualValues(t, 0b1, refusedIDs(phone))
 }
@@ -400,13 +400,13 @@ func TestAWriteStopsWaitingForItsDateWhenItsAuthorHandsItIn(t *testing.T) {
 	}
 
 	w.do(phone, action{id: 0})
-	w.meet(phone, laptop)
+	w.connectPair(phone, laptop)
 	w.devices = all[1:]
-	w.rest()
+	w.runUntilIdle()
 	require.Contains(t, laptop.Why(), reasonFutureTimestamp)
 
 	w.devices = all
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, winner(0, true), w.atSilo().winners)
 	require.Zero(t, laptop.Count())
 	require.Empty(t, laptop.Why())
@@ -428,7 +428,7 @@ func TestAWriteThatWentToAPeerDuringAnOutageIsHandedBack(t *testing.T) {
 	}
 
 	w.do(phone, action{id: 0})
-	w.meet(phone, laptop)
+	w.connectPair(phone, laptop)
 
 	for range 2 * holdBackTicks {
 		for due := w.due(); len(due) > 0; due = w.due() {
@@ -439,7 +439,7 @@ func TestAWriteThatWentToAPeerDuringAnOutageIsHandedBack(t *testing.T) {
 
 	require.Len(t, laptop.vars.byID[w.id].log, 1)
 	restore(false)
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, winner(0, true), w.atSilo().winners)
 	require.Zero(t, refusedIDs(phone))
 }
@@ -461,7 +461,7 @@ func TestAChangeWhoseDateCannotBeCheckedIsNotHandedBack(t *testing.T) {
 	v := d.vars.byID[w.id]
 	v.lattice = undatable{v.lattice}
 	restore(false)
-	w.rest()
+	w.runUntilIdle()
 	require.Zero(t, w.applied)
 	require.EqualValues(t, 0b1, refusedIDs(d))
 }

@@ -25,7 +25,7 @@ func TestTheClockFollowsCorrections(t *testing.T) {
 	} {
 		w, d := alone(&plain()[3])
 		d.skew = int64(c.skews[0])
-		w.rest()
+		w.runUntilIdle()
 
 		if !c.online {
 			w.disconnect(d)
@@ -51,7 +51,7 @@ func TestAClockThatDriftsIsCheckedAndASlowAnswerDoesNoHarm(t *testing.T) {
 	t.Parallel()
 
 	w, d := alone(&plain()[3])
-	w.rest()
+	w.runUntilIdle()
 
 	for range 50 { // no step is a jump
 		d.skew -= int64(100 * time.Millisecond)

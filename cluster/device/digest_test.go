@@ -41,8 +41,8 @@ func TestADeviceThatReturnsReceivesOnlyWhatChanged(t *testing.T) {
 	m.Disconnect()
 
 	received := crdt.NewRegisterMap(ints, ints)
-	for _, piece := range slices.Collect(must(replica.Pieces(connect().Wants[0].Digest, batchBytes))) {
-		received.Join(must(crdt.DecodeRegisterMap(piece, ints, ints)))
+	for _, chunk := range slices.Collect(must(replica.Pieces(connect().Wants[0].Digest, batchBytes))) {
+		received.Join(must(crdt.DecodeRegisterMap(chunk, ints, ints)))
 	}
 	require.Equal(t, changed.Size(), received.Size())
 	require.Equal(t, changed.Append(nil, ints, ints), received.Append(nil, ints, ints))

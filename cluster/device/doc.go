@@ -22,8 +22,8 @@
 //     order. The device shows the base joined with the effects of the log. A first copy is a base that arrives while the device
 //     has none.
 //   - A draft is a change that has not been stored yet. An entry is a change together with the device's bookkeeping for it. An
-//     entry's position orders it in the store. Its turn is an in-memory sequence number that orders it among the entries of all
-//     logs, and has nothing to do with the turn of a grain. A ledger position is an index into the ledger's log.
+//     entry's position orders it in the store. Its ordinal is an in-memory number that orders it among the entries of all logs. A
+//     ledger position is an index into the ledger's log.
 //   - A range is the set of variables whose keys have a prefix that the device holds.
 //   - A copy of a variable is its base on one device. A copy of a store is a duplicate of the whole database, such as a restored
 //     backup of the device.
@@ -43,7 +43,7 @@
 //   - The ledger has counted a change when it has applied the change or has recorded its refusal.
 //   - A receipt is the ledger's record of a sequence: how many changes it has counted, which of them it has refused, and which
 //     ledger dots it has assigned to their dots.
-//   - A void change is a placeholder without an effect. It keeps the numbers of its sequence consecutive.
+//   - A no-op change ([Void]) is a placeholder that keeps the numbers of its sequence consecutive.
 //   - A tombstone ([commit.Tombstone]) is what the ledger keeps of a device whose openings it has forgotten after a long absence.
 //     A probe is a push that asks for it. To renew a change is to move it to a younger opening, which the ledger still accepts
 //     (push_renewal.go).
@@ -55,8 +55,8 @@
 //   - A fetch ([Fetch]) asks for the data that some bases lack, and subscribes to their later deltas. A digest summarizes a base,
 //     so that the receiver can tell what the base lacks.
 //   - A silo confirms a base when it allows the device to read the variable. The base is shown for [Config.Keep] after that.
-//   - A change is exposed if the ledger may have applied it without this device's knowledge, because it was sent, was loaded from
-//     the store, or came from a peer.
+//   - A change is in doubt if it has no answer, and the ledger may have applied it without this device's knowledge
+//     (entry.maybeApplied), because it was sent, was loaded from the store, or came from a peer.
 //   - A delta from the silo is staged until the device knows which changes of the log it contains. Then the variable settles: the
 //     delta is joined into the base, and those changes are removed from the log.
 //   - The cut ([Cut]) is the ledger position up to which all bases contain all groups. A kind is grouped if any group has changed
@@ -65,10 +65,11 @@
 //     push queue.
 //
 // After a restore:
-//   - An epoch (Era in exported names) is a period in which the ledger has not gone back in time, as it does when it is restored
-//     from a backup. A mark ([Mark]) identifies a state of the cluster that the device has seen.
-//   - A store starts over when it discards all its bases and logs, because it has met another cluster or principal, or a cluster
-//     that has gone back in time (restore_start_over.go). A leftover ([Leftover]) is a state that the store sets aside at that point.
+//   - An epoch (Era in exported names) is a period in which the ledger has not been rolled back, for example by a restore from a
+//     backup. A mark ([Mark]) identifies a state of the cluster that the device has seen.
+//   - A store starts over when it discards all its bases and logs, because it has connected to another cluster or principal, or a
+//     cluster that has been rolled back (restore_start_over.go). A leftover ([Leftover]) is a state that the store sets aside at
+//     that point.
 //   - A resubmission is a change that waits to be pushed again, to a cluster that has lost it ([Machine.HandBack]).
 //
 // # The records that most files use
@@ -89,8 +90,8 @@
 //
 // waitReason is why the silo has postponed v, and denied is why it has refused v. accessDenied stays set from a refusal until a
 // silo allows v again. lattice is nil if this build lacks the kind. shown caches what the application sees, and invalidate drops
-// that cache. friendChanges counts the changes from friends that v shows. v.inDoubt(true) reports whether the log has an exposed
-// change without an answer. With false it considers only changes from peers.
+// that cache. friendChanges counts the changes from friends that v shows. v.inDoubt(true) reports whether the log has a change
+// that is in doubt. With false it considers only changes from peers.
 //
 // An entry, e, embeds a [commit.Change]. Number counts from 1 within its sequence. The change creates the dots After+1 to Last,
 // so it creates none if the two are equal. Sum is a hash of its operation and of Previous, which is the Sum of the preceding
@@ -137,7 +138,7 @@
 //	openings       the current opening, and the last change of each sequence (change_opening.go)
 //	groupOrder     the groups in the logs (group_order.go)
 //	queue          the order of pushes, and the parked variables (push_queue.go)
-//	changeLogs     drafts, positions, turns, and the totals of pending changes (change_log.go)
+//	changeLogs     drafts, positions, ordinals, and the totals of pending changes (change_log.go)
 //	refusals       refused changes (change_refused.go)
 //	acknowledged   changes that are kept after their answer (restore_acknowledged.go)
 //	expiryState    renames changes whose opening the ledger has forgotten (push_renewal.go)
@@ -161,8 +162,8 @@
 //
 //   - A change is shown and sent only after it has been stored.
 //   - A change is removed from the log in the same write that adds it to the base, so it is shown exactly once.
-//   - If a variable has exposed changes, the silo's deltas of it may contain them. The deltas are staged until the receipts of
-//     those changes have arrived, or until an answer shows that the ledger lacks the changes (bases.settlePart).
+//   - If a variable has changes that are in doubt, the silo's deltas of it may contain them. The deltas are staged until the
+//     receipts of those changes have arrived, or until an answer shows that the ledger lacks the changes (bases.settlePart).
 //   - The deltas that a fetch has staged are stored, so after a restart the device fetches only the rest (fetch_pieces.go).
 //   - An answer is stored as soon as it arrives, so the device does not push that change again after a restart.
 //   - A change is renamed only if the ledger has not applied it under its first name, and never will (push_renewal.go).
@@ -176,7 +177,7 @@
 //     over.
 //
 // The type faults switches such checks off, so that tests can prove that the simulator notices. Outside those tests,
-// config.faults.x.On() is false, and judge.Passes(check, ok) is just ok.
+// config.faults.x.On() is false, and verifier.Passes(check, ok) is just ok.
 //
 // # Design decisions
 //
@@ -195,7 +196,7 @@
 //
 // Peers are devices of the same principal. They first exchange bases with their receipts, and then logs, because a log alone
 // could remove an element whose addition arrives later. While a silo answers, a device withholds its changes from its peers, and
-// makes their changes wait for the push in flight. Otherwise there could always be an exposed change, and the base would never
+// makes their changes wait for the push in flight. Otherwise there could always be a change in doubt, and the base would never
 // advance.
 //
 //   - A share ([Share]) is a message to a peer about one variable, with deltas of its base, receipts or changes. It is unrelated
@@ -221,16 +222,16 @@
 //     its certificate and its grants. An offer is a message with statements and units that the other side lacks.
 //   - A statement is a snapshot of a variable with its receipts, signed by a silo. The device knows which changes a base contains
 //     as long as its statement counts all of them (sharedSet.knowsBaseChanges).
-//   - A unit is one change or one group, which its author signs as a whole. Its needs ([friend.Need]) are its dependencies: the
+//   - A unit is one change or one group, which its author signs as a whole. Its dependencies ([friend.Need]) are the
 //     pending changes that it builds on.
 //   - Among friends, an alias stands for an opening, and a tag stands for a variable. Both are hashes, and that of an alias
 //     includes the opening's principal.
 //   - The layer of a variable consists of the changes from friends that its statement does not count yet.
 //   - A sweep drops the units that are no longer pending, and rebuilds the layers.
-//   - The bulletin is the silos' signed revocation list. An inventory tells a friend what the device already has.
-//   - A series is a set of statements that a friend sends together. A tie ([commit.Tie]) names another variable that a group has
-//     changed together with the variable of a statement.
-//   - A unit overreaches if it has observed dots that its needs do not cover, and that the ledger has applied. Without this
+//   - An inventory tells a friend what the device already has.
+//   - A series is a set of statements that a friend sends together. A group dependency ([commit.Tie]) names another variable that
+//     a group has changed together with the variable of a statement.
+//   - A unit exceeds its dependencies if it has observed dots that they do not cover, and that the ledger has applied. Without this
 //     check, its author could remove in advance what others add later (friends_needs.go).
 //   - A device relays a friend's unit: it stores the unit, as a [friend.Carried], and passes it on. It abandons the unit when it
 //     stops showing and relaying it. The author still has the unit, and may push it.

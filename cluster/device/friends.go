@@ -271,7 +271,7 @@ func (f *Friends) Why() string {
 		return fmt.Sprintf("variable %.300v is not shared: %s", first.id, first.noStatement)
 	}
 
-	return cmp.Or(f.requests.lastFailure, f.backlogs.whyIgnored(), f.exchange.whyHeldBack())
+	return cmp.Or(f.requests.lastFailure, f.backlogs.ignoredReason(), f.exchange.heldBackReason())
 }
 
 // Take returns the effects that have accumulated since the last call.
@@ -308,7 +308,7 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 	for _, stated := range message.Stated {
 		// Copy the statement. It may wait for its series, and must not keep a message in memory that a friend has padded.
 		stated = friend.Stated{Statement: slices.Clone(stated.Statement), State: slices.Clone(stated.State)}
-		s, err := f.identity.judge.Statement(stated)
+		s, err := f.identity.verifier.Statement(stated)
 		if err != nil {
 			return l.invalidError("statement", err)
 		}

@@ -50,33 +50,33 @@ func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
 			return false
 		}
 
-		if !x.identity.judge.Passes(friend.UnitAdmission, x.relay.fits(v, mem, now)) {
+		if !x.identity.verifier.Passes(friend.UnitAdmission, x.relay.fits(v, mem, now)) {
 			l.needsInventory = true // its author's base may be ahead of its statement
 			return false
 		}
 	}
 
-	return !x.shared.overreaches(u)
+	return !x.shared.exceedsDependencies(u)
 }
 
 // refusedHere reports whether u is a group of this principal that the device knows to be refused, from a receipt, a hidden log
 // entry or a stored refusal. Any of those may arrive before the statement that contains the refusal.
-func (ca *relay) refusedHere(u *unit) bool {
-	if u.owner != ca.identity.owner || !u.members[0].Grouped() {
+func (rl *relay) refusedHere(u *unit) bool {
+	if u.owner != rl.identity.owner || !u.members[0].Grouped() {
 		return false
 	}
 
 	refusedByReceipt := func(mem member) (refused bool) {
-		if v := ca.vars.byID[mem.Variable]; v != nil {
-			_, refused = ca.openings.outcome(v, mem.Change)
+		if v := rl.vars.byID[mem.Variable]; v != nil {
+			_, refused = rl.openings.outcome(v, mem.Change)
 		}
 		return refused
 	}
 
 	group := u.members[0].Group
 	return slices.ContainsFunc(u.members, refusedByReceipt) ||
-		slices.ContainsFunc(ca.groups.byID[group.ID], func(e *entry) bool { return e.hidden }) ||
-		slices.ContainsFunc(ca.refused.ofGroup(group), func(r *refusal) bool { return r != nil })
+		slices.ContainsFunc(rl.groups.byID[group.ID], func(e *entry) bool { return e.hidden }) ||
+		slices.ContainsFunc(rl.refused.ofGroup(group), func(r *refusal) bool { return r != nil })
 }
 
 // timeUntilValid returns approximately how long it takes until the timestamp of a change is no longer in the future. The device
@@ -96,32 +96,32 @@ func timeUntilValid(v *variable, mem member, now int64) (delay time.Duration) {
 // device, it must insert characters only under writer names (see textWriter) of its own principal, and counters must not
 // overflow. Above all, it must not remove what anybody adds later. fits adds the change's amount, which is what the change adds
 // to a counter or subtracts from it, to the amount of its unit.
-func (ca *relay) fits(v *variable, mem member, now int64) bool {
+func (rl *relay) fits(v *variable, mem member, now int64) bool {
 	if base, ok := v.baseState().(admitter); ok {
 		// Stranger marks the writer as untrusted, and Handed marks the write as one that a device has made.
 		a := crdt.Admission{Maker: mem.sequence.alias, Now: now, Stranger: true, Handed: true, Member: func(crdt.Actor) bool { return true }}
-		a.Earlier = ca.units.insertedBefore(mem)
-		if _, err := base.Admit(mem.Op, &a); err != nil || a.Refused != nil || !ca.units.ownedBy(mem, mem.unit.owner) {
+		a.Earlier = rl.units.insertedBefore(mem)
+		if _, err := base.Admit(mem.Op, &a); err != nil || a.Refused != nil || !rl.units.ownedBy(mem, mem.unit.owner) {
 			return false
 		}
 
 		mem.unit.Amount += a.Amount
-		if a.Amount > 0 && !ca.amountFits(mem.unit) {
+		if a.Amount > 0 && !rl.amountFits(mem.unit) {
 			return false
 		}
 	}
 
-	// unitIndex.needsMet compares only the numbers of changes. A need with a correct Number and too many Dots would cover dots
-	// that nobody has created yet.
+	// unitIndex.dependenciesMet compares only the numbers of changes. A dependency with a correct Number and too many Dots would
+	// cover dots that nobody has created yet.
 	coversUnknownDots := func(n friend.Need) bool {
 		if n.Variable != mem.sequence.variable {
 			return false
 		}
-		_, dots := ca.units.lastKnown(ca.shared.byID[v.id], sequenceID{n.Variable, n.Alias})
+		_, dots := rl.units.lastKnown(rl.shared.byID[v.id], sequenceID{n.Variable, n.Alias})
 		return n.Dots > dots
 	}
 
-	return ca.identity.judge.Passes(friend.UnitNeeds, !slices.ContainsFunc(mem.unit.Needs, coversUnknownDots))
+	return rl.identity.verifier.Passes(friend.UnitNeeds, !slices.ContainsFunc(mem.unit.Needs, coversUnknownDots))
 }
 
 // maxAmounts limits the sum of the large amounts that all pending changes from friends add to counters or subtract from them.
@@ -130,10 +130,10 @@ func (ca *relay) fits(v *variable, mem member, now int64) bool {
 const maxAmounts = 1 << 61
 
 // amountFits reports whether the amount of a unit stays within maxAmounts.
-func (ca *relay) amountFits(u *unit) bool {
+func (rl *relay) amountFits(u *unit) bool {
 	total := u.Amount
-	for _, amount := range ca.amounts {
+	for _, amount := range rl.amounts {
 		total += amount
 	}
-	return total <= maxAmounts && ca.amounts[u.owner]+u.Amount <= maxAmounts/4
+	return total <= maxAmounts && rl.amounts[u.owner]+u.Amount <= maxAmounts/4
 }

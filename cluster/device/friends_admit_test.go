@@ -17,17 +17,17 @@ import (
 var unmet = friend.Need{Variable: commit.Tag{1}, Alias: 1, Number: 1}
 
 // sweeping returns Mallory's removal of the first nine dots of an actor.
-func (s scene) sweeping(of crdt.Actor, needs ...friend.Need) friend.Message {
+func (s scene) sweeping(of crdt.Actor, deps ...friend.Need) friend.Message {
 	op := crdt.SetOp[int]{Remove: []int{1, 2}}
 	for n := range uint64(9) {
 		op.Observed = append(op.Observed, crdt.Dot{Actor: of, Counter: n + 1})
 	}
 
 	c := commit.Change{Opening: s.newOpening(), Variable: forAll[0], Number: 1, Op: trace(0, crdt.AppendSetOp(nil, op, ints))}
-	return friend.Message{Units: s.byMallory(s.mallory.f.identity.stored.Certificate, s.mallory.f.identity.signed, c, needs...)}
+	return friend.Message{Units: s.byMallory(s.mallory.f.identity.stored.Certificate, s.mallory.f.identity.signed, c, deps...)}
 }
 
-func (g *guest) ownAlias() crdt.Actor {
+func (g *friendDevice) ownAlias() crdt.Actor {
 	return g.f.identity.alias(g.f.identity.owner, g.openings.current.Name)
 }
 
@@ -35,7 +35,7 @@ func TestAFriendCannotHideWhatIsAddedLater(t *testing.T) {
 	t.Parallel()
 
 	s := newScene("set", partyPlan{})
-	s.meet(s.alice, s.bob)
+	s.connectPair(s.alice, s.bob)
 	s.do(s.alice, forAll[0], adding(1))
 	s.tellBob(s.sweeping(s.alice.ownAlias(), friend.Need{Variable: commit.TagOf(forAll[0]), Alias: s.alice.ownAlias(), Number: 1, Dots: 1}))
 	s.do(s.alice, forAll[0], adding(2))
@@ -78,7 +78,7 @@ func TestAWriteReplacesThatOfAFriendWhoseClockIsAhead(t *testing.T) {
 	const lead = 10 * time.Second
 	s := newScene("register", partyPlan{})
 	s.alice.meta.offset += int64(lead)
-	s.meet(s.alice, s.bob)
+	s.connectPair(s.alice, s.bob)
 	s.do(s.alice, forAll[0], adding(1))
 
 	for waited := time.Duration(0); s.read(s.bob).winners == nil; waited += TickTime {
@@ -92,7 +92,7 @@ func TestAWriteReplacesThatOfAFriendWhoseClockIsAhead(t *testing.T) {
 	require.Equal(t, map[int]int{0: 2}, s.read(s.alice).winners)
 	s.now += int64(time.Hour)
 	s.connect(s.bob)
-	s.rest()
+	s.runUntilIdle()
 	require.Zero(t, s.bob.Count())
 	require.Equal(t, map[int]int{0: 2}, s.read(s.bob).winners)
 }
@@ -115,13 +115,13 @@ func TestAFriendsChangeWhoseEntryFailsIsGivenUp(t *testing.T) {
 	s.jammed = "mallory"
 	s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], adding(1))})
 	s.do(s.bob, forAll[0], adding(1)) // it replaces hers, so it waits for that
-	s.meet(s.alice, s.bob)
+	s.connectPair(s.alice, s.bob)
 	s.do(s.alice, forTwo, adding(2))
 	s.connect(s.bob)
 	s.drain()
 	require.Equal(t, "[2]", s.atSilo(forTwo), "other authors go on")
 
-	s.rest()
+	s.runUntilIdle()
 	require.Equal(t, "[1]", s.atSilo(forAll[0]))
 	require.Zero(t, s.bob.Count())
 }
@@ -131,18 +131,18 @@ func TestAFriendCannotRemoveWhatAThirdAddsLater(t *testing.T) {
 
 	play := func(claimed uint64, plan partyPlan) (atBob, atSilo string) {
 		s := newScene("set", plan)
-		s.meet(s.alice, s.bob)
+		s.connectPair(s.alice, s.bob)
 		s.do(s.alice, forAll[0], adding(1))
-		s.part(s.alice, s.bob)
+		s.disconnectPair(s.alice, s.bob)
 		s.tellBob(s.sweeping(s.alice.ownAlias(), friend.Need{Variable: commit.TagOf(forAll[0]), Alias: s.alice.ownAlias(), Number: 1, Dots: claimed}))
 		s.connect(s.alice)
 		s.do(s.alice, forAll[0], adding(2))
 		s.disconnect(s.alice)
-		s.meet(s.alice, s.bob)
+		s.connectPair(s.alice, s.bob)
 		s.drain()
 		atBob = s.read(s.bob).elements
 		s.connect(s.bob)
-		s.rest()
+		s.runUntilIdle()
 
 		return atBob, s.atSilo(forAll[0])
 	}
@@ -180,7 +180,7 @@ func TestManyChangesOfAFriendDoNotWrapACounterAround(t *testing.T) {
 		s.crash(s.bob)
 	}
 
-	s.meet(s.alice, s.bob)
+	s.connectPair(s.alice, s.bob)
 	s.do(s.alice, forAll[0], most)
 	require.EqualValues(t, maxAmounts/4+crdt.MaxAmount, s.read(s.bob).sum, "others still have capacity")
 }
@@ -189,8 +189,8 @@ func TestAFloodIsReadSlowly(t *testing.T) {
 	t.Parallel()
 
 	s := newScene("set", partyPlan{})
-	send := func(from *guest) time.Duration {
-		c := s.meet(from, s.bob)
+	send := func(from *friendDevice) time.Duration {
+		c := s.connectPair(from, s.bob)
 		s.deliver(c, friend.Message{Inventory: &friend.Inventory{}})
 		return s.bob.f.Pause(c.id, 2)
 	}
@@ -201,22 +201,22 @@ func TestAFloodIsReadSlowly(t *testing.T) {
 	}
 
 	require.InEpsilon(t, 2*burst, s.now-began, 0.1)
-	s.part(s.mallory, s.bob)
+	s.disconnectPair(s.mallory, s.bob)
 	require.Positive(t, send(s.mallory), "a new connection does not help")
 	require.Zero(t, send(s.alice))
 
 	s.now += int64(burst + time.Second)
-	s.part(s.mallory, s.bob)
+	s.disconnectPair(s.mallory, s.bob)
 	require.Zero(t, send(s.mallory))
 	require.Len(t, s.bob.f.exchange.busyUntil, 1)
 }
 
 func TestADeviceWithDamagedRevocationsMeetsNobody(t *testing.T) {
 	t.Parallel()
-	for _, bulletin := range [][]byte{{1}, bytes.Repeat([]byte{0xff}, 100)} {
+	for _, revocationList := range [][]byte{{1}, bytes.Repeat([]byte{0xff}, 100)} {
 		s := newScene("set", partyPlan{})
 		identity := s.bob.f.identity.stored
-		identity.Bulletin = bulletin
+		identity.Bulletin = revocationList
 		s.bob.disk[identityKey] = identity.Append(nil)
 		s.crash(s.bob)
 		require.Nil(t, s.bob.f.Credentials())
@@ -224,7 +224,7 @@ func TestADeviceWithDamagedRevocationsMeetsNobody(t *testing.T) {
 
 		s.connect(s.bob)
 		s.drain()
-		require.NotNil(t, s.meet(s.alice, s.bob))
+		require.NotNil(t, s.connectPair(s.alice, s.bob))
 		require.Empty(t, s.bob.f.Why())
 	}
 }

@@ -15,7 +15,7 @@ func TestABaseMovesWithoutStatements(t *testing.T) {
 	s := newScene("set", partyPlan{})
 	s.connect(s.bob)
 	s.drain()
-	s.bob.f.requests.asks[forStatements] = &Ask{} // it is never answered
+	s.bob.f.requests.inFlightByKind[forStatements] = &Ask{} // it is never answered
 	s.connect(s.alice)
 	s.do(s.alice, forAll[0], adding(1))
 	require.Equal(t, "[]", s.read(s.bob).elements)
@@ -27,7 +27,7 @@ func TestABaseMovesWithoutStatements(t *testing.T) {
 	require.Equal(t, "[1]", s.read(s.bob).elements)
 }
 
-func (s scene) wait(g *guest, ticks int) {
+func (s scene) wait(g *friendDevice, ticks int) {
 	for range ticks {
 		s.tick(g)
 		s.drain()
@@ -41,7 +41,7 @@ func TestAnIncrementShowsOnceWhileNoStatementComes(t *testing.T) {
 	one := friend.Message{Units: s.signed(s.newOpening(), forAll[0], action{})}
 	s.connect(s.bob)
 	s.drain()
-	s.bob.f.requests.asks[forStatements], s.bob.f.requests.asks[withUnits] = &Ask{}, &Ask{} // they are never answered
+	s.bob.f.requests.inFlightByKind[forStatements], s.bob.f.requests.inFlightByKind[withUnits] = &Ask{}, &Ask{} // they are never answered
 	s.tellBob(one)
 	s.notarise("mallory", friend.Request{Units: one.Units})
 
@@ -69,24 +69,24 @@ func TestAPeersUnsignedCopyBringsNoElementBack(t *testing.T) {
 	t.Parallel()
 
 	s := newScene("set", partyPlan{twin: true})
-	twin := s.guests[3]
+	twin := s.friendDevices[3]
 	twin.f.Unshare(grant.Scope{Variable: forAll[0]})
-	s.meet(s.alice, s.bob)
+	s.connectPair(s.alice, s.bob)
 	s.do(s.bob, forAll[0], adding(1))
-	s.part(s.alice, s.bob)
+	s.disconnectPair(s.alice, s.bob)
 	s.do(s.alice, forAll[0], removing(1))
 	s.connect(s.bob)
 	s.connect(twin)
 	s.drain()
 	s.disconnect(twin)
-	s.meet(s.alice, twin)
+	s.connectPair(s.alice, twin)
 	s.do(twin, forNobody, adding(2))
 	s.wait(s.alice, statementTicks+1)
 	require.Equal(t, "[]", s.read(s.alice).elements)
 	require.Contains(t, s.alice.f.Why(), "Call Share there too")
 	require.Len(t, s.alice.vars.byID[forNobody].log, 1, "other variables go on")
 
-	s.meet(s.alice, s.bob)
+	s.connectPair(s.alice, s.bob)
 	s.drain()
 	s.do(twin, forAll[0], adding(3))
 	require.Equal(t, "[3]", s.read(s.alice).elements, "Bob has brought the statement")

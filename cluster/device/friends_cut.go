@@ -136,19 +136,19 @@ func (us *unitIndex) nextStatementCovers(c *sharedVariable, mem member) bool {
 // persistPartialGroup stores a local group as a signed unit while some of its changes have been removed from their logs and
 // others have not. After a restart the device could not sign the partial group, so it relays the stored unit like a friend's.
 // pending means that a change of u is still in a log.
-func (ca *relay) persistPartialGroup(u *unit, pending bool) {
+func (rl *relay) persistPartialGroup(u *unit, pending bool) {
 	partial := pending && slices.ContainsFunc(u.members, func(mem member) bool { return mem.entry.removed })
 	if u.persisted && !partial {
-		ca.out.store(u.key(), nil)
+		rl.out.store(u.key(), nil)
 	}
 
-	if u.persisted || !partial || slices.ContainsFunc(u.members, func(mem member) bool { return !ca.vars.requested(mem.Variable) }) {
+	if u.persisted || !partial || slices.ContainsFunc(u.members, func(mem member) bool { return !rl.vars.requested(mem.Variable) }) {
 		return
 	}
 
-	ca.sign(u, ca.clock.now())
+	rl.sign(u, rl.clock.now())
 	if u.Signed != nil {
 		u.persisted = true
-		ca.units.store(u)
+		rl.units.store(u)
 	}
 }

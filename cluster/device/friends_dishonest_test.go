@@ -19,11 +19,11 @@ const forgery ids = 1 << 31
 const waysToCheat = 11
 
 // cheat has Mallory try one thing, on a device or on the silo.
-func (p *party) cheat(victim *guest, how int) {
-	knows := p.bulletin.Serial
+func (p *party) cheat(victim *friendDevice, how int) {
+	knows := p.revocationList.Serial
 	atSilo := true
 	tell := func(m friend.Message) { p.notarise("mallory", friend.Request{Units: m.Units}) }
-	if c := p.meet(p.mallory, victim); c != nil {
+	if c := p.connectPair(p.mallory, victim); c != nil {
 		knows = victim.knows
 		atSilo = false
 		tell = func(m friend.Message) { p.deliver(c, m) }
@@ -42,7 +42,7 @@ func (p *party) cheat(victim *guest, how int) {
 	case 6:
 		tell(friend.Message{Units: p.equivocate()})
 	case 7:
-		tell(friend.Message{Units: p.overreach()})
+		tell(friend.Message{Units: p.removeInAdvance()})
 	default:
 		tell(friend.Message{Stated: someOf(p, p.statements), Units: someOf(p, p.units)})
 	}
@@ -72,8 +72,8 @@ func (p *party) newOpening() commit.Opening {
 }
 
 // byMallory signs a change with her key.
-func (p *party) byMallory(certificate []byte, grants [][]byte, c commit.Change, needs ...friend.Need) [][]byte {
-	body := friend.Unit{Certificate: certificate, Grants: grants, Changes: []commit.Change{c}, Bases: []grant.Point{{}}, Needs: needs}
+func (p *party) byMallory(certificate []byte, grants [][]byte, c commit.Change, deps ...friend.Need) [][]byte {
+	body := friend.Unit{Certificate: certificate, Grants: grants, Changes: []commit.Change{c}, Bases: []grant.Point{{}}, Needs: deps}
 	return [][]byte{p.mallory.f.identity.credentials.Seal(grant.OfUnit, body.Append(nil))}
 }
 
@@ -142,7 +142,7 @@ func (p *party) forgeStatement() []friend.Stated {
 
 func (p *party) forgeHello() *friend.Hello {
 	c, g, _ := p.papers()
-	h := &friend.Hello{Certificate: c.signed, Grants: [][]byte{g.signed}, Bulletin: pick(p.r, p.bulletins)}
+	h := &friend.Hello{Certificate: c.signed, Grants: [][]byte{g.signed}, Bulletin: pick(p.r, p.revocationLists)}
 	if p.r.IntN(4) == 0 {
 		h.Bulletin = p.mallory.f.identity.credentials.Seal(grant.OfBulletin, grant.Bulletin{Serial: p.now}.Append(nil))
 	}
@@ -167,8 +167,8 @@ func (p *party) lawful(o commit.Opening, id wire.ID) [][]byte {
 	return p.byMallory(p.mallory.f.identity.stored.Certificate, p.mallory.f.identity.signed, c)
 }
 
-// overreach signs a change that removes or replaces what the ledger has yet to add.
-func (p *party) overreach() [][]byte {
+// removeInAdvance signs a change that removes or replaces what the ledger has yet to add.
+func (p *party) removeInAdvance() [][]byte {
 	l := p.subject.lattice()
 	future := l.New()
 	first := p.subject.operation(future, action{id: 1, how: 1})
@@ -196,7 +196,7 @@ func (p *party) overreach() [][]byte {
 }
 
 // squat uses the name of another's opening.
-func (p *party) squat(victim *guest) [][]byte {
+func (p *party) squat(victim *friendDevice) [][]byte {
 	if victim == p.mallory || slices.Contains(p.squatted, victim.openings.current) {
 		return nil
 	}

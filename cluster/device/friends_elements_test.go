@@ -8,13 +8,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A state has the elements that its changes would give on ideal replicas. Two kinds of dots may have either of two fates:
+// A state has the elements that its changes would give on ideal replicas. Two kinds of dots may have either of two outcomes:
 //
-//   - A dot is orphaned if a device has given its change up. If its author hands that in later, it lives until the rest of its removal
-//     has arrived.
+//   - A dot is orphaned if a device has abandoned its change. If its author pushes that later, it lives until the rest of its
+//     removal has arrived.
 //   - A dot is forked if Mallory has signed two changes for it. The removal of the one may hit the other.
 //
-// The oracle tries all their fates. One choice must give exactly the elements that are shown. At rest, no dot is orphaned.
+// The oracle tries all their outcomes. One choice must give exactly the elements that are shown. Once the system is idle, no dot
+// is orphaned.
 
 // ideal is a state of ideal replicas.
 type ideal struct {
@@ -22,9 +23,9 @@ type ideal struct {
 	elements string
 }
 
-func (p *party) judge(who string, id wire.ID, state *tracedState) {
+func (p *party) checkElements(holder string, id wire.ID, state *tracedState) {
 	key := [2]uint64{uint64(state.ids), state.Hash()}
-	if state.ids == 0 || slices.Contains(p.judged, key) {
+	if state.ids == 0 || slices.Contains(p.checked, key) {
 		return
 	}
 
@@ -34,16 +35,16 @@ func (p *party) judge(who string, id wire.ID, state *tracedState) {
 		wrong = fmt.Sprintf("shows %s, not %s", got.elements, want.elements)
 	}
 
-	p.judged = append(p.judged, key)
+	p.checked = append(p.checked, key)
 	if wrong != "" {
-		p.require(false, "%s, with %b of %v, %s", who, state.ids, id, wrong)
+		p.require(false, "%s, with %b of %v, %s", holder, state.ids, id, wrong)
 	}
 }
 
-// judgeAtRest judges the silo's state when all has arrived.
-func (p *party) judgeAtRest(id wire.ID) {
-	p.orphaned, p.judged = 0, nil
-	p.judge("the silo at rest", id, p.states[id])
+// checkWhenIdle checks the silo's state when all has arrived.
+func (p *party) checkWhenIdle(id wire.ID) {
+	p.orphaned, p.checked = 0, nil
+	p.checkElements("the silo at rest", id, p.states[id])
 }
 
 func (p *party) propose(state *tracedState) ([]byte, event) {
@@ -71,12 +72,12 @@ func (p *party) explain(of ids, elements string) ideal {
 
 	dots := p.doubtful(of)
 	for choice := range 1 << len(dots) {
-		spared := map[crdt.Dot]bool{}
+		survivors := map[crdt.Dot]bool{}
 		for i, dot := range dots {
-			spared[dot] = choice&(1<<i) != 0
+			survivors[dot] = choice&(1<<i) != 0
 		}
 
-		if state := p.withFates(of, spared); p.subject.read(state).elements == elements {
+		if state := p.withSurvivors(of, survivors); p.subject.read(state).elements == elements {
 			p.varied = true
 			return ideal{state, elements}
 		}
@@ -119,7 +120,7 @@ func (p *party) doubtful(of ids) (dots []crdt.Dot) {
 	return dots
 }
 
-func (p *party) withFates(of ids, spared map[crdt.Dot]bool) wire.Object {
+func (p *party) withSurvivors(of ids, survivors map[crdt.Dot]bool) wire.Object {
 	l := p.subject.lattice()
 	state := l.New()
 	for id, e := range p.events {
@@ -130,12 +131,12 @@ func (p *party) withFates(of ids, spared map[crdt.Dot]bool) wire.Object {
 		op := must(l.(renamer).Renamed(e.op, func(r crdt.Run, each func(crdt.Run)) {
 			each(crdt.Run{Actor: idealActor(-1), From: 1, To: 1}) // some types cannot decode an operation that has observed nothing
 			for n := r.From; n <= r.To; n++ {
-				if !spared[crdt.Dot{Actor: r.Actor, Counter: n}] {
+				if !survivors[crdt.Dot{Actor: r.Actor, Counter: n}] {
 					each(crdt.Run{Actor: r.Actor, From: n, To: n})
 				}
 			}
 
-			for dot, lives := range spared {
+			for dot, lives := range survivors {
 				if !lives && p.forked.known(makerOf(r.Actor)) && p.forked.known(makerOf(dot.Actor)) && makerOf(dot.Actor) != id {
 					each(crdt.Run{Actor: dot.Actor, From: dot.Counter, To: dot.Counter})
 				}

@@ -50,12 +50,12 @@ func (x *exchange) take() (sends []FriendSend, ended []PeerID) {
 	return sends, ended
 }
 
-// Meet begins a connection. id must be new and must not be Silo. cert is the certificate whose possession the other side has
+// Meet registers a new connection. id must be new and must not be Silo. cert is the certificate whose possession the other side has
 // proved. For a peer, cert is nil, and id is the id that was passed to Machine.Meet.
-func (f *Friends) Meet(id PeerID, cert *grant.Certificate) { f.exchange.meet(id, cert) }
+func (f *Friends) Meet(id PeerID, cert *grant.Certificate) { f.exchange.addLink(id, cert) }
 
-// meet implements [Friends.Meet].
-func (x *exchange) meet(id PeerID, cert *grant.Certificate) {
+// addLink implements [Friends.Meet].
+func (x *exchange) addLink(id PeerID, cert *grant.Certificate) {
 	l := &friendLink{id: id, peer: cert == nil}
 	if cert != nil {
 		l.certificate = *cert
@@ -66,12 +66,12 @@ func (x *exchange) meet(id PeerID, cert *grant.Certificate) {
 	x.sendHello(l)
 }
 
-// identityChanged stores the identity after a change of key, grants or bulletin. It drops the units of revoked authors and the
-// signatures of local units, closes the links that are no longer allowed, and sends a new hello on the other links.
+// identityChanged stores the identity after a change of key, grants or revocation list. It drops the units of revoked authors and
+// the signatures of local units, closes the links that are no longer allowed, and sends a new hello on the other links.
 func (x *exchange) identityChanged() {
 	x.identity.store()
 	x.identity.decode()
-	x.units.abandon(func(u *unit) bool { return !u.counted && x.identity.judge.Revoked(u.Author) })
+	x.units.abandon(func(u *unit) bool { return !u.counted && x.identity.verifier.Revoked(u.Author) })
 	x.units.unsign()
 	x.endLinks()
 
@@ -88,17 +88,17 @@ func (x *exchange) identityChanged() {
 func (x *exchange) endLinks() {
 	now := x.clock.now()
 	for _, l := range slices.Clone(x.links.all) {
-		if !l.peer && (x.identity.validCredentials() == nil || x.identity.judge.Admits(l.certificate, now) != nil) {
+		if !l.peer && (x.identity.validCredentials() == nil || x.identity.verifier.Admits(l.certificate, now) != nil) {
 			x.ended = append(x.ended, l.id)
 			x.links.remove(l.id)
 		}
 	}
 }
 
-// tick closes the links that have expired, and retries the statements that the other links have sent and that could not be
-// applied yet. A series that needed a check of ties is retried only every retryTicks. tick sends a new inventory if the device
-// has dropped data from that friend (l.needsInventory) and has made progress since (l.inventoryVersion), or if a change with a
-// future timestamp is now due (l.inventoryTick).
+// tick closes the links that have expired, and retries the statements that the other links have sent and that could not be applied
+// yet. A series that needed a check of group dependencies is retried only every retryTicks. tick sends a new inventory if the
+// device has dropped data from that friend (l.needsInventory) and has made progress since (l.inventoryVersion), or if a change
+// with a future timestamp is now due (l.inventoryTick).
 func (x *exchange) tick() {
 	x.endLinks()
 	for _, l := range x.links.all {
@@ -129,15 +129,15 @@ func (x *exchange) sendHello(l *friendLink) {
 	}
 }
 
-// handleHello handles the other side's hello, and answers with an inventory. A newer bulletin in the hello affects all links. The
-// device sends its hello again if it would now show different grants: a grant hides the name of its scope until the other side
-// has shown a grant for a scope that contains it (identity.grantsFor).
+// handleHello handles the other side's hello, and answers with an inventory. A newer revocation list in the hello affects all
+// links. The device sends its hello again if it would now show different grants: a grant hides the name of its scope until the
+// other side has shown a grant for a scope that contains it (identity.grantsFor).
 func (x *exchange) handleHello(l *friendLink, h *friend.Hello) {
 	l.hello = h
-	hasNewerBulletin := x.identity.learnBulletin(h.Bulletin)
+	hasNewerRevocations := x.identity.learnRevocations(h.Bulletin)
 	x.readHello(l)
 
-	if hasNewerBulletin {
+	if hasNewerRevocations {
 		x.identityChanged()
 		return
 	}
@@ -158,14 +158,14 @@ func (x *exchange) readHello(l *friendLink) {
 		return
 	}
 
-	cert, err := x.identity.judge.Certificate(l.hello.Certificate)
+	cert, err := x.identity.verifier.Certificate(l.hello.Certificate)
 	matches := cert.Principal == l.certificate.Principal && bytes.Equal(cert.Key, l.certificate.Key)
 	if l.peer {
 		matches = cert.Principal == x.meta.principal
 	}
 
-	if err == nil && x.identity.judge.Passes(friend.HelloKey, matches) {
-		l.certificate, l.grants = cert, x.identity.judge.Grants(cert.Principal, l.hello.Grants)
+	if err == nil && x.identity.verifier.Passes(friend.HelloKey, matches) {
+		l.certificate, l.grants = cert, x.identity.verifier.Grants(cert.Principal, l.hello.Grants)
 		friend.Unveil(l.grants, x.identity.stored.Shares)
 	}
 }
@@ -179,7 +179,7 @@ func (x *exchange) answerHello(l *friendLink) {
 // mayReceive reports whether data about a variable may be sent to the other side.
 func (x *exchange) mayReceive(l *friendLink, id wire.ID, now int64) bool {
 	v := x.vars.byID[id]
-	return x.identity.judge.Passes(friend.ReadGrant, x.identity.judge.Allows(l.grants, id, false, now) >= 0) &&
+	return x.identity.verifier.Passes(friend.ReadGrant, x.identity.verifier.Allows(l.grants, id, false, now) >= 0) &&
 		x.identity.granted(id, now) && x.display.unreadable(v) == nil && x.shared.knowsBaseChanges(v)
 }
 
@@ -255,7 +255,7 @@ func (x *exchange) handleUnit(l *friendLink, signed []byte) error {
 		return nil
 	}
 
-	switch err := x.identity.judge.Unit(u.Opened, u.Signed, now); {
+	switch err := x.identity.verifier.Unit(u.Opened, u.Signed, now); {
 	case err == nil && x.admits(l, u, now):
 		x.relay.accept(u)
 	case errors.Is(err, grant.ErrForged): // an honest friend may relay an expired or revoked unit, but not a forged one

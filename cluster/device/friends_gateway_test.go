@@ -13,7 +13,7 @@ import (
 func (v *visit) send(m Message) { v.down = append(v.down, m.Append(nil)) }
 
 // hear plays the gateway for the next message of a device.
-func (p *party) hear(g *guest) {
+func (p *party) hear(g *friendDevice) {
 	v := g.visit
 	m := must(DecodeOfDevice(shift(&v.up)))
 	if m.AskTime {
@@ -52,10 +52,10 @@ func (p *party) hear(g *guest) {
 			}
 		}
 
-		if handed := p.push(g.principal, *h); p.fails() {
+		if pushAnswer := p.push(g.principal, *h); p.fails() {
 			v.send(Message{Failed: "in doubt"})
 		} else {
-			v.send(Message{Handed: &handed})
+			v.send(Message{Handed: &pushAnswer})
 		}
 	}
 }
@@ -75,14 +75,14 @@ func (p *party) push(principal string, h commit.HandIn) commit.Handed {
 
 	p.spread(deltas...)
 	p.say("the ledger gets %d changes of %s, and has %b", len(h.Changes), principal, p.applied)
-	handed := must(commit.DecodeHanded(must(commit.DecodeResults(result))[0].Reply))
-	for _, a := range handed.Sequences {
+	pushAnswer := must(commit.DecodeHanded(must(commit.DecodeResults(result))[0].Reply))
+	for _, a := range pushAnswer.Sequences {
 		if a.Stop != 0 || len(a.Receipt.Refusals) > 0 {
 			p.say("it answers %+v", a)
 		}
 	}
 
-	return handed
+	return pushAnswer
 }
 
 // spread sends deltas in one flush.
@@ -91,7 +91,7 @@ func (p *party) spread(deltas ...commit.Delta) {
 		deltas[i].Bytes = must(p.states[d.Variable].Join(d.Bytes))
 	}
 
-	for _, g := range p.guests {
+	for _, g := range p.friendDevices {
 		flush := Message{Cut: p.cut}
 		for _, d := range deltas {
 			switch v := g.visit; {
@@ -111,7 +111,7 @@ func (p *party) spread(deltas ...commit.Delta) {
 
 func (p *party) notarise(principal string, r friend.Request) friend.Answer {
 	silo := &partySilo{party: p, principal: principal}
-	n := friend.Notary{Silo: silo, Authority: p.authority, Bulletin: p.bulletin, Principal: principal, GrantTime: partyGrantTime, Faults: p.plan.silo}
+	n := friend.Notary{Silo: silo, Authority: p.authority, Bulletin: p.revocationList, Principal: principal, GrantTime: partyGrantTime, Faults: p.plan.silo}
 	n.Bulletin.Lineage = silo.Lineage(p.ledger.Pos())
 	a := must(n.Answer(must(friend.DecodeRequest(r.Append(nil)))))
 	p.noteIssued(r, a)
@@ -119,7 +119,7 @@ func (p *party) notarise(principal string, r friend.Request) friend.Answer {
 	return must(friend.DecodeAnswer(a.Append(nil)))
 }
 
-func (p *party) answer(g *guest, a *Ask) {
+func (p *party) answer(g *friendDevice, a *Ask) {
 	answer := p.notarise(g.principal, a.Request)
 	if p.cut != nil && len(a.Request.Wants) > 0 {
 		g.visit.send(Message{Cut: p.cut})
@@ -187,7 +187,7 @@ func (s *partySilo) Rights(scope grant.Scope) (bool, error) {
 
 // overtake lets a push arrive while the notary reads.
 func (s *partySilo) overtake() {
-	if g := pick(s.r, s.guests); g.visit != nil && len(g.visit.up) > 0 {
+	if g := pick(s.r, s.friendDevices); g.visit != nil && len(g.visit.up) > 0 {
 		s.hear(g)
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 type partyGroup struct{ members, after ids }
 
-func (p *party) changeGroup(g *guest) {
+func (p *party) changeGroup(g *friendDevice) {
 	group := g.NewGroup()
 	made := partyGroup{}
 	things := []wire.ID{forAll[0], partyThings[1+max(0, p.r.IntN(5)-2)]}
@@ -36,14 +36,14 @@ func (p *party) changeGroup(g *guest) {
 }
 
 // tangle has a group applied while the others may be away. Mallory then shows one of them a part.
-func (p *party) tangle(g, victim *guest) {
+func (p *party) tangle(g, victim *friendDevice) {
 	p.sync(g)
 	p.changeGroup(g)
 	p.connect(g)
 	p.drain()
 	p.disconnect(g)
 
-	if c := p.meet(p.mallory, victim); c != nil && p.plan.dishonest {
+	if c := p.connectPair(p.mallory, victim); c != nil && p.plan.dishonest {
 		p.deliver(c, friend.Message{Stated: p.freshStatements(someOf(p, partyThings[:3])...)})
 	}
 }
@@ -57,7 +57,7 @@ func (p *party) freshStatements(of ...wire.ID) (all []friend.Stated) {
 }
 
 // seemsEmpty says that the keys of a range leave out a variable of which the device has no copy.
-func (g *guest) seemsEmpty(id wire.ID) bool {
+func (g *friendDevice) seemsEmpty(id wire.ID) bool {
 	if !Under(id, forAllKeys) || g.display.unreadable(g.vars.byID[id]) == nil {
 		return false
 	}
@@ -66,7 +66,7 @@ func (g *guest) seemsEmpty(id wire.ID) bool {
 }
 
 // showsWholeGroups checks that a device shows all of each group, or none.
-func (p *party) showsWholeGroups(g *guest, shown, unreadable ids) {
+func (p *party) showsWholeGroups(g *friendDevice, shown, unreadable ids) {
 	for _, group := range p.groups {
 		lacks := group.members &^ (shown | unreadable)
 		forked := group.members&p.forked != 0 // its own author has replaced a change of it

@@ -74,16 +74,16 @@ type friendShared interface {
 type friendLogs interface {
 	// logged is called when an entry has been appended to a log.
 	logged(*variable, *entry)
-	// isRelaying reports whether the device relays a friend's change that arrived at or before the given turn.
-	isRelaying(turn uint64) bool
+	// isRelaying reports whether the device relays a friend's change that arrived at or before the given ordinal.
+	isRelaying(ordinal uint64) bool
 }
 
 // friendPusher pushes the changes from friends.
 type friendPusher interface {
 	// isBlocked reports whether an entry must not be pushed before a friend's change.
 	isBlocked(*entry) bool
-	// whyWaiting returns the reason why the silo has not accepted the changes from friends, or "" if no problem is known.
-	whyWaiting() string
+	// waitingReason returns the reason why the silo has not accepted the changes from friends, or "" if no problem is known.
+	waitingReason() string
 }
 
 // friendRemovals keeps the removals that may have reached the ledger before the friend's addition that they remove.
@@ -112,4 +112,4 @@ func (h *friendHooks) isBlocked(e *entry) bool { return h != nil && h.pusher.isB
 
 func (h *friendHooks) holdsBase(v *variable) bool { return h != nil && h.bases.holdsBase(v) }
 
-func (h *friendHooks) isRelaying(turn uint64) bool { return h != nil && h.logs.isRelaying(turn) }
+func (h *friendHooks) isRelaying(ordinal uint64) bool { return h != nil && h.logs.isRelaying(ordinal) }

@@ -83,7 +83,7 @@ func (ss *sharedSet) effect(v *variable, mem member) []byte {
 func (ss *sharedSet) namesOf(v *variable, mem member, run crdt.Run, each func(crdt.Run)) {
 	if run.Actor.IsOpening() { // the ledger knows the openings of the author's principal
 		run.Actor = ss.identity.alias(mem.unit.owner, run.Actor)
-	} else if seen := mem.lastVisibleDot(run.Actor); !ss.identity.judge.Passes(friend.UnitReach, run.To <= seen) {
+	} else if seen := mem.lastVisibleDot(run.Actor); !ss.identity.verifier.Passes(friend.UnitReach, run.To <= seen) {
 		run.To = seen
 	}
 
@@ -106,7 +106,7 @@ func (ss *sharedSet) namesOf(v *variable, mem member, run crdt.Run, each func(cr
 }
 
 // lastVisibleDot returns the last dot of an alias that a friend's change can have observed. In the change's own sequence, that is the
-// dot before its first dot. In other sequences, it is the last dot that its needs cover.
+// dot before its first dot. In other sequences, it is the last dot that its dependencies cover.
 func (mem member) lastVisibleDot(alias crdt.Actor) uint64 {
 	if alias == mem.sequence.alias {
 		return mem.After

@@ -33,7 +33,7 @@ type friendLink struct {
 	// See friends_series.go.
 	series        map[wire.ID]*pendingStatement // the other side's statements that have not been applied yet
 	inSeries      bool                          // more statements of the series are to come
-	lastCheckSize int                           // how many ties and variables the last check of the series went through
+	lastCheckSize int                           // how many group dependencies and variables the last check of the series went through
 
 	needsInventory   bool   // the device could not use something that it received, so it must send another inventory
 	inventoryVersion uint64 // exchange.stateVersion at the device's last inventory
@@ -100,8 +100,9 @@ func (ls *linkSet) remove(id PeerID) {
 	ls.out.wake()
 }
 
-// askAgain schedules another inventory for each friend, because the device has dropped something that a friend may have sent.
-func (ls *linkSet) askAgain() {
+// scheduleInventories schedules another inventory for each friend, because the device has dropped something that a friend may have
+// sent.
+func (ls *linkSet) scheduleInventories() {
 	for _, l := range ls.all {
 		l.needsInventory = true
 	}

@@ -11,20 +11,21 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A unit lists its dependencies, which are called needs: for each sequence, the last change that the unit depends on. A
+// A unit lists its dependencies (friend.Unit.Needs): for each sequence, the last change that the unit depends on. A
 // friend.Need contains the tag and the alias of the sequence, and the Number and the last dot (Dots) of that change. A device
 // shows a friend's unit only while it has those changes, and a silo applies the unit only after them.
 //
-// relay.sign calls needs and locate for a local unit. The unit depends on the pending changes whose dots it has observed, and
-// on those that have inserted the characters which it edits (friends_text.go). A group depends on all earlier pending changes.
-// For a friend's unit, the device calls needsMet and overreaches when the unit arrives, and in each sweep.
+// relay.sign calls declaredDependencies and locate for a local unit. The unit depends on the pending changes whose dots it has
+// observed, and on those that have inserted the characters which it edits (friends_text.go). A group depends on all earlier
+// pending changes. For a friend's unit, the device calls dependenciesMet and exceedsDependencies when the unit arrives, and in
+// each sweep.
 //
-// The needs also limit what a unit may remove. Dots are consecutive, so a dishonest author could name dots that another device
-// has yet to create, and remove that addition in advance. An honest unit has a need for each dot that it has observed under an
-// alias, unless its device had abandoned that change. Dots beyond the needs are the unit's excess. Excess is harmless as long as
-// the ledger has not applied those dots, because the ledger has no names for them, and devices do not show their removal. Once
-// the ledger has applied them, the unit overreaches. Devices then drop the unit and silos postpone it, until its author signs it
-// again with the missing need.
+// The dependencies also limit what a unit may remove. Dots are consecutive, so a dishonest author could name dots that another
+// device has yet to create, and remove that addition in advance. An honest unit has a dependency for each dot that it has observed
+// under an alias, unless its device had abandoned that change. Observed dots that no dependency covers are harmless as long as the
+// ledger has not applied them, because the ledger has no names for them, and devices do not show their removal. Once the ledger
+// has applied them, the unit exceeds its dependencies. Devices then drop the unit and silos postpone it, until its author signs it
+// again with the missing dependency.
 
 // dependencies returns the pending changes of other sequences that a change in a log depends on.
 func (us *unitIndex) dependencies(mem member) (deps []member) {
@@ -72,9 +73,9 @@ func (us *unitIndex) observesFriend(mem member) bool {
 	})
 }
 
-// needs returns the needs of a local unit: the changes that it has observed, and, for a group, all changes that the device had
-// shown.
-func (us *unitIndex) needs(u *unit) (needs []friend.Need) {
+// declaredDependencies returns the dependencies of a local unit: the changes that it has observed, and, for a group, all changes
+// that the device had shown.
+func (us *unitIndex) declaredDependencies(u *unit) (declared []friend.Need) {
 	var deps []member
 	for _, mem := range u.members {
 		deps = append(deps, us.dependencies(mem)...)
@@ -94,20 +95,20 @@ func (us *unitIndex) needs(u *unit) (needs []friend.Need) {
 			cmp.Compare(a.sequence.alias, b.sequence.alias), cmp.Compare(b.Number, a.Number)) < 0
 	})
 
-	// deps is sorted by sequence, and then by descending number. So the first element of each sequence is its need.
+	// deps is sorted by sequence, and then by descending number. So the first element of each sequence is the one to declare.
 	for i, mem := range deps {
 		if mem.unit != u && (i == 0 || mem.sequence != deps[i-1].sequence) {
-			needs = append(needs, friend.Need{Variable: mem.sequence.variable, Alias: mem.sequence.alias, Number: mem.Number, Dots: mem.Last})
+			declared = append(declared, friend.Need{Variable: mem.sequence.variable, Alias: mem.sequence.alias, Number: mem.Number, Dots: mem.Last})
 		}
 	}
 
-	return us.shared.withCounted(u, needs)
+	return us.shared.withCounted(u, declared)
 }
 
-// locate adds to a group, for each need, the locator of the shared scope that contains the need's variable. A need names its
-// variable only by a tag. A locator is a hash of a scope that only devices with an overlapping grant recognise (friend.Veil).
-// With it, a friend can tell that the variable is in one of its ranges, even if it does not know the key. A single change needs
-// no locator, because all its needs are in its own variable.
+// locate adds to a group, for each dependency, the locator of the shared scope that contains the dependency's variable. A
+// dependency names its variable only by a tag. A locator is a hash of a scope that only devices with an overlapping grant
+// recognise (friend.Veil). With it, a friend can tell that the variable is in one of its ranges, even if it does not know the key.
+// A single change needs no locator, because all its dependencies are in its own variable.
 func (us *unitIndex) locate(body *friend.Unit) {
 	if !body.Changes[0].Grouped() {
 		return
@@ -115,7 +116,7 @@ func (us *unitIndex) locate(body *friend.Unit) {
 
 	for i, n := range body.Needs {
 		changes := us.bySequence[sequenceID{n.Variable, n.Alias}]
-		if len(changes) == 0 { // withCounted added this need, so its variable is one of the group's own, which the friend knows
+		if len(changes) == 0 { // withCounted added this dependency, so its variable is one of the group's own, which the friend knows
 			continue
 		}
 
@@ -129,14 +130,15 @@ func (us *unitIndex) locate(body *friend.Unit) {
 	}
 }
 
-// needsMet reports whether the device has all changes that a friend's unit needs, in a statement, a base, a log or a layer.
+// dependenciesMet reports whether the device has all changes that a friend's unit depends on, in a statement, a base, a log or a
+// layer.
 //
-// It skips a need in another variable if the device has no sharedVariable for that variable, and the need's locator overlaps none
-// of the shared ranges. The device shows no changes from friends there, and the silo still checks the need. u.unknown remembers
-// such variables, so that a sweep does not drop a visible unit when the device begins to share one of them.
-func (us *unitIndex) needsMet(u *unit) bool {
+// It skips a dependency in another variable if the device has no sharedVariable for that variable, and the dependency's locator
+// overlaps none of the shared ranges. The device shows no changes from friends there, and the silo still checks the dependency.
+// u.unknown remembers such variables, so that a sweep does not drop a visible unit when the device begins to share one of them.
+func (us *unitIndex) dependenciesMet(u *unit) bool {
 	inRange := us.identity.rangeTest(u)
-	return us.identity.judge.Passes(friend.UnitNeeds, !slices.ContainsFunc(u.Needs, func(n friend.Need) bool {
+	return us.identity.verifier.Passes(friend.UnitNeeds, !slices.ContainsFunc(u.Needs, func(n friend.Need) bool {
 		c := us.shared.byTag[n.Variable]
 		if i := slices.IndexFunc(u.members, func(mem member) bool { return mem.sequence.variable == n.Variable }); i >= 0 {
 			c = us.shared.byID[u.members[i].Variable]
@@ -150,37 +152,37 @@ func (us *unitIndex) needsMet(u *unit) bool {
 	}))
 }
 
-// withCounted adds needs for the changes that u has observed under their aliases, and that are no longer pending because a
-// statement counts them. Without those needs the unit would overreach.
-func (ss *sharedSet) withCounted(u *unit, needs []friend.Need) []friend.Need {
-	for _, e := range ss.excesses(u, needs) {
+// withCounted adds dependencies for the changes that u has observed under their aliases, and that are no longer pending because a
+// statement counts them. Without them, the unit would exceed its dependencies.
+func (ss *sharedSet) withCounted(u *unit, declared []friend.Need) []friend.Need {
+	for _, e := range ss.uncoveredRuns(u, declared) {
 		r := ss.byTag[e.variable].receipt(e.Actor)
 		if !friend.Overreaches(e.Run, e.seen, r) {
 			continue
 		}
 
-		needs = slices.DeleteFunc(needs, func(n friend.Need) bool { return n.Variable == e.variable && n.Alias == e.Actor })
-		needs = append(needs, friend.Need{Variable: e.variable, Alias: e.Actor, Number: r.Count, Dots: r.Dots})
+		declared = slices.DeleteFunc(declared, func(n friend.Need) bool { return n.Variable == e.variable && n.Alias == e.Actor })
+		declared = append(declared, friend.Need{Variable: e.variable, Alias: e.Actor, Number: r.Count, Dots: r.Dots})
 	}
 
-	return needs
+	return declared
 }
 
-// excess is a range of dots that a unit has observed under an alias, and that goes beyond the unit's needs. seen is the last
-// dot that the needs cover.
-type excess struct {
+// uncoveredRun is a range of dots that a unit has observed under an alias, and that goes beyond the unit's dependencies. seen is
+// the last dot that the dependencies cover.
+type uncoveredRun struct {
 	crdt.Run
 	variable commit.Tag
 	seen     uint64
 }
 
-// excesses returns the excess that u has with the given needs. Dots under an opening are not excess: they belong to the author's
-// own principal, and the ledger translates them itself.
-func (ss *sharedSet) excesses(u *unit, needs []friend.Need) (result []excess) {
+// uncoveredRuns returns the dots that u has observed, and that the declared dependencies do not cover. Dots under an opening do
+// not count: they belong to the author's own principal, and the ledger translates them itself.
+func (ss *sharedSet) uncoveredRuns(u *unit, declared []friend.Need) (result []uncoveredRun) {
 	for _, mem := range u.members {
 		for _, run := range (&variable{lattice: ss.vars.lattice(mem.Variable)}).observed(mem.Op, false) {
-			if seen := friend.Seen(needs, mem.sequence.variable, run.Actor); !run.Actor.IsOpening() && run.To > seen {
-				result = append(result, excess{run, mem.sequence.variable, seen})
+			if seen := friend.Seen(declared, mem.sequence.variable, run.Actor); !run.Actor.IsOpening() && run.To > seen {
+				result = append(result, uncoveredRun{run, mem.sequence.variable, seen})
 			}
 		}
 	}
@@ -188,15 +190,16 @@ func (ss *sharedSet) excesses(u *unit, needs []friend.Need) (result []excess) {
 	return result
 }
 
-// overreaches reports whether the device's statements show that some of the excess of a signed unit has been applied. The silo
-// makes the same check with the ledger's receipts, so it would not accept the unit. u.excess caches the excess.
-func (ss *sharedSet) overreaches(u *unit) bool {
-	if !u.excessKnown {
-		u.excess = ss.excesses(u, u.Needs)
-		u.excessKnown = true
+// exceedsDependencies reports whether the device's statements show that some of the uncovered dots of a signed unit have been
+// applied. The silo makes the same check with the ledger's receipts, so it would not accept the unit. u.uncovered caches those
+// dots.
+func (ss *sharedSet) exceedsDependencies(u *unit) bool {
+	if !u.uncoveredKnown {
+		u.uncovered = ss.uncoveredRuns(u, u.Needs)
+		u.uncoveredKnown = true
 	}
 
-	return !ss.identity.judge.Passes(friend.UnitReach, !slices.ContainsFunc(u.excess, func(e excess) bool {
+	return !ss.identity.verifier.Passes(friend.UnitReach, !slices.ContainsFunc(u.uncovered, func(e uncoveredRun) bool {
 		return friend.Overreaches(e.Run, e.seen, ss.byTag[e.variable].receipt(e.Actor))
 	}))
 }

@@ -12,25 +12,25 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// partyTruth is what the oracle knows of a party. It judges certificates and grants without the code under test.
+// partyTruth is what the oracle knows of a party. It checks certificates and grants without the code under test.
 type partyTruth struct {
-	where  [32]wire.ID // of each change
-	direct ids         // made at a silo, so no position of the ledger stands for them
-	groups []partyGroup
-	judged [][2]uint64 // the ids and the hashes of states that were right
+	where   [32]wire.ID // of each change
+	direct  ids         // made at a silo, so no position of the ledger stands for them
+	groups  []partyGroup
+	checked [][2]uint64 // the ids and the hashes of states that were right
 
-	certificates []issued[grant.Certificate]
-	grants       []issued[grant.Grant]
-	bulletins    [][]byte
-	revocations  []revocation
-	statements   []friend.Stated
-	units        [][]byte
-	squatted     []commit.Opening
+	certificates    []issued[grant.Certificate]
+	grants          []issued[grant.Grant]
+	revocationLists [][]byte
+	revocations     []revocation
+	statements      []friend.Stated
+	units           [][]byte
+	squatted        []commit.Opening
 
-	shaken   bool // something has happened for which a device may give a friend's change up
-	givenUp  ids
-	lapsed   bool // a base has waited for its statement for too long
-	twoFaced bool // Mallory has signed two versions, so her own device is none of the oracle's business
+	shaken       bool // something has happened for which a device may abandon a friend's change
+	abandonedIDs ids
+	lapsed       bool // a base has waited for its statement for too long
+	twoFaced     bool // Mallory has signed two versions, so her own device is none of the oracle's business
 	// See friends_elements_test.go.
 	orphaned, forked ids
 	ideals           map[ids]ideal
@@ -59,7 +59,7 @@ func (p *party) noteIssued(r friend.Request, a friend.Answer) {
 		p.certificates = append(p.certificates, issued[grant.Certificate]{must(grant.DecodeCertificate(grant.Body(a.Certificate))), a.Certificate})
 	}
 	if len(a.Bulletin) > 0 {
-		p.bulletins = append(p.bulletins, a.Bulletin)
+		p.revocationLists = append(p.revocationLists, a.Bulletin)
 	}
 
 	for i := range r.Scopes {
@@ -69,9 +69,9 @@ func (p *party) noteIssued(r friend.Request, a friend.Answer) {
 	}
 }
 
-// learn notes that a device is shown a bulletin.
-func (p *party) learn(g *guest, signed []byte) {
-	if slices.ContainsFunc(p.bulletins, func(real []byte) bool { return bytes.Equal(real, signed) }) {
+// learn notes that a device is shown a revocation list.
+func (p *party) learn(g *friendDevice, signed []byte) {
+	if slices.ContainsFunc(p.revocationLists, func(real []byte) bool { return bytes.Equal(real, signed) }) {
 		g.knows = max(g.knows, must(grant.DecodeBulletin(grant.Body(signed))).Serial)
 	}
 }
@@ -130,7 +130,7 @@ func (p *party) effectAs(_ wire.ID, own, op []byte, n *crdt.Naming) ([]byte, []b
 		p.require(p.applied&id == 0, "the ledger applies %b twice", id)
 
 		for _, g := range p.groups {
-			lacks := g.after &^ (p.applied | p.denied | p.givenUp)
+			lacks := g.after &^ (p.applied | p.denied | p.abandonedIDs)
 			p.require(g.members&id == 0 || lacks&^p.spoiled() == 0, "the ledger applies the group %b before %b", g.members, lacks)
 		}
 
@@ -152,10 +152,10 @@ func (p *party) spoiled() ids {
 	return all
 }
 
-func (p *party) trusts(g *guest) bool { return g != p.mallory || !p.twoFaced }
+func (p *party) trusts(g *friendDevice) bool { return g != p.mallory || !p.twoFaced }
 
 // knowsItsBase checks that a device shows the changes of friends only over the state of its statement.
-func (p *party) knowsItsBase(g *guest, v *variable) {
+func (p *party) knowsItsBase(g *friendDevice, v *variable) {
 	c, base := g.f.shared.byID[v.id], v.baseState().(*tracedState).ids
 	var stated ids
 	if c != nil {
@@ -171,14 +171,14 @@ func (p *party) knowsItsBase(g *guest, v *variable) {
 }
 
 // awaitsPeersReceipt says that a variable which friends do not get has a change both in its base and in its log, because a peer has
-// handed that in. TestHistories judges such states.
-func (p *party) awaitsPeersReceipt(g *guest, v *variable) bool {
+// pushed that. TestHistories checks such states.
+func (p *party) awaitsPeersReceipt(g *friendDevice, v *variable) bool {
 	return p.plan.twin && g.principal == "alice" && !g.f.shared.knowsBaseChanges(v) && loggedIDs(v)&v.baseState().(*tracedState).ids != 0
 }
 
 // look holds what a device shows of some variables against the oracle.
-func (p *party) look(g *guest, changed []wire.ID) {
-	if has := g.f.identity.judge.Bulletin.Serial; has != g.knows {
+func (p *party) look(g *friendDevice, changed []wire.ID) {
+	if has := g.f.identity.verifier.Bulletin.Serial; has != g.knows {
 		p.require(false, "%s has the bulletin %d, and was shown %d", g.name, has, g.knows)
 	}
 
@@ -187,7 +187,7 @@ func (p *party) look(g *guest, changed []wire.ID) {
 	}
 
 	if !p.trusts(g) {
-		p.noteGivenUp(g, changed)
+		p.noteAbandoned(g, changed)
 		return
 	}
 
@@ -214,12 +214,12 @@ func (p *party) look(g *guest, changed []wire.ID) {
 	p.showsWholeGroups(g, shown, unreadable)
 }
 
-// noteGivenUp follows a device that is not judged any more. Its earlier changes may have observed what it gives up.
-func (p *party) noteGivenUp(g *guest, changed []wire.ID) {
+// noteAbandoned follows a device that is not checked any more. Its earlier changes may have observed what it abandons.
+func (p *party) noteAbandoned(g *friendDevice, changed []wire.ID) {
 	for _, id := range changed {
 		if object, err := g.Read(id); err == nil {
-			gone := g.shows(id) &^ g.withWaiting(id, object).ids
-			p.givenUp, p.orphaned = p.givenUp|gone, p.orphaned|gone
+			lostIDs := g.shows(id) &^ g.withWaiting(id, object).ids
+			p.abandonedIDs, p.orphaned = p.abandonedIDs|lostIDs, p.orphaned|lostIDs
 		}
 	}
 }
@@ -236,7 +236,7 @@ func (p *party) in(id wire.ID) (all ids) {
 }
 
 // withWaiting adds the ids of changes that wait, and have no effect any more: others have removed what they remove.
-func (g *guest) withWaiting(id wire.ID, shown wire.Object) *tracedState {
+func (g *friendDevice) withWaiting(id wire.ID, shown wire.Object) *tracedState {
 	state := *shown.(*tracedState)
 	v := g.vars.byID[id]
 	for _, e := range v.log {
@@ -255,7 +255,7 @@ func (g *guest) withWaiting(id wire.ID, shown wire.Object) *tracedState {
 	return &state
 }
 
-func (p *party) lookAt(g *guest, id wire.ID) {
+func (p *party) lookAt(g *friendDevice, id wire.ID) {
 	object, err := g.Read(id)
 	s := g.sights[id]
 	if err != nil {
@@ -273,28 +273,28 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 	base := v.baseState().(*tracedState).ids
 	p.require(state.ids&forgery == 0, "%s shows a forgery", g.name)
 	p.require(base&^p.applied == 0 && s.base&^base == 0, "%s had the base %b, and has %b", g.name, s.base, base)
-	p.givenUp |= s.ids &^ state.ids
-	p.orphaned |= p.givenUp & p.denied
-	if gone := s.ids &^ (state.ids | p.denied); gone != 0 {
-		p.say("%s gives %b up", g.name, gone)
-		p.require(p.shaken || p.lapsed, "%s has lost %b without a reason", g.name, gone)
-		if !p.plan.twin && !p.lapsed { // its device finds the names all the same, unless a peer hands the change in
-			gone &^= p.applied
+	p.abandonedIDs |= s.ids &^ state.ids
+	p.orphaned |= p.abandonedIDs & p.denied
+	if lostIDs := s.ids &^ (state.ids | p.denied); lostIDs != 0 {
+		p.say("%s gives %b up", g.name, lostIDs)
+		p.require(p.shaken || p.lapsed, "%s has lost %b without a reason", g.name, lostIDs)
+		if !p.plan.twin && !p.lapsed { // its device finds the names all the same, unless a peer pushes the change
+			lostIDs &^= p.applied
 		}
 
-		p.orphaned |= gone
+		p.orphaned |= lostIDs
 	}
 
 	p.knowsItsBase(g, v)
 	for i := range v.friendChanges {
 		change, _ := untrace(g.f.shared.byID[id].layer[i].Op)
 		if change != 0 { // its unit does not name a change that its author has given up, and that waits here
-			p.orphaned |= p.events[bits.TrailingZeros32(uint32(change))].saw & p.givenUp & state.ids &^ base
+			p.orphaned |= p.events[bits.TrailingZeros32(uint32(change))].saw & p.abandonedIDs & state.ids &^ base
 		}
 
 		for _, group := range p.groups {
 			if lacks := group.after & p.in(id) &^ state.ids; group.members&change != 0 && lacks != 0 {
-				p.require(lacks&^(p.direct|p.denied|p.givenUp|p.spoiled()) == 0,
+				p.require(lacks&^(p.direct|p.denied|p.abandonedIDs|p.spoiled()) == 0,
 					"%s shows the group %b without what it follows: %b", g.name, group.members, lacks)
 			}
 		}
@@ -303,7 +303,7 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 	s.ids = state.ids
 	s.base = base
 	if !p.awaitsPeersReceipt(g, v) {
-		p.judge(g.name, id, state)
+		p.checkElements(g.name, id, state)
 	}
 	if whole := must(g.Pull(id, &s.watcher)); whole != nil {
 		s.copy = whole.(wire.Copyable).Clone()

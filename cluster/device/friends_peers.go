@@ -156,7 +156,7 @@ func (bs *backlogs) moveWith(p *peer) bool {
 func (bs *backlogs) acceptsBase(s *Share) bool {
 	v := bs.vars.byID[s.Variable]
 	// A Share with neither deltas nor Confirmed has no base, only changes or receipts.
-	if len(s.Deltas) == 0 && s.Confirmed == 0 || bs.identity.judge.Passes(friend.PeerBase, !bs.requiresStatement(v)) {
+	if len(s.Deltas) == 0 && s.Confirmed == 0 || bs.identity.verifier.Passes(friend.PeerBase, !bs.requiresStatement(v)) {
 		return true
 	}
 	if checkShareSize(v.lattice, s) != nil { // the machine ignores it
@@ -175,8 +175,8 @@ func (bs *backlogs) requiresStatement(v *variable) bool {
 	return v.friendChanges > 0 || bs.identity.granted(v.id, bs.clock.now()) && (bs.shared.knowsBaseChanges(v) || !v.complete)
 }
 
-// whyIgnored returns a message that names a variable whose data from a peer is being ignored, or "" if there is none.
-func (bs *backlogs) whyIgnored() string {
+// ignoredReason returns a message that names a variable whose data from a peer is being ignored, or "" if there is none.
+func (bs *backlogs) ignoredReason() string {
 	for _, p := range bs.peers.all {
 		if b := bs.byPeer[p]; b != nil && b.ignored != nil && !bs.acceptsBase(b.ignored) {
 			return fmt.Sprintf("another device of this user has a newer copy of %.300v, without a silo's signature. Call Share there too", b.ignored.Variable)

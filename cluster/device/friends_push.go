@@ -77,7 +77,7 @@ func (rq *requests) handlePushAnswer(a *Ask, results []friend.Result) {
 	}
 }
 
-func (rq *requests) whyWaiting() string { return rq.lastFailure }
+func (rq *requests) waitingReason() string { return rq.lastFailure }
 
 // postpone delays the units of an author by retryTicks, and adds ticks to the time that each of them has waited. When the oldest
 // has waited for abandonTicks, it abandons them all. As a result, several units block other changes for no longer than a single

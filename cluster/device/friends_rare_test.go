@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The simulator meets each of these in one of many thousand histories.
+// The simulator hits each of these in one of many thousand histories.
 
 func TestARemovalOutlastsTheRevocationOfTheFriendWhoAdded(t *testing.T) {
 	t.Parallel()
@@ -23,8 +23,8 @@ func TestARemovalOutlastsTheRevocationOfTheFriendWhoAdded(t *testing.T) {
 	s.revoke("mallory", grant.OfPrincipal(modelScheme{}, "mallory"))
 	s.connect(s.alice)
 	s.drain()
-	s.meet(s.alice, s.bob)
-	s.rest()
+	s.connectPair(s.alice, s.bob)
+	s.runUntilIdle()
 	require.Equal(t, "[]", s.atSilo(forAll[0]))
 	require.Zero(t, s.bob.Count())
 }
@@ -41,7 +41,7 @@ func TestSharingEndsWhileTheRemovalOfAFriendsElementWaitsForTheStore(t *testing.
 	require.Equal(t, "[1]", s.atSilo(forAll[0]))
 
 	s.bob.drafts = []Record{record}
-	s.rest()
+	s.runUntilIdle()
 	require.Equal(t, "[]", s.atSilo(forAll[0]))
 }
 
@@ -49,17 +49,17 @@ func TestOnlyTheStatementNamesWhatAPeersChangeRemoves(t *testing.T) {
 	t.Parallel()
 
 	s := newScene("set", partyPlan{twin: true})
-	twin := s.guests[3]
-	s.meet(twin, s.bob)
+	twin := s.friendDevices[3]
+	s.connectPair(twin, s.bob)
 	s.do(twin, forAll[0], adding(1))
-	s.part(twin, s.bob)
+	s.disconnectPair(twin, s.bob)
 	s.do(twin, forAll[0], removing(1))
 	s.connect(s.bob)
 	s.connect(s.alice)
 	s.drain()
 	s.disconnect(s.alice)
 
-	for s.meet(twin, s.alice); len(s.alice.vars.byID[forAll[0]].log) == 0; {
+	for s.connectPair(twin, s.alice); len(s.alice.vars.byID[forAll[0]].log) == 0; {
 		require.True(t, s.happen())
 	}
 
@@ -77,7 +77,7 @@ func TestAFriendDoesNotBringARefusedGroupBack(t *testing.T) {
 	ok(s.alice.Add(group, forAll[0], op))
 	s.denied = 1 << e.id
 	s.draft(s.alice, s.denied, must(s.alice.MakeGroup(group))...)
-	s.meet(s.alice, s.bob)
+	s.connectPair(s.alice, s.bob)
 	s.drain()
 	admitted := func() bool {
 		return s.alice.f.exchange.admits(&friendLink{}, must(s.alice.f.units.open(friend.Carried{Signed: s.units[0]})), s.now)
@@ -85,7 +85,7 @@ func TestAFriendDoesNotBringARefusedGroupBack(t *testing.T) {
 	require.True(t, admitted())
 
 	s.connect(s.alice)
-	s.rest()
+	s.runUntilIdle()
 	require.False(t, admitted())
 }
 
@@ -93,7 +93,7 @@ func TestAPeerDoesNotBringBackAGroupThatAStatementRefuses(t *testing.T) {
 	t.Parallel()
 
 	s := newScene("set", partyPlan{twin: true})
-	twin := s.guests[3]
+	twin := s.friendDevices[3]
 	twin.drafts = s.addToAll(twin.Machine, forAll[0], forNobody)
 	s.sync(twin)
 
@@ -109,7 +109,7 @@ func TestAPeerDoesNotBringBackAGroupThatAStatementRefuses(t *testing.T) {
 	s.connect(s.alice)
 	s.do(s.alice, forAll[0], adding(2))
 	s.disconnect(s.alice)
-	s.meet(twin, s.alice)
+	s.connectPair(twin, s.alice)
 	twin.f.Part(s.met) // or the statement could tell it first
 	s.drain()
 	require.Len(t, s.alice.vars.byID[forNobody].log, 1)
@@ -120,7 +120,7 @@ func TestAPeerPassesOnAKeyThatAGroupHasLeftEmpty(t *testing.T) {
 	t.Parallel()
 
 	s := newScene("rwset", partyPlan{twin: true, prefix: true})
-	twin := s.guests[3]
+	twin := s.friendDevices[3]
 	s.alice.f.Unshare(grant.Scope{Variable: forAllKeys, Prefix: true})
 	twin.Presume(forAll[0])
 	group := twin.NewGroup()
@@ -128,17 +128,17 @@ func TestAPeerPassesOnAKeyThatAGroupHasLeftEmpty(t *testing.T) {
 	ok(twin.Add(group, forNobody, s.op(adding(1))))
 	twin.drafts = must(twin.MakeGroup(group))
 	s.connect(twin)
-	s.rest()
+	s.runUntilIdle()
 
-	for s.meet(twin, s.alice); filled(s.alice.Machine, forNobody) == 0; {
+	for s.connectPair(twin, s.alice); filled(s.alice.Machine, forNobody) == 0; {
 		require.True(t, s.happen())
 	}
 
-	s.part(twin, s.alice)
+	s.disconnectPair(twin, s.alice)
 	s.alice.Presume(forAll[0])
 	s.do(s.alice, forAll[0], adding(1))
 	s.connect(s.alice)
-	s.rest()
+	s.runUntilIdle()
 	require.Equal(t, "[1]", s.atSilo(forAll[0]), "the addition follows the group's removal")
 }
 
@@ -152,23 +152,23 @@ func TestAGroupWaitsForAChangeOfAnUnknownKey(t *testing.T) {
 		s.sync(s.bob)
 		group := s.bob.f.units.all[1]
 		s.bob.f.relay.sign(group, s.now)
-		s.deliver(s.meet(s.mallory, s.alice), friend.Message{Units: [][]byte{group.Signed}})
+		s.deliver(s.connectPair(s.mallory, s.alice), friend.Message{Units: [][]byte{group.Signed}})
 		require.Zero(t, s.alice.Count())
 
-		s.meet(s.alice, s.bob)
-		s.rest()
+		s.connectPair(s.alice, s.bob)
+		s.runUntilIdle()
 		require.Equal(t, 2, filled(s.alice.Machine, forAll[1], forTwo))
 	}
 }
 
-// missedRemoval has Bob remove what Alice has added, and hand that in without her addition.
+// missedRemoval has Bob remove what Alice has added, and push that without her addition.
 func missedRemoval(t *testing.T) scene { return missedChange(t, "set", adding(1), removing(1)) }
 
 func missedChange(t *testing.T, subject string, hers action, his ...action) scene {
 	s := newScene(subject, partyPlan{})
-	s.meet(s.alice, s.bob)
+	s.connectPair(s.alice, s.bob)
 	s.do(s.alice, forAll[0], hers)
-	s.part(s.alice, s.bob)
+	s.disconnectPair(s.alice, s.bob)
 
 	for _, a := range his {
 		seen := must(s.bob.Read(forAll[0])).(*tracedState).inner
@@ -179,7 +179,7 @@ func missedChange(t *testing.T, subject string, hers action, his ...action) scen
 
 	s.jammed = "alice"
 	s.connect(s.bob)
-	s.rest()
+	s.runUntilIdle()
 	require.Zero(t, s.bob.Count(), "he has given the addition up")
 
 	return s
@@ -191,19 +191,19 @@ func TestAChangeOutlastsARepeatedRemovalThatFoundNoRoom(t *testing.T) {
 	s := missedRemoval(t)
 	s.disconnect(s.bob)
 	s.connect(s.alice)
-	s.rest()
+	s.runUntilIdle()
 	s.disconnect(s.alice)
 	s.sync(s.bob)
-	s.meet(s.alice, s.bob)
+	s.connectPair(s.alice, s.bob)
 	s.drain()
 	require.Equal(t, 1, s.bob.Count())
 
-	s.part(s.alice, s.bob)
+	s.disconnectPair(s.alice, s.bob)
 	s.bob.relaxed = nil
 	s.do(s.bob, forAll[0], adding(2))
 	s.crash(s.bob)
 	s.connect(s.bob)
-	s.rest()
+	s.runUntilIdle()
 	require.Equal(t, "[2]", s.atSilo(forAll[0]))
 }
 
@@ -213,7 +213,7 @@ func TestARemovalReachesAnAdditionThatComesLate(t *testing.T) {
 		s := missedRemoval(t)
 		s.sync(s.bob)
 		s.crash(s.bob)
-		s.meet(s.alice, s.bob)
+		s.connectPair(s.alice, s.bob)
 		s.drain()
 		require.Equal(t, 1, s.bob.Count())
 		require.Equal(t, "[]", s.read(s.bob).elements)
@@ -227,7 +227,7 @@ func TestARemovalReachesAnAdditionThatComesLate(t *testing.T) {
 			require.Equal(t, want, s.read(s.bob).elements)
 		}
 
-		s.rest()
+		s.runUntilIdle()
 		require.Equal(t, want, s.atSilo(forAll[0]))
 		s.sync(s.bob)
 		s.crash(s.bob)

@@ -123,7 +123,7 @@ func (rs *removals) reviewLater(id wire.ID) {
 // additions.
 func (rs *removals) review() {
 	due := rs.due
-	turns := rs.logs.turns
+	ordinals := rs.logs.ordinals
 	rs.due = nil
 
 	for _, id := range due {
@@ -141,7 +141,7 @@ func (rs *removals) review() {
 		})
 	}
 
-	if rs.logs.turns != turns { // a full disk may lose the follow-ups but store later changes; a new opening avoids a gap
+	if rs.logs.ordinals != ordinals { // a full disk may lose the follow-ups but store later changes; a new opening avoids a gap
 		rs.openings.reopen(false)
 	}
 }

@@ -27,7 +27,7 @@ func TestAWriteReplacesAChangeThatComesLate(t *testing.T) {
 	} {
 		s := missedChange(t, c.subject, c.hers, c.his...)
 		s.connect(s.alice)
-		s.rest()
+		s.runUntilIdle()
 		require.Equal(t, c.want, s.atSilo(forAll[0]), c.subject)
 		require.Equal(t, c.sum, s.read(s.bob).sum, c.subject)
 		require.Empty(t, s.bob.f.shared.byID[forAll[0]].removals, c.subject)
@@ -39,17 +39,17 @@ func TestAnAdditionIsFinishedOnlyWhenItsElementIsRemoved(t *testing.T) {
 
 	s := missedChange(t, "set", adding(1), adding(1))
 	s.connect(s.mallory)
-	s.rest()
+	s.runUntilIdle()
 	s.disconnect(s.mallory)
 	s.do(s.mallory, forAll[0], removing(1))
-	turns := s.bob.logs.turns
+	ordinals := s.bob.logs.ordinals
 	s.connect(s.alice)
-	s.rest()
+	s.runUntilIdle()
 	require.Equal(t, "[1]", s.atSilo(forAll[0]))
-	require.Equal(t, turns, s.bob.logs.turns, "a rule would see a removal that nobody has asked for")
+	require.Equal(t, ordinals, s.bob.logs.ordinals, "a rule would see a removal that nobody has asked for")
 
 	s.connect(s.mallory)
-	s.rest()
+	s.runUntilIdle()
 	require.Equal(t, "[]", s.atSilo(forAll[0]))
 }
 
@@ -63,11 +63,11 @@ func TestARemovalOutlastsUnshareAndRelease(t *testing.T) {
 	s.sync(s.bob)
 	s.crash(s.bob)
 	s.connect(s.alice)
-	s.rest()
+	s.runUntilIdle()
 	require.Equal(t, "[1]", s.atSilo(forAll[0]))
 
 	s.connect(s.bob)
-	s.rest()
+	s.runUntilIdle()
 	require.Equal(t, "[]", s.atSilo(forAll[0]))
 
 	s.bob.Release(forAll[0])

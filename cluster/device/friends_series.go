@@ -11,17 +11,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A series is a set of statements that a friend sends together, in one message or several. The friend may omit any of them, so
-// the device could receive only part of a group. To prevent that, each statement lists the ties of its variable, under the silo's
-// signature. A tie (commit.Tie) names another variable, and the position of the last group that has changed both.
+// A series is a set of statements that a friend sends together, in one message or several. The friend may omit any of them, so the
+// device could receive only part of a group. To prevent that, each statement lists the group dependencies of its variable, under
+// the silo's signature. A group dependency (commit.Tie) names another variable, and the position of the last group that has
+// changed both.
 //
 // Friends.Receive collects a series, and calls applySeries when it has ended. In one step, the device applies as many statements
-// as it can without leaving its copy of a tied variable behind. The others wait on their link, and exchange.tick checks them
+// as it can without leaving its copy of such a variable behind. The others wait on their link, and exchange.tick checks them
 // again. They block nothing that a silo or another friend sends.
 //
-// There are two filters. usable checks each statement separately. tieCheck then delays each statement that has an unsatisfied tie
-// (see tieCheck.isSatisfied), together with all statements that depend on it. Whenever a statement is dropped, l.needsInventory
-// makes the device send another inventory later, and the friend offers the statement again.
+// There are two filters. usable checks each statement separately. groupDepCheck then delays each statement that has an unsatisfied
+// group dependency (see groupDepCheck.isSatisfied), together with all statements that depend on it. Whenever a statement is
+// dropped, l.needsInventory makes the device send another inventory later, and the friend offers the statement again.
 //
 // In this file, a base is the device's copy of a variable as the silos have it. The cut is the ledger position up to which all
 // bases contain all groups. v.requested means that a hold of v has been requested, whether or not its base has arrived.
@@ -74,9 +75,9 @@ func (ss *sharedSet) movesBase(next *pendingStatement) bool {
 	return ss.display.unreadable(v) != nil || next.addsTo(v.baseState())
 }
 
-// usable returns the statements of a series that the device could apply if it ignored their ties. It drops from the series those
-// that the device cannot use. While the silo serves the device, new data of grouped kinds is not usable, because the silo will
-// send it together with the variables that the friend lacks.
+// usable returns the statements of a series that the device could apply if it ignored their group dependencies. It drops from the
+// series those that the device cannot use. While the silo serves the device, new data of grouped kinds is not usable, because the
+// silo will send it together with the variables that the friend lacks.
 func (x *exchange) usable(l *friendLink) (candidates []*pendingStatement) {
 	for id, next := range l.series {
 		grouped := x.meta.grouped.Has(id) || next.statement.Ties.Last() > 0
@@ -113,8 +114,8 @@ func (x *exchange) usable(l *friendLink) (candidates []*pendingStatement) {
 func (ss *sharedSet) supersedes(s *friend.Statement) bool {
 	c := ss.byID[s.Variable]
 	newer := c.lineage() == nil || s.Version().After(c.statement.Version())
-	sameHistory := grant.Lineage(s.Lineage).Has(c.lineage().Head()) && grant.Lineage(s.Lineage).Agrees(ss.identity.judge.Bulletin.Lineage)
-	return ss.identity.judge.Passes(friend.StatementOrder, newer && sameHistory)
+	sameHistory := grant.Lineage(s.Lineage).Has(c.lineage().Head()) && grant.Lineage(s.Lineage).Agrees(ss.identity.verifier.Bulletin.Lineage)
+	return ss.identity.verifier.Passes(friend.StatementOrder, newer && sameHistory)
 }
 
 // mayApply reports whether the device holds and shares the variable of a statement, and the statement is recent enough for a
@@ -137,7 +138,7 @@ func (x *exchange) applicableStatements(l *friendLink, cut uint64) []*pendingSta
 	}
 
 	candidates := x.usable(l)
-	t := tieCheck{
+	t := groupDepCheck{
 		env: x.env, ranges: x.ranges, cuts: x.cuts, shared: x.shared,
 		cut: cut, series: map[wire.ID]*pendingStatement{}, dependents: map[*pendingStatement][]*pendingStatement{},
 	}
@@ -147,17 +148,17 @@ func (x *exchange) applicableStatements(l *friendLink, cut uint64) []*pendingSta
 	}
 
 	for _, next := range candidates {
-		if !x.identity.judge.Passes(friend.StatementTies, t.fits(next)) {
+		if !x.identity.verifier.Passes(friend.StatementTies, t.fits(next)) {
 			t.holdBack(next)
 		}
 	}
 
-	l.lastCheckSize = len(t.byTag) + t.ties
+	l.lastCheckSize = len(t.byTag) + t.groupDeps
 	return slices.DeleteFunc(candidates, func(next *pendingStatement) bool { return next.heldBack })
 }
 
-// tieCheck compares the ties of some statements with the device's copies.
-type tieCheck struct {
+// groupDepCheck compares the group dependencies of some statements with the device's copies.
+type groupDepCheck struct {
 	*env
 	ranges *ranges
 	cuts   *cuts
@@ -166,12 +167,12 @@ type tieCheck struct {
 	cut        uint64
 	series     map[wire.ID]*pendingStatement
 	dependents map[*pendingStatement][]*pendingStatement // the statements that can be applied only together with the key
-	byTag      map[commit.Tag]*variable                  // nil until a tie needs it
-	ties       int                                       // how many ties have been checked
+	byTag      map[commit.Tag]*variable                  // nil until a group dependency needs it
+	groupDeps  int                                       // how many group dependencies have been checked
 }
 
 // holdBack makes a statement wait, together with all statements that depend on it.
-func (t *tieCheck) holdBack(next *pendingStatement) {
+func (t *groupDepCheck) holdBack(next *pendingStatement) {
 	if next.heldBack {
 		return
 	}
@@ -183,37 +184,37 @@ func (t *tieCheck) holdBack(next *pendingStatement) {
 }
 
 // position returns the ledger position up to which a base contains all groups.
-func (t *tieCheck) position(id wire.ID) uint64 {
+func (t *groupDepCheck) position(id wire.ID) uint64 {
 	return max(t.cut, t.shared.byID[id].lineage().Head().Position)
 }
 
 // fits reports whether a statement can be applied without showing part of a group. Only groups after the position of the device's
-// own copy matter. The list of ties is bounded, and Forgotten is the last group that it omits. If that group matters, the
-// statement cannot be checked, and does not fit.
-func (t *tieCheck) fits(next *pendingStatement) bool {
-	ties, position := &next.statement.Ties, t.position(next.statement.Variable)
-	if ties.Last() <= position || !t.shared.movesBase(next) {
+// own copy matter. The list of group dependencies is bounded, and Forgotten is the last group that it omits. If that group
+// matters, the statement cannot be checked, and does not fit.
+func (t *groupDepCheck) fits(next *pendingStatement) bool {
+	groupDeps, position := &next.statement.Ties, t.position(next.statement.Variable)
+	if groupDeps.Last() <= position || !t.shared.movesBase(next) {
 		return true
 	}
 
-	t.ties += len(ties.All)
-	return ties.Forgotten <= position && !slices.ContainsFunc(ties.All, func(tie commit.Tie) bool {
-		return tie.Position > position && !t.isSatisfied(next, tie)
+	t.groupDeps += len(groupDeps.All)
+	return groupDeps.Forgotten <= position && !slices.ContainsFunc(groupDeps.All, func(groupDep commit.Tie) bool {
+		return groupDep.Position > position && !t.isSatisfied(next, groupDep)
 	})
 }
 
-// isSatisfied reports whether the variable of a tie will contain the tie's group if next is applied. That is the case if the
-// device has no copy of the variable, if the copy contains the group, or if the series supplies the group. A copy that a silo is
-// still sending may be older than the group, so it counts as a copy.
-func (t *tieCheck) isSatisfied(next *pendingStatement, tie commit.Tie) bool {
-	v := t.variable(tie.Variable)
+// isSatisfied reports whether the variable that groupDep names will contain that group if next is applied. That is the case
+// if the device has no copy of the variable, if the copy contains the group, or if the series supplies the group. A copy that a
+// silo is still sending may be older than the group, so it counts as a copy.
+func (t *groupDepCheck) isSatisfied(next *pendingStatement, groupDep commit.Tie) bool {
+	v := t.variable(groupDep.Variable)
 	if v == nil || !v.requested && !v.accessDenied { // it may be a new key of a range, which a tag does not reveal
 		return !slices.ContainsFunc(t.ranges.all, func(p *prefix) bool {
-			return (p.confirmed != 0 || t.silo.online()) && commit.FamilyOf(p.id.Kind()) == tie.Family
+			return (p.confirmed != 0 || t.silo.online()) && commit.FamilyOf(p.id.Kind()) == groupDep.Family
 		})
 	}
 
-	if !v.requested || t.position(v.id) >= tie.Position {
+	if !v.requested || t.position(v.id) >= groupDep.Position {
 		return true
 	}
 
@@ -223,10 +224,10 @@ func (t *tieCheck) isSatisfied(next *pendingStatement, tie commit.Tie) bool {
 	}
 
 	t.dependents[other] = append(t.dependents[other], next)
-	return !other.heldBack && other.statement.Head().Position >= tie.Position && grant.Lineage(other.statement.Lineage).Agrees(next.statement.Lineage)
+	return !other.heldBack && other.statement.Head().Position >= groupDep.Position && grant.Lineage(other.statement.Lineage).Agrees(next.statement.Lineage)
 }
 
-func (t *tieCheck) variable(tag commit.Tag) *variable {
+func (t *groupDepCheck) variable(tag commit.Tag) *variable {
 	if t.byTag == nil {
 		t.byTag = make(map[commit.Tag]*variable, len(t.vars.byID))
 		for id, v := range t.vars.byID {
@@ -237,8 +238,8 @@ func (t *tieCheck) variable(tag commit.Tag) *variable {
 	return t.byTag[tag]
 }
 
-// whyHeldBack returns a message that names a statement which is waiting for its ties, or "" if there is none.
-func (x *exchange) whyHeldBack() string {
+// heldBackReason returns a message that names a statement which is waiting for its group dependencies, or "" if there is none.
+func (x *exchange) heldBackReason() string {
 	for _, l := range x.links.all {
 		var first *wire.ID
 		for id, next := range l.series {

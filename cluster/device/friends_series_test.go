@@ -10,24 +10,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-func (s scene) visit(g *guest) {
+func (s scene) visit(g *friendDevice) {
 	s.connect(g)
-	s.rest()
+	s.runUntilIdle()
 	s.disconnect(g)
 }
 
-func (s scene) applyGroup(g *guest, all ...wire.ID) {
+func (s scene) applyGroup(g *friendDevice, all ...wire.ID) {
 	g.drafts = s.addToAll(g.Machine, all...)
 	s.visit(g)
 }
 
-func (s scene) chat(a, b *guest) {
-	s.meet(a, b)
-	s.rest()
-	s.part(a, b)
+func (s scene) chat(a, b *friendDevice) {
+	s.connectPair(a, b)
+	s.runUntilIdle()
+	s.disconnectPair(a, b)
 }
 
-func (s scene) release(g *guest, id wire.ID) {
+func (s scene) release(g *friendDevice, id wire.ID) {
 	delete(g.sights, id)
 	g.Release(id)
 	s.act(g)
@@ -60,13 +60,13 @@ func TestAGroupWithAnUnsharedVariableHoldsUpOnlyItsOwn(t *testing.T) {
 	s := newScene("counter", partyPlan{})
 	s.applyGroup(s.alice, forAll[0], forNobody)
 	s.applyGroup(s.alice, forAll[1], forTwo)
-	s.meet(s.alice, s.bob)
-	s.rest()
+	s.connectPair(s.alice, s.bob)
+	s.runUntilIdle()
 	require.Zero(t, filled(s.bob.Machine, forAll[0], forNobody))
 	require.Equal(t, 2, filled(s.bob.Machine, forAll[1], forTwo))
 
 	s.release(s.bob, forNobody)
-	s.rest()
+	s.runUntilIdle()
 	require.Equal(t, 1, filled(s.bob.Machine, forAll[0]))
 }
 
@@ -88,7 +88,7 @@ func TestAFirstCopyHasTheGroupsThatFriendsHaveBrought(t *testing.T) {
 	t.Parallel()
 	for _, id := range []wire.ID{forAll[1], forNobody} { // from a friend, and from a peer
 		s := newScene("counter", partyPlan{twin: true})
-		twin := s.guests[3]
+		twin := s.friendDevices[3]
 		s.applyGroup(twin, forTwo)
 		s.visit(s.alice)
 		s.release(s.alice, id)
@@ -109,7 +109,7 @@ func TestAPeerPassesOnNoPartOfWhatAFriendHasBrought(t *testing.T) {
 	t.Parallel()
 
 	s := newScene("counter", partyPlan{twin: true})
-	twin := s.guests[3]
+	twin := s.friendDevices[3]
 	twin.f.Unshare(grant.Scope{Variable: forAll[0]})
 	s.release(s.alice, forNobody)
 	s.applyGroup(s.bob, forAll[0], forNobody)
@@ -126,10 +126,10 @@ func TestAPeerPassesOnAGroupThatIsSharedInPart(t *testing.T) {
 	t.Parallel()
 
 	s := newScene("counter", partyPlan{twin: true})
-	twin := s.guests[3]
+	twin := s.friendDevices[3]
 	s.applyGroup(twin, forAll[0], forNobody)
 
-	for s.meet(twin, s.alice); s.happen(); {
+	for s.connectPair(twin, s.alice); s.happen(); {
 		require.NotEqual(t, 1, filled(s.alice.Machine, forAll[0], forNobody))
 	}
 

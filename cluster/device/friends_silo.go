@@ -13,7 +13,7 @@ import (
 
 // Friends.step calls send, which creates at most one request of each requestKind. The host gets the requests from Friends.Take,
 // sends them to the silo, and passes each answer to Friends.Answered. This file also handles the first kind of request, for the
-// certificate, the grants and the bulletin. They are requested in each session, and renewed before they expire.
+// certificate, the grants and the revocation list. They are requested in each session, and renewed before they expire.
 
 // requests asks the silo for grants and statements on behalf of Friends. It also pushes the changes from friends
 // (friends_push.go).
@@ -34,14 +34,14 @@ type requests struct {
 
 // requestState contains the fields of requests that are reset with each session.
 type requestState struct {
-	asks        [requestKinds]*Ask // the requests in flight
-	nextTick    [requestKinds]int  // for each kind, the tick before which no further request is sent
-	lastFailure string             // why the last request failed
+	inFlightByKind [requestKinds]*Ask // the requests in flight
+	nextTick       [requestKinds]int  // for each kind, the tick before which no further request is sent
+	lastFailure    string             // why the last request failed
 
-	renewAt          int64         // when the certificate and all grants are requested again
-	scopes           []grant.Scope // the scopes whose grants must be requested
-	revoked          bool          // there is a new bulletin
-	nextBulletinTick int           // the tick before which a new bulletin is not fetched
+	renewAt             int64         // when the certificate and all grants are requested again
+	scopes              []grant.Scope // the scopes whose grants must be requested
+	revoked             bool          // there is a new revocation list
+	nextRevocationsTick int           // the tick before which a new revocation list is not fetched
 
 	authorRetryTick map[commit.Owner]int // the tick before which the units of an author are not retried
 	blocked         map[*entry]int       // the tick since which an entry has been blocked
@@ -89,7 +89,7 @@ func (rq *requests) changeSession() {
 }
 
 func (rq *requests) idle() bool {
-	return len(rq.scopes) == 0 && !rq.revoked && rq.lastFailure == "" && rq.asks == [requestKinds]*Ask{}
+	return len(rq.scopes) == 0 && !rq.revoked && rq.lastFailure == "" && rq.inFlightByKind == [requestKinds]*Ask{}
 }
 
 func (rq *requests) take() []*Ask {
@@ -98,16 +98,16 @@ func (rq *requests) take() []*Ask {
 	return unsent
 }
 
-// Revoked tells Friends that the silo has a new bulletin.
-func (f *Friends) Revoked() { f.requests.wantBulletin() }
+// Revoked tells Friends that the silo has a new revocation list.
+func (f *Friends) Revoked() { f.requests.wantRevocations() }
 
-func (rq *requests) wantBulletin() { rq.revoked = true }
+func (rq *requests) wantRevocations() { rq.revoked = true }
 
 func (rq *requests) wantGrant(s grant.Scope) { rq.scopes = append(rq.scopes, s) }
 
 func (rq *requests) tick() {
 	if rq.statements.session != 0 {
-		rq.statements.tick(rq.asks[forStatements])
+		rq.statements.tick(rq.inFlightByKind[forStatements])
 		rq.dueWork.pushLater()
 		rq.parkBlocked()
 	}
@@ -119,13 +119,13 @@ func (rq *requests) send() {
 		return
 	}
 
-	for kind, next := range [requestKinds]func() *Ask{rq.askGrants, rq.statements.ask, rq.nextPush} {
-		if rq.asks[kind] != nil || rq.dueWork.ticks < rq.nextTick[kind] {
+	for kind, next := range [requestKinds]func() *Ask{rq.nextGrantsRequest, rq.statements.nextRequest, rq.nextPush} {
+		if rq.inFlightByKind[kind] != nil || rq.dueWork.ticks < rq.nextTick[kind] {
 			continue
 		}
 
 		if a := next(); a != nil {
-			a.kind, a.tick, rq.asks[kind], rq.unsent = requestKind(kind), rq.dueWork.ticks, a, append(rq.unsent, a)
+			a.kind, a.tick, rq.inFlightByKind[kind], rq.unsent = requestKind(kind), rq.dueWork.ticks, a, append(rq.unsent, a)
 		}
 	}
 }
@@ -140,7 +140,7 @@ func (rq *requests) handleAnswer(a *Ask, answer friend.Answer, err error) {
 	r := &a.Request
 
 	// Ignore the answer to a request of an earlier session.
-	if rq.asks[a.kind] != a || rq.statements.session != rq.silo.number {
+	if rq.inFlightByKind[a.kind] != a || rq.statements.session != rq.silo.number {
 		return
 	}
 
@@ -149,7 +149,7 @@ func (rq *requests) handleAnswer(a *Ask, answer friend.Answer, err error) {
 		err = errors.New("the silo's answer does not match the request")
 	}
 
-	rq.asks[a.kind], rq.lastFailure = nil, ""
+	rq.inFlightByKind[a.kind], rq.lastFailure = nil, ""
 	rq.out.wake()
 
 	// A failed request gets zero results. Their outcome is friend.Again, so each item of the request is sent again after the
@@ -186,8 +186,8 @@ func (rq *requests) close(cause error) {
 	}
 }
 
-// askGrants returns the next request for grants, a certificate or a bulletin, or nil if none is due.
-func (rq *requests) askGrants() *Ask {
+// nextGrantsRequest returns the next request for grants, a certificate or a revocation list, or nil if none is due.
+func (rq *requests) nextGrantsRequest() *Ask {
 	if rq.statements.closed != nil {
 		rq.scopes, rq.revoked = nil, false
 		return nil
@@ -205,7 +205,7 @@ func (rq *requests) askGrants() *Ask {
 	if renews || len(rq.scopes) > 0 {
 		n := min(len(rq.scopes), friend.MaxScopes)
 		r.Key, r.Scopes, rq.scopes = grant.NewSigner(rq.identity.scheme, rq.identity.stored.Seed).Public, rq.scopes[:n:n], rq.scopes[n:]
-	} else if !rq.revoked || rq.dueWork.ticks < rq.nextBulletinTick {
+	} else if !rq.revoked || rq.dueWork.ticks < rq.nextRevocationsTick {
 		return nil
 	}
 
@@ -213,21 +213,21 @@ func (rq *requests) askGrants() *Ask {
 	return &Ask{Request: r}
 }
 
-// handleGrants handles the answer to a request from askGrants. An answer without an authority (the cluster's public key) stands
-// for a failed request, and causes everything to be requested again. The next renewal is due after a quarter of the certificate's
-// lifetime, or after renewInterval if that is sooner.
+// handleGrants handles the answer to a request from nextGrantsRequest. An answer without an authority (the cluster's public key)
+// stands for a failed request, and causes everything to be requested again. The next renewal is due after a quarter of the
+// certificate's lifetime, or after renewInterval if that is sooner.
 func (rq *requests) handleGrants(r *friend.Request, a *friend.Answer) {
 	now := rq.clock.now()
-	bulletin, err := grant.DecodeBulletin(grant.Body(a.Bulletin))
+	revocationList, err := grant.DecodeBulletin(grant.Body(a.Bulletin))
 	if err != nil || len(a.Authority) == 0 {
 		rq.renewAt, rq.nextTick[forGrants] = 0, rq.dueWork.ticks+retryTicks
 		return
 	}
 
-	rq.identity.setAuthority(a, bulletin)
+	rq.identity.setAuthority(a, revocationList)
 
-	// All devices fetch each bulletin. So the longer the bulletin is, the less often they fetch it.
-	rq.nextBulletinTick = rq.dueWork.ticks + len(bulletin.Revocations)
+	// All devices fetch each revocation list. So the longer the list is, the less often they fetch it.
+	rq.nextRevocationsTick = rq.dueWork.ticks + len(revocationList.Revocations)
 	if cert, err := grant.DecodeCertificate(grant.Body(a.Certificate)); err == nil && len(r.Key) > 0 {
 		rq.identity.setCertificate(a.Certificate)
 		if now >= rq.renewAt {
@@ -255,9 +255,9 @@ func (rq *requests) handleGrants(r *friend.Request, a *friend.Answer) {
 	rq.reviewGrants(now)
 }
 
-// reviewGrants requests the statements that are missing, and requests again the grants that the bulletin has revoked.
+// reviewGrants requests the statements that are missing, and requests again the grants that the revocation list has revoked.
 func (rq *requests) reviewGrants(now int64) {
-	if rq.identity.judge.Revoked(rq.identity.certificate) {
+	if rq.identity.verifier.Revoked(rq.identity.certificate) {
 		rq.renewAt, rq.nextTick[forGrants] = 0, rq.dueWork.ticks+1
 	}
 
@@ -271,7 +271,7 @@ func (rq *requests) reviewGrants(now int64) {
 		}
 
 		for i, g := range rq.identity.grants {
-			if g.Scope.Covers(v.id) && rq.identity.judge.Allows(rq.identity.grants[i:i+1], v.id, false, now) < 0 && !slices.Contains(rq.scopes, g.Scope) {
+			if g.Scope.Covers(v.id) && rq.identity.verifier.Allows(rq.identity.grants[i:i+1], v.id, false, now) < 0 && !slices.Contains(rq.scopes, g.Scope) {
 				rq.scopes, rq.nextTick[forGrants] = append(rq.scopes, g.Scope), max(rq.nextTick[forGrants], rq.dueWork.ticks+1)
 			}
 		}

@@ -78,8 +78,8 @@ func TestFriendsHistories(t *testing.T) {
 				p, err := playParty(*firstSeed+n-1, subjects, partyPlan{})
 				if err != nil {
 					failures.Add(1)
-					_, told := playParty(*firstSeed+n-1, subjects, partyPlan{told: true})
-					t.Error(cmp.Or(told, err))
+					_, verboseErr := playParty(*firstSeed+n-1, subjects, partyPlan{verbose: true})
+					t.Error(cmp.Or(verboseErr, err))
 				}
 
 				changes.Add(uint64(len(p.events)))
@@ -106,7 +106,7 @@ func TestRareHistoriesOfFriends(t *testing.T) {
 		"a refused group begins with a change that was signed twice": 47715,
 		"a peer's group has a key that the silo has only named":      8981,
 	} {
-		if _, err := playParty(seed, slices.Concat(plain(), drafted()), partyPlan{told: true}); err != nil {
+		if _, err := playParty(seed, slices.Concat(plain(), drafted()), partyPlan{verbose: true}); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -13,9 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The method received sees each message from the silo before the Machine does, and marks variables as outdated. requests.send calls
-// ask to build a request for those variables, and the answer goes to handleAnswer. Meanwhile holdsBase keeps the variables from
-// settling. Finally, apply joins a statement's state into the base, whether the statement came from the silo or from a friend.
+// The method received sees each message from the silo before the Machine does, and marks variables as outdated. requests.send
+// calls nextRequest to build a request for those variables, and the answer goes to handleAnswer. Meanwhile holdsBase keeps the
+// variables from settling. Finally, apply joins a statement's state into the base, whether the statement came from the silo or
+// from a friend.
 //
 // The invariant is that a variable shows changes from friends only while its statement counts everything that its base contains.
 // Otherwise a change could be shown twice, in the base and in the layer. A wait for a statement may time out
@@ -166,12 +167,12 @@ func (st *statements) requireFreshStatement(id wire.ID) {
 	}
 }
 
-// markTiedOutdated requests new statements for the variables that s is tied to, if their statements are older than the tie.
-// Without the new statements, no friend would accept s. The silo may send no delta for such a variable, because a group may have
-// added nothing to it.
-func (st *statements) markTiedOutdated(s *friend.Statement) {
-	for _, tie := range s.Ties.All {
-		if c := st.shared.byTag[tie.Variable]; c.lineage() != nil && !c.requestInFlight && c.latest().lineage().Head().Position < tie.Position {
+// markGroupDepsOutdated requests new statements for the variables that a group has changed together with the variable of s, if
+// their statements are older than that group. Without the new statements, no friend would accept s. The silo may send no delta for
+// such a variable, because a group may have added nothing to it.
+func (st *statements) markGroupDepsOutdated(s *friend.Statement) {
+	for _, groupDep := range s.Ties.All {
+		if c := st.shared.byTag[groupDep.Variable]; c.lineage() != nil && !c.requestInFlight && c.latest().lineage().Head().Position < groupDep.Position {
 			st.markOutdated(c.id)
 		}
 	}
@@ -222,7 +223,7 @@ func (st *statements) baseMoved(v *variable, delta []byte) {
 	if c == nil || bytes.Equal(delta, c.stated.State) {
 		return
 	}
-	if !c.unknownChanges && st.identity.judge.Passes(friend.LooseBase, c.statement != nil && v.covers(c.stated.State, delta)) {
+	if !c.unknownChanges && st.identity.verifier.Passes(friend.LooseBase, c.statement != nil && v.covers(c.stated.State, delta)) {
 		return
 	}
 
@@ -242,14 +243,15 @@ func (st *statements) baseMoved(v *variable, delta []byte) {
 func (st *statements) baseDropped(v *variable) {
 	if c := st.shared.byID[v.id]; c != nil {
 		st.shared.forget(c)
-		st.links.askAgain()
+		st.links.scheduleInventories()
 	}
 	st.vars.setFriendChanges(v, 0)
 }
 
-// ask returns the next request for statements, or nil if none is due. For each variable it sends the hash of the base joined with
-// the staged deltas. If the silo's state has that hash, the answer omits the state, and handleAnswer gets it from Ask.states.
-func (st *statements) ask() *Ask {
+// nextRequest returns the next request for statements, or nil if none is due. For each variable it sends the hash of the base
+// joined with the staged deltas. If the silo's state has that hash, the answer omits the state, and handleAnswer gets it from
+// Ask.states.
+func (st *statements) nextRequest() *Ask {
 	if len(st.outdated) == 0 {
 		return nil
 	}
@@ -291,7 +293,7 @@ func (st *statements) ask() *Ask {
 	return a
 }
 
-// handleAnswer handles the answer to a request from ask.
+// handleAnswer handles the answer to a request from nextRequest.
 func (st *statements) handleAnswer(a *Ask, results []friend.Result) {
 	for i, c := range a.variables {
 		v := st.vars.byID[c.id]
@@ -305,7 +307,7 @@ func (st *statements) handleAnswer(a *Ask, results []friend.Result) {
 				result.State = a.states[i]
 			}
 
-			st.markTiedOutdated(s)
+			st.markGroupDepsOutdated(s)
 			if !st.applyFromSilo(v, &pendingStatement{Stated: friend.Stated{Statement: result.Signed, State: result.State}, statement: s}) {
 				result = friend.Result{Outcome: friend.Again}
 				c.retry = st.dueWork.ticks + 1

@@ -9,7 +9,7 @@ import (
 )
 
 // operation returns a random one for a variable; nil if the device makes none now.
-func (p *party) operation(g *guest, id wire.ID) ([]byte, event) {
+func (p *party) operation(g *friendDevice, id wire.ID) ([]byte, event) {
 	if g.Presume(id) {
 		p.act(g)
 	}
@@ -25,7 +25,7 @@ func (p *party) operation(g *guest, id wire.ID) ([]byte, event) {
 
 func (p *party) someThing() wire.ID { return partyThings[max(0, p.r.IntN(8)-4)] }
 
-func (p *party) change(g *guest, id wire.ID) {
+func (p *party) change(g *friendDevice, id wire.ID) {
 	op, e := p.operation(g, id)
 	if op == nil {
 		return
@@ -38,7 +38,7 @@ func (p *party) change(g *guest, id wire.ID) {
 	}
 }
 
-func (p *party) draft(g *guest, made ids, records ...Record) {
+func (p *party) draft(g *friendDevice, made ids, records ...Record) {
 	p.act(g)
 	if p.plan.stormy && p.r.IntN(10) == 0 {
 		p.say("that will be denied")
@@ -70,10 +70,10 @@ type revocation struct {
 
 func (p *party) revoke(name string, subject grant.Subject) {
 	p.say("the grants of %s end", name)
-	p.bulletin = p.bulletin.Revoke(subject, p.now)
-	p.revocations, p.shaken = append(p.revocations, revocation{name, p.bulletin.Serial}), true
+	p.revocationList = p.revocationList.Revoke(subject, p.now)
+	p.revocations, p.shaken = append(p.revocations, revocation{name, p.revocationList.Serial}), true
 
-	for _, g := range p.guests {
+	for _, g := range p.friendDevices {
 		if g.principal == name {
 			p.disconnect(g)
 		} else if g.visit != nil {
@@ -107,7 +107,7 @@ func (p *party) storm() {
 }
 
 func (p *party) step() {
-	g, other := pick(p.r, p.guests), pick(p.r, p.guests)
+	g, other := pick(p.r, p.friendDevices), pick(p.r, p.friendDevices)
 	switch n := p.r.IntN(100); {
 	case n < 36 && g.drafts != nil:
 		p.sync(g)
@@ -124,9 +124,9 @@ func (p *party) step() {
 	case n < 56:
 		p.disconnect(g)
 	case n < 70:
-		p.meet(g, other)
+		p.connectPair(g, other)
 	case n < 74:
-		p.part(g, other)
+		p.disconnectPair(g, other)
 	case n < 77:
 		p.crash(g)
 	case n < 80 && p.plan.stormy:
@@ -148,7 +148,7 @@ func (p *party) step() {
 	}
 }
 
-func (g *guest) shows(all ...wire.ID) (shown ids) {
+func (g *friendDevice) shows(all ...wire.ID) (shown ids) {
 	for _, id := range all {
 		if s := g.sights[id]; s != nil {
 			shown |= s.ids
@@ -158,14 +158,14 @@ func (g *guest) shows(all ...wire.ID) (shown ids) {
 	return shown
 }
 
-// picnic checks that two friends get all of each other without a silo, and that one of them hands all in.
+// picnic checks that two friends get all of each other without a silo, and that one of them pushes all.
 func (p *party) picnic() {
-	for _, g := range p.guests {
+	for _, g := range p.friendDevices {
 		p.disconnect(g)
 	}
 
-	p.meet(p.alice, p.bob)
-	p.rest()
+	p.connectPair(p.alice, p.bob)
+	p.runUntilIdle()
 	var ready []wire.ID // a first fetch that was cut off needs the silo
 	for _, id := range partyThings[:3] {
 		if p.alice.sights[id] != nil && p.bob.sights[id] != nil || !p.alice.Asked(id) && p.bob.sights[id] != nil {
@@ -183,21 +183,21 @@ func (p *party) picnic() {
 
 	p.shaken = hindered
 	p.connect(p.bob)
-	p.rest()
+	p.runUntilIdle()
 	p.require(p.bob.Count() == 0, "%d changes wait at bob, who is online", p.bob.Count())
 	p.require(his&^p.applied == 0 || hindered, "bob has not pushed %b", his&^p.applied)
 }
 
 // finish lets all arrive, and checks that everybody has the same, with each change once.
 func (p *party) finish() {
-	for _, g := range p.guests {
+	for _, g := range p.friendDevices {
 		p.connect(g)
 	}
 
-	p.rest()
+	p.runUntilIdle()
 	var final ids
 	for _, id := range partyThings {
-		p.judgeAtRest(id)
+		p.checkWhenIdle(id)
 		final |= p.states[id].ids
 	}
 
@@ -206,14 +206,14 @@ func (p *party) finish() {
 		p.require(final&group.members == 0 || final&group.members == group.members, "a part of the group %b is applied", group.members)
 	}
 
-	for _, g := range p.guests {
+	for _, g := range p.friendDevices {
 		if p.trusts(g) {
-			p.isAtRest(g, final)
+			p.checkConverged(g, final)
 		}
 	}
 }
 
-func (p *party) isAtRest(g *guest, final ids) {
+func (p *party) checkConverged(g *friendDevice, final ids) {
 	p.require(g.Count() == 0 && g.logs.bytes == 0 && g.f.relay.total == 0 && len(g.f.units.all) == 0, "%s still has %d changes", g.name, g.Count())
 	refused := refusedIDs(&simDevice{Machine: g.Machine})
 	p.require(refused == g.made&p.denied && g.made&^refused&^final == 0,

@@ -17,7 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// scene is a party whose steps a test chooses. The oracle judges all but the elements, which the test reads itself.
+// scene is a party whose steps a test chooses. The oracle checks all but the elements, which the test reads itself.
 type scene struct{ *party }
 
 func newScene(kind string, plan partyPlan) scene {
@@ -41,24 +41,24 @@ func (s scene) op(a action) []byte {
 	return trace(0, s.subject.operation(s.subject.lattice().New(), a))
 }
 
-func (s scene) do(g *guest, id wire.ID, a action) {
+func (s scene) do(g *friendDevice, id wire.ID, a action) {
 	g.drafts = []Record{must(g.Make(id, s.op(a)))}
 	s.act(g)
 	s.drain()
 }
 
-func (s scene) read(g *guest) reading {
+func (s scene) read(g *friendDevice) reading {
 	return s.subject.read(must(g.Read(forAll[0])).(*tracedState).inner)
 }
 
 func (s scene) atSilo(id wire.ID) string { return s.subject.read(s.states[id].inner).elements }
 
-func (s scene) signed(o commit.Opening, id wire.ID, a action, needs ...friend.Need) [][]byte {
+func (s scene) signed(o commit.Opening, id wire.ID, a action, deps ...friend.Need) [][]byte {
 	c, _ := s.firstChange(o, id, s.op(a))
-	return s.byMallory(s.mallory.f.identity.stored.Certificate, s.mallory.f.identity.signed, c, needs...)
+	return s.byMallory(s.mallory.f.identity.stored.Certificate, s.mallory.f.identity.signed, c, deps...)
 }
 
-func (s scene) tellBob(m friend.Message) { s.deliver(s.meet(s.mallory, s.bob), m) }
+func (s scene) tellBob(m friend.Message) { s.deliver(s.connectPair(s.mallory, s.bob), m) }
 
 func TestAFriendTakesAQuarterOfTheRoom(t *testing.T) {
 	t.Parallel()
@@ -70,7 +70,7 @@ func TestAFriendTakesAQuarterOfTheRoom(t *testing.T) {
 	require.InDelta(t, maxBytes/4/noStatementCost, s.bob.Count(), 1)
 	require.Len(t, s.bob.Held("v"), s.bob.Count()+2, "a change that exceeded the capacity must not create a variable")
 
-	s.meet(s.alice, s.bob)
+	s.connectPair(s.alice, s.bob)
 	s.do(s.alice, forAll[0], adding(1))
 	s.do(s.bob, forAll[0], adding(2))
 	require.Equal(t, "[1 2]", s.read(s.bob).elements)
@@ -85,12 +85,12 @@ func TestManyChangesTravelInSeveralMessages(t *testing.T) {
 		s.do(s.alice, forAll[0], action{})
 	}
 
-	s.meet(s.alice, s.bob)
+	s.connectPair(s.alice, s.bob)
 	s.drain()
 	require.EqualValues(t, n, s.read(s.bob).sum)
 
 	s.connect(s.bob)
-	s.rest()
+	s.runUntilIdle()
 	require.EqualValues(t, 3, s.ledger.Pos(), "the changes of a request share an entry")
 	require.EqualValues(t, n, s.read(s.alice).sum)
 	require.Zero(t, s.alice.Count())
@@ -106,7 +106,7 @@ func TestAFriendsWriteFromTheFutureDoesNotWinForEver(t *testing.T) {
 	s.tellBob(friend.Message{Units: early})
 	s.now += int64(time.Minute)
 	s.do(s.alice, forAll[0], adding(2))
-	s.meet(s.alice, s.bob)
+	s.connectPair(s.alice, s.bob)
 	s.drain()
 	require.Equal(t, map[int]int{0: 2}, s.read(s.bob).winners)
 }
@@ -120,7 +120,7 @@ func TestTwoVersionsOfAChangeMisleadNoRemoval(t *testing.T) {
 	s.do(s.bob, forAll[0], removing(1))
 	s.notarise("mallory", friend.Request{Units: s.signed(o, forAll[0], adding(2))})
 	s.connect(s.bob)
-	s.rest()
+	s.runUntilIdle()
 	require.Equal(t, "[2]", s.atSilo(forAll[0]))
 	require.Equal(t, "[2]", s.read(s.bob).elements)
 }
@@ -178,10 +178,10 @@ func TestAStatementOfAnotherHistoryIsIgnored(t *testing.T) {
 
 func TestWhatFriendsHaveSentLeavesTheStore(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(*guest){
-		"release":    func(g *guest) { g.Release(forAll[0]) },
-		"start over": func(g *guest) { g.StartOver() },
-		"no friends": func(g *guest) {
+	for name, end := range map[string]func(*friendDevice){
+		"release":    func(g *friendDevice) { g.Release(forAll[0]) },
+		"start over": func(g *friendDevice) { g.StartOver() },
+		"no friends": func(g *friendDevice) {
 			g.Machine = New(g.config)
 			for _, key := range slices.Sorted(maps.Keys(g.disk)) {
 				ok(g.Load(key, g.disk[key]))

@@ -9,10 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file finds the needs (dependencies) of edits to variables that hold texts and lists, for friends_needs.go and
-// friends_admit.go. The id of a character names its writer, but not the change that inserted it. So unitIndex records which
-// pending change has inserted which characters. An edit that builds on those characters needs that change, as if it had observed
-// its dots.
+// This file finds the dependencies of edits to variables that hold texts and lists, for friends_needs.go and friends_admit.go. The
+// id of a character names its writer, but not the change that inserted it. So unitIndex records which pending change has inserted
+// which characters. An edit that builds on those characters depends on that change, as if it had observed its dots.
 
 // textWriter is the name under which a device inserts characters into one variable.
 type textWriter struct {
@@ -66,8 +65,8 @@ func (us *unitIndex) earlierInsertions(mem member) []insertion {
 	})
 }
 
-// awaitsReacquired reports whether a change in a log must wait for a friend's insertion that it builds on, and that the device
-// had abandoned and has received again. The friend's unit is now the later of the two, and may claim to need the local change. To
+// awaitsReacquired reports whether a change in a log must wait for a friend's insertion that it builds on, and that the device had
+// abandoned and has received again. The friend's unit is now the later of the two, and may claim to depend on the local change. To
 // avoid a deadlock, the local change waits only while some friend's unit can be pushed, and for at most abandonTicks.
 func (us *unitIndex) awaitsReacquired(mem member) bool {
 	local := mem.unit

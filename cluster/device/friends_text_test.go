@@ -33,7 +33,7 @@ func TestAFriendTypesOnlyInItsOwnName(t *testing.T) {
 	for i, op := range [][]byte{typedAs("mallory"), typedAs("alice"), typedAs(""), trace(0, ahead.Append(nil))} {
 		for _, off := range []mutations.Switch{false, true} {
 			s := textScene()
-			s.bob.f.identity.judge.Faults[friend.UnitAdmission] = off
+			s.bob.f.identity.verifier.Faults[friend.UnitAdmission] = off
 			c, _ := s.firstChange(s.newOpening(), forAll[0], op)
 			s.tellBob(friend.Message{Units: s.byMallory(s.mallory.f.identity.stored.Certificate, s.mallory.f.identity.signed, c)})
 			require.Equal(t, i == 0 || off.On(), s.bob.Count() == 1, i)
@@ -45,7 +45,7 @@ func TestASecretPenGoesToNoFriend(t *testing.T) {
 	t.Parallel()
 	for _, principal := range []string{"alice", ""} {
 		s := textScene()
-		s.meet(s.alice, s.bob)
+		s.connectPair(s.alice, s.bob)
 		s.alice.drafts = []Record{must(s.alice.Make(forAll[0], typedAs(principal)))}
 		s.act(s.alice)
 		s.drain()
@@ -59,23 +59,23 @@ func TestAnEditWaitsForAFriendsChangeThatHasComeBack(t *testing.T) {
 	for _, jammed := range []string{"", "alice"} {
 		s := textScene()
 		text := crdt.NewText()
-		s.meet(s.alice, s.bob)
+		s.connectPair(s.alice, s.bob)
 
-		for i, g := range []*guest{s.alice, s.bob} {
+		for i, g := range []*friendDevice{s.alice, s.bob} {
 			op := must(text.Splice(crdt.NewPen(g.principal, 7, 0).Draft(), i, 0, "x")).Append(nil)
 			g.drafts = []Record{must(g.Make(forAll[0], trace(0, op)))}
 			s.act(g)
 			s.drain()
 		}
 
-		s.part(s.alice, s.bob)
+		s.disconnectPair(s.alice, s.bob)
 		s.bob.f.units.abandon(func(*unit) bool { return true })
 		s.act(s.bob)
 		require.Equal(t, 1, s.bob.Count())
 
-		s.meet(s.alice, s.bob)
+		s.connectPair(s.alice, s.bob)
 		s.drain()
-		s.part(s.alice, s.bob)
+		s.disconnectPair(s.alice, s.bob)
 		require.Equal(t, 2, s.bob.Count())
 
 		s.jammed = "alice"
@@ -88,7 +88,7 @@ func TestAnEditWaitsForAFriendsChangeThatHasComeBack(t *testing.T) {
 
 		require.True(t, s.states[forAll[0]].inner.Empty())
 		s.jammed = jammed
-		s.rest()
+		s.runUntilIdle()
 		require.Equal(t, jammed == "", must(crdt.DecodeText(s.states[forAll[0]].inner.State())).Value() == "xx")
 		require.Zero(t, s.bob.Count(), "it does not wait for ever")
 	}

@@ -19,12 +19,12 @@ import (
 // A unit either comes from a friend or is local, which means that it consists of entries in this device's logs. The device signs
 // a local unit when it is about to send it to a friend.
 type unit struct {
-	members     []member
-	order       uint64   // the order in which the device has shown the units
-	position    uint64   // in the store
-	excess      []excess // the dots that it has observed beyond its signed needs
-	excessKnown bool     // excess has been computed
-	persisted   bool     // see relay.persistPartialGroup
+	members        []member
+	order          uint64         // the order in which the device has shown the units
+	position       uint64         // in the store
+	uncovered      []uncoveredRun // the dots that it has observed beyond its signed dependencies
+	uncoveredKnown bool           // uncovered has been computed
+	persisted      bool           // see relay.persistPartialGroup
 	friend.Carried
 
 	footprints [][]crdt.Footprint // cached for its first members; see unitIndex.footprints
@@ -32,8 +32,8 @@ type unit struct {
 
 	*friend.Opened // nil for a local unit; the remaining fields apply only to a friend's unit
 	owner          commit.Owner
-	turn           uint64
-	unknown        map[commit.Tag]bool // variables of its needs that the device lacked when it arrived; silos check those needs
+	ordinal        uint64
+	unknown        map[commit.Tag]bool // variables of its dependencies that the device lacked when it arrived; silos check those dependencies
 	counted        bool                // the silo has reported it as counted; it is kept until statements contain it
 	abandoned      bool                // the next sweep removes it
 }
@@ -248,7 +248,7 @@ func (us *unitIndex) load(position uint64, value []byte) error {
 	return err
 }
 
-// unsign drops the signatures of the local units, so that they are signed again, because their grants or their needs have
+// unsign drops the signatures of the local units, so that they are signed again, because their grants or their dependencies have
 // changed.
 func (us *unitIndex) unsign() {
 	for _, u := range us.all {
@@ -258,7 +258,7 @@ func (us *unitIndex) unsign() {
 	}
 }
 
-// abandon marks the friends' units for which match returns true. The next sweep drops them, together with the units that need
+// abandon marks the friends' units for which match returns true. The next sweep drops them, together with the units that depend on
 // them.
 func (us *unitIndex) abandon(match func(*unit) bool) {
 	for _, u := range us.all {
@@ -293,8 +293,8 @@ func (us *unitIndex) forgetDeclines() {
 	maps.DeleteFunc(us.declined, func(_ sequenceID, d decline) bool { return !d.final })
 }
 
-// overtakes reports whether pushing u now would overtake an earlier change that u follows or needs, and that the device has yet
-// to push. inRequest contains the units in the same request, which are not overtaken.
+// overtakes reports whether pushing u now would overtake an earlier change that u follows or depends on, and that the device has
+// yet to push. inRequest contains the units in the same request, which are not overtaken.
 func (us *unitIndex) overtakes(u *unit, inRequest map[*unit]bool) bool {
 	isUnpushed := func(s sequenceID, number uint64) bool {
 		earlier := us.find(s, func(mem member) bool { return mem.Number >= number })

@@ -69,31 +69,31 @@ type partyPlan struct {
 	maxBytes  int
 	narrow    bool // Bob shares keys, where the others share their prefix
 	tangled   bool // many groups are applied at once
-	told      bool
+	verbose   bool
 }
 
 // party is the devices of three principals, the real ledger and notary, and the links between them. Its world is only the oracle.
 type party struct {
 	*world
 	plan                partyPlan
-	guests              []*guest
-	alice, bob, mallory *guest
+	friendDevices       []*friendDevice
+	alice, bob, mallory *friendDevice
 	cables              []*cable
 	due                 []func()
 
-	authority grant.Signer
-	bulletin  grant.Bulletin
-	states    map[wire.ID]*tracedState
-	owns      map[wire.ID][]byte
-	cut       *Cut   // nil before the first group
-	banned    bool   // Mallory gets no more grants for forAll
-	steady    bool   // nothing fails
-	jammed    string // the author whose entries always fail when a friend hands them in
+	authority      grant.Signer
+	revocationList grant.Bulletin
+	states         map[wire.ID]*tracedState
+	owns           map[wire.ID][]byte
+	cut            *Cut   // nil before the first group
+	banned         bool   // Mallory gets no more grants for forAll
+	steady         bool   // nothing fails
+	jammed         string // the author whose entries always fail when a friend pushes them
 
 	partyTruth
 }
 
-type guest struct {
+type friendDevice struct {
 	*Machine
 	f               *Friends
 	name, principal string
@@ -119,14 +119,14 @@ type visit struct {
 // cable is one direction of a connection.
 type cable struct {
 	id       PeerID
-	from, to *guest
+	from, to *friendDevice
 	queue    []func()
 }
 
 func newParty(seed uint64, s *subject, plan partyPlan) *party {
 	w := &world{r: rand.New(rand.NewPCG(seed, 18)), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano(), subject: s, lattice: traced{s.lattice()}}
 	p := &party{
-		world: w, plan: plan, authority: grant.NewSigner(modelScheme{}, []byte("silos")), bulletin: grant.Bulletin{Serial: 1},
+		world: w, plan: plan, authority: grant.NewSigner(modelScheme{}, []byte("silos")), revocationList: grant.Bulletin{Serial: 1},
 		states: map[wire.ID]*tracedState{}, owns: map[wire.ID][]byte{}, partyTruth: partyTruth{ideals: map[ids]ideal{}},
 	}
 
@@ -146,7 +146,7 @@ func (p *party) gather() {
 	}
 
 	p.steady = true
-	for _, g := range p.guests {
+	for _, g := range p.friendDevices {
 		p.connect(g)
 		p.drain()
 		p.disconnect(g)
@@ -156,9 +156,9 @@ func (p *party) gather() {
 	p.steady = false
 }
 
-func (p *party) invite(name, principal string) *guest {
-	g := &guest{name: name, principal: principal, disk: map[string][]byte{}}
-	p.guests = append(p.guests, g)
+func (p *party) invite(name, principal string) *friendDevice {
+	g := &friendDevice{name: name, principal: principal, disk: map[string][]byte{}}
+	p.friendDevices = append(p.friendDevices, g)
 	p.open(g)
 
 	for _, id := range partyThings {
@@ -183,7 +183,7 @@ func (p *party) mayRead(principal string, id wire.ID) bool {
 	return p.mayWrite(principal, id) || p.plan.peeks
 }
 
-func (p *party) open(g *guest) {
+func (p *party) open(g *friendDevice) {
 	g.Machine = New(Config{
 		Kinds: map[string]wire.Kind{"v": wire.NewVariable("v", wire.VariableKind{Lattice: p.lattice})},
 		Now:   func() int64 { return p.now }, Random: p.r.Uint64, Keep: 1 << 62, MaxPending: 1 << 20, Peers: true,
@@ -198,13 +198,13 @@ func (p *party) open(g *guest) {
 
 	g.Start()
 	g.f.Start()
-	g.knows = g.f.identity.judge.Bulletin.Serial
+	g.knows = g.f.identity.verifier.Bulletin.Serial
 	g.sights = map[wire.ID]*sight{}
 	p.act(g)
 	p.look(g, partyThings)
 }
 
-func (p *party) cable(from *guest, id PeerID) *cable {
+func (p *party) cable(from *friendDevice, id PeerID) *cable {
 	for _, c := range p.cables {
 		if c.from == from && c.id == id {
 			return c
@@ -215,7 +215,7 @@ func (p *party) cable(from *guest, id PeerID) *cable {
 }
 
 // act does what a device asks for, and checks what it shows and sends.
-func (p *party) act(g *guest) {
+func (p *party) act(g *friendDevice) {
 	effects := g.Take()
 	ofFriends := g.f.Take()
 	if len(effects.Records) > 0 {
@@ -244,7 +244,7 @@ func (p *party) act(g *guest) {
 
 	p.look(g, effects.Changed)
 	for _, id := range ofFriends.Ended {
-		p.part(g, p.cable(g, id).to)
+		p.disconnectPair(g, p.cable(g, id).to)
 	}
 }
 
@@ -252,8 +252,8 @@ func (p *party) deliverToPeer(c *cable, m Message) {
 	err := c.to.Receive(c.id, m)
 	p.act(c.to)
 	if errors.Is(err, errStatementArrived) {
-		p.part(c.from, c.to)
-		p.meet(c.from, c.to)
+		p.disconnectPair(c.from, c.to)
+		p.connectPair(c.from, c.to)
 	} else {
 		ok(err)
 	}
@@ -261,7 +261,7 @@ func (p *party) deliverToPeer(c *cable, m Message) {
 
 // say tells the story only of a history that is played again, because it has failed.
 func (p *party) say(format string, args ...any) {
-	if p.plan.told {
+	if p.plan.verbose {
 		p.world.say(format, args...)
 	}
 }
@@ -278,11 +278,11 @@ func (p *party) deliver(c *cable, m friend.Message) {
 	p.act(c.to)
 	if err != nil {
 		p.require(c.from == p.mallory && p.plan.dishonest, "%s blames the honest %s: %v", c.to.name, c.from.name, err)
-		p.part(c.from, c.to)
+		p.disconnectPair(c.from, c.to)
 	}
 }
 
-func (p *party) sync(g *guest) {
+func (p *party) sync(g *friendDevice) {
 	write(g.disk, append(g.relaxed, g.drafts)...)
 	g.Stored(min(1, len(g.drafts)))
 	g.made |= g.drafted
@@ -292,12 +292,12 @@ func (p *party) sync(g *guest) {
 	p.act(g)
 }
 
-func (p *party) crash(g *guest) {
+func (p *party) crash(g *friendDevice) {
 	p.say("%s crashes", g.name)
 	p.disconnect(g)
 
-	for _, other := range p.guests {
-		p.part(g, other)
+	for _, other := range p.friendDevices {
+		p.disconnectPair(g, other)
 	}
 
 	write(g.disk, g.relaxed[:p.r.IntN(len(g.relaxed)+1)]...)
@@ -307,7 +307,7 @@ func (p *party) crash(g *guest) {
 	p.open(g)
 }
 
-func (p *party) connect(g *guest) {
+func (p *party) connect(g *friendDevice) {
 	if g.visit == nil {
 		p.say("%s connects", g.name)
 		g.Past()
@@ -318,7 +318,7 @@ func (p *party) connect(g *guest) {
 	}
 }
 
-func (p *party) disconnect(g *guest) {
+func (p *party) disconnect(g *friendDevice) {
 	if g.visit != nil {
 		p.say("%s loses its session", g.name)
 		g.visit = nil
@@ -327,8 +327,8 @@ func (p *party) disconnect(g *guest) {
 	}
 }
 
-// meet returns the cable from a to b; nil if they do not admit each other.
-func (p *party) meet(a, b *guest) *cable {
+// connectPair returns the cable from a to b; nil if they do not admit each other.
+func (p *party) connectPair(a, b *friendDevice) *cable {
 	if i := slices.IndexFunc(p.cables, func(c *cable) bool { return c.from == a && c.to == b }); i >= 0 {
 		return p.cables[i]
 	}
@@ -344,13 +344,13 @@ func (p *party) meet(a, b *guest) *cable {
 	there := &cable{id: p.met, from: a, to: b}
 	p.cables = append(p.cables, there, &cable{id: p.met, from: b, to: a})
 
-	greet := func(g *guest, who *grant.Certificate) {
+	greet := func(g *friendDevice, cert *grant.Certificate) {
 		if a.principal == b.principal {
 			g.Meet(p.met)
-			who = nil
+			cert = nil
 		}
 
-		g.f.Meet(p.met, who)
+		g.f.Meet(p.met, cert)
 		p.act(g)
 	}
 
@@ -359,7 +359,7 @@ func (p *party) meet(a, b *guest) *cable {
 	return there
 }
 
-func (p *party) part(a, b *guest) {
+func (p *party) disconnectPair(a, b *friendDevice) {
 	p.cables = slices.DeleteFunc(p.cables, func(c *cable) bool {
 		between := c.from == a && c.to == b || c.from == b && c.to == a
 		if between {
@@ -374,7 +374,7 @@ func (p *party) part(a, b *guest) {
 // happen has one thing happen that is due, and reports whether there was any.
 func (p *party) happen() bool {
 	due := p.due[:0]
-	for _, g := range p.guests {
+	for _, g := range p.friendDevices {
 		if len(g.drafts) > 0 {
 			due = append(due, func() { p.sync(g) })
 		}
@@ -422,24 +422,24 @@ func (p *party) drain() (some bool) {
 	return some
 }
 
-func (p *party) tick(g *guest) {
+func (p *party) tick(g *friendDevice) {
 	g.Tick()
 	p.act(g)
 }
 
-func (g *guest) hasBacklog() bool {
+func (g *friendDevice) hasBacklog() bool {
 	return slices.ContainsFunc(g.peers.all, func(p *peer) bool { return g.f.backlogs.byPeer[p] != nil && len(g.f.backlogs.byPeer[p].messages) > 0 })
 }
 
-// rest lets time pass until nothing happens any more.
-func (p *party) rest() {
+// runUntilIdle lets time pass until nothing happens any more.
+func (p *party) runUntilIdle() {
 	for idle, ticks := 0, 0; idle <= retryTicks+1; idle, ticks = idle+1, ticks+1 {
-		if p.drain() || slices.ContainsFunc(p.guests, (*guest).hasBacklog) {
+		if p.drain() || slices.ContainsFunc(p.friendDevices, (*friendDevice).hasBacklog) {
 			idle = 0
 		}
 
 		p.require(ticks < 4*abandonTicks, "it does not come to rest")
-		for _, g := range p.guests {
+		for _, g := range p.friendDevices {
 			p.tick(g)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // A group is a set of changes to several variables that take effect atomically. The host calls NewGroup, then Add and ReadIn, and
 // then MakeGroup, which turns the changes into drafts.
 //
-// From then on they are ordinary changes of their sequences, with consecutive positions and turns. They are appended to their
+// From then on they are ordinary changes of their sequences, with consecutive positions and ordinals. They are appended to their
 // logs in one step, but are removed one by one as their bases advance. If the group was applied, the application cannot observe
 // that. If it was refused, removing the first change hides the others (groupOrder.hide).
 
@@ -175,9 +175,9 @@ func groupRecord(id uint64) Record {
 	return Record{numberedKey(metaPrefix, id), wire.AppendUint(nil, 1, uint64(2))}
 }
 
-// remakeGroup implements Remake for all refused changes of a group. It builds a new group from their operations. Its records
+// redoGroup implements Remake for all refused changes of a group. It builds a new group from their operations. Its records
 // store the new drafts, delete the refusals, and map the old dots to the new ones (change_refused.go).
-func (m *Machine) remakeGroup(group commit.Group) ([]Record, error) {
+func (m *Machine) redoGroup(group commit.Group) ([]Record, error) {
 	refused := m.refused.ofGroup(group)
 	g := m.NewGroup()
 	moves := map[wire.ID]dotMap{}
@@ -185,7 +185,7 @@ func (m *Machine) remakeGroup(group commit.Group) ([]Record, error) {
 		switch {
 		case r == nil:
 			return nil, ErrPartOfGroup
-		case r.remaking:
+		case r.redoing:
 			return nil, ErrDismissed
 		case moves[r.Variable] == nil:
 			moves[r.Variable] = dotMap{}
@@ -209,7 +209,7 @@ func (m *Machine) remakeGroup(group commit.Group) ([]Record, error) {
 	}
 
 	for _, e := range g.entries {
-		records = append(records, e.replace(e.remakes)...)
+		records = append(records, e.replace(e.redoes)...)
 	}
 
 	return records, nil
@@ -230,7 +230,7 @@ func (m *Machine) addAgain(g *Group, r *refusal, moves dotMap) error {
 
 	e, err := m.add(g, v, op)
 	if e != nil {
-		e.remakes = r
+		e.redoes = r
 		moves.add(r.Opening.Name, g.name, commit.Fold{After: r.After, Last: r.Last, To: e.After})
 	}
 

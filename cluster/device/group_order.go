@@ -14,19 +14,19 @@ import (
 type groupOrder struct {
 	*env
 
-	byID     map[uint64][]*entry // the entries of each group that are in logs
-	ordered  []*entry            // all entries from the first unanswered group onwards
-	lastTurn uint64              // the turn of the last entry that belongs to a group
+	byID        map[uint64][]*entry // the entries of each group that are in logs
+	ordered     []*entry            // all entries from the first unanswered group onwards
+	lastOrdinal uint64              // the ordinal of the last entry that belongs to a group
 }
 
-// noBarrier is later than all turns.
+// noBarrier is later than all ordinals.
 const noBarrier = math.MaxUint64
 
 // add is called for each entry that is appended to a log, whether or not it belongs to a group.
 func (gs *groupOrder) add(e *entry) {
 	if e.Grouped() {
 		gs.byID[e.Group.ID] = append(gs.byID[e.Group.ID], e)
-		gs.lastTurn = e.turn
+		gs.lastOrdinal = e.ordinal
 	}
 
 	if e.Grouped() || len(gs.ordered) > 0 {
@@ -50,7 +50,7 @@ func (gs *groupOrder) remove(e *entry) {
 // hide stops showing the changes of a group that are still in logs. They stay there until the ledger has counted them.
 func (gs *groupOrder) hide(id uint64) {
 	for _, e := range gs.byID[id] {
-		if v := gs.vars.byID[e.Variable]; !e.hidden && !gs.config.faults.showsRest.On() {
+		if v := gs.vars.byID[e.Variable]; !e.hidden && !gs.config.faults.partialRollback.On() {
 			e.hidden = true
 			gs.out.write(e.record())
 			v.invalidate()
@@ -64,7 +64,7 @@ func (gs *groupOrder) reset() {
 	gs.ordered = nil
 }
 
-// barrier returns the turn of the first group that has no answer, or noBarrier. It drops the entries before that group from
+// barrier returns the ordinal of the first group that has no answer, or noBarrier. It drops the entries before that group from
 // ordered.
 func (gs *groupOrder) barrier() uint64 {
 	for len(gs.ordered) > 0 && (gs.ordered[0].done || !gs.ordered[0].Grouped()) {
@@ -75,12 +75,12 @@ func (gs *groupOrder) barrier() uint64 {
 		return noBarrier
 	}
 
-	return gs.ordered[0].turn
+	return gs.ordered[0].ordinal
 }
 
 // isBlocked reports whether a change of a variable may have to wait for another variable, because of a group.
 func (gs *groupOrder) isBlocked(v *variable) bool {
-	return len(gs.vars.waiting) > 0 && len(v.log) > 0 && v.log[len(v.log)-1].turn >= gs.barrier()
+	return len(gs.vars.waiting) > 0 && len(v.log) > 0 && v.log[len(v.log)-1].ordinal >= gs.barrier()
 }
 
 // sizeWith returns the number of changes and bytes that an entry adds to a push, including the rest of its group.

@@ -24,16 +24,16 @@ const groupSteps = 300
 
 // grouping is the part of a world that has groups.
 type grouping struct {
-	groups    []simGroup
-	steps     []commit.Fed    // of the ledger, from its first group on
-	moot      ids             // their variable was like a new one after them, so the empty state shows them
-	in        map[wire.ID]ids // the changes of each variable
-	released  ids             // a device has released their variable since
-	spared    ids             // they are denied only because of their groups, or of what they build on
-	stuck     wire.ID         // its changes have to wait
-	createdAt bool            // the silos have had a change of the new variable
-	oldSilo   bool            // the next sessions are with a build without groups
-	oldPeer   *simDevice      // to its peers, it is of such a build
+	groups           []simGroup
+	steps            []commit.Fed    // of the ledger, from its first group on
+	moot             ids             // their variable was like a new one after them, so the empty state shows them
+	in               map[wire.ID]ids // the changes of each variable
+	released         ids             // a device has released their variable since
+	deniedIndirectly ids             // they are denied only because of their groups, or of what they build on
+	stuck            wire.ID         // its changes have to wait
+	createdAt        bool            // the silos have had a change of the new variable
+	oldSilo          bool            // the next sessions are with a build without groups
+	oldPeer          *simDevice      // to its peers, it is of such a build
 }
 
 type simGroup struct {
@@ -64,7 +64,7 @@ func (w *world) beginGroups() {
 		w.oldPeer = w.devices[2]
 	}
 
-	w.rest()
+	w.runUntilIdle()
 }
 
 // shows returns the changes that a device shows, and all of the variables that it can read.
@@ -171,7 +171,7 @@ func (w *world) changeSome(d *simDevice) {
 	d.drafts = append(d.drafts, draft{Record: records[0], id: last, rest: records[1:], group: made.members})
 	if w.r.IntN(5) == 0 {
 		w.say("%b will be refused", made.members)
-		w.denied, w.spared = w.denied|made.members, w.spared|made.members&^(1<<last)
+		w.denied, w.deniedIndirectly = w.denied|made.members, w.deniedIndirectly|made.members&^(1<<last)
 	}
 }
 
@@ -291,12 +291,12 @@ func (w *world) finishGroups() {
 		}
 	}
 
-	w.rest()
+	w.runUntilIdle()
 	for _, d := range w.devices { // a copy of the store may have earned the right to the new variable
 		d.session.send(0, Message{Confirmed: true})
 	}
 
-	w.rest()
+	w.runUntilIdle()
 	w.checkGroups()
 	var refused ids
 	for _, d := range w.devices {
@@ -388,7 +388,7 @@ func TestMutationsOfGroupsAreCaught(t *testing.T) {
 		says string
 	}{
 		"the ledger takes the changes one by one":   {mutation{ungrouped: true}, "applied [01]+, a part"},
-		"a refusal takes back only its own change":  {mutation{faults: faults{showsRest: true}}, "shows [01]+, a part"},
+		"a refusal takes back only its own change":  {mutation{faults: faults{partialRollback: true}}, "shows [01]+, a part"},
 		"a group overtakes a change that waits":     {mutation{faults: faults{prematureGroups: true}}, "applied [01]+ before"},
 		"a peer gets a group before its past":       {mutation{faults: faults{unorderedGroups: true}}, "which its maker saw"},
 		"a new variable is refused before it began": {mutation{faults: faults{earlyDenial: true}}, "what it has created"},

@@ -44,7 +44,7 @@ func TestARefusedGroupIsMadeAgainAsOne(t *testing.T) {
 		require.Equal(t, want, w.shown(d), s.kind.Name())
 
 		w.denied, _ = untrace(g.entries[len(g.entries)-1].Op)
-		w.rest()
+		w.runUntilIdle()
 		w.restart(d)
 		require.Equal(t, []reading{empty, empty}, []reading{w.shown(d), w.atSilo()}, s.kind.Name())
 		refused := d.Refused()
@@ -54,7 +54,7 @@ func TestARefusedGroupIsMadeAgainAsOne(t *testing.T) {
 		w.storeGroup(d, must(d.Remake(refused[len(refused)-1])))
 		require.Empty(t, d.Refused())
 		w.restart(d)
-		w.rest()
+		w.runUntilIdle()
 		require.Empty(t, d.Refused())
 		require.Equal(t, []reading{want, want}, []reading{w.shown(d), w.atSilo()}, s.kind.Name())
 	}
@@ -67,7 +67,7 @@ func TestAGroupAfterAnUncountedDenialBlamesNoClone(t *testing.T) {
 	w, d := alone(&plain()[0])
 	other := w.key("other")
 	ok(d.Hold(other))
-	w.rest()
+	w.runUntilIdle()
 	w.disconnect(d)
 
 	flood := commit.HandIn{Owner: commit.OwnerOf("p"), Now: w.now}
@@ -89,7 +89,7 @@ func TestAGroupAfterAnUncountedDenialBlamesNoClone(t *testing.T) {
 	w.storeGroup(d, must(d.MakeGroup(g)))
 	w.storeGroup(d, []Record{must(d.Make(other, add(3)))})
 	w.denied = 1
-	w.rest()
+	w.runUntilIdle()
 	require.Len(t, d.Refused(), 4)
 
 	for _, r := range d.Refused() {
@@ -107,7 +107,7 @@ func TestAGroupRemovesNothingThatWasAddedBesideIt(t *testing.T) {
 	w.storeGroup(d, must(d.MakeGroup(g)))
 	require.Equal(t, "[1 2]", w.shown(d).elements)
 
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, "[1 2]", w.atSilo().elements)
 }
 
@@ -140,17 +140,17 @@ func TestAPrefixKeepsWhatHoldsSomething(t *testing.T) {
 	ok(d.HoldPrefix(prefix, false))
 	require.False(t, d.Presume(full), "no silo has listed the prefix")
 
-	w.rest()
+	w.runUntilIdle()
 	require.True(t, d.Presume(empty))
 	w.storeGroup(d, []Record{must(d.Make(full, trace(1, w.subject.operation(w.subject.lattice().New(), action{how: 1}))))})
-	w.rest()
+	w.runUntilIdle()
 
 	for d.Release(full); d.Shed(); {
 	}
 
 	require.Equal(t, []wire.ID{w.id, full}, d.Held(""))
 	d.ReleasePrefix(prefix)
-	w.rest()
+	w.runUntilIdle()
 	w.restart(d)
 	require.Equal(t, []wire.ID{w.id}, d.Held(""))
 	require.Empty(t, d.ranges.all)
@@ -172,7 +172,7 @@ func TestLimitsOfPrefixes(t *testing.T) {
 	for i := range MaxHeld {
 		l.Keys = append(l.Keys, fmt.Sprint("0/", i))
 	}
-	d.ranges.handleListed(l, true, d.holds.borrow)
+	d.ranges.handleListed(l, true, d.holds.holdForRead)
 	_, _, err := d.Keys(l.Prefix, false)
 	require.ErrorIs(t, err, wire.ErrTooLarge, "a part of the keys is not shown as all")
 }

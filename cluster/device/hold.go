@@ -31,10 +31,10 @@ const MaxHeld = 1 << 14
 func (m *Machine) Hold(id wire.ID) error { return m.holds.request(id, byHold) }
 
 // Borrow is like Hold for a variable that is only read. The device evicts such a variable when it needs the capacity; see Use.
-func (m *Machine) Borrow(id wire.ID) error { return m.holds.borrow(id) }
+func (m *Machine) Borrow(id wire.ID) error { return m.holds.holdForRead(id) }
 
-// borrow implements [Machine.Borrow].
-func (h *holds) borrow(id wire.ID) error { return h.request(id, byRead) }
+// holdForRead implements [Machine.Borrow].
+func (h *holds) holdForRead(id wire.ID) error { return h.request(id, byRead) }
 
 // request makes the device hold a variable, and asks the silo and the peers for it.
 func (h *holds) request(id wire.ID, holdReason reason) error {
@@ -112,7 +112,7 @@ func (h *holds) release(id wire.ID) {
 		h.vars.storeHeader(v)
 	} else if v != nil {
 		v.reason = unknownReason
-		h.vars.deleteUnread(v)
+		h.vars.deleteUndecoded(v)
 		h.drop(v, "")
 	}
 }
@@ -159,7 +159,7 @@ func (h *holds) pinned(v *variable) bool {
 // was empty. While the silo is at a later cut, the update may be part of a group, and the bases must not advance without it.
 func (h *holds) holdAgain(id wire.ID) {
 	if v := h.vars.byID[id]; h.cuts.behind() && (v == nil || !v.requested && !v.accessDenied) && h.ranges.covering(id) != nil {
-		_ = h.borrow(id) // if the device is at capacity, the silo lists the key again
+		_ = h.holdForRead(id) // if the device is at capacity, the silo lists the key again
 	}
 }
 
@@ -179,6 +179,6 @@ func (h *holds) logChange(v *variable, e *entry) {
 // holdIfInRange holds a variable that has received a change, if the device holds a prefix of it.
 func (h *holds) holdIfInRange(v *variable) {
 	if !v.requested && !v.accessDenied && h.ranges.covering(v.id) != nil && !h.holdIfKnownEmpty(v.id) {
-		_ = h.borrow(v.id) // if the device is at capacity, the silo lists the key again
+		_ = h.holdForRead(v.id) // if the device is at capacity, the silo lists the key again
 	}
 }

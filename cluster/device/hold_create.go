@@ -26,7 +26,7 @@ func (m *Machine) Presume(id wire.ID) bool { return m.holds.holdIfKnownEmpty(id)
 func (h *holds) holdIfKnownEmpty(id wire.ID) bool {
 	p := h.ranges.covering(id)
 	v := h.vars.byID[id]
-	if p == nil || !h.ranges.knowsKeys(p) || v != nil && (v.requested || v.accessDenied) || h.borrow(id) != nil {
+	if p == nil || !h.ranges.knowsKeys(p) || v != nil && (v.requested || v.accessDenied) || h.holdForRead(id) != nil {
 		return false
 	}
 

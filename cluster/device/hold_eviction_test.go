@@ -98,7 +98,7 @@ func TestARangeIsAskedForAgainWhenThereIsRoom(t *testing.T) {
 	}
 
 	ok(m.Connect(Welcome{Cluster: "c", Principal: "ada", Now: 1, MaxMessage: 1 << 20}))
-	m.silo.abilities = CanFollow
+	m.silo.capabilities = CanFollow
 	ok(m.HoldPrefix(board, false))
 
 	serve := func() (asked int, err error) {
@@ -109,7 +109,7 @@ func TestARangeIsAskedForAgainWhenThereIsRoom(t *testing.T) {
 		for _, s := range m.Take().Sends {
 			for _, f := range s.Message.Follows {
 				asked++
-				m.ranges.handleListed(&Listed{Prefix: board, Number: f.Number, Keys: []string{"b/1"}, Ends: true}, true, m.holds.borrow)
+				m.ranges.handleListed(&Listed{Prefix: board, Number: f.Number, Keys: []string{"b/1"}, Ends: true}, true, m.holds.holdForRead)
 			}
 		}
 

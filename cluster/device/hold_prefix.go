@@ -108,7 +108,7 @@ func (m *Machine) Keys(id wire.ID, all bool) (keys []string, expectsMore bool, e
 			keys = append(keys, v.id.Key())
 		} else if missing != nil && (all || m.mayHidePart(v)) {
 			err = missing
-			expectsMore = expectsMore || m.silo.online() && m.cuts.whyMissing(v) == "" && v.decodeErr == nil
+			expectsMore = expectsMore || m.silo.online() && m.cuts.missingReason(v) == "" && v.decodeErr == nil
 		}
 	}
 
@@ -243,7 +243,7 @@ func (rs *ranges) follow(p *prefix) {
 	case !rs.silo.online():
 	case rs.vars.lattice(p.id) == nil: // this build lacks the kind, so there is nothing to wait for
 		p.current = true
-	case rs.silo.abilities&CanFollow == 0:
+	case rs.silo.capabilities&CanFollow == 0:
 		p.current, p.problem = true, wrapReason("the silo lists no prefixes. Upgrade it", wire.ErrUnsupported)
 	default:
 		p.number = rs.fetcher.nextNumber()
@@ -265,10 +265,10 @@ func (rs *ranges) retryOverCapacity(ensureCapacity func() bool) {
 	}
 }
 
-// handleListed handles keys that a silo or a peer has listed, and calls borrow to hold each. Only a silo ends a list, and its
+// handleListed handles keys that a silo or a peer has listed, and calls holdForRead to hold each. Only a silo ends a list, and its
 // last message decides the state of the prefix. A denial, too many keys or a lack of capacity make the list unusable (confirmed
 // is 0). After a temporary problem, the earlier list remains valid.
-func (rs *ranges) handleListed(l *Listed, bySilo bool, borrow func(wire.ID) error) {
+func (rs *ranges) handleListed(l *Listed, bySilo bool, holdForRead func(wire.ID) error) {
 	p := rs.find(l.Prefix)
 	if p == nil || bySilo && l.Number != p.number {
 		return
@@ -285,7 +285,7 @@ func (rs *ranges) handleListed(l *Listed, bySilo bool, borrow func(wire.ID) erro
 			rs.fetcher.notePermission()
 			rs.fetcher.enqueue(v)
 		case Under(id, p.id) && (bySilo || v == nil || !v.accessDenied):
-			p.holdErr = borrow(id)
+			p.holdErr = holdForRead(id)
 		}
 	}
 

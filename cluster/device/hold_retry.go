@@ -21,7 +21,7 @@ func (m *Machine) LastFetch() uint64 { return m.fetcher.last }
 // did so.
 func (m *Machine) FetchAgain(id wire.ID, last uint64) bool {
 	v := m.vars.byID[id]
-	return v != nil && v.isRefusedUpTo(last) && m.holds.borrow(id) == nil
+	return v != nil && v.isRefusedUpTo(last) && m.holds.holdForRead(id) == nil
 }
 
 // ListAgain is FetchAgain for a prefix.
@@ -49,7 +49,7 @@ func (h *holds) refuse(v *variable, reason string, fetch uint64) {
 	h.drop(v, reason)
 	v.refusedBy = fetch
 
-	if v.reason == byHold && v.isRefusedUpTo(v.heldAt) && h.borrow(v.id) == nil {
+	if v.reason == byHold && v.isRefusedUpTo(v.heldAt) && h.holdForRead(v.id) == nil {
 		v.denied = reason
 	}
 }

@@ -53,12 +53,12 @@ type faults struct {
 	forgetsAnswers  mutations.Switch // answers are not stored while their changes stay in the log
 	uncounted       mutations.Switch // the change counts in a commit.Tombstone are ignored (push_renewal.go)
 	noMarks         mutations.Switch // the cluster states that the device has seen (Mark) are not kept
-	sameDots        mutations.Switch // dots are assumed to mean the same after the cluster has gone back in time
+	sameDots        mutations.Switch // dots are assumed to mean the same after the cluster has been rolled back
 	earlyTimestamps mutations.Switch // a write that only a peer's clock has confirmed is pushed before its timestamp
 	fixedOffset     mutations.Switch // jumps of the clock are ignored
 	prematureEdits  mutations.Switch // an edit is pushed together with the change of another opening that it builds on
 
-	showsRest       mutations.Switch // a refusal rolls back only one change of a group
+	partialRollback mutations.Switch // a refusal rolls back only one change of a group
 	prematureGroups mutations.Switch // a group is pushed before earlier pending changes
 	unorderedGroups mutations.Switch // a peer gets a group without the changes before it
 	earlyDenial     mutations.Switch // a new variable is dropped before its first change is answered
@@ -131,7 +131,7 @@ func New(c Config) *Machine {
 	m.groups = groupOrder{env: &m.env, byID: map[uint64][]*entry{}}
 	m.queue = queue{env: &m.env, groups: &m.groups}
 	m.logs = changeLogs{env: &m.env, groups: &m.groups, queue: &m.queue}
-	m.refused = refusals{env: &m.env, all: map[uint64]*refusal{}, remade: map[wire.ID]dotMap{}}
+	m.refused = refusals{env: &m.env, all: map[uint64]*refusal{}, redone: map[wire.ID]dotMap{}}
 	m.acked = acknowledged{env: &m.env, logs: &m.logs}
 	m.expiryState = expiryState{env: &m.env, openings: &m.openings, logs: &m.logs, renewalCutoffs: map[uint64]int64{}}
 	m.fetcher = fetcher{env: &m.env, running: map[uint64][]*variable{}}
@@ -198,10 +198,10 @@ func (m *Machine) Start() {
 	m.openings.reopen(m.meta.device == 0)
 
 	for _, v := range m.vars.sorted() {
-		if !v.resumes { // an earlier release has rewritten the header since the pieces were stored, perhaps for another cluster
-			m.vars.dropPieces(v)
+		if !v.resumes { // an earlier release has rewritten the header since the chunks were stored, perhaps for another cluster
+			m.vars.dropChunks(v)
 		}
-		v.audit.differs = v.audit.differs && !v.pieces.none()
+		v.audit.differs = v.audit.differs && !v.chunks.none()
 		m.bases.settle(v) // a variable that is not held may have answered changes
 	}
 }
@@ -279,5 +279,5 @@ func (m *Machine) Why() string {
 	if !m.silo.online() && m.peerInput.anyAhead() {
 		return reasonPeerAhead
 	}
-	return cmp.Or(m.logs.whyWaiting(), m.cuts.whyBehind())
+	return cmp.Or(m.logs.waitingReason(), m.cuts.lagReason())
 }

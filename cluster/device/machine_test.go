@@ -57,13 +57,13 @@ func TestAMachineThatWasClonedWhileItRan(t *testing.T) {
 
 			add(clone)
 			add(clone)
-			w.rest()
+			w.runUntilIdle()
 			require.Len(t, clone.Refused(), 2)
 			require.Equal(t, commit.CauseForked, clone.Refused()[0].Refusal)
 			require.NotEqual(t, a.openings.current.Device, clone.openings.current.Device)
 
 			after := add(clone)
-			w.rest()
+			w.runUntilIdle()
 			require.EqualValues(t, 1<<original-1|1<<after, w.applied)
 
 			w.check()
@@ -75,17 +75,17 @@ func TestAMachineThatWasClonedWhileItRan(t *testing.T) {
 func TestAFirstOpeningWithAClockFarBehind(t *testing.T) {
 	w, add := calmWorld(t)
 	add(w.devices[0])
-	w.rest()
+	w.runUntilIdle()
 	w.age()
 	old := add(w.devices[1]) // its opening is renewed
-	w.rest()
+	w.runUntilIdle()
 	d := &simDevice{disk: map[string][]byte{}, skew: int64(time.Hour) - w.now, blind: true}
 	w.add(d)
 	w.open(d)
 	add(d)
 	w.restart(d)
 	last := add(d)
-	w.rest()
+	w.runUntilIdle()
 	require.Empty(t, d.Refused())
 	require.True(t, w.applied.known(old) && w.applied.known(last-1) && w.applied.known(last))
 }
@@ -125,7 +125,7 @@ func TestAWriteCostsWhatItChanges(t *testing.T) {
 				d.drafts = append(d.drafts, draft{Record: record, id: i})
 			}
 
-			w.rest()
+			w.runUntilIdle()
 		}
 
 		require.Equal(t, 1, copies, s.kind.Name())

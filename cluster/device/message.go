@@ -53,7 +53,7 @@ type Message struct {
 	Prunes  []crdt.Actor `pb:"15,write=.appendList,read=c.inMessage,type=Item"` // openings whose changes the sender gets from another peer
 	Graft   bool         `pb:"16"`                                              // cancels all Prunes
 
-	Can   Abilities `pb:"22"`      // a peer's abilities, sent with Greeted
+	Can   Abilities `pb:"22"`      // a peer's capabilities, sent with Greeted
 	Group *Grouped  `pb:"23,once"` // sent only to a peer with CanGroup
 
 	// To a silo or a peer, and back.
@@ -65,7 +65,8 @@ type Message struct {
 	InBatch bool `pb:"27"`
 }
 
-// Abilities is the set of features that the build of a silo or a peer supports. The bit values are part of the protocol.
+// Abilities is a set of capabilities: the features that the build of a silo or a peer supports. The bit values are part of the
+// protocol.
 type Abilities uint32
 
 const (
@@ -77,7 +78,7 @@ const (
 	// it.
 	canWait
 
-	// Can is the set of abilities of this build.
+	// Can is the set of capabilities of this build.
 	Can = CanGroup | CanFollow | canWait
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A connection begins with meet: the device asks for the bases that it holds, announces which changes it has (Counts), and ends
+// A connection begins with addPeer: the device asks for the bases that it holds, announces which changes it has (Counts), and ends
 // with a greeting (Message.Greeted). Once the peer has greeted too, serve sends each base that the peer has asked for, and offer
 // sends the changes that it lacks. Later, bases calls shareBase when a base advances, and other parts call shareLog when a log
 // grows. Changes are sent to peers only while no answer from the silo is expected for them.
@@ -36,7 +36,7 @@ type peer struct {
 
 	// What the peer has announced about itself.
 	greeted       bool
-	abilities     Abilities
+	capabilities  Abilities
 	confirmedTime int64                      // how much of clock.uncertainty the peer's clock confirms; see change_timestamps.go
 	wants         map[wire.ID]*peerWant      // the variables that it holds
 	prefixes      []wire.ID                  // the prefixes that it holds
@@ -45,14 +45,14 @@ type peer struct {
 
 	// What the device has sent to the peer.
 	requested      map[wire.ID]*peerRequest // the variables that were requested from it
-	offeredUpTo    map[wire.ID]uint64       // the turn up to which a log was offered to it
-	allOfferedUpTo uint64                   // the turn up to which all logs were offered to it, because of groups
+	offeredUpTo    map[wire.ID]uint64       // the ordinal up to which a log was offered to it
+	allOfferedUpTo uint64                   // the ordinal up to which all logs were offered to it, because of groups
 	stoppedAt      uint64                   // the group at which offers have stopped, because part of it was removed from the logs
 	marksVersion   uint64                   // history.marksVersion when the marks were last sent to it
 	treeState
 
 	// What the peer has sent.
-	partial      *Share // a Share whose remaining pieces are yet to arrive
+	partial      *Share // a Share whose remaining chunks are yet to arrive
 	arrivals     arrivals
 	overCapacity bool             // one of its changes was dropped for lack of capacity
 	ignored      map[wire.ID]bool // variables that are ignored, because the device could not accept something that the peer sent for them
@@ -72,11 +72,11 @@ type peerRequest struct {
 	rejected bool // the peer's base was at another cut; the request is repeated once the device has a base
 }
 
-// Meet begins a connection to a peer. id must be new and must not be Silo.
-func (m *Machine) Meet(id PeerID) { m.peers.meet(id) }
+// Meet registers a new connection to a peer. id must be new and must not be Silo.
+func (m *Machine) Meet(id PeerID) { m.peers.addPeer(id) }
 
-// meet implements [Machine.Meet].
-func (ps *peerSet) meet(id PeerID) {
+// addPeer implements [Machine.Meet].
+func (ps *peerSet) addPeer(id PeerID) {
 	p := &peer{
 		id: id, marksVersion: ps.history.marksVersion - 1, // differs from the current version, so the first data carries the marks
 		wants: map[wire.ID]*peerWant{}, released: map[wire.ID]bool{}, known: map[commit.Sequence]uint64{},
@@ -115,10 +115,10 @@ func (ps *peerSet) meet(id PeerID) {
 }
 
 // Part ends a connection to a peer.
-func (m *Machine) Part(id PeerID) { m.peers.part(id) }
+func (m *Machine) Part(id PeerID) { m.peers.removePeer(id) }
 
-// part implements [Machine.Part].
-func (ps *peerSet) part(id PeerID) {
+// removePeer implements [Machine.Part].
+func (ps *peerSet) removePeer(id PeerID) {
 	if !PeersLinked {
 		return
 	}
@@ -201,14 +201,14 @@ func (ps *peerSet) serve(p *peer, v *variable) {
 		return
 	}
 
-	pieces, err := v.baseState().Pieces(w.digest, batchBytes)
+	chunks, err := v.baseState().Pieces(w.digest, batchBytes)
 	if err != nil {
 		delete(p.wants, v.id) // the peer's build has a different type under that name
 		return
 	}
 
-	for piece := range pieces {
-		ps.send(p, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{piece}, More: true}})
+	for chunk := range chunks {
+		ps.send(p, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{chunk}, More: true}})
 	}
 
 	w.served = true
@@ -262,9 +262,9 @@ func (ps *peerSet) shareBase(v *variable, from *peer, novelty []byte, newReceipt
 func (ps *peerSet) shareLarge(p *peer, v *variable, novelty []byte, newReceipts []Receipt) {
 	state := v.lattice.New()
 	_, _ = state.Join(novelty)                 // cannot fail: the base has just returned the novelty
-	pieces, _ := state.Pieces(nil, batchBytes) // Pieces fails only for an invalid digest
-	for piece := range pieces {
-		ps.send(p, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{piece}, More: true}})
+	chunks, _ := state.Pieces(nil, batchBytes) // Pieces fails only for an invalid digest
+	for chunk := range chunks {
+		ps.send(p, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{chunk}, More: true}})
 	}
 
 	ps.send(p, Message{Share: &Share{Variable: v.id, Confirmed: v.confirmed, Receipts: newReceipts}})
@@ -296,18 +296,18 @@ func (ps *peerSet) offer(p *peer, v *variable) {
 	ps.sendChanges(p, ps.entriesToOffer(p, v))
 }
 
-// offerAgain restarts the offers of all logs from their beginnings, because their entries have new turns.
+// offerAgain restarts the offers of all logs from their beginnings, because their entries have new ordinals.
 func (ps *peerSet) offerAgain() {
 	for _, p := range ps.all {
 		clear(p.offeredUpTo)
 	}
 }
 
-// expose returns e in the form in which it is sent to p. It records that p has the change, and may push it.
-func (ps *peerSet) expose(p *peer, e *entry) commit.Change {
+// markSent returns e in the form in which it is sent to p. It records that p has the change, and may push it.
+func (ps *peerSet) markSent(p *peer, e *entry) commit.Change {
 	ps.clock.noteAhead(ps.vars.byID[e.Variable], e, p.confirmedTime)
 	p.known[e.Sequence()] = max(p.known[e.Sequence()], e.Number)
-	e.exposed = true
+	e.maybeApplied = true
 	c := e.Change
 	c.Refusal = 0
 	c.Reason = ""
@@ -322,12 +322,12 @@ func (ps *peerSet) sendChanges(p *peer, entries []*entry) {
 	size := 0
 	for i, e := range entries {
 		if p.lacks(e) {
-			c := ps.expose(p, e)
+			c := ps.markSent(p, e)
 			changes, sent, size = append(changes, c), append(sent, e), size+c.Size()
 		}
 
 		if len(changes) > 0 && (size > batchBytes || i == len(entries)-1) {
-			ps.send(p, Message{Share: &Share{Variable: e.Variable, Changes: changes, Dates: datesOf(sent)}})
+			ps.send(p, Message{Share: &Share{Variable: e.Variable, Changes: changes, Dates: notBeforeTimes(sent)}})
 			changes = nil
 			sent = nil
 			size = 0
@@ -337,14 +337,14 @@ func (ps *peerSet) sendChanges(p *peer, entries []*entry) {
 
 // offerGroups sends a peer the groups that it lacks, each after all changes before it. It reports whether later changes may follow.
 func (ps *peerSet) offerGroups(p *peer) bool {
-	if len(ps.groups.byID) == 0 || p.allOfferedUpTo >= ps.groups.lastTurn {
+	if len(ps.groups.byID) == 0 || p.allOfferedUpTo >= ps.groups.lastOrdinal {
 		return true
 	}
-	if p.abilities&CanGroup == 0 || ps.logs.resubmitting > 0 || ps.friends.isRelaying(ps.groups.lastTurn) { // the peer may lack the changes from friends
+	if p.capabilities&CanGroup == 0 || ps.logs.resubmitting > 0 || ps.friends.isRelaying(ps.groups.lastOrdinal) { // the peer may lack the changes from friends
 		return false
 	}
 
-	for entries := ps.logs.since(p.allOfferedUpTo); len(entries) > 0 && entries[0].turn <= ps.groups.lastTurn; {
+	for entries := ps.logs.since(p.allOfferedUpTo); len(entries) > 0 && entries[0].ordinal <= ps.groups.lastOrdinal; {
 		n := 1
 		for n < len(entries) && entries[n].batchesWith(entries[n-1]) {
 			n++
@@ -361,17 +361,17 @@ func (ps *peerSet) offerGroups(p *peer) bool {
 
 			g := &Grouped{Refused: batch[0].hidden}
 			for _, e := range batch {
-				g.Changes = append(g.Changes, ps.expose(p, e))
+				g.Changes = append(g.Changes, ps.markSent(p, e))
 			}
 
-			g.Dates = datesOf(batch)
+			g.Dates = notBeforeTimes(batch)
 			ps.send(p, Message{Group: g})
 		}
 
 		entries = entries[n:]
 	}
 
-	p.allOfferedUpTo = ps.groups.lastTurn
+	p.allOfferedUpTo = ps.groups.lastOrdinal
 	return true
 }
 

@@ -82,7 +82,7 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 	}
 
 	if message.Listed != nil {
-		pi.ranges.handleListed(message.Listed, false, pi.holds.borrow)
+		pi.ranges.handleListed(message.Listed, false, pi.holds.holdForRead)
 	}
 
 	if message.Greeted {
@@ -91,9 +91,9 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 		// The device is certain only of the time now-uncertainty. The peer's clock confirms as much of the remainder as it has
 		// counted too, provided that the peer waits for the timestamps of writes (change_timestamps.go).
 		p.greeted = true
-		p.abilities = message.Can
+		p.capabilities = message.Can
 		p.confirmedTime = 0
-		if p.abilities&canWait != 0 {
+		if p.capabilities&canWait != 0 {
 			p.confirmedTime = max(0, min(message.Now, now)-(now-pi.clock.uncertainty))
 		}
 
@@ -125,7 +125,7 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 	return pi.handleGroup(p, message.Group, message.InBatch)
 }
 
-// handleShare reassembles the pieces of a Share, validates the result, and appends it to the peer's arrivals.
+// handleShare reassembles the chunks of a Share, validates the result, and appends it to the peer's arrivals.
 func (pi *peerInput) handleShare(p *peer, s *Share, inBatch bool) error {
 	if first := p.partial; first != nil {
 		if first.Variable != s.Variable {
@@ -251,10 +251,10 @@ func (pi *peerInput) adoptGroup(p *peer, g *Grouped, bytes int) (grown []*variab
 		return nil
 	}
 
-	dates := datesByIndex(g.Dates)
+	earliest := notBeforeByIndex(g.Dates)
 	for _, i := range lacking {
 		v := pi.vars.get(g.Changes[i].Variable)
-		pi.logShared(v, p, g.Changes[i], dates[i])
+		pi.logShared(v, p, g.Changes[i], earliest[i])
 		grown = append(grown, v)
 	}
 
@@ -287,9 +287,9 @@ func (pi *peerInput) readInbox(v *variable) {
 			pi.absorbShared(v, s)
 		}
 
-		dates := datesByIndex(s.Dates)
+		earliest := notBeforeByIndex(s.Dates)
 		for i, c := range s.Changes {
-			pi.adopt(v, s.from, c, dates[i])
+			pi.adopt(v, s.from, c, earliest[i])
 		}
 	}
 
@@ -354,7 +354,7 @@ func (pi *peerInput) hasCapacity(p *peer, bytes int) bool {
 
 // logShared stores and shows a change from a peer.
 func (pi *peerInput) logShared(v *variable, p *peer, c commit.Change, notBefore int64) {
-	e := &entry{Change: c, position: pi.logs.nextPosition(), exposed: true, holdBackUntil: pi.clock.ticks + holdBackTicks, notBefore: notBefore}
+	e := &entry{Change: c, position: pi.logs.nextPosition(), maybeApplied: true, holdBackUntil: pi.clock.ticks + holdBackTicks, notBefore: notBefore}
 	pi.logs.addBytes(e.Size())
 	pi.out.write(e.record())
 	pi.holds.logChange(v, e)

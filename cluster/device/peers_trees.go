@@ -33,7 +33,7 @@ type treeState struct {
 	counts  []Count             // yet to be sent
 
 	waiting     []wire.ID          // variables with changes that are held back from the peer
-	checkedUpTo map[wire.ID]uint64 // for each of them, the turn up to which no change is urgent
+	checkedUpTo map[wire.ID]uint64 // for each of them, the ordinal up to which no change is urgent
 }
 
 // urgent reports whether e, which p lacks, must be sent now, together with all earlier changes of its log that p lacks. It
@@ -69,14 +69,14 @@ func (ps *peerSet) entriesToOffer(p *peer, v *variable) []*entry {
 	}
 
 	if end < len(v.log) {
-		p.checkedUpTo[v.id] = v.log[len(v.log)-1].turn
+		p.checkedUpTo[v.id] = v.log[len(v.log)-1].ordinal
 		if !waits {
 			p.waiting = append(p.waiting, v.id)
 		}
 	}
 
 	if end > first {
-		p.offeredUpTo[v.id] = v.log[end-1].turn
+		p.offeredUpTo[v.id] = v.log[end-1].ordinal
 	}
 
 	if ps.config.faults.overtaking.On() {

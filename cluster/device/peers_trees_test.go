@@ -8,12 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// meetAll takes all devices offline, and makes each a peer of all others.
-func (w *world) meetAll() {
+// connectAll takes all devices offline, and makes each a peer of all others.
+func (w *world) connectAll() {
 	for _, d := range w.devices {
 		w.disconnect(d)
 		for _, other := range w.devices {
-			w.meet(d, other)
+			w.connectPair(d, other)
 		}
 	}
 }
@@ -36,7 +36,7 @@ func (w *world) meshStep() {
 		w.act(d)
 	case n < 18:
 		w.say("%s meets %s", d.name, other.name)
-		w.meet(d, other)
+		w.connectPair(d, other)
 	case n < 30:
 		w.step()
 	case len(all) > 0:
@@ -140,7 +140,7 @@ func TestTreesAreMended(t *testing.T) {
 
 			ticks := holdBackTicks
 			if noticed {
-				w.part(a, e)
+				w.disconnectPair(a, e)
 				w.act(e)
 				ticks = 0
 			}

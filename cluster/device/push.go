@@ -72,17 +72,17 @@ func (pu *pusher) reset() {
 	pu.window = window{}
 	pu.fromParked = false
 	pu.postponed = nil
-	pu.limiter = pushLimiter{turns: pu.logs.turns, urgentUpTo: pu.logs.turns, suspended: pu.limiter.suspended}
+	pu.limiter = pushLimiter{ordinals: pu.logs.ordinals, urgentUpTo: pu.logs.ordinals, suspended: pu.limiter.suspended}
 }
 
 // idle reports whether nothing is waiting for a tick.
 func (pu *pusher) idle() bool {
-	return pu.inFlight == nil && len(pu.postponed) == 0 && pu.limiter.pushes == 0 && pu.limiter.turns == pu.logs.turns
+	return pu.inFlight == nil && len(pu.postponed) == 0 && pu.limiter.pushes == 0 && pu.limiter.ordinals == pu.logs.ordinals
 }
 
 // tick detects a push that takes too long, and retries the postponed variables.
 func (pu *pusher) tick() {
-	pu.limiter.tick(pu.logs.turns)
+	pu.limiter.tick(pu.logs.ordinals)
 	if pu.inFlight != nil && pu.clock.ticks-pu.sentAt > stallTicks {
 		pu.stall("the silo has not answered yet")
 	}
@@ -203,7 +203,7 @@ func (pu *pusher) chooseChanges() {
 
 		inserts.add(e.Sequence(), pu.vars.footprints(&e.Change))
 		pu.clock.noteAhead(pu.vars.byID[e.Variable], e, 0)
-		e.exposed = true
+		e.maybeApplied = true
 		pu.inFlight, pu.window.last = append(pu.inFlight, e), pu.window.last+e.Size()
 
 		return true
@@ -233,7 +233,7 @@ func (pu *pusher) chooseChanges() {
 // offerFromBarrier calls add with the first unanswered group and the changes after it, in order. It does so only when no earlier
 // change is pending. The silo stops at the first change that has to wait.
 func (pu *pusher) offerFromBarrier(add func(*entry) bool) {
-	if pu.groups.barrier() == noBarrier || pu.waitsBefore(pu.groups.ordered[0]) || !pu.isDue(pu.groups.ordered[0].turn) {
+	if pu.groups.barrier() == noBarrier || pu.waitsBefore(pu.groups.ordered[0]) || !pu.isDue(pu.groups.ordered[0].ordinal) {
 		return
 	}
 
@@ -242,7 +242,7 @@ func (pu *pusher) offerFromBarrier(add func(*entry) bool) {
 	wasPostponed := false
 	for _, e := range slices.Clone(pu.groups.byID[first.Group.ID]) {
 		if v := pu.vars.byID[e.Variable]; !e.done {
-			if !v.paused && pu.silo.abilities&CanGroup == 0 {
+			if !v.paused && pu.silo.capabilities&CanGroup == 0 {
 				pu.postpone(v, errOldSilo)
 			}
 			paused = paused || v.paused
@@ -270,14 +270,14 @@ func (pu *pusher) offerFromBarrier(add func(*entry) bool) {
 // waitsBefore reports whether there is an unanswered change that the author of a group may have seen. first is the first entry of
 // the group.
 func (pu *pusher) waitsBefore(first *entry) bool {
-	if pu.logs.resubmitting > 0 || len(pu.queue.entries) > 0 && pu.queue.entries[0].turn < first.turn {
+	if pu.logs.resubmitting > 0 || len(pu.queue.entries) > 0 && pu.queue.entries[0].ordinal < first.ordinal {
 		return true
 	}
 
 	return !pu.config.faults.prematureGroups.On() && slices.ContainsFunc(pu.queue.parked, func(v *variable) bool {
 		log := v.unanswered()
 		unseen := first.own && v.onlyRelayed()
-		return log != nil && log[0].turn < first.turn && !unseen
+		return log != nil && log[0].ordinal < first.ordinal && !unseen
 	})
 }
 
@@ -413,7 +413,7 @@ func (pu *pusher) recordAnswer(v *variable, e *entry, a *commit.Answered) {
 			pu.openings.endSequence(e)
 		}
 		if a.Stop == commit.CauseDenied || a.Stop == commit.CauseInvalid {
-			pu.logs.refuseRest(v, e)
+			pu.logs.refuseLater(v, e)
 		}
 	}
 

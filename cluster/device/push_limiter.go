@@ -4,8 +4,8 @@ package device
 // in a loop collects its changes for at most one tick, while a device that writes occasionally pushes at once.
 type pushLimiter struct {
 	pushes     int    // pushes in the current tick
-	turns      uint64 // changeLogs.turns when the tick began
-	urgentUpTo uint64 // a caller is waiting for the changes up to this turn
+	ordinals   uint64 // changeLogs.ordinals when the tick began
+	urgentUpTo uint64 // a caller is waiting for the changes up to this ordinal
 	suspended  bool   // see [Machine.GiveWay]
 }
 
@@ -19,36 +19,36 @@ const (
 	fullBatchChanges = 32
 )
 
-// Hurry makes the device push all changes made so far without delay. It returns the turn of the last change, for use with Waits.
-func (m *Machine) Hurry() (turn uint64) { return m.pusher.markUrgent() }
+// Hurry makes the device push all changes made so far without delay. It returns the ordinal of the last change, for use with Waits.
+func (m *Machine) Hurry() (ordinal uint64) { return m.pusher.markUrgent() }
 
 // GiveWay suspends pushes, or resumes them. Changes that were made before the session began, or before a call to Hurry, are
 // pushed even while pushes are suspended.
 func (m *Machine) GiveWay(on bool) { m.pusher.setSuspended(on) }
 
-func (pu *pusher) markUrgent() (turn uint64) {
-	pu.limiter.urgentUpTo = pu.logs.turns
+func (pu *pusher) markUrgent() (ordinal uint64) {
+	pu.limiter.urgentUpTo = pu.logs.ordinals
 	return pu.limiter.urgentUpTo
 }
 
 func (pu *pusher) setSuspended(on bool) { pu.limiter.suspended = on }
 
-// isDue reports whether the changes from the turn first onwards may be pushed now.
+// isDue reports whether the changes from the ordinal first onwards may be pushed now.
 func (pu *pusher) isDue(first uint64) bool {
 	p := &pu.limiter
-	return p.allows(first, pu.logs.turns) && (!p.suspended || first <= p.urgentUpTo)
+	return p.allows(first, pu.logs.ordinals) && (!p.suspended || first <= p.urgentUpTo)
 }
 
-// allows reports whether the changes with the turns first to last may be pushed now.
+// allows reports whether the changes with the ordinals first to last may be pushed now.
 func (p *pushLimiter) allows(first, last uint64) bool {
 	return p.pushes < immediatePushes || first <= p.urgentUpTo || last-first+1 >= fullBatchChanges
 }
 
 // tick begins the next tick.
-func (p *pushLimiter) tick(turns uint64) {
+func (p *pushLimiter) tick(ordinals uint64) {
 	p.pushes = 0
-	if turns-p.turns >= burstChanges {
+	if ordinals-p.ordinals >= burstChanges {
 		p.pushes = immediatePushes - 1
 	}
-	p.turns = turns
+	p.ordinals = ordinals
 }

@@ -98,6 +98,6 @@ func TestAMachineIsIdleWhenNothingWaitsForATick(t *testing.T) {
 	}
 	require.True(t, d.Idle())
 
-	w.meet(d, w.devices[1])
+	w.connectPair(d, w.devices[1])
 	require.False(t, d.Idle(), "trees need ticks")
 }

@@ -13,7 +13,7 @@ type queue struct {
 	*env
 	groups *groupOrder
 
-	entries []*entry // in the order of their turns; some may be done or parked
+	entries []*entry // in the order of their ordinals; some may be done or parked
 	parked  []*variable
 	retry   bool // a parked variable may have changes to retry
 }
@@ -74,7 +74,7 @@ func (q *queue) requeue() {
 		}
 	}
 
-	sort.Slice(q.entries, func(i, j int) bool { return q.entries[i].turn < q.entries[j].turn })
+	sort.Slice(q.entries, func(i, j int) bool { return q.entries[i].ordinal < q.entries[j].ordinal })
 }
 
 func (q *queue) startOver() {
@@ -83,15 +83,15 @@ func (q *queue) startOver() {
 }
 
 // offerQueued calls add with the oldest changes that are not parked, until add returns false. isDue reports whether the changes
-// from a turn onwards may be pushed now.
-func (q *queue) offerQueued(isDue func(turn uint64) bool, add func(*entry) bool) {
-	if len(q.entries) == 0 || !isDue(q.entries[0].turn) {
+// from an ordinal onwards may be pushed now.
+func (q *queue) offerQueued(isDue func(ordinal uint64) bool, add func(*entry) bool) {
+	if len(q.entries) == 0 || !isDue(q.entries[0].ordinal) {
 		return
 	}
 
 	barrier := q.groups.barrier()
 	for _, e := range q.entries {
-		if e.turn >= barrier || q.queued(e) && !add(e) {
+		if e.ordinal >= barrier || q.queued(e) && !add(e) {
 			return
 		}
 	}
@@ -99,7 +99,7 @@ func (q *queue) offerQueued(isDue func(turn uint64) bool, add func(*entry) bool)
 
 // offerParked is offerQueued for the parked variables that are not paused. When the push is full, it rotates the list, so that no
 // variable is always first.
-func (q *queue) offerParked(isDue func(turn uint64) bool, add func(*entry) bool) {
+func (q *queue) offerParked(isDue func(ordinal uint64) bool, add func(*entry) bool) {
 	if !q.retry {
 		return
 	}
@@ -114,7 +114,7 @@ func (q *queue) offerParked(isDue func(turn uint64) bool, add func(*entry) bool)
 
 		q.retry = true
 		log := v.unanswered()
-		if !isDue(log[0].turn) {
+		if !isDue(log[0].ordinal) {
 			continue
 		}
 
@@ -123,7 +123,7 @@ func (q *queue) offerParked(isDue func(turn uint64) bool, add func(*entry) bool)
 		}
 
 		for _, e := range log {
-			if e.turn >= barrier {
+			if e.ordinal >= barrier {
 				break
 			}
 

@@ -124,7 +124,7 @@ func TestAnswersOutlastARestart(t *testing.T) {
 	require.Equal(t, 1, d.Count(), "the refused one counts until it is in Refused")
 	require.Equal(t, want, w.shown(d))
 
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, "[1 3 4 5]", w.shown(d).elements)
 	require.EqualValues(t, 1<<2, refusedIDs(d))
 	require.Zero(t, d.logs.bytes)
@@ -168,8 +168,8 @@ func TestAPeersReceiptReleasesWhatWasStaged(t *testing.T) {
 	w, add := calmWorld(t)
 	a, b := w.devices[0], w.devices[1]
 	w.peers = true
-	w.meet(a, b)
-	w.rest()
+	w.connectPair(a, b)
+	w.runUntilIdle()
 	add(a)
 	a.session.up = nil
 	a.session.held = nil
@@ -204,7 +204,7 @@ func TestChangesThatWereNeverSentOutlastTheLedgersMemory(t *testing.T) {
 		w.restart(d)
 		w.doSome(d, 20, 24)
 		want := w.shown(d)
-		w.rest()
+		w.runUntilIdle()
 		require.Empty(t, d.Refused(), s.kind.Name())
 		require.Equal(t, want, w.atSilo(), s.kind.Name())
 		require.Equal(t, want, w.shown(d), s.kind.Name())
@@ -221,7 +221,7 @@ func TestAChangeThatMayHaveBeenAppliedComesBackAsUnknown(t *testing.T) {
 		w.until(func() bool { return w.applied != 0 })
 		w.restart(d)
 		w.age()
-		w.rest()
+		w.runUntilIdle()
 		want := map[bool][]ids{false: {0b111, 0b001}, true: {0b001, 0b111}}[oldSilos]
 		require.Equal(t, want, []ids{w.applied, refusedIDs(d)})
 		require.Equal(t, commit.CauseForgotten, d.Refused()[0].Refusal)
@@ -234,7 +234,7 @@ func TestOldChangesThatArePostponedAreAcceptedLater(t *testing.T) {
 
 	w, d := alone(&plain()[3])
 	w.doSome(d, 0, 1)
-	w.rest()
+	w.runUntilIdle()
 	w.disconnect(d)
 	w.doSome(d, 1, 3)
 	w.age()
@@ -256,7 +256,7 @@ func TestOldChangesThatArePostponedAreAcceptedLater(t *testing.T) {
 		}))
 	}
 
-	w.rest()
+	w.runUntilIdle()
 	require.Empty(t, d.Refused())
 	require.EqualValues(t, 0b111, w.applied)
 }
@@ -266,14 +266,14 @@ func TestAProbeWhoseAnswerIsLostIsMadeAgain(t *testing.T) {
 
 	w, d := alone(&plain()[3])
 	w.doSome(d, 0, 1)
-	w.rest()
+	w.runUntilIdle()
 	w.disconnect(d)
 	w.doSome(d, 1, 3)
 	w.age()
 	w.small(d)
 	w.until(func() bool { return d.session.inFlight != nil })
 	w.restart(d)
-	w.rest()
+	w.runUntilIdle()
 	require.Empty(t, d.Refused())
 	require.EqualValues(t, 0b111, w.applied)
 }
@@ -287,30 +287,30 @@ func TestAnOldBackupCountsNothingTwice(t *testing.T) {
 	}{
 		"was lost at once": {func(w *world, _ *simDevice) { w.age() }, 0},
 		"has sent them": {func(w *world, _ *simDevice) {
-			w.rest()
+			w.runUntilIdle()
 			w.age()
 		}, 0b110},
 		"is in use": {func(w *world, d *simDevice) {
-			w.rest()
+			w.runUntilIdle()
 			w.age()
 			w.doSome(d, 3, 4)
-			w.rest()
+			w.runUntilIdle()
 		}, 0b110},
 		"has renewed them": {func(w *world, _ *simDevice) {
 			w.age()
-			w.rest()
+			w.runUntilIdle()
 		}, 0},
 		"did so a year ago": {func(w *world, _ *simDevice) {
 			w.age()
 			w.age()
-			w.rest()
+			w.runUntilIdle()
 			w.age()
 		}, 0b110},
 		"has been run a lot": {func(w *world, d *simDevice) {
 			for id := 3; id < 15; id++ {
 				w.restart(d)
 				w.doSome(d, id, id+1)
-				w.rest()
+				w.runUntilIdle()
 			}
 
 			w.age()
@@ -318,7 +318,7 @@ func TestAnOldBackupCountsNothingTwice(t *testing.T) {
 	} {
 		w, d := alone(&plain()[3])
 		w.doSome(d, 0, 1)
-		w.rest()
+		w.runUntilIdle()
 		w.disconnect(d)
 		w.doSome(d, 1, 3)
 		backup := &simDevice{disk: w.survivor(d)}
@@ -326,7 +326,7 @@ func TestAnOldBackupCountsNothingTwice(t *testing.T) {
 		w.devices = []*simDevice{backup}
 		w.disconnect(d)
 		w.open(backup)
-		w.rest()
+		w.runUntilIdle()
 		require.Equal(t, []ids{0b111, c.unknown}, []ids{w.applied & 0b111, refusedIDs(backup)}, "the original %s", name)
 	}
 }
@@ -348,12 +348,12 @@ func TestAnyNumberOfOfflineStarts(t *testing.T) {
 	}
 
 	w.do(d, action{id: 1, x: 1})
-	w.rest()
+	w.runUntilIdle()
 	require.Empty(t, d.Refused())
 	require.Equal(t, "[2]", w.atSilo().elements)
 }
 
-func (w *world) remake(d *simDevice, r Refused) error {
+func (w *world) redo(d *simDevice, r Refused) error {
 	records, err := d.Remake(r)
 	w.act(d)
 	if len(records) > 0 {
@@ -374,7 +374,7 @@ func TestRefusedChangesAreMadeAgain(t *testing.T) {
 			name := fmt.Sprint(s.kind.Name(), " ", startsOver)
 			w, d := alone(&s)
 			w.doSome(d, 0, 6)
-			w.rest()
+			w.runUntilIdle()
 			w.disconnect(d)
 			w.doSome(d, 6, 24)
 			want := w.shown(d)
@@ -385,25 +385,25 @@ func TestRefusedChangesAreMadeAgain(t *testing.T) {
 				d.StartOver()
 			}
 
-			w.rest()
+			w.runUntilIdle()
 			require.Len(t, d.Refused(), waiting, name)
 			w.denied, d.answered, d.settled = 0, 0, 0
 
 			for i, r := range d.Refused() {
-				require.NoError(t, w.remake(d, r), name)
-				require.ErrorIs(t, w.remake(d, r), ErrDismissed, name)
+				require.NoError(t, w.redo(d, r), name)
+				require.ErrorIs(t, w.redo(d, r), ErrDismissed, name)
 				if i%3 == 1 {
 					w.restart(d)
 				} else if i%5 == 2 {
-					w.rest()
+					w.runUntilIdle()
 				}
 			}
 
-			w.rest()
+			w.runUntilIdle()
 			require.Equal(t, want, w.atSilo(), name)
 
 			for key := range d.disk {
-				require.NotContains(t, []byte{changePrefix, remadePrefix, refusedPrefix}, key[0], name)
+				require.NotContains(t, []byte{changePrefix, redonePrefix, refusedPrefix}, key[0], name)
 			}
 		}
 	}
@@ -415,16 +415,16 @@ func TestARemovalByDotsIsNotMadeInAnotherCluster(t *testing.T) {
 	for subject, want := range map[int]error{0: nil, 11: ErrOtherCluster} {
 		w, d := alone(&plain()[subject])
 		w.do(d, action{id: 0, how: 1})
-		w.rest()
+		w.runUntilIdle()
 		w.disconnect(d)
 		w.do(d, action{id: 1})
 		d.meta.cluster = "the one before"
 		d.StartOver()
-		require.ErrorIs(t, w.remake(d, d.Refused()[0]), ErrNotHeld)
+		require.ErrorIs(t, w.redo(d, d.Refused()[0]), ErrNotHeld)
 
-		w.rest()
+		w.runUntilIdle()
 		w.restart(d)
-		require.Equal(t, want, w.remake(d, d.Refused()[0]))
+		require.Equal(t, want, w.redo(d, d.Refused()[0]))
 	}
 }
 
@@ -444,11 +444,11 @@ func TestRefusalsAreBoundedByRefusingWrites(t *testing.T) {
 	first := d.Refused()[0]
 	must(d.Remake(first))
 	d.NotStored()
-	require.NoError(t, w.remake(d, first), "the refusal has outlasted the full disk")
+	require.NoError(t, w.redo(d, first), "the refusal has outlasted the full disk")
 	must(d.Make(w.id, op))
 }
 
-// Each run gets one piece. In between, an earlier release may have used the store.
+// Each run gets one chunk. In between, an earlier release may have used the store.
 func TestAFetchGoesOnInTheNextRun(t *testing.T) {
 	t.Parallel()
 	for _, earlierRelease := range []bool{false, true} {
@@ -479,7 +479,7 @@ func TestAFetchGoesOnInTheNextRun(t *testing.T) {
 		w.sync(d)
 
 		for key := range d.disk {
-			require.NotEqualValues(t, piecePrefix, key[0])
+			require.NotEqualValues(t, chunkPrefix, key[0])
 		}
 	}
 }

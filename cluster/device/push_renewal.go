@@ -41,85 +41,85 @@ type expiryState struct {
 // creation time of a renewed opening. Copies of a store must agree on that time, so the value must never change.
 const oldAge = int64(commit.DeviceTime / 2)
 
-func (ag *expiryState) reset() {
-	clear(ag.renewalCutoffs)
-	ag.renewing = false
-	ag.tombstone = nil
-	ag.tombstoneOf = 0
+func (es *expiryState) reset() {
+	clear(es.renewalCutoffs)
+	es.renewing = false
+	es.tombstone = nil
+	es.tombstoneOf = 0
 }
 
 // noteAbsence runs when a session begins. If the last contact was more than oldAge ago, it records the last position in the
 // store. The changes up to that position were made before the absence ended.
-func (ag *expiryState) noteAbsence(now int64) {
-	if ag.meta.contact != 0 && ag.meta.contact < now-oldAge {
-		ag.meta.absenceEnd = ag.logs.last
+func (es *expiryState) noteAbsence(now int64) {
+	if es.meta.contact != 0 && es.meta.contact < now-oldAge {
+		es.meta.absenceEnd = es.logs.last
 	}
 }
 
 // isOld reports whether e is a change of this store whose opening is old enough for the ledger to have forgotten it.
-func (ag *expiryState) isOld(e *entry) bool { return e.own && e.Opening.Born < ag.silo.aliveAt-oldAge }
+func (es *expiryState) isOld(e *entry) bool { return e.own && e.Opening.Born < es.silo.aliveAt-oldAge }
 
 // needsProbe reports whether e must be pushed alone, as a probe: it is old, and its device id has no renewal cutoff yet.
-func (ag *expiryState) needsProbe(e *entry) bool {
-	_, probed := ag.renewalCutoffs[e.Opening.Device]
-	return ag.isOld(e) && !probed
+func (es *expiryState) needsProbe(e *entry) bool {
+	_, probed := es.renewalCutoffs[e.Opening.Device]
+	return es.isOld(e) && !probed
 }
 
 // mayRenew reports whether a change that the ledger has forgotten may still get a new name. If so, it deletes the cutoff, so
 // that the change is sent again as a probe.
-func (ag *expiryState) mayRenew(e *entry) bool {
-	if !ag.isOld(e) || e.Opening.Born <= ag.renewalCutoffs[e.Opening.Device] {
+func (es *expiryState) mayRenew(e *entry) bool {
+	if !es.isOld(e) || e.Opening.Born <= es.renewalCutoffs[e.Opening.Device] {
 		return false
 	}
-	delete(ag.renewalCutoffs, e.Opening.Device)
+	delete(es.renewalCutoffs, e.Opening.Device)
 	return true
 }
 
 // mayBeForgotten reports whether the ledger may have forgotten e, or a change that e has observed. It considers only changes of
 // this store. It is true for all changes from before a long absence, because an opening that was created while the clock was
 // ahead looks young.
-func (ag *expiryState) mayBeForgotten(e *entry) bool {
-	return ag.isOld(e) || e.own && e.position <= ag.meta.absenceEnd
+func (es *expiryState) mayBeForgotten(e *entry) bool {
+	return es.isOld(e) || e.own && e.position <= es.meta.absenceEnd
 }
 
 // beginSession schedules renew before the first push if the ledger may have forgotten a change. It also replaces the current
 // opening if that is old.
-func (ag *expiryState) beginSession() {
-	if ag.openings.current.Born < ag.silo.aliveAt-oldAge {
-		ag.openings.reopen(false)
+func (es *expiryState) beginSession() {
+	if es.openings.current.Born < es.silo.aliveAt-oldAge {
+		es.openings.reopen(false)
 	}
 
-	for _, v := range ag.vars.byID {
-		if slices.ContainsFunc(v.log, ag.mayBeForgotten) {
-			ag.renewing = true
+	for _, v := range es.vars.byID {
+		if slices.ContainsFunc(v.log, es.mayBeForgotten) {
+			es.renewing = true
 			return
 		}
 	}
 
-	if ag.meta.absenceEnd != 0 { // positions are reused after a restart
-		ag.meta.absenceEnd = 0
-		ag.meta.store()
+	if es.meta.absenceEnd != 0 { // positions are reused after a restart
+		es.meta.absenceEnd = 0
+		es.meta.store()
 	}
 }
 
 // noteNewChange schedules renew, as beginSession does, for a change of v that is made during a session. The new change may have
 // observed an old change that has been answered, but is still shown under its old name.
-func (ag *expiryState) noteNewChange(v *variable) {
-	if ag.silo.online() && v != nil && len(v.log) > 0 && v.log[0].done && ag.mayBeForgotten(v.log[0]) {
-		ag.renewing = true
+func (es *expiryState) noteNewChange(v *variable) {
+	if es.silo.online() && v != nil && len(v.log) > 0 && v.log[0].done && es.mayBeForgotten(v.log[0]) {
+		es.renewing = true
 	}
 }
 
 // handleProbeAnswer handles the answer to a probe for a device. Silos of earlier releases send no tombstone.
-func (ag *expiryState) handleProbeAnswer(device uint64, a *commit.Answered, t *commit.Tombstone) {
+func (es *expiryState) handleProbeAnswer(device uint64, a *commit.Answered, t *commit.Tombstone) {
 	switch {
 	case a == nil || a.Stop == commit.CauseLater: // the probe was postponed, and is sent again
 	case t == nil:
-		ag.renewalCutoffs[device] = math.MaxInt64 // nothing can be renewed
+		es.renewalCutoffs[device] = math.MaxInt64 // nothing can be renewed
 	default:
-		ag.renewing = true
-		ag.tombstone = t
-		ag.tombstoneOf = device
+		es.renewing = true
+		es.tombstone = t
+		es.tombstoneOf = device
 	}
 }
 
@@ -134,33 +134,33 @@ type renewal struct {
 // renew rewrites the unanswered changes of this store. If an operation has observed the dots of an applied change, they are
 // replaced by the ledger's dots. Changes that the ledger has never counted, and whose openings it has forgotten, begin new
 // sequences. The caller ensures that there are no drafts, because the record of a draft cannot be changed.
-func (ag *expiryState) renew() {
-	r := &renewal{device: ag.tombstoneOf}
-	if ag.tombstone != nil {
-		r.Tombstone, r.count = *ag.tombstone, ag.tombstone.Counts()
+func (es *expiryState) renew() {
+	r := &renewal{device: es.tombstoneOf}
+	if es.tombstone != nil {
+		r.Tombstone, r.count = *es.tombstone, es.tombstone.Counts()
 	}
-	if ag.config.faults.uncounted.On() {
+	if es.config.faults.uncounted.On() {
 		r.count = func(commit.Sequence) uint64 { return 0 }
 	}
 
-	for _, v := range ag.vars.sorted() {
-		if ag.renewLog(v, r) {
+	for _, v := range es.vars.sorted() {
+		if es.renewLog(v, r) {
 			v.invalidate()
-			ag.out.changed(v)
+			es.out.changed(v)
 		}
 	}
 
-	if ag.tombstone != nil && !r.renamed { // otherwise the next probe makes the ledger remember the device, which keeps its Horizon fixed
-		ag.renewalCutoffs[r.device] = r.Horizon
+	if es.tombstone != nil && !r.renamed { // otherwise the next probe makes the ledger remember the device, which keeps its Horizon fixed
+		es.renewalCutoffs[r.device] = r.Horizon
 	}
 
-	ag.renewing = false
-	ag.tombstone = nil
+	es.renewing = false
+	es.tombstone = nil
 }
 
 // renewLog renews the changes of one variable. It keeps the Sum of each change, so that the change still matches its receipt
 // after the dots in its operation have been renamed.
-func (ag *expiryState) renewLog(v *variable, r *renewal) (changed bool) {
+func (es *expiryState) renewLog(v *variable, r *renewal) (changed bool) {
 	moves := ledgerNames(v.receipts, v.answered)
 	firstChanges := map[crdt.Actor]commit.Change{}
 	waiting := map[crdt.Actor]bool{} // the openings that have changes which have yet to reach the ledger
@@ -173,8 +173,8 @@ func (ag *expiryState) renewLog(v *variable, r *renewal) (changed bool) {
 
 		waiting[e.Opening.Name] = !e.done
 		if e.Opening != before.Opening || !bytes.Equal(e.Op, before.Op) {
-			ag.logs.addBytes(len(e.Op) - len(before.Op))
-			ag.out.write(e.record())
+			es.logs.addBytes(len(e.Op) - len(before.Op))
+			es.out.write(e.record())
 			changed = true
 		}
 	}

@@ -40,7 +40,7 @@ func TestALongAbsenceCountsBeyondTheFirstSession(t *testing.T) {
 			w.restart(phone)
 		}
 
-		w.rest()
+		w.runUntilIdle()
 		require.True(t, w.applied.known(1), "the removal is applied")
 	}
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A cluster goes back in time when it is restored from a backup, or is started from an old copy of its directories. It then lacks
+// A cluster is rolled back when it is restored from a backup, or is started from an old copy of its directories. It then lacks
 // changes that it has acknowledged, that is, reported to the device as counted. This file keeps the most recently acknowledged
 // changes, so that the device can resubmit them (restore_resubmit.go). bases.absorb passes each change here when it is removed
 // from its log, and Machine.startOver reads the kept changes.
 
 // acknowledged keeps the latest changes of this store after the ledger has counted them, up to Config.MaxAcknowledged bytes. If
-// the cluster goes back in time, HandBack resubmits them. They stay encoded until then.
+// the cluster is rolled back, HandBack resubmits them. They stay encoded until then.
 type acknowledged struct {
 	*env
 	logs *changeLogs
@@ -33,30 +33,30 @@ type batch struct {
 	value    []byte
 }
 
-// voidOp is an operation without an effect. It replaces the operation of a change that must not be applied, but whose number must
-// be used. No type can decode it, so every ledger counts a refusal, and the sequence continues.
-var voidOp = []byte{0xff}
+// noOpPayload is an operation without an effect. It replaces the operation of a change that must not be applied, but whose number
+// must be used. No type can decode it, so every ledger counts a refusal, and the sequence continues.
+var noOpPayload = []byte{0xff}
 
-// Void reports whether c is a placeholder for a change that cannot be resubmitted. A silo refuses it with ErrLost, and copies of
-// the store then learn of that refusal.
-func Void(c *commit.Change) bool { return bytes.Equal(c.Op, voidOp) }
+// Void reports whether c is a no-op change: a placeholder for a change that cannot be resubmitted. A silo refuses it with ErrLost,
+// and copies of the store then learn of that refusal.
+func Void(c *commit.Change) bool { return bytes.Equal(c.Op, noOpPayload) }
 
 // MakeVoid replaces the operation of c with the operation that has no effect.
-func MakeVoid(c *commit.Change) { c.Op = voidOp }
+func MakeVoid(c *commit.Change) { c.Op = noOpPayload }
 
-// voided returns a void change with the opening and the number of c. It keeps the numbers of c's sequence consecutive.
-func voided(c commit.Change) commit.Change {
-	c.Op = voidOp
+// noOpFor returns a no-op change with the opening and the number of c. It keeps the numbers of c's sequence consecutive.
+func noOpFor(c commit.Change) commit.Change {
+	c.Op = noOpPayload
 	c.Group = commit.Group{}
 	c.Refusal = 0
 	c.Reason = ""
 	return c
 }
 
-func (e *entry) isVoid() bool { return Void(&e.Change) }
+func (e *entry) isNoOp() bool { return Void(&e.Change) }
 
 // keep stores, as one batch, this store's own changes among the entries that were removed from the log of v. A refused change is
-// kept as a void change. receipts map the dots of the changes to ledger dots.
+// kept as a no-op change. receipts map the dots of the changes to ledger dots.
 //
 // Resubmission needs three more facts about each change: its first ledger dot, to rename the dots that later changes have
 // observed; whether its timestamp was in the future (entry.ahead, see change_timestamps.go); and its order among the changes of all
@@ -72,12 +72,12 @@ func (a *acknowledged) keep(v *variable, removed []*entry, receipts []Receipt) {
 		c := e.Change
 		// Skip the changes from peers, and the refusals that the ledger does not count. Their causes have greater values than
 		// CauseTooOld.
-		if !e.own && !e.isVoid() || c.Refusal > commit.CauseTooOld {
+		if !e.own && !e.isNoOp() || c.Refusal > commit.CauseTooOld {
 			continue
 		}
 
 		if c.Refusal != 0 {
-			c = voided(c)
+			c = noOpFor(c)
 		}
 		if e.ahead {
 			ahead = binary.AppendUvarint(ahead, uint64(len(changes)))
@@ -195,7 +195,7 @@ func decodeBatch(value []byte) (entries []*entry, err error) {
 			ranks = ranks[n:]
 		}
 
-		e.own, dots, entries = !e.isVoid(), dots[max(n, 0):], append(entries, e)
+		e.own, dots, entries = !e.isNoOp(), dots[max(n, 0):], append(entries, e)
 	}
 
 	return entries, err

@@ -11,9 +11,9 @@ import (
 
 // The host puts Machine.Past into its hello, the first message to a silo. The silo answers with a Verdict in its Welcome, and
 // Machine.Connect calls admit, which fails with a Mismatch if the store must not join. During a session, recordMarks collects the
-// marks (see Mark) of each message. Marks from a peer may make the device ask for another verdict.
+// marks (see Mark) of each message. Marks from a peer may make the device ask for another check.
 //
-// The outcome is kept in meta. meta.ahead is set from the verdict WentBack until the store starts over or a silo answers Same.
+// The outcome is kept in meta. meta.ahead is set from the answer WentBack until the store starts over or a silo answers Same.
 // During that time the device connects to no peer or friend. meta.wasRolledBack stays set permanently. meta.cluster is "" in a new
 // store and after StartOver, and meta.former is then the cluster that the marks belong to.
 
@@ -35,7 +35,7 @@ type history struct {
 }
 
 // Mark permanently identifies one state of a cluster's ledger. Era is the restore epoch: a new epoch begins whenever the cluster
-// may have gone back in time.
+// may have been rolled back.
 //
 // Writes outside of transactions bypass the ledger. So a mark with a Store, which here is the data directory of a silo and not
 // the device's database, identifies a state of that silo's variables, and its Era is an incarnation of the silo.
@@ -48,7 +48,7 @@ type Mark struct {
 func (m Mark) ofLedger() bool { return m.Store == 0 }
 
 // Verdict is the result of a silo's check of a device's marks. The values are part of the protocol. Silos of earlier releases
-// send no verdict.
+// send none.
 type Verdict uint8
 
 const (
@@ -128,7 +128,7 @@ func (p *Past) Note(mark Mark) bool {
 }
 
 // Confirm drops the marks that are redundant after a silo has answered Same and has sent a new ledger mark. The newest mark of
-// each silo's store is kept, because the cluster may later go back to a state before it.
+// each silo's store is kept, because the cluster may later be rolled back to a state before it.
 func (p *Past) Confirm() {
 	marks := slices.Clone(p.Marks)
 	p.Marks = slices.DeleteFunc(p.Marks, func(m Mark) bool {
@@ -154,14 +154,14 @@ func (h *history) encodePast() string {
 
 var errStartedOver = errors.New("the device has started over while it connected")
 
-// admit returns a *Mismatch if the silo belongs to another cluster, has gone back in time, or names another principal. Otherwise
-// it updates the marks according to the silo's verdict, and returns the silo's epoch.
+// admit returns a *Mismatch if the silo belongs to another cluster, has been rolled back, or names another principal. Otherwise
+// it updates the marks according to the result of the silo's check, and returns the silo's epoch.
 func (h *history) admit(w Welcome, past Past) (epoch uint64, err error) {
 	if h.startedOver && w.Past != "" {
 		return 0, errStartedOver
 	}
 
-	// A silo of an earlier release gives no verdict. The last verdict on that cluster then stands.
+	// A silo of an earlier release does not check the marks. The last result for that cluster then remains valid.
 	wasRolledBack := past.Verdict == WentBack || past.Verdict == 0 && h.meta.ahead && w.Cluster == h.meta.cluster
 	first := h.meta.cluster == ""
 	ahead := !first && (wasRolledBack || h.meta.ahead && past.Verdict != Same)
@@ -271,7 +271,7 @@ func (h *history) recordMarks(from PeerID, p *Past) {
 }
 
 // mayDiffer reports whether the dots of an actor may stand for other elements than they did before the store started over. A
-// restored cluster has new replicas, whereas a cluster that went back in time under its id has the same replicas.
+// restored cluster has new replicas, whereas a cluster that was rolled back under its id has the same replicas.
 func (h *history) mayDiffer(a crdt.Actor, otherCluster bool) bool {
 	return !h.config.faults.sameDots.On() && (otherCluster && a == commit.Actor || h.meta.wasRolledBack && !a.OnDevice())
 }

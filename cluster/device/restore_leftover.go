@@ -41,11 +41,11 @@ type leftoverList struct {
 // acknowledged changes. A base that is too old to be shown is omitted.
 func (ls *leftoverList) begin(v *variable) (s *Share, hasBase bool) {
 	s = &Share{Variable: v.id}
-	if !v.complete && !v.hasUnreadBase || ls.clock.tooOld(v.confirmed) {
+	if !v.complete && !v.hasUndecodedBase || ls.clock.tooOld(v.confirmed) {
 		return s, false
 	}
 
-	s.Deltas = v.unread
+	s.Deltas = v.undecoded
 	s.Confirmed = v.confirmed
 	if v.complete && v.base != nil && v.base.Hash() != 0 {
 		s.Deltas = [][]byte{v.base.State()}

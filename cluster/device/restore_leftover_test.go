@@ -15,7 +15,7 @@ func absenceEnd() (w *world, d *simDevice, restore func(bool)) {
 	w.reliable, d, restore = true, w.devices[0], w.backUp()
 	w.do(d, action{id: 0})
 	w.do(w.devices[1], action{id: 1})
-	w.rest()
+	w.runUntilIdle()
 	w.disconnect(d)
 
 	return w, d, restore
@@ -51,7 +51,7 @@ func TestLeftoversAreNotForAnotherPrincipal(t *testing.T) {
 	} {
 		w, d, _ := absenceEnd()
 		w.do(d, action{id: 2})
-		become(w, d, Welcome{Cluster: w.cluster, Principal: "another", Now: w.now}) // without a verdict
+		become(w, d, Welcome{Cluster: w.cluster, Principal: "another", Now: w.now}) // without a Verdict
 		require.Empty(t, d.leftovers.leftovers, name)
 		require.EqualValues(t, 0b100, refusedIDs(d), name)
 	}
@@ -95,7 +95,7 @@ func TestStartOverKeepsWhatWasNotHandedBackYet(t *testing.T) {
 	w, d, restore := afterBackup(&plain()[3], nil, nil)
 	d.Release(w.id)
 	w.do(d, action{id: 0})
-	w.rest()
+	w.runUntilIdle()
 	restore(false)
 	require.Error(t, w.sendHello(d, 400))
 
@@ -103,7 +103,7 @@ func TestStartOverKeepsWhatWasNotHandedBackYet(t *testing.T) {
 	require.NoError(t, w.sendHello(d, 400)) // it gets a mark of the new cluster, and no further
 	d.Disconnect()
 	d.StartOver()
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, []ids{0, 0b1}, []ids{w.applied, leftoverIDs(d)})
 }
 

@@ -12,7 +12,7 @@ import (
 // queryReceipts whenever it chooses the changes for a push. A receipt query is a dummy change whose only purpose is to get the
 // receipt of a sequence.
 
-// resubmitter resubmits the changes of this store to a cluster that has gone back in time and lacks them.
+// resubmitter resubmits the changes of this store to a cluster that has been rolled back and lacks them.
 //
 // A backup contains the receipts as of the time when it was taken. So changes are resubmitted under their old names, and the
 // ledger counts each change once, no matter which copies of the store resubmit it. But the restored ledger reuses its lost dots
@@ -130,10 +130,10 @@ func (rs *resubmitter) queryReceipts(add func(*entry) bool) {
 	}
 }
 
-// receiptQuery returns a void change with the name of e and a wrong Previous, so that it follows no other change. A ledger of any
+// receiptQuery returns a no-op change with the name of e and a wrong Previous, so that it follows no other change. A ledger of any
 // release answers it with the receipt, and does not count it.
 func (e *entry) receiptQuery() *entry {
-	c := voided(e.Change)
+	c := noOpFor(e.Change)
 	c.Previous = ^c.Previous
 	return &entry{Change: c, position: e.position, isReceiptQuery: true}
 }
@@ -162,7 +162,7 @@ func (rs *resubmitter) review(v *variable) {
 		name := e.Opening.Name
 		acknowledged := e.done
 		a := v.receiptQueries[name]
-		e.rank, e.position, e.done, e.exposed = e.order(), rs.logs.nextPosition(), false, true
+		e.rank, e.position, e.done, e.maybeApplied = e.order(), rs.logs.nextPosition(), false, true
 
 		switch forgotten := a.Stop == commit.CauseForgotten; {
 		case forgotten && acknowledged: // the ledger forgets a recent opening only when its device has received all answers
@@ -215,11 +215,11 @@ func (rs *resubmitter) reviewAll() {
 	}
 }
 
-// reportLost tells the application that a change is lost. It replaces the change with a void one, which keeps the numbers of its
+// reportLost tells the application that a change is lost. It replaces the change with a no-op, which keeps the numbers of its
 // sequence consecutive.
 func (rs *resubmitter) reportLost(e *entry) {
 	rs.refused.addLost(e)
-	e.Change = voided(e.Change)
+	e.Change = noOpFor(e.Change)
 	e.own = false
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// backUp takes a backup. restore goes back to it: as a new cluster with new replicas, or from a copy of the directories.
+// backUp takes a backup. restore brings it back: as a new cluster with new replicas, or from a copy of the directories.
 func (w *world) backUp() (restore func(fromCopy bool)) {
 	w.say("a backup is taken")
 	var replicas [2]replica
@@ -54,7 +54,7 @@ func (w *world) mark() *Past {
 	return &Past{Marks: []Mark{{Era: w.epoch, Position: w.ledger.Pos() + 1}}}
 }
 
-func (w *world) judge(p *Past) Verdict {
+func (w *world) checkMarks(p *Past) Verdict {
 	switch {
 	case p.Cluster == "":
 		return 0
@@ -74,14 +74,14 @@ func (w *world) sendHello(d *simDevice, maxMessage int) error {
 		past.Can = Can
 	}
 
-	past.Verdict = w.judge(new(must(DecodePast([]byte(d.Past())))))
+	past.Verdict = w.checkMarks(new(must(DecodePast([]byte(d.Past())))))
 	return d.Connect(Welcome{Cluster: w.cluster, Principal: "p", Now: w.now, MaxMessage: maxMessage, Past: string(past.Append(nil))})
 }
 
 func (w *world) resubmit(d *simDevice) {
 	w.say("%s resubmits", d.name)
 	for _, other := range w.devices {
-		w.part(d, other)
+		w.disconnectPair(d, other)
 	}
 
 	w.sync(d)
@@ -91,7 +91,7 @@ func (w *world) resubmit(d *simDevice) {
 	w.sync(d)
 }
 
-// stepsWithARestore is a history whose silos go back in time. The oracle cannot tell what devices show until they are at rest.
+// stepsWithARestore is a history whose silos are rolled back. The oracle cannot tell what devices show until they are idle.
 func (w *world) stepsWithARestore() {
 	for range w.r.IntN(steps / 2) {
 		w.step()
@@ -104,7 +104,7 @@ func (w *world) stepsWithARestore() {
 	}
 
 	if w.r.IntN(2) == 0 {
-		w.rest()
+		w.runUntilIdle()
 	}
 
 	restore(w.r.IntN(2) == 0)
@@ -147,7 +147,7 @@ func afterBackup(s *subject, before, after []action) (w *world, d *simDevice, re
 	do := func(all []action) {
 		for _, a := range all {
 			w.do(d, a)
-			w.rest()
+			w.runUntilIdle()
 		}
 	}
 
@@ -177,7 +177,7 @@ func TestADeviceHandsBackAllThatItHasMade(t *testing.T) {
 				}
 
 				if id < 21 {
-					w.rest()
+					w.runUntilIdle()
 					w.disconnect(d)
 				}
 			}
@@ -190,7 +190,7 @@ func TestADeviceHandsBackAllThatItHasMade(t *testing.T) {
 			w.restart(d)
 			require.True(t, d.Waits(wire.ID{}, 0))
 
-			w.rest()
+			w.runUntilIdle()
 			require.Empty(t, d.Refused(), s.kind.Name())
 			require.Equal(t, want, w.atSilo(), s.kind.Name())
 			require.Equal(t, want, w.shown(d), s.kind.Name())
@@ -215,21 +215,21 @@ func TestARemovalOfWhatTheBackupLacksIsRefused(t *testing.T) {
 			}
 
 			w.do(laptop, action{id: 0, x: 1, y: 1, how: 1})
-			w.rest()
+			w.runUntilIdle()
 			if inBackup {
 				restore = w.backUp()
 			}
 
 			w.do(phone, action{id: 1, x: 1})
-			w.rest()
+			w.runUntilIdle()
 			restore(false)
 			w.devices = []*simDevice{tablet}
-			w.rest()
+			w.runUntilIdle()
 			w.do(tablet, action{id: 2, x: 2, y: 2, how: 1})
-			w.rest()
+			w.runUntilIdle()
 			newer := w.atSilo()
 			w.devices = append(w.devices, phone)
-			w.rest()
+			w.runUntilIdle()
 
 			if inBackup && s.kind.Name() == "set" { // the operation names its element, and the base has that under the same dot
 				require.Empty(t, phone.Refused())
@@ -252,7 +252,7 @@ func TestWhatIsKeptForHandingBackIsBounded(t *testing.T) {
 
 	for id := range 20 {
 		w.doSome(d, id, id+1)
-		w.rest()
+		w.runUntilIdle()
 	}
 
 	stored := 0
@@ -264,7 +264,7 @@ func TestWhatIsKeptForHandingBackIsBounded(t *testing.T) {
 
 	require.True(t, 0 < stored && stored <= 1000)
 	restore(true)
-	w.rest()
+	w.runUntilIdle()
 	require.Zero(t, w.applied, "the sequence has a gap")
 	require.EqualValues(t, 1<<20-1, leftoverIDs(d))
 
@@ -272,10 +272,10 @@ func TestWhatIsKeptForHandingBackIsBounded(t *testing.T) {
 	require.True(t, kept.known(19) && !kept.known(0))
 
 	for _, r := range d.Refused() {
-		require.NoError(t, w.remake(d, r))
+		require.NoError(t, w.redo(d, r))
 	}
 
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, kept, w.applied)
 }
 
@@ -301,14 +301,14 @@ func TestStartOverListsWhatTheSilosMayLack(t *testing.T) {
 			w.restart(d)
 			require.Equal(t, []ids{0b011, 0b100}, []ids{leftoverIDs(d), refusedIDs(d)})
 
-			w.rest()
+			w.runUntilIdle()
 			require.Equal(t, goesBack, len(d.Leftovers()) > 0, "one that the silos have is deleted")
 			require.Equal(t, goesBack, d.meta.wasRolledBack)
 
 			w.disconnect(d)
 			d.config.Keep = time.Hour
 			w.now += int64(2 * time.Hour)
-			w.rest()
+			w.runUntilIdle()
 
 			for key := range d.disk {
 				require.False(t, strings.ContainsAny(key[:1], "akl"), "%q", key)
@@ -320,30 +320,30 @@ func TestStartOverListsWhatTheSilosMayLack(t *testing.T) {
 func TestStartOverListsTheChangesOfPeers(t *testing.T) {
 	w, add := calmWorld(t)
 	a, b := w.devices[0], w.devices[1]
-	w.meet(a, b)
+	w.connectPair(a, b)
 	add(b)
 	w.until(func() bool { return a.Count() == 1 })
-	w.part(a, b)
+	w.disconnectPair(a, b)
 	a.StartOver()
 	w.devices = w.devices[:1]
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, []ids{1, 0}, []ids{leftoverIDs(a), refusedIDs(a)})
 }
 
-// A silo that has gone back has the same id, and its replicas give their dots out again too.
+// A silo that has been rolled back has the same id, and its replicas give their dots out again too.
 func TestRedoDoesNotRemoveByTheDotsOfALostTime(t *testing.T) {
 	t.Parallel()
 
 	w, d, restore := afterBackup(&drafted()[0], nil, nil)
 	w.join(w.replicas[0], w.id, trace(0, crdt.NewSet[int]().Add(&crdt.Minter{Actor: 1 << 63}, 1).Append(nil, ints)))
 	w.join(w.replicas[1], w.id, w.replicas[0].state.State())
-	w.rest()
+	w.runUntilIdle()
 	w.disconnect(d)
 	w.do(d, action{id: 0, x: 1})
 	restore(true)
 	d.StartOver()
-	w.rest()
-	require.ErrorIs(t, w.remake(d, d.Refused()[0]), ErrOtherCluster)
+	w.runUntilIdle()
+	require.ErrorIs(t, w.redo(d, d.Refused()[0]), ErrOtherCluster)
 }
 
 func TestChangesAreHandedBackOnlyForTheirPrincipal(t *testing.T) {
@@ -358,7 +358,7 @@ func TestChangesAreHandedBackOnlyForTheirPrincipal(t *testing.T) {
 	w.resubmit(d)
 	d.disk[string(metaPrefix)] = wire.AppendUint(wire.AppendUint(nil, 1, uint(Format)), 2, uint(7)) // an earlier release has started over
 	w.restart(d)
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, []ids{0, 0b10, 0b01}, []ids{w.applied, refusedIDs(d), leftoverIDs(d)})
 	require.Equal(t, commit.CauseWithdrawn, d.Refused()[0].Refusal)
 }
@@ -376,16 +376,16 @@ func TestAFullDiskGivesUpAcknowledgedChanges(t *testing.T) {
 	require.Equal(t, "3 0", fmt.Sprint(len(batch), len(rest)))
 }
 
-// A fetch that ends deletes its pieces, and writes the base in the same step.
+// A fetch that ends deletes its chunks, and writes the base in the same step.
 func TestAFullDiskIsNotGivenTheBaseOfAFetchThatEnds(t *testing.T) {
 	t.Parallel()
 
 	id := wire.NewID("kind", "key")
-	piece := Record{Key: pieceKey(id, 1)}
+	chunk := Record{Key: chunkKey(id, 1)}
 	header := Record{headerKey(id), []byte("complete")}
 	base := Record{deltaKey(id, 1), []byte("large")}
-	batch, rest, incomplete := MakeRoom([]Record{piece, header, base})
-	require.ElementsMatch(t, []Record{piece, {header.Key, []byte{}}, {Key: base.Key}}, batch)
+	batch, rest, incomplete := MakeRoom([]Record{chunk, header, base})
+	require.ElementsMatch(t, []Record{chunk, {header.Key, []byte{}}, {Key: base.Key}}, batch)
 	require.Equal(t, []Record{header, base}, rest)
 	require.Equal(t, []wire.ID{id}, incomplete)
 }

@@ -71,7 +71,7 @@ func (m *Machine) startOver(resubmit bool) {
 		v.parked = false
 		v.receiptQueries = nil
 		m.vars.setAccessDenied(v, false)
-		m.vars.deleteUnread(v)
+		m.vars.deleteUndecoded(v)
 		m.bases.drop(v)
 
 		if v.requested {
@@ -97,21 +97,21 @@ func (m *Machine) startOver(resubmit bool) {
 func (rs *resubmitter) drainChanges(v *variable, acknowledged []*entry, resubmit bool) *Share {
 	leftover, hasBase := rs.leftovers.begin(v)
 	resubmissions := rs.logs.takeResubmissions(v)
-	leftover.More = slices.ContainsFunc(resubmissions, func(e *entry) bool { return !e.isVoid() }) // another ledger has acknowledged these changes
+	leftover.More = slices.ContainsFunc(resubmissions, func(e *entry) bool { return !e.isNoOp() }) // another ledger has acknowledged these changes
 
 	// classify decides where one change goes. inBase means that the base of the leftover contains it. A refusal that the ledger
-	// has counted is resubmitted as a void change, to keep the numbers consecutive.
+	// has counted is resubmitted as a no-op change, to keep the numbers consecutive.
 	classify := func(e *entry, inBase bool) {
 		switch {
 		// The ledger counts the refusals whose cause has a value up to CauseTooOld, and no others.
-		case e.done && e.Refusal != 0 && e.Refusal <= commit.CauseTooOld && resubmit && (e.own || e.isVoid()):
+		case e.done && e.Refusal != 0 && e.Refusal <= commit.CauseTooOld && resubmit && (e.own || e.isNoOp()):
 			placeholder := *e
-			placeholder.Change, placeholder.own, placeholder.hidden = voided(e.Change), false, false
+			placeholder.Change, placeholder.own, placeholder.hidden = noOpFor(e.Change), false, false
 			v.resubmissions = append(v.resubmissions, &placeholder)
 			rs.refused.refuse(e, "")
 		case e.done && e.Refusal != 0:
 			rs.refused.refuse(e, "")
-		case resubmit && (e.own || e.isVoid()):
+		case resubmit && (e.own || e.isNoOp()):
 			v.resubmissions = append(v.resubmissions, &entry{
 				Change:     e.Change,
 				rank:       e.order(),
@@ -130,7 +130,7 @@ func (rs *resubmitter) drainChanges(v *variable, acknowledged []*entry, resubmit
 			e.Refusal = commit.CauseWithdrawn
 			rs.refused.refuse(e, "")
 			// What remains is a peer's change, or an applied change of this store. The leftover keeps it.
-		case !e.isVoid() && !inBase:
+		case !e.isNoOp() && !inBase:
 			leftover.Changes = append(leftover.Changes, e.Change)
 			leftover.More = leftover.More || !e.done
 		}

@@ -40,8 +40,8 @@ func sequences() []subject {
 	}}
 }
 
-// needs returns the changes whose insertions some changes follow, delete or move.
-func (w *world) needs(of ids) (needed ids) {
+// dependenciesOf returns the changes whose insertions some changes follow, delete or move.
+func (w *world) dependenciesOf(of ids) (needed ids) {
 	if !w.subject.builds {
 		return 0
 	}
@@ -130,7 +130,7 @@ func TestEditsMayBuildOnAForgottenOne(t *testing.T) {
 
 	w.restart(d)
 	w.age()
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, []ids{0b111, 0b001}, []ids{w.applied, refusedIDs(d)})
 	require.Equal(t, elements("0 1 2 "), w.atSilo())
 }
@@ -152,7 +152,7 @@ func TestAGroupWaitsWholeForTheEditOfAnotherOpening(t *testing.T) {
 	}
 
 	w.do(d, action{id: 0})
-	w.rest()
+	w.runUntilIdle()
 	w.disconnect(d)
 	group(action{id: 1, how: 2}, action{id: 2, how: 4})
 	w.restart(d)
@@ -163,6 +163,6 @@ func TestAGroupWaitsWholeForTheEditOfAnotherOpening(t *testing.T) {
 	w.until(func() bool { return w.applied != 1 })
 	require.Equal(t, ids(0b11111), w.applied)
 
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, elements("5 4 3 0 1 2 6 "), w.atSilo())
 }

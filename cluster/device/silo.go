@@ -53,11 +53,11 @@ func (m *Machine) Connect(w Welcome) error {
 
 	for _, v := range m.vars.sorted() {
 		for _, e := range v.log {
-			e.exposed = true // a copy of the store may have been online meanwhile
+			e.maybeApplied = true // a copy of the store may have been online meanwhile
 		}
 
 		if v.denied == ErrDropped.Error() {
-			_ = m.holds.borrow(v.id) // the silos may declare it again; if the device is at capacity, the next read requests it
+			_ = m.holds.holdForRead(v.id) // the silos may declare it again; if the device is at capacity, the next read requests it
 		}
 
 		m.fetcher.refresh(v.id)
@@ -119,7 +119,7 @@ func (m *Machine) fromSilo(message Message) {
 	}
 
 	// Deltas of a fetch that is in flight are stored below, if they are still staged then; see fetch_pieces.go.
-	var pieces []commit.Delta
+	var chunks []commit.Delta
 	for _, d := range message.Deltas {
 		m.holds.holdAgain(d.Variable)
 		if v := m.vars.byID[d.Variable]; v != nil && v.requested {
@@ -131,7 +131,7 @@ func (m *Machine) fromSilo(message Message) {
 
 			m.bases.stage(v, d.Bytes)
 			if v.fetch != 0 && v.complete {
-				pieces = append(pieces, d)
+				chunks = append(chunks, d)
 			}
 
 			m.bases.settle(v)
@@ -148,9 +148,9 @@ func (m *Machine) fromSilo(message Message) {
 		m.handleFetched(message.Fetched)
 	}
 
-	for _, d := range pieces { // most fetches are one message, and are in their bases by now
+	for _, d := range chunks { // most fetches are one message, and are in their bases by now
 		if v := m.vars.byID[d.Variable]; v != nil && len(v.staged) > 0 {
-			m.vars.storePiece(v, d.Bytes)
+			m.vars.storeChunk(v, d.Bytes)
 		}
 	}
 
@@ -169,7 +169,7 @@ func (m *Machine) fromSilo(message Message) {
 		m.confirm()
 	}
 	if message.Listed != nil {
-		m.ranges.handleListed(message.Listed, true, m.holds.borrow)
+		m.ranges.handleListed(message.Listed, true, m.holds.holdForRead)
 	}
 
 	m.bases.followCut() // before anything more is requested
@@ -251,5 +251,5 @@ func (m *Machine) Current(id wire.ID) bool {
 
 // Postponed reports whether the silo could not serve a variable when it was last asked.
 func (m *Machine) Postponed(id wire.ID) bool {
-	return m.vars.byID[id] != nil && m.cuts.whyMissing(m.vars.byID[id]) != ""
+	return m.vars.byID[id] != nil && m.cuts.missingReason(m.vars.byID[id]) != ""
 }

@@ -12,10 +12,10 @@ type session struct {
 	number uint64 // identifies the session; 0 while there is none
 	count  uint64 // how many sessions have begun
 
-	epoch     uint64 // the cluster's restore epoch, from the silo's Welcome; see Mark
-	abilities Abilities
-	aliveAt   int64  // when the session was last known to be alive
-	stalled   string // why pushes are not being answered; "" while they are
+	epoch        uint64 // the cluster's restore epoch, from the silo's Welcome; see Mark
+	capabilities Abilities
+	aliveAt      int64  // when the session was last known to be alive
+	stalled      string // why pushes are not being answered; "" while they are
 }
 
 // sleepThreshold is the gap between two ticks from which the device is assumed to have slept. Hidden browser tabs tick once a
@@ -24,11 +24,11 @@ const sleepThreshold = int64(5 * time.Minute)
 
 func (s *session) online() bool { return s.number != 0 }
 
-func (s *session) begin(epoch uint64, abilities Abilities, now int64) {
+func (s *session) begin(epoch uint64, capabilities Abilities, now int64) {
 	s.count++
 	s.number = s.count
 	s.epoch = epoch
-	s.abilities = abilities
+	s.capabilities = capabilities
 	s.aliveAt = now
 	s.stalled = ""
 	s.out.wake()

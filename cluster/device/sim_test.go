@@ -108,8 +108,8 @@ func (w *world) change(d *simDevice) {
 	w.events, d.drafts = append(w.events, e), append(d.drafts, draft{Record: record, id: e.id})
 	if w.r.IntN(10) == 0 {
 		w.denied |= 1 << e.id
-	} else if w.needs(1<<e.id)&w.denied != 0 {
-		w.denied, w.spared = w.denied|1<<e.id, w.spared|1<<e.id
+	} else if w.dependenciesOf(1<<e.id)&w.denied != 0 {
+		w.denied, w.deniedIndirectly = w.denied|1<<e.id, w.deniedIndirectly|1<<e.id
 	}
 
 	if w.mutated.answersEarly {
@@ -303,10 +303,10 @@ func (w *world) watch(d *simDevice, state *tracedState) {
 // finish lets all arrive, and checks that everybody has the same, with each change once.
 func (w *world) finish() {
 	w.say("all come to rest")
-	w.rest()
+	w.runUntilIdle()
 	final := w.replicas[0].state.(*tracedState)
 	w.require(final.ids == w.applied, "a replica has %b, and %b were applied", final.ids, w.applied)
-	w.require(w.needs(w.applied)&^w.applied == 0, "changes were applied without %b, which they build on", w.needs(w.applied)&^w.applied)
+	w.require(w.dependenciesOf(w.applied)&^w.applied == 0, "changes were applied without %b, which they build on", w.dependenciesOf(w.applied)&^w.applied)
 	w.require(bytes.Equal(final.State(), w.replicas[1].state.State()), "the replicas differ")
 	w.require(w.wrong(final, true) == "", "a replica %s", w.wrong(final, true))
 
@@ -324,7 +324,7 @@ func (w *world) finish() {
 			}
 
 			if r.Reason == crdt.Orphaned {
-				w.require(w.needs(id)&^w.applied != 0, "%s has a needless refusal of %b: all that it builds on was applied", d.name, id)
+				w.require(w.dependenciesOf(id)&^w.applied != 0, "%s has a needless refusal of %b: all that it builds on was applied", d.name, id)
 				continue
 			}
 
@@ -476,18 +476,18 @@ func TestARefusedWriteOfAPeerLeavesWithItsReceipt(t *testing.T) {
 	}
 	w.denied = 1 << 0
 	late := a.vars.byID[w.id].log[0].Change
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, "[1]", shows())
 
 	w.disconnect(b)
-	w.meet(a, b)
+	w.connectPair(a, b)
 	require.NoError(t, b.Receive(w.met, Message{Share: &Share{Variable: w.id, Changes: []commit.Change{late}}}))
-	w.part(a, b)
+	w.disconnectPair(a, b)
 	require.Equal(t, "[0 1]", shows())
 	v := b.vars.byID[w.id]
 	require.True(t, w.showsRefused(v, b.display.view(v).(*tracedState)))
 	require.False(t, w.showsRefused(v, &tracedState{0b11, w.ideal(1 << 0).(wire.Copyable)}), "the oracle excuses nothing else")
-	w.rest()
+	w.runUntilIdle()
 	require.Equal(t, "[1]", shows())
 
 	_, err := run(32488, slices.Concat(plain(), drafted()), mutation{})

@@ -12,7 +12,7 @@ import (
 // those records. The writer in package edge calls MakeRoom after a write has failed for lack of space.
 
 // essentialPrefixes are the prefixes of the records that no silo could replace.
-var essentialPrefixes = []byte{resubmissionPrefix, changePrefix, remadePrefix, leftoverPrefix, metaPrefix, refusedPrefix}
+var essentialPrefixes = []byte{resubmissionPrefix, changePrefix, redonePrefix, leftoverPrefix, metaPrefix, refusedPrefix}
 
 // MakeRoom splits records that do not fit into the store, in order to free disk space. records contains at most one record per
 // key. The host writes batch now, which contains the deletions and the records under essentialPrefixes, but no base. batch is
@@ -28,7 +28,7 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	// with a record of their base, which will not be written now.
 	released, deferred := map[wire.ID]bool{}, map[wire.ID]bool{}
 	for _, r := range records {
-		if id, delta, ok := VariableOf(r.Key); ok && delta && r.Key[0] != piecePrefix {
+		if id, delta, ok := VariableOf(r.Key); ok && delta && r.Key[0] != chunkPrefix {
 			deferred[id] = true
 		} else if ok && !delta && r.Value == nil {
 			released[id] = true
@@ -38,8 +38,8 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	marked := map[wire.ID]bool{}
 	for _, r := range records {
 		id, delta, ofVariable := VariableOf(r.Key)
-		switch expendable := r.Key[0] == piecePrefix || r.Key[0] == acknowledgedPrefix; {
-		// The device can do without the stored pieces of a fetch (fetch_pieces.go) and the acknowledged changes
+		switch expendable := r.Key[0] == chunkPrefix || r.Key[0] == acknowledgedPrefix; {
+		// The device can do without the stored chunks of a fetch (fetch_pieces.go) and the acknowledged changes
 		// (restore_acknowledged.go). Delete the key's current value, and write the record later.
 		case expendable && r.Value != nil:
 			batch = append(batch, Record{Key: r.Key})
@@ -82,9 +82,9 @@ func (m *Machine) StoreHeaders(ids []wire.ID) {
 	}
 }
 
-// VariableOf returns the variable whose header or delta is stored under key. The pieces of a fetch count as deltas too.
+// VariableOf returns the variable whose header or delta is stored under key. The chunks of a fetch count as deltas too.
 func VariableOf(key string) (id wire.ID, delta, ok bool) {
-	if key == "" || key[0] != variablePrefix && key[0] != piecePrefix {
+	if key == "" || key[0] != variablePrefix && key[0] != chunkPrefix {
 		return id, false, false
 	}
 

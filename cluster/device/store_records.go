@@ -28,7 +28,7 @@ import (
 //	m id           a group that has changes in logs: a Meta of format 2
 //	p name         a held prefix: Prefix
 //	r position     a refused change: StoredChange
-//	s name number  a piece of a fetch that the base of the variable lacks
+//	s name number  a chunk of a fetch that the base of the variable lacks
 //	v name         a variable that the device is to hold: Header
 //	v name number  a delta of its base
 //
@@ -37,14 +37,14 @@ const (
 	resubmissionPrefix = 'a'
 	deniedPrefix       = 'b'
 	changePrefix       = 'c'
-	remadePrefix       = 'd'
+	redonePrefix       = 'd'
 	friendsPrefix      = 'f'
 	acknowledgedPrefix = 'k'
 	leftoverPrefix     = 'l'
 	metaPrefix         = 'm'
 	rangePrefix        = 'p'
 	refusedPrefix      = 'r'
-	piecePrefix        = 's'
+	chunkPrefix        = 's'
 	variablePrefix     = 'v'
 )
 
@@ -79,7 +79,7 @@ type meta struct {
 	contact       int64  `pb:"12,zigzag"` // the silo's clock at the last contact
 	marks         []Mark `pb:"13,add=decodeMark"`
 	former        string `pb:"14"` // the cluster of the marks, from StartOver to the next contact
-	wasRolledBack bool   `pb:"15"` // a cluster of this store has gone back in time under its id
+	wasRolledBack bool   `pb:"15"` // a cluster of this store has been rolled back under its id
 	ahead         bool   `pb:"18"` // the store has seen more than its cluster has, and has not started over yet
 	firstLeftover uint64 `pb:"16"` // the number of the first leftover of the last StartOver
 	whole         bool   `pb:"17"` // as loaded: no earlier release has opened the store since the acknowledged changes were stored
@@ -115,7 +115,7 @@ func checkFormat(_ *meta, f wire.Field) error {
 	return err
 }
 
-// storedBase describes the numbered records of a base, or of the pieces of a fetch: usually one whole state, and then
+// storedBase describes the numbered records of a base, or of the chunks of a fetch: usually one whole state, and then
 // deltas.
 type storedBase struct {
 	first, next            uint64 // the records have the numbers from first to next-1
@@ -176,7 +176,7 @@ func (t *variableTable) storeHeader(v *variable) {
 }
 
 func (v *variable) appendHasPieces(b []byte, n protowire.Number) []byte {
-	return wire.AppendBool(b, n, !v.pieces.none())
+	return wire.AppendBool(b, n, !v.chunks.none())
 }
 
 // storeBase stores a novelty of the base. The amortised cost is proportional to the size of the novelty.
@@ -189,14 +189,14 @@ func (t *variableTable) storeBase(v *variable, novelty []byte) {
 		s.stateBytes = len(novelty)
 	}
 
-	spacers := 0
+	padding := 0
 	if len(novelty) > largeRecord {
-		spacers = leafRecords
+		padding = leafRecords
 	}
 
-	for i := range 2*spacers + 1 {
+	for i := range 2*padding + 1 {
 		value := novelty
-		if i != spacers {
+		if i != padding {
 			value = append([]byte{}, v.empty().State()...)
 		}
 
@@ -206,7 +206,7 @@ func (t *variableTable) storeBase(v *variable, novelty []byte) {
 }
 
 // bbolt, a B+tree database that may hold the store, rewrites a whole leaf page when one of its records changes, and never splits
-// a leaf with only leafRecords records. So a large record is padded with that many empty deltas (spacers) on each side. Otherwise
+// a leaf with only leafRecords records. So a large record is padded with that many empty deltas on each side. Otherwise
 // each write of a header would copy it.
 const largeRecord, leafRecords = 64 << 10, 4
 
@@ -238,7 +238,7 @@ func (m *Machine) Load(key string, value []byte) (err error) {
 		if id, _, ok := VariableOf(string(variablePrefix) + key[1:]); ok && m.vars.lattice(id) != nil {
 			m.vars.get(id).accessDenied = true
 		}
-	case resubmissionPrefix, changePrefix, refusedPrefix, remadePrefix:
+	case resubmissionPrefix, changePrefix, refusedPrefix, redonePrefix:
 		err = m.loadChange(key, value)
 	case acknowledgedPrefix:
 		err = m.acked.load(key, value)
@@ -252,8 +252,8 @@ func (m *Machine) Load(key string, value []byte) (err error) {
 		}
 	case rangePrefix:
 		err = m.ranges.load(value)
-	case piecePrefix:
-		err = m.vars.loadPiece(key, value)
+	case chunkPrefix:
+		err = m.vars.loadChunk(key, value)
 	case variablePrefix:
 		err = m.loadVariable([]byte(key[1:]), value)
 	}
@@ -297,19 +297,19 @@ func (m *Machine) loadChange(key string, value []byte) error {
 		}, s.cluster)
 	case refusedPrefix:
 		m.refused.add(&refusal{Refused: Refused{position, changes[0]}, cluster: s.cluster})
-	case remadePrefix:
-		m.refused.noteRemade(position, changes[0], changes[len(changes)-1])
+	case redonePrefix:
+		m.refused.noteRedone(position, changes[0], changes[len(changes)-1])
 	default:
 		m.logs.load(&entry{
-			Change:    changes[0],
-			position:  position,
-			rank:      s.rank,
-			own:       s.own,
-			exposed:   true,
-			hidden:    s.hidden,
-			done:      s.done,
-			ahead:     s.ahead,
-			notBefore: s.notBefore,
+			Change:       changes[0],
+			position:     position,
+			rank:         s.rank,
+			own:          s.own,
+			maybeApplied: true,
+			hidden:       s.hidden,
+			done:         s.done,
+			ahead:        s.ahead,
+			notBefore:    s.notBefore,
 		})
 	}
 
@@ -329,7 +329,7 @@ func (m *Machine) loadVariable(name, value []byte) error {
 	number := name[n+k:]
 	v := m.vars.get(id)
 	if v.lattice == nil {
-		v.keepUnread(number, value)
+		v.keepUndecoded(number, value)
 		return nil
 	}
 
@@ -356,7 +356,7 @@ func (s *storedBase) noteLoaded(number uint64, value []byte) {
 	case s.none():
 		s.first = number
 		s.stateBytes = len(value)
-	case number == s.first+leafRecords && len(value) > max(s.stateBytes, largeRecord): // the state, after its spacers
+	case number == s.first+leafRecords && len(value) > max(s.stateBytes, largeRecord): // the state, after its padding
 		s.stateBytes = len(value)
 	default:
 		s.deltaBytes += len(value) + recordCost

@@ -18,7 +18,7 @@ func TestAPartOfAReceiptHidesNoRefusal(t *testing.T) {
 			w.add(d)
 			w.open(d)
 		} else {
-			w.rest()
+			w.runUntilIdle()
 			d = w.devices[0]
 			w.disconnect(d)
 		}
@@ -36,7 +36,7 @@ func TestAPartOfAReceiptHidesNoRefusal(t *testing.T) {
 	t.Run("a device without a copy asks a silo", func(t *testing.T) {
 		w, d := hear(t, true)
 		require.Equal(t, 2, d.Count())
-		w.rest()
+		w.runUntilIdle()
 		require.Len(t, d.Refused(), 1)
 		require.Equal(t, commit.CauseDenied, d.Refused()[0].Refusal)
 	})
@@ -68,8 +68,8 @@ func TestMergedReceiptsKnowWhatTheyLack(t *testing.T) {
 	}
 
 	for n := uint64(7); n < 100; n++ {
-		_, told := all[0].Refused(n)
-		require.Equal(t, n > all[0].Untold, told, "change %d", n)
+		_, hasRefusal := all[0].Refused(n)
+		require.Equal(t, n > all[0].Untold, hasRefusal, "change %d", n)
 	}
 }
 

@@ -30,27 +30,27 @@ type variable struct {
 	refusedBy uint64 // the number of the last refused fetch; 0 if the silo revoked it without a fetch
 
 	// The base. See bases.
-	base          wire.Copyable // nil means empty
-	complete      bool          // the base has arrived
-	confirmed     int64         // when a silo last allowed the device to read it
-	decodeErr     error         // why the received data cannot be decoded
-	receipts      []Receipt     // the receipts of the base, with the most recently changed one last
-	stored        storedBase
-	hasUnreadBase bool     // this build lacks the kind, and the store has a base; see variable_undeclared.go
-	unread        [][]byte // the deltas of that base
+	base             wire.Copyable // nil means empty
+	complete         bool          // the base has arrived
+	confirmed        int64         // when a silo last allowed the device to read it
+	decodeErr        error         // why the received data cannot be decoded
+	receipts         []Receipt     // the receipts of the base, with the most recently changed one last
+	stored           storedBase
+	hasUndecodedBase bool     // this build lacks the kind, and the store has a base; see variable_undeclared.go
+	undecoded        [][]byte // the deltas of that base
 
 	// What the silo has sent that is not in the base yet. See bases.
 	staged        [][]byte
 	early         [][]byte   // also staged: the deltas that arrived before the last push was sent, and those in answers
 	earlyComplete bool       // the base joined with early contains every answered change
-	pieces        storedBase // the records of the staged deltas from a fetch
+	chunks        storedBase // the records of the staged deltas from a fetch
 	resumes       bool       // the loaded header relies on those records
 	answered      []Receipt  // the receipts from answers that the base lacks
 	arrived       bool       // a fetch has ended
 
 	// The changes that the base lacks. See changeLogs.
 	log           []*entry
-	flushed       uint64 // the turn up to which the ledger had applied the log when the store was loaded
+	flushed       uint64 // the ordinal up to which the ledger had applied the log when the store was loaded
 	friendChanges int    // how many changes from friends it shows
 
 	// What the application sees. See display.
@@ -58,10 +58,10 @@ type variable struct {
 	// shown is the base joined with the log and the overlay (a local layer: see Machine.Overlay), and is nil until it is needed.
 	// It keeps the removed dots that changes have left behind under the names of their openings. rows contains each opening's
 	// private state in shown, such as its own total in a counter.
-	shown   wire.Copyable
-	rows    map[crdt.Actor][]byte
-	overlay *overlay
-	trail   *trail // the latest deltas of shown, for watchers; nil until there is a watcher
+	shown       wire.Copyable
+	rows        map[crdt.Actor][]byte
+	overlay     *overlay
+	deltaBuffer *deltaBuffer // the latest deltas of shown, for watchers; nil until there is a watcher
 
 	// See fetcher.
 	stale            bool   // a fetch is needed
@@ -86,7 +86,7 @@ type variable struct {
 type entry struct {
 	commit.Change
 	position      uint64        // in the store: the number in the key of its record
-	turn          uint64        // a sequence number that increases along a log; positions need not, because a peer's change may overtake a draft
+	ordinal       uint64        // a sequence number that increases along a log; positions need not, because a peer's change may overtake a draft
 	rank          uint64        // its original position, if HandBack has assigned another
 	own           bool          // this store made it
 	findings      crdt.Findings // what the last computation of its effect found out about the operation
@@ -94,14 +94,14 @@ type entry struct {
 
 	ledgerDot  uint64   // for a resubmission: the ledger dot of its first dot; 0 if unknown
 	answeredAt int64    // for a resubmission: when it was acknowledged; 0 if it was not
-	remakes    *refusal // for a draft: the refused change that it replaces
+	redoes     *refusal // for a draft: the refused change that it replaces
 
 	notBefore int64 // its timestamp, if only a peer's clock has confirmed it; see change_timestamps.go
 
 	ahead          bool // its timestamp was in the future when it was pushed
 	timestampOK    bool // its timestamp is known not to be in the future
 	isReceiptQuery bool // it is not in a log, and only asks for a receipt
-	exposed        bool // the ledger may have applied it without this device's knowledge
+	maybeApplied   bool // the ledger may have applied it without this device's knowledge
 	hidden         bool // it is not shown: its group was refused, or a statement lists it as refused
 	done           bool // the ledger has answered; Refusal is set if the change had no effect
 	applied        bool // that answer is stored, and is not a refusal
@@ -111,9 +111,9 @@ type entry struct {
 // order returns a number that increases with each change of a store, and that HandBack preserves.
 func (e *entry) order() uint64 { return cmp.Or(e.rank, e.position) }
 
-// after returns the index of the first entry of the log that is later than a turn.
-func (v *variable) after(turn uint64) int {
-	return sort.Search(len(v.log), func(i int) bool { return v.log[i].turn > turn })
+// after returns the index of the first entry of the log that is later than an ordinal.
+func (v *variable) after(ordinal uint64) int {
+	return sort.Search(len(v.log), func(i int) bool { return v.log[i].ordinal > ordinal })
 }
 
 // unanswered returns the log from its first change that has no answer.
@@ -124,11 +124,11 @@ func (v *variable) unanswered() []*entry {
 	return nil
 }
 
-// inDoubt reports whether the log has an exposed change without an answer. The changes of this store are considered only if
-// includeOwn is set.
+// inDoubt reports whether the log has a change that has no answer, and that the ledger may have applied. The changes of this store
+// are considered only if includeOwn is set.
 func (v *variable) inDoubt(includeOwn bool) bool {
 	for _, e := range slices.Backward(v.log) {
-		if e.exposed && !e.done && (includeOwn || !e.own) {
+		if e.maybeApplied && !e.done && (includeOwn || !e.own) {
 			return true
 		}
 	}

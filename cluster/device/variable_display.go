@@ -13,7 +13,7 @@ import (
 
 // The host reads variables through this file: Read returns a state, and Pull serves a watcher, which is a reader that wants each
 // change of the variable. holds.logChange calls showNext for each new change, and bases.absorb calls advance when a base
-// advances. Both update the cached state with a delta, and append the novelty to the variable's trail, a buffer from which
+// advances. Both update the cached state with a delta, and append the novelty to the variable's delta buffer, from which
 // watchers catch up. If no delta can express the update, invalidate drops the cache, and watchers get the whole state.
 
 // display decides whether the application may read a variable, and computes what it sees: the base, joined with the effects of
@@ -51,7 +51,7 @@ func (m *Machine) Held(kind string) (ids []wire.ID) {
 	return ids
 }
 
-// Pull advances a watcher's cursor to the present. If the variable's trail reaches back to the cursor, Pull puts the missed
+// Pull advances a watcher's cursor to the present. If the variable's delta buffer reaches back to the cursor, Pull puts the missed
 // novelties into the cursor and returns nil. Otherwise it returns the whole state, as Read does.
 func (m *Machine) Pull(id wire.ID, cursor *wire.Tail) (wire.Object, error) {
 	state, err := m.Read(id)
@@ -63,11 +63,11 @@ func (m *Machine) Pull(id wire.ID, cursor *wire.Tail) (wire.Object, error) {
 	if !m.silo.follows(v) && !v.onlyLocal() {
 		m.display.oldest = min(m.display.oldest, v.confirmed)
 	}
-	if v.trail == nil {
-		v.trail = &trail{id: m.config.Random() | 1}
+	if v.deltaBuffer == nil {
+		v.deltaBuffer = &deltaBuffer{id: m.config.Random() | 1}
 	}
 
-	t := v.trail
+	t := v.deltaBuffer
 	next := wire.Tail{Trail: t.id, Number: t.first + uint64(len(t.novelties))}
 	next.Reset = cursor.Trail != t.id || cursor.Number < t.first || cursor.Number > next.Number
 	if !next.Reset {
@@ -138,7 +138,7 @@ func (d *display) addToOverlay(v *variable, op []byte) error {
 	v.overlay = o
 
 	if novelty := v.join(delta); len(novelty) > 0 {
-		v.trail.add(novelty)
+		v.deltaBuffer.add(novelty)
 		d.out.changed(v)
 	}
 
@@ -158,8 +158,8 @@ func (d *display) unreadable(v *variable) error {
 		return wrapReason(v.denied, wire.ErrDenied)
 	case v.decodeErr != nil:
 		return fmt.Errorf("what was sent of it is of another type than this build's: %w", &wire.DecodeFailure{Err: v.decodeErr})
-	case !v.complete && d.cuts.whyMissing(v) != "":
-		return wrapReason(d.cuts.whyMissing(v), ErrNotHeld)
+	case !v.complete && d.cuts.missingReason(v) != "":
+		return wrapReason(d.cuts.missingReason(v), ErrNotHeld)
 	case !v.complete:
 		return ErrNotHeld
 	case !d.silo.follows(v) && d.clock.tooOld(v.confirmed) && !v.onlyLocal(): // an onlyLocal variable has no data that a silo could confirm
@@ -211,9 +211,9 @@ func (d *display) cached(v *variable) wire.Copyable {
 
 // showNext shows an entry that is about to be appended to the log.
 func (d *display) showNext(v *variable, e *entry) {
-	if v.lattice != nil && (v.shown != nil || v.trail != nil) {
+	if v.lattice != nil && (v.shown != nil || v.deltaBuffer != nil) {
 		d.cached(v)
-		v.trail.add(v.join(d.nextEffect(v, e)))
+		v.deltaBuffer.add(v.join(d.nextEffect(v, e)))
 	}
 }
 
@@ -263,12 +263,12 @@ func (d *display) effect(v *variable, e *entry, own []byte, withdraw bool) (delt
 	return delta, newOwn
 }
 
-// invalidate drops the cached state of v and its trail. The next read recomputes the state. This is needed when something must
-// disappear that no delta can undo.
+// invalidate drops the cached state of v and its delta buffer. The next read recomputes the state. This is needed when something
+// must disappear that no delta can undo.
 func (v *variable) invalidate() {
 	v.shown = nil
 	v.rows = nil
-	v.trail = nil
+	v.deltaBuffer = nil
 }
 
 // advance updates the shown state after the base has received a novelty and has absorbed some entries of the log. renamed means
@@ -284,7 +284,7 @@ func (d *display) advance(v *variable, novelty []byte, removed []*entry, renamed
 		if len(removed)+len(v.log) > 0 || v.overlay != nil {
 			v.invalidate()
 		}
-		v.trail.add(novelty)
+		v.deltaBuffer.add(novelty)
 		return
 	}
 
@@ -325,27 +325,27 @@ func (d *display) advance(v *variable, novelty []byte, removed []*entry, renamed
 
 	// Publish everything as one delta, so that no watcher sees an element disappear under one name and reappear under another.
 	sum, _ := v.sum(deltas)
-	v.trail.add(v.join(sum))
+	v.deltaBuffer.add(v.join(sum))
 }
 
-// trail buffers the latest novelties of a variable's shown state for its watchers. id is random, so that a cursor into a dropped
-// trail is not mistaken for a cursor into this one. first is the number of novelties[0].
-type trail struct {
+// deltaBuffer holds the latest novelties of a variable's shown state for its watchers. id is random, so that a cursor into a
+// dropped buffer is not mistaken for a cursor into this one. first is the number of novelties[0].
+type deltaBuffer struct {
 	id, first uint64
 	novelties [][]byte
 	bytes     int
 }
 
-// trailBytes limits the size of a trail. A watcher that is further behind reads the whole state.
-const trailBytes = 256 << 10
+// deltaBufferBytes limits the size of a delta buffer. A watcher that is further behind reads the whole state.
+const deltaBufferBytes = 256 << 10
 
-func (t *trail) add(novelty []byte) {
+func (t *deltaBuffer) add(novelty []byte) {
 	if t == nil || len(novelty) == 0 {
 		return
 	}
 
 	t.novelties = append(t.novelties, novelty)
-	for t.bytes += len(novelty); t.bytes > trailBytes; t.first++ {
+	for t.bytes += len(novelty); t.bytes > deltaBufferBytes; t.first++ {
 		t.bytes -= len(t.novelties[0])
 		t.novelties[0] = nil
 		t.novelties = t.novelties[1:]

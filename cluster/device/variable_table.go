@@ -63,7 +63,7 @@ func (t *variableTable) get(id wire.ID) *variable {
 
 // forgetIfUnused removes a variable from the table if the device keeps no state for it.
 func (t *variableTable) forgetIfUnused(v *variable) {
-	if v.requested || v.hasUnreadBase || len(v.log)+len(v.resubmissions) > 0 || t.byID[v.id] != v {
+	if v.requested || v.hasUndecodedBase || len(v.log)+len(v.resubmissions) > 0 || t.byID[v.id] != v {
 		return
 	}
 

@@ -7,7 +7,7 @@ import (
 )
 
 // A store may have variables of kinds that this build lacks. Their changes are pushed, and their bases stay in the store without
-// being decoded, which the names in this file call unread.
+// being decoded.
 
 // Undeclared describes what the store contains for a variable that this build does not declare.
 type Undeclared struct {
@@ -37,9 +37,9 @@ func (m *Machine) Undeclared() (undeclared []Undeclared) {
 // CountUndeclared returns how many variables Undeclared would return.
 func (m *Machine) CountUndeclared() int { return m.vars.undeclared }
 
-// keepUnread keeps a record of a base that this build cannot read. The record stays in the store for a build that can.
-func (v *variable) keepUnread(number, value []byte) {
-	v.hasUnreadBase = true
+// keepUndecoded keeps a record of a base that this build cannot read. The record stays in the store for a build that can.
+func (v *variable) keepUndecoded(number, value []byte) {
+	v.hasUndecodedBase = true
 	if len(number) == 0 {
 		var header variable
 		_ = header.loadHeader(value) // without a confirmation time, the base counts as too old
@@ -48,7 +48,7 @@ func (v *variable) keepUnread(number, value []byte) {
 	}
 
 	s := &v.stored
-	v.unread = append(v.unread, value)
+	v.undecoded = append(v.undecoded, value)
 	if s.first == s.next {
 		s.first = binary.BigEndian.Uint64(number)
 	}
@@ -57,19 +57,19 @@ func (v *variable) keepUnread(number, value []byte) {
 	s.stateBytes = s.stateBytes + len(value)
 }
 
-// outdateUnread marks a base that this build cannot read as incomplete, by storing an empty header for it. It is called when a
-// change that the base lacks has been deleted from the store.
-func (t *variableTable) outdateUnread(v *variable) {
-	if v.hasUnreadBase {
+// markUndecodedIncomplete marks a base that this build cannot read as incomplete, by storing an empty header for it. It is called
+// when a change that the base lacks has been deleted from the store.
+func (t *variableTable) markUndecodedIncomplete(v *variable) {
+	if v.hasUndecodedBase {
 		t.out.store(headerKey(v.id), []byte{})
 	}
 }
 
-// deleteUnread deletes a base that this build cannot read.
-func (t *variableTable) deleteUnread(v *variable) {
-	if v.hasUnreadBase {
-		v.hasUnreadBase = false
-		v.unread = nil
+// deleteUndecoded deletes a base that this build cannot read.
+func (t *variableTable) deleteUndecoded(v *variable) {
+	if v.hasUndecodedBase {
+		v.hasUndecodedBase = false
+		v.undecoded = nil
 		t.deleteBase(v)
 		t.out.store(headerKey(v.id), nil)
 	}

@@ -78,8 +78,8 @@ func (w *world) catchUp(s *simSession, id wire.ID) {
 		w.feed(s)
 	}
 
-	if s.told != s.fed {
-		s.told = s.fed
+	if s.caughtUpAt != s.fed {
+		s.caughtUpAt = s.fed
 		s.flush(Message{})
 	}
 }

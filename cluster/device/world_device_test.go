@@ -20,7 +20,7 @@ type simDevice struct {
 	drafts  []draft
 	session *simSession
 
-	received bool      // of a peer, since it was last at rest with a silo
+	received bool      // of a peer, since it was last in sync with a silo
 	watcher  wire.Tail // keeps copy equal to what the device shows
 	copy     wire.Object
 
@@ -47,7 +47,7 @@ func (w *world) add(d *simDevice) {
 
 func (w *world) skew() int64 {
 	if w.mutated.restores {
-		return 0 // a store cannot tell that a write was from the future when a peer or a copy handed it in
+		return 0 // a store cannot tell that a write was from the future when a peer or a copy pushed it
 	}
 	return int64(pick(w.r, []time.Duration{0, 0, time.Second, -time.Hour, time.Hour, -9000 * 24 * time.Hour, 9000 * 24 * time.Hour}))
 }
@@ -145,7 +145,7 @@ func (w *world) survivor(d *simDevice) map[string][]byte {
 func (w *world) restart(d *simDevice) {
 	w.disconnect(d)
 	for _, other := range w.devices {
-		w.part(d, other)
+		w.disconnectPair(d, other)
 	}
 
 	d.disk = w.survivor(d)
@@ -194,7 +194,7 @@ func (w *world) disconnect(d *simDevice) {
 	}
 }
 
-func (w *world) meet(a, b *simDevice) {
+func (w *world) connectPair(a, b *simDevice) {
 	if a == b || slices.ContainsFunc(w.wires, func(l *simWire) bool { return l.from == a && l.to == b }) {
 		return
 	}
@@ -208,7 +208,7 @@ func (w *world) meet(a, b *simDevice) {
 	}
 }
 
-func (w *world) part(a, b *simDevice) {
+func (w *world) disconnectPair(a, b *simDevice) {
 	w.wires = slices.DeleteFunc(w.wires, func(l *simWire) bool {
 		between := l.from == a && l.to == b || l.from == b && l.to == a
 		if between {

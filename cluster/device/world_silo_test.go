@@ -37,8 +37,8 @@ type simSession struct {
 	probing  bool
 	fetches  []*Fetch
 
-	fed, told int        // how many steps its silo has applied, and had when it caught up last
-	step      commit.Fed // the last of them
+	fed, caughtUpAt int        // how many steps its silo has applied, and had when it caught up last
+	step            commit.Fed // the last of them
 }
 
 func (w *world) ledgerConfig(leads bool) commit.Config {
@@ -110,7 +110,7 @@ func (w *world) join(r *replica, id wire.ID, delta []byte) {
 
 func (w *world) hear(s *simSession) {
 	m := must(DecodeMessage(shift(&s.up)))
-	if m.Past != nil && w.judge(m.Past) != Same {
+	if m.Past != nil && w.checkMarks(m.Past) != Same {
 		w.disconnect(s.device)
 		return
 	}
@@ -153,8 +153,8 @@ func (w *world) serve(s *simSession) {
 		} else {
 			s.held[id] = true
 			if want.Hash != state.Hash() {
-				for piece := range must(state.Pieces(want.Digest, 0)) {
-					s.send(1, Message{Deltas: []commit.Delta{{Variable: id, Bytes: piece}}})
+				for chunk := range must(state.Pieces(want.Digest, 0)) {
+					s.send(1, Message{Deltas: []commit.Delta{{Variable: id, Bytes: chunk}}})
 				}
 			}
 		}
@@ -171,12 +171,12 @@ func (w *world) serve(s *simSession) {
 func (w *world) push(s *simSession) {
 	h := *s.inFlight
 	s.inFlight = nil
-	fate := w.r.IntN(12)
+	fault := w.r.IntN(12)
 	if w.reliable {
-		fate = 2
+		fault = 2
 	}
 
-	if fate == 0 {
+	if fault == 0 {
 		s.send(0, Message{Failed: "no majority"})
 		return
 	}
@@ -193,9 +193,9 @@ func (w *world) push(s *simSession) {
 
 	sent := slices.Clone(h.Changes) // those that are denied lose their operations, and so their ids
 	for i, c := range h.Changes {
-		if id, _ := untrace(c.Op); w.denied&^w.spared&id != 0 && c.Grouped() && c.Sum%2 == 0 {
+		if id, _ := untrace(c.Op); w.denied&^w.deniedIndirectly&id != 0 && c.Grouped() && c.Sum%2 == 0 {
 			MakeVoid(&h.Changes[i]) // the ledger finds that out when it has tried the rest of the group
-		} else if w.denied&^w.spared&id != 0 {
+		} else if w.denied&^w.deniedIndirectly&id != 0 {
 			h.Changes[i].Op = nil
 			h.Changes[i].Refusal = commit.CauseDenied
 		} else if Void(&c) {
@@ -207,25 +207,25 @@ func (w *world) push(s *simSession) {
 		w.admitEdits(h.Changes, sent)
 	}
 
-	handed := must(commit.DecodeHanded(w.apply(commit.EncodeEntry(h)).Reply))
-	w.say("the ledger takes %d changes from %s: %+v", len(h.Changes), s.device.name, handed.Sequences)
-	w.noteRefusals(sent, handed.Sequences)
-	forked := slices.ContainsFunc(handed.Sequences, func(a commit.Answered) bool { return a.Stop == commit.CauseForked })
+	pushAnswer := must(commit.DecodeHanded(w.apply(commit.EncodeEntry(h)).Reply))
+	w.say("the ledger takes %d changes from %s: %+v", len(h.Changes), s.device.name, pushAnswer.Sequences)
+	w.noteRefusals(sent, pushAnswer.Sequences)
+	forked := slices.ContainsFunc(pushAnswer.Sequences, func(a commit.Answered) bool { return a.Stop == commit.CauseForked })
 	w.require(!forked || !w.mutated.groups || w.aged || w.lostEpoch != 0, "%s pushes a group with a gap", s.device.name)
-	handed.Sequences = append(handed.Sequences, later...)
+	pushAnswer.Sequences = append(pushAnswer.Sequences, later...)
 
-	for i, d := range handed.Deltas {
+	for i, d := range pushAnswer.Deltas {
 		w.catchUp(s, d.Variable)
 		if !s.held[d.Variable] {
-			handed.Deltas[i].Bytes = nil
+			pushAnswer.Deltas[i].Bytes = nil
 		}
 	}
 
-	answer := Message{Handed: &handed}
+	answer := Message{Handed: &pushAnswer}
 	if s.probing && !w.mutated.noTombstones {
 		answer.Tombstone = new(pick(w.r, []*commit.Ledger{w.ledger, w.follower}).Tombstone(h.Owner, h.Device))
 	}
-	if fate == 1 {
+	if fault == 1 {
 		answer = Message{Failed: "in doubt"}
 	}
 

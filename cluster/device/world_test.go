@@ -24,7 +24,7 @@ type mutation struct {
 	// No mistakes:
 	mesh        int  // so many devices begin offline, as peers of each other
 	groups      bool // see group_sim_test.go
-	restores    bool // the silos go back in time
+	restores    bool // the silos are rolled back
 	keepsLittle bool // devices keep few acknowledged changes
 	noTrees     bool // all are of a build that knows none
 }
@@ -89,9 +89,9 @@ func newWorld(seed uint64, s *subject, m mutation) *world {
 		}
 	}
 
-	w.rest()
+	w.runUntilIdle()
 	if m.mesh > 0 {
-		w.meetAll()
+		w.connectAll()
 	}
 
 	return w
@@ -144,7 +144,7 @@ func (w *world) due() (all []func()) {
 
 				if err := l.to.Receive(l.id, m); err != nil {
 					w.require(l.to.meta.ahead, "%v", err)
-					w.part(l.to, l.from)
+					w.disconnectPair(l.to, l.from)
 				}
 
 				w.act(l.to)
@@ -191,8 +191,8 @@ func (w *world) due() (all []func()) {
 	return all
 }
 
-// rest connects all devices, and lets everything happen that is due.
-func (w *world) rest() {
+// runUntilIdle connects all devices, and lets everything happen that is due.
+func (w *world) runUntilIdle() {
 	for idle, steps := 0, 0; idle <= 2*retryTicks; steps++ {
 		w.require(steps < 10_000, "it does not come to rest")
 		for _, d := range w.devices {
@@ -241,10 +241,10 @@ func (w *world) step() {
 		w.disconnect(d)
 	case n < 91 && w.peers:
 		w.say("%s meets %s", d.name, other.name)
-		w.meet(d, other)
+		w.connectPair(d, other)
 	case n < 92:
 		w.say("%s and %s part", d.name, other.name)
-		w.part(d, other)
+		w.disconnectPair(d, other)
 	case n < 94:
 		w.say("%s crashes", d.name)
 		w.restart(d)

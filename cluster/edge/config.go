@@ -44,8 +44,8 @@ type Config struct {
 	// routers. Neither works outside a browser.
 	WebRTC     bool
 	ICEServers []ICEServer
-	// Friends lets the node meet devices of other principals too, and exchange the variables passed to Node.Share. Set it to the
-	// result of friends.Enable. Opening a store without it deletes the grants, and the pending changes of friends.
+	// Friends lets the node connect to devices of other principals too, and exchange the variables passed to Node.Share. Set it to
+	// the result of friends.Enable. Opening a store without it deletes the grants, and the pending changes of friends.
 	Friends *Friends
 
 	// Keep is how long the node shows a copy after a silo last confirmed it. It limits how long a device that stays offline can

@@ -235,7 +235,7 @@ package edge
 //   - A withheld variable is one that a silo has refused to send, because access is denied or the variable no longer exists.
 //   - A wire.Tail is a watcher's position in the recent deltas of a variable. Machine.Pull moves it to the present. Pull either
 //     leaves the missed deltas in Tail.Novelties, or returns the whole state if it does not know the position.
-//   - The fate of an error is whether the operation has taken effect: wire.ErrNotExecuted means that it has not, and
+//   - An error shows whether the operation has taken effect: wire.ErrNotExecuted means that it has not, and
 //     wire.ErrUnknown that it may have.
 //
 // # A change in the machine

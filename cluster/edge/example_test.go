@@ -16,7 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
 
-// A device changes a counter while it is offline, keeps the change over a restart, and hands it in when it reaches a silo.
+// A device changes a counter while it is offline, keeps the change over a restart, and pushes it when it reaches a silo.
 func Example() {
 	ctx := context.Background()
 	quiet := slog.New(slog.DiscardHandler)

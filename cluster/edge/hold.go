@@ -82,7 +82,7 @@ func (n *Node) hold(ctx context.Context, handles []Holdable) error {
 			err = wrapErr(id, n.whenHeldAfter(ctx, id, lastFetch, func() error {
 				_, err := n.machine.Read(id)
 				if err == nil {
-					err = n.machine.Hold(id) // whenHeldAfter only borrows a dropped or deleted variable, so it could be evicted
+					err = n.machine.Hold(id) // whenHeldAfter only caches a dropped or deleted variable (Machine.Borrow), so it could be evicted
 					n.applyEffects()
 				}
 

@@ -15,8 +15,8 @@ var (
 	ErrUnreachable = peer.ErrUnreachable
 )
 
-// Meeting is one side of an attempt to connect two browsers by an invitation: a text that the users pass from one browser to the
-// other, so that no silo is needed.
+// Meeting is one side of a pairing, which is an attempt to connect two browsers by an invitation. An invitation is a text that the
+// users pass from one browser to the other, so that no silo is needed.
 type Meeting struct{ side peer.Meeting }
 
 // Text returns the text that the other device must pass to [Node.Accept]: the invitation, or the reply to it. It is empty if the
@@ -35,7 +35,7 @@ func (m *Meeting) Wait(ctx context.Context) (friend string, err error) { return 
 func (m *Meeting) End() { m.side.End() }
 
 // Invite starts connecting this browser to another, without a silo. The other browser belongs to the same principal, or to a
-// friend. It passes the meeting's text to [Node.Accept] and gets a reply, which this node must accept in turn. An invitation is
+// friend. It passes the pairing's text to [Node.Accept] and gets a reply, which this node must accept in turn. An invitation is
 // for one device, and is valid for ten minutes. It grants no permissions: each device proves its identity with credentials that a
 // silo has given it earlier.
 //
@@ -49,7 +49,7 @@ func (m *Meeting) End() { m.side.End() }
 // Wi-Fi or a phone's hotspot. Browsers hide local addresses behind mDNS names, so that network must pass multicast. Firefox,
 // Safari, mDNS and ICEServers are not tested.
 func (n *Node) Invite(ctx context.Context) (*Meeting, error) {
-	return n.wrapMeeting(n.peers.Invite(ctx))
+	return n.wrapPairing(n.peers.Invite(ctx))
 }
 
 // Accept accepts another browser's invitation, or the reply to an invitation of this node. The text may be in any form in which
@@ -57,10 +57,10 @@ func (n *Node) Invite(ctx context.Context) (*Meeting, error) {
 // an ErrInvitation if the text contains no invitation, or one that is truncated, altered, expired, withdrawn, accepted by another
 // device, or this device's own.
 func (n *Node) Accept(ctx context.Context, text string) (*Meeting, error) {
-	return n.wrapMeeting(n.peers.Accept(ctx, text))
+	return n.wrapPairing(n.peers.Accept(ctx, text))
 }
 
-func (n *Node) wrapMeeting(side peer.Meeting, err error) (*Meeting, error) {
+func (n *Node) wrapPairing(side peer.Meeting, err error) (*Meeting, error) {
 	switch configErr, misconfigured := errors.AsType[*peer.ConfigError](err); {
 	case n.lifetime.Err() != nil:
 		return nil, ErrClosed

@@ -127,10 +127,10 @@ func (p page) answer() {
 		require.NoError(p.t, err)
 		if m.HandIn != nil {
 			last := m.HandIn.Changes[len(m.HandIn.Changes)-1]
-			handed := &commit.Handed{Sequences: []commit.Answered{
+			pushAnswer := &commit.Handed{Sequences: []commit.Answered{
 				{Sequence: last.Sequence(), Receipt: commit.Receipt{Count: last.Number, Sum: last.Sum}},
 			}}
-			require.NoError(p.t, p.receive(device.Silo, p.silo, (&device.Message{Handed: handed}).Append(nil)))
+			require.NoError(p.t, p.receive(device.Silo, p.silo, (&device.Message{Handed: pushAnswer}).Append(nil)))
 			return
 		}
 	}

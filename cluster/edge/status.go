@@ -107,12 +107,12 @@ func (n *Node) Flush(ctx context.Context) error { return n.flush(ctx, wire.ID{},
 
 // flush is Flush for one variable, or for all variables if id is zero. If whileOnline is set, it gives up when the session ends.
 func (n *Node) flush(ctx context.Context, id wire.ID, whileOnline bool) error {
-	// mark identifies the changes made so far, so later changes do not prolong the wait.
-	var mark uint64
-	n.step(func(m *device.Machine) { mark = m.Hurry() })
+	// ordinal identifies the changes made so far, so later changes do not prolong the wait.
+	var ordinal uint64
+	n.step(func(m *device.Machine) { ordinal = m.Hurry() })
 	isPending := false
 	err := n.await(ctx, func(m *device.Machine) bool {
-		isPending = m.Waits(id, mark)
+		isPending = m.Waits(id, ordinal)
 		return !isPending || whileOnline && n.connections[device.Silo] == nil
 	})
 

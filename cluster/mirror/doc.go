@@ -23,8 +23,8 @@
 //     contains.
 //   - A silo confirms a copy with each message after which the copy's hash equals the silo's.
 //   - A frontier has an Ingress, which identifies one start of the view's source, and the Number of that start's last update.
-//   - An element's name is a hash of its encoding, under a seed that each silo chooses. A cell is one entry of the Bloom table:
-//     the XOR of some names.
+//   - An element's id is a hash of its encoding, under a seed that each silo chooses. A cell is one entry of the Bloom table:
+//     the XOR of some ids.
 //   - A version numbers the changes of the silo's copy. It means nothing outside one subscription.
 //   - A build (wire.Build) identifies the code that computes a view. Its Fingerprint is a hash of the source text, and its Code a
 //     hash that renaming does not change.

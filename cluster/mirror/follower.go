@@ -23,7 +23,7 @@ import (
 // The silo's answers, by request (package exchange):
 //
 //	Open     its Seed, the Version and hash (Whole) of its copy, and the maximum number of cells (Want)
-//	Compare  the total number of cells that it needs (Want); or, with Want 0, a Batch to add and the names to Drop
+//	Compare  the total number of cells that it needs (Want); or, with Want 0, a Batch to add and the ids to Drop
 //	Piece    one Batch of a snapshot, and whether there is More
 //	Since    the changes after a Version, as one Batch
 //
@@ -231,8 +231,8 @@ func (f *follower) compare(old *contents, opened *exchange.Message) (version uin
 	var table exchange.Encoder
 	elems := old.encoded(f.view.kind)
 	for elem := range elems {
-		name, part := f.seed.Hash(elem)
-		table.Add(name)
+		elemID, part := f.seed.Hash(elem)
+		table.Add(elemID)
 		setHash.Add(part, +1)
 	}
 
@@ -244,16 +244,16 @@ func (f *follower) compare(old *contents, opened *exchange.Message) (version uin
 		}
 	}
 
-	// The silo knows only the names of the elements that it lacks. Find them, and remove them in the same batch.
+	// The silo knows only the ids of the elements that it lacks. Find them, and remove them in the same batch.
 	if len(answer.Drop) > 0 {
 		drop := make(map[uint64]bool, len(answer.Drop))
-		for _, name := range answer.Drop {
-			drop[name] = true
+		for _, elemID := range answer.Drop {
+			drop[elemID] = true
 		}
 
 		var removed []flow.Weighted[string]
 		for elem := range elems {
-			if name, _ := f.seed.Hash(elem); drop[name] {
+			if elemID, _ := f.seed.Hash(elem); drop[elemID] {
 				removed = append(removed, flow.Weighted[string]{Elem: elem, Weight: -1})
 			}
 		}

@@ -103,7 +103,7 @@ func TestSnapshotReplacesACopyThatDiffersMuch(t *testing.T) {
 		w.change(wines(3000, 6000), wines(0, 3000))
 		d.connect(0).shows(wines(3000, 6000)...)
 		d.disconnect()
-		w.stock(wines(6000, 36_000)) // several pieces
+		w.stock(wines(6000, 36_000)) // several chunks
 		d.connect(0).shows(wines(3000, 36_000)...)
 		changes, err := watched()
 		require.NoError(w, err)
@@ -357,7 +357,7 @@ func TestWhatDoesNotLeadToTheSilosCopyIsNotShown(t *testing.T) {
 		near, far := session.Pipe()
 		ours := session.New(near, session.Config{})
 		silo := session.New(far, session.Config{})
-		var pieces atomic.Int64
+		var chunks atomic.Int64
 		silo.Handle(session.ServiceViews, func(_ context.Context, b []byte) ([]byte, error) {
 			m, err := exchange.Decode(b)
 			answer := exchange.Message{State: exchange.State{Whole: exchange.Whole{Count: 1, Sum: 7}}}
@@ -366,7 +366,7 @@ func TestWhatDoesNotLeadToTheSilosCopyIsNotShown(t *testing.T) {
 				answer.Want = exchange.FirstCells
 				answer.Batch = nil
 			} else if m.Type == exchange.Piece {
-				pieces.Add(1)
+				chunks.Add(1)
 			}
 
 			return answer.Encode(), err
@@ -377,7 +377,7 @@ func TestWhatDoesNotLeadToTheSilosCopyIsNotShown(t *testing.T) {
 		ours.Start()
 		silo.Start()
 		pass(time.Second)
-		require.Positive(w, pieces.Load())
+		require.Positive(w, chunks.Load())
 
 		d.shows("a")
 		d.disconnect()

@@ -34,8 +34,8 @@ const (
 )
 
 const (
-	// pieceSize is the size of a snapshot's records, in bytes.
-	pieceSize = 256 << 10
+	// chunkSize is the size of a snapshot's records, in bytes.
+	chunkSize = 256 << 10
 	// recordOverhead is the storage that a record needs in addition to its batch, in bytes.
 	recordOverhead = 96
 	// minLogBytes is how many bytes of changes may follow even the smallest snapshot.
@@ -158,7 +158,7 @@ func (c *Copies) saveChange(v *view, batch []byte) {
 	s := &v.stored
 	s.log += len(batch) + recordOverhead
 	if s.torn || s.log > max(s.snapshot, minLogBytes) {
-		c.saveSnapshot(v, exchange.Pieces(v.contents.encoded(v.kind), pieceSize))
+		c.saveSnapshot(v, exchange.Pieces(v.contents.encoded(v.kind), chunkSize))
 	} else {
 		c.saveRecord(v, 0, batch)
 	}

@@ -60,7 +60,7 @@ type world struct {
 	*testing.T
 	cluster *graintest.Cluster
 	parts   []*gateway.Views
-	verdict atomic.Pointer[error] // of the hook
+	hookErr atomic.Pointer[error] // of the hook
 }
 
 func inWorld(t *testing.T, silos int, test func(w *world)) {
@@ -78,7 +78,7 @@ func inWorld(t *testing.T, silos int, test func(w *world)) {
 	})
 }
 
-func (w *world) answer(err error) { w.verdict.Store(&err) }
+func (w *world) answer(err error) { w.hookErr.Store(&err) }
 
 // pass lets time pass in the bubble.
 func pass(d time.Duration) {
@@ -110,7 +110,7 @@ func wines(from, to int) (all []string) {
 	return all
 }
 
-// dial returns the guest's side of a new session with a silo.
+// dial returns the subscriber's side of a new session with a silo.
 func (w *world) dial(silo int, wrap func(session.Conn) session.Conn) *session.Session {
 	near, far := session.Pipe()
 	if wrap != nil {
@@ -122,7 +122,7 @@ func (w *world) dial(silo int, wrap func(session.Conn) session.Conn) *session.Se
 	theirs := session.New(far, config)
 	w.parts[silo].Attach(&gateway.Guest{
 		Principal: "alice", Session: theirs, Every: every,
-		AuthorizeRead: func(context.Context, wire.Reading) error { return *w.verdict.Load() },
+		AuthorizeRead: func(context.Context, wire.Reading) error { return *w.hookErr.Load() },
 	})
 
 	ours.Start()

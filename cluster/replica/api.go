@@ -117,8 +117,8 @@ type (
 		Key     wire.ID
 		Novelty []byte
 		// Spare means that the novelty is redundant: the neighbours usually get it another way, too. A busy stream batches such
-		// novelties into one message. That delays each by at most 25 ms and one Tick. If there are more than two sharers, they
-		// are sent only announcements.
+		// novelties into one message. That delays each by at most 25 ms and one Tick. If there are more than two replica peers,
+		// they are sent only announcements.
 		Spare bool
 	}
 	// Applied holds deltas that this node has read from a log that all neighbours also apply. They are in the order of the log,
@@ -210,7 +210,7 @@ type (
 		From    machine.NodeID
 	}
 	// Large reports that a neighbour lacks more of a variable than Config.MaxDelta. The host must transfer the variable in
-	// pieces, and then answer with Brought. Until then, the two nodes are not synced. A later pass reports it again.
+	// chunks, and then answer with Brought. Until then, the two nodes are not synced. A later pass reports it again.
 	Large struct {
 		Key  wire.ID
 		Peer machine.NodeID

@@ -11,20 +11,20 @@ import (
 )
 
 // This file is the sender's side of broadcast trees; graft.go is the receiver's. disseminate gets each durable novelty, local or
-// received. It pushes the payload into the streams of some sharers. The others get only its id, an announcement, which first
-// waits in Machine.announcements. The announcement is dropped if the root, the node where the novelty began, has the same sharers
-// as this node, and meanwhile settles the novelty: declares that all of them have logged it. Otherwise a Tick sends it
+// received. It pushes the payload into the streams of some replica peers. The others get only its id, an announcement, which first
+// waits in Machine.announcements. The announcement is dropped if the root, the node where the novelty began, has the same replica
+// peers as this node, and meanwhile settles the novelty: declares that all of them have logged it. Otherwise a Tick sends it
 // (releaseDue), and answerGrafts answers a neighbour that asks for the payload.
 
 const (
-	// maxFlooded is the number of sharers up to which a node starts no tree. Among three nodes a tree would save two frames, cost
-	// two notes, and make the detour around a broken link slower.
+	// maxFlooded is the number of replica peers up to which a node starts no tree. Among three nodes a tree would save two frames,
+	// cost two notes, and make the detour around a broken link slower.
 	maxFlooded = 2
 	// An announcement waits for Config.Retry/holdDivisor. Meanwhile the tree delivers the payload, or the root settles it.
 	holdDivisor = 2
 	// maxRoots is the number of roots whose trees are kept, at least.
 	maxRoots = 1 << 12
-	// rootless is the root of a spare novelty. Every node gets such a novelty independently, so it has no tree.
+	// rootless is the root of a redundant novelty. Every node gets such a novelty independently, so it has no tree.
 	rootless = 1
 )
 
@@ -32,13 +32,13 @@ const (
 type broadcast struct {
 	id          uint64 // see broadcastID
 	root        uint64 // the tag of the node where it began
-	sharersHash uint64 // identifies the root and its sharers, to all of which the root has sent it
+	sharersHash uint64 // identifies the root and its replica peers, to all of which the root has sent it
 
 	entry   *entry
-	settled bool // the root has declared that all its sharers have logged it
+	settled bool // the root has declared that all its replica peers have logged it
 
-	pendingAcks int     // at the root: how many acknowledgements are outstanding
-	sharers     []*peer // at the root: the neighbours to notify when all acknowledgements have arrived
+	pendingAcks  int     // at the root: how many acknowledgements are outstanding
+	replicaPeers []*peer // at the root: the neighbours to notify when all acknowledgements have arrived
 }
 
 // broadcastID identifies a delta by its content. So a write, the same write as forwarded by a build without trees, and a repair
@@ -50,10 +50,11 @@ func tag(id machine.NodeID, incarnation machine.Incarnation) uint64 {
 	return max(mix(uint64(id), uint64(incarnation)), rootless+1)
 }
 
-// sharersHash returns a hash of this node and its sharers. It is the same on all nodes that share a variable with just each other.
-func (m *Machine) sharersHash(sharers []*peer) uint64 {
+// sharersHash returns a hash of this node and its replica peers. It is the same on all nodes that share a variable with just each
+// other.
+func (m *Machine) sharersHash(replicaPeers []*peer) uint64 {
 	sum := m.tag
-	for _, p := range sharers {
+	for _, p := range replicaPeers {
 		sum += p.tag
 	}
 	return sum
@@ -64,10 +65,10 @@ type pendingAnnouncement struct {
 	frame
 	recipients []*peer
 	since      time.Duration
-	covered    bool // the root has the same sharers hash as this node, so it sends directly to all of this node's sharers
+	covered    bool // the root has the same replica set hash as this node, so it sends directly to all of this node's replica peers
 }
 
-// isRedundant reports whether all sharers are known to have the broadcast, or its variable was evicted.
+// isRedundant reports whether all replica peers are known to have the broadcast, or its variable was evicted.
 func (h *pendingAnnouncement) isRedundant() bool {
 	return h.covered && h.broadcast.settled || h.broadcast.entry.evicted
 }
@@ -81,10 +82,10 @@ type announcementQueue struct {
 
 // disseminate forwards a durable novelty to all neighbours that share the variable, except those that have it: l.from, l.otherHolders
 // and the root. If it arrived as a broadcast (l.broadcast), the whole delta is forwarded in the root's tree. Otherwise this node
-// becomes its root, unless it has so few sharers that plain frames suffice.
-func (m *Machine) disseminate(l unloggedNovelty, spare bool) {
+// becomes its root, unless it has so few replica peers that plain frames suffice.
+func (m *Machine) disseminate(l unloggedNovelty, redundant bool) {
 	e := l.entry
-	sharers := m.sharersOf(l.entry)
+	replicaPeers := m.replicaPeersOf(l.entry)
 	f := frame{key: e.key, delta: l.novelty}
 	var t *tree.Tree[machine.NodeID]
 	switch {
@@ -92,8 +93,8 @@ func (m *Machine) disseminate(l unloggedNovelty, spare bool) {
 		f.delta = l.fullDelta
 		f.broadcast = l.broadcast
 		t = m.trees.Of(f.broadcast.root)
-	case len(sharers) > maxFlooded:
-		f.broadcast = m.originate(e, f.delta, spare)
+	case len(replicaPeers) > maxFlooded:
+		f.broadcast = m.originate(e, f.delta, redundant)
 	}
 
 	if f.broadcast != nil {
@@ -101,19 +102,19 @@ func (m *Machine) disseminate(l unloggedNovelty, spare bool) {
 		e.busyUntil = m.retryPeriod() + 2
 	}
 
-	covered := t != nil && (f.broadcast.sharersHash == m.sharersHash(sharers) || m.hooks.trustSharersHash.On())
+	covered := t != nil && (f.broadcast.sharersHash == m.sharersHash(replicaPeers) || m.hooks.trustReplicaSetHash.On())
 	pending := pendingAnnouncement{frame: f, since: m.now, covered: covered}
-	for _, p := range sharers {
+	for _, p := range replicaPeers {
 		switch {
 		case p.id == l.from || slices.Contains(l.otherHolders, p.id) || f.broadcast != nil && p.tag == f.broadcast.root:
 		case pending.lazy(t, p):
 			pending.recipients = append(pending.recipients, p)
 		default:
 			// This node is the root, and counts the acknowledgements that it needs to settle the broadcast.
-			if f.broadcast != nil && t == nil && !spare {
+			if f.broadcast != nil && t == nil && !redundant {
 				f.broadcast.pendingAcks++ // even if it does not enter the stream, in which case it is never settled
 			}
-			m.push(p, e, f, spare)
+			m.push(p, e, f, redundant)
 		}
 	}
 
@@ -123,8 +124,8 @@ func (m *Machine) disseminate(l unloggedNovelty, spare bool) {
 }
 
 // lazy reports whether a neighbour gets an announcement instead of the payload. t is nil at the root, which sends the payload to
-// all. A spare novelty is only announced. If the root reaches all sharers itself (covered), a link is lazy until it is grafted.
-// Otherwise it is eager until it is pruned.
+// all. A redundant novelty is only announced. If the root reaches all replica peers itself (covered), a link is lazy until it is
+// grafted. Otherwise it is eager until it is pruned.
 func (h *pendingAnnouncement) lazy(t *tree.Tree[machine.NodeID], p *peer) bool {
 	switch {
 	case h.broadcast == nil:
@@ -139,10 +140,10 @@ func (h *pendingAnnouncement) lazy(t *tree.Tree[machine.NodeID], p *peer) bool {
 }
 
 // originate makes this node the root of a novelty.
-func (m *Machine) originate(e *entry, novelty []byte, spare bool) *broadcast {
+func (m *Machine) originate(e *entry, novelty []byte, redundant bool) *broadcast {
 	bc := &broadcast{id: broadcastID(e.position, novelty), root: rootless, entry: e}
-	if !spare {
-		bc.root, bc.sharersHash, bc.sharers = m.tag, m.sharersHash(e.sharers), e.sharers
+	if !redundant {
+		bc.root, bc.sharersHash, bc.replicaPeers = m.tag, m.sharersHash(e.replicaPeers), e.replicaPeers
 	}
 
 	m.seen.Put(bc.id, bc)
@@ -150,7 +151,7 @@ func (m *Machine) originate(e *entry, novelty []byte, spare bool) *broadcast {
 	return bc
 }
 
-// countAck counts a neighbour that has logged a broadcast. When all have, the root settles it, so that none of its sharers
+// countAck counts a neighbour that has logged a broadcast. When all have, the root settles it, so that none of its replica peers
 // needs to announce it.
 func (m *Machine) countAck(bc *broadcast) {
 	if bc.pendingAcks == 0 {
@@ -162,7 +163,7 @@ func (m *Machine) countAck(bc *broadcast) {
 		return
 	}
 
-	for _, p := range bc.sharers {
+	for _, p := range bc.replicaPeers {
 		if p.up && p.trees {
 			p.note.settled = append(p.note.settled, bc.id)
 		}

@@ -179,7 +179,7 @@ func (k *kinds) appendFrame(b []byte, f frame) []byte {
 		p.sharersHash = f.broadcast.sharersHash
 	}
 
-	if len(f.delta) == 0 && f.key.Key() == "" && k.number(f.key.Kind()) == 0 { // without a field, it would be empty, and be decoded as a mark
+	if len(f.delta) == 0 && f.key.Key() == "" && k.number(f.key.Kind()) == 0 { // without a field, it would be empty, and be decoded as an end marker
 		b = append(protowire.AppendTag(b, 1, protowire.VarintType), 0)
 	}
 
@@ -197,14 +197,14 @@ func (k *kinds) decodeFrame(b []byte) (frame, error) {
 	return f, err
 }
 
-// appendFrames encodes a batch's frames in order. An announcement is only the id of its broadcast, in the field fieldLazy. A mark
-// is an empty element of field n, and any other frame is a payload there. addFrame decodes all three.
+// appendFrames encodes a batch's frames in order. An announcement is only the id of its broadcast, in the field fieldLazy. An end
+// marker is an empty element of field n, and any other frame is a payload there. addFrame decodes all three.
 func (k *kinds) appendFrames(b []byte, n protowire.Number, frames []frame) []byte {
 	for _, f := range frames {
 		switch {
 		case f.lazy:
 			b = wire.Append64(protowire.AppendTag(b, fieldLazy, protowire.Fixed64Type), f.broadcast.id)
-		case f.isMark():
+		case f.isEndMarker():
 			b = append(protowire.AppendTag(b, n, protowire.BytesType), 0)
 		default:
 			b = wire.AppendElement(b, n, f, k.appendFrame)
@@ -215,8 +215,8 @@ func (k *kinds) appendFrames(b []byte, n protowire.Number, frames []frame) []byt
 }
 
 func (k *kinds) addFrame(frames []frame, f wire.Field) ([]frame, error) {
-	if n := len(frames); n > 0 && frames[n-1].isMark() {
-		return nil, errRange // a mark ends its message
+	if n := len(frames); n > 0 && frames[n-1].isEndMarker() {
+		return nil, errRange // an end marker ends its message
 	}
 
 	id, b := f.Raw()

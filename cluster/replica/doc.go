@@ -18,19 +18,19 @@
 //
 // # Trees
 //
-// A novelty of a variable that has more than two sharers travels along a broadcast tree (package tree), one for each root.
+// A novelty of a variable that has more than two replica peers travels along a broadcast tree (package tree), one for each root.
 // The root is the node that wrote it, or that got it by a repair or from an older build. The root sends the payload to all
-// its sharers. Any other node sends it over its eager links, and a little later announces its id over the lazy ones.
+// its replica peers. Any other node sends it over its eager links, and a little later announces its id over the lazy ones.
 //
 // An announcement is a frame of the stream. Its payload stays in the sender's window, and the receiver acknowledges it only when
 // it has logged the payload, whichever neighbour sent that. If no payload arrives, the receiver grafts a neighbour that has
 // announced it. So an acknowledgement means the same on all links, and a wrong tree costs time or duplicates, but never loses a
 // novelty.
 //
-// A payload carries the sharers hash of its root: a hash of the root and its sharers. A node with the same hash knows that the root
-// sends directly to all of that node's sharers, as in a full mesh. So its links start out lazy. When all sharers have
-// acknowledged, the root settles the novelty, and no node announces it. A write then costs one payload and one note for each
-// other node, and their acknowledgements.
+// A payload carries the replica set hash of its root: a hash of the root and its replica peers. A node with the same hash knows
+// that the root sends directly to all of that node's replica peers, as in a full mesh. So its links start out lazy. When all
+// replica peers have acknowledged, the root settles the novelty, and no node announces it. A write then costs one payload and one
+// note for each other node, and their acknowledgements.
 //
 // If the root has not settled a novelty within half of Config.Retry, 250 ms by default, the others announce it to each
 // other.
@@ -59,7 +59,7 @@
 //
 // Variables that differ are then repaired one by one. The first side sends their digests. The other answers each with the delta
 // that the first side lacks, and with its own digest. The first side then puts the delta that the other lacks into its stream. A
-// delta that is larger than a message is left to the host, which transfers it in pieces (Large). A repair leaves out deltas that
+// delta that is larger than a message is left to the host, which transfers it in chunks (Large). A repair leaves out deltas that
 // are in flight. The comparison uses hashes of states, not versions or contexts, so it also finds removals. One side drives the
 // whole exchange, and repeats each request until it is answered. The other side keeps no state for it.
 //
@@ -71,28 +71,27 @@
 //
 // # Terms
 //
-//   - A peer is a neighbour: another node that this one replicates with, not the glossary's device. The sharers of a variable are
-//     the neighbours that hold it too.
+//   - A peer is a neighbour: another node that this one replicates with, not the glossary's device. The replica peers of a
+//     variable are the neighbours that hold it too.
 //   - A novelty is the part of a delta that was new to a state. A stream is the ordered sequence of frames to one neighbour.
 //   - "The log" is the host's durable log of novelties (Log, Logged). The common log is the one that all nodes apply (Applied).
 //   - A kind is a declared variable or family. An entry is the machine's record of one variable.
 //   - The position of a variable is the hash of its kind and key. Passes go through variables in that order (index.go). A
 //     position in the common log or in a stream is a sequence number instead.
-//   - A frame is one numbered item of a stream: a novelty, an announcement or a mark. A mark is an empty frame, which signals
-//     that the sender's pass or repair has ended. It is unrelated to the type Mark. The window holds the frames that are not
-//     acknowledged (stream.go).
+//   - A frame is one numbered item of a stream: a novelty, an announcement or an end marker. An end marker is an empty frame,
+//     which signals that the sender's pass or repair has ended. The window holds the frames that are not acknowledged (stream.go).
 //   - A ticket is the sequence number of a Log effect. A tag is a hash of a node's id and incarnation.
 //   - A broadcast is a delta that travels along a tree. A note is a control message that grafts, prunes or settles (broadcast.go,
 //     graft.go).
-//   - A spare novelty (Local.Spare) is redundant: the neighbours usually get it another way too, so it may wait.
+//   - A novelty is redundant (Local.Spare) if the neighbours usually get it another way too, so that it may wait.
 //   - The type reach is a node's position in the common log (applied.go).
-//   - The sharers hash is a hash of a root and its sharers: see Trees.
+//   - The replica set hash (sharersHash) is a hash of a root and its replica peers: see Trees.
 //   - A dirty variable may differ from a neighbour's, and waits for a request that carries its digest (repair.go).
-//   - A variable is resting while its object is unloaded from memory, and the machine keeps only its key and hash (rest.go).
+//   - A variable is unloaded while its object is not in memory, and the machine keeps only its key and hash (Machine.Rest).
 //   - A digest is a short description of a state, from which another replica computes the delta that the state lacks.
 //   - A bucket holds the variables in one of a pass's ranges of positions. An index is a list of buckets (index.go).
 //   - An eager link gets payloads, and a lazy link gets announcements. A graft requests a payload and makes the link eager. A
-//     prune makes it lazy. A root settles a broadcast by declaring that all its sharers have logged it.
+//     prune makes it lazy. A root settles a broadcast by declaring that all its replica peers have logged it.
 //   - Machine.hooks lets tests switch off individual safety measures. Outside tests, every On() is false.
 //
 // # State that the files share
@@ -101,10 +100,10 @@
 // Machine.Rest. Its entry is then marked as evicted: queues may still point to the entry, and must skip it. A state that nobody
 // has written has the hash 0, and counts as absent in all comparisons.
 //
-// Each kind has a sum of state hashes for each neighbour. A variable is counted while its hash is in the sums of its sharers.
+// Each kind has a sum of state hashes for each neighbour. A variable is counted while its hash is in the sums of its replica peers.
 // kind.uncounted is the number of the other variables, and the sums are valid only while it is 0. When Config.Shares may answer
 // differently, the kind begins a new generation: its sums are cleared, and all its variables are uncounted until a pass visits
-// them. Within a generation Config.Shares must not change, because entries cache their sharers (kinds.go).
+// them. Within a generation Config.Shares must not change, because entries cache their replica peers (kinds.go).
 //
 // A peer has these parts, which are reset for each incarnation of the neighbour:
 //
@@ -113,7 +112,7 @@
 //     logged.
 //   - pass is the comparison that this side drives. It puts the variables that differ into dirty.
 //   - A dirty variable moves to a request in openRequests, until the answer arrives. It is in stuck if it cannot be repaired, or
-//     if the neighbour's host is sending it in pieces. It is in transferring while this node's host sends it in pieces.
+//     if the neighbour's host is sending it in chunks. It is in transferring while this node's host sends it in chunks.
 //
 // Handlers call touch for the peers that may have something to send. Step ends by calling pump for each of those peers.
 package replica

@@ -8,7 +8,7 @@ import (
 )
 
 // TooLargeError reports that a variable cannot be compared with a neighbour's because its digest is larger than a message may be,
-// or that a neighbour whose build cannot transfer variables in pieces cannot send what this node lacks. The two differ until the
+// or that a neighbour whose build cannot transfer variables in chunks cannot send what this node lacks. The two differ until the
 // variable shrinks, or Config.MaxDelta and the transport's limit are raised.
 type TooLargeError struct {
 	Key   wire.ID

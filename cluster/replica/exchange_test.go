@@ -28,7 +28,7 @@ func TestMeshCounts(t *testing.T) {
 
 		m, _ := decode(p.bytes)
 		for _, f := range m.batch.frames {
-			if !f.isMark() {
+			if !f.isEndMarker() {
 				frames++
 			}
 		}
@@ -67,7 +67,7 @@ func TestChainCounts(t *testing.T) {
 	net.Type = func(p packet) string {
 		if m, err := decode(p.bytes); err == nil && m.batch != nil {
 			for _, f := range m.batch.frames {
-				if !f.isMark() {
+				if !f.isEndMarker() {
 					frames++
 				}
 			}
@@ -439,9 +439,9 @@ func TestSpareNoveltiesGatherOnABusyStream(t *testing.T) {
 		return deltas
 	}
 
-	write := func(spare bool) int {
+	write := func(redundant bool) int {
 		n++
-		p.a.step(Local{Key: key(1), Novelty: p.a.set(key(1)).add(dot{1, n}, "x"), Spare: spare})
+		p.a.step(Local{Key: key(1), Novelty: p.a.set(key(1)).add(dot{1, n}, "x"), Spare: redundant})
 		return sent()
 	}
 	require.Equal(t, 1, write(true), "an idle stream sends at once")

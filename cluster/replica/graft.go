@@ -36,8 +36,8 @@ func (m *Machine) recentBroadcast(id uint64) *broadcast {
 // broadcast to forward, or nil if the payload is a duplicate or did not travel along a tree. fromGraft is true if the payload
 // answers a graft.
 func (m *Machine) recordPayload(p *peer, e *entry, f frame, fromGraft bool) *broadcast {
-	// With so few sharers this node starts no tree, and it waits for no payload. So it can skip hashing the delta.
-	if f.broadcast == nil && len(m.sharersOf(e)) <= maxFlooded && m.missing.Len() == 0 {
+	// With so few replica peers this node starts no tree, and it waits for no payload. So it can skip hashing the delta.
+	if f.broadcast == nil && len(m.replicaPeersOf(e)) <= maxFlooded && m.missing.Len() == 0 {
 		return nil
 	}
 
@@ -52,9 +52,9 @@ func (m *Machine) recordPayload(p *peer, e *entry, f frame, fromGraft bool) *bro
 		return nil
 	}
 
-	// Update the root's tree. A spare novelty has no tree (see rootless). The root itself, or a neighbour that supplies what was
-	// missing, becomes this node's parent, which is never pruned. Any other neighbour is pruned if it brings a duplicate from the
-	// same root.
+	// Update the root's tree. A redundant novelty has no tree (see rootless). The root itself, or a neighbour that supplies what
+	// was missing, becomes this node's parent, which is never pruned. Any other neighbour is pruned if it brings a duplicate from
+	// the same root.
 	switch root := f.broadcast.root; {
 	case root == rootless:
 	case root == p.tag || fromGraft && known == nil:

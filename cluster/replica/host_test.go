@@ -95,13 +95,13 @@ type record struct {
 // host is one run of a simulated node: it drives a machine, keeps its log and knows its neighbours by
 // their signs of life.
 type host struct {
-	env   *sim.Env[packet]
-	c     *cluster
-	m     *Machine
-	heard map[machine.NodeID]time.Duration
-	seq   uint64
-	knows followed // what this node knows of who follows what
-	rest  map[wire.ID]*set
+	env          *sim.Env[packet]
+	c            *cluster
+	m            *Machine
+	heard        map[machine.NodeID]time.Duration
+	seq          uint64
+	knows        followed // what this node knows of who follows what
+	unloadedSets map[wire.ID]*set
 }
 
 type cluster struct {
@@ -121,10 +121,10 @@ type cluster struct {
 
 	durable []record // writes that were acknowledged to their writers
 
-	rests   bool // hosts put to rest what has no element
-	forgets bool // and then forget it
-	rested  int  // how often that was done
-	risen   int  // and how often one was opened again
+	unloads     bool // hosts unload the variables that have no element
+	forgets     bool // and then forget it
+	unloadCount int  // how often that was done
+	reloadCount int  // and how often one was opened again
 }
 
 func simConfig() sim.Config[packet] {
@@ -150,7 +150,7 @@ func (c *cluster) start() *cluster {
 }
 
 func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
-	h := &host{env: env, c: c, heard: map[machine.NodeID]time.Duration{}, rest: map[wire.ID]*set{}}
+	h := &host{env: env, c: c, heard: map[machine.NodeID]time.Duration{}, unloadedSets: map[wire.ID]*set{}}
 	c.hosts[env.ID()] = h
 	cfg := c.cfg
 	cfg.Self = env.ID()
@@ -192,46 +192,46 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 		}
 
 		h.step(Tick{})
-		if c.rests {
-			h.putToRest()
+		if c.unloads {
+			h.unloadIdle()
 		}
 	})
 
 	return h
 }
 
-// putToRest takes out of the machine what has no element.
-func (h *host) putToRest() {
+// unloadIdle unloads the variables that have no element.
+func (h *host) unloadIdle() {
 	states := h.states()
 	for _, key := range slices.SortedFunc(maps.Keys(states), func(a, b wire.ID) int { return strings.Compare(a.Key(), b.Key()) }) {
 		s := states[key]
-		if h.rest[key] != nil || len(s.dots) == 0 || len(s.elems()) > 0 || !h.m.Rest(key) {
+		if h.unloadedSets[key] != nil || len(s.dots) == 0 || len(s.elems()) > 0 || !h.m.Rest(key) {
 			continue
 		}
 
-		h.c.rested++
-		h.rest[key] = s
+		h.c.unloadCount++
+		h.unloadedSets[key] = s
 		if h.c.forgets {
-			h.rest[key] = newSet()
+			h.unloadedSets[key] = newSet()
 		}
 	}
 }
 
-// open returns a variable's set, one that is at rest or a new one.
+// open returns a variable's set, an unloaded one or a new one.
 func (h *host) open(key wire.ID) *set {
-	s := h.rest[key]
-	delete(h.rest, key)
+	s := h.unloadedSets[key]
+	delete(h.unloadedSets, key)
 	if s == nil {
 		return newSet()
 	}
 
-	h.c.risen++
+	h.c.reloadCount++
 	return s
 }
 
 // states returns what this node has of all variables that it knows.
 func (h *host) states() map[wire.ID]*set {
-	all := maps.Clone(h.rest)
+	all := maps.Clone(h.unloadedSets)
 	for e := range h.m.byKey.Values() {
 		key := e.key
 		all[key] = e.object.(*set)

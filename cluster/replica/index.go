@@ -18,14 +18,14 @@ type entry struct {
 	kind                *kind
 	position            uint64 // the hash of its kind and key, which orders passes
 	object              Object
-	evicted             bool  // it was evicted, or is resting
+	evicted             bool  // it was evicted, or is unloaded
 	queuedAnnouncements int32 // how many of its novelties wait in Machine.announcements
 	unlogged            int   // how many of its novelties wait for Logged
 
-	sharers    []*peer // sorted by id
-	generation uint64  // the kind's generation for which sharers was computed; see kind.generation
+	replicaPeers []*peer // sorted by id
+	generation   uint64  // the kind's generation for which replicaPeers was computed; see kind.generation
 
-	spareHash     uint64 // the hash of its last spare novelty, so that a neighbour's copy of it is not joined; 0: none
+	redundantHash uint64 // the hash of its last redundant novelty, so that a neighbour's copy of it is not joined; 0: none
 	hash          uint64 // the object's hash when it was last computed
 	hashed        bool   // hash is up to date
 	counted       bool   // hash is in the sums of its kind, if generation is the kind's
@@ -46,21 +46,21 @@ const bucketSize = 16
 
 // index holds variables by position.
 type index struct {
-	buckets     []bucket // by the topmost bits of the position
-	bits        uint8
-	len         int
-	restingKind *kind // the kind of its resting variables; nil if it holds none
+	buckets      []bucket // by the topmost bits of the position
+	bits         uint8
+	len          int
+	unloadedKind *kind // the kind of its unloaded variables; nil if it holds none
 }
 
 // bucket holds the variables in one range of positions.
 type bucket struct {
 	entries   []*entry
-	resting   restingList // see rest.go
-	counted   uint64      // the resting variables are in the kind's sums if this is the kind's generation
-	undivided bool        // it also holds the variables of the next bucket, until index.at divides it
+	unloaded  unloadedList // see rest.go
+	counted   uint64       // the unloaded variables are in the kind's sums if this is the kind's generation
+	undivided bool         // it also holds the variables of the next bucket, until index.at divides it
 }
 
-func (b bucket) len() int { return len(b.entries) + b.resting.len() }
+func (b bucket) len() int { return len(b.entries) + b.unloaded.len() }
 
 func newIndex() index { return index{buckets: make([]bucket, 1)} }
 
@@ -77,8 +77,8 @@ func (x *index) at(i uint64) *bucket {
 		lower.undivided = false
 		higher.counted = lower.counted
 		lower.entries, higher.entries = split(lower.entries, func(e *entry) bool { return e.position&half == 0 })
-		higher.resting = lower.resting.where(nil, func(r resting) bool { return r.position&half != 0 })
-		lower.resting = lower.resting.where(lower.resting[:0], func(r resting) bool { return r.position&half == 0 })
+		higher.unloaded = lower.unloaded.where(nil, func(r unloaded) bool { return r.position&half != 0 })
+		lower.unloaded = lower.unloaded.where(lower.unloaded[:0], func(r unloaded) bool { return r.position&half == 0 })
 	}
 
 	return &x.buckets[i]
@@ -150,7 +150,7 @@ func (x *index) walk(lo, last uint64, f func(last uint64, inside bucket) bool) {
 				}
 			}
 
-			inside.resting = b.resting.where(nil, func(r resting) bool { return r.position >= lo && r.position <= last })
+			inside.unloaded = b.unloaded.where(nil, func(r unloaded) bool { return r.position >= lo && r.position <= last })
 		}
 
 		if !f(min(bucketLast, last), inside) || i == end {
@@ -198,7 +198,7 @@ func (m *Machine) sharedEntry(key wire.ID, p *peer) *entry {
 	return e
 }
 
-// add creates the entry of a variable, and replaces its resting record if there is one. The entry starts out uncounted.
+// add creates the entry of a variable, and replaces its record if it is unloaded. The entry starts out uncounted.
 func (m *Machine) add(key wire.ID, object Object) *entry {
 	k := m.kinds[key.Kind()]
 	if k == nil {
@@ -206,7 +206,7 @@ func (m *Machine) add(key wire.ID, object Object) *entry {
 		m.kinds[key.Kind()] = k
 	}
 
-	m.dropResting(k, key)
+	m.dropUnloaded(k, key)
 	e := &entry{key: key, kind: k, position: position(key), object: object}
 	m.byKey.Put(e)
 	m.index.add(e)

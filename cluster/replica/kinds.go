@@ -16,10 +16,10 @@ import (
 
 // kind holds the variables of one kind.
 type kind struct {
-	name       string
-	index      index
-	generation uint64  // changes with the answers of Shares about this kind
-	sharers    []*peer // the last list of sharers that a variable got; the next variable may reuse it, so it is never modified
+	name         string
+	index        index
+	generation   uint64  // changes with the answers of Shares about this kind
+	replicaPeers []*peer // the last list of replica peers that a variable got; the next variable may reuse it, so it is never modified
 
 	sums      map[*peer]uint64 // over the counted variables that are shared with each neighbour
 	uncounted int              // how many variables are not in sums with their current state
@@ -33,14 +33,14 @@ const maxChanged = 1 << 10
 
 func newKind(name string) *kind {
 	k := &kind{name: name, index: newIndex(), generation: 1, sums: map[*peer]uint64{}}
-	k.index.restingKind = k
+	k.index.unloadedKind = k
 	return k
 }
 
-func (k *kind) id(r resting) wire.ID { return wire.NewID(k.name, string(r.key)) }
+func (k *kind) id(r unloaded) wire.ID { return wire.NewID(k.name, string(r.key)) }
 
 // sharingChanged records that Config.Shares may now answer differently for this kind. It visits no variable: the new generation
-// invalidates entry.counted, entry.sharers and bucket.counted.
+// invalidates entry.counted, entry.replicaPeers and bucket.counted.
 func (k *kind) sharingChanged() {
 	k.generation++
 	clear(k.sums)
@@ -64,7 +64,7 @@ func (m *Machine) uncount(e *entry) bool {
 	e.counted = false
 	e.kind.uncounted++
 
-	for _, p := range e.sharers {
+	for _, p := range e.replicaPeers {
 		e.kind.sums[p] -= summand(e.position, e.hash)
 	}
 
@@ -119,7 +119,7 @@ func (m *Machine) hash(e *entry) uint64 {
 // count adds a variable's state to the sums of its kind, unless it is in them.
 func (m *Machine) count(e *entry) {
 	m.hash(e)
-	sharers := m.sharersOf(e)
+	replicaPeers := m.replicaPeersOf(e)
 	if e.counted {
 		return
 	}
@@ -127,7 +127,7 @@ func (m *Machine) count(e *entry) {
 	e.counted = true
 	e.kind.uncounted--
 
-	for _, p := range sharers {
+	for _, p := range replicaPeers {
 		e.kind.sums[p] += summand(e.position, e.hash)
 	}
 }
@@ -151,30 +151,30 @@ func (m *Machine) total(k *kind, p *peer) (sum uint64, known bool) {
 	return k.sums[p], k.uncounted == 0
 }
 
-// sharersOf returns the neighbours that hold the variable, too. It asks Config.Shares once in each generation. It then also
+// replicaPeersOf returns the neighbours that hold the variable, too. It asks Config.Shares once in each generation. It then also
 // clears entry.counted, because the sums were cleared when that generation began.
-func (m *Machine) sharersOf(e *entry) []*peer {
+func (m *Machine) replicaPeersOf(e *entry) []*peer {
 	if e.generation != e.kind.generation {
 		e.generation = e.kind.generation
 		e.counted = false
-		sharers := make([]*peer, 0, 8)
+		replicaPeers := make([]*peer, 0, 8)
 		for _, p := range m.sortedPeers {
 			if m.cfg.Shares(e.key, p.id) {
-				sharers = append(sharers, p)
+				replicaPeers = append(replicaPeers, p)
 			}
 		}
 
-		if !slices.Equal(sharers, e.kind.sharers) {
-			e.kind.sharers = append([]*peer(nil), sharers...)
+		if !slices.Equal(replicaPeers, e.kind.replicaPeers) {
+			e.kind.replicaPeers = append([]*peer(nil), replicaPeers...)
 		}
 
-		e.sharers = e.kind.sharers
+		e.replicaPeers = e.kind.replicaPeers
 	}
 
-	return e.sharers
+	return e.replicaPeers
 }
 
-func (m *Machine) shares(e *entry, p *peer) bool { return slices.Contains(m.sharersOf(e), p) }
+func (m *Machine) shares(e *entry, p *peer) bool { return slices.Contains(m.replicaPeersOf(e), p) }
 
 // askTotals sends the sums of the kinds that a pass covers: those in pass.only, or all if that is empty. Kinds without a valid
 // sum go into pass.unknown, and are compared whatever the answer says.
@@ -257,7 +257,7 @@ func (m *Machine) onUnequal(p *peer, u *unequal) {
 	ps.allCompared = len(ps.todo) == 0 // nothing is left to compare
 }
 
-// scope returns the variables of a kind. For "" it returns those of all kinds, without the resting ones.
+// scope returns the variables of a kind. For "" it returns those of all kinds, without the unloaded ones.
 func (m *Machine) scope(kind string) *index {
 	if kind == "" {
 		return &m.index

@@ -33,8 +33,7 @@ func (m *Machine) Lag(id machine.NodeID, now time.Duration) (l Lag) {
 	return l
 }
 
-// Mark records where the stream to a neighbour ended at some moment, for [Machine.Delivered]. It is unrelated to the empty frame
-// that is also called a mark.
+// Mark records where the stream to a neighbour ended at some moment, for [Machine.Delivered].
 type Mark struct {
 	neighbour    machine.NodeID
 	stream, next uint64
@@ -57,5 +56,5 @@ func (m *Machine) Delivered(mark Mark) bool {
 		return true
 	}
 
-	return p.base >= mark.next && !p.collapsed
+	return p.base >= mark.next && !p.windowDropped
 }

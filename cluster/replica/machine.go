@@ -69,17 +69,17 @@ type unloggedNovelty struct {
 
 // hooks switch off safety measures, so that tests can show that they fail without them.
 type hooks struct {
-	ignoreRestarts faults.Switch       // no passes for new incarnations, and old acknowledgements stay valid for them
-	stallOnNoop    faults.Switch       // a frame without a novelty does not advance the stream
-	noCollapse     faults.Switch       // the window grows without limit
-	forget         faults.Switch       // frames that overflow the window are dropped and not repaired
-	ackEarly       faults.Switch       // acknowledge before Logged
-	restEarly      faults.Switch       // variables may rest even while they are being logged, announced or repaired
-	hash           func(Object) uint64 // instead of Object.Hash
+	ignoreRestarts  faults.Switch       // no passes for new incarnations, and old acknowledgements stay valid for them
+	stallOnNoop     faults.Switch       // a frame without a novelty does not advance the stream
+	unboundedWindow faults.Switch       // the window grows without limit
+	forget          faults.Switch       // frames that overflow the window are dropped and not repaired
+	ackEarly        faults.Switch       // acknowledge before Logged
+	unloadEarly     faults.Switch       // variables may be unloaded even while they are being logged, announced or repaired
+	hash            func(Object) uint64 // instead of Object.Hash
 
-	ackAnnounced     faults.Switch // an announcement is acknowledged before its payload has arrived
-	settleEarly      faults.Switch // a root settles a broadcast at the first acknowledgement
-	trustSharersHash faults.Switch // a root is assumed to reach all of this node's sharers
+	ackAnnounced        faults.Switch // an announcement is acknowledged before its payload has arrived
+	settleEarly         faults.Switch // a root settles a broadcast at the first acknowledgement
+	trustReplicaSetHash faults.Switch // a root is assumed to reach all of this node's replica peers
 }
 
 // New returns a machine without variables and neighbours. It panics if Self, Incarnation or Open of the
@@ -129,7 +129,7 @@ func (m *Machine) Object(key wire.ID) Object {
 	return nil
 }
 
-// Len is the number of variables that the machine knows, including the resting ones.
+// Len is the number of variables that the machine knows, including the unloaded ones.
 func (m *Machine) Len() (n int) {
 	for _, k := range m.kinds {
 		n += k.index.len
@@ -173,7 +173,7 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 		if e := m.byKey.Get(in.Key); e != nil {
 			m.evict(e)
 		} else if k := m.kinds[in.Key.Kind()]; k != nil {
-			m.dropResting(k, in.Key)
+			m.dropUnloaded(k, in.Key)
 		}
 	case Brought:
 		if p, e := m.peers[in.Peer], m.existingEntry(in.Key, in.Peer); p != nil && e != nil {
@@ -211,7 +211,7 @@ func (m *Machine) local(in Local) {
 
 	m.changed(e)
 	if in.Spare {
-		e.spareHash = xxh3.Hash(in.Novelty)
+		e.redundantHash = xxh3.Hash(in.Novelty)
 	}
 
 	m.disseminate(unloggedNovelty{entry: e, novelty: in.Novelty, from: m.cfg.Self}, in.Spare)
@@ -223,8 +223,8 @@ func (m *Machine) join(p *peer, e *entry, f frame, fromGraft bool) []byte {
 	delta := f.delta
 	bc := m.recordPayload(p, e, f, fromGraft)
 
-	// Skip the join if the state has exactly this delta: as its last spare novelty, or as one that waits for the log.
-	if e.spareHash != 0 && e.spareHash == xxh3.Hash(delta) || m.isPendingDuplicate(p, e, delta) {
+	// Skip the join if the state has exactly this delta: as its last redundant novelty, or as one that waits for the log.
+	if e.redundantHash != 0 && e.redundantHash == xxh3.Hash(delta) || m.isPendingDuplicate(p, e, delta) {
 		return nil
 	}
 
@@ -375,7 +375,7 @@ func (m *Machine) replaced(in Replaced) {
 
 // Synced reports whether this node has caught up with the data that a neighbour had when it was found or last Replaced:
 // everything that they share was compared, and what this node lacked has arrived and is durable. It is false while a variable is
-// being transferred in pieces (Large) or cannot be (Failed).
+// being transferred in chunks (Large) or cannot be (Failed).
 func (m *Machine) Synced(id machine.NodeID) bool {
 	p := m.peers[id]
 	// caughtUp is the last ticket at the end of the pass. syncPoint is the position in the neighbour's stream before which its

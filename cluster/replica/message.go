@@ -24,7 +24,7 @@ type batch struct {
 	frames []frame `pb:"4,put=c.appendFrames,add=c.addFrame,type=Payload 5,write=-,add=c.addFrame,type=fixed64,name=lazy_frames"`
 }
 
-// frame is one item of a stream, usually a novelty. A frame without a key is a mark: it is empty, and signals the end of the
+// frame is one item of a stream, usually a novelty. A frame without a key is an end marker: it is empty, and signals the end of the
 // sender's pass or repair.
 type frame struct {
 	key       wire.ID
@@ -33,7 +33,7 @@ type frame struct {
 	lazy      bool       // only the id of its broadcast is sent
 }
 
-// payload is the encoded form of a frame that is not lazy. A mark is encoded as no bytes.
+// payload is the encoded form of a frame that is not lazy. An end marker is encoded as no bytes.
 //
 //pb:options before=c.first
 type payload struct {
@@ -47,7 +47,7 @@ type payload struct {
 type note struct {
 	grafts       []uint64 `pb:"1,fixed"`                                            // ids of announced broadcasts that the sender lacks
 	prunes       []uint64 `pb:"2,fixed"`                                            // roots whose broadcasts the sender gets from another neighbour
-	settled      []uint64 `pb:"3,fixed"`                                            // ids of the sender's own broadcasts that all its sharers have logged
+	settled      []uint64 `pb:"3,fixed"`                                            // ids of the sender's own broadcasts that all its replica peers have logged
 	graftAnswers []frame  `pb:"4,enc=c.appendFrame,dec=c.decodeFrame,type=Payload"` // the answers to grafts
 }
 
@@ -59,7 +59,7 @@ func (f frame) sentSize() int {
 	return f.size()
 }
 
-func (f frame) isMark() bool { return f.key.IsZero() && len(f.delta) == 0 && !f.lazy }
+func (f frame) isEndMarker() bool { return f.key.IsZero() && len(f.delta) == 0 && !f.lazy }
 
 func (f frame) size() int {
 	size := len(f.key.Kind()) + len(f.key.Key()) + len(f.delta) + 16
@@ -167,7 +167,7 @@ type answers struct {
 }
 
 // answer holds the delta that the requester lacks, and the responder's own digest. refused means that no delta will come. coming
-// means that the responder's host sends the delta in pieces. A build that cannot do that sets tooLarge to the delta's size
+// means that the responder's host sends the delta in chunks. A build that cannot do that sets tooLarge to the delta's size
 // instead.
 //
 //pb:options before=c.first
@@ -202,7 +202,7 @@ type message struct {
 func (m *message) hasDelta() bool {
 	switch {
 	case m.batch != nil:
-		return slices.ContainsFunc(m.batch.frames, func(f frame) bool { return !f.lazy && !f.isMark() })
+		return slices.ContainsFunc(m.batch.frames, func(f frame) bool { return !f.lazy && !f.isEndMarker() })
 	case m.note != nil:
 		return len(m.note.graftAnswers) > 0
 	default:

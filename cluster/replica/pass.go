@@ -147,12 +147,12 @@ func (m *Machine) sum(p *peer, x *index, b bucket) (sum uint64) {
 		}
 	}
 
-	if len(b.resting) > 0 {
-		m.countResting(x.restingKind, x.bucket(b.resting.first().position))
+	if len(b.unloaded) > 0 {
+		m.countUnloaded(x.unloadedKind, x.bucket(b.unloaded.first().position))
 	}
 
-	for r := range b.resting.all {
-		if m.cfg.Shares(x.restingKind.id(r), p.id) {
+	for r := range b.unloaded.all {
+		if m.cfg.Shares(x.unloadedKind.id(r), p.id) {
 			sum += summand(r.position, r.hash)
 		}
 	}
@@ -167,9 +167,9 @@ func (m *Machine) yieldToPeerPass(p *peer) {
 	}
 }
 
-// onMark handles a mark: the neighbour's pass or repair has ended, and all its frames have arrived. The node with the higher id
-// then begins its first pass, or postpones its slow one.
-func (m *Machine) onMark(p *peer) {
+// onEndMarker handles an end marker: the neighbour's pass or repair has ended, and all its frames have arrived. The node with the
+// higher id then begins its first pass, or postpones its slow one.
+func (m *Machine) onEndMarker(p *peer) {
 	switch ps := &p.pass; {
 	case !ps.wanted || ps.running || m.cfg.Self < p.id: // no pass waits here for the neighbour's
 	case ps.complete:
@@ -216,8 +216,8 @@ func (m *Machine) onSums(p *peer, s *sums) {
 				}
 			}
 
-			for r := range b.resting.all {
-				if id := x.restingKind.id(r); m.cfg.Shares(id, p.id) {
+			for r := range b.unloaded.all {
+				if id := x.unloadedKind.id(r); m.cfg.Shares(id, p.id) {
 					list(id, r.hash)
 				}
 			}
@@ -295,7 +295,7 @@ func (m *Machine) markDiffering(p *peer, x *index, s segment, stalled bool) {
 		peerHashes[kh.key] = kh.hash
 	}
 
-	var differingResting []wire.ID // resting variables whose state differs at the neighbour
+	var differingUnloaded []wire.ID // unloaded variables whose state differs at the neighbour
 	x.walk(s.lo, s.last, func(_ uint64, b bucket) bool {
 		for _, e := range b.entries {
 			if m.shares(e, p) && peerHashes[e.key] != m.hash(e) && !m.shouldPostpone(p, e, stalled) {
@@ -304,10 +304,10 @@ func (m *Machine) markDiffering(p *peer, x *index, s segment, stalled bool) {
 			delete(peerHashes, e.key)
 		}
 
-		for r := range b.resting.all {
-			id := x.restingKind.id(r)
+		for r := range b.unloaded.all {
+			id := x.unloadedKind.id(r)
 			if m.cfg.Shares(id, p.id) && peerHashes[id] != r.hash {
-				differingResting = append(differingResting, id)
+				differingUnloaded = append(differingUnloaded, id)
 			}
 			delete(peerHashes, id)
 		}
@@ -315,8 +315,8 @@ func (m *Machine) markDiffering(p *peer, x *index, s segment, stalled bool) {
 		return true
 	})
 
-	// Opening a resting variable changes its bucket, so this comes after the walk.
-	for _, id := range differingResting {
+	// Opening an unloaded variable changes its bucket, so this comes after the walk.
+	for _, id := range differingUnloaded {
 		if e := m.entry(id, p.id); e != nil {
 			m.markDirty(p, e)
 		}
@@ -348,7 +348,7 @@ func (m *Machine) shouldPostpone(p *peer, e *entry, stalled bool) bool {
 	}
 
 	p.pass.differed = true
-	turns := uint64(len(e.sharers)+1) / 2
+	turns := uint64(len(e.replicaPeers)+1) / 2
 	return stalled || !p.differed || ((m.tag^p.tag)%turns+p.passes)%turns != 0
 }
 
@@ -370,7 +370,7 @@ func (m *Machine) finishPass(p *peer) {
 		}
 	}
 
-	// Synced waits until this ticket is logged. The empty frame is the mark.
+	// Synced waits until this ticket is logged. The empty frame is the end marker.
 	p.caughtUp = m.ticket
 	m.append(p, frame{})
 }

@@ -117,7 +117,7 @@ func TestSilentNeighbour(t *testing.T) {
 		return ""
 	}
 
-	broken(t, "the window grows without end", hooks{noCollapse: true}, scenario)
+	broken(t, "the window grows without end", hooks{unboundedWindow: true}, scenario)
 	broken(t, "what overflows is forgotten", hooks{forget: true}, scenario)
 }
 

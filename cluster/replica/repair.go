@@ -35,7 +35,7 @@ type repair struct {
 	transferring map[wire.ID]bool // variables that this node's host is sending: after Large, and before Brought reports the transfer as done
 	inTransit    fifo[recheck]    // variables that the neighbour's host is sending
 
-	collapsed bool // the stream's window overflowed and was dropped, and the repair of its variables is in progress
+	windowDropped bool // the stream's window overflowed and was dropped, and the repair of its variables is in progress
 
 	caughtUp uint64 // the ticket of the last novelty that the last complete pass fetched
 }
@@ -123,9 +123,9 @@ func (m *Machine) pumpRepair(p *peer) {
 		return
 	}
 
-	// The variables of a dropped window are repaired. A mark tells the neighbour so.
-	if p.collapsed {
-		p.collapsed = false
+	// The variables of a dropped window are repaired. An end marker tells the neighbour so.
+	if p.windowDropped {
+		p.windowDropped = false
 		m.append(p, frame{})
 	}
 
@@ -277,8 +277,8 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 	}
 }
 
-// onAnswer handles the answer about one variable. item.coming means that the neighbour's host sends the delta in pieces: the
-// variable is stuck until a later request finds it equal. item.tooLarge comes from builds that cannot send pieces. item.refused
+// onAnswer handles the answer about one variable. item.coming means that the neighbour's host sends the delta in chunks: the
+// variable is stuck until a later request finds it equal. item.tooLarge comes from builds that cannot send chunks. item.refused
 // means that the neighbour cannot compare the variable, so its digest is meaningless.
 func (m *Machine) onAnswer(p *peer, e *entry, item answer, inFlight inFlightDeltas) {
 	delete(p.stuck, e.key)

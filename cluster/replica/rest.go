@@ -8,58 +8,58 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A variable that nobody uses need not take much memory. The host unloads its object and calls Machine.Rest. The machine drops
-// the entry, and keeps a small record in the variable's bucket: its key and the hash of its state. The variable is then resting.
-// So comparisons count it as before, and neighbours notice no difference. When the object is needed, the machine gets it from
-// Config.Open. Machine.add then creates an entry, and calls dropResting.
+// A variable that nobody uses need not take much memory. The host unloads its object and calls Machine.Rest. The machine drops the
+// entry, and keeps a small record in the variable's bucket: its key and the hash of its state. So comparisons count it as before,
+// and neighbours notice no difference. When the object is needed, the machine gets it from Config.Open. Machine.add then creates
+// an entry, and calls dropUnloaded.
 //
 // Each function here must maintain three invariants for a kind k:
 //
-//   - k.index.len counts its entries and its resting variables.
-//   - The resting variables of a bucket b are counted all together or not at all. They are in k.sums if and only if b.counted is
+//   - k.index.len counts its entries and its unloaded variables.
+//   - The unloaded variables of a bucket b are counted all together or not at all. They are in k.sums if and only if b.counted is
 //     k.generation. So a new generation uncounts all buckets at once, without visiting them.
-//   - k.uncounted includes each resting variable of the other buckets. A pass lowers it by countResting.
+//   - k.uncounted includes each unloaded variable of the other buckets. A pass lowers it by countUnloaded.
 //
-// A record keeps no list of sharers, so addResting asks Config.Shares again. Within one generation that gives the neighbours that
-// sharersOf returned to Rest.
+// A record keeps no list of replica peers, so addUnloaded asks Config.Shares again. Within one generation that gives the
+// neighbours that replicaPeersOf returned to Rest.
 
-// resting is the record of a variable whose object is unloaded.
-type resting struct {
+// unloaded is the record of a variable whose object is unloaded.
+type unloaded struct {
 	position uint64
 	hash     uint64
 	key      []byte // valid until its bucket changes
 }
 
-// restingList packs the records of a bucket's resting variables into one slice: position, hash, the length of the key, and the
+// unloadedList packs the records of a bucket's unloaded variables into one slice: position, hash, the length of the key, and the
 // key. A million keys that were allocated one by one would pin the pages of the heap that their variables have freed.
-type restingList []byte
+type unloadedList []byte
 
-// restingHead is the size of a record without its key.
-const restingHead = 8 + 8 + 4
+// unloadedHeaderSize is the size of a record without its key.
+const unloadedHeaderSize = 8 + 8 + 4
 
-func (r resting) append(b restingList) restingList {
+func (r unloaded) append(b unloadedList) unloadedList {
 	if b == nil { // growing would leave holes in the heap
-		b = make(restingList, 0, (bucketSize+2)*(restingHead+min(len(r.key), 64)))
+		b = make(unloadedList, 0, (bucketSize+2)*(unloadedHeaderSize+min(len(r.key), 64)))
 	}
 	b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, r.position), r.hash)
 	return append(binary.LittleEndian.AppendUint32(b, uint32(len(r.key))), r.key...)
 }
 
-func (s restingList) first() resting {
-	return resting{binary.LittleEndian.Uint64(s), binary.LittleEndian.Uint64(s[8:]), s[restingHead:][:binary.LittleEndian.Uint32(s[16:])]}
+func (s unloadedList) first() unloaded {
+	return unloaded{binary.LittleEndian.Uint64(s), binary.LittleEndian.Uint64(s[8:]), s[unloadedHeaderSize:][:binary.LittleEndian.Uint32(s[16:])]}
 }
 
-func (s restingList) all(yield func(resting) bool) {
+func (s unloadedList) all(yield func(unloaded) bool) {
 	for len(s) > 0 {
 		r := s.first()
-		s = s[restingHead+len(r.key):]
+		s = s[unloadedHeaderSize+len(r.key):]
 		if !yield(r) {
 			return
 		}
 	}
 }
 
-func (s restingList) len() (n int) {
+func (s unloadedList) len() (n int) {
 	for range s.all {
 		n++
 	}
@@ -67,7 +67,7 @@ func (s restingList) len() (n int) {
 }
 
 // where appends the variables for which keep is true to b, which may be s[:0].
-func (s restingList) where(b restingList, keep func(resting) bool) restingList {
+func (s unloadedList) where(b unloadedList, keep func(unloaded) bool) unloadedList {
 	for r := range s.all {
 		if keep(r) {
 			b = r.append(b)
@@ -77,25 +77,25 @@ func (s restingList) where(b restingList, keep func(resting) bool) restingList {
 	return b
 }
 
-func (s restingList) find(key string) (resting, bool) {
+func (s unloadedList) find(key string) (unloaded, bool) {
 	for r := range s.all {
 		if string(r.key) == key {
 			return r, true
 		}
 	}
 
-	return resting{}, false
+	return unloaded{}, false
 }
 
-// Rest forgets the object of a variable that the host has unloaded, or will unload before the next Step. The machine calls
-// Config.Open for it when a neighbour has a different state. A host that loads and changes it calls Add. Rest returns false, and
-// forgets nothing, while the variable is being logged, announced, compared or repaired.
+// Rest marks a variable as unloaded: the machine forgets its object, which the host has unloaded, or will unload before the next
+// Step. The machine calls Config.Open for it when a neighbour has a different state. A host that loads and changes it calls Add.
+// Rest returns false, and forgets nothing, while the variable is being logged, announced, compared or repaired.
 func (m *Machine) Rest(key wire.ID) bool {
 	e := m.byKey.Get(key)
 	if e == nil {
 		return true
 	}
-	if !m.isQuiet(e) && !m.hooks.restEarly.On() {
+	if !m.isQuiet(e) && !m.hooks.unloadEarly.On() {
 		return false
 	}
 
@@ -104,20 +104,20 @@ func (m *Machine) Rest(key wire.ID) bool {
 		return true
 	}
 
-	r := resting{e.position, e.hash, []byte(key.Key())}
-	k, sharers := e.kind, m.sharersOf(e)
+	r := unloaded{e.position, e.hash, []byte(key.Key())}
+	k, replicaPeers := e.kind, m.replicaPeersOf(e)
 
 	// evict takes the entry out of k.sums, k.uncounted and k.index.len. The record then goes in as counted, so the rest of its
 	// bucket must be counted first.
 	m.evict(e)
 	b := k.index.bucket(r.position)
-	m.countResting(k, b)
+	m.countUnloaded(k, b)
 
-	for _, p := range sharers {
+	for _, p := range replicaPeers {
 		k.sums[p] += summand(r.position, r.hash)
 	}
 
-	b.resting = r.append(b.resting)
+	b.unloaded = r.append(b.unloaded)
 	k.index.len++
 	return true
 }
@@ -139,55 +139,55 @@ func (m *Machine) isQuiet(e *entry) bool {
 	return true
 }
 
-func (m *Machine) isResting(key wire.ID) (found bool) {
+func (m *Machine) isUnloaded(key wire.ID) (found bool) {
 	if k := m.kinds[key.Kind()]; k != nil {
-		_, found = k.index.bucket(position(key)).resting.find(key.Key())
+		_, found = k.index.bucket(position(key)).unloaded.find(key.Key())
 	}
 	return found
 }
 
-// existingEntry returns a variable that this node has, or nil if there is none. A resting variable is opened. If that fails, the
+// existingEntry returns a variable that this node has, or nil if there is none. An unloaded variable is opened. If that fails, the
 // Failed effect names the node onBehalfOf.
 func (m *Machine) existingEntry(key wire.ID, onBehalfOf machine.NodeID) *entry {
-	if e := m.byKey.Get(key); e != nil || !m.isResting(key) {
+	if e := m.byKey.Get(key); e != nil || !m.isUnloaded(key) {
 		return e
 	}
 	return m.entry(key, onBehalfOf)
 }
 
-// dropResting removes the resting record of a variable, if it has one.
-func (m *Machine) dropResting(k *kind, key wire.ID) {
+// dropUnloaded removes the record of an unloaded variable, if there is one.
+func (m *Machine) dropUnloaded(k *kind, key wire.ID) {
 	b := k.index.bucket(position(key))
-	r, found := b.resting.find(key.Key())
+	r, found := b.unloaded.find(key.Key())
 	if !found {
 		return
 	}
 
 	if b.counted == k.generation {
-		m.addResting(k, r, -summand(r.position, r.hash))
+		m.addUnloaded(k, r, -summand(r.position, r.hash))
 	} else {
 		k.uncounted--
 	}
 
-	b.resting = b.resting.where(b.resting[:0], func(other resting) bool { return string(other.key) != key.Key() })
+	b.unloaded = b.unloaded.where(b.unloaded[:0], func(other unloaded) bool { return string(other.key) != key.Key() })
 	k.index.len--
 }
 
-// countResting adds the resting variables of a bucket to the sums of their kind, unless they are in them.
-func (m *Machine) countResting(k *kind, b *bucket) {
+// countUnloaded adds the unloaded variables of a bucket to the sums of their kind, unless they are in them.
+func (m *Machine) countUnloaded(k *kind, b *bucket) {
 	if b.counted == k.generation {
 		return
 	}
 
 	b.counted = k.generation
-	for r := range b.resting.all {
+	for r := range b.unloaded.all {
 		k.uncounted--
-		m.addResting(k, r, summand(r.position, r.hash))
+		m.addUnloaded(k, r, summand(r.position, r.hash))
 	}
 }
 
-// addResting adds n to the kind's sum for each neighbour that shares a resting variable.
-func (m *Machine) addResting(k *kind, r resting, n uint64) {
+// addUnloaded adds n to the kind's sum for each neighbour that shares an unloaded variable.
+func (m *Machine) addUnloaded(k *kind, r unloaded, n uint64) {
 	for _, p := range m.sortedPeers {
 		if m.cfg.Shares(k.id(r), p.id) {
 			k.sums[p] += n

@@ -13,21 +13,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// What was removed stays removed, although it rests on all nodes when one comes back that has missed the removal: it
-// kept the variable once, and keeps it again. If hosts forgot what rests, it would bring the element back.
+// What was removed stays removed, although the variable is unloaded on all nodes when one comes back that has missed the removal:
+// it kept the variable once, and keeps it again. If hosts forgot unloaded variables, it would bring the element back.
 func TestWhatRestsStaysRemoved(t *testing.T) {
 	t.Parallel()
 
 	run := func(forgets bool) []string {
-		kept := []machine.NodeID{1, 2, 4}
+		replicas := []machine.NodeID{1, 2, 4}
 		s := sim.New(4, simConfig())
-		c := newCluster(t, s, 4, Config{Shares: func(_ wire.ID, peer machine.NodeID) bool { return slices.Contains(kept, peer) }}, hooks{})
-		c.rests = true
+		c := newCluster(t, s, 4, Config{Shares: func(_ wire.ID, peer machine.NodeID) bool { return slices.Contains(replicas, peer) }}, hooks{})
+		c.unloads = true
 		c.forgets = forgets
 		c.start()
 
 		place := func(on ...machine.NodeID) {
-			kept = on
+			replicas = on
 			for _, id := range c.ids {
 				c.hosts[id].step(Replaced{})
 			}
@@ -42,10 +42,10 @@ func TestWhatRestsStaysRemoved(t *testing.T) {
 
 		place(1, 2, 3)
 		c.hosts[1].remove(key(1), "x")
-		atRest := func() bool {
-			return !slices.ContainsFunc(kept, func(id machine.NodeID) bool { return c.hosts[id].rest[key(1)] == nil })
+		allUnloaded := func() bool {
+			return !slices.ContainsFunc(replicas, func(id machine.NodeID) bool { return c.hosts[id].unloadedSets[key(1)] == nil })
 		}
-		require.True(t, s.RunUntil(atRest, time.Minute), "it never rests:\n%s", c.describe())
+		require.True(t, s.RunUntil(allUnloaded, time.Minute), "it never rests:\n%s", c.describe())
 		require.Equal(t, []string{"x"}, c.hosts[4].set(key(1)).elems())
 
 		place(1, 2, 4)
@@ -56,15 +56,15 @@ func TestWhatRestsStaysRemoved(t *testing.T) {
 	require.Equal(t, []string{"x"}, run(true))
 }
 
-// Nothing rests while something of it is under way: what another node sent would not travel on.
+// No variable is unloaded while work on it is in progress, because a delta from another node would then not be forwarded.
 func TestNothingRestsTooEarly(t *testing.T) {
 	t.Parallel()
-	broken(t, "variables rest while they are logged", hooks{restEarly: true}, func(h hooks) string {
+	broken(t, "variables rest while they are logged", hooks{unloadEarly: true}, func(h hooks) string {
 		for seed := range uint64(10) {
 			s := sim.New(seed, simConfig())
 			c := newCluster(t, s, 3, Config{}, h)
 			c.edges = func(a, b machine.NodeID) bool { return a == 2 || b == 2 }
-			c.rests = true
+			c.unloads = true
 			c.start()
 			s.RunFor(time.Second)
 
@@ -78,14 +78,14 @@ func TestNothingRestsTooEarly(t *testing.T) {
 				return fmt.Sprintf("seed %d: a removal has not arrived everywhere", seed)
 			}
 
-			require.NotZero(t, c.rested)
+			require.NotZero(t, c.unloadCount)
 		}
 
 		return ""
 	})
 }
 
-// Comparisons count what rests: nodes that have the same at rest or not send each other sums alone, whoever keeps what,
+// Comparisons count unloaded variables. Nodes with equal states, loaded or not, send each other only sums, whoever keeps what,
 // and open nothing.
 func TestWhatRestsIsComparedAsBefore(t *testing.T) {
 	t.Parallel()

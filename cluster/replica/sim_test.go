@@ -168,7 +168,7 @@ func TestSimulated(t *testing.T) {
 				}
 
 				c := newCluster(t, s, tc.nodes, cfg, hooks{})
-				c.rests = s.Rand().IntN(2) == 0
+				c.unloads = s.Rand().IntN(2) == 0
 				c.edges = tc.edges
 				c.treeless = tc.treeless
 
@@ -183,7 +183,7 @@ func TestSimulated(t *testing.T) {
 				s.Disturb(4*time.Second, tc.faults)
 				c.traffic(4*time.Second, 400, 40)
 				c.verify(t, tc.faults.Wipe > 0)
-				require.Equal(t, c.rests, c.rested > 0 && c.risen > 0)
+				require.Equal(t, c.unloads, c.unloadCount > 0 && c.reloadCount > 0)
 			})
 		})
 	}

@@ -14,7 +14,7 @@ import (
 // This file is the reliable stream of novelties to and from each neighbour, over messages that may be lost or reordered. The
 // sender numbers its frames and keeps them in a window (push), sends and retransmits them (pump), and drops them when they are
 // acknowledged (onAck). The receiver joins frames in order (onBatch), and acknowledges them only when the host has logged them
-// (releaseAcks). A window that overflows is dropped, and its variables are repaired instead (collapse).
+// (releaseAcks). A window that overflows is dropped, and its variables are repaired instead (dropWindow).
 
 // maxInFlight is the number of messages of a stream, and separately of repair requests, that may be unanswered. While a stream
 // has that many, novelties accumulate and are then sent together. This is what creates batches under load.
@@ -47,7 +47,7 @@ type peer struct {
 	base, sent, next uint64
 	bytes            int
 	urgent           uint64        // frames below this are sent at once
-	batchUntil       time.Duration // until when the other frames, which are spare, wait to be batched
+	batchUntil       time.Duration // until when the other frames, which are redundant, wait to be batched
 	inFlight         fifo[uint64]  // for each unacknowledged message, the number after its last frame
 	waitingSince     time.Duration // when it last acknowledged something, or was first sent something
 	wait             time.Duration // the retransmission timeout
@@ -130,7 +130,7 @@ func (m *Machine) resendAll(p *peer) {
 func (m *Machine) stalled(p *peer) bool { return p.wait > m.cfg.Retry && p.window.len() > 0 }
 
 // push puts a novelty into the stream to p. If the window overflows, its variables are repaired instead.
-func (m *Machine) push(p *peer, e *entry, f frame, spare bool) {
+func (m *Machine) push(p *peer, e *entry, f frame, redundant bool) {
 	if p.dirty.has(e) {
 		return // the pending repair will deliver it
 	}
@@ -138,23 +138,23 @@ func (m *Machine) push(p *peer, e *entry, f frame, spare bool) {
 		return
 	}
 
-	if p.bytes+f.size() > m.cfg.Window && !m.hooks.noCollapse.On() {
-		m.collapse(p)
+	if p.bytes+f.size() > m.cfg.Window && !m.hooks.unboundedWindow.On() {
+		m.dropWindow(p)
 		if !m.hooks.forget.On() {
 			m.markDirty(p, e)
 		}
 		return
 	}
 
-	// append makes all frames urgent. A spare frame may wait for others, so that is undone.
+	// append makes all frames urgent. A redundant frame may wait for others, so that is undone.
 	urgent := p.urgent
 	m.append(p, f)
-	if spare {
+	if redundant {
 		p.urgent = urgent
 	}
 }
 
-// fitsInMessage reports whether a delta of that size may go into a message. If not, it asks the host to send the variable in pieces
+// fitsInMessage reports whether a delta of that size may go into a message. If not, it asks the host to send the variable in chunks
 // (Large).
 func (m *Machine) fitsInMessage(p *peer, key wire.ID, size int) bool {
 	if size <= m.cfg.MaxDeltaTo(p.id) {
@@ -181,9 +181,9 @@ func (m *Machine) append(p *peer, f frame) {
 	m.touch(p)
 }
 
-// collapse drops the window, and marks its variables for repair instead. The base of the next message tells the receiver not to
-// wait for the dropped numbers. If nothing else is sent, that message is the mark at the end of the repair.
-func (m *Machine) collapse(p *peer) {
+// dropWindow drops the window, and marks its variables for repair instead. The base of the next message tells the receiver not to
+// wait for the dropped numbers. If nothing else is sent, that message is the end marker at the end of the repair.
+func (m *Machine) dropWindow(p *peer) {
 	for p.window.len() > 0 {
 		f := p.window.pop()
 		if e := m.existingEntry(f.key, p.id); e != nil && !m.hooks.forget.On() {
@@ -196,7 +196,7 @@ func (m *Machine) collapse(p *peer) {
 	p.bytes = 0
 	p.base = p.next
 	p.sent = p.next
-	p.collapsed = true
+	p.windowDropped = true
 	m.touch(p)
 }
 
@@ -276,7 +276,7 @@ func (m *Machine) sendFrames(p *peer, first, end uint64) uint64 {
 		}
 
 		b.frames = append(b.frames, *f)
-		if f.isMark() {
+		if f.isEndMarker() {
 			at++
 			break
 		}
@@ -421,8 +421,8 @@ func (m *Machine) joinBatch(p *peer, b *batch) bool {
 	}
 
 	for _, f := range b.frames[p.expected-b.first:] {
-		if f.isMark() {
-			m.onMark(p)
+		if f.isEndMarker() {
+			m.onEndMarker(p)
 			p.expected++
 			continue
 		}

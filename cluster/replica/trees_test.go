@@ -57,7 +57,7 @@ func chords(nodes int) func(a, b machine.NodeID) bool {
 	}
 }
 
-// mesh is a cluster whose nodes have met, and what they have sent since.
+// mesh is a cluster whose nodes have connected, and what they have sent since.
 type mesh struct {
 	*cluster
 	tally
@@ -141,7 +141,7 @@ func TestOnAPartialMeshTheFirstWritesMakeTheTrees(t *testing.T) {
 
 func TestGraftsMendTheTreesOfANodeThatHasDied(t *testing.T) {
 	t.Parallel()
-	broken(t, "a root is taken to reach the neighbours of its neighbours", hooks{trustSharersHash: true}, func(h hooks) string {
+	broken(t, "a root is taken to reach the neighbours of its neighbours", hooks{trustReplicaSetHash: true}, func(h hooks) string {
 		m := newMesh(t, 12, chords(12), Config{}, h)
 		for range 3 {
 			m.write(1, 7)

@@ -21,7 +21,7 @@
 //   - The greeting is the first frame in each direction: a [Hello], and then a [Welcome] or a [Refused].
 //   - The cause of a session is the error with which it has ended: context.Cause of [Session.Context].
 //   - The error of a request shows whether its handler has run: wire.ErrNotExecuted means that it has not, and wire.ErrUnknown that
-//     it may have. Package wire calls this the request's fate.
+//     it may have.
 //   - A refusal is the answer to a request whose handler was not started. A [Refused] refuses a whole session. Neither is the
 //     glossary's refusal of a device's change.
 //   - Each session limits the memory of its answers (reserve.go). A [Budget] is memory that several sessions share. A [Meter]

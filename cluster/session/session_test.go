@@ -419,11 +419,11 @@ func FuzzMemoryOfFrames(f *testing.F) {
 func TestASessionThatEndsRightAfterItsWelcomeSaysWhy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := Pipe()
-		why := &Refused{Reason: Full, Detail: "no seat"}
+		refusal := &Refused{Reason: Full, Detail: "no seat"}
 		go func() {
 			s := New(far, Config{})
 			_ = s.Admit(t.Context(), far, Welcome{Cluster: "c", MaxMessage: 1 << 20}) // or the read fails
-			s.Close(why)
+			s.Close(refusal)
 			s.Start()
 		}()
 
@@ -432,6 +432,6 @@ func TestASessionThatEndsRightAfterItsWelcomeSaysWhy(t *testing.T) {
 		s := New(near, Config{})
 		s.Start()
 		<-s.Context().Done()
-		require.ErrorContains(t, context.Cause(s.Context()), why.Detail)
+		require.ErrorContains(t, context.Cause(s.Context()), refusal.Detail)
 	})
 }

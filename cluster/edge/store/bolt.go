@@ -15,7 +15,7 @@ import (
 )
 
 // The file has one bucket. Its keys have a prefix, because bbolt does not allow an empty key. Its values begin with a checksum.
-// The bucket's sequence number holds a sum over all values (see weight), so a load notices when a record is missing.
+// The bucket's sequence number holds a sum over all values (see sumContribution), so a load notices when a record is missing.
 var bucket = []byte("records")
 
 const keyPrefix = "r"
@@ -101,7 +101,7 @@ func readAll(tx *bbolt.Tx) (records []Record, err error) {
 			return errChecksum
 		}
 
-		total += weight(stored)
+		total += sumContribution(stored)
 		records = append(records, Record{string(key[len(keyPrefix):]), bytes.Clone(stored[sumSize:])})
 		return nil
 	})
@@ -112,9 +112,9 @@ func readAll(tx *bbolt.Tx) (records []Record, err error) {
 	return records, err
 }
 
-// weight returns the amount that a stored value adds to the bucket's sequence number: its checksum, plus 1<<32 to count the
-// record.
-func weight(stored []byte) uint64 {
+// sumContribution returns the amount that a stored value adds to the bucket's sequence number: its checksum, plus 1<<32 to count
+// the record.
+func sumContribution(stored []byte) uint64 {
 	if stored == nil {
 		return 0
 	}
@@ -154,12 +154,12 @@ func apply(b *bbolt.Bucket, batch []Record) (err error) {
 	total := b.Sequence()
 	for _, r := range batch {
 		key := []byte(keyPrefix + r.Key)
-		total -= weight(b.Get(key))
+		total -= sumContribution(b.Get(key))
 		if r.Value == nil {
 			err = b.Delete(key)
 		} else {
 			stored := binary.BigEndian.AppendUint32(make([]byte, 0, sumSize+len(r.Value)), checksum(key, r.Value))
-			total += weight(stored)
+			total += sumContribution(stored)
 			err = b.Put(key, append(stored, r.Value...))
 		}
 

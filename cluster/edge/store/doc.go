@@ -27,22 +27,22 @@ package store
 //   - A checkpoint moves the journal's records to the database, in one transaction.
 //   - An epoch is a random number that a checkpoint gives to the entries that follow. Entries of other epochs are ignored. Epoch
 //     0 means that the journal is not in use.
-//   - The mark is the record in the database that names the current epoch.
+//   - The epoch record in the database names the current epoch.
 //   - A frame is a record as the database holds it: sizes, checksum, key and value.
 //   - The worker is the Web Worker of journal_worker.js, which writes the file. It is not package worker.
 //
 // # Why the journal is safe
 //
-// Open reads the mark, and then the file's entries of that epoch. A checkpoint stores the journal's records and changes the mark
-// in one transaction. So after a crash, either the old entries are still valid, or the database has their records. New entries
-// overwrite the old ones only after that transaction is on the disk.
+// Open reads the epoch record, and then the file's entries of that epoch. A checkpoint stores the journal's records and changes
+// the epoch record in one transaction. So after a crash, either the old entries are still valid, or the database has their
+// records. New entries overwrite the old ones only after that transaction is on the disk.
 //
 // These fields of indexed show when a journal entry would not be valid after a crash. Each write is then a checkpoint:
 //
 //	file is nil         the worker has not started or has failed, or the file is too new to survive a power cut
-//	journal.epoch is 0  the database has no mark
+//	journal.epoch is 0  the database has no epoch record
 //	connectionLost      the browser has closed the connection, and may have deleted the database
-//	inDoubt             the connection was lost during a transaction, so the mark may name another epoch
+//	inDoubt             the connection was lost during a transaction, so the epoch record may name another epoch
 //
 // fatalErr is set if a batch may be in the file although Write has failed, or if another tab has opened the store in the
 // meantime. All later writes then fail. indexed.lifetime ends when the browser has deleted the database. indexed.withConnection

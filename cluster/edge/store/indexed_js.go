@@ -61,7 +61,7 @@ type indexed struct {
 
 	journal  journal
 	file     *journalFile // nil while the journal accepts no writes
-	inDoubt  bool         // the outcome of the last transaction is unknown, so the mark may name another epoch
+	inDoubt  bool         // the outcome of the last transaction is unknown, so the epoch record may name another epoch
 	fatalErr error        // if set, all writes fail with this error
 }
 
@@ -249,9 +249,9 @@ func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) 
 		return err
 	}
 
-	// The mark's key is a number, and IndexedDB sorts numbers before binary keys. So this range includes all records, but not the
-	// mark.
-	records, err := s.read(ctx, js.Global().Get("IDBKeyRange").Call("lowerBound", markKey, true))
+	// The epoch record's key is a number, and IndexedDB sorts numbers before binary keys. So this range includes all records, but
+	// not the epoch record.
+	records, err := s.read(ctx, js.Global().Get("IDBKeyRange").Call("lowerBound", epochRecordKey, true))
 	if err != nil {
 		return err
 	}

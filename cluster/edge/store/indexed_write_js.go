@@ -17,26 +17,26 @@ import (
 // makes a checkpoint: one IndexedDB transaction with the journal's records and the batch. Only deletions may use the second half
 // of the journal, and only when the database is full. So a full store can still be emptied.
 
-// While a journal is in use, the database has a mark with its epoch. The mark's key is a number, unlike the key of any record.
-// Its value is a frame that an earlier release, which has no journal, reads as the record with the store's format number, here 2.
-// That release does not know format 2. So it refuses the store, instead of overlooking the journal's records.
+// While a journal is in use, the database has a record with its epoch. The key of that epoch record is a number, unlike the key of
+// any record. Its value is a frame that an earlier release, which has no journal, reads as the record with the store's format
+// number, here 2. That release does not know format 2. So it refuses the store, instead of overlooking the journal's records.
 const (
-	markKey    = 1
-	markRecord = "m"
-	markPrefix = "\x08\x02\x79" // protobuf: field 1 has the value 2, and field 15 holds the 8 bytes of the epoch
+	epochRecordKey   = 1
+	formatRecordKey  = "m"
+	epochValuePrefix = "\x08\x02\x79" // protobuf: field 1 has the value 2, and field 15 holds the 8 bytes of the epoch
 )
 
-func markOf(epoch uint64) []byte {
-	return appendFrame(nil, Record{markRecord, binary.BigEndian.AppendUint64([]byte(markPrefix), epoch)})
+func epochRecordOf(epoch uint64) []byte {
+	return appendFrame(nil, Record{formatRecordKey, binary.BigEndian.AppendUint64([]byte(epochValuePrefix), epoch)})
 }
 
 // recoverJournal reads the journal that the last page has left, if there is one.
 func (s *indexed) recoverJournal(ctx context.Context) error {
-	marks, err := s.read(ctx, js.ValueOf(markKey))
-	if err != nil || len(marks) == 0 {
+	epochRecords, err := s.read(ctx, js.ValueOf(epochRecordKey))
+	if err != nil || len(epochRecords) == 0 {
 		return err
 	}
-	if len(marks[0].Value) != len(markPrefix)+8 {
+	if len(epochRecords[0].Value) != len(epochValuePrefix)+8 {
 		return &DamagedError{s.name, errChecksum}
 	}
 
@@ -45,7 +45,7 @@ func (s *indexed) recoverJournal(ctx context.Context) error {
 		return s.wrapErr("read the write-ahead file of", err)
 	}
 
-	s.journal, err = readJournal(file, binary.BigEndian.Uint64(marks[0].Value[len(markPrefix):]))
+	s.journal, err = readJournal(file, binary.BigEndian.Uint64(epochRecords[0].Value[len(epochValuePrefix):]))
 	if err != nil {
 		return &DamagedError{s.name, err}
 	}
@@ -173,8 +173,8 @@ func (s *indexed) append(batch []Record, limit int, sync bool) (appended bool, e
 	return true, nil
 }
 
-// checkpoint writes the journal's records and a batch to the database, in one transaction. That transaction also stores the mark
-// of a new epoch. It deletes the mark instead if there is no file or only deletions are written.
+// checkpoint writes the journal's records and a batch to the database, in one transaction. That transaction also stores the record
+// of a new epoch. It deletes the epoch record instead if there is no file or only deletions are written.
 func (s *indexed) checkpoint(batch []Record, durable bool) error {
 	journaled := s.journal.records()
 	var epoch uint64
@@ -185,7 +185,7 @@ func (s *indexed) checkpoint(batch []Record, durable bool) error {
 	durability := relaxed
 
 	// With a journal the transaction must be on the disk. The next entry overwrites the old ones, and is valid only with the new
-	// mark. A sync of that entry also guarantees that this batch is durable.
+	// epoch record. A sync of that entry also guarantees that this batch is durable.
 	if durable || epoch != 0 || s.journal.epoch != 0 {
 		durability = strict
 	}
@@ -196,9 +196,9 @@ func (s *indexed) checkpoint(batch []Record, durable bool) error {
 
 		switch {
 		case epoch != 0:
-			objects.Call("put", script.Array(markOf(epoch)), markKey)
-		case s.journal.epoch != 0 || s.inDoubt: // the database has a mark, or may have one
-			objects.Call("delete", markKey)
+			objects.Call("put", script.Array(epochRecordOf(epoch)), epochRecordKey)
+		case s.journal.epoch != 0 || s.inDoubt: // the database has an epoch record, or may have one
+			objects.Call("delete", epochRecordKey)
 		case len(batch) == 0: // a transaction without a change would sync nothing
 			objects.Call("put", 0, 0)
 			objects.Call("delete", 0)

@@ -117,7 +117,7 @@ func TestStoreSyncsItsJournal(t *testing.T) {
 	asked := durabilities(t, s)
 	is(t, s.Write(t.Context(), numbered(1, checkpointAt), false), nil)
 	s.stopJournal()
-	is(t, s.Write(t.Context(), numbered(1, 1), false), nil) // it removes the mark
+	is(t, s.Write(t.Context(), numbered(1, 1), false), nil) // it removes the epoch record
 	is(t, s.Write(t.Context(), numbered(1, 1), false), nil)
 	same(t, fmt.Sprint(*asked), "[strict strict relaxed]")
 }
@@ -141,16 +141,16 @@ const faulty = `{
 func TestStoreTellsWhatAFailedJournalMayHave(t *testing.T) {
 	name := place(t)
 	source := workerSource
-	patience := workerTimeout
+	savedTimeout := workerTimeout
 	defer func() {
 		workerSource = source
-		workerTimeout = patience
+		workerTimeout = savedTimeout
 	}()
 
 	workerSource = faulty + source
 	full := js.Global().Call("eval", `() => { throw new DOMException("", "QuotaExceededError") }`)
 	for _, fault := range []string{"refused", "short", "unsynced", "hangs"} {
-		workerTimeout = patience
+		workerTimeout = savedTimeout
 		s := openJournaled(t, name+fault)
 		if fault == "hangs" {
 			workerTimeout = 100 * time.Millisecond
@@ -208,9 +208,9 @@ func TestStoreLetsItsDatabaseBeDeletedAndSaysSo(t *testing.T) {
 }
 
 // loseConnection closes the connection as a browser does, which may tell of it.
-func (s *indexed) loseConnection(told bool) {
+func (s *indexed) loseConnection(notified bool) {
 	s.db.Call("close")
-	if told {
+	if notified {
 		s.db.Call("dispatchEvent", js.Global().Get("Event").New("close"))
 	}
 }
@@ -314,7 +314,7 @@ func TestStoreMissesADeletedJournal(t *testing.T) {
 }
 
 func TestStoreWithAJournalIsRefusedByEarlierReleases(t *testing.T) {
-	same(t, fmt.Sprintf("%x", markOf(7)), "00010000000b70f4a51c6d0802790000000000000007")
+	same(t, fmt.Sprintf("%x", epochRecordOf(7)), "00010000000b70f4a51c6d0802790000000000000007")
 	same(t, journalName("a/b"), "martinelli-journal-a%2Fb")
 	first := inDatabase(t, openJournaled(t, place(t)))[0]
 	if err := new(device.Machine).Load(first.Key, first.Value); !errors.As(err, new(*device.NewerStore)) {

@@ -12,7 +12,7 @@ import (
 )
 
 // This file serves the requests about friends: devices of other principals with which the node shares variables. "invite" and
-// "accept" create a meeting, and return its name with the text for the other device. With that name, "met" waits for the
+// "accept" create a pairing, and return its name with the text for the other device. With that name, "met" waits for the
 // connection, and "part" ends it.
 
 var (
@@ -22,32 +22,32 @@ var (
 	notShared     = front.Class{Name: "NotShared", Status: 400}
 )
 
-// serveFriends answers a request about friends. Key is the text to accept, or the name of a meeting.
+// serveFriends answers a request about friends. Key is the text to accept, or the name of a pairing.
 func (s *service) serveFriends(ctx context.Context, r *front.Request) ([]byte, error) {
 	switch r.Op {
 	case "share", "unshare":
 		return nil, s.share(ctx, r)
 	case "invite":
-		return s.registerMeeting(s.node.Invite(ctx))
+		return s.registerPairing(s.node.Invite(ctx))
 	case "accept":
-		return s.registerMeeting(s.node.Accept(ctx, r.Key))
+		return s.registerPairing(s.node.Accept(ctx, r.Key))
 	}
 
-	m := s.meetings[r.Key]
+	m := s.pairings[r.Key]
 	if m == nil {
 		return nil, front.Refuse(badInvitation, "the invitation has ended, perhaps with the tab that had it. Make a new invitation")
 	}
 
 	if r.Op == "part" {
-		delete(s.meetings, r.Key)
+		delete(s.pairings, r.Key)
 		m.End()
 		return nil, nil
 	}
 
 	friend, err := m.Wait(ctx)
 	if err != nil {
-		delete(s.meetings, r.Key)
-		return nil, classifyMeetingError(err)
+		delete(s.pairings, r.Key)
+		return nil, classifyPairingError(err)
 	}
 
 	return transcode.AppendText(nil, friend), nil
@@ -72,20 +72,20 @@ func (s *service) share(ctx context.Context, r *front.Request) error {
 	return err
 }
 
-// registerMeeting keeps a new meeting under a name, and returns the name and the meeting's text as JSON. The name is random
-// rather than a counter, because a tab retries its requests at the next worker, where a number could name another meeting.
-func (s *service) registerMeeting(m *edge.Meeting, err error) ([]byte, error) {
+// registerPairing keeps a new pairing under a name, and returns the name and the pairing's text as JSON. The name is random
+// rather than a counter, because a tab retries its requests at the next worker, where a number could name another pairing.
+func (s *service) registerPairing(m *edge.Meeting, err error) ([]byte, error) {
 	if err != nil {
-		return nil, classifyMeetingError(err)
+		return nil, classifyPairingError(err)
 	}
 
 	name := strconv.FormatUint(rand.Uint64(), 16)
-	s.meetings[name] = m
+	s.pairings[name] = m
 	return front.Object{}.Text("key", name).Text("text", m.Text()).End(), nil
 }
 
-// classifyMeetingError gives the error of a meeting the class by which the TypeScript client recognizes it.
-func classifyMeetingError(err error) error {
+// classifyPairingError gives the error of a pairing the class by which the TypeScript client recognizes it.
+func classifyPairingError(err error) error {
 	switch {
 	case errors.Is(err, edge.ErrInvitation):
 		return front.Refuse(badInvitation, "%v", err)

@@ -18,7 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/samples/board"
 )
 
-// The test of samples/board has friends meet in a browser.
+// The test of samples/board has friends connect in a browser.
 
 const description = `"name":"descriptions","key":"home/picnic"`
 

@@ -85,15 +85,15 @@ func TestALocalViewSaysThatItIsPartial(t *testing.T) {
 		s := newService(Config{Schemas: []*Schema{wine.GrainSchema()}, Types: []Type{Set()}}, d.Node, new(receipts), "ann")
 		watchers := []*totals{followTotals(t, s, view), followTotals(t, s, view+`,"method":"query","body":{}`)}
 		// shows checks the last answer. All before it must be partial.
-		shows := func(want, why string) {
+		shows := func(want, message string) {
 			t.Helper()
 			time.Sleep(time.Minute)
 			for _, w := range watchers {
 				seen := w.take()
-				require.NotEmpty(t, seen, why)
-				require.Equal(t, want, seen[len(seen)-1], why)
+				require.NotEmpty(t, seen, message)
+				require.Equal(t, want, seen[len(seen)-1], message)
 				for _, earlier := range seen[:len(seen)-1] {
-					require.Contains(t, earlier, "partial", why)
+					require.Contains(t, earlier, "partial", message)
 				}
 			}
 		}

@@ -33,7 +33,7 @@ type service struct {
 	engine   embedded.Node
 	data     front.Data
 	receipts *receipts
-	meetings map[string]*edge.Meeting // nil without friends. It needs no lock: only browsers have meetings, and they have one thread
+	pairings map[string]*edge.Meeting // nil without friends. It needs no lock: only browsers have pairings, and they have one thread
 }
 
 // open opens the database that c.Dir names, and a node on it that must have the principal user.
@@ -65,7 +65,7 @@ func newService(app Config, node *edge.Node, receiptStore *receipts, user string
 
 	if app.Friends != nil {
 		s.data.Friend = user
-		s.meetings = map[string]*edge.Meeting{}
+		s.pairings = map[string]*edge.Meeting{}
 	}
 
 	return s
@@ -104,7 +104,7 @@ func (s *service) serve(ctx context.Context, message []byte, changed func(value 
 	case "hold", "create", "release":
 		err = s.hold(ctx, r)
 	case "share", "unshare", "invite", "accept", "met", "part":
-		if device.PeersLinked && s.meetings != nil {
+		if device.PeersLinked && s.pairings != nil {
 			return s.serveFriends(ctx, r)
 		}
 		err = front.Refuse(front.Unsupported, "the edge node has no friends. Set the plugin's option friends, or give wasmc -friends")

@@ -14,20 +14,20 @@ import (
 // all changes that the unit depends on, and adds the ledger's names to the dots that the unit has observed. flush submits a batch
 // to the ledger on the author's behalf. A unit for which no time is left keeps the zero Result, whose Outcome is Again.
 //
-// The silo trusts neither the author nor the carrier. The carrier may repeat, reorder or omit units, so the ledger's receipts
-// decide: the outcome is Done for a counted unit, and Later for a unit that depends on an uncounted change. The author may name
-// dots that it has never seen, so prepare checks them against the unit's needs (Overreaches). An error of type Refusal results in
-// Never.
+// The silo trusts neither the author nor the relaying device. That device may repeat, reorder or omit units, so the ledger's
+// receipts decide: the outcome is Done for a counted unit, and Later for a unit that depends on an uncounted change. The author
+// may name dots that it has never seen, so prepare checks them against the unit's dependencies (Overreaches). An error of type
+// Refusal results in Never.
 
 var errMissingDependency = errors.New("it follows a change that the silos do not have yet")
 
-var errOverreach = errors.New("it removes what its author did not have when it signed")
+var errExceedsDependencies = errors.New("it removes what its author did not have when it signed")
 
 // delivery is the state for submitting the units of one request to the ledger. Consecutive single changes of one device share one
 // ledger entry. A group gets its own entry.
 type delivery struct {
 	*Notary
-	judge    Judge
+	verifier Judge
 	units    []Opened
 	results  []Result
 	batch    []int                                        // the indexes of the units for the next ledger entry
@@ -36,7 +36,7 @@ type delivery struct {
 
 func (n *Notary) deliver(signed [][]byte) []Result {
 	d := &delivery{
-		Notary: n, judge: Judge{Scheme: n.Authority.Scheme, Faults: n.Faults, Authority: n.Authority.Public, Bulletin: n.Bulletin, atSilo: true},
+		Notary: n, verifier: Judge{Scheme: n.Authority.Scheme, Faults: n.Faults, Authority: n.Authority.Public, Bulletin: n.Bulletin, atSilo: true},
 		units: make([]Opened, len(signed)), results: make([]Result, len(signed)), receipts: map[commit.Tag]map[crdt.Actor]commit.Receipt{},
 	}
 
@@ -57,7 +57,7 @@ func (d *delivery) process(i int, signed []byte) {
 	var err error
 	*unit, err = Open(signed)
 	if err == nil {
-		err = d.judge.Unit(unit, signed, d.start)
+		err = d.verifier.Unit(unit, signed, d.start)
 	}
 
 	if err != nil {
@@ -82,7 +82,7 @@ func (d *delivery) process(i int, signed []byte) {
 }
 
 // canJoinBatch reports whether unit can go into the same ledger entry as the batch: both are single changes of one device, and
-// the needs of unit are already counted. If they are not, they may be in the batch, so process flushes the batch first.
+// the dependencies of unit are already counted. If they are not, they may be in the batch, so process flushes the batch first.
 func (d *delivery) canJoinBatch(unit *Opened) bool {
 	if len(d.batch) == 0 {
 		return true
@@ -90,7 +90,7 @@ func (d *delivery) canJoinBatch(unit *Opened) bool {
 
 	first := &d.units[d.batch[0]]
 	a, b := &first.Changes[0], &unit.Changes[0]
-	return first.Author.Principal == unit.Author.Principal && a.Opening.Device == b.Opening.Device && a.Group.ID == 0 && b.Group.ID == 0 && d.needsMet(unit)
+	return first.Author.Principal == unit.Author.Principal && a.Opening.Device == b.Opening.Device && a.Group.ID == 0 && b.Group.ID == 0 && d.depsMet(unit)
 }
 
 // receipt returns the ledger's receipt for an alias in a variable. The receipt is empty if there is none, or if the actor is not
@@ -100,7 +100,7 @@ func (d *delivery) receipt(variable commit.Tag, alias crdt.Actor) commit.Receipt
 		all := d.Silo.Receipts(variable)
 		d.receipts[variable] = make(map[crdt.Actor]commit.Receipt, len(all))
 		for _, r := range all {
-			d.receipts[variable][Alias(d.judge.Scheme, r.Owner, r.Opening)] = r.Receipt
+			d.receipts[variable][Alias(d.verifier.Scheme, r.Owner, r.Opening)] = r.Receipt
 		}
 	}
 
@@ -109,7 +109,7 @@ func (d *delivery) receipt(variable commit.Tag, alias crdt.Actor) commit.Receipt
 
 // count returns how many changes the ledger has counted in the sequence of c.
 func (d *delivery) count(unit *Opened, c *commit.Change) uint64 {
-	s := d.judge.Scheme
+	s := d.verifier.Scheme
 	return d.receipt(TagOf(s, c.Variable), Alias(s, OwnerOf(s, unit.Author.Principal), c.Opening.Name)).Count
 }
 
@@ -117,8 +117,9 @@ func (d *delivery) isCounted(unit *Opened) bool {
 	return !slices.ContainsFunc(unit.Changes, func(c commit.Change) bool { return d.count(unit, &c) < c.Number })
 }
 
-// needsMet reports whether the ledger has counted all changes that unit needs. The device that pushes unit may have omitted them.
-func (d *delivery) needsMet(unit *Opened) bool {
+// depsMet reports whether the ledger has counted all changes that unit depends on. The device that pushes unit may have
+// omitted them.
+func (d *delivery) depsMet(unit *Opened) bool {
 	isMissing := func(n Need) bool { return d.receipt(n.Variable, n.Alias).Count < n.Number }
 	return d.Faults.Passes(UnitNeeds, !slices.ContainsFunc(unit.Needs, isMissing))
 }
@@ -134,7 +135,7 @@ func (d *delivery) isNext(unit *Opened, i int) bool {
 // prepare returns an error if unit cannot be submitted to the ledger. Otherwise it rewrites the unit's operations: each dot that
 // they have observed under an alias also gets the ledger's name.
 func (d *delivery) prepare(unit *Opened) (err error) {
-	if !d.needsMet(unit) {
+	if !d.depsMet(unit) {
 		return errMissingDependency
 	}
 	if err := d.Silo.Vet(unit); err != nil {
@@ -147,19 +148,19 @@ func (d *delivery) prepare(unit *Opened) (err error) {
 		}
 
 		c := &unit.Changes[i]
-		tag := TagOf(d.judge.Scheme, c.Variable)
-		overreaches := false
+		tag := TagOf(d.verifier.Scheme, c.Variable)
+		exceedsDependencies := false
 		c.Op, err = d.Silo.Renamed(c.Variable, c.Op, func(run crdt.Run, each func(crdt.Run)) {
 			each(run) // the ledger ignores an alias, and some types cannot decode an operation that has observed nothing
 			r := d.receipt(tag, run.Actor)
-			overreaches = overreaches || Overreaches(run, Seen(unit.Needs, tag, run.Actor), r)
+			exceedsDependencies = exceedsDependencies || Overreaches(run, Seen(unit.Needs, tag, run.Actor), r)
 			_ = r.Became(run, commit.Actor, each) // dots that the ledger has not applied are skipped; the author has done without them
 		})
 		if err != nil {
 			return Refusal{err}
 		}
-		if !d.Faults.Passes(UnitReach, !overreaches) {
-			return errOverreach
+		if !d.Faults.Passes(UnitReach, !exceedsDependencies) {
+			return errExceedsDependencies
 		}
 	}
 

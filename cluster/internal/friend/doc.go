@@ -3,31 +3,30 @@
 // package cluster/edge/friends describes what applications can rely on.
 //
 // Package gateway creates a [Notary] for each request that a device sends to a silo. Devices and the Notary check signatures with
-// a [Judge]. Package grant defines the certificates, the grants and the bulletin.
+// a [Judge]. Package grant defines the certificates, the grants and the revocation list.
 //
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - A friend is a device of another principal. The author of a change is the principal who made it, and a carrier is a device
-//     that relays it to other devices or pushes it to a silo.
+//   - A friend is a device of another principal. The author of a change is the principal who made it. Any device may relay a
+//     change to other devices, or push it to a silo.
 //   - A change is one operation on a variable. Hooks are the application's functions that decide on permissions.
 //   - A dot is an actor and a counter, and identifies one addition or write. An operation observes the dots that it removes or
 //     replaces. The ledger renames each dot that it applies, and Receipt.Became translates to the ledger's names.
 //   - A scope is a variable or a range. A range is the variables of a family whose keys have a given prefix. A grant lets a
 //     principal read or write a scope.
-//   - The bulletin is the signed revocation list. A certificate or a grant carries the serial number that the bulletin had when
+//   - The revocation list (grant.Bulletin) is signed. A certificate or a grant carries the serial number that the list had when
 //     it was signed, and a revocation invalidates those with a lower serial number. The authority is the cluster's signing key.
 //   - An opening is the random id of one incarnation of a device. A sequence is the numbered changes of one opening to one
 //     variable. The ledger's receipt says how many of them it has counted, that is, applied or refused.
-//   - A [Unit] is one change or one group, signed as a whole. Its needs are its dependencies: the changes that must take effect
+//   - A [Unit] is one change or one group, signed as a whole. Its dependencies ([Need]) are the changes that must take effect
 //     before it.
 //   - A [Statement] is a silo's signature over a state of a variable and the receipts of the changes in that state. Its Ties
 //     field lists the other variables that groups have changed together with this one.
 //   - An [Alias] is a hash that stands for an opening, and a tag is a hash that stands for a variable.
-//   - A [Veil] is the hashes that let a device present a grant without revealing the name of its scope.
-//   - A restore epoch is a period in which the ledger has not gone back in time.
-//   - The marks of some data (device.Past) identify the states of a cluster from which that data is derived. In veil.go, a mark
-//     is instead a short hash in a locator.
+//   - A blinded grant ([Veil]) lets a device present a grant without revealing the name of its scope.
+//   - A restore epoch is a period in which the ledger has not been rolled back.
+//   - The marks of some data (device.Past) identify the states of a cluster from which that data is derived.
 //   - A [Share] is a scope that a device exchanges with its friends. Its locator (Veil.Locator) identifies the scope without
 //     naming it.
 //   - A variable's base is its state as the silos have it, without the changes that devices have layered over it.

@@ -11,9 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A Judge checks signatures, expiry and revocations, without using the network. A device keeps one Judge for everything that its
-// friends send, and a silo creates one for each request with units (deliver.go). Each check goes through Faults.Passes under its
-// own Check, so that a test can disable it. Package device performs some of the listed checks itself.
+// A Judge is the verifier of signed messages. It checks signatures, expiry and revocations, without using the network. A device
+// keeps one Judge for everything that its friends send, and a silo creates one for each request with units (deliver.go). Each
+// check goes through Faults.Passes under its own Check, so that a test can disable it. Package device performs some of the listed
+// checks itself.
 
 // Check identifies one of the checks that are applied to a friend's messages.
 type Check uint8
@@ -62,7 +63,7 @@ type Judge struct {
 	Faults
 	Authority []byte
 	Bulletin  grant.Bulletin
-	// atSilo is true if the application's hooks run after the judge. The judge then ignores the revocation of a
+	// atSilo is true if the application's hooks run after the verifier. The verifier then ignores the revocation of a
 	// variable, because only the hooks know which principals it was meant for.
 	atSilo bool
 
@@ -116,7 +117,7 @@ func (j *Judge) Admits(c grant.Certificate, now int64) error {
 	return nil
 }
 
-// Revoked reports whether the bulletin revokes a certificate. A certificate that is as new as the bulletin cannot be revoked by
+// Revoked reports whether the revocation list revokes a certificate. A certificate that is as new as the list cannot be revoked by
 // it.
 func (j *Judge) Revoked(c grant.Certificate) bool {
 	return !j.Passes(CertificateRevocation, c.Serial >= j.Bulletin.Serial || !j.Bulletin.Revokes(grant.OfPrincipal(j.Scheme, c.Principal), c.Serial))
@@ -146,7 +147,7 @@ func (j *Judge) Allows(grants []grant.Grant, id wire.ID, write bool, now int64) 
 	})
 }
 
-// isInForce reports whether the bulletin leaves a grant in force for a variable.
+// isInForce reports whether the revocation list leaves a grant in force for a variable.
 func (j *Judge) isInForce(g grant.Grant, id wire.ID) bool {
 	if g.Serial >= j.Bulletin.Serial {
 		return true
@@ -233,7 +234,7 @@ func (j *Judge) Statement(s Stated) (*Statement, error) {
 	return statement, err
 }
 
-// Learn adopts a bulletin if a silo has signed it and it succeeds the judge's current bulletin. It reports whether the bulletin
+// Learn adopts a revocation list if a silo has signed it and it succeeds the current one. It reports whether the list
 // was adopted.
 func (j *Judge) Learn(signed []byte) bool {
 	if !j.Passes(BulletinSignature, grant.Sealed(j.Scheme, j.Authority, grant.OfBulletin, signed)) {

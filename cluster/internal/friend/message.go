@@ -23,7 +23,7 @@ const (
 	BatchBytes = 256 << 10
 	// MaxState limits the size of a shared variable with its statement, and MaxUnit limits the size of a unit. Both are in bytes.
 	MaxState, MaxUnit = 1 << 20, 512 << 10
-	// MaxNeeds limits the needs of a unit, and MaxHaves limits the entries of the Inventory that a device sends to a friend.
+	// MaxNeeds limits the dependencies of a unit, and MaxHaves limits the entries of the Inventory that a device sends to a friend.
 	MaxNeeds, MaxHaves = 4096, 1 << 15
 )
 
@@ -85,9 +85,9 @@ type Need struct {
 	Locator  uint64     `pb:"5"` // a 1-based index into Unit.Locators; 0 for none
 }
 
-// Seen returns the last dot of another alias that a unit with those needs can have observed in a variable.
-func Seen(needs []Need, variable commit.Tag, alias crdt.Actor) uint64 {
-	for _, n := range needs {
+// Seen returns the last dot of another alias that a unit with those dependencies can have observed in a variable.
+func Seen(deps []Need, variable commit.Tag, alias crdt.Actor) uint64 {
+	for _, n := range deps {
 		if n.Alias == alias && n.Variable == variable {
 			return n.Dots
 		}
@@ -96,12 +96,12 @@ func Seen(needs []Need, variable commit.Tag, alias crdt.Actor) uint64 {
 	return 0
 }
 
-// Overreaches reports whether run has dots after seen that the ledger has applied. run is what a unit has observed, seen is the
-// last dot that the unit's needs cover, and r is the receipt of run's alias.
+// Overreaches reports whether a unit exceeds its dependencies: whether run has dots after seen that the ledger has applied. run is
+// what a unit has observed, seen is the last dot that the unit's dependencies cover, and r is the receipt of run's alias.
 //
 // A dishonest author names such dots in advance, to remove what another user adds later. An honest author names them only if it
 // had discarded the change that created them. In both cases the unit is not accepted until its author signs it again with that
-// need.
+// dependency.
 func Overreaches(run crdt.Run, seen uint64, r commit.Receipt) (applied bool) {
 	if run.To > seen {
 		run.From = max(run.From, seen+1)
@@ -192,7 +192,7 @@ type Have struct {
 }
 
 // Request is a device's request to a silo. If it has Units, it asks to apply them. Otherwise, if it has Wants, it asks for
-// statements. Otherwise it asks for the bulletin and, if it has a Key, also for a certificate and for grants of Scopes.
+// statements. Otherwise it asks for the revocation list and, if it has a Key, also for a certificate and for grants of Scopes.
 //
 //pb:options append=*Append decode=DecodeRequest
 type Request struct {

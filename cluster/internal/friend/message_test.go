@@ -15,7 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The simulator of package device tests the judge and the notary.
+// The simulator of package device tests the verifier and the notary.
 
 var change = commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening + 1, Born: 1}, Variable: wire.NewID("k", "v"), Number: 1, Op: []byte("op")}
 
@@ -40,7 +40,7 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Carried", func(c Carried) []byte { return c.Append(nil) }, DecodeCarried)
 }
 
-// Stored changes and bulletins have these names, so they never change.
+// Stored changes and revocation lists have these names, so they never change.
 func TestNamesStay(t *testing.T) {
 	t.Parallel()
 

@@ -45,7 +45,7 @@ type Silo interface {
 	Renamed(id wire.ID, op []byte, by crdt.Renaming) ([]byte, error)
 	// Apply authorizes the changes of one device on behalf of their author, and submits the allowed ones to the ledger. It does
 	// not let the ledger count a refusal, because the author may have made an earlier change that allows them, and must receive
-	// the verdict itself. It returns the reason for each sequence that has stopped. Afterwards, Receipts shows the results for
+	// the refusal itself. It returns the reason for each sequence that has stopped. Afterwards, Receipts shows the results for
 	// the other sequences.
 	Apply(author string, changes []commit.Change) (stopped map[commit.Sequence]error, err error)
 }
@@ -69,7 +69,7 @@ func failureResult(err error) Result {
 type Notary struct {
 	Silo      Silo
 	Authority grant.Signer
-	// Bulletin is the newest bulletin. It was read before Silo is asked for any permission, so a revocation that arrives in
+	// Bulletin is the newest revocation list. It was read before Silo is asked for any permission, so a revocation that arrives in
 	// between invalidates the grant.
 	Bulletin  grant.Bulletin
 	Principal string
@@ -102,7 +102,7 @@ func (n *Notary) Answer(r Request) (a Answer, err error) {
 	return a, err
 }
 
-// issue signs the bulletin. With a key it also signs a certificate, and a grant for each scope that the device may share.
+// issue signs the revocation list. With a key it also signs a certificate, and a grant for each scope that the device may share.
 func (n *Notary) issue(key []byte, scopes []grant.Scope) Answer {
 	a := Answer{Authority: n.Authority.Public, Bulletin: n.Authority.Seal(grant.OfBulletin, n.Bulletin.Append(nil))}
 	if len(key) == 0 {
@@ -117,7 +117,7 @@ func (n *Notary) issue(key []byte, scopes []grant.Scope) Answer {
 			a.Results[i] = failureResult(err)
 		} else {
 			g := grant.Grant{Principal: c.Principal, Scope: scope, Write: write, Serial: c.Serial, Until: c.Until}
-			a.Results[i] = Result{Outcome: Done, Signed: n.Authority.Seal(grant.OfGrant, g.Append(nil)), Veil: newVeil(n.Authority, g)}
+			a.Results[i] = Result{Outcome: Done, Signed: n.Authority.Seal(grant.OfGrant, g.Append(nil)), Veil: blind(n.Authority, g)}
 		}
 
 		if n.isOutOfTime() {

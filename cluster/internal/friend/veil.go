@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A silo calls newVeil for each grant that it issues, and the device stores the result in its Share. The device puts the veiled
+// A silo calls blind for each grant that it issues, and the device stores the result in its Share. The device puts the blinded
 // grant, whose scope is hidden, into its Hello, and calls Unveil on the grants of the other side. It calls Overlaps to find out
 // whether a friend's group depends on a change in one of its own ranges.
 
@@ -25,8 +25,8 @@ type Veil struct {
 	Grant []byte
 	// Labels is the concatenation of one label for each scope that enclosingScopes returns.
 	Labels []byte
-	// Locator identifies the scope in a Unit. It is the scope's label, followed by a mark for each range that contains the scope.
-	// In this file, a mark is a short hash of the label, keyed with that range's Secret, so only a device with a grant for the
+	// Locator identifies the scope in a Unit. It is the scope's label, followed by a MAC for each range that contains the scope.
+	// The MAC is a short hash of the label, keyed with that range's Secret, so only a device with a grant for the
 	// range can check it. The labels of the ranges cannot be used instead: anybody could get grants for keys of their choice,
 	// compare labels, and learn the name byte by byte.
 	Locator []byte
@@ -35,7 +35,7 @@ type Veil struct {
 }
 
 const (
-	labelSize, markSize = 16, 4
+	labelSize, macSize = 16, 4
 	// MaxOverlap is the longest prefix of a range that is matched with narrower scopes, in bytes. It bounds the labels of a grant.
 	MaxOverlap = 128
 )
@@ -52,8 +52,8 @@ func enclosingScopes(s grant.Scope) []grant.Scope {
 	return all
 }
 
-// newVeil computes the Veil of a grant. Only silos have the secret of authority.
-func newVeil(authority grant.Signer, g grant.Grant) (v Veil) {
+// blind computes the Veil of a grant. Only silos have the secret of authority.
+func blind(authority grant.Signer, g grant.Grant) (v Veil) {
 	secret := authority.Hash(slices.Concat([]byte("martinelli-friends/labels"), authority.Secret))
 	keyed := secret[:]
 	for i, s := range enclosingScopes(g.Scope) {
@@ -62,9 +62,9 @@ func newVeil(authority grant.Signer, g grant.Grant) (v Veil) {
 		v.Labels = append(v.Labels, sum[:labelSize]...)
 		rangeSecret := authority.Hash(sum[:])
 
-		// The first scope is the grant's own. Its label begins the locator, and each enclosing range adds a mark.
+		// The first scope is the grant's own. Its label begins the locator, and each enclosing range adds a MAC.
 		if i > 0 {
-			v.Locator = append(v.Locator, rangeMark(authority.Scheme, rangeSecret[:labelSize], v.Labels[:labelSize])...)
+			v.Locator = append(v.Locator, rangeMAC(authority.Scheme, rangeSecret[:labelSize], v.Labels[:labelSize])...)
 		} else {
 			v.Locator = slices.Clone(v.Labels)
 			if s.Prefix {
@@ -78,48 +78,48 @@ func newVeil(authority grant.Signer, g grant.Grant) (v Veil) {
 	return v
 }
 
-func rangeMark(s grant.Scheme, secret, label []byte) []byte {
+func rangeMAC(s grant.Scheme, secret, label []byte) []byte {
 	sum := s.Hash(slices.Concat(secret, label))
-	return sum[:markSize]
+	return sum[:macSize]
 }
 
 // Overlaps reports whether a share is a range that has keys in common with the scope of a locator. There are two cases. If that
 // scope contains the share, its label is among the share's labels. If the share contains that scope, the locator has the share's
-// mark, at the index that equals the length of the share's prefix.
+// MAC, at the index that equals the length of the share's prefix.
 func (s Share) Overlaps(scheme grant.Scheme, locator []byte) bool {
 	if !s.Scope.Prefix || len(locator) < labelSize {
 		return false
 	}
 
-	label, marks := locator[:labelSize], locator[labelSize:]
+	label, macs := locator[:labelSize], locator[labelSize:]
 	for own := range slices.Chunk(s.Veil.Labels, labelSize) {
 		if bytes.Equal(own, label) {
 			return true
 		}
 	}
 
-	at := markSize * len(s.Scope.Variable.Key())
-	return at < len(marks) && bytes.HasPrefix(marks[at:], rangeMark(scheme, s.Veil.Secret, label))
+	at := macSize * len(s.Scope.Variable.Key())
+	return at < len(macs) && bytes.HasPrefix(macs[at:], rangeMAC(scheme, s.Veil.Secret, label))
 }
 
-// Unveil restores the scope of each veiled grant that covers one of shares. The other veiled grants keep their labels, and
+// Unveil restores the scope of each blinded grant that covers one of shares. The other blinded grants keep their labels, and
 // so cover no variable.
 func Unveil(grants []grant.Grant, shares []Share) {
-	veiled := map[[labelSize]byte]*grant.Grant{}
+	blinded := map[[labelSize]byte]*grant.Grant{}
 	for i, g := range grants {
 		if g.Scope.Variable.Kind() != "" {
 			continue
 		}
 
 		if label, err := hex.DecodeString(g.Scope.Variable.Key()); err == nil && len(label) == labelSize {
-			veiled[[labelSize]byte(label)] = &grants[i]
+			blinded[[labelSize]byte(label)] = &grants[i]
 		}
 	}
 
 	for _, s := range shares {
 		scopes := enclosingScopes(s.Scope)
 		for i := range min(len(scopes), len(s.Veil.Labels)/labelSize) {
-			if g := veiled[[labelSize]byte(s.Veil.Labels[i*labelSize:])]; g != nil {
+			if g := blinded[[labelSize]byte(s.Veil.Labels[i*labelSize:])]; g != nil {
 				g.Scope = scopes[i]
 			}
 		}

@@ -33,16 +33,16 @@ func TestAGrantIsReadOnlyWithinItsScope(t *testing.T) {
 		{under("b/"), key("a/1"), false},
 		{under(""), grant.Scope{Variable: wire.NewID("lists", "a")}, false},
 	} {
-		signed := newVeil(authority, grant.Grant{Principal: "alice", Scope: c.shown}).Grant
+		signed := blind(authority, grant.Grant{Principal: "alice", Scope: c.shown}).Grant
 		require.NotContains(t, string(signed), "cards")
-		judge := Judge{Scheme: authority.Scheme, Authority: authority.Public}
-		grants := judge.Grants("alice", [][]byte{signed})
-		Unveil(grants, []Share{{Scope: c.own, Veil: newVeil(authority, grant.Grant{Scope: c.own})}})
+		verifier := Judge{Scheme: authority.Scheme, Authority: authority.Public}
+		grants := verifier.Grants("alice", [][]byte{signed})
+		Unveil(grants, []Share{{Scope: c.own, Veil: blind(authority, grant.Grant{Scope: c.own})}})
 		require.Equal(t, c.read, grants[0].Scope == c.shown, "%+v", c)
 	}
 
-	guessed := newVeil(signing.NewAuthority([]byte("guess"), "c"), grant.Grant{})
-	require.NotEqual(t, guessed.Labels, newVeil(authority, grant.Grant{}).Labels)
+	guessed := blind(signing.NewAuthority([]byte("guess"), "c"), grant.Grant{})
+	require.NotEqual(t, guessed.Labels, blind(authority, grant.Grant{}).Labels)
 }
 
 func TestOnlyARangeThatOverlapsRecognisesALocator(t *testing.T) {
@@ -52,7 +52,7 @@ func TestOnlyARangeThatOverlapsRecognisesALocator(t *testing.T) {
 	share := func(name string) Share {
 		key, prefix := strings.CutSuffix(name, "*")
 		scope := grant.Scope{Variable: wire.NewID("cards", key), Prefix: prefix}
-		return Share{Scope: scope, Veil: newVeil(authority, grant.Grant{Scope: scope})}
+		return Share{Scope: scope, Veil: blind(authority, grant.Grant{Scope: scope})}
 	}
 
 	for other, overlaps := range map[string]bool{"a/*": true, "*": true, "a/1": true, "a/1*": true, "a/": true, "a": false, "b/*": false, "ab1": false} {
@@ -62,5 +62,5 @@ func TestOnlyARangeThatOverlapsRecognisesALocator(t *testing.T) {
 	require.False(t, share("*").Overlaps(authority.Scheme, []byte{1}))
 	one, other := share("a/1").Veil, share("a/2").Veil
 	require.Empty(t, one.Secret)
-	require.NotEqual(t, one.Locator[labelSize:][:markSize], other.Locator[labelSize:][:markSize], "common prefixes do not show")
+	require.NotEqual(t, one.Locator[labelSize:][:macSize], other.Locator[labelSize:][:macSize], "common prefixes do not show")
 }

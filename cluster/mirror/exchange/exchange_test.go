@@ -13,43 +13,43 @@ func TestTablesFindTheDifference(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
 	for _, differing := range []int{0, 1, 7, 200, 5000} {
-		var guest Encoder
+		var subscriber Encoder
 		silo := make(Table, 1<<14)
 		var want []uint64
 		for i := range 10_000 {
-			name := random.Uint64()
+			id := random.Uint64()
 			if i < differing {
-				want = append(want, name)
+				want = append(want, id)
 			}
 			if i >= differing || i%2 == 0 {
-				guest.Add(name)
+				subscriber.Add(id)
 			}
 			if i >= differing || i%2 == 1 {
-				silo.Flip(name)
+				silo.Flip(id)
 			}
 		}
 
 		var cells Table
-		var names []uint64
-		for ok := false; !ok; names, ok = cells.Differing(silo) {
-			cells = append(cells, guest.Upto(len(cells)+1+len(cells)/16)...)
+		var ids []uint64
+		for ok := false; !ok; ids, ok = cells.Differing(silo) {
+			cells = append(cells, subscriber.Upto(len(cells)+1+len(cells)/16)...)
 		}
 
-		require.Len(t, names, differing)
-		require.Len(t, intersect(names, want), differing)
+		require.Len(t, ids, differing)
+		require.Len(t, intersect(ids, want), differing)
 		require.LessOrEqual(t, len(cells), 20+differing*17/10)
 	}
 }
 
 func intersect(a, b []uint64) (both []uint64) {
 	in := map[uint64]bool{}
-	for _, name := range b {
-		in[name] = true
+	for _, id := range b {
+		in[id] = true
 	}
 
-	for _, name := range a {
-		if in[name] {
-			both = append(both, name)
+	for _, id := range a {
+		if in[id] {
+			both = append(both, id)
 		}
 	}
 
@@ -60,22 +60,22 @@ func intersect(a, b []uint64) (both []uint64) {
 func TestCellsOfANameNeverChange(t *testing.T) {
 	t.Parallel()
 
-	name, _ := Seed(1).Hash("barolo")
+	id, _ := Seed(1).Hash("barolo")
 	var cells []uint32
-	for w := (walk{name: name}); w.index < MaxCells; w.next() {
+	for w := (walk{id: id}); w.index < MaxCells; w.next() {
 		cells = append(cells, w.index)
 	}
 
 	require.Equal(t, []uint32{0, 2, 3, 6, 14, 28, 91, 220, 355, 387, 888, 959, 1235, 1433, 4952, 5630, 9057, 9470, 34472}, cells)
 }
 
-// A name that is in one of its cells alone comes back each time that it is taken out.
+// An id that is in one of its cells alone comes back each time that it is taken out.
 func TestCellsThatNoSetHasMadeEnd(t *testing.T) {
 	t.Parallel()
 	cells := make(Table, FirstCells)
 	cells[0] = cellOf(42)
-	names, _ := cells.Differing(make(Table, FirstCells))
-	require.Len(t, names, FirstCells)
+	ids, _ := cells.Differing(make(Table, FirstCells))
+	require.Len(t, ids, FirstCells)
 }
 
 var full = &Message{
@@ -110,8 +110,8 @@ func FuzzDecode(f *testing.F) {
 		require.NoError(t, err)
 		require.Equal(t, m.Encode(), again.Encode())
 
-		names, _ := Table(m.Cells).Differing(make(Table, len(m.Cells)))
-		require.LessOrEqual(t, len(names), len(m.Cells))
+		ids, _ := Table(m.Cells).Differing(make(Table, len(m.Cells)))
+		require.LessOrEqual(t, len(ids), len(m.Cells))
 		_, _ = m.Whole.After(m.Seed, m.Batch)
 	})
 }

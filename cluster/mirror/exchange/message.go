@@ -9,7 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Type is the type of a request from a guest (the client or device that has the copy). The numbers are part of the wire protocol.
+// Type is the type of a request from a subscriber (the client or device that has the copy). The numbers are part of the wire
+// protocol.
 type Type uint64
 
 // The requests.
@@ -40,32 +41,32 @@ type State struct {
 type Message struct {
 	Type Type   `pb:"1"`
 	View string `pb:"12,max=maxView"`
-	// Subscription is chosen by the guest. It grows with each Open.
+	// Subscription is chosen by the subscriber. It grows with each Open.
 	Subscription uint64 `pb:"2"`
-	// Fingerprint and Code are the guest's wire.Build: hashes of the code that computes the view.
+	// Fingerprint and Code are the subscriber's wire.Build: hashes of the code that computes the view.
 	Fingerprint uint64 `pb:"3"`
 	Code        uint64 `pb:"22"`
-	// Builds is set if the guest heeds a wire.ErrIncompatible even while it has a copy. The error means that the silo's build
-	// differs. Guests of older releases ignore it.
+	// Builds is set if the subscriber respects a wire.ErrIncompatible even while it has a copy. The error means that the silo's
+	// build differs. Subscribers of older releases ignore it.
 	Builds bool `pb:"23"`
 	Seed   Seed `pb:"4"`
 
 	State `pb:"5=Version 6=Whole.Count 7=Whole.Sum 8=Frontier.Ingress 9=Frontier.Number"` // the state after Batch is applied
-	// Batch is a change or a piece of a snapshot, with weights of ±1. In a Page request, it is the Query's From.
+	// Batch is a change or a chunk of a snapshot, with weights of ±1. In a Page request, it is the Query's From.
 	Batch []byte   `pb:"13"`
 	Drop  []uint64 `pb:"14,put=appendNames,add=decodeNames,type=fixed64"` // packed
-	// Cells are encoded in one field, with 8 bytes of names and 4 bytes of checksums per cell.
+	// Cells are encoded in one field, with 8 bytes of ids and 4 bytes of checksums per cell.
 	Cells   []Cell   `pb:"15,put=appendCells,add=decodeCells,type=bytes"`
 	Entries [][]byte `pb:"16,counted,limit=maxEntries"` // the entries of a page
 	// Want is the total number of cells. In a Page request it is the page size, and in the answer the total number of entries.
 	Want uint64 `pb:"10"`
-	// Part is the index of a piece of a snapshot, from 0.
+	// Part is the index of a chunk of a snapshot, from 0.
 	Part uint64 `pb:"11"`
 
 	More    bool                `pb:"17"` // in a Page request, the Query's After
 	Reset   bool                `pb:"18"` // the dataflow operator has restarted
 	Behind  bool                `pb:"19"`
-	Denied  string              `pb:"20"` // why the guest may not follow the view any more
+	Denied  string              `pb:"20"` // why the subscriber may not follow the view any more
 	Failure *wire.OperatorError `pb:"21,once,put=.Append,get=wire.DecodeOperatorError,type=wire.OperatorError"`
 }
 
@@ -90,10 +91,10 @@ func Decode(b []byte) (*Message, error) {
 	return m, nil
 }
 
-func appendNames(b []byte, n protowire.Number, names []uint64) []byte {
+func appendNames(b []byte, n protowire.Number, ids []uint64) []byte {
 	var all []byte
-	for _, name := range names {
-		all = wire.Append64(all, name)
+	for _, id := range ids {
+		all = wire.Append64(all, id)
 	}
 	return wire.AppendBytes(b, n, all)
 }
@@ -105,7 +106,7 @@ func decodeNames(_ []uint64, f wire.Field) ([]uint64, error) {
 func appendCells(b []byte, n protowire.Number, cells []Cell) []byte {
 	var all []byte
 	for _, c := range cells {
-		all = wire.Append32(wire.Append64(all, c.names), c.checks)
+		all = wire.Append32(wire.Append64(all, c.ids), c.checks)
 	}
 	return wire.AppendBytes(b, n, all)
 }

@@ -109,7 +109,7 @@ func TestInBrowsers(t *testing.T) {
 	until(a, "device.made == 2 && device.links == 1")
 	until(b, "device.made == 2 && device.links == 1 && device.read == 3")
 
-	// Two nodes at one silo meet too, and Forget parts them.
+	// Two nodes at one silo connect too, and Forget disconnects them.
 	connect(c, 2)
 	connect(d, 2)
 	until(c, "device.links == 1")
@@ -141,7 +141,7 @@ func TestInBrowsers(t *testing.T) {
 
 	is(stranger, "offers", 0)
 
-	// The silos are still down. Browsers meet by invitations.
+	// The silos are still down. Browsers connect by invitations.
 	const invite = "device.text = device.met = ''; device.invite()"
 	accept := func(text string) string { return fmt.Sprintf("device.text = device.met = ''; device.accept(%q)", text) }
 	shows := func(p *browser.Page, command string) (text string) {
@@ -155,7 +155,7 @@ func TestInBrowsers(t *testing.T) {
 		t.Helper()
 		require.Contains(t, shows(p, "device.text = ''"), want)
 	}
-	meet := func(inviter, invited *browser.Page, atInviter, atInvited string) {
+	pair := func(inviter, invited *browser.Page, atInviter, atInvited string) {
 		t.Helper()
 		do(inviter, accept(shows(invited, accept(shows(inviter, invite)))))
 		ends(inviter, atInviter)
@@ -181,13 +181,13 @@ func TestInBrowsers(t *testing.T) {
 	do(a, "device.end()")
 	until(b, "device.links == 0")
 
-	meet(a, stranger, ErrStranger.Error(), ErrStranger.Error())
+	pair(a, stranger, ErrStranger.Error(), ErrStranger.Error())
 	do(a, "device.certify('ours')")
 	do(stranger, "device.certify('another')")
-	meet(a, stranger, ErrNoFriend.Error(), ErrNoFriend.Error())
+	pair(a, stranger, ErrNoFriend.Error(), ErrNoFriend.Error())
 	is(stranger, "device.made", 0)
 	do(stranger, "device.certify('ours')")
-	meet(a, stranger, `"bob" <nil>`, `"alice" <nil>`)
+	pair(a, stranger, `"bob" <nil>`, `"alice" <nil>`)
 	do(a, "device.write(3)")
 	until(stranger, "device.read == 3")
 

@@ -102,7 +102,7 @@ func TestRoleDevice(t *testing.T) {
 		credentials = signing.Credentials(signing.NewAuthority(nil, cluster.String()), *token, math.MaxInt64)
 	})
 
-	meet := func(m Meeting, err error) {
+	pair := func(m Meeting, err error) {
 		friend := ""
 		if err == nil {
 			device.Set("text", m.Text)
@@ -113,8 +113,8 @@ func TestRoleDevice(t *testing.T) {
 		device.Set("met", fmt.Sprintf("%q %v", friend, err))
 	}
 
-	command("invite", func(js.Value) { meet(p.Invite(t.Context())) })
-	command("accept", func(text js.Value) { meet(p.Accept(t.Context(), text.String())) })
+	command("invite", func(js.Value) { pair(p.Invite(t.Context())) })
+	command("accept", func(text js.Value) { pair(p.Accept(t.Context(), text.String())) })
 
 	command("connect", func(url js.Value) {
 		c, err := session.Dial(t.Context(), url.String())

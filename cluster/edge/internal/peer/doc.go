@@ -49,9 +49,8 @@
 //     HMAC of a binding.
 //   - A link is the entry of one connected node in Peers.links.
 //   - Of two nodes, the one with the lower id leads. It decides which of two connections between them stays.
-//   - A verdict is the byte by which a node tells the other whether it has admitted the connection.
 //   - A signal is a message of WebRTC's signalling, which silos relay. A call is one WebRTC connection that is set up by signals.
-//   - A meeting is one WebRTC connection that is set up by an invitation and its reply. Both are texts that the users transfer
+//   - A pairing is one WebRTC connection that is set up by an invitation and its reply. Both are texts that the users transfer
 //     between the devices.
 //
 // # What all three ways share
@@ -59,9 +58,10 @@
 // An identity (identity.go) contains the name under which the other node is listed in Peers.links. For a sibling it also contains
 // the ticket, and the last day for which the proof is valid. For a friend it contains the certificate. Peers.admit keeps one link
 // per name. If the name already has a link, admit fails with errLinked if identity.keepExisting is set, and otherwise cancels the
-// old link. Except in a meeting, keepExisting is set on the node that leads. admit also fails with ErrTooMany at the connection
-// limits, and with ErrNoTicket if the node no longer has a ticket of that Group. A verdict is the index of admit's result in
-// verdicts. Each link must be passed to Peers.release, which is idempotent.
+// old link. Except in a pairing, keepExisting is set on the node that leads. admit also fails with ErrTooMany at the connection
+// limits, and with ErrNoTicket if the node no longer has a ticket of that Group. Each node tells the other whether it has admitted
+// the connection, by one byte: the index of admit's result in admitResults. Each link must be passed to Peers.release, which is
+// idempotent.
 //
 // Peers.validTicket returns nil while the node cannot have siblings, and Peers.credentials while it cannot have friends. Close
 // cancels Peers.lifetime, and waits for Peers.workers. Peers.report(subject, err) logs a persistent failure only once, and a nil

@@ -12,9 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
-// This file authenticates the other browser of a meeting, once the data channel is open. The texts of the invitation prove
+// This file authenticates the other browser of a pairing, once the data channel is open. The texts of the invitation prove
 // nothing, so each side sends a Greeting with proofs over both DTLS fingerprints: HMACs under its ticket for a sibling, and a
-// signature for a friend. Then both send their verdicts. All of this runs on the meeting's goroutine.
+// signature for a friend. Then both report whether they have admitted the connection. All of this runs on the pairing's goroutine.
 
 // bindingOf returns the bytes that one side signs. signer is the invitation or reply of that side, and verifier is that of the
 // other side. Browsers create a certificate for each connection. So a proof is invalid on any other connection, and also if
@@ -24,7 +24,7 @@ func bindingOf(signer, verifier Invitation) []byte {
 }
 
 // authenticate determines the identity of the other end, and has both sides admit the connection.
-func (m *meeting) authenticate(ctx context.Context, other Invitation) (*link, error) {
+func (m *pairing) authenticate(ctx context.Context, other Invitation) (*link, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 
@@ -35,16 +35,16 @@ func (m *meeting) authenticate(ctx context.Context, other Invitation) (*link, er
 
 	remote.keepExisting = false // users create an invitation when the existing connection does not work
 	l, refusal := m.admit(remote)
-	verdict, err := m.exchangeFrame(ctx, []byte{byte(slices.Index(verdicts, refusal))})
+	resultCode, err := m.exchangeFrame(ctx, []byte{byte(slices.Index(admitResults, refusal))})
 	switch {
 	case refusal != nil:
 		return nil, refusal
 	case err != nil:
 		err = fmt.Errorf("%w (the other has ended the connection)", ErrNoFriend)
-	case len(verdict) != 1 || int(verdict[0]) >= len(verdicts):
+	case len(resultCode) != 1 || int(resultCode[0]) >= len(admitResults):
 		err = session.ErrProtocol
-	case verdicts[verdict[0]] != nil:
-		err = fmt.Errorf("the other device says: %w", verdicts[verdict[0]])
+	case admitResults[resultCode[0]] != nil:
+		err = fmt.Errorf("the other device says: %w", admitResults[resultCode[0]])
 	default:
 		return l, nil
 	}
@@ -54,7 +54,7 @@ func (m *meeting) authenticate(ctx context.Context, other Invitation) (*link, er
 }
 
 // exchangeFrame sends a frame, and returns the other side's frame.
-func (m *meeting) exchangeFrame(ctx context.Context, frame []byte) ([]byte, error) {
+func (m *pairing) exchangeFrame(ctx context.Context, frame []byte) ([]byte, error) {
 	if err := m.channel.Write(ctx, frame); err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (m *meeting) exchangeFrame(ctx context.Context, frame []byte) ([]byte, erro
 
 // identify exchanges greetings, and returns the identity of the other side. This side proves ownBinding, and expects a proof of
 // remoteBinding. The other side is a sibling if one of its HMACs matches, and must otherwise prove that it is a friend.
-func (m *meeting) identify(ctx context.Context, ownBinding, remoteBinding []byte) (_ identity, err error) {
+func (m *pairing) identify(ctx context.Context, ownBinding, remoteBinding []byte) (_ identity, err error) {
 	ticket, _ := m.validTicket()
 	credentials := m.credentials()
 	today := m.today()

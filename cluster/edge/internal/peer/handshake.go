@@ -21,7 +21,7 @@ import (
 )
 
 // This file authenticates a native TCP connection, on both the dialling and the listening side (native.go). The steps are TLS, an
-// exchange of node ids, an exchange of proofs between friends (handshake_friend.go), and an exchange of verdicts. Siblings
+// exchange of node ids, an exchange of proofs between friends (handshake_friend.go), and an exchange of admission results. Siblings
 // authenticate within TLS, by a key that both derive from their tickets. The protocol name (ALPN) tells the listener whether a
 // sibling or a friend has dialled.
 
@@ -96,7 +96,7 @@ func (p *Peers) handshake(raw net.Conn, side role) (l *link, c session.Conn, pee
 		}
 	}
 
-	l, err = p.exchangeVerdicts(tlsConn, remote)
+	l, err = p.exchangeAdmitResults(tlsConn, remote)
 	return l, c, remote.name, err
 }
 
@@ -113,35 +113,35 @@ func handshakeError(err error) error {
 	return fmt.Errorf("%w (%w). Check that a node listens there, and has a valid ticket", ErrUnreachable, err)
 }
 
-// exchangeVerdicts has both nodes admit the connection and tell each other the result. The node that leads goes first, so two
+// exchangeAdmitResults has both nodes admit the connection and tell each other the result. The node that leads goes first, so two
 // nodes that dial each other simultaneously keep the same connection.
-func (p *Peers) exchangeVerdicts(c io.ReadWriter, remote identity) (l *link, err error) {
-	sendVerdict := func() error {
+func (p *Peers) exchangeAdmitResults(c io.ReadWriter, remote identity) (l *link, err error) {
+	sendAdmitResult := func() error {
 		var refusal error
 		l, refusal = p.admit(remote)
-		if _, err := c.Write([]byte{byte(slices.Index(verdicts, refusal))}); err != nil && refusal == nil {
+		if _, err := c.Write([]byte{byte(slices.Index(admitResults, refusal))}); err != nil && refusal == nil {
 			return handshakeError(err)
 		}
 
 		return refusal
 	}
 
-	receiveVerdict := func() error {
-		var verdict [1]byte
-		if _, err := io.ReadFull(c, verdict[:]); err != nil {
+	receiveAdmitResult := func() error {
+		var resultCode [1]byte
+		if _, err := io.ReadFull(c, resultCode[:]); err != nil {
 			return handshakeError(err)
 		}
-		if int(verdict[0]) >= len(verdicts) {
+		if int(resultCode[0]) >= len(admitResults) {
 			return session.ErrProtocol
 		}
 
-		return verdicts[verdict[0]]
+		return admitResults[resultCode[0]]
 	}
 
-	first, second := receiveVerdict, sendVerdict
+	first, second := receiveAdmitResult, sendAdmitResult
 	if remote.keepExisting { // this node leads
-		first = sendVerdict
-		second = receiveVerdict
+		first = sendAdmitResult
+		second = receiveAdmitResult
 	}
 
 	err = first()

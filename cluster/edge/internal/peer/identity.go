@@ -18,9 +18,9 @@ const maxPerFriend = 4
 // ErrNoFriend means that one of two nodes has not accepted the certificate of the other.
 var ErrNoFriend = errors.New("the two devices do not accept each other as friends: turn friends on in both, and connect both to the same cluster once")
 
-// verdicts lists the possible results of admit. A node sends the index of its result to the other node, so the order must not
+// admitResults lists the possible results of admit. A node sends the index of its result to the other node, so the order must not
 // change.
-var verdicts = []error{nil, errLinked, ErrTooMany, ErrNoTicket}
+var admitResults = []error{nil, errLinked, ErrTooMany, ErrNoTicket}
 
 // identity describes the node at the other end of a connection, and how it has authenticated.
 type identity struct {

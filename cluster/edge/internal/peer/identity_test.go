@@ -118,9 +118,9 @@ func TestFriendsDisplaceNobody(t *testing.T) {
 	own := certified("alice")
 	alice := start(t, ticketOf(1, today), today, with(own, Config{}))
 	admit := func(principal string, node byte) error {
-		who, err := alice.checkFriend(own, peering.NodeID{node}, certified(principal).Prove(nil), nil)
+		remote, err := alice.checkFriend(own, peering.NodeID{node}, certified(principal).Prove(nil), nil)
 		require.NoError(t, err)
-		_, err = alice.admit(who)
+		_, err = alice.admit(remote)
 		return err
 	}
 

@@ -10,7 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// This file defines the text that users transfer from one browser to another, to connect the two without a silo. A meeting
+// This file defines the text that users transfer from one browser to another, to connect the two without a silo. A pairing
 // (meeting_js.go) shrinks its browser's WebRTC session description with Condense, and shows Invitation.Text. The other side
 // parses the pasted text with FindInvitations, and gives Invitation.Description to its browser. The reply goes back the same way.
 

@@ -43,10 +43,10 @@ func TestInvitationsAsPeoplePasteThem(t *testing.T) {
 		require.Equal(t, []Invitation{invitation}, found, name)
 	}
 
-	refused := func(pasted, why string) {
+	refused := func(pasted, wantMessage string) {
 		_, err := FindInvitations(pasted)
 		require.ErrorIs(t, err, ErrInvitation)
-		require.ErrorContains(t, err, why)
+		require.ErrorContains(t, err, wantMessage)
 	}
 
 	refused("", "has none")

@@ -37,7 +37,7 @@ func (p *Peers) sibling(peer peering.NodeID, ticket *peering.Ticket, lastDay pee
 	return identity{name: peer, keepExisting: p.leads(peer), ticket: ticket, lastDay: lastDay}
 }
 
-// admit creates the link to a node. Its errors are all listed in verdicts.
+// admit creates the link to a node. Its errors are all listed in admitResults.
 func (p *Peers) admit(remote identity) (*link, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

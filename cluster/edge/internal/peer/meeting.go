@@ -2,7 +2,7 @@ package peer
 
 import "context"
 
-// Meeting is one side of an attempt to connect two browsers by an invitation.
+// Meeting is one side of a pairing: an attempt to connect two browsers by an invitation.
 type Meeting struct {
 	// Text must be passed to the other device. It is "" if that device needs nothing more.
 	Text string

@@ -16,20 +16,20 @@ import (
 
 // This file connects two browsers without a silo. The first browser calls Invite, and gets a text with its WebRTC offer. The
 // second passes that text to Accept, and gets a reply with its answer. The first passes the reply to Accept. On each side a
-// meeting has a goroutine, run, which exchanges the descriptions, authenticates the other side (greeting_js.go), and serves the
-// connection. Invite and Accept talk to that goroutine through the meeting's channels.
+// pairing has a goroutine, run, which exchanges the descriptions, authenticates the other side (greeting_js.go), and serves the
+// connection. Invite and Accept talk to that goroutine through the pairing's channels.
 
 const (
 	// invitationTTL is how long the users have to transfer an invitation, and to bring back its reply.
 	invitationTTL = 10 * time.Minute
 	// gatherTimeout limits the wait for ICEServers, which do not answer while the device is offline.
 	gatherTimeout = 2 * time.Second
-	// maxWaiting limits the meetings that have no connection yet. A further meeting cancels the oldest.
+	// maxWaiting limits the pairings that have no connection yet. A further pairing cancels the oldest.
 	maxWaiting = 16
 )
 
-// A meeting is one connection that is set up by an invitation, from the invitation until the connection ends.
-type meeting struct {
+// A pairing is one connection that is set up by an invitation, from the invitation until the connection ends.
+type pairing struct {
 	*Peers
 	*rtc
 	invitationID uint64          // the ID of the invitation
@@ -47,7 +47,7 @@ type meeting struct {
 
 // Invite creates an invitation for one other browser.
 func (p *Peers) Invite(ctx context.Context) (Meeting, error) {
-	m, err := p.beginMeeting(rand.Uint64(), false)
+	m, err := p.beginPairing(rand.Uint64(), false)
 	if err != nil {
 		return Meeting{}, err
 	}
@@ -64,20 +64,20 @@ func (p *Peers) Accept(ctx context.Context, text string) (Meeting, error) {
 	// A text may quote the invitation beside its reply. So look first for a reply to an invitation of this node. The inviter
 	// has nothing more to send, so its Meeting has no text.
 	for _, i := range found {
-		if m := p.meetingOf(i.ID); i.Reply && m != nil && !m.invited {
+		if m := p.pairingOf(i.ID); i.Reply && m != nil && !m.invited {
 			return m.handle(""), m.receiveText(i)
 		}
 	}
 
 	i := found[0]
-	m := p.meetingOf(i.ID)
+	m := p.pairingOf(i.ID)
 	switch {
 	case m != nil && m.invited == i.Reply: // the text is this node's own: the invited side creates the reply, and the other side the invitation
 		return Meeting{}, invitationError("this device has made it. Give it to the other device")
 	case i.Reply:
 		return Meeting{}, invitationError("it replies to an invitation that has ended, or is of another page. Make a new invitation")
 	case m == nil:
-		m, err = p.beginMeeting(i.ID, true)
+		m, err = p.beginPairing(i.ID, true)
 		if err != nil {
 			return Meeting{}, err
 		}
@@ -90,11 +90,11 @@ func (p *Peers) Accept(ctx context.Context, text string) (Meeting, error) {
 	return m.awaitOwnText(ctx)
 }
 
-func (p *Peers) meetingOf(invitationID uint64) *meeting {
+func (p *Peers) pairingOf(invitationID uint64) *pairing {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	for _, m := range p.meetings {
+	for _, m := range p.pairings {
 		if m.invitationID == invitationID {
 			return m
 		}
@@ -103,8 +103,8 @@ func (p *Peers) meetingOf(invitationID uint64) *meeting {
 	return nil
 }
 
-// beginMeeting starts the goroutine of a meeting, and lists the meeting in p.meetings.
-func (p *Peers) beginMeeting(invitationID uint64, invited bool) (_ *meeting, err error) {
+// beginPairing starts the goroutine of a pairing, and lists the pairing in p.pairings.
+func (p *Peers) beginPairing(invitationID uint64, invited bool) (_ *pairing, err error) {
 	if !p.config.WebRTC {
 		return nil, &ConfigError{"WebRTC", "is off, and invitations require it. Set it"}
 	}
@@ -112,7 +112,7 @@ func (p *Peers) beginMeeting(invitationID uint64, invited bool) (_ *meeting, err
 		return nil, ErrNoTicket
 	}
 
-	m := &meeting{
+	m := &pairing{
 		Peers: p, invitationID: invitationID, invited: invited,
 		remote: make(chan Invitation, 1), localReady: make(chan struct{}), decided: make(chan struct{}),
 	}
@@ -125,22 +125,22 @@ func (p *Peers) beginMeeting(invitationID uint64, invited bool) (_ *meeting, err
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	waiting := slices.DeleteFunc(slices.Clone(p.meetings), func(m *meeting) bool { return isClosed(m.decided) })
+	waiting := slices.DeleteFunc(slices.Clone(p.pairings), func(m *pairing) bool { return isClosed(m.decided) })
 	if len(waiting) >= maxWaiting {
 		waiting[len(waiting)-maxWaiting].stop()
 	}
 
-	// run may have failed already, and would then not remove the meeting from the list.
+	// run may have failed already, and would then not remove the pairing from the list.
 	if !isClosed(m.decided) {
-		p.meetings = append(p.meetings, m)
+		p.pairings = append(p.pairings, m)
 	}
 
 	return m, nil
 }
 
-// receiveText gives the meeting the other side's text. Receiving the same text again is harmless, because a camera reads a code
+// receiveText gives the pairing the other side's text. Receiving the same text again is harmless, because a camera reads a code
 // many times.
-func (m *meeting) receiveText(other Invitation) error {
+func (m *pairing) receiveText(other Invitation) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -157,7 +157,7 @@ func (m *meeting) receiveText(other Invitation) error {
 }
 
 // awaitOwnText waits until this side's invitation or reply has been created, and returns a Meeting with its text.
-func (m *meeting) awaitOwnText(ctx context.Context) (Meeting, error) {
+func (m *pairing) awaitOwnText(ctx context.Context) (Meeting, error) {
 	select {
 	case <-m.localReady:
 	case <-m.decided:
@@ -175,7 +175,7 @@ func (m *meeting) awaitOwnText(ctx context.Context) (Meeting, error) {
 }
 
 // handle returns the Meeting by which the caller waits for the connection, or ends it.
-func (m *meeting) handle(text string) Meeting {
+func (m *pairing) handle(text string) Meeting {
 	return Meeting{Text: text, End: m.stop, Wait: func(ctx context.Context) (string, error) {
 		select {
 		case <-m.decided:
@@ -186,7 +186,7 @@ func (m *meeting) handle(text string) Meeting {
 	}}
 }
 
-func (m *meeting) run(ctx context.Context) {
+func (m *pairing) run(ctx context.Context) {
 	var l *link
 	m.rtc, m.err = m.newRTC(m.invited)
 	if m.err == nil {
@@ -213,15 +213,15 @@ func (m *meeting) run(ctx context.Context) {
 	m.serve(l, m.channel)
 }
 
-// forget removes the meeting from Peers.meetings.
-func (m *meeting) forget() {
+// forget removes the pairing from Peers.pairings.
+func (m *pairing) forget() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.meetings = slices.DeleteFunc(m.meetings, func(other *meeting) bool { return other == m })
+	m.pairings = slices.DeleteFunc(m.pairings, func(other *pairing) bool { return other == m })
 }
 
 // connect returns when both sides have admitted the connection.
-func (m *meeting) connect(ctx context.Context) (*link, error) {
+func (m *pairing) connect(ctx context.Context) (*link, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, invitationTTL, invitationError("it has expired. Make a new invitation"))
 	defer cancel()
 
@@ -248,7 +248,7 @@ func (m *meeting) connect(ctx context.Context) (*link, error) {
 }
 
 // exchangeDescriptions gives the browser both session descriptions, starting with that of the invitation.
-func (m *meeting) exchangeDescriptions(ctx context.Context) (other Invitation, err error) {
+func (m *pairing) exchangeDescriptions(ctx context.Context) (other Invitation, err error) {
 	kind := "offer"
 	if !m.invited {
 		kind = "answer"
@@ -277,7 +277,7 @@ func (m *meeting) exchangeDescriptions(ctx context.Context) (other Invitation, e
 
 // describeSelf creates this side's invitation or reply. It waits for the ICE candidates first, because none can be sent once the
 // user has passed it on.
-func (m *meeting) describeSelf(ctx context.Context) error {
+func (m *pairing) describeSelf(ctx context.Context) error {
 	gathered := make(chan struct{})
 	complete := sync.OnceFunc(func() { close(gathered) })
 	defer script.Listen(m.connection, "icecandidate", func(event js.Value) {

@@ -58,9 +58,9 @@ func start(t *testing.T, ticket *peering.Ticket, day peering.Day, config Config)
 	config.Save = func(b []byte) { n.saved <- b }
 	config.Serve = func(ctx context.Context, c session.Conn) { config.ServeFriend(ctx, c, grant.Certificate{}) }
 
-	config.ServeFriend = func(ctx context.Context, c session.Conn, who grant.Certificate) {
+	config.ServeFriend = func(ctx context.Context, c session.Conn, cert grant.Certificate) {
 		ctx, end := context.WithCancel(ctx)
-		n.served <- served{c, ctx, end, who.Principal}
+		n.served <- served{c, ctx, end, cert.Principal}
 		<-ctx.Done()
 	}
 

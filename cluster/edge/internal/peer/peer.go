@@ -40,7 +40,7 @@ type Config struct {
 	// is not set, the node has no friends.
 	Credentials func() *grant.Credentials
 	// ServeFriend is Serve for a device of another principal. It must also return when the certificate expires or is revoked.
-	ServeFriend func(ctx context.Context, c session.Conn, who grant.Certificate)
+	ServeFriend func(ctx context.Context, c session.Conn, cert grant.Certificate)
 	// Failed is called with the reason why there is no ticket, or no connection to a peer. A failure that repeats is reported
 	// once.
 	Failed func(error)

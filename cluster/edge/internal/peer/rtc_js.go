@@ -14,7 +14,7 @@ const (
 	flushTimeout   = time.Second // how long close waits for data that was written just before
 )
 
-// rtc is one RTCPeerConnection with its data channel. Calls and meetings both use it.
+// rtc is one RTCPeerConnection with its data channel. Calls and pairings both use it.
 type rtc struct {
 	connection js.Value
 	channel    *channel
@@ -22,7 +22,7 @@ type rtc struct {
 }
 
 // newRTC creates a connection. If tolerateFailure is set, the state "failed" is ignored until the channel has opened. That is for
-// the invited side of a meeting, because the inviter may begin minutes later.
+// the invited side of a pairing, because the inviter may begin minutes later.
 func (p *Peers) newRTC(tolerateFailure bool) (*rtc, error) {
 	c := &rtc{candidates: make(chan string, maxSignals)}
 	err := script.Try(func() {

@@ -30,7 +30,7 @@ type transport struct {
 	options   map[string]any // the configuration of each RTCPeerConnection
 	attempts  atomic.Uint32  // numbers the offers of this node
 	callEnded chan struct{}  // a call has ended; capacity 1, because one hello finds all peers again
-	meetings  []*meeting     // oldest first; guarded by mu
+	pairings  []*pairing     // oldest first; guarded by mu
 }
 
 func checkPlatform(c Config) error {
@@ -184,7 +184,7 @@ func (s *signaller) begin(peer peering.NodeID, attempt uint32, offer string) {
 		return
 	}
 
-	// The silo vouches for the peer, so there is no proof to check. The link lasts as long as this node's current ticket.
+	// The silo has authenticated the peer, so there is no proof to check. The link lasts as long as this node's current ticket.
 	l, err := s.admit(s.sibling(peer, ticket, ticket.Last()))
 	if err != nil {
 		s.report("WebRTC", err)
