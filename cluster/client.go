@@ -372,7 +372,7 @@ func (c *clientState) register(ctx context.Context) error {
 
 // route makes a call at the silo that owns the grain.
 func (c *clientState) route(ctx context.Context, grain wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) (err error) {
-	// A client that refuses everything (see setBarred) does not queue a one-way call in the outbox. The router refuses it below,
+	// A client that refuses everything (see setRejectErr) does not queue a one-way call in the outbox. The router refuses it below,
 	// so that the caller gets the error. A call of an ordered method (wire.IsOrdered) goes to the outbox only inside a
 	// transaction, where the outbox refuses it.
 	if inv.Traits().OneWay && c.entryPoint.Barred() == nil && (!wire.IsOrdered(inv.Method()) || wire.BlockOf(ctx) != nil) {

@@ -110,6 +110,5 @@ package cluster
 //   - foreign: an actor.Foreign, the error for a node that does not belong to this cluster or does not accept this node.
 //   - problem, warning: in a Report, a problem makes the cluster unhealthy. A warning describes a future problem, something that
 //     the report lacks, or a health warning ([Trouble]), which is failing background work.
-//   - barred: the client's entry point, an engine.Door, refuses everything with ErrOtherCluster.
 //   - mark: identifies one state of the cluster that a client has seen. A device.Past is a set of marks.
 //   - capture, pull: the snapshot that a silo keeps for a backup at one position of the ledger, and fetching it in chunks.

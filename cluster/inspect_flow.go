@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// The dataflow graph of a Report (its types are in flow.go). Each silo reports its own operator instances, which package link
-// calls stations, and the edges into them. addFlow joins these reports into one graph. The rates come from two inspections,
-// called samples, which are the duration Inspection.Flow apart. The code of a node is a number that differs between builds that
-// compute the node differently.
+// The dataflow graph of a Report (its types are in flow.go). Each silo reports its own operator instances (link.ReportStation),
+// and the edges into them. addFlow joins these reports into one graph. The rates come from two inspections, called samples, which
+// are the duration Inspection.Flow apart. The code of a node is a number that differs between builds that compute the node
+// differently.
 
 // sampleFlow takes the second sample, and reports the graph. If ctx ends before that, the graph has no rates.
 func (in *inspection) sampleFlow(ctx context.Context) (*Report, error) {

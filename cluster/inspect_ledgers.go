@@ -73,9 +73,9 @@ func (in *inspection) addLedgers(out *Report, layout view.Ledgers) {
 
 		// If an active silo has no vote in this ledger, each voter could hand its replica over. Operator.Drain waits for
 		// that.
-		hasSpare := slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.State == stateUp && !l.votes(s.ID) })
+		hasReplacement := slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.State == stateUp && !l.votes(s.ID) })
 		for i, s := range out.Silos {
-			if hasSpare && l.votes(s.ID) {
+			if hasReplacement && l.votes(s.ID) {
 				out.Silos[i].ledgersToHandOver++
 			}
 		}

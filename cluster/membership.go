@@ -138,9 +138,9 @@ func (c *clientState) watchViews() {
 		result := c.refreshView(link.ViewIfLeased)
 		switch {
 		case len(result.answered) > 0:
-			c.setBarred(c.checkForRollback(result.answered...))
+			c.setRejectErr(c.checkForRollback(result.answered...))
 		case result.replaced != nil:
-			c.setBarred(result.replaced)
+			c.setRejectErr(result.replaced)
 		}
 	}
 }
@@ -163,8 +163,8 @@ func (c *Client) Err() error {
 	return cl.entryPoint.Barred()
 }
 
-// setBarred makes the client refuse everything with err, or resume serving if err is nil.
-func (c *clientState) setBarred(err error) {
+// setRejectErr makes the client refuse everything with err, or resume serving if err is nil.
+func (c *clientState) setRejectErr(err error) {
 	if (err == nil) == (c.entryPoint.Barred() == nil) || c.lifetime.Err() != nil {
 		return
 	}

@@ -16,8 +16,9 @@ import (
 // detects that with the protocol of package device. A mark identifies one state of the ledger, or of one silo's variables.
 //
 //  1. The client sends the marks that it has seen (encodeQuery).
-//  2. The silo answers with a verdict and marks of the current state. device.Same means that the cluster has all states that were
-//     named. A verdict with a greater value than Same means that it was rolled back, was restored, or is another cluster.
+//  2. The silo answers with the result of its check (a device.Verdict) and marks of the current state. device.Same means that the
+//     cluster has all states that were named. A result with a greater value than Same means that it was rolled back, was
+//     restored, or is another cluster.
 //  3. After Same, the client drops the marks that the new ones supersede (Confirm), and keeps the new ones (Note). Otherwise it
 //     keeps its marks, and refuses all calls until a silo answers Same.
 //
@@ -26,8 +27,8 @@ import (
 
 var errRolledBack = fmt.Errorf("the silos have gone back in time, and lack what this client has seen: %w", ErrOtherCluster)
 
-// history has the marks that the client has seen, and the silos' last verdict on them. Its methods may be called from any
-// goroutine.
+// history has the marks that the client has seen, and the result of the silos' last check of them. Its methods may be called from
+// any goroutine.
 type history struct {
 	mu          sync.Mutex
 	seen        device.Past
@@ -96,7 +97,7 @@ func (p *history) follow(s *session.Session, idleClock *idle.Clock) {
 	}
 }
 
-// checkForRollback queries one of the silos at addrs. It returns errRolledBack if the latest verdict reports a rollback.
+// checkForRollback queries one of the silos at addrs. It returns errRolledBack if the latest check reports a rollback.
 func (c *clientState) checkForRollback(addrs ...string) error {
 	ctx, cancel := context.WithTimeout(c.lifetime, time.Second)
 	defer cancel()

@@ -60,7 +60,7 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 	cl.remote, err = remote.Keep(remote.Config{
 		URLs: c.Silos, Token: c.Token, Dial: dial, TrustNetwork: c.TrustNetwork, Kinds: kinds, Logger: remote.OrDiscard(c.Logger),
 		Outgoing: c.Outgoing, Patience: link.DefaultTimeout, ObserversLost: c.ObserversLost, Follow: cl.copies.Follow,
-		// Patience, above, is the timeout for which a call waits for a session.
+		// Patience, above, is how long a call waits for a session.
 		//
 		// Past returns the rollback query (rollback_detection.go) that each new session begins with. Attach gets the silo's first
 		// message (session.Welcome), which has the answer. An error of Attach ends that session.

@@ -430,7 +430,7 @@ func checkHistory(t *testing.T, seed uint64, history []op, log []string) {
 		at[e] = uint64(i + 1)
 	}
 
-	var done, doubtful, refused, applied int
+	var done, inDoubt, refused, applied int
 	for i := range history {
 		o := &history[i]
 		switch {
@@ -441,7 +441,7 @@ func checkHistory(t *testing.T, seed uint64, history []op, log []string) {
 			}
 		case errors.Is(o.err, ErrInDoubt):
 			require.NotEmpty(t, o.entry, "seed %d: a read is in doubt: %v", seed, o.err)
-			doubtful++
+			inDoubt++
 			if p := at[o.entry]; p > 0 {
 				applied++
 			}
@@ -472,6 +472,6 @@ func checkHistory(t *testing.T, seed uint64, history []op, log []string) {
 		}
 	}
 
-	t.Logf("seed %d: %d done, %d in doubt of which %d applied, %d refused", seed, done, doubtful, applied, refused)
+	t.Logf("seed %d: %d done, %d in doubt of which %d applied, %d refused", seed, done, inDoubt, applied, refused)
 	require.NotZero(t, refused)
 }

@@ -373,7 +373,7 @@ func TestGroupsOfTwoClustersDoNotMix(t *testing.T) {
 	}
 }
 
-// The figures depend on the disk; they are printed, not judged.
+// The figures depend on the disk; they are printed, but not checked.
 func BenchmarkPropose(b *testing.B) {
 	for _, clients := range []int{1, 64, 512} {
 		b.Run(fmt.Sprintf("fsync/clients=%d", clients), func(b *testing.B) {

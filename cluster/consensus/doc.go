@@ -25,7 +25,6 @@
 //   - raft, raft-wal: the library hashicorp/raft, and the library that keeps its log in files.
 //   - batch: one entry of raft's log. It holds any number of this package's entries.
 //   - configuration: the list of a group's members. Its version is its index in raft's log.
-//   - roster: one replica's knowledge of the configurations (members.go).
 //   - initial member: a store in the first configuration, called a founder in the API. Other stores join later.
 //   - part: a sub-store, which holds a store's identity in an additional group of its silo, in a subdirectory (store_part.go).
 //   - format: a version of the encoding of entries, called a form in the API (store_format.go).
@@ -49,13 +48,13 @@
 //   - machine (fsm.go) applies batches, and records the replica's first failure. machine.fail stops the replica.
 //   - queue (propose.go) holds the waiting entries, and the batches in flight, which raft has been given but has not answered
 //     yet.
-//   - roster (members.go) tracks the configurations.
+//   - memberTracker (members.go) tracks the configurations, as far as this replica knows them.
 //   - transport (transport.go) carries raft's RPCs. It records each peer's last heartbeat response as a contact.
 //   - storage (storage.go) holds the log, the snapshots, and the stable store with raft's term and vote.
 //
-// Raft reaches the log through four layers. watchedLog wakes idle pipelines (transport_idle.go). rosterLog reports configurations
+// Raft reaches the log through four layers. watchedLog wakes idle pipelines (transport_idle.go). trackedLog reports configurations
 // (members.go). asyncLog lets a leader send entries while it syncs them (log_async.go). raftLog is raft-wal on checksummed files
-// (log_wal.go). An in-memory log lacks the last two layers. Snapshots pass through rosterSnapshots, and then diskSnapshots or
+// (log_wal.go). An in-memory log lacks the last two layers. Snapshots pass through trackedSnapshots, and then diskSnapshots or
 // memorySnapshots.
 //
 // Group.checkProposable reports whether the replica accepts entries. It returns nil on a confirmed leader, errUnconfirmed on a

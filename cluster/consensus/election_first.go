@@ -54,7 +54,7 @@ func (g *Group) triggerFirstElection() {
 // campaignIfOnlyVoter makes the only voter of a group start an election at once. A permanently short timeout would do that too, but
 // would break the connections to stores that join later.
 func (g *Group) campaignIfOnlyVoter() {
-	if members, _ := g.roster.members(); members.Self != Voter || members.Voters() > 1 {
+	if members, _ := g.memberTracker.members(); members.Self != Voter || members.Voters() > 1 {
 		return
 	}
 

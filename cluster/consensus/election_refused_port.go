@@ -37,7 +37,7 @@ func (g *Group) watchLeaderPort() {
 
 		term := g.raft.CurrentTerm()
 		leader, known := g.Leader()
-		members, _ := g.roster.members()
+		members, _ := g.memberTracker.members()
 		if !known || leader.ID == g.cfg.Self.ID || members.Self != Voter {
 			continue
 		}

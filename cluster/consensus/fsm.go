@@ -90,10 +90,10 @@ type machine struct {
 	sharedFiles  *[]sharedFile // the files of the last checkpoint, taken or restored; nil if there was none since the last restore
 	restores     atomic.Uint64
 
-	// Committed configurations are reported to roster, and the configuration of a restored snapshot is read from the field
+	// Committed configurations are reported to memberTracker, and the configuration of a restored snapshot is read from the field
 	// snapshots. Both are nil in unit tests of this type.
-	roster    *roster
-	snapshots *rosterSnapshots
+	memberTracker *memberTracker
+	snapshots     *trackedSnapshots
 
 	mu        sync.Mutex
 	applied   logPoint    // how far the log is applied
@@ -119,9 +119,9 @@ func newMachine(fsm FSM) *machine {
 	return &machine{fsm: fsm, schedule: schedule, waiters: map[*waiter]struct{}{}, caughtUp: make(chan struct{})}
 }
 
-// attachRoster makes the machine report configurations to the roster. It is called before raft runs.
-func (m *machine) attachRoster(r *roster, snapshots *rosterSnapshots) {
-	m.roster, m.snapshots, m.awaitingJoin = r, snapshots, !r.hasJoined()
+// attachTracker makes the machine report configurations to the member tracker. It is called before raft runs.
+func (m *machine) attachTracker(r *memberTracker, snapshots *trackedSnapshots) {
+	m.memberTracker, m.snapshots, m.awaitingJoin = r, snapshots, !r.hasJoined()
 }
 
 // Apply implements raft.FSM. Raft sends it commands only, and those are batches.
@@ -228,17 +228,17 @@ func (m *machine) StoreConfiguration(index uint64, conf raft.Configuration) {
 	m.checkCaughtUp()
 }
 
-// commitConfiguration passes a committed configuration to the roster.
+// commitConfiguration passes a committed configuration to the member tracker.
 func (m *machine) commitConfiguration(index uint64, conf raft.Configuration) {
-	if m.roster == nil {
+	if m.memberTracker == nil {
 		return
 	}
 
-	if err := m.roster.onCommitted(index, conf); err != nil {
+	if err := m.memberTracker.onCommitted(index, conf); err != nil {
 		m.fail(fmt.Errorf("remembering the membership of version %d: %w", index, err))
 	}
 
-	if m.roster.hasJoined() {
+	if m.memberTracker.hasJoined() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.awaitingJoin = false
@@ -487,7 +487,7 @@ func (c *capture) Persist(sink raft.SnapshotSink) error {
 	}
 	if err == nil && c.checkpoint != nil {
 		// Only a replica on a disk takes checkpoints, so the sink is a diskSink.
-		err = sink.(*rosterSink).SnapshotSink.(*diskSink).addCheckpoint(c.checkpoint, c.sharedFiles)
+		err = sink.(*trackedSink).SnapshotSink.(*diskSink).addCheckpoint(c.checkpoint, c.sharedFiles)
 	}
 
 	if err != nil {

@@ -249,14 +249,14 @@ type Guard interface {
 // Group is one replica of the log. Its methods may be called by any number of
 // goroutines.
 type Group struct {
-	cfg       Config
-	log       *slog.Logger
-	raft      *raft.Raft
-	machine   *machine
-	roster    *roster
-	queue     *queue
-	storage   *storage
-	transport *transport
+	cfg           Config
+	log           *slog.Logger
+	raft          *raft.Raft
+	machine       *machine
+	memberTracker *memberTracker
+	queue         *queue
+	storage       *storage
+	transport     *transport
 
 	confirmedTerm atomic.Uint64 // the last term in which this replica, as leader, applied its first batch: see confirmLeadership
 	leaderChecks  leaderChecks
@@ -306,8 +306,8 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	log := cfg.Logger.With("store", cfg.Self.ID)
 	raftLogger := bridgeLogger(log)
 
-	roster := newRoster(cfg)
-	trans, err := newTransport(cfg, roster, log, raftLogger)
+	memberTracker := newMemberTracker(cfg)
+	trans, err := newTransport(cfg, memberTracker, log, raftLogger)
 	if err != nil {
 		closeListener(cfg)
 		return nil, err
@@ -320,7 +320,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 
 	g := &Group{
 		cfg: cfg, log: log, storage: store, transport: trans,
-		machine: newMachine(cfg.FSM), roster: roster,
+		machine: newMachine(cfg.FSM), memberTracker: memberTracker,
 		changeLock:  make(chan struct{}, 1),
 		changed:     make(chan struct{}),
 		failed:      make(chan struct{}),
@@ -343,8 +343,8 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		g.machine.checkpointer, _ = cfg.FSM.(Checkpointer)
 	}
 
-	// From here on the roster is notified of each configuration that is stored.
-	snapshots, err := store.attachRoster(roster)
+	// From here on the member tracker is notified of each configuration that is stored.
+	snapshots, err := store.attachTracker(memberTracker)
 	if err != nil {
 		return nil, errors.Join(err, trans.Close(), store.Close())
 	}
@@ -359,7 +359,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		return nil, errors.Join(err, trans.Close(), store.Close())
 	}
 
-	g.machine.attachRoster(roster, snapshots)
+	g.machine.attachTracker(memberTracker, snapshots)
 	g.machine.schedule = newSnapshotSchedule(cfg.SnapshotAfter)
 
 	// Raft blocks on this channel when it is full; watchLeadership never blocks.
@@ -548,9 +548,9 @@ func (g *Group) ReadIndex(ctx context.Context) (uint64, error) {
 	}
 
 	if _, err := p.Wait(ctx); err != nil {
-		var doubt *InDoubt
-		if errors.As(err, &doubt) { // ctx ended; a read has no effect, so it is never in doubt
-			err = &NotSubmitted{Cause: doubt.Cause}
+		var inDoubtErr *InDoubt
+		if errors.As(err, &inDoubtErr) { // ctx ended; a read has no effect, so it is never in doubt
+			err = &NotSubmitted{Cause: inDoubtErr.Cause}
 		}
 		return 0, err
 	}

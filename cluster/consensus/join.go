@@ -53,7 +53,7 @@ type Admission struct {
 	Settings string `json:"settings,omitempty"`
 }
 
-// EncodeApplication encodes an application for sending to the leader.
+// EncodeApplication encodes a join request for sending to the leader.
 func EncodeApplication(a Application) ([]byte, error) { return json.Marshal(a) }
 
 // DecodeApplication decodes the output of EncodeApplication. The input may be untrusted.
@@ -69,7 +69,7 @@ func DecodeApplication(data []byte) (Application, error) {
 	return a, nil
 }
 
-// EncodeAdmission encodes an admission for sending to the joining store.
+// EncodeAdmission encodes the leader's response for sending to the joining store.
 func EncodeAdmission(a Admission) ([]byte, error) { return json.Marshal(a) }
 
 // DecodeAdmission decodes the output of EncodeAdmission. The input may be untrusted.
@@ -123,20 +123,20 @@ func (e *NotJoined) Unwrap() error { return e.Cause }
 // Group with that id, without Config.Founders and with the store as Config.Identity. addr is where this replica will accept
 // connections. If the store is already a member, including an initial member, Join returns at once without contacting any seed.
 //
-// apply sends the application through the silo at seed to the leader of its cluster, and returns the result of [Group.Admit]
-// there. Join tries the seeds in turn until ctx ends, and then returns *NotJoined; one reachable seed is enough. Errors that
-// waiting would not resolve are returned at once: *ForeignStore if the store cannot belong to a seed's cluster, *StoreRemoved if
-// the store is no longer a member, and *AddressTaken and *BadChange if apply returns them. A crash at any point is safe; call
-// Join again.
+// sendRequest sends the join request through the silo at seed to the leader of its cluster, and returns the result of
+// [Group.Admit] there. Join tries the seeds in turn until ctx ends, and then returns *NotJoined; one reachable seed is enough.
+// Errors that waiting would not resolve are returned at once: *ForeignStore if the store cannot belong to a seed's cluster,
+// *StoreRemoved if the store is no longer a member, and *AddressTaken and *BadChange if sendRequest returns them. A crash at any
+// point is safe; call Join again.
 func Join(ctx context.Context, store *Store, addr string, seeds []string,
-	apply func(ctx context.Context, seed string, a Application) (Admission, error)) (string, error) {
+	sendRequest func(ctx context.Context, seed string, a Application) (Admission, error)) (string, error) {
 	if len(seeds) == 0 {
 		return "", errors.New("consensus: no seeds through which to join a cluster")
 	}
 
 	for reasons := map[string]string{}; ; {
 		for _, seed := range seeds {
-			cluster, reason, err := store.applyVia(ctx, seed, addr, apply)
+			cluster, reason, err := store.requestJoinVia(ctx, seed, addr, sendRequest)
 			if cluster != "" || err != nil {
 				return cluster, err
 			}
@@ -152,10 +152,10 @@ func Join(ctx context.Context, store *Store, addr string, seeds []string,
 	}
 }
 
-// applyVia sends the application through one seed, and takes the steps that the responses allow. It returns one of three things:
-// the cluster's id, a reason to try another seed or to retry, or a final error.
-func (s *Store) applyVia(ctx context.Context, seed, addr string,
-	apply func(context.Context, string, Application) (Admission, error)) (cluster, reason string, err error) {
+// requestJoinVia sends the join request through one seed, and takes the steps that the responses allow. It returns one of three
+// things: the cluster's id, a reason to try another seed or to retry, or a final error.
+func (s *Store) requestJoinVia(ctx context.Context, seed, addr string,
+	sendRequest func(context.Context, string, Application) (Admission, error)) (cluster, reason string, err error) {
 	for {
 		own := s.currentState()
 		switch {
@@ -165,8 +165,8 @@ func (s *Store) applyVia(ctx context.Context, seed, addr string,
 			return own.ClusterID, "", nil
 		}
 
-		attemptCtx, cancel := context.WithTimeout(ctx, applyTimeout)
-		admission, err := apply(attemptCtx, seed, s.Application(addr))
+		attemptCtx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
+		admission, err := sendRequest(attemptCtx, seed, s.Application(addr))
 		cancel()
 
 		if errors.As(err, new(*AddressTaken)) || errors.As(err, new(*BadChange)) {
@@ -194,8 +194,8 @@ func (s *Store) applyVia(ctx context.Context, seed, addr string,
 	}
 }
 
-// applyTimeout bounds one application, for which the leader logs an entry and a membership change.
-const applyTimeout = 5 * time.Second
+// joinRequestTimeout bounds one join request, for which the leader logs an entry and a membership change.
+const joinRequestTimeout = 5 * time.Second
 
 // Application returns the store's join request, with its current address addr. Also send it to [Group.Admit] when a member has
 // moved.
@@ -228,7 +228,7 @@ func nextJoinStep(own storeState, seed string, a Admission) (joinStep, error) {
 
 func (disabled joinSwitches) nextJoinStep(own storeState, seed string, a Admission) (joinStep, error) {
 	foreign := &ForeignStore{StoreID: own.StoreID, Addr: seed, ClusterID: a.ClusterID}
-	const forgotten = "it is a member there and does not remember it: " +
+	const restoredCopyReason = "it is a member there and does not remember it: " +
 		"its data directory was restored from an older copy and must not vote; set the copy aside, remove the member (siloctl remove), " +
 		"and join with a new directory"
 	switch {
@@ -243,7 +243,7 @@ func (disabled joinSwitches) nextJoinStep(own storeState, seed string, a Admissi
 	// The cluster knows of a step that the store does not remember: its promise (step 1), or the entry that added it.
 	case own.Joining == "" && a.Standing != Waiting && !disabled.copies.On(),
 		a.Standing == Voter && !own.Begun && !disabled.copies.On():
-		foreign.Reason = forgotten
+		foreign.Reason = restoredCopyReason
 	case own.Joining == "", own.Joining != a.ClusterID: // the second case arises only if a test has switched the rule off
 		return joinPromise, nil
 	case a.Standing == Waiting: // it has promised, and is not added yet
@@ -255,10 +255,10 @@ func (disabled joinSwitches) nextJoinStep(own storeState, seed string, a Admissi
 	return joinWait, foreign
 }
 
-// Admit handles the application of a store that wants to join, or of a member that has moved. On a replica that is not the leader
-// it fails with *NotLeader, which identifies the leader. A store that has promised to join this cluster is added as a nonvoter,
-// or its address is updated. A store that has not promised only learns its current standing. The caller must check that the store
-// is authorized to apply. Admit fails in the same ways as ReadIndex and Add, and the store then retries.
+// Admit handles the join request of a store that wants to join, or of a member that has moved. On a replica that is not the
+// leader it fails with *NotLeader, which identifies the leader. A store that has promised to join this cluster is added as a
+// nonvoter, or its address is updated. A store that has not promised only learns its current membership status. The caller must
+// check that the store is authorized to join. Admit fails in the same ways as ReadIndex and Add, and the store then retries.
 func (g *Group) Admit(ctx context.Context, a Application) (Admission, error) {
 	settings := ""
 	if g.cfg.Identity != nil {
@@ -271,7 +271,7 @@ func (g *Group) Admit(ctx context.Context, a Application) (Admission, error) {
 		}
 
 		members, _ := g.Members()
-		standing, add := decideAdmission(a, g.cfg.ClusterID, members)
+		status, add := decideAdmission(a, g.cfg.ClusterID, members)
 		if add && a.Settings == settings {
 			err := g.Add(ctx, a.Server, members.Version)
 			if errors.As(err, new(*MembersChanged)) {
@@ -282,25 +282,25 @@ func (g *Group) Admit(ctx context.Context, a Application) (Admission, error) {
 			}
 		}
 
-		return Admission{ClusterID: g.cfg.ClusterID, Standing: standing, Settings: settings}, nil
+		return Admission{ClusterID: g.cfg.ClusterID, Standing: status, Settings: settings}, nil
 	}
 }
 
-// decideAdmission returns the standing to report to an applying store, and whether the store must first be added or have its
-// address updated. It is a pure function.
-func decideAdmission(a Application, cluster string, members Members) (standing Standing, add bool) {
+// decideAdmission returns the membership status to report to a store that sends a join request, and whether the store must first
+// be added or have its address updated. It is a pure function.
+func decideAdmission(a Application, cluster string, members Members) (status Standing, add bool) {
 	m, member := members.Find(a.ID)
-	standing = standingIn(members, a.ID)
+	status = statusIn(members, a.ID)
 	switch {
 	case a.ClusterID != cluster: // it is only querying, or belongs to another cluster and will see that in the response
-		return standing, false
+		return status, false
 	case !member && a.Joined: // it has been a member, and removal is final
 		return Removed, false
 	case !member:
 		return Nonvoter, true
 	case m.Voter && !a.Begun: // it was restored from an older copy, which its nextJoinStep will reject
-		return standing, false
+		return status, false
 	}
 
-	return standing, m.Addr != a.Addr
+	return status, m.Addr != a.Addr
 }

@@ -66,12 +66,12 @@ func (s *joining) step(pick func(int) int) error {
 	switch k := pick(16); {
 	case k < 5: // asks
 		app := (&Store{id: id, state: j.state}).Application("a")
-		standing, add := decideAdmission(app, cluster, s.members(cluster))
+		status, add := decideAdmission(app, cluster, s.members(cluster))
 		if add {
-			s.clusters[cluster][id] = standing == Voter
+			s.clusters[cluster][id] = status == Voter
 		}
 
-		j.heard = append(j.heard, Admission{ClusterID: cluster, Standing: standing})
+		j.heard = append(j.heard, Admission{ClusterID: cluster, Standing: status})
 	case k < 10: // hears
 		if len(j.heard) == 0 || j.state.ClusterID != "" {
 			return nil

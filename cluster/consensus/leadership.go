@@ -38,7 +38,7 @@ func (g *Group) AwaitLeader(ctx context.Context) (Leadership, error) {
 		if state.Leader != (Server{}) && (state.Self || state.Leader.ID != g.cfg.Self.ID) {
 			return state, nil
 		}
-		if g.roster.standing() == Removed {
+		if g.memberTracker.status() == Removed {
 			return state, g.removedError()
 		}
 
@@ -57,7 +57,7 @@ func (g *Group) AwaitLeader(ctx context.Context) (Leadership, error) {
 func (g *Group) knownLeader() Server {
 	addr, id := g.raft.LeaderWithID()
 	switch {
-	case id == "" || g.roster.standing() == Removed || g.machine.failure() != nil:
+	case id == "" || g.memberTracker.status() == Removed || g.machine.failure() != nil:
 		return Server{}
 	case string(id) == g.cfg.Self.ID:
 		return g.cfg.Self
@@ -79,7 +79,7 @@ func (g *Group) checkProposable() error {
 		return &NotLeader{} // the other replicas will elect a leader
 	case g.machine.failure() != nil:
 		return g.machine.failure()
-	case g.roster.standing() == Removed:
+	case g.memberTracker.status() == Removed:
 		return g.removedError()
 	case g.raft.State() != raft.Leader:
 		return &NotLeader{Leader: g.leaderOtherThanSelf()}
@@ -110,12 +110,12 @@ func isLeaderObservation(o *raft.Observation) bool {
 func (g *Group) watchLeadership(leaderCh <-chan bool, observations <-chan raft.Observation) {
 	defer g.tasks.Done()
 
-	previous, membersChanged := g.roster.members()
+	previous, membersChanged := g.memberTracker.members()
 	for {
 		select {
 		case <-membersChanged:
 			var current Members
-			current, membersChanged = g.roster.members()
+			current, membersChanged = g.memberTracker.members()
 			for _, m := range previous.List {
 				if _, stillMember := current.Find(m.ID); !stillMember { // forget the former member, and wake the calls that wait for it
 					g.transport.recordContact(raft.ServerID(m.ID), contact{})

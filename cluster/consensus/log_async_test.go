@@ -27,8 +27,8 @@ func (l slowLog) StoreLogs(entries []*raft.Log) error {
 // One follower is dead, so the leader's disk is a part of the majority.
 func TestNothingFollowsFromAnEntryBeforeTheLeaderHasSyncedIt(t *testing.T) {
 	t.Parallel()
-	for _, fate := range []error{nil, errDisk} {
-		t.Run(fmt.Sprint(fate), func(t *testing.T) {
+	for _, syncErr := range []error{nil, errDisk} {
+		t.Run(fmt.Sprint(syncErr), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				var leader atomic.Value
@@ -61,13 +61,13 @@ func TestNothingFollowsFromAnEntryBeforeTheLeaderHasSyncedIt(t *testing.T) {
 				require.Equal(t, []string{"a"}, c.fsms[l].all())
 				require.Equal(t, []string{"a"}, c.fsms[follower].all())
 
-				synced <- fate
+				synced <- syncErr
 				_, err = p.Wait(within(t, patienceOfTests))
 				time.Sleep(time.Second)
 				want := []string{"a", "slow"}
-				require.ErrorIs(t, err, fate)
+				require.ErrorIs(t, err, syncErr)
 
-				if fate != nil {
+				if syncErr != nil {
 					require.ErrorIs(t, err, ErrInDoubt)
 					want = want[:1]
 				}

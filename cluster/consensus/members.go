@@ -13,10 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// The roster tracks the members of the group as one replica knows them, and whether this store is one. It has three sources.
-// rosterLog and rosterSnapshots wrap raft's storage, and report configurations as they are stored. machine (fsm.go) reports them
-// when they are committed. A peer's response to the hello message (transport.go) may report this store's removal. The roster
-// saves in the Store that the log has begun, and that the store has joined or was removed. members_change.go changes the members.
+// The memberTracker tracks the members of the group as one replica knows them, and whether this store is one. It has three
+// sources. trackedLog and trackedSnapshots wrap raft's storage, and report configurations as they are stored. machine (fsm.go)
+// reports them when they are committed. A peer's response to the hello message (transport.go) may report this store's removal.
+// The tracker saves in the Store that the log has begun, and that the store has joined or was removed. members_change.go changes
+// the members.
 
 // Standing is a store's membership status in its group.
 type Standing uint8
@@ -34,7 +35,7 @@ const (
 	Removed
 )
 
-// String returns the name of the standing.
+// String returns the name of the status.
 func (s Standing) String() string {
 	switch s {
 	case Waiting:
@@ -70,7 +71,7 @@ type Members struct {
 	// not a position, and is zero while no configuration is known.
 	Version uint64
 	List    []Member // sorted by id
-	Self    Standing // the standing of this replica
+	Self    Standing // the status of this replica
 }
 
 // Member is one store of the group.
@@ -113,7 +114,7 @@ func (m Members) Voters() int {
 // Members returns the current membership, as far as this replica has applied the log, and a channel that is closed when the
 // membership changes. Changes of LastContact, Behind and CaughtUp do not close the channel.
 func (g *Group) Members() (Members, <-chan struct{}) {
-	m, changed := g.roster.members()
+	m, changed := g.memberTracker.members()
 	isLeader := g.raft.State() == raft.Leader
 	_, leader := g.raft.LeaderWithID()
 	lastIndex := g.raft.LastIndex()
@@ -148,7 +149,7 @@ func (g *Group) checkMembership() {
 	defer g.tasks.Done()
 
 	if g.cfg.Guard != nil {
-		members, _ := g.roster.members()
+		members, _ := g.memberTracker.members()
 		g.pingMembers(slices.DeleteFunc(members.List, func(m Member) bool { return !m.Voter }))
 	}
 
@@ -168,8 +169,8 @@ func (g *Group) checkMembership() {
 			continue
 		}
 
-		members, _ := g.roster.members()
-		if members.Self == Removed || !g.roster.hasJoined() {
+		members, _ := g.memberTracker.members()
+		if members.Self == Removed || !g.memberTracker.hasJoined() {
 			continue
 		}
 
@@ -190,8 +191,8 @@ func (g *Group) pingMembers(members []Member) {
 	}
 }
 
-// roster is what a replica knows of the group's members, itself included.
-type roster struct {
+// memberTracker is what a replica knows of the group's members, itself included.
+type memberTracker struct {
 	self     string
 	store    *Store // nil if the membership is not persisted
 	disabled switches
@@ -209,8 +210,8 @@ type roster struct {
 	changed   chan struct{}
 }
 
-func newRoster(cfg Config) *roster {
-	r := &roster{self: cfg.Self.ID, store: cfg.Identity, disabled: cfg.disabled, canRejoin: cfg.Returns, changed: make(chan struct{})}
+func newMemberTracker(cfg Config) *memberTracker {
+	r := &memberTracker{self: cfg.Self.ID, store: cfg.Identity, disabled: cfg.disabled, canRejoin: cfg.Returns, changed: make(chan struct{})}
 	r.joined = len(cfg.Founders) > 0
 	if !r.joined || r.canRejoin {
 		st := r.store.currentState()
@@ -221,19 +222,19 @@ func newRoster(cfg Config) *roster {
 	return r
 }
 
-// open initializes the roster with the newest configuration of a log that is not empty.
-func (r *roster) open(index uint64, conf raft.Configuration, listedAt uint64) error {
+// open initializes the member tracker with the newest configuration of a log that is not empty.
+func (r *memberTracker) open(index uint64, conf raft.Configuration, listedAt uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	r.listedAt = listedAt
 	r.atOpen = Members{Version: index, List: membersOf(conf)}
-	r.atOpen.Self = standingIn(r.atOpen, r.self)
+	r.atOpen.Self = statusIn(r.atOpen, r.self)
 
 	return r.markBegun()
 }
 
-func standingIn(m Members, id string) Standing {
+func statusIn(m Members, id string) Standing {
 	own, member := m.Find(id)
 	switch {
 	case own.Voter:
@@ -245,7 +246,7 @@ func standingIn(m Members, id string) Standing {
 	return Waiting
 }
 
-func (r *roster) members() (Members, <-chan struct{}) {
+func (r *memberTracker) members() (Members, <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m := r.current()
@@ -255,7 +256,7 @@ func (r *roster) members() (Members, <-chan struct{}) {
 
 // current returns the members to report: the committed ones, or those found at opening if these are newer. The caller holds
 // mu.
-func (r *roster) current() Members {
+func (r *memberTracker) current() Members {
 	m := r.committed
 	if r.atOpen.Version > m.Version {
 		m = r.atOpen
@@ -267,14 +268,14 @@ func (r *roster) current() Members {
 	return m
 }
 
-func (r *roster) standing() Standing {
+func (r *memberTracker) status() Standing {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.current().Self
 }
 
 // hasJoined reports whether this store has ever been a member.
-func (r *roster) hasJoined() bool {
+func (r *memberTracker) hasJoined() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.joined
@@ -282,7 +283,7 @@ func (r *roster) hasJoined() bool {
 
 // listedVersion returns the version of the newest configuration in this replica's log that lists this store. The hello message
 // carries it.
-func (r *roster) listedVersion() uint64 {
+func (r *memberTracker) listedVersion() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -295,7 +296,7 @@ func (r *roster) listedVersion() uint64 {
 
 // onAppended records a configuration that was appended to the log. The append is acknowledged only after onAppended returns. So
 // if the leader knows that a store has the entry that adds it, the store has durably recorded that its log has begun.
-func (r *roster) onAppended(index uint64, conf raft.Configuration) error {
+func (r *memberTracker) onAppended(index uint64, conf raft.Configuration) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -308,7 +309,7 @@ func (r *roster) onAppended(index uint64, conf raft.Configuration) error {
 }
 
 // markBegun durably records that this store's log is not empty.
-func (r *roster) markBegun() error {
+func (r *memberTracker) markBegun() error {
 	if r.store == nil || r.store.currentState().Begun {
 		return nil
 	}
@@ -316,7 +317,7 @@ func (r *roster) markBegun() error {
 }
 
 // onTruncated records that the entries from index on were deleted.
-func (r *roster) onTruncated(index uint64) {
+func (r *memberTracker) onTruncated(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -332,7 +333,7 @@ func (r *roster) onTruncated(index uint64) {
 
 // onCommitted adopts a committed configuration. The first one that lists this store completes its join. A later one without this
 // store is its removal, unless the store may rejoin and the log already has an entry that adds it again.
-func (r *roster) onCommitted(index uint64, conf raft.Configuration) error {
+func (r *memberTracker) onCommitted(index uint64, conf raft.Configuration) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -341,7 +342,7 @@ func (r *roster) onCommitted(index uint64, conf raft.Configuration) error {
 	}
 
 	next := Members{Version: index, List: membersOf(conf)}
-	next.Self = standingIn(next, r.self)
+	next.Self = statusIn(next, r.self)
 	var err error
 	switch {
 	case next.Self != Waiting && !r.joined:
@@ -363,7 +364,7 @@ func (r *roster) onCommitted(index uint64, conf raft.Configuration) error {
 }
 
 // onRemovalReported records that another member has applied this store's removal.
-func (r *roster) onRemovalReported() error {
+func (r *memberTracker) onRemovalReported() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -376,18 +377,18 @@ func (r *roster) onRemovalReported() error {
 }
 
 // markRemoved durably records this store's removal. The caller holds mu.
-func (r *roster) markRemoved() error {
+func (r *memberTracker) markRemoved() error {
 	r.removed = true
 	return r.save(func(st *storeState) { st.Removed = true })
 }
 
 // notify wakes the goroutines that wait for a membership change. The caller holds mu.
-func (r *roster) notify() {
+func (r *memberTracker) notify() {
 	close(r.changed)
 	r.changed = make(chan struct{})
 }
 
-func (r *roster) save(f func(*storeState)) error {
+func (r *memberTracker) save(f func(*storeState)) error {
 	if r.store == nil {
 		return nil
 	}
@@ -396,7 +397,7 @@ func (r *roster) save(f func(*storeState)) error {
 
 // wasRemoved reports whether a connecting store has been removed. version is the newest configuration that lists the store in its
 // own log. Either log may be behind the other, so only a later committed configuration without the store proves a removal.
-func (r *roster) wasRemoved(id string, version uint64) bool {
+func (r *memberTracker) wasRemoved(id string, version uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, member := r.committed.Find(id)
@@ -420,27 +421,27 @@ func hasServer(conf raft.Configuration, id string) bool {
 	return slices.ContainsFunc(conf.Servers, func(s raft.Server) bool { return string(s.ID) == id })
 }
 
-// rosterLog reports the configurations that are appended to a log to the roster, and preserves the entries that follow the newest
-// snapshot.
-type rosterLog struct {
+// trackedLog reports the configurations that are appended to a log to the member tracker, and preserves the entries that follow
+// the newest snapshot.
+type trackedLog struct {
 	raft.LogStore
-	roster          *roster
+	memberTracker   *memberTracker
 	base            *snapshotBase
 	compactionLimit func() uint64 // the last index that compaction may delete, see diskSnapshots.compactionLimit; nil: no limit
 }
 
 // StoreLog implements raft.LogStore.
-func (l *rosterLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
+func (l *trackedLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
 // StoreLogs implements raft.LogStore.
-func (l *rosterLog) StoreLogs(logs []*raft.Log) error {
+func (l *trackedLog) StoreLogs(logs []*raft.Log) error {
 	if err := l.LogStore.StoreLogs(logs); err != nil {
 		return err
 	}
 
 	for _, log := range logs {
 		if log.Type == raft.LogConfiguration {
-			if err := l.roster.onAppended(log.Index, raft.DecodeConfiguration(log.Data)); err != nil {
+			if err := l.memberTracker.onAppended(log.Index, raft.DecodeConfiguration(log.Data)); err != nil {
 				return err
 			}
 		}
@@ -452,7 +453,7 @@ func (l *rosterLog) StoreLogs(logs []*raft.Log) error {
 // DeleteRange implements raft.LogStore. Raft calls it for three reasons: to drop the whole log after it has installed a snapshot,
 // to compact the log's front after it has taken one, and to truncate a suffix that differs from the leader's. In the first two
 // cases, this method narrows the range.
-func (l *rosterLog) DeleteRange(first, last uint64) error {
+func (l *trackedLog) DeleteRange(first, last uint64) error {
 	lastIndex, err := l.LastIndex()
 	if err != nil {
 		return err
@@ -473,7 +474,7 @@ func (l *rosterLog) DeleteRange(first, last uint64) error {
 	}
 
 	if last >= lastIndex { // the log's end was deleted; a deletion at its front removes only committed entries
-		l.roster.onTruncated(first)
+		l.memberTracker.onTruncated(first)
 	}
 
 	return nil
@@ -482,7 +483,7 @@ func (l *rosterLog) DeleteRange(first, last uint64) error {
 // GetLog implements raft.LogStore. A leader that finds no entry sends the snapshot instead. For the snapshot base (the last entry
 // that the newest snapshot covers), which the log may lack, raft gets a placeholder entry with the right term
 // (snapshots_base.go).
-func (l *rosterLog) GetLog(index uint64, entry *raft.Log) error {
+func (l *trackedLog) GetLog(index uint64, entry *raft.Log) error {
 	// Hide the first entry, so that a new replica begins with the snapshot. Its build may be unable to apply very old entries.
 	if index == 1 && l.base.get().index > 1 {
 		if end, err := l.LastIndex(); err == nil && end > 1 {
@@ -499,18 +500,18 @@ func (l *rosterLog) GetLog(index uint64, entry *raft.Log) error {
 }
 
 // IsMonotonic implements raft.MonotonicLogStore: raft then deletes what an installed snapshot replaces. See snapshotBase.
-func (l *rosterLog) IsMonotonic() bool { return true }
+func (l *trackedLog) IsMonotonic() bool { return true }
 
-// rosterSnapshots reports the configurations that come with snapshots to the roster.
-type rosterSnapshots struct {
+// trackedSnapshots reports the configurations that come with snapshots to the member tracker.
+type trackedSnapshots struct {
 	raft.SnapshotStore
-	roster    *roster
-	base      *snapshotBase
-	lastIndex func() (uint64, error) // returns the last index of the log
+	memberTracker *memberTracker
+	base          *snapshotBase
+	lastIndex     func() (uint64, error) // returns the last index of the log
 }
 
 // Create implements raft.SnapshotStore.
-func (s *rosterSnapshots) Create(version raft.SnapshotVersion, index, term uint64,
+func (s *trackedSnapshots) Create(version raft.SnapshotVersion, index, term uint64,
 	conf raft.Configuration, confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
 	lastIndex, err := s.lastIndex()
 	if err != nil {
@@ -525,11 +526,11 @@ func (s *rosterSnapshots) Create(version raft.SnapshotVersion, index, term uint6
 		return nil, err
 	}
 
-	return &rosterSink{SnapshotSink: sink, roster: s.roster, conf: conf, index: confIndex, base: s.base, last: entryID{index, term}}, nil
+	return &trackedSink{SnapshotSink: sink, memberTracker: s.memberTracker, conf: conf, index: confIndex, base: s.base, last: entryID{index, term}}, nil
 }
 
 // newest returns the configuration of the newest snapshot.
-func (s *rosterSnapshots) newest() (index uint64, conf raft.Configuration, err error) {
+func (s *trackedSnapshots) newest() (index uint64, conf raft.Configuration, err error) {
 	list, err := s.List()
 	if err != nil || len(list) == 0 {
 		return 0, conf, err
@@ -537,20 +538,20 @@ func (s *rosterSnapshots) newest() (index uint64, conf raft.Configuration, err e
 	return list[0].ConfigurationIndex, list[0].Configuration, nil
 }
 
-// rosterSink is a snapshot that is being written, taken here or sent by the leader. Close makes its last entry the snapshot base.
-type rosterSink struct {
+// trackedSink is a snapshot that is being written, taken here or sent by the leader. Close makes its last entry the snapshot base.
+type trackedSink struct {
 	raft.SnapshotSink
-	roster *roster
-	conf   raft.Configuration
-	index  uint64 // the index of conf
-	base   *snapshotBase
-	last   entryID // the last entry that the snapshot covers
+	memberTracker *memberTracker
+	conf          raft.Configuration
+	index         uint64 // the index of conf
+	base          *snapshotBase
+	last          entryID // the last entry that the snapshot covers
 }
 
 // Close implements raft.SnapshotSink.
-func (s *rosterSink) Close() error {
+func (s *trackedSink) Close() error {
 	if err := s.base.advance(s.last, s.SnapshotSink); err != nil {
 		return err
 	}
-	return s.roster.onAppended(s.index, s.conf)
+	return s.memberTracker.onAppended(s.index, s.conf)
 }

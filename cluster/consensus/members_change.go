@@ -238,7 +238,7 @@ func (g *Group) classifyChange(err error, index, baseVersion uint64) error {
 	case index == 0 && errors.Is(err, raft.ErrRaftShutdown):
 		return ErrClosed
 	case index == 0: // plan has excluded raft's other reasons to refuse, so the log has a newer configuration
-		members, _ := g.roster.members()
+		members, _ := g.memberTracker.members()
 		return &MembersChanged{Decided: baseVersion, Now: members.Version}
 	}
 

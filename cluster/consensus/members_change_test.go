@@ -167,6 +167,6 @@ func TestChangeOfACutOffLeaderIsInDoubt(t *testing.T) {
 		c.net.Heal(c.servers[old].Addr)
 		c.propose(next, "a")
 		require.NoError(t, g.WaitApplied(within(t, patienceOfTests), 1))
-		eventually(t, func() bool { return membersOn(g).Voters() == 3 && c.standing(old) == Voter })
+		eventually(t, func() bool { return membersOn(g).Voters() == 3 && c.status(old) == Voter })
 	})
 }

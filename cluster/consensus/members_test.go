@@ -28,7 +28,7 @@ func (c *trio) spare() int {
 	return i
 }
 
-// apply takes an application to whoever leads, by way of its encoding.
+// apply encodes a join request, and sends it to the current leader.
 func (c *trio) apply(ctx context.Context, _ string, a Application) (Admission, error) {
 	return applyTo(ctx, a, c.groups)
 }
@@ -94,7 +94,7 @@ func (c *trio) remove(i int) {
 	c.change(func(ctx context.Context, g *Group, at uint64) error { return g.Remove(ctx, c.servers[i].ID, at) })
 }
 
-func (c *trio) standing(i int) Standing {
+func (c *trio) status(i int) Standing {
 	m, _ := c.groups[i].Members()
 	return m.Self
 }
@@ -161,7 +161,7 @@ func TestTwoStoresJoinAtOnceUnderLoad(t *testing.T) {
 		for _, i := range []int{d, e} {
 			c.start(i)
 			waitClosed(t, c.groups[i].Ready())
-			require.Equal(t, Nonvoter, c.standing(i))
+			require.Equal(t, Nonvoter, c.status(i))
 			c.promote(i)
 		}
 
@@ -203,7 +203,7 @@ func TestJoiningStoreIsGivenASnapshot(t *testing.T) {
 		require.NoError(t, c.groups[d].WaitApplied(within(t, patienceOfTests), 51))
 		require.Equal(t, 1, c.fsms[d].restored)
 		require.Equal(t, c.fsms[l].all(), c.fsms[d].all())
-		require.Equal(t, Nonvoter, c.standing(d))
+		require.Equal(t, Nonvoter, c.status(d))
 
 		f, founded := c.ids[d].Founded()
 		require.True(t, founded)
@@ -232,7 +232,7 @@ func TestJoiningStoreIsGivenASnapshot(t *testing.T) {
 
 		c.start(e)
 		require.Len(t, membersOn(c.groups[e]).List, 5)
-		require.Equal(t, Nonvoter, c.standing(e))
+		require.Equal(t, Nonvoter, c.status(e))
 	})
 }
 
@@ -268,7 +268,7 @@ func TestLeaderThatRemovesItselfStepsDown(t *testing.T) {
 		_, changed := g.Members()
 		require.NoError(t, g.Remove(within(t, patienceOfTests), c.servers[old].ID, membersOn(g).Version))
 		waitClosed(t, changed)
-		require.Equal(t, Removed, c.standing(old))
+		require.Equal(t, Removed, c.status(old))
 		eventually(t, func() bool { return !g.IsLeader() })
 
 		next := c.leader(old)
@@ -308,7 +308,7 @@ func TestStoreRemovedWhileItWasAwayIsToldSo(t *testing.T) {
 
 				if was.vote {
 					c.promote(d)
-					eventually(t, func() bool { return c.standing(d) == Voter })
+					eventually(t, func() bool { return c.status(d) == Voter })
 				}
 
 				if was.cut {
@@ -325,7 +325,7 @@ func TestStoreRemovedWhileItWasAwayIsToldSo(t *testing.T) {
 					c.start(d)
 				}
 
-				eventually(t, func() bool { return c.standing(d) == Removed })
+				eventually(t, func() bool { return c.status(d) == Removed })
 				require.True(t, c.ids[d].Removed())
 				now, _ := c.groups[c.leader()].Leadership()
 				require.Equal(t, reign.Term, now.Term, "it disturbed the others")
@@ -352,7 +352,7 @@ func TestMemberThatLagsDismissesNobody(t *testing.T) {
 				c := newTrio(t, 3, nil)
 				l := c.leader()
 				lags := (l + 1) % 3
-				lag := c.groups[lags].roster
+				lag := c.groups[lags].memberTracker
 				lag.mu.Lock()
 				lag.disabled = off
 				lag.mu.Unlock()
@@ -372,13 +372,13 @@ func TestMemberThatLagsDismissesNobody(t *testing.T) {
 				conn, err := c.groups[d].transport.stream.Dial(raft.ServerAddress(c.servers[lags].Addr), patienceOfTests)
 				if off.removals {
 					require.ErrorIs(t, err, ErrRemoved, "the switch is there to go wrong")
-					require.Equal(t, Removed, c.standing(d))
+					require.Equal(t, Removed, c.status(d))
 					return
 				}
 
 				require.NoError(t, err)
 				require.NoError(t, conn.Close())
-				require.Equal(t, Nonvoter, c.standing(d))
+				require.Equal(t, Nonvoter, c.status(d))
 			})
 		})
 	}
@@ -452,7 +452,7 @@ func TestMembersAreKnownEverywhere(t *testing.T) {
 		})
 
 		require.Equal(t, 3, membersOn(c.groups[d]).Voters())
-		require.Equal(t, "nonvoter", c.standing(d).String())
+		require.Equal(t, "nonvoter", c.status(d).String())
 	})
 }
 
@@ -506,7 +506,7 @@ func TestVoteIsForAStore(t *testing.T) {
 			require.NoError(t, err)
 			t.Cleanup(func() { _ = g.Close() })
 			cfg := Config{Self: Server{ID: "p", Addr: "shared"}, Founders: initialMembers, ClusterID: "test", Network: &network}.withDefaults()
-			trans, err := newTransport(cfg, newRoster(cfg), slog.New(slog.DiscardHandler), bridgeLogger(slog.New(slog.DiscardHandler)))
+			trans, err := newTransport(cfg, newMemberTracker(cfg), slog.New(slog.DiscardHandler), bridgeLogger(slog.New(slog.DiscardHandler)))
 			require.NoError(t, err)
 			t.Cleanup(func() { _ = trans.Close() })
 

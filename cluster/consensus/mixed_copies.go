@@ -32,7 +32,7 @@ func NewerCopy(dir, proof string) *MixedCopies {
 }
 
 // isOverwrittenBy reports whether a leader's request has entries that would replace entries covered by the snapshot. Those were
-// committed, so the leader's log has gone back in time. Raft would accept the new entries and keep the snapshot's state, and this
+// committed, so the leader's log has been rolled back. Raft would accept the new entries and keep the snapshot's state, and this
 // replica would diverge permanently. Requests of a deposed leader, whose term is below this replica's, do not count, because raft
 // rejects them itself.
 func (snapshot logPoint) isOverwrittenBy(rpc raft.RPC, term uint64) bool {

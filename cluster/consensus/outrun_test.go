@@ -43,7 +43,7 @@ func lead(t *testing.T, onDisk bool, f func(p *puppet)) {
 		c.kill(0)
 		log := slog.New(slog.DiscardHandler)
 		cfg := Config{Self: c.servers[0], Founders: c.servers, ClusterID: "test", Network: &c.net, Heartbeat: time.Hour}.withDefaults()
-		trans, err := newTransport(cfg, newRoster(cfg), log, bridgeLogger(log))
+		trans, err := newTransport(cfg, newMemberTracker(cfg), log, bridgeLogger(log))
 		require.NoError(t, err)
 		defer trans.Close()
 

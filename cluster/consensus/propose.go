@@ -345,19 +345,19 @@ func (q *queue) resolveBatch(b *batch, out batchOutcome, err error) {
 
 // readError converts a batch's error for a ReadIndex in the batch. A read has no effect, so it is never in doubt.
 func (q *queue) readError(err error) error {
-	var doubt *InDoubt
-	if !errors.As(err, &doubt) {
+	var inDoubtErr *InDoubt
+	if !errors.As(err, &inDoubtErr) {
 		return err
 	}
 
 	switch {
-	case errors.Is(doubt.Cause, raft.ErrLeadershipLost):
+	case errors.Is(inDoubtErr.Cause, raft.ErrLeadershipLost):
 		return &NotLeader{Leader: q.leader()}
-	case errors.Is(doubt.Cause, raft.ErrRaftShutdown):
+	case errors.Is(inDoubtErr.Cause, raft.ErrRaftShutdown):
 		return ErrClosed
 	}
 
-	return &NotSubmitted{Cause: doubt.Cause}
+	return &NotSubmitted{Cause: inDoubtErr.Cause}
 }
 
 // failWaiting fails every entry that has not been sent. The caller holds mu.

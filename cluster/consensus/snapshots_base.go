@@ -8,11 +8,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// snapshotBase is the last entry that the replica's newest snapshot covers. The log continues after it. rosterLog and
-// rosterSnapshots (members.go) share one, to work around a bug in raft.
+// snapshotBase is the last entry that the replica's newest snapshot covers. The log continues after it. trackedLog and
+// trackedSnapshots (members.go) share one, to work around a bug in raft.
 //
 // When raft installs a snapshot, it drops its whole log, but still assumes that the log ends where it did. It then refuses every
-// further entry, or panics because it lacks an entry that it had acknowledged (hashicorp/raft issue 697). So rosterLog keeps the
+// further entry, or panics because it lacks an entry that it had acknowledged (hashicorp/raft issue 697). So trackedLog keeps the
 // entries after the base. Raft overwrites them as usual where the next leader's entries differ. To compare, raft reads the entry
 // before them, which may be the base itself: see fillPlaceholder.
 type snapshotBase struct {

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// This file streams a snapshot to another replica, and receives it there (rosterSink.ReadFrom). A snapshot with files (see
+// This file streams a snapshot to another replica, and receives it there (trackedSink.ReadFrom). A snapshot with files (see
 // Checkpointer) may take long to send, and newer ones may be taken meanwhile. So diskSnapshots keeps the snapshot while a reader
 // is open (pin, beginRemoval), and keeps the log after it for some time longer (limitForTransfers). snapshots_checkpoint.go has
 // the format of the stream.
@@ -182,7 +182,7 @@ func (s *diskSnapshots) pin(r *snapshotReader) error {
 }
 
 // ReadFrom receives a snapshot that another replica sends. Raft calls it through io.Copy.
-func (s *rosterSink) ReadFrom(src io.Reader) (_ int64, err error) {
+func (s *trackedSink) ReadFrom(src io.Reader) (_ int64, err error) {
 	counter := &byteCounter{r: src}
 	r := bufio.NewReaderSize(counter, 1<<16)
 	if sink, ok := s.SnapshotSink.(*diskSink); ok {

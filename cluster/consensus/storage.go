@@ -14,8 +14,8 @@ import (
 )
 
 // Open prepares a replica's storage here, before raft runs. openStorage opens the log and the snapshots, on a disk or in memory,
-// checks them, and writes the first entry of an initial member. attachRoster then finds the newest configuration for the roster,
-// and wraps the log and the snapshots so that the roster sees later ones (members.go).
+// checks them, and writes the first entry of an initial member. attachTracker then finds the newest configuration for the member
+// tracker, and wraps the log and the snapshots so that the member tracker sees later ones (members.go).
 
 // Damaged reports that a data directory cannot be used as it is.
 type Damaged struct {
@@ -49,7 +49,7 @@ type storage struct {
 	snapshots       raft.SnapshotStore
 	disk            *raftLog      // nil in memory
 	asyncLog        *asyncLog     // nil in memory
-	compactionLimit func() uint64 // see rosterLog; nil in memory
+	compactionLimit func() uint64 // see trackedLog; nil in memory
 	closers         []io.Closer   // none in memory
 }
 
@@ -175,10 +175,10 @@ func (s *storage) initEmptyLog(cfg Config) error {
 	return s.bootstrap(cfg.Founders)
 }
 
-// attachRoster reports the newest stored configuration to the roster, and wraps the log and the snapshots so that they report
-// later ones.
-func (s *storage) attachRoster(r *roster) (*rosterSnapshots, error) {
-	snapshots := &rosterSnapshots{SnapshotStore: s.snapshots, roster: r, base: &snapshotBase{}, lastIndex: s.log.LastIndex}
+// attachTracker reports the newest stored configuration to the member tracker, and wraps the log and the snapshots so that they
+// report later ones.
+func (s *storage) attachTracker(r *memberTracker) (*trackedSnapshots, error) {
+	snapshots := &trackedSnapshots{SnapshotStore: s.snapshots, memberTracker: r, base: &snapshotBase{}, lastIndex: s.log.LastIndex}
 	index, conf, listedAt, err := s.configuration(snapshots, r.self)
 	if err != nil {
 		return nil, err
@@ -196,7 +196,7 @@ func (s *storage) attachRoster(r *roster) (*rosterSnapshots, error) {
 		}
 	}
 
-	s.log = &rosterLog{s.log, r, snapshots.base, s.compactionLimit}
+	s.log = &trackedLog{s.log, r, snapshots.base, s.compactionLimit}
 	s.snapshots = snapshots
 	if index == 0 {
 		return snapshots, nil
@@ -227,7 +227,7 @@ func (s *storage) dropReplaced(snapshot *raft.SnapshotMeta) error {
 
 // configuration returns the newest configuration in the log or the snapshot, committed or not, with its index. listedAt is the
 // index of the newest configuration that lists the store id, or index if none does.
-func (s *storage) configuration(snapshots *rosterSnapshots, id string) (index uint64, conf raft.Configuration, listedAt uint64, err error) {
+func (s *storage) configuration(snapshots *trackedSnapshots, id string) (index uint64, conf raft.Configuration, listedAt uint64, err error) {
 	base, conf, err := snapshots.newest()
 	if err != nil {
 		return 0, conf, 0, fmt.Errorf("consensus: listing snapshots: %w", err)

@@ -17,7 +17,8 @@ import (
 )
 
 // A Store keeps the identity of a data directory in store.json. A silo opens it before any group, and that locks the directory.
-// Bootstrapping, joining and the roster update it through Store.update, which replaces the file before readers see the new state.
+// Bootstrapping, joining and the member tracker update it through Store.update, which replaces the file before readers see the
+// new state.
 
 // Founding is the bootstrap record: the cluster's id and its initial members, on which the stores agreed once.
 type Founding struct {

@@ -22,7 +22,7 @@ func TestARecalledStoreGoesOnFromItsLog(t *testing.T) {
 			require.NoError(t, c.ids[i].Recall("test", membersOn(c.groups[c.leader()]).Version))
 			c.start(i)
 			c.promote(i)
-			eventually(t, func() bool { return c.standing(i) == Voter })
+			eventually(t, func() bool { return c.status(i) == Voter })
 		}
 
 		late := c.spare()
@@ -32,7 +32,7 @@ func TestARecalledStoreGoesOnFromItsLog(t *testing.T) {
 			c.kill(i)
 			c.remove(i)
 			c.start(i)
-			eventually(t, func() bool { return c.standing(i) == Removed })
+			eventually(t, func() bool { return c.status(i) == Removed })
 			c.kill(i)
 			require.ErrorIs(t, c.open(i), ErrRemoved)
 

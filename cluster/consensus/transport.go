@@ -44,7 +44,7 @@ type transport struct {
 
 	asyncLog          *asyncLog     // nil in memory
 	pipelines         atomic.Int64  // the number of open pipelines
-	beat              time.Duration // Config.Beat
+	heartbeatInterval time.Duration // Config.Beat
 	repeatInterval    time.Duration // how often an idle leader repeats the commit index: see pipeline.isRedundant
 	idleClock         *idle.Clock
 	commits           commitFeed    // the last commit to announce: see transport_commits.go
@@ -53,7 +53,7 @@ type transport struct {
 	allowDistant      bool          // Config.Distant
 	distant           atomic.Bool   // some follower is distant: see transport_distant.go
 
-	lastInterruptBeat atomic.Int64 // the last heartbeat time at which awaitHeartbeatTime called interruptWait, in Unix nanoseconds
+	lastInterruptAt atomic.Int64 // the last heartbeat time at which awaitHeartbeatTime called interruptWait, in Unix nanoseconds
 
 	name   []byte // the encoded name of this replica: see EncodePeer
 	stream *stream
@@ -76,9 +76,9 @@ type contact struct {
 // does not answer.
 const peerWaitTimeout = 30 * time.Second
 
-func newTransport(cfg Config, roster *roster, log *slog.Logger, raftLogger hclog.Logger) (*transport, error) {
+func newTransport(cfg Config, memberTracker *memberTracker, log *slog.Logger, raftLogger hclog.Logger) (*transport, error) {
 	s := &stream{
-		self: cfg.Self, cluster: cfg.ClusterID, roster: roster, log: log, guard: cfg.Guard, locate: cfg.Locate,
+		self: cfg.Self, cluster: cfg.ClusterID, memberTracker: memberTracker, log: log, guard: cfg.Guard, locate: cfg.Locate,
 		accepted:   make(chan net.Conn),
 		connClosed: make(chan struct{}, 1),
 		closed:     make(chan struct{}),
@@ -122,7 +122,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, raftLogger hclog
 	go s.listen()
 	t := &transport{stream: s, quit: make(chan struct{}), contactWaiters: map[raft.ServerID]chan struct{}{}, contacts: map[raft.ServerID]contact{}}
 	t.name = []byte(peerName(raft.ServerID(cfg.Self.ID), raft.ServerAddress(cfg.Self.Addr)))
-	t.beat = cfg.Beat
+	t.heartbeatInterval = cfg.Beat
 	t.repeatInterval = 5 * cfg.Heartbeat / 2
 	t.idleClock = cfg.Lull
 	poolSize := 1 // each connection has large buffers
@@ -307,15 +307,15 @@ var errForeign = errors.New("peer belongs to another cluster, or this silo does:
 // stream is the connection layer under raft's transport. Connections that do not begin with this cluster's hello message never
 // reach raft.
 type stream struct {
-	self     Server
-	cluster  string
-	roster   *roster
-	log      *slog.Logger
-	guard    Guard // nil without Config.Guard
-	locate   func(store string) string
-	listener net.Listener
-	dial     func(addr string, timeout time.Duration) (net.Conn, error)
-	dialer   *dial.Dialer // nil in memory
+	self          Server
+	cluster       string
+	memberTracker *memberTracker
+	log           *slog.Logger
+	guard         Guard // nil without Config.Guard
+	locate        func(store string) string
+	listener      net.Listener
+	dial          func(addr string, timeout time.Duration) (net.Conn, error)
+	dialer        *dial.Dialer // nil in memory
 
 	ctx    context.Context // cancels dials, because raft cannot shut down while one is in progress
 	cancel context.CancelFunc
@@ -511,7 +511,7 @@ func (s *stream) answerHello(c net.Conn) error {
 	}
 
 	// The store was removed if a configuration later than version is committed here, and lacks it.
-	if s.roster.wasRemoved(store, version) {
+	if s.memberTracker.wasRemoved(store, version) {
 		_, _ = c.Write([]byte{helloRemoved})
 		return fmt.Errorf("store %s was removed from this cluster", store)
 	}
@@ -531,7 +531,7 @@ func (s *stream) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn,
 	default:
 	}
 
-	if s.roster.standing() == Removed { // a removed store opens no connections
+	if s.memberTracker.status() == Removed { // a removed store opens no connections
 		return nil, ErrRemoved
 	}
 
@@ -543,8 +543,8 @@ func (s *stream) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn,
 	return &deadlineConn{Conn: c, timeout: timeout}, nil
 }
 
-// sendHello sends the hello message on a dialled connection. If the peer answers that this store was removed, it tells the
-// roster.
+// sendHello sends the hello message on a dialled connection. If the peer answers that this store was removed, it tells the member
+// tracker.
 func (s *stream) sendHello(c net.Conn, timeout time.Duration) error {
 	if err := c.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return err
@@ -552,7 +552,7 @@ func (s *stream) sendHello(c net.Conn, timeout time.Duration) error {
 
 	hello := append([]byte(helloMagic), byte(len(s.cluster)))
 	hello = append(append(hello, s.cluster...), byte(len(s.self.ID)))
-	hello = binary.BigEndian.AppendUint64(append(hello, s.self.ID...), s.roster.listedVersion())
+	hello = binary.BigEndian.AppendUint64(append(hello, s.self.ID...), s.memberTracker.listedVersion())
 	if _, err := c.Write(hello); err != nil {
 		return err
 	}
@@ -565,7 +565,7 @@ func (s *stream) sendHello(c net.Conn, timeout time.Duration) error {
 	switch answer[0] {
 	case helloAccepted:
 	case helloRemoved:
-		return errors.Join(ErrRemoved, s.roster.onRemovalReported())
+		return errors.Join(ErrRemoved, s.memberTracker.onRemovalReported())
 	default:
 		return errForeign
 	}

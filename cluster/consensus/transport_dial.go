@@ -45,7 +45,7 @@ func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args
 func (s *stream) dialPeer(peer string, timeout time.Duration) (net.Conn, error) {
 	store, addr, hasID := strings.Cut(peer, peerSeparator)
 	if !hasID {
-		store = s.roster.storeAt(peer)
+		store = s.memberTracker.storeAt(peer)
 		addr = peer
 	}
 	addrs := []string{addr}
@@ -138,7 +138,7 @@ func (s *stream) handshake(raw net.Conn, addr, store string, timeout time.Durati
 }
 
 // storeAt returns the id of the member that has addr in the log, or "".
-func (r *roster) storeAt(addr string) string {
+func (r *memberTracker) storeAt(addr string) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

@@ -83,7 +83,7 @@ func TestASlowLookupAndASlowPeerOnlyDelayAConnection(t *testing.T) {
 		}
 	}()
 
-	s := &stream{ctx: t.Context(), roster: new(roster), dialer: &dial.Dialer{Resolver: slowResolver(5 * timeout)}}
+	s := &stream{ctx: t.Context(), memberTracker: new(memberTracker), dialer: &dial.Dialer{Resolver: slowResolver(5 * timeout)}}
 	s.dial = s.dialTCP
 	defer s.closeConns()
 
@@ -102,7 +102,7 @@ func TestASilentAddressLeavesTimeForTheNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const timeout = time.Second
 
-		s := &stream{roster: new(roster), dialer: new(dial.Dialer), locate: func(string) string { return "silent" }}
+		s := &stream{memberTracker: new(memberTracker), dialer: new(dial.Dialer), locate: func(string) string { return "silent" }}
 		defer s.closeConns()
 
 		s.dial = func(addr string, timeout time.Duration) (net.Conn, error) {
@@ -146,7 +146,7 @@ func TestTheGuardGetsConnectionsWithoutAWrapper(t *testing.T) {
 	require.NoError(t, err)
 
 	s := &stream{
-		guard: tcpOnly{}, listener: l, roster: new(roster), dialer: new(dial.Dialer), log: slog.Default(),
+		guard: tcpOnly{}, listener: l, memberTracker: new(memberTracker), dialer: new(dial.Dialer), log: slog.Default(),
 		accepted: make(chan net.Conn), closed: make(chan struct{}),
 	}
 	s.ctx, s.cancel = context.WithCancel(t.Context())

@@ -43,7 +43,7 @@ func (t *transport) updateDistant(id raft.ServerID, previous contact) {
 
 	distant := false
 	for _, c := range t.contacts {
-		distant = distant || c.rtt > t.beat/4
+		distant = distant || c.rtt > t.heartbeatInterval/4
 	}
 
 	t.distant.Store(distant && t.allowDistant) // allowDistant is Config.Distant
@@ -68,7 +68,7 @@ func (t *transport) overlapHeartbeats(id raft.ServerID, target raft.ServerAddres
 
 		var next <-chan time.Time
 		if sent < maxDistantHeartbeats {
-			next = time.After(t.beat)
+			next = time.After(t.heartbeatInterval)
 		}
 
 		select {

@@ -20,8 +20,8 @@ import (
 
 // awaitHeartbeatTime waits for the first multiple of Config.Beat after a peer's last response.
 func (t *transport) awaitHeartbeatTime(id raft.ServerID) {
-	due := t.contact(id).at.Truncate(t.beat).Add(t.beat)
-	wait := min(time.Until(due), t.beat) // the wall clock may have been changed
+	due := t.contact(id).at.Truncate(t.heartbeatInterval).Add(t.heartbeatInterval)
+	wait := min(time.Until(due), t.heartbeatInterval) // the wall clock may have been changed
 	if wait <= 0 {
 		return
 	}
@@ -36,7 +36,7 @@ func (t *transport) awaitHeartbeatTime(id raft.ServerID) {
 
 	// Make raft skip its own delay after this heartbeat. Otherwise raft would sleep, and wake the process only to wait here
 	// again. interruptWait affects the goroutines of all followers, so one call per heartbeat interval is enough.
-	isFirst := t.lastInterruptBeat.Swap(due.UnixNano()) != due.UnixNano()
+	isFirst := t.lastInterruptAt.Swap(due.UnixNano()) != due.UnixNano()
 	if r := t.raft.Load(); isFirst && r != nil && r.State() == raft.Leader {
 		_ = t.interruptWait(r)
 	}
@@ -79,7 +79,7 @@ func (p *pipeline) isRedundant(r *raft.AppendEntriesRequest) bool {
 	}
 
 	// Repeat after 2.5 times Config.Heartbeat, at a moment when the process wakes for a heartbeat anyway.
-	untilHeartbeat := now.Add(p.transport.repeatInterval).Round(p.transport.beat).Sub(now)
+	untilHeartbeat := now.Add(p.transport.repeatInterval).Round(p.transport.heartbeatInterval).Sub(now)
 	p.lastNotice, p.repeatAt = notice, now.Add(untilHeartbeat) // with the monotonic clock
 	return false
 }

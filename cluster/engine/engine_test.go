@@ -27,8 +27,8 @@ func (invocation) Method() wire.Handler {
 	return &wire.Method[struct{}, struct{}]{Number: 1, Name: "Pay"}
 }
 
-// A call whose fate is unknown was perhaps executed. That its repetition was not changes nothing of that: whoever
-// took it for "not executed" would pay twice.
+// A call whose outcome is unknown was perhaps executed. That its repetition was not changes nothing of that: whoever took it for
+// "not executed" would pay twice.
 func TestARepetitionThatWasNotMade(t *testing.T) {
 	t.Parallel()
 

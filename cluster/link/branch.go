@@ -48,12 +48,12 @@ type Branch struct {
 	txCtx   wire.BlockContext
 	pending Pending
 
-	mu      *sync.Mutex    // at the coordinator, the transaction's mutex, which all its attempts share
-	tx      *commit.Block  // only at the coordinator
-	records commit.Records // only on other nodes
-	ownMu   sync.Mutex     // what mu points to on other nodes
-	doomErr error          // the first error given to Doom
-	lost    bool           // whether the reply to a call is missing; see Lost
+	mu       *sync.Mutex    // at the coordinator, the transaction's mutex, which all its attempts share
+	tx       *commit.Block  // only at the coordinator
+	records  commit.Records // only on other nodes
+	ownMu    sync.Mutex     // what mu points to on other nodes
+	abortErr error          // the first error given to Doom
+	lost     bool           // whether the reply to a call is missing; see Lost
 }
 
 // NewBranch returns a branch of a transaction that began on another node.
@@ -115,7 +115,8 @@ func (b *Branch) Attach(ctx context.Context) (_ context.Context, release func())
 
 // DoomIfAbandoned is called when a call has ended. If the application has cancelled the call, or its own deadline has passed, an
 // answer from another silo might not have arrived. So that the result depends neither on that race nor on the location of the
-// grain, the call then counts as unanswered: the attempt is doomed, and the result is the call's error. The branch may be nil.
+// grain, the call then counts as unanswered: the attempt is marked for abort, and the result is the call's error. The branch may
+// be nil.
 func (b *Branch) DoomIfAbandoned(ctx context.Context, to wire.ID, method string) error {
 	if b == nil || b.txCtx.Context == nil || !hasEnded(ctx) || hasEnded(b.txCtx.Context) || b.IsClosed() {
 		return nil
@@ -169,7 +170,8 @@ var (
 // Finished returns the error of a call that Begin has refused.
 func Finished(to wire.ID, inv wire.Invocation) error { return calling.Finished(to, inv) }
 
-// Cancellations finds the attempts that were doomed only by a call that their function has cancelled, or has given a timeout.
+// Cancellations finds the attempts that were marked for abort only by a call that their function has cancelled, or has given a
+// timeout.
 type Cancellations = calling.Cancellations
 
 // Begin counts a call or an operation as running in the attempt. The error is ErrFinished after Close. Otherwise the caller must
@@ -223,7 +225,7 @@ func (b *Branch) Join(p commit.Participant) {
 }
 
 // Merge adds the records of a call that has returned. A record replaces an earlier revision of the same grain's record. A record
-// that contradicts the earlier revision dooms the attempt.
+// that contradicts the earlier revision marks the attempt for abort.
 func (b *Branch) Merge(records ...commit.Record) {
 	for _, r := range records {
 		// The attempt can read its changes of variables from now on (branch_changes.go).
@@ -235,7 +237,7 @@ func (b *Branch) Merge(records ...commit.Record) {
 
 	for _, r := range records {
 		if b.isCurrent() {
-			_ = b.tx.Merge(r) // a contradiction dooms the attempt, which is noticed when it is submitted
+			_ = b.tx.Merge(r) // a contradiction marks the attempt for abort, which is noticed when it is submitted
 			continue
 		}
 
@@ -256,7 +258,7 @@ func (b *Branch) Merge(records ...commit.Record) {
 
 		if activation != 0 && activation != r.Participant.Activation {
 			// What the attempt did at the earlier activation is lost.
-			b.doomLocked(fmt.Errorf("%v was activated again during the transaction: %w", r.Participant.Grain, wire.ErrAborted))
+			b.markForAbortLocked(fmt.Errorf("%v was activated again during the transaction: %w", r.Participant.Grain, wire.ErrAborted))
 			continue
 		}
 
@@ -266,7 +268,7 @@ func (b *Branch) Merge(records ...commit.Record) {
 		}
 
 		if activation != 0 && !r.Follows(existing) {
-			b.doomLocked(fmt.Errorf("%v has seen another version of what it had read: %w", r.Participant.Grain, wire.ErrAborted))
+			b.markForAbortLocked(fmt.Errorf("%v has seen another version of what it had read: %w", r.Participant.Grain, wire.ErrAborted))
 		}
 
 		*existing = r
@@ -302,20 +304,20 @@ func (b *Branch) Operate(o commit.Operation) error {
 	return nil
 }
 
-// Doom makes the attempt abort, whatever its function returns. It is called when a part of the attempt has failed in a way that
-// leaves its effects unknown.
+// Doom marks the attempt for abort: it aborts whatever its function returns. It is called when a part of the attempt has failed
+// in a way that leaves its effects unknown.
 func (b *Branch) Doom(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.doomLocked(err)
+	b.markForAbortLocked(err)
 }
 
-func (b *Branch) doomLocked(err error) {
+func (b *Branch) markForAbortLocked(err error) {
 	if b.isCurrent() {
 		_ = b.tx.Doom(err)
 	}
-	if b.doomErr == nil {
-		b.doomErr = err
+	if b.abortErr == nil {
+		b.abortErr = err
 	}
 
 	b.lost = b.lost || errors.Is(err, wire.ErrUnknown)
@@ -338,7 +340,7 @@ func (b *Branch) Err() error {
 		return b.tx.Err()
 	}
 
-	return b.doomErr
+	return b.abortErr
 }
 
 // IsOver reports whether the attempt has stopped running. Only its coordinator knows, so it is false elsewhere.

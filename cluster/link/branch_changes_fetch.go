@@ -154,7 +154,7 @@ func (r *Router) ReceiveChanges(b *Branch, req *CallRequest) {
 	}
 }
 
-// Fetch completes the attempt's operations on a variable, for [Branch.Changes]. An error dooms the attempt.
+// Fetch completes the attempt's operations on a variable, for [Branch.Changes]. An error marks the attempt for abort.
 func (b *Branch) Fetch(ctx context.Context, variable wire.ID) error {
 	return b.fetch(ctx, scope{variable: variable})
 }

@@ -73,8 +73,7 @@
 //   - attempt of a transaction: one execution of its atomic block. The coordinator is the node on which the transaction began.
 //   - attempt of a call or of background work: one sending of the call, or one execution of the work.
 //   - branch: an attempt of a transaction as one node sees it. A record is what the attempt has read and written at one grain.
-//   - doom: to mark an attempt so that it aborts, whatever its function returns. To wound an attempt is to ask for its abort on
-//     behalf of an older transaction, as in wound-wait locking.
+//   - to wound an attempt: to ask for its abort on behalf of an older transaction, as in wound-wait locking.
 //   - check: a read of a variable that must still be valid when the attempt commits.
 //   - decision: the commit record of a transaction. A proposal is any entry on its way to the leader of a ledger. A prepare is
 //     one ledger's part of a transaction that spans several ledgers. It reserves states until the decision.
@@ -85,6 +84,7 @@
 //
 //   - block, as in [CallRequest.Block] and [ServiceBlocks]: a transaction.
 //   - try, in [CallRequest.Try] and [ServiceTries]: an attempt of background work.
+//   - doom, in [Branch.Doom] and [CallReply.Doomed]: to mark an attempt for abort, whatever its function returns.
 //   - [Fate]: the classification of a request without a reply: not executed, too large, or unknown.
 //   - tray, in [KeepTray] and tuning.Values.TrayTime: the queue of one-way calls to one grain.
 //   - pass, in [ModePass], [Branch.Passed] and Branch.PassOwn: early lock release.

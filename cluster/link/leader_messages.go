@@ -14,8 +14,8 @@ import (
 
 // The messages between any node and the leader of a ledger. Leader (leader_client.go, leader_submit.go) sends them. Op selects
 // what a request means, and a comment such as "for OpLoad" names the operations that use a field. A decision is the commit record
-// of a transaction, and a cut is a snapshot read. The leader holds back an entry until the decisions whose writes it has read
-// have arrived (leader_submit.go). The unexported methods at the end are hooks for the generated codec.
+// of a transaction, and the fields named Cut are for snapshot reads. The leader holds back an entry until the decisions whose
+// writes it has read have arrived (leader_submit.go). The unexported methods at the end are hooks for the generated codec.
 
 // LeaderRequest is a request to the leader of a ledger, through ServicePropose.
 //
@@ -123,7 +123,7 @@ type LeaderReply struct {
 	Version commit.Attempt `pb:"3"`                                      // for OpLoad
 	Value   []byte         `pb:"4,if=v.Value!=nil,always,copy"`          // for OpLoad; nil if absent
 	Stale   []commit.Read  `pb:"5"`                                      // for OpValidate; for OpLoad with Cut, the current version if it is known
-	// for OpValidate; for OpLoad with Cut, the position of the cut if the cut has the state
+	// for OpValidate; for OpLoad with Cut, the position of the snapshot if the snapshot has the state
 	Since  commit.Since `pb:"16=Pos 17=Changed 18=Missed 19=Deltas"`
 	Leader view.SiloID  `pb:"6"` // for LeaderElsewhere; "" if not known
 	Addr   string       `pb:"8"` // the address of Leader, which may not be in the membership yet
@@ -149,8 +149,8 @@ type LeaderReply struct {
 	// not report it.
 	Era uint64 `pb:"26"`
 	// After, for OpPropose with one commit.Register, which assigns a number to a coordinator, is the Seq after which that
-	// coordinator's transaction ids begin. A cluster that has gone back in time, as after a restore, issues the number again,
-	// with a greater After.
+	// coordinator's transaction ids begin. A cluster that has been rolled back, as by a restore, issues the number again, with a
+	// greater After.
 	After uint64 `pb:"27"`
 	// Absence, for OpValidate, is a range of ledger positions in which none of the states was deleted. It is set if the cluster
 	// has several ledgers.

@@ -154,7 +154,7 @@ func TestWhatIsPassedOnMayBeInDoubt(t *testing.T) {
 func TestALeaderThatStandsStill(t *testing.T) {
 	t.Parallel()
 
-	// On a clock of its own: a request that is not on its way when the patience ends was not executed.
+	// On a clock of its own: a request that is not on its way when the timeout expires was not executed.
 	synctest.Test(t, func(t *testing.T) {
 		network := &actor.Network{}
 		over := make(chan struct{}) // an answer at the last moment would be one

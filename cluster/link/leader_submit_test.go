@@ -146,10 +146,10 @@ func TestEntriesThatWaitTravelTogether(t *testing.T) {
 
 func TestEachEntryOfARequestHasItsOwnFate(t *testing.T) {
 	inChair(t, false, func(t *testing.T, c *chair) {
-		fates := []error{nil, wire.ErrUnknown, wire.ErrDenied, nil, wire.ErrTooLarge, wire.ErrNotExecuted}
+		wantErrs := []error{nil, wire.ErrUnknown, wire.ErrDenied, nil, wire.ErrTooLarge, wire.ErrNotExecuted}
 		for i, p := range c.submit("a", "doubt", "denied", "b", "large", "refused") {
 			_, err := p.Result()
-			require.ErrorIs(t, err, fates[i])
+			require.ErrorIs(t, err, wantErrs[i])
 		}
 
 		requests := c.served(t)
@@ -203,10 +203,10 @@ func TestStopEndsAllProposals(t *testing.T) {
 		synctest.Wait()
 		c.Stop()
 
-		fates := []error{wire.ErrUnknown, wire.ErrNotExecuted, wire.ErrNotExecuted}
+		wantErrs := []error{wire.ErrUnknown, wire.ErrNotExecuted, wire.ErrNotExecuted}
 		for i, p := range append(all, c.submit("late")...) {
 			_, err := p.Result()
-			require.ErrorIs(t, err, fates[i])
+			require.ErrorIs(t, err, wantErrs[i])
 		}
 	})
 }

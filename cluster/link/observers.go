@@ -107,7 +107,7 @@ func (o *Observers) ensureStarted() error {
 }
 
 // Observe implements wire.ObserverHost.
-func (o *Observers) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
+func (o *Observers) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -122,7 +122,7 @@ func (o *Observers) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), 
 		number = binary.BigEndian.Uint64(b[:])
 	}
 
-	observer := calling.NewObserver(o.lifetimeCtx, hear, o.Logger)
+	observer := calling.NewObserver(o.lifetimeCtx, handler, o.Logger)
 	o.local[number] = observer
 
 	return wire.ObserverRef{Node: o.Node.Addr(), Run: o.Node.Incarnation(), Number: number}, func() {

@@ -18,8 +18,8 @@ import (
 // in one queue for that grain. The grain host adds them with Outbox.Queue. One goroutine, a worker, takes all waiting calls as
 // one batch, and runs them in order (oneway_batch.go). When the queue is empty, the worker takes another queue.
 //
-// No queue waits for the calls of another queue: while a queue lacks a worker, a spare worker (a new goroutine that has no queue
-// yet) has been started.
+// No queue waits for the calls of another queue: while a queue lacks a worker, a standby worker (a new goroutine that has no
+// queue yet) has been started.
 //
 // A queue closes when its running call is about to wait, or when its other calls have been queued for tuning.TrayTime. A timer,
 // the sweep, looks for such calls. Each call of a closed queue gets a goroutine, and waits at the grain like any other call:
@@ -61,10 +61,10 @@ type queueBuffers struct {
 	claimed atomic.Int64
 }
 
-// queueBufferPool has empty buffers, for at most maxKeptCalls calls each.
+// queueBufferPool has empty buffers, for at most maxPooledCalls calls each.
 var queueBufferPool = sync.Pool{New: func() any { return new(queueBuffers) }}
 
-const maxKeptCalls = 1024
+const maxPooledCalls = 1024
 
 // queuedCall is a one-way call in a oneWayQueue.
 type queuedCall struct {
@@ -134,7 +134,7 @@ func (o *Outbox) put(to wire.ID, call *queuedCall) {
 	b.waiting = append(b.waiting, *call)
 }
 
-// unlock unlocks mu, and starts a spare worker if one is needed.
+// unlock unlocks mu, and starts a standby worker if one is needed.
 func (s *queueShard) unlock() {
 	start := s.first != nil && !s.workerStarting
 	s.workerStarting = s.workerStarting || start
@@ -217,7 +217,7 @@ func (q *oneWayQueue) refill() bool {
 
 	b.waiting = b.waiting[:0]
 	b.swap()
-	if max(cap(b.batch), cap(b.waiting)) <= maxKeptCalls {
+	if max(cap(b.batch), cap(b.waiting)) <= maxPooledCalls {
 		queueBufferPool.Put(b)
 	}
 
@@ -243,12 +243,12 @@ func (s *queueShard) runWorker() {
 	}
 }
 
-// take returns a queue that lacks a worker, or nil. isSpare reports whether the caller has been the spare worker so far.
-func (s *queueShard) take(isSpare bool) *oneWayQueue {
+// take returns a queue that lacks a worker, or nil. isStandby reports whether the caller has been the standby worker so far.
+func (s *queueShard) take(isStandby bool) *oneWayQueue {
 	s.mu.Lock()
 	defer s.unlock()
 
-	if isSpare {
+	if isStandby {
 		s.workerStarting = false
 	}
 

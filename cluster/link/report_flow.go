@@ -2,8 +2,8 @@ package link
 
 import "time"
 
-// The dataflow part of a Report (report.go). A station is an instance of an operator or a source on one silo, a site is a
-// station's name, and a link is an edge into it. Package cluster joins the reports of all silos into one graph.
+// The dataflow part of a Report (report.go). It lists the instances of operators and sources on one silo, and the edges into
+// them. Package cluster joins the reports of all silos into one graph.
 
 // ReportFlow is what a silo reports about its variables and its dataflow.
 //
@@ -16,10 +16,10 @@ type ReportFlow struct {
 	Declared int             `pb:"3,get=countOf"` // operators in the silo's build
 	Stations []ReportStation `pb:"4"`
 	Links    []ReportLink    `pb:"5"`
-	Omitted  int             `pb:"6,get=countOf"` // stations and links that did not fit in the message
+	Omitted  int             `pb:"6,get=countOf"` // instances and edges that did not fit in the message
 }
 
-// ReportSite names a station.
+// ReportSite names an instance of a source or an operator.
 //
 //pb:options 1=Node 2=Part,get=countOf 3=Parts,get=countOf 4=Local
 type ReportSite struct {
@@ -28,13 +28,13 @@ type ReportSite struct {
 	Local       bool
 }
 
-// ReportStation is a source or an operator on the silo.
+// ReportStation is an instance of a source or an operator on the silo.
 //
 //pb:options order=1-6,8
 type ReportStation struct {
 	Site     ReportSite `pb:"1"`
 	Kind     string     `pb:"2"`
-	Code     uint64     `pb:"8"` // a hash of the code that computes the station; 0 if the silo does not report it
+	Code     uint64     `pb:"8"` // a hash of the code that computes the instance; 0 if the silo does not report it
 	Ready    bool       `pb:"3"` // it has an output
 	Counted  bool       `pb:"4"` // Elements is known
 	Elements uint64     `pb:"5"`
@@ -42,7 +42,7 @@ type ReportStation struct {
 	Failure  string     `pb:"7"` // why it failed; "" unless the caller is an administrator
 }
 
-// ReportLink is an input of a station on the silo, or of the silo's copy of an output.
+// ReportLink is an edge into an operator instance on the silo, or into the silo's copy of an output.
 //
 //pb:options 2=From 3=To
 type ReportLink struct {
@@ -56,7 +56,7 @@ type ReportLink struct {
 	Cut      bool          `pb:"9"`
 }
 
-// Trim leaves out links, and then stations, until the encoding has at most limit bytes or none is left.
+// Trim leaves out edges, and then instances, until the encoding has at most limit bytes or none is left.
 func (r *ReportFlow) Trim(limit int) {
 	all := len(r.Stations) + len(r.Links)
 	for r.Omitted < all && len(r.append(nil)) > limit {

@@ -5,7 +5,7 @@ import "github.com/martinelli-go/martinelli/actor"
 // The services by which silos of different builds keep their data consistent. Earlier releases do not have them.
 const (
 	ServiceSchemas    = actor.OnControl | 44 // a silo's copy of the cluster's schemas, for one that starts
-	ServiceUndeclared = actor.OnBulk | 45    // pieces of variables that the sender does not declare
+	ServiceUndeclared = actor.OnBulk | 45    // chunks of variables that the sender does not declare
 )
 
 // ReportSchema is what a silo knows of the kinds of its cluster: the declared grain types, variables and the like. A schema

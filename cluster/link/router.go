@@ -228,7 +228,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 			noLeaseSince = time.Time{}
 		} else if noLeaseSince.IsZero() {
 			noLeaseSince = time.Now()
-		} else if time.Since(noLeaseSince) > r.patience() {
+		} else if time.Since(noLeaseSince) > r.noLeaseTimeout() {
 			return rc.fail(wire.ErrNoLease, refused.Error())
 		}
 
@@ -366,7 +366,7 @@ const (
 	maxRetryDelay = 200 * time.Millisecond
 )
 
-func (r *Router) patience() time.Duration {
+func (r *Router) noLeaseTimeout() time.Duration {
 	switch {
 	case r.retryForever:
 		return time.Duration(math.MaxInt64)
@@ -461,8 +461,8 @@ func (rc *routedCall) fail(cause error, detail string) error {
 	return rc.callError(e)
 }
 
-// lostResult ends a call that may have run. It dooms the call's transaction, because the records of what the call did have not
-// arrived.
+// lostResult ends a call that may have run. It marks the call's transaction for abort, because the records of what the call did
+// have not arrived.
 func (rc *routedCall) lostResult(cause error, detail string) attemptResult {
 	err := rc.fail(cause, detail)
 	if rc.call.In != nil {

@@ -63,8 +63,7 @@ func node(t *testing.T, network *actor.Network, addr string) *actor.Node {
 
 var target = wire.NewID("test.Grain", "a")
 
-// A call whose answer is lost may have run: its fate is unknown, with the id to ask by, and it is never
-// made again.
+// A call whose answer is lost may have run: its outcome is unknown, with the id to ask by, and it is never made again.
 func TestWhatMayHaveRunIsNotMadeAgain(t *testing.T) {
 	t.Parallel()
 
@@ -126,7 +125,7 @@ func TestWhatDidNotRunIsMadeAgain(t *testing.T) {
 	require.NoError(t, r.Call(t.Context(), "", target, invocation{}, Calling{}))
 	require.EqualValues(t, 3, asked.Load())
 
-	// On a clock of its own: a context that ends while a try is under way leaves its fate unknown.
+	// On a clock of its own: a context that ends during an attempt leaves its outcome unknown.
 	synctest.Test(t, func(t *testing.T) {
 		refused := pair(t, func(*actor.Node, *CallRequest) *CallReply {
 			return &CallReply{Status: StatusRefused, Detail: "stopping"}
@@ -140,8 +139,7 @@ func TestWhatDidNotRunIsMadeAgain(t *testing.T) {
 	})
 }
 
-// A call that may have run at its first try, and surely did not at the others, has an unknown fate; its error says only
-// that.
+// A call that may have run at its first attempt, and surely did not at the others, has an unknown outcome; its error says only that.
 func TestARepeatedCallThatIsRefusedAtLastIsUnknown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -178,7 +176,7 @@ func TestALostAnswerDoomsItsBlock(t *testing.T) {
 	require.ErrorIs(t, in.Err(), wire.ErrUnknown)
 }
 
-// A grain that was activated again dooms the transaction on the node that notices it first.
+// A grain that was activated again marks the transaction for abort on the node that notices it first.
 func TestBranchOfAReplacedActivation(t *testing.T) {
 	t.Parallel()
 

@@ -45,7 +45,7 @@ func TestWritesWaitInMemoryForANodeThatWantsThem(t *testing.T) {
 	simulate(t, fixedLinks(), func(ctx context.Context, t *testing.T, w *world) {
 		w.Disks, w.changes[1] = false, onlyAds
 		n := w.Node(w.Add(w.Add()))
-		var large []string // several pieces
+		var large []string // several chunks
 		for i := range 8 {
 			large = append(large, fmt.Sprint(i, strings.Repeat("x", 100_000)))
 		}

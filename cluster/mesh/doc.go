@@ -106,8 +106,8 @@ package mesh
 // For maintainers.
 //
 // A Node (node.go) wraps one spread.Machine, which keeps the variables in memory and does no I/O. Each input takes Node.mu, calls
-// the machine, and applies the machine's effects: frames go to the overlay, and changes go to the journal, the trails, the views
-// and the scheduler. Inputs are the reads and writes of handles (engine.go), the overlay's events, and a tick each period.
+// the machine, and applies the machine's effects: frames go to the overlay, and changes go to the journal, the change logs, the
+// views and the scheduler. Inputs are the reads and writes of handles (engine.go), the overlay's events, and a tick each period.
 //
 // # Steps of a delivery
 //
@@ -130,13 +130,13 @@ package mesh
 //   - A kind is a declared variable, family, view or process, known by its name. A scope is a set of variables.
 //   - A novelty is the new part of a delta: the part that a state did not have before the join.
 //   - A dormant variable is in the store, but outside the interest or unknown to this build.
-//   - A receipt confirms a delivery. A stranded variable is a forwarded variable that is stored because no receipt has arrived.
+//   - A receipt confirms a delivery.
 //   - A barrier is a sequence number that the machine passes when the node has caught up with its neighbours.
-//   - A node holds a kind completely if its interest covers all keys of the kind. The node's width is the number of such kinds.
+//   - A node holds a kind completely if its interest covers all keys of the kind.
 //   - The journal tracks the records in the store, and buffers the unwritten ones. It is not the journal of a grain.
-//   - A trail is a log of the recent novelties of one variable, for watches and views.
-//   - A job is a process for one key. A run is one call of the process's function for that key, and a turn is the wire.Engine
-//     that the run is given.
-//   - A crossing is an invariant reaching its threshold. The node stores an opaque record of it for each invariant and key.
+//   - A change log has the recent novelties of one variable, for watches and views (trail.go).
+//   - A job is a process for one key. A run is one call of the process's function for that key.
+//   - An invariant's record is opaque data in which it remembers its threshold crossings. The node stores one for each invariant
+//     and key.
 //   - A build is the set of kinds in Config.Grains. A schema describes the type of a kind, so that builds can be compared.
 //   - A level is a consistency level. A mesh supports only the default, wire.One, which uses the local replica alone.

@@ -52,8 +52,8 @@ func (e engine) checkAccess(ctx context.Context, kind string) error {
 	return nil
 }
 
-// Read implements wire.Engine. Without a wire.Tail in ctx it calls use with the state. A watch passes a Tail, its position
-// in the variable's trail. If the trail has that position, Read waits for novelties after it, and returns them in the Tail
+// Read implements wire.Engine. Without a wire.Tail in ctx it calls use with the state. A watch passes a Tail, its position in the
+// variable's change log. If the change log has that position, Read waits for novelties after it, and returns them in the Tail
 // instead of calling use.
 func (e engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	n := e.n
@@ -65,10 +65,10 @@ func (e engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) err
 			switch {
 			case !n.machine.Interest().Has(id):
 				return ErrNoInterest
-			case tail == nil || !n.trails.pull(id, tail):
+			case tail == nil || !n.changeLogs.pull(id, tail):
 				use(n.machine.State(id))
 			case len(tail.Novelties) == 0:
-				changed = n.trails.byID[id].changed.next()
+				changed = n.changeLogs.byID[id].changed.next()
 			}
 
 			return nil
@@ -125,8 +125,8 @@ func (e engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 func (engine) MaxChange() int { return MaxChange }
 
 func (e engine) checkWrite(ctx context.Context, id wire.ID, op []byte) error {
-	// A lending lattice gives rights to replica ids, as a bounded counter does.
-	_, isLending := e.n.variables[id.Kind()].Lattice.(wire.LendingLattice)
+	// A wire.LendingLattice gives rights to replica ids, as a bounded counter does.
+	_, hasRights := e.n.variables[id.Kind()].Lattice.(wire.LendingLattice)
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", ctx.Err(), wire.ErrNotExecuted)
@@ -134,7 +134,7 @@ func (e engine) checkWrite(ctx context.Context, id wire.ID, op []byte) error {
 		return fmt.Errorf("%w: the key has %d bytes: use at most %d", wire.ErrTooLarge, len(id.Key()), MaxKey)
 	case len(op) > MaxChange:
 		return fmt.Errorf("%w: the change has %d bytes, and the limit is %d: make it in parts", wire.ErrTooLarge, len(op), MaxChange)
-	case isLending:
+	case hasRights:
 		return errNoRights
 	}
 
@@ -272,14 +272,14 @@ func (s *sources) Held(kind string) (keys []string) {
 	return keys
 }
 
-// Pull stores in tail the novelties since tail's position. If the trail lacks that position, Pull returns the whole state
+// Pull stores in tail the novelties since tail's position. If the change log lacks that position, Pull returns the whole state
 // instead.
 func (s *sources) Pull(id wire.ID, tail *wire.Tail) (state []byte, held bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	held = s.machine.Interest().Has(id)
-	if held && !s.trails.pull(id, tail) {
+	if held && !s.changeLogs.pull(id, tail) {
 		state = s.machine.State(id).State()
 		tail.Reset = true
 	}

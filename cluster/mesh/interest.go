@@ -140,7 +140,7 @@ func (n *Node) applyInterest(scope spread.Scope, stored []storedVariable) (err e
 		}
 	}
 
-	n.trails.dropOutside(scope)
+	n.changeLogs.dropOutside(scope)
 	n.views.HoldingChanged()
 	n.scheduler.interestChanged()
 

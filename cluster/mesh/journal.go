@@ -22,7 +22,7 @@ import (
 // by its text.
 const (
 	headerKey       = "!mesh" // value: storeFormat, then Config.Name. This first record is the header
-	crossingPrefix  = "c"     // an invariant's name and a key; value: the invariant's record
+	invariantPrefix = "c"     // an invariant's name and a key; value: the invariant's record
 	deliveredPrefix = "d"     // a kind's name and a key; empty value. Other nodes have stored this dormant variable completely
 	schemaPrefix    = "s"     // a kind; value: its schema in the last build that had it
 	deltaPrefix     = "v"     // a kind's name, a key and a big-endian uint32; value: a delta. The state is the join of the deltas
@@ -65,10 +65,10 @@ const (
 
 // journal tracks which records the store has, and buffers the records that are not written yet. Node.mu guards it.
 type journal struct {
-	store       store.Store            // nil: nothing is stored
-	storedSizes map[wire.ID]storedSize // has an entry for each stored variable
-	crossings   map[wire.ID][]byte     // the records of invariants, by invariant and key
-	delivered   map[wire.ID]bool       // the dormant variables that other nodes have stored
+	store            store.Store            // nil: nothing is stored
+	storedSizes      map[wire.ID]storedSize // has an entry for each stored variable
+	invariantRecords map[wire.ID][]byte     // the records of invariants, by invariant and key
+	delivered        map[wire.ID]bool       // the dormant variables that other nodes have stored
 
 	dirty      map[wire.ID]*pendingWrite
 	records    []store.Record   // written before dirty: the records of a failed write, and records that are not deltas
@@ -116,7 +116,7 @@ func (j *journal) add(id wire.ID, state wire.Object, novelty []byte) {
 		j.dirty[id] = &pendingWrite{state, [][]byte{novelty}}
 	case pending.deltas != nil: // deltas are already pending
 		pending.deltas = append(pending.deltas, novelty)
-	default: // a rewrite is due already, but its state may be an older, stranded copy
+	default: // a rewrite is due already, but its state may be an older copy from when the variable was forwarded
 		pending.state = state
 	}
 }
@@ -131,14 +131,14 @@ func (j *journal) rewrite(id wire.ID, state wire.Object) {
 	}
 }
 
-// setCrossing replaces the record of an invariant for a key. nil deletes it.
-func (j *journal) setCrossing(id wire.ID, record []byte) {
-	j.crossings[id] = record
+// setInvariantRecord replaces the record of an invariant for a key. nil deletes it.
+func (j *journal) setInvariantRecord(id wire.ID, record []byte) {
+	j.invariantRecords[id] = record
 	if record == nil {
-		delete(j.crossings, id)
+		delete(j.invariantRecords, id)
 	}
 	if j.store != nil {
-		j.records = append(j.records, store.Record{Key: storeKey(crossingPrefix, id), Value: record})
+		j.records = append(j.records, store.Record{Key: storeKey(invariantPrefix, id), Value: record})
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 
 // This file implements a node's lifecycle from Open to Close, and drives its spread.Machine. The world calls handle with the
 // overlay's events, and tick once per period. These two and the application's calls use the machine under mu. applyEffects then
-// sends the machine's frames, and passes its changes to the journal, the trails, the views and the scheduler. The store is
+// sends the machine's frames, and passes its changes to the journal, the change logs, the views and the scheduler. The store is
 // written, and processes run, outside mu.
 
 // place is embedded in Node, and makes it a variable.Place. The alias keeps the field unexported.
@@ -31,14 +31,14 @@ type Node struct {
 	world         seam.World
 	overlay       overlay.Overlay
 	views         *derive.Host
-	incarnationID string // random; identifies this start of the node, in a variable.Once and in the IDs of crossings
+	incarnationID string // random; identifies this start of the node, in a variable.Once and in the IDs of threshold crossings
 
 	lifetime context.Context
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
 	close    func() error
 
-	widthGroup overlay.Group // the overlay group of the nodes with the same width; only tick uses it
+	kindCountGroup overlay.Group // the overlay group of the nodes with the same number of complete kinds; only tick uses it
 
 	// storeLock is the store's lock: the channel holds a value while a goroutine uses the store. Lock order: storeLock and the
 	// locks of views come before mu.
@@ -48,7 +48,7 @@ type Node struct {
 	closed          bool
 	machine         *spread.Machine
 	journal         journal
-	trails          trails
+	changeLogs      changeLogs
 	scheduler       scheduler
 	interestVersion uint64                 // how many times the interest was set
 	completeKinds   map[string]uint64      // the kinds that are held completely, each with the interestVersion since which it has been
@@ -91,8 +91,8 @@ func OpenIn(ctx context.Context, c Config, w seam.World) (_ *Node, err error) {
 	n := &Node{config: c.withDefaults(), world: w, storeLock: make(chan struct{}, 1), completeKinds: map[string]uint64{}, lastTick: w.Now()}
 	n.place, n.incarnationID, n.close = wire.NewPlace(engine{n: n}), fmt.Sprint(w.Random()), sync.OnceValue(n.shutDown)
 
-	// Trail ids count up from a random number, which is halved so that the count cannot overflow.
-	n.trails.lastID = w.Random() >> 1
+	// The ids of change logs count up from a random number, which is halved so that the count cannot overflow.
+	n.changeLogs.lastID = w.Random() >> 1
 	n.stats.LastNews = map[string]time.Time{}
 	if err := n.config.check(); err != nil {
 		return nil, err
@@ -179,7 +179,7 @@ func (n *Node) applyEffects(e spread.Effects) {
 	for _, c := range e.Changes {
 		n.stats.Changes++
 		n.journal.add(c.ID, n.machine.State(c.ID), c.Novelty)
-		n.trails.add(c.ID, c.Novelty)
+		n.changeLogs.add(c.ID, c.Novelty)
 		n.views.VariableChanged(c.ID)
 		n.scheduler.changed(c.ID)
 	}
@@ -193,7 +193,7 @@ func (n *Node) applyEffects(e spread.Effects) {
 		}
 	}
 
-	// A stranded variable is stored as dormant and undelivered, so that the next Open delivers it.
+	// A forwarded variable that has no receipt is stored as dormant and undelivered, so that the next Open delivers it.
 	for _, s := range e.Stranded {
 		n.journal.rewrite(s.ID, s.State)
 		n.journal.setDelivered(s.ID, false)
@@ -251,7 +251,7 @@ func (n *Node) tick() {
 		n.lastTick = n.world.Now()
 		n.machine.Tick()
 		n.progress.broadcast()
-		n.trails.expire(n.lastTick)
+		n.changeLogs.expire(n.lastTick)
 		n.scheduler.tick()
 		n.logWarnings()
 
@@ -260,27 +260,27 @@ func (n *Node) tick() {
 
 	n.scheduler.dispatch()
 	n.storeSoon()
-	n.joinWidthGroup()
+	n.joinKindCountGroup()
 }
 
-// joinWidthGroup subscribes to the overlay group of the nodes that hold as many kinds completely as this node. It first does so
+// joinKindCountGroup subscribes to the overlay group of the nodes that hold as many kinds completely as this node. It first does so
 // once a neighbour holds fewer. With random links alone, nodes that hold few variables would have to forward everything between
 // the nodes that hold many.
-func (n *Node) joinWidthGroup() {
+func (n *Node) joinKindCountGroup() {
 	if n.config.Overlay.Membership != overlay.HyParView {
 		return
 	}
 
 	n.mu.Lock()
-	width, narrower := n.machine.Width()
+	kindCount, neighbourHasFewer := n.machine.Width()
 	n.mu.Unlock()
 
-	// The group's number is the width. widthGroup is Everybody, which is 0, while the node is in no such group.
-	if group := overlay.Group(width); group != n.widthGroup && (narrower || n.widthGroup != overlay.Everybody) {
+	// The group's number is the number of those kinds. kindCountGroup is Everybody, which is 0, while the node is in no such group.
+	if group := overlay.Group(kindCount); group != n.kindCountGroup && (neighbourHasFewer || n.kindCountGroup != overlay.Everybody) {
 		// Neither call has an effect on Everybody, and both fail only after Close.
-		_ = n.overlay.Unsubscribe(n.widthGroup)
+		_ = n.overlay.Unsubscribe(n.kindCountGroup)
 		_ = n.overlay.Subscribe(group)
-		n.widthGroup = group
+		n.kindCountGroup = group
 	}
 }
 

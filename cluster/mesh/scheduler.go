@@ -263,8 +263,8 @@ func (s *scheduler) dispatch() {
 	}
 }
 
-// startWorker returns the first turn of a new worker, or nil.
-func (s *scheduler) startWorker(p *process) (t *turn) {
+// startWorker returns the engine for the first run of a new worker, or nil.
+func (s *scheduler) startWorker(p *process) (t *runEngine) {
 	s.n.mu.Lock()
 	defer s.n.mu.Unlock()
 
@@ -279,7 +279,7 @@ func (s *scheduler) startWorker(p *process) (t *turn) {
 }
 
 // begin takes the next job from the queue and marks it as running. It returns nil if no run may begin.
-func (s *scheduler) begin(p *process) *turn {
+func (s *scheduler) begin(p *process) *runEngine {
 	for len(p.queue) > 0 && !s.n.closed && !s.n.machine.Leaving() && s.n.passedBarrier >= s.barrier {
 		j := p.queue[0]
 
@@ -306,14 +306,15 @@ func (s *scheduler) begin(p *process) *turn {
 			delete(p.failing, j)
 		}
 
-		return &turn{engine: engine{n: s.n, inProcess: true, detached: p.kind.Stays}, job: j}
+		return &runEngine{engine: engine{n: s.n, inProcess: true, detached: p.kind.Stays}, job: j}
 	}
 
 	return nil
 }
 
-// finish records the result of a run, and schedules a retry if it has failed. It returns the worker's next turn, or nil.
-func (s *scheduler) finish(t *turn, err error) *turn {
+// finish records the result of a run, and schedules a retry if it has failed. It returns the engine for the worker's next run, or
+// nil.
+func (s *scheduler) finish(t *runEngine, err error) *runEngine {
 	s.n.mu.Lock()
 	defer s.n.mu.Unlock()
 

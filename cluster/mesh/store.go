@@ -25,21 +25,21 @@ type storedVariable struct {
 
 // storeContents holds the data that was read from a store.
 type storeContents struct {
-	hasHeader     bool // whether the first record, which must be the header, has been read
-	schemas       map[string][]byte
-	schemaChecked map[string]bool // the kinds whose schemas were checked
-	crossings     map[wire.ID][]byte
-	delivered     map[wire.ID]bool
-	logs          map[wire.ID]storedSize
-	states        map[wire.ID]wire.Object
-	variables     []storedVariable // the same states, in the order of the store
+	hasHeader        bool // whether the first record, which must be the header, has been read
+	schemas          map[string][]byte
+	schemaChecked    map[string]bool // the kinds whose schemas were checked
+	invariantRecords map[wire.ID][]byte
+	delivered        map[wire.ID]bool
+	logs             map[wire.ID]storedSize
+	states           map[wire.ID]wire.Object
+	variables        []storedVariable // the same states, in the order of the store
 }
 
 // load reads the store, and decodes the variables that are wanted. It relies on the order of the keys: the header comes first,
 // the schemas and the delivery markers come before all deltas, and the deltas of a variable are sorted by their numbers, from 0.
 func (n *Node) load(ctx context.Context, wanted func(id wire.ID, delivered bool) bool) (*storeContents, error) {
 	c := &storeContents{
-		schemas: map[string][]byte{}, schemaChecked: map[string]bool{}, crossings: map[wire.ID][]byte{},
+		schemas: map[string][]byte{}, schemaChecked: map[string]bool{}, invariantRecords: map[wire.ID][]byte{},
 		logs: map[wire.ID]storedSize{}, states: map[wire.ID]wire.Object{}, delivered: map[wire.ID]bool{},
 	}
 
@@ -51,9 +51,9 @@ func (n *Node) load(ctx context.Context, wanted func(id wire.ID, delivered bool)
 		case strings.HasPrefix(key, schemaPrefix):
 			c.schemas[key[len(schemaPrefix):]] = value
 			return nil
-		case strings.HasPrefix(key, crossingPrefix):
+		case strings.HasPrefix(key, invariantPrefix):
 			if id, ok := parseStoreKey(key); ok {
-				c.crossings[id] = value
+				c.invariantRecords[id] = value
 				return nil
 			}
 		case strings.HasPrefix(key, deliveredPrefix):
@@ -124,7 +124,7 @@ func (c *storeContents) addDelta(b build, id wire.ID, delta []byte, wanted bool)
 func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVariable, err error) {
 	j := &n.journal
 	j.store = n.config.Store
-	j.crossings = map[wire.ID][]byte{}
+	j.invariantRecords = map[wire.ID][]byte{}
 
 	if n.config.Dir != "" {
 		j.store, err = store.Open(ctx, n.config.Dir)
@@ -146,7 +146,7 @@ func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVar
 	}
 
 	j.storedSizes = c.logs
-	j.crossings = c.crossings
+	j.invariantRecords = c.invariantRecords
 	j.delivered = c.delivered
 
 	if !c.hasHeader {
@@ -321,9 +321,9 @@ func (n *Node) Prune(ctx context.Context) error {
 				delete(j.dirty, id)
 			}
 
-			for id := range j.crossings {
+			for id := range j.invariantRecords {
 				if p := n.kinds[id.Kind()].Process(); p == nil || !interest.Has(wire.NewID(p.Of, id.Key())) {
-					j.setCrossing(id, nil)
+					j.setInvariantRecord(id, nil)
 				}
 			}
 

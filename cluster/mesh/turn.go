@@ -10,21 +10,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file implements the engine through which a process uses its node during one run. A worker of the scheduler calls turn.run,
-// without Node.mu. Each read first records a dependency, so that the scheduler runs the job again when that variable changes. A
-// turn also loads and saves the record of an invariant, and caches the values that the runs of a process share.
+// This file implements the engine through which a process uses its node during one run. A worker of the scheduler calls
+// runEngine.run, without Node.mu. Each read first records a dependency, so that the scheduler runs the job again when that
+// variable changes. A runEngine also loads and saves the record of an invariant, and caches the values that the runs of a process
+// share.
 
-// turn is the engine of one run of a process: it records what the run reads. It is a wire.Fenced and a wire.Sharer.
+// runEngine is the engine of one run of a process: it records what the run reads. It is a wire.Fenced and a wire.Sharer.
 //
 // It is not a wire.Recorder. Many nodes run a process concurrently, and any of them may leave, so a record of this node's earlier
 // writes would not tell which elements a set's Assign has to remove. Only the set itself can.
-type turn struct {
+type runEngine struct {
 	engine
 	job   *job
 	ended bool // guarded by Node.mu
 }
 
-func (t *turn) run() (err error) {
+func (t *runEngine) run() (err error) {
 	ctx := t.n.lifetime
 	kind := t.job.process.kind
 	if !kind.Stays {
@@ -45,12 +46,12 @@ func (t *turn) run() (err error) {
 	return kind.Run(ctx, t, t.job.key)
 }
 
-func (t *turn) unsupportedError(action string) error {
+func (t *runEngine) unsupportedError(action string) error {
 	return fmt.Errorf("process %s %s: %w", t.job.process.name, action, wire.ErrUnsupported)
 }
 
 // locked calls f under mu, unless the run has ended.
-func (t *turn) locked(f func(s *scheduler)) error {
+func (t *runEngine) locked(f func(s *scheduler)) error {
 	return t.n.locked(func() error {
 		if t.ended {
 			return t.unsupportedError("uses its Turn after the run has ended")
@@ -61,7 +62,7 @@ func (t *turn) locked(f func(s *scheduler)) error {
 }
 
 // Read implements wire.Engine. The dependency is recorded before the read, so that no change is missed.
-func (t *turn) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+func (t *runEngine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	if wire.ConsistencyOf(ctx).Tail != nil {
 		return t.unsupportedError("waits for variable " + id.String())
 	}
@@ -73,7 +74,7 @@ func (t *turn) Read(ctx context.Context, id wire.ID, use func(wire.Object)) erro
 }
 
 // Mutate implements wire.Engine.
-func (t *turn) Mutate(ctx context.Context, id wire.ID, op []byte) error {
+func (t *runEngine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	if err := t.locked(func(*scheduler) {}); err != nil {
 		return err
 	}
@@ -81,7 +82,7 @@ func (t *turn) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 }
 
 // Keys implements wire.Engine.
-func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
+func (t *runEngine) Keys(ctx context.Context, family string) ([]string, error) {
 	if err := t.locked(func(s *scheduler) { s.addDependency(t.job, kindDependency(family)) }); err != nil {
 		return nil, err
 	}
@@ -89,7 +90,7 @@ func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
 }
 
 // Follow implements wire.Engine.
-func (t *turn) Follow(ctx context.Context, view string) (wire.Followed, error) {
+func (t *runEngine) Follow(ctx context.Context, view string) (wire.Followed, error) {
 	err := t.locked(func(s *scheduler) {
 		for _, kind := range s.sourcesOf(view) {
 			s.addDependency(t.job, kindDependency(kind))
@@ -109,20 +110,20 @@ func (s *scheduler) sourcesOf(view string) []string {
 	return s.sources[view]
 }
 
-func (t *turn) id() wire.ID { return wire.NewID(t.job.process.name, t.job.key) }
+func (t *runEngine) id() wire.ID { return wire.NewID(t.job.process.name, t.job.key) }
 
-// Load implements wire.Fenced, by which an invariant remembers its crossings for one key. On silos that record is shared and
-// fenced. Here each node has its own record, in its store.
-func (t *turn) Load(context.Context) (record []byte, err error) {
-	err = t.locked(func(*scheduler) { record = t.n.journal.crossings[t.id()] })
+// Load implements wire.Fenced, by which an invariant remembers its threshold crossings for one key. On silos that record is
+// shared and fenced. Here each node has its own record, in its store.
+func (t *runEngine) Load(context.Context) (record []byte, err error) {
+	err = t.locked(func(*scheduler) { record = t.n.journal.invariantRecords[t.id()] })
 	return record, err
 }
 
 // Save implements wire.Fenced.
-func (t *turn) Save(ctx context.Context, record []byte) error {
+func (t *runEngine) Save(ctx context.Context, record []byte) error {
 	var stored *commit
 	err := t.locked(func(*scheduler) {
-		t.n.journal.setCrossing(t.id(), record)
+		t.n.journal.setInvariantRecord(t.id(), record)
 		stored = t.n.journal.nextCommit()
 	})
 	if err != nil {
@@ -133,14 +134,14 @@ func (t *turn) Save(ctx context.Context, record []byte) error {
 }
 
 // Finish implements wire.Fenced.
-func (t *turn) Finish(ctx context.Context, record []byte) error { return t.Save(ctx, record) }
+func (t *runEngine) Finish(ctx context.Context, record []byte) error { return t.Save(ctx, record) }
 
 // Caller implements wire.Fenced. It returns the engine for an invariant's action, whose reads record no dependency.
-func (t *turn) Caller() wire.Engine { return t.engine }
+func (t *runEngine) Caller() wire.Engine { return t.engine }
 
-// CrossingSuffix makes the ID of a crossing unique. Each node numbers the crossings of a threshold by itself, so one number
-// may stand for different crossings.
-func (t *turn) CrossingSuffix() string { return "@" + t.n.incarnationID }
+// CrossingSuffix makes the ID of a threshold crossing unique. Each node numbers the crossings of a threshold by itself, so one
+// number may stand for different crossings.
+func (t *runEngine) CrossingSuffix() string { return "@" + t.n.incarnationID }
 
 // sharedValue is a value that the runs of a process share.
 type sharedValue struct {
@@ -164,14 +165,14 @@ func (s *scheduler) outdated(v *sharedValue) bool {
 // that uses the value then depends on the kinds that it was computed from. An outdated value is computed again only when it is as
 // old as the process's Round (its minimum interval between runs). A job that gets an outdated value is run again at that time. A
 // failed computation is not kept.
-func (t *turn) Shared(ctx context.Context, name string, compute func(context.Context, wire.Engine) (any, error)) (value any, err error) {
+func (t *runEngine) Shared(ctx context.Context, name string, compute func(context.Context, wire.Engine) (any, error)) (value any, err error) {
 	p := t.job.process
 	var v *sharedValue
 	err = t.locked(func(s *scheduler) {
 		v = p.shared[name]
 		if v == nil || s.outdated(v) && s.now >= v.createdAt+p.kind.Round {
 			v = &sharedValue{createdAt: s.now, versions: map[string]uint64{}}
-			v.value = sync.OnceValues(func() (any, error) { return compute(ctx, sharedTurn{t.engine, v}) })
+			v.value = sync.OnceValues(func() (any, error) { return compute(ctx, sharedValueEngine{t.engine, v}) })
 			p.shared[name] = v
 		}
 	})
@@ -199,20 +200,20 @@ func (t *turn) Shared(ctx context.Context, name string, compute func(context.Con
 	return value, err
 }
 
-// sharedTurn is the engine of the function that computes a shared value. It allows only views, and records the versions of their
+// sharedValueEngine is the engine of the function that computes a shared value. It allows only views, and records the versions of their
 // sources.
-type sharedTurn struct {
+type sharedValueEngine struct {
 	engine
 	target *sharedValue
 }
 
 var errViewsOnly = fmt.Errorf("%w: a shared value may depend on views alone", wire.ErrUnsupported)
 
-func (sharedTurn) Read(context.Context, wire.ID, func(wire.Object)) error { return errViewsOnly }
-func (sharedTurn) Mutate(context.Context, wire.ID, []byte) error          { return errViewsOnly }
-func (sharedTurn) Keys(context.Context, string) ([]string, error)         { return nil, errViewsOnly }
+func (sharedValueEngine) Read(context.Context, wire.ID, func(wire.Object)) error { return errViewsOnly }
+func (sharedValueEngine) Mutate(context.Context, wire.ID, []byte) error          { return errViewsOnly }
+func (sharedValueEngine) Keys(context.Context, string) ([]string, error)         { return nil, errViewsOnly }
 
-func (t sharedTurn) Follow(ctx context.Context, view string) (wire.Followed, error) {
+func (t sharedValueEngine) Follow(ctx context.Context, view string) (wire.Followed, error) {
 	s := &t.n.scheduler
 	t.n.mu.Lock()
 	for _, kind := range s.sourcesOf(view) {

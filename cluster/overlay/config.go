@@ -56,7 +56,7 @@ type Config struct {
 	// Active is the number of neighbours in HyParView and in groups. A broadcast takes about
 	// log(nodes)/log(Active-1) + 3 hops, and each neighbour costs heartbeats and announcements. Default 6, at least 2.
 	Active int
-	// Passive is the number of spare nodes that replace neighbours. Default 30.
+	// Passive is the number of backup nodes that can replace neighbours. Default 30.
 	Passive int
 
 	// Heartbeat is the interval between heartbeats on a link. Joins, shuffles and reports are paced by it too. It must be longer

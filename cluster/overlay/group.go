@@ -98,20 +98,20 @@ func (m *Machine) dropIfUnused(g *group) {
 
 	g.leave()
 	m.groups = slices.DeleteFunc(m.groups, func(other *group) bool { return other == g })
-	m.formerGroups.keep(g)
+	m.leftGroups.keep(g)
 }
 
-// formerGroups remembers which broadcasts had arrived in the groups that the node has left recently. A node that subscribes again
+// leftGroups remembers which broadcasts had arrived in the groups that the node has left recently. A node that subscribes again
 // fetches those broadcasts for its neighbours, but does not deliver them twice.
-type formerGroups []formerGroup
+type leftGroups []leftGroup
 
-type formerGroup struct {
+type leftGroup struct {
 	id    Group
 	seen  map[Sender]numberSet
 	until time.Duration
 }
 
-func (f *formerGroups) keep(g *group) {
+func (f *leftGroups) keep(g *group) {
 	if len(g.streams) == 0 {
 		return
 	}
@@ -121,15 +121,15 @@ func (f *formerGroups) keep(g *group) {
 		seen[sender] = s.seen
 	}
 
-	*f = append((*f)[max(0, len(*f)+1-MaxGroups):], formerGroup{g.id, seen, g.m.now + streamRetainFactor*g.m.cfg.Retain})
+	*f = append((*f)[max(0, len(*f)+1-MaxGroups):], leftGroup{g.id, seen, g.m.now + streamRetainFactor*g.m.cfg.Retain})
 }
 
-func (f formerGroups) has(id Group, sender Sender, number uint64) bool {
-	return slices.ContainsFunc(f, func(g formerGroup) bool { return g.id == id && g.seen[sender].has(number) })
+func (f leftGroups) has(id Group, sender Sender, number uint64) bool {
+	return slices.ContainsFunc(f, func(g leftGroup) bool { return g.id == id && g.seen[sender].has(number) })
 }
 
-func (f *formerGroups) expire(now time.Duration) {
-	*f = slices.DeleteFunc(*f, func(g formerGroup) bool { return g.until < now })
+func (f *leftGroups) expire(now time.Duration) {
+	*f = slices.DeleteFunc(*f, func(g leftGroup) bool { return g.until < now })
 }
 
 const (

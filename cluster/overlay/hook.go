@@ -55,7 +55,7 @@ type delayedMessage struct {
 
 type faults struct {
 	hooks        []namedHook
-	cut          []machine.NodeID // the nodes of the partition, sorted
+	partitioned  []machine.NodeID // the nodes of the partition, sorted
 	delayed      []delayedMessage // sorted by time
 	delayedBytes int
 }
@@ -72,15 +72,15 @@ func (f *faults) setHook(name string, h Hook) {
 	}
 }
 
-func (f *faults) isCut(id machine.NodeID) bool {
-	_, found := slices.BinarySearch(f.cut, id)
+func (f *faults) isPartitioned(id machine.NodeID) bool {
+	_, found := slices.BinarySearch(f.partitioned, id)
 	return found
 }
 
 // filter applies the partition and the hooks to a message of the given incarnation, and returns how many copies pass now.
 func (m *Machine) filter(d Direction, peer Peer, incarnation machine.Incarnation, msg *Message) (copies int) {
 	f := &m.faults
-	if f.isCut(peer.ID) {
+	if f.isPartitioned(peer.ID) {
 		return 0
 	}
 
@@ -129,7 +129,7 @@ func (m *Machine) releaseDelayed() {
 
 		incarnation, messages, err := Decode(bytes.Clone(h.packet))
 		switch {
-		case err != nil || f.isCut(h.peer.ID):
+		case err != nil || f.isPartitioned(h.peer.ID):
 		case h.direction == Outgoing:
 			m.enqueue(h.peer, &messages[0])
 		default:

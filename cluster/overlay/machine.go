@@ -25,16 +25,16 @@ type Machine struct {
 	incarnation machine.Incarnation
 	rand        *rand.Rand
 
-	base         *group           // the group Everybody
-	groups       []*group         // base first
-	lastNumbers  map[Group]uint64 // the number of this node's last broadcast in each group; kept after unsubscribing
-	formerGroups formerGroups
-	contacts     []Peer
-	left         bool
-	monitors     []Peer   // the monitors that this node reports to
-	monitor      *monitor // nil unless this node is a monitor
-	faults       faults
-	stats        Stats
+	base        *group           // the group Everybody
+	groups      []*group         // base first
+	lastNumbers map[Group]uint64 // the number of this node's last broadcast in each group; kept after unsubscribing
+	leftGroups  leftGroups
+	contacts    []Peer
+	left        bool
+	monitors    []Peer   // the monitors that this node reports to
+	monitor     *monitor // nil unless this node is a monitor
+	faults      faults
+	stats       Stats
 
 	started  bool
 	beats    int           // heartbeats so far
@@ -134,7 +134,7 @@ func (m *Machine) handleInput(in Input) error {
 	case SetHook:
 		m.faults.setHook(in.Name, in.Hook)
 	case Partition:
-		m.faults.cut = slices.Sorted(slices.Values(in.Nodes))
+		m.faults.partitioned = slices.Sorted(slices.Values(in.Nodes))
 	case ReportTo:
 		return m.remember(&m.monitors, in.Monitor, "monitors")
 	}
@@ -243,7 +243,7 @@ func (m *Machine) beat() {
 	}
 
 	m.beats++
-	m.formerGroups.expire(m.now)
+	m.leftGroups.expire(m.now)
 	m.nextBeat = m.now + m.cfg.Heartbeat
 
 	for _, g := range slices.Clone(m.groups) {

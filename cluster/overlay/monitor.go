@@ -119,7 +119,7 @@ func (o *monitor) round() {
 
 // alert raises and ends alerts, and returns the problems that have persisted. A problem is the same from round to round even if
 // its Size changes. The first loop removes the current problems from rounds, so those that remain there have ended.
-func (o *monitor) alert(problems []Problem) (lasting []Problem) {
+func (o *monitor) alert(problems []Problem) (persistent []Problem) {
 	key := func(p Problem) Problem {
 		p.Size = 0
 		return p
@@ -144,7 +144,7 @@ func (o *monitor) alert(problems []Problem) (lasting []Problem) {
 		}
 
 		if open[i].rounds >= alertRounds {
-			lasting = append(lasting, p)
+			persistent = append(persistent, p)
 		}
 	}
 
@@ -155,7 +155,7 @@ func (o *monitor) alert(problems []Problem) (lasting []Problem) {
 	}
 
 	o.open = open
-	return lasting
+	return persistent
 }
 
 // fresh reports whether a node has reported since about the last round. It is also true of an unknown node, such as the zero

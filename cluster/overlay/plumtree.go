@@ -204,7 +204,7 @@ func (g *group) disseminate(e entry) {
 	g.log.add(e, m.cfg.RetainBytes)
 	if e.kind == KindAdvert {
 		m.onAdvert(e.payload, m.now-e.sentAt)
-	} else if g.subscribed && !m.formerGroups.has(g.id, s.Sender, e.number) {
+	} else if g.subscribed && !m.leftGroups.has(g.id, s.Sender, e.number) {
 		m.stats.Delivered++
 		m.emit(Delivered{g.id, s.Sender, e.number, int(e.hops), e.payload})
 	}

@@ -5,13 +5,13 @@ import "time"
 // Backlog is the work that one silo has to deliver, excluding the ticks that are only in the ledger.
 type Backlog struct {
 	Reminders, Calls int           // counts of entries in memory; Calls are calls of durable methods
-	Sleeping         int           // the calls that are only in the ledger, as last counted: see count.go
+	Sleeping         int           // the unloaded calls, which are only in the ledger, as last counted: see count.go
 	Overdue          time.Duration // how late the oldest tick or call is that has not succeeded
 }
 
 // Backlog returns the figures for the silo's metrics. It looks at each entry in memory, under the service's lock.
 func (s *Service) Backlog() (b Backlog) {
-	b.Sleeping = int(s.sleepingCalls.calls.Load())
+	b.Sleeping = int(s.unloadedCalls.calls.Load())
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -18,9 +18,9 @@ import (
 )
 
 // This file makes one attempt to deliver a tick or a durable call, on a goroutine that startDueAttempts has started. The steps of
-// call are: deliver calls the method, classify turns its error into a verdict, and giveUp stores a dead letter if no attempts are
-// left. Then settle updates the entry under s.mu, and schedules its next attempt or tick. A finished durable call or single tick
-// is then removed from the ledger (sweep.go).
+// call are: deliver calls the method, classify turns its error into an outcome, and giveUp stores a dead letter if no attempts
+// are left. Then settle updates the entry under s.mu, and schedules its next attempt or tick. A finished durable call or single
+// tick is then removed from the ledger (sweep.go).
 
 const (
 	// minBackoff and maxBackoff bound the delay after a call that no grain has accepted. maxBackoff is also the timeout of
@@ -34,16 +34,16 @@ const (
 	unlimitedAttempts = math.MaxInt32
 )
 
-// verdict is the outcome of an attempt, which determines what happens next.
-type verdict uint8
+// outcome classifies the result of an attempt, which determines what happens next.
+type outcome uint8
 
 const (
-	delivered        verdict = iota // the method has succeeded, or the tick is no longer wanted
+	delivered        outcome = iota // the method has succeeded, or the tick is no longer wanted
 	notReached                      // the method was not reached, or a silo has failed; does not count as an attempt
 	activationFailed                // the grain of a tick has failed to activate
 	interrupted                     // the method failed because a grain that it called lost its silo; does not count as an attempt
 	retryLater                      // the attempt has failed, and another follows
-	givenUp                         // the work has become a dead letter
+	deadLettered                    // the work has become a dead letter
 	skipped                         // the last attempt has failed, and the next tick counts this one as missed
 )
 
@@ -57,19 +57,19 @@ func (s *Service) call(e *entry, tick wire.Tick) {
 	startView := s.Views.Current()
 	err := s.deliver(e, tick)
 	v := s.classify(e, tick, err)
-	if (v == retryLater || v == givenUp) && s.isOutage(e, err, startView) {
+	if (v == retryLater || v == deadLettered) && s.isOutage(e, err, startView) {
 		v = interrupted
 	}
 
-	if v == givenUp {
+	if v == deadLettered {
 		v, err = s.giveUp(e, tick, err)
 	} else if v == delivered {
 		s.dropObsoleteLetter(e, tick)
 	}
 
 	s.log(e, tick, v, err)
-	_, single := e.plan.(once)
-	isFinished := v == delivered || v == givenUp
+	_, single := e.plan.(oneShotPlan)
+	isFinished := v == delivered || v == deadLettered
 	mustSweep := single && isFinished && !e.IsAlwaysActive() && s.finished.add(e.grain, e.Reminder)
 	release() // after finished.add, so that Service.Settle removes the work from the ledger before its slot moves
 
@@ -190,9 +190,9 @@ func (s *Service) maxAttemptsOf(e *entry) int64 {
 	return int64(cmp.Or(e.Schedule.Tries, declared, 1))
 }
 
-// classify returns the verdict for the result of an attempt. e.maxAttempts is the limit, and tick.Try counts the failures before
+// classify returns the outcome for the result of an attempt. e.maxAttempts is the limit, and tick.Try counts the failures before
 // this attempt. Only a failure of the method uses up an attempt, and for a durable call also a failure to activate the grain.
-func (s *Service) classify(e *entry, tick wire.Tick, err error) verdict {
+func (s *Service) classify(e *entry, tick wire.Tick, err error) outcome {
 	call, _ := err.(*wire.CallError)
 	_, invalid := errors.AsType[*wire.Invalid](err)
 	switch {
@@ -205,10 +205,10 @@ func (s *Service) classify(e *entry, tick wire.Tick, err error) verdict {
 		if e.activationFailures+1 < defaultAttempts || e.maxAttempts >= unlimitedAttempts {
 			return activationFailed
 		}
-		return givenUp
+		return deadLettered
 		// This call itself is too large, rather than a call that the method has made (PassedOn), or the stream rejects the event.
 	case call != nil && !call.PassedOn && errors.Is(err, wire.ErrTooLarge), s.isEvent(e) && (invalid || errors.Is(err, wire.ErrTooLarge)):
-		return givenUp // a retry would fail in the same way
+		return deadLettered // a retry would fail in the same way
 	case wire.Untaken(err):
 		return notReached
 	}
@@ -217,13 +217,13 @@ func (s *Service) classify(e *entry, tick wire.Tick, err error) verdict {
 		return retryLater
 	}
 
-	return givenUp
+	return deadLettered
 }
 
 // giveUp stores the work as a dead letter. If that fails, the work is retried, and the error contains both the cause and that
 // failure. However, a recurring reminder skips its tick if the limit of dead letters is reached, so that its later ticks
 // continue.
-func (s *Service) giveUp(e *entry, tick wire.Tick, cause error) (verdict, error) {
+func (s *Service) giveUp(e *entry, tick wire.Tick, cause error) (outcome, error) {
 	s.mu.Lock()
 	_, isLoaded := e.slot.entries[e]
 	s.mu.Unlock()
@@ -245,10 +245,10 @@ func (s *Service) giveUp(e *entry, tick wire.Tick, cause error) (verdict, error)
 	}
 
 	err := s.GiveUp(s.lifetime, letter)
-	_, single := e.plan.(once)
+	_, single := e.plan.(oneShotPlan)
 	switch {
 	case err == nil:
-		return givenUp, cause
+		return deadLettered, cause
 	case !single && errors.Is(err, wire.ErrNoRoom):
 		return skipped, errors.Join(cause, err)
 	}
@@ -332,14 +332,14 @@ func (s *Service) describe(e *entry) string {
 }
 
 // log logs a failed attempt: the last one, and before it the 1st, 2nd, 4th, 8th and so on.
-func (s *Service) log(e *entry, tick wire.Tick, v verdict, err error) {
+func (s *Service) log(e *entry, tick wire.Tick, v outcome, err error) {
 	if v == delivered {
 		return
 	}
 
 	attrs := []any{slog.String("grain", e.receiver().String()), slog.String("method", e.Name), slog.Int64("tries", tick.Try+1), slog.Any("error", err)}
 	switch {
-	case v == givenUp:
+	case v == deadLettered:
 		s.Logger.Warn(s.describe(e)+" failed, and its work is a dead letter now: see siloctl dead-letters", attrs...)
 	case v == skipped, v == retryLater && tick.Try&(tick.Try+1) == 0:
 		s.Logger.Warn(s.describe(e)+" failed", attrs...)
@@ -353,8 +353,8 @@ func (s *Service) log(e *entry, tick wire.Tick, v verdict, err error) {
 
 // settle records the result of an attempt in the entry and its slot, and queues the entry for its next attempt or tick. s.mu is
 // held.
-func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
-	_, single := e.plan.(once)
+func (s *Service) settle(e *entry, tick wire.Tick, v outcome, err error) {
+	_, single := e.plan.(oneShotPlan)
 	s.setBusy(e, false)
 
 	// The progress changes, unless this is a single tick that has succeeded and has no exception there.
@@ -372,7 +372,7 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 	if v != delivered && v != notReached && e.successor == nil { // A successor counts the failure itself.
 		e.queue.failures++
 	}
-	if !single && (v == delivered || v == givenUp || v == skipped) {
+	if !single && (v == delivered || v == deadLettered || v == skipped) {
 		e.slot.recordDelivery(e, tick)
 	}
 

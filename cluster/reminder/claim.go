@@ -28,7 +28,7 @@ type claim struct {
 	writerKnownUpTo time.Time `pb:"5"`
 }
 
-// wholeList is an order that sorts after all marks.
+// wholeList is an order that sorts after all rows.
 const wholeList = math.MaxInt64
 
 func (c claim) compare(order int64, key string) int {
@@ -77,7 +77,7 @@ func (p *progress) covered(e *entry) time.Time {
 	}
 
 	for _, c := range p.claims {
-		if c.method == e.Method && c.compare(e.mark.Order, e.grain.Key()) > 0 && isKnownAt(c.writerKnownUpTo, e) {
+		if c.method == e.Method && c.compare(e.row.Order, e.grain.Key()) > 0 && isKnownAt(c.writerKnownUpTo, e) {
 			deliveredUpTo = later(deliveredUpTo, c.upTo)
 		}
 	}

@@ -21,8 +21,8 @@ import (
 // The delay after a count is countInterval, or countIntervalFactor times the duration of the count if that is longer.
 const countInterval, countIntervalFactor = 10 * time.Second, 20
 
-// sleepingCalls is the state of the counting goroutine, and its last result.
-type sleepingCalls struct {
+// unloadedCalls is the state of the counting goroutine, and its last result.
+type unloadedCalls struct {
 	running atomic.Bool
 	calls   atomic.Int64
 }
@@ -35,22 +35,22 @@ func (s *Service) startCounting() {
 		wanted = wanted || c.paused && hasCalls(c.Lists[0])
 	}
 
-	if !wanted || !s.sleepingCalls.running.CompareAndSwap(false, true) {
+	if !wanted || !s.unloadedCalls.running.CompareAndSwap(false, true) {
 		return
 	}
 
 	s.horizon.postponed = false
 	s.running.Go(func() {
-		defer s.sleepingCalls.running.Store(false)
+		defer s.unloadedCalls.running.Store(false)
 
 		for {
 			start := time.Now()
-			n, err := s.countSleeping()
+			n, err := s.countUnloaded()
 			if err != nil {
-				n = max(n, s.sleepingCalls.calls.Load())
+				n = max(n, s.unloadedCalls.calls.Load())
 			}
 
-			s.sleepingCalls.calls.Store(n)
+			s.unloadedCalls.calls.Store(n)
 			delay := min(max(countInterval, countIntervalFactor*time.Since(start)), maxRetryDelay)
 			if !backoff.Sleep(s.lifetime, delay) || n == 0 && err == nil {
 				return
@@ -59,8 +59,8 @@ func (s *Service) startCounting() {
 	})
 }
 
-// countSleeping counts in all ledgers that have reminders. If one fails, it returns the sum of the others with the error.
-func (s *Service) countSleeping() (sum int64, errs error) {
+// countUnloaded counts in all ledgers that have reminders. If one fails, it returns the sum of the others with the error.
+func (s *Service) countUnloaded() (sum int64, errs error) {
 	for _, ledger := range s.ledgersWithReminders() {
 		n, err := s.countIn(ledger)
 		sum = sum + n
@@ -101,7 +101,7 @@ func (s *Service) countIn(ledger int) (n int64, _ error) {
 						break
 					}
 
-					n += s.sleepingAt(wire.NewID(kind, listed.Key), l.List, listed)
+					n += s.unloadedAt(wire.NewID(kind, listed.Key), l.List, listed)
 					q.After(listed)
 				}
 
@@ -131,8 +131,8 @@ func (s *Service) listIn(ledger int, q commit.ListQuery) (commit.ListPage, error
 	return commit.DecodeListPage(reply.List)
 }
 
-// sleepingAt returns how many calls of a mark this silo has to make, and does not have in memory.
-func (s *Service) sleepingAt(grain wire.ID, list string, listed commit.Listed) int64 {
+// unloadedAt returns how many calls of a row this silo has to make, and does not have in memory.
+func (s *Service) unloadedAt(grain wire.ID, list string, listed commit.Listed) int64 {
 	if _, isLocal := s.Holds(grain); !isLocal {
 		return 0
 	}
@@ -142,8 +142,8 @@ func (s *Service) sleepingAt(grain wire.ID, list string, listed commit.Listed) i
 	defer s.mu.Unlock()
 
 	for _, e := range s.byOwner[grain] {
-		// a call that was postponed in memory keeps its old mark
-		if e.mark.List == list && (e.mark.Order == listed.Order || secondOf(e.Reminder) == listed.Order) {
+		// a call that was postponed in memory keeps its old row
+		if e.row.List == list && (e.row.Order == listed.Order || secondOf(e.Reminder) == listed.Order) {
 			n--
 		}
 	}

@@ -21,19 +21,20 @@
 //   - The owner of a durable call is the grain that stores it (wire.Background.Keeper). The receiver may be another grain.
 //   - The holder of a grain is the silo that serves its slot. Config.Holds returns the slot's fencing token, which grows with
 //     each new holder.
-//   - An entry is a reminder or a durable call in memory. Work is sleeping while it is only in the ledger.
+//   - An entry is a reminder or a durable call in memory. Other work is unloaded: it is only in the ledger. Most lists are loaded
+//     lazily, when their work is nearly due.
 //   - A grain's record is its stored list of reminders and durable calls. The host is the silo's grain host (grains/host).
 //   - A grant (view.Grant) is this silo's right to serve a slot, with its fencing token. A view is one numbered membership.
 //   - A position is an index in a ledger's log, or, in a claim, a place in a list. To catch up is to wait until this silo has
 //     seen all commits so far.
 //   - A letter is a dead letter. To give up on work is to store it as a dead letter.
 //   - A change notification names a grain whose stored reminders have changed. The loop then reloads them.
-//   - A list is an ordered index in the ledger, and a mark (commit.Mark) is a grain's row in it. The mark's order is the sort
-//     key, and its brief is a short summary that can be read without the grain's record. A cursor reads one list up to the
-//     horizon, which is one minute ahead.
+//   - A list is an ordered index in the ledger, with rows (commit.Mark) for grains. A row's Order is the sort key, and its Brief
+//     is a short summary that can be read without the grain's record. A cursor reads one list up to the horizon, which is one
+//     minute ahead.
 //   - The progress of a slot is the record of which ticks were delivered. Its claims and exceptions are explained under Rounds.
 //   - A sweep removes finished work from the ledger.
-//   - A plan computes the times of a reminder's ticks (plan.go). The plan of a single tick or a durable call has the type once.
+//   - A plan computes the times of a reminder's ticks (plan.go). A single tick or a durable call has a oneShotPlan.
 //   - The capacity of a list is the memory that it may fill: maxFetched entries. A durable call is stuck while it waits for a
 //     retry, or for a busy grain.
 //   - The source is where the service reads records and lists: this silo's replica of ledger 0 or, if view.Ledgers.Whole is set,
@@ -156,7 +157,7 @@
 //
 // Further calls that fail or wait are postponed, the youngest first, so that they do not delay other calls. Each goes back to the
 // ledger for as long as it has waited so far, from five seconds to five minutes, and keeps its count of attempts. That costs a
-// write for each grain that stores such calls. A postponed call keeps sleeping even if its receiver becomes free.
+// write for each grain that stores such calls. A postponed call stays unloaded even if its receiver becomes free.
 //
 // # Metrics
 //

@@ -12,10 +12,10 @@ import (
 )
 
 // This file decides which single ticks and durable calls are in memory. It runs on the service's loop. A single tick stays in the
-// ledger ("sleeps") until it is nearly due. A cursor reads each of the ledger's lists up to the horizon, a minute ahead. Work
-// that is written to the part of a list that its cursor has already read is within the horizon, and is loaded on its change
-// notification. The progress of a slot does not cover single ticks, so none counts as delivered while it sleeps. A durable call
-// is treated like a tick that is due: it sleeps while its list has no capacity in memory. round.go reads the lists of recurring
+// ledger until it is nearly due. A cursor reads each of the ledger's lists up to the horizon, a minute ahead. Work that is
+// written to the part of a list that its cursor has already read is within the horizon, and is loaded on its change notification.
+// The progress of a slot does not cover single ticks, so none counts as delivered while it is unloaded. A durable call is treated
+// like a tick that is due: it stays unloaded while its list has no capacity in memory. round.go reads the lists of recurring
 // reminders.
 
 const (
@@ -31,7 +31,7 @@ var maxFetched = 2 * maxCalls
 // horizon tracks how far ahead work is loaded. Only the service's loop uses it. Its integer times are Unix seconds.
 type horizon struct {
 	at        int64                 // never goes back, even if the clock does
-	first     int64                 // no sleeping tick is due before this, except in the list of a paused cursor
+	first     int64                 // no unloaded tick is due before this, except in the list of a paused cursor
 	cursors   map[[2]string]*cursor // by kind and list
 	knownUpTo time.Time             // the loop has processed the notifications of all commits before this time
 	advanced  bool                  // knownUpTo or a round has advanced, and completeSlots has not updated the slots yet
@@ -43,7 +43,7 @@ type horizon struct {
 type cursor struct {
 	commit.ListQuery
 	paused bool   // waiting for capacity in memory
-	round  *round // set for a list of recurring reminders, if they may sleep
+	round  *round // set for a list of recurring reminders, if it is loaded lazily
 
 	// Service.mu guards these. A load is the sum of entry.weight over some entries.
 	waiting   int // the load of the fetched entries that have not had their first attempt
@@ -59,7 +59,7 @@ func (s *Service) cursorOf(kind, list string) *cursor {
 	if c == nil {
 		c = &cursor{stuck: map[*entry]struct{}{}}
 		c.ListQuery = commit.ListQuery{Kind: kind, State: wire.ReminderState, Lists: []string{list}, Order: math.MinInt64, Size: pageSize}
-		if strings.HasPrefix(list, roundList) && s.maySleep(kind, list) {
+		if strings.HasPrefix(list, roundList) && s.loadsLazily(kind, list) {
 			c.round = &round{method: sampleOf(kind, list).Method, done: time.Now().Unix()}
 			s.horizon.advanced = true
 		}
@@ -79,7 +79,7 @@ func (h *horizon) limit(list string) int64 {
 	return h.at
 }
 
-// isPastLimit reports whether a mark is after the limit of its list. If so, it lowers h.first, so that the mark is fetched in time.
+// isPastLimit reports whether a row is after the limit of its list. If so, it lowers h.first, so that the row is fetched in time.
 // The loop fetches lookahead/2 before h.first (untilFetch). For a call, h.first is later by that much, so the call is fetched
 // when it is due.
 func (h *horizon) isPastLimit(list string, order int64) bool {
@@ -92,13 +92,13 @@ func (h *horizon) isPastLimit(list string, order int64) bool {
 	return order > limit
 }
 
-// sleeps reports whether a single tick, a delayed call or a postponed call is left in the ledger.
-func (s *Service) sleeps(grain wire.ID, r wire.Reminder) bool {
+// staysUnloaded reports whether a single tick, a delayed call or a postponed call is left in the ledger.
+func (s *Service) staysUnloaded(grain wire.ID, r wire.Reminder) bool {
 	if r.Schedule.At.IsZero() && r.Schedule.In == 0 {
 		return false
 	}
-	m := markOf(r)
-	return !strings.HasPrefix(m.List, roundList) && s.maySleep(grain.Kind(), m.List) && s.horizon.isPastLimit(m.List, m.Order)
+	m := rowOf(r)
+	return !strings.HasPrefix(m.List, roundList) && s.loadsLazily(grain.Kind(), m.List) && s.horizon.isPastLimit(m.List, m.Order)
 }
 
 // admits reports whether a new entry is loaded into memory now. A durable call must not overtake the calls that wait for
@@ -106,15 +106,16 @@ func (s *Service) sleeps(grain wire.ID, r wire.Reminder) bool {
 // is the cursor that found the entry, or nil. s.mu is held.
 func (s *Service) admits(e *entry, fetcher *cursor) bool {
 	c := e.list
-	// Only a durable call whose list may sleep can be refused. A call for which the slot's progress stores failed attempts is
-	// admitted, so that their count is kept. So is a call that its own cursor fetches, because advance has checked the capacity.
+	// Only a durable call whose list is loaded lazily can be refused. A call for which the slot's progress stores failed attempts
+	// is admitted, so that their count is kept. So is a call that its own cursor fetches, because advance has checked the
+	// capacity.
 	if _, hasAttempts := e.slot.tickAttempts[e.name()]; hasAttempts || !e.Post || c == nil || c == fetcher || !c.paused && c.load() < maxFetched {
 		return true
 	}
 
 	c.paused = true
-	if e.mark.Order < c.Order || e.mark.Order == c.Order && e.grain.Key() < c.Key {
-		c.Order, c.Key = e.mark.Order, e.grain.Key()
+	if e.row.Order < c.Order || e.row.Order == c.Order && e.grain.Key() < c.Key {
+		c.Order, c.Key = e.row.Order, e.grain.Key()
 	}
 
 	return false
@@ -218,20 +219,20 @@ func (s *Service) rewind() {
 	}
 }
 
-// fetch continues to read the lists whose work may sleep or, if sleeping is false, the other lists. It skips the lists that are
+// fetch continues to read the lists that are loaded lazily or, if lazy is false, the other lists. It skips the lists that are
 // read in rounds.
-func (s *Service) fetch(sleeping bool) {
+func (s *Service) fetch(lazy bool) {
 	for kind := range s.Kinds {
 		for _, l := range s.listsOf(kind) {
-			if c := s.cursorOf(kind, l.List); c.round == nil && s.maySleep(kind, l.List) == sleeping {
-				s.advance(c, sleeping)
+			if c := s.cursorOf(kind, l.List); c.round == nil && s.loadsLazily(kind, l.List) == lazy {
+				s.advance(c, lazy)
 			}
 		}
 	}
 }
 
-// fetchSleeping fetches the ticks that the horizon has reached.
-func (s *Service) fetchSleeping() {
+// fetchLazy fetches the ticks that the horizon has reached.
+func (s *Service) fetchLazy() {
 	s.horizon.first = math.MaxInt64
 	for _, c := range s.horizon.cursors {
 		c.paused = c.paused && c.round != nil // advance pauses it again if need be; its list may be gone
@@ -239,22 +240,22 @@ func (s *Service) fetchSleeping() {
 	s.fetch(true)
 }
 
-// advance continues to read a list: up to the horizon if its work may sleep, and otherwise to its end.
-func (s *Service) advance(c *cursor, sleeping bool) {
+// advance continues to read a list: up to the horizon if it is loaded lazily, and otherwise to its end.
+func (s *Service) advance(c *cursor, lazy bool) {
 	for more := true; more; {
-		c.paused = sleeping && s.loadOf(c) >= maxFetched
+		c.paused = lazy && s.loadOf(c) >= maxFetched
 		if c.paused {
 			return
 		}
 
 		page, _ := s.source.list(c.ListQuery) // a failed read loses no tick: see source
 		for _, listed := range page.States {
-			if sleeping && s.horizon.isPastLimit(c.Lists[0], listed.Order) {
+			if lazy && s.horizon.isPastLimit(c.Lists[0], listed.Order) {
 				page.More = false
 				break
 			}
 
-			c.paused = sleeping && s.loadOf(c) >= maxFetched
+			c.paused = lazy && s.loadOf(c) >= maxFetched
 			if c.paused { // one grain may add 1,024 calls
 				return
 			}
@@ -272,9 +273,9 @@ func (s *Service) advance(c *cursor, sleeping bool) {
 	c.Order, c.Key = s.horizon.limit(c.Lists[0])+1, "" // otherwise the next read would scan all deleted rows again
 }
 
-// hasEntry reports whether all the work of a grain's mark is in memory. Change notifications then keep it current.
+// hasEntry reports whether all the work of a grain's row is in memory. Change notifications then keep it current.
 func (s *Service) hasEntry(grain wire.ID, list string, order int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.byOwner[grain], func(e *entry) bool { return e.mark.Order == order && e.mark.List == list && !e.partlyLoaded })
+	return slices.ContainsFunc(s.byOwner[grain], func(e *entry) bool { return e.row.Order == order && e.row.List == list && !e.partlyLoaded })
 }

@@ -16,16 +16,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Checkpoints have these marks. If they change, raise the version of the lister.
+// Checkpoints have these rows. If they change, raise the version of the lister.
 func TestTheMarksOfReminders(t *testing.T) {
 	t.Parallel()
 
 	set := time.Unix(1000, 5)
-	brief := func(r wire.Reminder) string { return string(wire.ReminderCodec.Append(nil, wire.Reminders{r})) }
+	summary := func(r wire.Reminder) string { return string(wire.ReminderCodec.Append(nil, wire.Reminders{r})) }
 	require.Equal(t, []commit.Mark{
 		{List: "awake"}, {List: "c5 ", Order: 1000, Brief: "2"}, {List: "c5 Mail", Order: 2000},
-		{List: "r3", Order: 3600<<31 | 1000, Brief: brief(wire.Reminder{Set: set, Schedule: wire.Schedule{Period: time.Hour}})},
-		{List: "r4", Order: -8662748206494560097, Brief: brief(wire.Reminder{Schedule: wire.Schedule{Cron: "@daily"}})},
+		{List: "r3", Order: 3600<<31 | 1000, Brief: summary(wire.Reminder{Set: set, Schedule: wire.Schedule{Period: time.Hour}})},
+		{List: "r4", Order: -8662748206494560097, Brief: summary(wire.Reminder{Schedule: wire.Schedule{Cron: "@daily"}})},
 		{List: "t1", Order: 1060}, {List: "t2", Order: 1000},
 	}, Marks(wire.ReminderCodec.Append(nil, wire.Reminders{
 		{Method: 1, Set: set, Schedule: wire.Schedule{In: time.Minute}}, {Method: 2, Schedule: wire.Schedule{At: set}},
@@ -38,7 +38,7 @@ func TestTheMarksOfReminders(t *testing.T) {
 	require.Equal(t, []commit.Mark{{List: "c5 ", Order: 1000}, {List: "d5 ", Order: 1000}},
 		Marks(wire.ReminderCodec.Append(nil, wire.Reminders{delayed, {Method: 5, Name: "Pay", Set: set, Post: true}})))
 
-	unconfirmed := brief(wire.Reminder{Args: []byte{1}, Schedule: wire.Schedule{Cron: "@daily"}})
+	unconfirmed := summary(wire.Reminder{Args: []byte{1}, Schedule: wire.Schedule{Cron: "@daily"}})
 	require.Equal(t, unconfirmed, Marks([]byte(unconfirmed))[0].Brief)
 	require.Equal(t, []commit.Mark{{List: "awake"}}, Marks([]byte{0xff}))
 }

@@ -14,11 +14,11 @@ import (
 )
 
 // The ledger keeps ordered lists of the grains that have reminders, so that a silo finds due work without reading each record.
-// Each replica calls Marks with each record of reminders that it writes, and lists the grain under the marks that it returns.
+// Each replica calls Marks with each record of reminders that it writes, and lists the grain under the rows that it returns.
 // horizon.go and round.go read the lists. Checkpoints contain these lists, so a change requires a new version of the
 // commit.Lister.
 
-// unreadableList is the list of grains whose reminders cannot be read. Its work never sleeps.
+// unreadableList is the list of grains whose reminders cannot be read. Its work is loaded at once.
 const unreadableList = "awake"
 
 // The name of each other list begins with one of these, and the number of a method.
@@ -26,7 +26,7 @@ const (
 	tickList  = "t" // single ticks, by the second in which they are due
 	callList  = "c" // durable calls, likewise. A space and the receiver's kind follow, which is empty for the grain itself
 	delayList = "d" // delayed calls, likewise. The space follows too
-	roundList = "r" // recurring reminders: see orderOf. The brief holds the schedule and the unconfirmed flag
+	roundList = "r" // recurring reminders: see orderOf. The summary (Brief) holds the schedule and the unconfirmed flag
 )
 
 // hasCalls reports whether a list has durable calls, delayed or not.
@@ -35,10 +35,10 @@ func hasCalls(list string) bool {
 }
 
 // Marks returns the rows that a grain's encoded reminders have in the ledger's lists. Durable calls with the same method, kind of
-// receiver and second share one row, whose brief holds their count.
-func Marks(record []byte) (marks []commit.Mark) {
+// receiver and second share one row, whose summary holds their count.
+func Marks(record []byte) (rows []commit.Mark) {
 	var previous wire.Reminder
-	var previousMark commit.Mark
+	var previousRow commit.Mark
 	calls := map[commit.Mark]int{}
 	err := wire.EachField(record, func(f wire.Field) error {
 		if f.Number != 1 {
@@ -47,19 +47,19 @@ func Marks(record []byte) (marks []commit.Mark) {
 
 		_, encoded := f.Raw()
 
-		// A durable call is only counted. If it resembles the previous call, it reuses that call's mark.
-		if r, err := decodeMarkFields(encoded, previous.To); err != nil || r.Post {
+		// A durable call is only counted. If it resembles the previous call, it reuses that call's row.
+		if r, err := decodeRowFields(encoded, previous.To); err != nil || r.Post {
 			if !previous.Post || r.Method != previous.Method || r.To != previous.To || r.Name != previous.Name || secondOf(r) != secondOf(previous) {
-				previous, previousMark = r, markOf(r)
+				previous, previousRow = r, rowOf(r)
 			}
-			calls[previousMark]++
+			calls[previousRow]++
 			return err
 		}
 
 		// A reminder needs its whole schedule, so it is decoded as a record with one reminder.
 		reminders, err := wire.ReminderCodec.Decode(wire.AppendBytes(nil, 1, encoded))
 		for _, r := range reminders {
-			marks = append(marks, markOf(r))
+			rows = append(rows, rowOf(r))
 		}
 
 		return err
@@ -72,22 +72,22 @@ func Marks(record []byte) (marks []commit.Mark) {
 		if n > 1 {
 			m.Brief = strconv.Itoa(n)
 		}
-		marks = append(marks, m)
+		rows = append(rows, m)
 	}
 
-	slices.SortFunc(marks, commit.Mark.Compare)
-	return slices.CompactFunc(marks, func(a, b commit.Mark) bool { return a.List == b.List && a.Order == b.Order })
+	slices.SortFunc(rows, commit.Mark.Compare)
+	return slices.CompactFunc(rows, func(a, b commit.Mark) bool { return a.List == b.List && a.Order == b.Order })
 }
 
-// callsOf returns how many durable calls a mark represents.
-func callsOf(brief string) int {
-	n, _ := strconv.Atoi(brief) // the brief is empty for a single call
+// callsOf returns how many durable calls a row represents.
+func callsOf(summary string) int {
+	n, _ := strconv.Atoi(summary) // the summary is empty for a single call
 	return max(n, 1)
 }
 
-// decodeMarkFields decodes only the fields that the mark of a durable call needs. Each replica does that for up to 1,024 calls in
+// decodeRowFields decodes only the fields that the row of a durable call needs. Each replica does that for up to 1,024 calls in
 // each write. So it allocates nothing if the receiver has the same kind as likelyReceiver.
-func decodeMarkFields(encoded []byte, likelyReceiver wire.ID) (r wire.Reminder, err error) {
+func decodeRowFields(encoded []byte, likelyReceiver wire.ID) (r wire.Reminder, err error) {
 	var f wire.Field
 	for off := 0; off < len(encoded) && err == nil; {
 		off, err = f.Read(encoded, off)
@@ -123,8 +123,8 @@ func decodeMarkFields(encoded []byte, likelyReceiver wire.ID) (r wire.Reminder, 
 // secondOf returns when a durable call is due.
 func secondOf(r wire.Reminder) int64 { return later(r.Set, r.Schedule.At).Unix() }
 
-// markOf returns the row of one reminder or durable call.
-func markOf(r wire.Reminder) commit.Mark {
+// rowOf returns the row of one reminder or durable call.
+func rowOf(r wire.Reminder) commit.Mark {
 	method := strconv.FormatUint(uint64(r.Method), 10)
 	schedule := r.Schedule
 	if r.IsDelayed() {
@@ -142,12 +142,12 @@ func markOf(r wire.Reminder) commit.Mark {
 		}
 	}
 
-	if at, single := p.(once); single {
+	if at, single := p.(oneShotPlan); single {
 		return commit.Mark{List: tickList + method, Order: at.second()}
 	}
 
-	brief := wire.ReminderCodec.Append(nil, wire.Reminders{{Set: r.Set, Args: r.Args, Schedule: wire.Schedule{Cron: schedule.Cron, Period: schedule.Period}}})
-	return commit.Mark{List: roundList + method, Order: orderOf(p, schedule.Cron), Brief: string(brief)}
+	summary := wire.ReminderCodec.Append(nil, wire.Reminders{{Set: r.Set, Args: r.Args, Schedule: wire.Schedule{Cron: schedule.Cron, Period: schedule.Period}}})
+	return commit.Mark{List: roundList + method, Order: orderOf(p, schedule.Cron), Brief: string(summary)}
 }
 
 // phaseBits is how many low bits of an order hold the phase. The period is above them: see orderOf.
@@ -180,10 +180,10 @@ func sampleOf(kind, list string) *entry {
 	return &entry{grain: wire.NewID(kind, ""), Reminder: wire.Reminder{Method: uint32(method), Post: post, To: wire.NewID(receiverKind, "")}}
 }
 
-// maySleep reports whether the work of a list is left in the ledger until it is nearly due. Work for a method that this build
+// loadsLazily reports whether the work of a list is left in the ledger until it is nearly due. Work for a method that this build
 // lacks is loaded at once, so that administrators are warned in time. So are the events of transactions, which wait for each
 // other.
-func (s *Service) maySleep(kind, list string) bool {
+func (s *Service) loadsLazily(kind, list string) bool {
 	e := sampleOf(kind, list)
 	return list != unreadableList && s.declares(e) && !s.isEvent(e)
 }

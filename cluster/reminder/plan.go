@@ -35,12 +35,12 @@ func (s periodicPlan) next(t time.Time) time.Time {
 	return s.from.Add((t.Sub(s.from)/s.period + 1) * s.period)
 }
 
-// once is due at one time.
-type once time.Time
+// oneShotPlan is due at one time.
+type oneShotPlan time.Time
 
-func (o once) second() int64 { return time.Time(o).Unix() }
+func (o oneShotPlan) second() int64 { return time.Time(o).Unix() }
 
-func (o once) next(t time.Time) time.Time {
+func (o oneShotPlan) next(t time.Time) time.Time {
 	if t.Before(time.Time(o)) {
 		return time.Time(o)
 	}
@@ -88,9 +88,9 @@ func planOf(s wire.Schedule, setAt time.Time) (plan, error) {
 	case s.In < 0:
 		return nil, invalid(fmt.Sprintf("In(%v)", s.In), "it must be positive", "grains.In(time.Hour)")
 	case s.In > 0:
-		return once(setAt.Add(s.In)), nil
+		return oneShotPlan(setAt.Add(s.In)), nil
 	case s.Cron == "":
-		return once(s.At), nil
+		return oneShotPlan(s.At), nil
 	}
 
 	parsed, err := cron.Parse(s.Cron)
@@ -164,11 +164,11 @@ func CheckIn(t *view.Table, s wire.Schedule) error {
 
 // storedPlan returns the plan of a reminder that is stored in the ledger. A schedule that Check now rejects keeps ticking.
 func (s *Service) storedPlan(e *entry) plan {
-	if strings.HasPrefix(e.mark.List, delayList) {
-		return once(later(e.Set, e.Schedule.At))
+	if strings.HasPrefix(e.row.List, delayList) {
+		return oneShotPlan(later(e.Set, e.Schedule.At))
 	}
 	if e.Post {
-		return once(e.Set)
+		return oneShotPlan(e.Set)
 	}
 
 	p, err := planOf(e.Schedule, e.Set)

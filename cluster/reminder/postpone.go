@@ -18,7 +18,7 @@ import (
 // both fields, and ignore them.
 
 const (
-	// postponeStep is the shortest delay. Times are multiples of it, so that the calls of a grain share their marks.
+	// postponeStep is the shortest delay. Times are multiples of it, so that the calls of a grain share their rows.
 	postponeStep = 5 * time.Second
 	// maxPostponeWrites is how many records are written at a time.
 	maxPostponeWrites = 256

@@ -137,7 +137,7 @@ func TestASlotThatHasJustComeBackIsNotComplete(t *testing.T) {
 
 func TestATickThatOutlastsTheLossOfItsLedgerIsNotRepeated(t *testing.T) {
 	// The tick succeeds after one loss, and is given up after two.
-	for losses, result := range map[int]verdict{1: delivered, 2: givenUp} {
+	for losses, result := range map[int]outcome{1: delivered, 2: deadLettered} {
 		synctest.Test(t, func(t *testing.T) {
 			s := unstarted(1, wire.Schedule{Period: time.Second})
 			s.syncEntries()

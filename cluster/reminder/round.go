@@ -13,7 +13,7 @@ import (
 // loop. Only the first tick of such a reminder writes its record, so its list cannot be ordered by due time. A cursor scans the
 // list in rounds instead. Each round fetches the ticks of a span of time, and skips the crontabs and phases that have none. A
 // phase is the second within its period at which a reminder ticks (see orderOf). The first round after a membership change cannot
-// skip: it compares each mark with the progress of its slot.
+// skip: it compares each row with the progress of its slot.
 
 // maxPagesPerPass is how many pages a cursor reads before the service turns to other work.
 const maxPagesPerPass = 128
@@ -22,8 +22,8 @@ const maxPagesPerPass = 128
 type round struct {
 	method uint32
 	done   int64 // all ticks before it were fetched; 0 in the first round
-	until  int64 // the end of this round's span: ticks before it were fetched for the marks that the cursor has passed; 0 between rounds
-	first  int64 // between rounds, no sleeping tick is due before this
+	until  int64 // the end of this round's span: ticks before it were fetched for the rows that the cursor has passed; 0 between rounds
+	first  int64 // between rounds, no unloaded tick is due before this
 	failed bool  // the last read of a page failed
 
 	// A round reads its list twice. First it counts the ticks, and shortens its span if they do not fit into memory. Otherwise
@@ -67,7 +67,7 @@ func (s *Service) advanceRound(c *cursor) {
 
 		s.horizon.advanced = true
 		if r.until == 0 {
-			// No tick sleeps before r.first, so that time needs no round.
+			// No unloaded tick is due before r.first, so that time needs no round.
 			r.done = max(r.done, min(r.first, now+lookahead))
 			if r.done > now+lookahead/2 {
 				return
@@ -140,15 +140,15 @@ func (s *Service) walk(c *cursor, page []commit.Listed, now int64) {
 	}
 }
 
-// earliestTick returns a second, at or after r.done, before which the mark has no tick. If jump is greater than the mark's order,
-// the same holds for all following marks whose order is less than jump.
+// earliestTick returns a second, at or after r.done, before which the row has no tick. If jump is greater than the row's order,
+// the same holds for all following rows whose order is less than jump.
 func (r *round) earliestTick(listed commit.Listed) (due, jump int64) {
 	if r.done == 0 {
 		return 0, listed.Order
 	}
 
-	// The marks of one period are in the order of their phases, and start is the phase that ticks at r.done. So ticks get
-	// later from the period's first mark up to start, and again from start to the period's end.
+	// The rows of one period are in the order of their phases, and start is the phase that ticks at r.done. So ticks get later
+	// from the period's first row up to start, and again from start to the period's end.
 	if period := listed.Order >> phaseBits; period > 0 {
 		start := period<<phaseBits | modulo(r.done, period)
 		due = r.done + modulo(listed.Order-start, period)
@@ -161,7 +161,7 @@ func (r *round) earliestTick(listed commit.Listed) (due, jump int64) {
 
 	p, _ := r.planOf(listed)
 
-	// All marks with this order have the same crontab.
+	// All rows with this order have the same crontab.
 	if _, shared := p.(crontabPlan); shared {
 		listed.Order++
 	}
@@ -169,9 +169,9 @@ func (r *round) earliestTick(listed commit.Listed) (due, jump int64) {
 	return secondAfter(p, justBefore(r.done)), listed.Order
 }
 
-// planOf returns the plan of a mark, and the fields of the reminder that the mark's brief holds.
+// planOf returns the plan of a row, and the fields of the reminder that the row's summary holds.
 func (r *round) planOf(listed commit.Listed) (plan, wire.Reminder) {
-	all, _ := wire.ReminderCodec.Decode([]byte(listed.Brief)) // markOf has encoded it
+	all, _ := wire.ReminderCodec.Decode([]byte(listed.Brief)) // rowOf has encoded it
 	schedule := all[0].Schedule
 	setAt := all[0].Set
 	if _, shared := r.plan.(crontabPlan); !shared || schedule.Cron != r.crontab {
@@ -199,14 +199,14 @@ func (s *Service) needsFetch(c *cursor, id wire.ID, listed commit.Listed) bool {
 	// In the first round, the slot's progress determines up to when the ticks were delivered. e has only the fields needed for
 	// that.
 	s.awaitProgress(grant)
-	p, brief := r.planOf(listed)
+	p, summary := r.planOf(listed)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	e := entry{Reminder: wire.Reminder{Method: r.method, Set: brief.Set}, grain: id, mark: commit.Mark{Order: listed.Order}}
-	e.unconfirmed = isUnconfirmed(brief)
+	e := entry{Reminder: wire.Reminder{Method: r.method, Set: summary.Set}, grain: id, row: commit.Mark{Order: listed.Order}}
+	e.unconfirmed = isUnconfirmed(summary)
 	deliveredUpTo := e.Set
-	if sl := s.slotOf(id, grant); !sl.newcomers.isNew(&e) {
+	if sl := s.slotOf(id, grant); !sl.recentReminders.isNew(&e) {
 		deliveredUpTo = sl.covered(&e)
 	}
 
@@ -226,7 +226,7 @@ func (r *round) count(due, now int64) bool {
 }
 
 // coverage returns, as claims, the times up to which the cursor has fetched ticks: one for the whole list, and during a round one
-// for the marks that the cursor has passed.
+// for the rows that the cursor has passed.
 func (c *cursor) coverage() []claim {
 	r := c.round
 	all := []claim{{method: r.method, order: wholeList}}

@@ -219,7 +219,7 @@ func TestABlockThatCommitsLateLosesNoTick(t *testing.T) {
 
 			s.source = unstarted(1, when).source // as if it were cleared
 			s.refresh(late, nil)
-			require.Len(t, s.slots[slotKey{kind: "Till"}].newcomers.ticked, 1)
+			require.Len(t, s.slots[slotKey{kind: "Till"}].recentReminders.ticked, 1)
 		})
 	}
 }

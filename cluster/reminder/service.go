@@ -82,7 +82,7 @@ type Service struct {
 	view          uint64 // the membership in which the loop last began to read all lists
 	horizon       horizon
 	takeover      takeover
-	sleepingCalls sleepingCalls
+	unloadedCalls unloadedCalls
 	warnings      warnings
 	finished      finished
 	alwaysActive  alwaysActive
@@ -169,8 +169,8 @@ type entry struct {
 	heapIndex         int    // its index in the queue, or -1
 	successor         *entry // takes the result of the attempt, if this entry was dropped meanwhile: see successor.go
 
-	mark               commit.Mark // without its brief
-	list               *cursor     // the cursor of its list; nil if it never sleeps
+	row                commit.Mark // without its Brief
+	list               *cursor     // the cursor of its list; nil unless the list is loaded lazily
 	fetched            bool        // it counts against the capacity of its list until its first attempt
 	partlyLoaded       bool        // other calls of its grain and list wait in the ledger for capacity
 	unconfirmed        bool        // as last read from the source
@@ -324,10 +324,10 @@ func (s *Service) syncEntries() {
 
 	s.refreshAll(changed)
 	if all {
-		s.fetch(false) // the lists whose work never sleeps
+		s.fetch(false) // the lists that are not loaded lazily
 	}
 	if all || s.untilFetch() <= 0 {
-		s.fetchSleeping()
+		s.fetchLazy()
 	}
 
 	for _, c := range s.horizon.cursors {
@@ -364,7 +364,7 @@ func (s *Service) addStale(dest map[wire.ID]struct{}, restored bool) {
 // recursInFrozenSlot reports whether a reminder recurs, and its slot is frozen, so that nothing records its ticks. refresh replaces such
 // an entry. s.mu is held.
 func (e *entry) recursInFrozenSlot() bool {
-	_, single := e.plan.(once)
+	_, single := e.plan.(oneShotPlan)
 	return !single && e.slot.frozen != nil
 }
 
@@ -429,10 +429,10 @@ func (s *Service) completeSlots() {
 	s.horizon.advanced = false
 }
 
-// refresh makes the entries of a grain match the ledger, leaving out work that sleeps. An entry stays if it is still stored, and
-// its slot has the same token. The other entries are dropped, and a slot that was lost is frozen first, while it still has them.
-// Then each stored reminder without an entry gets one, if its list has capacity. fetcher is the cursor that found the grain, or
-// nil.
+// refresh makes the entries of a grain match the ledger, leaving out work that stays unloaded. An entry stays if it is still
+// stored, and its slot has the same token. The other entries are dropped, and a slot that was lost is frozen first, while it
+// still has them. Then each stored reminder without an entry gets one, if its list has capacity. fetcher is the cursor that found
+// the grain, or nil.
 func (s *Service) refresh(id wire.ID, fetcher *cursor) {
 	var stored wire.Reminders
 	var err error
@@ -444,7 +444,7 @@ func (s *Service) refresh(id wire.ID, fetcher *cursor) {
 		}
 
 		stored, err = wire.ReminderCodec.Decode(value)
-		stored = slices.DeleteFunc(stored, func(r wire.Reminder) bool { return err == nil && s.sleeps(id, r) })
+		stored = slices.DeleteFunc(stored, func(r wire.Reminder) bool { return err == nil && s.staysUnloaded(id, r) })
 	}
 
 	if len(stored) > 0 {
@@ -482,7 +482,7 @@ func (s *Service) refresh(id wire.ID, fetcher *cursor) {
 	}
 
 	if sl := s.slots[slotKey{grant.Kind, grant.Slot}]; sl != nil && ok && err == nil {
-		sl.newcomers.keepOnly(id, stored)
+		sl.recentReminders.keepOnly(id, stored)
 	}
 
 	full := map[*cursor]bool{}
@@ -491,12 +491,12 @@ func (s *Service) refresh(id wire.ID, fetcher *cursor) {
 			continue
 		}
 
-		e := &entry{Reminder: r, grain: id, slot: s.slotOf(id, grant), mark: markOf(r), heapIndex: -1, unconfirmed: isUnconfirmed(r)}
+		e := &entry{Reminder: r, grain: id, slot: s.slotOf(id, grant), row: rowOf(r), heapIndex: -1, unconfirmed: isUnconfirmed(r)}
 		e.Name, _ = r.SplitName() // logs, metrics and dead letters use the method's name
-		e.mark.Brief = ""
+		e.row.Brief = ""
 
-		if err == nil && s.maySleep(id.Kind(), e.mark.List) {
-			e.list = s.cursorOf(id.Kind(), e.mark.List)
+		if err == nil && s.loadsLazily(id.Kind(), e.row.List) {
+			e.list = s.cursorOf(id.Kind(), e.row.List)
 		}
 
 		if s.admits(e, fetcher) {
@@ -525,8 +525,8 @@ func (s *Service) setEntries(id wire.ID, entries []*entry) {
 }
 
 // adopt finds the next tick of a new entry, and queues the entry. Ticks were delivered up to the entry's exception in the
-// progress of its slot, if it has one. Otherwise, if it is a newcomer (newcomers.go), no tick was delivered. For any other entry,
-// the ticks that the progress covers were delivered. s.mu is held.
+// progress of its slot, if it has one. Otherwise, if it was set recently and has never ticked (newcomers.go), no tick was
+// delivered. For any other entry, the ticks that the progress covers were delivered. s.mu is held.
 func (s *Service) adopt(e *entry) *entry {
 	e.plan, e.queue, e.maxAttempts = s.storedPlan(e), s.queueOf(e), s.maxAttemptsOf(e)
 	e.slot.entries[e] = struct{}{}
@@ -534,7 +534,7 @@ func (s *Service) adopt(e *entry) *entry {
 	e.deliveredUpTo = e.Set
 	e.failedAttempts = attempts.count
 
-	if !e.slot.newcomers.isNew(e) {
+	if !e.slot.recentReminders.isNew(e) {
 		claimed := e.slot.baseProgress(time.Now())
 		e.deliveredUpTo = later(e.slot.covered(e), claimed.covered(e))
 	}
@@ -548,7 +548,7 @@ func (s *Service) adopt(e *entry) *entry {
 		e.mayHaveException = true
 	}
 
-	dueAt, single := e.plan.(once)
+	dueAt, single := e.plan.(oneShotPlan)
 	if single { // it stays stored until it is delivered
 		e.due = time.Time(dueAt)
 	} else if !attempts.due.IsZero() { // a retry is for the same ticks
@@ -592,7 +592,7 @@ func (s *Service) drop(e *entry) {
 	delete(s.awaitingTick, e)
 	delete(s.toConfirm, e)
 	s.alwaysActive.remove(e)
-	e.slot.newcomers.remember(e)
+	e.slot.recentReminders.remember(e)
 	e.releaseCapacity()
 	e.slot.dirty = e.slot.dirty || e.mayHaveException
 	e.clearFailure()
@@ -623,7 +623,7 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 	s.partial = append(s.partial, sl)
 	if previous != nil && previous.token == g.Token { // the slot did not move after all
 		sl.progress, sl.version, sl.knownUpTo, sl.dirty = *previous.frozen, previous.version, previous.knownUpTo, true
-		sl.newcomers = previous.newcomers
+		sl.recentReminders = previous.recentReminders
 		s.slots[key] = sl
 		return sl
 	}
@@ -641,7 +641,7 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 		sl.knownUpTo = later(sl.knownUpTo, c.writerKnownUpTo)
 	}
 
-	sl.newcomers = &newcomers{since: sl.knownUpTo}
+	sl.recentReminders = &recentReminders{since: sl.knownUpTo}
 	s.slots[key] = sl
 	return sl
 }

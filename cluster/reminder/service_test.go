@@ -112,7 +112,7 @@ func TestPausesAreBoundedWhereTriesAreNot(t *testing.T) {
 // holding returns a service that has one tick with one try, and holds its slot while *held.
 func holding(held *bool) (*Service, *entry) {
 	s := &Service{lifetime: context.Background(), Config: Config{Holds: func(wire.ID) (view.Grant, bool) { return view.Grant{}, *held }}}
-	e := &entry{grain: wire.NewID("shop.Till", "a"), plan: once{}, maxAttempts: 1, queue: &queue{failing: map[*entry]failure{}}}
+	e := &entry{grain: wire.NewID("shop.Till", "a"), plan: oneShotPlan{}, maxAttempts: 1, queue: &queue{failing: map[*entry]failure{}}}
 	e.slot = &slot{entries: map[*entry]struct{}{e: {}}}
 	return s, e
 }
@@ -120,7 +120,7 @@ func holding(held *bool) (*Service, *entry) {
 func TestAnErrorDuringAMoveIsNoTry(t *testing.T) {
 	held := true
 	s, e := holding(&held)
-	require.Equal(t, givenUp, s.classify(e, wire.Tick{}, errors.New("no worker")))
+	require.Equal(t, deadLettered, s.classify(e, wire.Tick{}, errors.New("no worker")))
 
 	held = false
 	require.Equal(t, notReached, s.classify(e, wire.Tick{}, errors.New("no worker")))
@@ -130,7 +130,7 @@ func TestAnErrorDuringAMoveIsNoTry(t *testing.T) {
 func TestAnOutageUsesUpNoActivations(t *testing.T) {
 	held := true
 	s, e := holding(&held)
-	try := func(detail string) verdict {
+	try := func(detail string) outcome {
 		err := &wire.CallError{Cause: wire.ErrNotExecuted, Detail: detail}
 		v := s.classify(e, wire.Tick{}, err)
 		s.settle(e, wire.Tick{}, v, err)
@@ -146,7 +146,7 @@ func TestAnOutageUsesUpNoActivations(t *testing.T) {
 		require.Equal(t, activationFailed, try("activating it"))
 	}
 
-	require.Equal(t, givenUp, try("activating it"))
+	require.Equal(t, deadLettered, try("activating it"))
 }
 
 func TestTheLaneOfABusyGrainIsNarrowForAWhile(t *testing.T) {
@@ -156,7 +156,10 @@ func TestTheLaneOfABusyGrainIsNarrowForAWhile(t *testing.T) {
 		s := &Service{Config: Config{Kinds: map[string]wire.Kind{"Till": kind}}}
 		q := &queue{grainQueues: map[wire.ID]*grainQueue{}}
 		call := func() *entry {
-			return &entry{grain: wire.NewID("Till", "a"), Reminder: wire.Reminder{Method: 1, Name: "Work", Post: true}, plan: once{}, slot: &slot{}, queue: q}
+			return &entry{
+				grain: wire.NewID("Till", "a"), Reminder: wire.Reminder{Method: 1, Name: "Work", Post: true},
+				plan: oneShotPlan{}, slot: &slot{}, queue: q,
+			}
 		}
 		enters := func(e *entry) bool { return q.enter(e, s.limitPerGrain(e)) }
 
@@ -179,7 +182,7 @@ func TestAnHeirJoinsTheOthersWhenTheEarlierTickHasEnded(t *testing.T) {
 	kind := wire.NewKind("Till", wire.KindOptions{}, func(*wire.Grain) *till { return &till{} })
 	s := &Service{Config: Config{Kinds: map[string]wire.Kind{"Till": kind}}, queues: map[queueKey]*queue{}, ticks: map[grainMethod]int{}}
 	reminder := func() *entry {
-		e := &entry{grain: wire.NewID("Till", "a"), Reminder: wire.Reminder{Method: 1, Name: "Close"}, plan: once{}}
+		e := &entry{grain: wire.NewID("Till", "a"), Reminder: wire.Reminder{Method: 1, Name: "Close"}, plan: oneShotPlan{}}
 		e.queue = s.queueOf(e)
 		return e
 	}

@@ -70,9 +70,9 @@ func TestTicksSleepOutsideOfMemoryAndComeOnce(t *testing.T) {
 			require.Contains(t, metrics.Body.String(), "\nmartinelli_reminders 0\n")
 		}
 
-		set(1, 10*time.Minute) // before all that sleep
+		set(1, 10*time.Minute) // before all that are unloaded
 		until(time.Hour - 10*time.Second)
-		set(0, 4*time.Hour)           // it was fetched, and sleeps again
+		set(0, 4*time.Hour)           // it was fetched, and leaves memory again
 		set(2, time.Hour-time.Second) // behind the cursor
 		until(2*time.Hour - 25*time.Second)
 		c.Kill(0) // the cursors of the others have passed its ticks

@@ -30,9 +30,9 @@ type slot struct {
 	dirty    bool      // its progress has to be written
 	frozen   *progress // its progress when the silo ceased to serve it; for its next holder
 	frozenAt time.Time
-	partial  bool // the reminders with exceptions, and those that never sleep, may still be unread
+	partial  bool // the reminders with exceptions, and those that are not loaded lazily, may still be unread
 
-	newcomers *newcomers
+	recentReminders *recentReminders
 
 	// These change only while the silo serves the slot.
 	coverage  []claim   // how far the rounds of its kind have loaded ticks; nil while the slot is partial
@@ -54,7 +54,7 @@ func (sl *slot) progressToStore(now time.Time) progress {
 	maps.Copy(p.after, sl.after)
 
 	for e := range sl.entries {
-		_, single := e.plan.(once)
+		_, single := e.plan.(oneShotPlan)
 		if single && (e.failedAttempts == 0 || len(p.tickAttempts) >= maxStoredAttemptCounts) {
 			continue
 		}

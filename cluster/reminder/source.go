@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// source is where a service reads reminders. It may lag, but it never goes back in time, and it reports each later change to
-// Service.reportChange. Work that a failed read has omitted never counts as delivered: either the ledger has halted, or Holds and
-// View have changed.
+// source is where a service reads reminders. It may lag, but it never returns an older state than before, and it reports each
+// later change to Service.reportChange. Work that a failed read has omitted never counts as delivered: either the ledger has
+// halted, or Holds and View have changed.
 type source interface {
 	load(ctx context.Context, grain wire.ID) (commit.Attempt, []byte, error)
 	list(q commit.ListQuery) (commit.ListPage, error)

@@ -133,7 +133,7 @@ func (s *Service) sweepOnce(grain wire.ID, ids map[uint64]uint32) error {
 	}
 
 	for id, method := range ids {
-		if !hasReminder(value, id) { // the source returned it earlier and never goes back in time, so it was removed
+		if !hasReminder(value, id) { // the source returned it earlier and never returns an older state, so it was removed
 			continue
 		}
 

@@ -12,9 +12,9 @@
 //   - A request enters a session before it is sent, and exits afterwards. A silo that shuts down waits for the requests that have
 //     entered. A repeatable request can safely be sent twice, so the silo does not wait for it.
 //   - The error of a request shows whether it has run: wire.ErrNotExecuted means that it has not, and wire.ErrUnknown that it may
-//     have. Package wire calls this the request's fate.
-//   - A refusal here is a silo's rejection of a session ([Refused]), not of a device's change. It is lasting if retrying does not
-//     help until somebody fixes the cause.
+//     have.
+//   - A refusal here is a silo's rejection of a session ([Refused]), not of a device's change. It is permanent if retrying does
+//     not help until somebody fixes the cause.
 //   - An id identifies a call or a transaction, so that its outcome can be queried. See calling.Series.
 //   - An attempt is one execution of a transaction's function.
 //   - An observer is a callback of this node that grains can call. A proxy is an observer at the silo that forwards its calls to

@@ -60,7 +60,7 @@ func (e *engine) close() {
 }
 
 // enter returns the session for a request, and the caller must call its exit. While the link is offline, enter waits for up to
-// Config.Patience, unless the silos refuse this node with a lasting refusal. Its errors are wire.ErrNotExecuted.
+// Config.Patience, unless the silos refuse this node with a permanent refusal. Its errors are wire.ErrNotExecuted.
 func (e *engine) enter(ctx context.Context) (*siloSession, error) {
 	l := e.link
 	l.mu.Lock()
@@ -78,7 +78,7 @@ func (e *engine) enter(ctx context.Context) (*siloSession, error) {
 	l.skipBackoff()
 	for {
 		// A refusal counts only if a round that began after this call has received it: the user may have logged in since.
-		sess, err := l.await(waitCtx, func(cause error) bool { return l.lastFailedRound > roundAtStart && isLasting(cause) })
+		sess, err := l.await(waitCtx, func(cause error) bool { return l.lastFailedRound > roundAtStart && isPermanent(cause) })
 		if err != nil {
 			if _, cause := l.State(); cause != nil && ctx.Err() == nil {
 				err = cause // The caller's context has not ended, so report why the link is offline.

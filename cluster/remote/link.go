@@ -110,9 +110,9 @@ func (l *Link) Await(ctx context.Context) error {
 	return err
 }
 
-// AwaitAdmission is Await, but also returns when the silos refuse this node with a lasting refusal.
+// AwaitAdmission is Await, but also returns when the silos refuse this node with a permanent refusal.
 func (l *Link) AwaitAdmission(ctx context.Context) error {
-	_, err := l.await(ctx, isLasting)
+	_, err := l.await(ctx, isPermanent)
 	return err
 }
 
@@ -168,9 +168,9 @@ func (l *Link) checkSize(size int) error {
 	return l.siloSession.checkSize(size)
 }
 
-// Retry makes the link reconnect immediately if it has failed with a lasting refusal. Call it when the cause has been fixed.
+// Retry makes the link reconnect immediately if it has failed with a permanent refusal. Call it when the cause has been fixed.
 func (l *Link) Retry() {
-	if _, cause := l.State(); isLasting(cause) {
+	if _, cause := l.State(); isPermanent(cause) {
 		l.skipBackoff()
 	}
 }
@@ -241,11 +241,11 @@ func (l *Link) maintain() {
 }
 
 // backoff returns the delay before the next round of attempts, given how long the outage has lasted. It is at most half a second
-// in the first five minutes, and grows to 15 seconds in two and a half hours. After a lasting refusal it grows sooner.
+// in the first five minutes, and grows to 15 seconds in two and a half hours. After a permanent refusal it grows sooner.
 func backoff(outage time.Duration, cause error) time.Duration {
 	const minDelay, earlyMaxDelay, maxDelay = 20 * time.Millisecond, 500 * time.Millisecond, 15 * time.Second
 	limit := max(min(minDelay+outage/2, earlyMaxDelay), outage/600)
-	if isLasting(cause) {
+	if isPermanent(cause) {
 		limit = max(limit, outage/2)
 	}
 	if overQuota, ok := errors.AsType[*wire.OverQuota](cause); ok {
@@ -256,13 +256,13 @@ func backoff(outage time.Duration, cause error) time.Duration {
 	return limit/2 + rand.N(limit/2)
 }
 
-// refusal is a *Refused, or an error of Config.Attach that reports whether it is lasting.
+// refusal is a *Refused, or an error of Config.Attach that reports whether it is permanent.
 type refusal interface {
 	error
 	Lasting() bool
 }
 
-func isLasting(err error) bool {
+func isPermanent(err error) bool {
 	refused, ok := errors.AsType[refusal](err)
 	return ok && refused.Lasting() || errors.Is(err, wire.ErrOtherCluster)
 }
@@ -286,7 +286,7 @@ func (l *Link) connectAny(next *int) (sess *siloSession, cause error) {
 			return sess, nil
 		}
 
-		if !isLasting(cause) { // Keep a lasting refusal: it is more informative than another silo being down.
+		if !isPermanent(cause) { // Keep a permanent refusal: it is more informative than another silo being down.
 			cause = err
 		}
 	}
@@ -396,8 +396,8 @@ func (l *Link) setState(sess *siloSession, cause error) {
 	l.offlineErr = cause
 
 	// Silos of another cluster make the link fail all requests (Bar). With a session, cause is nil, which ends that state.
-	barred := errors.Is(cause, wire.ErrOtherCluster) && l.Barred() == nil
-	if sess != nil || barred {
+	isOtherCluster := errors.Is(cause, wire.ErrOtherCluster) && l.Barred() == nil
+	if sess != nil || isOtherCluster {
 		l.engine.Bar(cause)
 	}
 
@@ -413,7 +413,7 @@ func (l *Link) setState(sess *siloSession, cause error) {
 		}
 	}
 
-	if log := l.config.Logger; log != nil && barred {
+	if log := l.config.Logger; log != nil && isOtherCluster {
 		log.Error("this client refuses all calls", "why", cause)
 	}
 	if hasChanged && l.config.Changed != nil {

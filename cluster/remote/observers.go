@@ -31,7 +31,7 @@ type observers struct {
 }
 
 // Observe implements wire.ObserverHost. It takes a round trip.
-func (e *engine) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
+func (e *engine) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
 	ctx, cancel := calling.Bounded(e.link.lifetime)
 	defer cancel()
 
@@ -49,7 +49,7 @@ func (e *engine) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err
 		return ref, nil, fmt.Errorf("observing: %w", err)
 	}
 
-	number := o.add(calling.NewObserver(e.link.lifetime, hear, OrDiscard(e.link.config.Logger)))
+	number := o.add(calling.NewObserver(e.link.lifetime, handler, OrDiscard(e.link.config.Logger)))
 	stop = sync.OnceFunc(func() {
 		o.remove(number)
 		go e.forget(number)

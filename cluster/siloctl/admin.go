@@ -62,7 +62,7 @@ var adminCommands = []adminCommand{
 
 // confirmations lists the destructive commands, each with the reason why it needs confirmation and the prompt, which takes the
 // command's argument.
-var confirmations = map[string]struct{ why, question string }{
+var confirmations = map[string]struct{ reason, question string }{
 	"remove":        {"cannot be undone", "Remove %s from the cluster permanently? Its directory can never come back."},
 	"remove-region": {"may lose writes", "Remove region %s? Its writes that no other region has fetched stay there."},
 	"drop-global":   {"cannot be undone", "Delete all data of %s in all regions? Its name can never be used again."},
@@ -228,7 +228,7 @@ func (p program) runAdminCommand(ctx context.Context, c adminCommand, args []str
 
 	if prompt, needsConfirmation := confirmations[c.name]; needsConfirmation && !o.yes {
 		if !p.interactive {
-			return p.reportUsageError("%s %s, and there is no terminal to ask at: give --yes", c.name, prompt.why)
+			return p.reportUsageError("%s %s, and there is no terminal to ask at: give --yes", c.name, prompt.reason)
 		}
 
 		if !p.confirm(fmt.Sprintf(prompt.question, printable(o.argument))) {

@@ -286,31 +286,31 @@ func (in *importer) reportKept(row files.Row, result cluster.PutResult, earlier 
 		return
 	}
 
-	why := "has another value than the line's tag names; --overwrite replaces it"
+	reason := "has another value than the line's tag names; --overwrite replaces it"
 	if earlier == lineDone {
-		why = "has changed since an earlier run has stored the line"
+		reason = "has changed since an earlier run has stored the line"
 	} else if in.putOptions.Overwrite || result.Tag == row.Tag {
-		why = "cannot get the line's value: no write empties a register or shrinks a GSet. Remove the line"
+		reason = "cannot get the line's value: no write empties a register or shrinks a GSet. Remove the line"
 	} else if result.Tag == cluster.Absent {
-		why = "is not stored, although the line has a tag; --create makes it"
+		reason = "is not stored, although the line has a tag; --create makes it"
 	} else if row.Tag == "" {
-		why = "already has another value, and the line has no tag; --overwrite replaces it"
+		reason = "already has another value, and the line has no tag; --overwrite replaces it"
 	}
 
 	in.summary.KeptLines = append(in.summary.KeptLines, row.Line)
-	fmt.Fprintf(in.stderr, "siloctl: line %d is kept: %s %s\n", row.Line, in.subject(row), why)
+	fmt.Fprintf(in.stderr, "siloctl: line %d is kept: %s %s\n", row.Line, in.subject(row), reason)
 }
 
 // reportInDoubt prints what may have happened to a line that was sent, but whose value was not found afterwards.
 func (in *importer) reportInDoubt(row files.Row) {
-	what := "was not stored, or has changed since"
+	explanation := "was not stored, or has changed since"
 	if state, _ := in.data.State(row.Kind, row.State); state.Is == records.IsVariable && !in.entries {
 		in.mayBePartial = true
-		what = "was not stored, was stored only in part, or has changed since. To complete it, import the line from a new file with --overwrite"
+		explanation = "was not stored, was stored only in part, or has changed since. To complete it, import the line from a new file with --overwrite"
 	}
 
 	in.summary.InDoubt = append(in.summary.InDoubt, row.Line)
-	fmt.Fprintf(in.stderr, "siloctl: line %d is in doubt: %s %s\n", row.Line, in.subject(row), what)
+	fmt.Fprintf(in.stderr, "siloctl: line %d is in doubt: %s %s\n", row.Line, in.subject(row), explanation)
 }
 
 // rows reads the file from its beginning.

@@ -16,9 +16,9 @@ type SlotLoad struct {
 func (l Load) Append(b []byte) []byte { return putLoad(append(b, formatV1), &l) }
 
 // DecodeLoad is the inverse of [Load.Append]. Errors match [ErrMalformed].
-func DecodeLoad(b []byte) (Load, error) { return decodeKnown(b, loadShape, decodeLoad) }
+func DecodeLoad(b []byte) (Load, error) { return decodeKnown(b, loadSchema, decodeLoad) }
 
-var loadShape = shape{hasFormatByte: nil, 1: {1: nil, 2: nil, 3: nil}}
+var loadSchema = schema{hasFormatByte: nil, 1: {1: nil, 2: nil, 3: nil}}
 
 func decodeLoad(b []byte) (l Load, err error) {
 	err = decodeMessage("load", b, func(b []byte) error { return takeLoad(b, &l) }, func() []byte { return l.Append(nil) })

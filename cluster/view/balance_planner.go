@@ -21,8 +21,8 @@ func (m *Member) Balances() bool { return slices.Contains(m.Versions, BalanceVer
 // MayBalance reports whether slots may be moved for load balancing now. That requires several silos, all of which are active and
 // allow it, and that no slot is moving.
 func (t *Table) MayBalance() bool {
-	prevents := func(m Member) bool { return m.Alive() && (m.State != Active || !m.Balances()) }
-	return len(t.memberNumbers) > 1 && !slices.ContainsFunc(t.Members, prevents) && t.Settled()
+	blocksBalancing := func(m Member) bool { return m.Alive() && (m.State != Active || !m.Balances()) }
+	return len(t.memberNumbers) > 1 && !slices.ContainsFunc(t.Members, blocksBalancing) && t.Settled()
 }
 
 // Planner decides which slots to move for load balancing. The leader of the log feeds it rounds, each of which has the loads of

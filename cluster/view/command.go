@@ -193,7 +193,7 @@ func EncodeCommands(commands ...Command) []byte {
 // DecodeCommands is the inverse of [EncodeCommands]. It also accepts entries from later builds, and skips their new fields. It
 // allocates in proportion to the length of b, and does not retain b. Errors match [ErrMalformed].
 func DecodeCommands(b []byte) ([]Command, error) {
-	return decodeKnown(b, commandsShape, decodeCommands)
+	return decodeKnown(b, commandsSchema, decodeCommands)
 }
 
 func decodeCommands(b []byte) ([]Command, error) {

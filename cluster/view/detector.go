@@ -137,9 +137,9 @@ func (c DetectorConfig) withDefaults() DetectorConfig {
 // returns SendProbe and Verdict.
 //
 // A neighbour that does not answer is probed indirectly through other members (SWIM; Das, Gupta, Motivala 2002). A silo that is
-// slow itself distrusts its own verdicts (Lifeguard; Dadgar, Phillips, Currey 2017). It discards measurements taken while it was
-// stalled, and any probe that no helper answered. Each such event lengthens its timeouts for all neighbours. A silo that is slow
-// too often does not vote.
+// slow itself distrusts its own suspicions (Lifeguard; Dadgar, Phillips, Currey 2017). It discards measurements taken while it
+// was stalled, and any probe that no helper answered. Each such event lengthens its timeouts for all neighbours. A silo that is
+// slow too often does not vote.
 type Detector struct {
 	cfg  DetectorConfig
 	rand *rand.Rand

@@ -20,7 +20,7 @@
 //   - [Keeper]: the membership state machine of one silo. [Table.Keepers] is unrelated: it lists the members that store
 //     variables.
 //   - [Standing]: a snapshot of what one silo may serve now.
-//   - [Gather], gathering: co-locating grains with the leader of their ledger.
+//   - [Gather]: the command that co-locates grains with the leader of their ledger.
 //   - grouping: the rule that co-locates the grains of one tenant (//grain:group).
 //   - [Electorate], [Roster]: the policies that choose the Raft voters. The Electorate covers the logs that are replicated on all
 //     silos, and a Roster covers one additional ledger.
@@ -28,7 +28,6 @@
 //     hosts a kind if it can run that kind, and such members are the kind's hosts.
 //   - voter, server: a voting replica of a Raft log, and any replica ([Server]). A [Vote] is unrelated: it is a Detector's report
 //     that a member is dead.
-//   - condemned: a member to which the leader grants no more lease renewals ([Suspect]).
 //   - ledger: a Raft log with transactional state. Ledger 0 is on all silos. Additional ledgers shard the slots ([Ledgers]).
 //   - leader zone: the zone in which the silos are configured to have the leaders of the logs ([Table.LeaderZone]).
 //   - weight: mix(seedOf(id), x), a hash of a store together with a slot, a ledger or a variable. In rendezvous hashing the store
@@ -37,7 +36,8 @@
 //   - hooks, faults: switches with which tests disable a safety check. Their On method returns false in a normal build.
 //   - staying: joining or active, as opposed to leaving or dead. The input [Stay] is unrelated: it keeps a leaving silo a member.
 //   - departed: a silo that has handed its variables over, and has been away for longer than a restart takes ([Absence]).
-//   - gone: a store that will never come back, because it was expelled or has been silent for too long.
+//   - permanently down: a store that will never come back, because it was expelled or has been silent for too long. The API calls
+//     it gone.
 //   - raised token: a fencing token that grew because two pools merged, while the slot kept its holder (pools_raised_tokens.go).
 //   - leader: the leader of the membership log, unless another log is named.
 //
@@ -58,7 +58,7 @@
 // new id when it is split or merged. Tables are immutable, and share the members, pools and rows that have not changed.
 //
 // Table.index derives the other fields: kinds maps each kind to its pool, and memberNumbers maps the number of each live member to its
-// index in Members. keeperEntries lists the members that store variables. In a zoned view, zoneKeepers groups those members by
+// index in Members. storageMembers lists the members that store variables. In a zoned view, storageByZone groups those members by
 // zone.
 //
 // # Views, leases and slots

@@ -61,9 +61,9 @@ func (f *Fence) Newest(kind string, slot int) (token uint64) {
 
 	if f.table != nil {
 		if p := f.table.kinds[kind]; p != nil {
-			// A merge of pools may have raised the row's token without a new holder. The former token then still counts,
+			// A merge of pools may have raised the row's token without a new holder. The previous token then still counts,
 			// because its turns may finish (pools_raised_tokens.go).
-			token = max(token, cmp.Or(f.raised.formerToken(kind, slot), p.rows[slot].token))
+			token = max(token, cmp.Or(f.raised.previousToken(kind, slot), p.rows[slot].token))
 		}
 	}
 

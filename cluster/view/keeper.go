@@ -77,8 +77,8 @@ type KeeperConfig struct {
 	// MaxSealed limits the number of slots that are sealed at the same time. A higher limit empties a silo in fewer rounds, but
 	// makes more grains wait for a grain that is slow to finish. Default 256.
 	MaxSealed int
-	// WindsDown makes the keeper ask for a WindDown before it seals a slot that moves. Slots that had to wait for
-	// background work are then sealed even beyond MaxSealed.
+	// WindsDown makes the Keeper ask for a WindDown before it seals a slot that moves. Slots that had to wait for background work
+	// are then sealed even beyond MaxSealed.
 	WindsDown bool
 }
 
@@ -105,12 +105,12 @@ type Keeper struct {
 	askedAt         time.Duration // when a Join, Ready, Leave or Left was last sent
 	pendingCommand  Command       // the command sent at askedAt; nil if none is outstanding
 	sealed          map[Place]*sealedSlot
-	raised          raisedTokens // the former tokens of slots whose token a merge has raised (pools_raised_tokens.go)
+	raised          raisedTokens // the previous tokens of slots whose token a merge has raised (pools_raised_tokens.go)
 	needsScan       bool         // the table may have rows to seal
-	standing        *Standing
+	published       *Standing
 
-	windingDown map[Place]uint64 // the slots that are waiting to be sealed, with their tokens (keeper_winddown.go)
-	awaitsHost  bool             // the host has not answered the last WindDown yet
+	drainingBackground map[Place]uint64 // the slots that are waiting to be sealed, with their tokens (keeper_winddown.go)
+	awaitsHost         bool             // the host has not answered the last WindDown yet
 }
 
 // sealedSlot is a slot that is sealed and not yet released.
@@ -133,14 +133,14 @@ func NewKeeper(cfg KeeperConfig) (*Keeper, error) {
 
 	cfg.Times = cfg.Times.withDefaults()
 	k := &Keeper{cfg: cfg, join: join, lease: NewLease(cfg.Times), table: NewRegistry().Table(), sealed: map[Place]*sealedSlot{}, hooks: globalHooks()}
-	k.windingDown = map[Place]uint64{}
+	k.drainingBackground = map[Place]uint64{}
 	k.publish(true)
 
 	return k, nil
 }
 
 // Standing returns what the silo may serve as of the last Step. It returns the same pointer as long as nothing has changed.
-func (k *Keeper) Standing() *Standing { return k.standing }
+func (k *Keeper) Standing() *Standing { return k.published }
 
 // Step implements machine.Machine.
 func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
@@ -222,7 +222,7 @@ func (k *Keeper) handleApplied(now time.Duration, a Applied, out []Effect) (_ []
 		out = append(out, Serving{})
 	}
 
-	out, resealed = k.updateWindingDown(old, out)
+	out, resealed = k.updateDrainingBackground(old, out)
 
 	// Forget the sealed slots that are no longer held under their token, or whose pool has another id. If one of them still has
 	// to move, it is sealed again.
@@ -244,14 +244,14 @@ func (k *Keeper) handleApplied(now time.Duration, a Applied, out []Effect) (_ []
 	return out, resealed
 }
 
-// sealRaised seals all rows of this silo whose tokens a merge of pools has raised. MaxSealed does not apply: no activation
-// may begin under the raised token while others still run under the former one. The release gives the slot back to this
-// silo, under a new token.
+// sealRaised seals all rows of this silo whose tokens a merge of pools has raised. MaxSealed does not apply: no activation may
+// begin under the raised token while others still run under the previous one. The release gives the slot back to this silo, under
+// a new token.
 func (k *Keeper) sealRaised() (rows []Row) {
 	for _, kind := range slices.Sorted(maps.Keys(k.raised)) {
 		p := k.table.kinds[kind]
-		for slot, former := range k.raised[kind] {
-			if former != 0 && p.rows[slot].holder == k.member.memberNumber && k.sealed[Place{p.id, slot}] == nil {
+		for slot, previousToken := range k.raised[kind] {
+			if previousToken != 0 && p.rows[slot].holder == k.member.memberNumber && k.sealed[Place{p.id, slot}] == nil {
 				rows = append(rows, k.sealRow(p, slot))
 			}
 		}
@@ -282,7 +282,7 @@ func (k *Keeper) sealRedirected(out []Effect) []Effect {
 func (k *Keeper) sealRow(p *pool, slot int) Row {
 	row := k.table.row(p, slot)
 	k.sealed[row.Place] = &sealedSlot{row: row, releaseAskedAt: -1}
-	delete(k.windingDown, row.Place)
+	delete(k.drainingBackground, row.Place)
 	return row
 }
 
@@ -297,7 +297,7 @@ func (k *Keeper) end(old *Table, out []Effect) []Effect {
 	k.member = Member{}
 	k.lease.End()
 	clear(k.sealed)
-	clear(k.windingDown)
+	clear(k.drainingBackground)
 
 	return out
 }
@@ -338,7 +338,7 @@ func (k *Keeper) beginMoves(out []Effect) (_ []Effect, sealed bool) {
 			if r.holder != k.member.memberNumber || r.target == r.holder || r.target == 0 && k.member.State != Leaving {
 				continue
 			}
-			if place := (Place{p.id, slot}); k.sealed[place] != nil || k.windingDown[place] != 0 {
+			if place := (Place{p.id, slot}); k.sealed[place] != nil || k.drainingBackground[place] != 0 {
 				continue
 			}
 
@@ -426,10 +426,10 @@ func (k *Keeper) requestReleases(now time.Duration, out []Effect) []Effect {
 	return out
 }
 
-// publish creates a new Standing if the previous one is out of date. resealed reports whether k.sealed or k.windingDown has
+// publish creates a new Standing if the previous one is out of date. resealed reports whether k.sealed or k.drainingBackground has
 // changed. If neither has, the new Standing shares the maps of the old one.
 func (k *Keeper) publish(resealed bool) {
-	s := k.standing
+	s := k.published
 	if s != nil && !resealed && s.table == k.table && s.until == k.lease.until &&
 		s.newestKnownView == k.newestKnownView && s.memberNumber == k.member.memberNumber {
 		return
@@ -446,14 +446,14 @@ func (k *Keeper) publish(resealed bool) {
 	}
 	if s != nil && !resealed {
 		next.sealed = s.sealed
-		next.windingDown = s.windingDown
+		next.drainingBackground = s.drainingBackground
 	} else {
-		next.windingDown = maps.Clone(k.windingDown)
+		next.drainingBackground = maps.Clone(k.drainingBackground)
 		next.sealed = make(map[Place]uint64, len(k.sealed))
 		for place, slot := range k.sealed {
 			next.sealed[place] = slot.row.Token
 		}
 	}
 
-	k.standing = next
+	k.published = next
 }

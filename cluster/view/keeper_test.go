@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// keeping is one silo's keeper beside a log that the test writes.
+// keeping is one silo's Keeper beside a log that the test writes.
 type keeping struct {
 	*log
 	k   *Keeper
@@ -231,8 +231,8 @@ func (k *keeping) asksReleases() (all []Command) {
 	return all
 }
 
-// A run that was removed serves nothing from the moment when it hears of it, whatever its lease says, and
-// a keeper whose run has ended does nothing any more.
+// A run that was removed serves nothing from the moment when it hears of it, whatever its lease says, and a Keeper whose
+// incarnation has ended does nothing any more.
 func TestRemovedRunsEnd(t *testing.T) {
 	t.Parallel()
 	k := newKeeping(t, 0)

@@ -6,8 +6,8 @@ import (
 )
 
 // A sealed slot serves no calls until its last turn has ended, and background work may take long. So a slot that is to move first
-// winds down: no background work begins there, but its grains still serve calls. The Keeper seals the slot when the host reports
-// that it has waited for the work. Like a seal, winding down is not cancelled if the slot's target changes meanwhile.
+// drains its background work: no such work begins there, but its grains still serve calls. The Keeper seals the slot when the
+// host reports that it has waited for the work. Like a seal, this step is not cancelled if the slot's target changes meanwhile.
 
 // WindDown asks the host to wait for the background work in rows that are to move. The host answers with WoundDown: immediately
 // for the rows without such work, even if there are no such rows, and later for the others.
@@ -19,7 +19,7 @@ type WoundDown struct{ Rows []Row }
 func (WindDown) effect() {}
 func (WoundDown) input() {}
 
-// beginMove starts to move rows: it winds them down if KeeperConfig.WindsDown is set, and otherwise seals them.
+// beginMove starts to move rows: it drains their background work if KeeperConfig.WindsDown is set, and otherwise seals them.
 func (k *Keeper) beginMove(rows []Row) Effect {
 	if !k.cfg.WindsDown {
 		for _, row := range rows {
@@ -29,20 +29,21 @@ func (k *Keeper) beginMove(rows []Row) Effect {
 	}
 
 	for _, row := range rows {
-		k.windingDown[row.Place] = row.Token
+		k.drainingBackground[row.Place] = row.Token
 	}
 	k.awaitsHost = true
 
 	return WindDown{rows}
 }
 
-// handleWoundDown seals the rows that are still winding down under their tokens. The Seal has their current targets.
+// handleWoundDown seals the rows that are still draining their background work under their tokens. The Seal has their current
+// targets.
 func (k *Keeper) handleWoundDown(rows []Row, out []Effect) (_ []Effect, resealed bool) {
 	k.awaitsHost = false
 
 	var sealed []Row
 	for _, row := range rows {
-		if token, ok := k.windingDown[row.Place]; ok && token == row.Token {
+		if token, ok := k.drainingBackground[row.Place]; ok && token == row.Token {
 			sealed = append(sealed, k.sealRow(k.table.pool(row.Pool), row.Slot))
 		}
 	}
@@ -53,18 +54,18 @@ func (k *Keeper) handleWoundDown(rows []Row, out []Effect) (_ []Effect, resealed
 	return append(out, Seal{sealed}), true
 }
 
-// updateWindingDown forgets the slots that the silo no longer holds under their tokens. A slot whose pool has been split or
-// merged winds down again in its new pools, even if it no longer has to move: the background work that winding down has suspended
-// resumes only after the slot's Release.
-func (k *Keeper) updateWindingDown(old *Table, out []Effect) (_ []Effect, changed bool) {
+// updateDrainingBackground forgets the slots that the silo no longer holds under their tokens. A slot whose pool has been split
+// or merged drains its background work again in its new pools, even if it no longer has to move: the background work that this
+// step has suspended resumes only after the slot's Release.
+func (k *Keeper) updateDrainingBackground(old *Table, out []Effect) (_ []Effect, changed bool) {
 	poolChanged := map[Place]Row{}
-	for place, token := range k.windingDown {
+	for place, token := range k.drainingBackground {
 		isHeld := func(row Row) bool { return row.Holder == k.member.Run && row.Token == token }
 		if row, ok := k.table.Row(place); ok && isHeld(row) {
 			continue
 		}
 
-		delete(k.windingDown, place)
+		delete(k.drainingBackground, place)
 		changed = true
 
 		for _, kind := range old.Kinds(place.Pool) {
@@ -82,8 +83,8 @@ func (k *Keeper) updateWindingDown(old *Table, out []Effect) (_ []Effect, change
 	return append(out, k.beginMove(rows)), true
 }
 
-// BeginBackground returns a *Refusal if background work must not begin under a grant, because its slot is winding down or is
-// sealed. It makes none of the other checks of [Standing.Begin].
+// BeginBackground returns a *Refusal if background work must not begin under a grant, because its slot is draining such work or
+// is sealed. It makes none of the other checks of [Standing.Begin].
 func (s *Standing) BeginBackground(g Grant) error {
 	p := s.table.kinds[g.Kind]
 	if p != nil && s.IsMoving(Place{p.id, g.Slot}) {
@@ -93,8 +94,8 @@ func (s *Standing) BeginBackground(g Grant) error {
 	return nil
 }
 
-// IsMoving reports whether a slot is winding down or is sealed.
+// IsMoving reports whether a slot is draining its background work or is sealed.
 func (s *Standing) IsMoving(place Place) bool { return s.WindsDown(place) || s.sealed[place] != 0 }
 
-// WindsDown reports whether a slot is to move, but is not sealed yet.
-func (s *Standing) WindsDown(place Place) bool { return s.windingDown[place] != 0 }
+// WindsDown reports whether a slot is draining its background work: it is to move, but is not sealed yet.
+func (s *Standing) WindsDown(place Place) bool { return s.drainingBackground[place] != 0 }

@@ -99,7 +99,7 @@ type memberRecord struct {
 
 // NewLead returns the Lead for a leader that had applied all entries of earlier terms at the time now. The argument a is the
 // state of its registry (see [Registry.Current]). Every member counts as renewed at that moment, because no member could renew
-// while there was no leader. [Lead.Inherit] makes an exception for condemned members.
+// while there was no leader. [Lead.Inherit] makes an exception for members whose renewals are denied.
 func NewLead(cfg LeadConfig, now time.Duration, a Applied) *Lead {
 	cfg.Times = cfg.Times.withDefaults()
 	if cfg.Votes <= 0 {
@@ -264,7 +264,7 @@ func (l *Lead) proposeRenewals(out []Effect) []Effect {
 	var renew Renew
 	for _, r := range l.sortedRuns() {
 		record := l.records[r]
-		if record.requestedMark > record.mark && !l.isCondemned(r) {
+		if record.requestedMark > record.mark && !l.isRenewalDenied(r) {
 			renew.Renewals = append(renew.Renewals, Renewal{r, record.requestedMark})
 		}
 		record.requestedMark = 0 // if the entry is lost, the member asks again
@@ -293,9 +293,9 @@ func (l *Lead) recordVote(v Vote) {
 	}
 }
 
-// isCondemned reports whether a member gets no more lease renewals, either because it is evicted or because enough of its probers
+// isRenewalDenied reports whether a member gets no more lease renewals, either because it is evicted or because enough of its probers
 // have reported it dead.
-func (l *Lead) isCondemned(r Run) bool {
+func (l *Lead) isRenewalDenied(r Run) bool {
 	record := l.records[r]
 	if record.evicted {
 		return true
@@ -362,7 +362,7 @@ func (l *Lead) proposeRemovals(out []Effect) []Effect {
 		}
 
 		// Without evidence that the member is dead, wait for two lease periods.
-		if l.now-record.renewedAt < 2*times.Lease && !l.isCondemned(r) && !l.probersSilent(r) && !l.hooks.skipRemovalWait.On() {
+		if l.now-record.renewedAt < 2*times.Lease && !l.isRenewalDenied(r) && !l.probersSilent(r) && !l.hooks.skipRemovalWait.On() {
 			continue
 		}
 
@@ -389,7 +389,7 @@ type Suspect struct {
 func (l *Lead) Suspects() (suspects []Suspect) {
 	for _, r := range l.sortedRuns() {
 		record := l.records[r]
-		s := Suspect{Run: r, Silent: l.now - record.renewedAt, Condemned: l.isCondemned(r)}
+		s := Suspect{Run: r, Silent: l.now - record.renewedAt, Condemned: l.isRenewalDenied(r)}
 		for _, votedAt := range record.votes {
 			if l.now-votedAt < l.cfg.Fresh {
 				s.Votes++

@@ -24,8 +24,8 @@ import (
 //     DistantVersion.
 //
 // It would be safe for the Lead to use every age. But no member can renew while there is no leader, so after a long outage all
-// members would be removed. The Lead therefore uses an age only for a member that is condemned and has not sent it a renewal
-// request. Every member also gets twice Times.Renew after the election to send one.
+// members would be removed. The Lead therefore uses an age only for a member whose renewals are denied, and that has not sent it
+// a renewal request. Every member also gets twice Times.Renew after the election to send one.
 
 // RenewalAges measures how long ago this silo applied the last renewal of each member. Every silo has one, and steps it with
 // each Tick and each Applied.
@@ -108,7 +108,7 @@ func (l *Lead) leaseAge(run Run) time.Duration {
 	record := l.records[run]
 
 	age := l.now - record.renewedAt
-	if record.inheritedAge > 0 && l.isCondemned(run) {
+	if record.inheritedAge > 0 && l.isRenewalDenied(run) {
 		age += record.inheritedAge
 	}
 

@@ -81,7 +81,8 @@ func TestWhenANewLeaderRemovesAMember(t *testing.T) {
 	}
 }
 
-// distantSimLease is the lease of the simulation's distant silos. Votes condemn such a silo long before its lease ends.
+// distantSimLease is the lease of the simulation's distant silos. Votes make the leader deny the renewals of such a silo long
+// before its lease ends.
 const distantSimLease = 6 * time.Second
 
 // runSuccessions isolates one silo after the other, and ends the leader while that silo's lease runs. Meanwhile the possible

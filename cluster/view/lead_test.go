@@ -110,7 +110,7 @@ func TestRemovalTakesVotesAndTime(t *testing.T) {
 
 	r.pass(1900*ms, r.runs...)
 	require.False(t, r.removed(dead), "1.1 leases have not passed")
-	require.True(t, r.lead.isCondemned(dead))
+	require.True(t, r.lead.isRenewalDenied(dead))
 	require.Len(t, r.lead.Suspects(), 1)
 	require.Equal(t, 3, r.lead.Suspects()[0].Votes)
 
@@ -292,7 +292,7 @@ func TestKilledAndPausedSilos(t *testing.T) {
 
 		w.sim.Crash(victim)
 		from := w.sim.Now()
-		require.True(t, w.sim.RunUntil(func() bool { return w.condemned(run) }, 3*time.Second), "seed %d: %v was killed, nobody saw", seed, run)
+		require.True(t, w.sim.RunUntil(func() bool { return w.renewalDenied(run) }, 3*time.Second), "seed %d: %v was killed, nobody saw", seed, run)
 
 		worst = max(worst, w.sim.Now()-from)
 		limit := 3 * time.Second
@@ -315,10 +315,10 @@ func (w *simWorld) gone(r Run) bool {
 	return !is
 }
 
-// condemned reports whether the leader counts a run as dead.
-func (w *simWorld) condemned(r Run) bool {
+// renewalDenied reports whether the leader counts a run as dead.
+func (w *simWorld) renewalDenied(r Run) bool {
 	silo := w.running[w.log.leader]
-	return silo != nil && silo.lead != nil && silo.env.Live() && (silo.lead.records[r] == nil || silo.lead.isCondemned(r))
+	return silo != nil && silo.lead != nil && silo.env.Live() && (silo.lead.records[r] == nil || silo.lead.isRenewalDenied(r))
 }
 
 // As many as a majority can do without die at once, the leader among them: their neighbours on the ring

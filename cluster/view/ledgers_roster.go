@@ -149,7 +149,7 @@ func (r Roster) demote() (VoterChange, bool) {
 				continue
 			}
 
-			// A vote is unneeded if there are too many voters, or if its silo is dead and is permanently gone, has departed or
+			// A vote is unneeded if there are too many voters, or if its silo is dead and is permanently down, has departed or
 			// only enlarges the majority. keepsQuorumWithout checks that a majority of the remaining voters responds.
 			isUnneeded := total > r.Replicas || !r.isAliveOrRestarting(s.ID) && (shrinksMajority || r.Gone(s.ID) || r.hasDeparted(s.ID))
 

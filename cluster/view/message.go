@@ -9,7 +9,7 @@ import (
 func (p Probe) Append(b []byte) []byte { return putProbe(append(b, formatV1), &p) }
 
 // DecodeProbe is the inverse of [Probe.Append]. Errors match [ErrMalformed].
-func DecodeProbe(b []byte) (Probe, error) { return decodeKnown(b, probeShape, decodeProbe) }
+func DecodeProbe(b []byte) (Probe, error) { return decodeKnown(b, probeSchema, decodeProbe) }
 
 func decodeProbe(b []byte) (p Probe, err error) {
 	err = decodeMessage("probe", b, func(b []byte) error { return takeProbe(b, &p) }, func() []byte { return p.Append(nil) })
@@ -27,7 +27,7 @@ func (p *Probe) check() error {
 func (v Vote) Append(b []byte) []byte { return putVote(append(b, formatV1), &v) }
 
 // DecodeVote is the inverse of [Vote.Append]. Errors match [ErrMalformed].
-func DecodeVote(b []byte) (Vote, error) { return decodeKnown(b, voteShape, decodeVote) }
+func DecodeVote(b []byte) (Vote, error) { return decodeKnown(b, voteSchema, decodeVote) }
 
 func decodeVote(b []byte) (v Vote, err error) {
 	err = decodeMessage("vote", b, func(b []byte) error { return takeVote(b, &v) }, func() []byte { return v.Append(nil) })

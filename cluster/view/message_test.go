@@ -14,13 +14,13 @@ func FuzzMessages(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if p, err := DecodeProbe(data); err == nil {
-			require.Equal(t, withoutUnknown(data, probeShape), p.Append(nil))
+			require.Equal(t, withoutUnknown(data, probeSchema), p.Append(nil))
 		} else {
 			require.ErrorIs(t, err, ErrMalformed)
 		}
 
 		if v, err := DecodeVote(data); err == nil {
-			require.Equal(t, withoutUnknown(data, voteShape), v.Append(nil))
+			require.Equal(t, withoutUnknown(data, voteSchema), v.Append(nil))
 		} else {
 			require.ErrorIs(t, err, ErrMalformed)
 		}

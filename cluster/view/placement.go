@@ -9,8 +9,8 @@ import (
 )
 
 // This file computes which member should hold each slot of a pool. Registry.arrange calls place on every silo whenever the
-// members change, so the result must be deterministic. It works in three steps: spareCapacities compares each member's slots with
-// its quota, shedSurplus takes slots from members over their quota, and assignFree gives the free slots to members under their
+// members change, so the result must be deterministic. It works in three steps: remainingCapacities compares each member's slots with
+// its quota, shedExcess takes slots from members over their quota, and assignFree gives the free slots to members under their
 // quota.
 
 // candidate is a member that slots of a pool may be given to.
@@ -22,12 +22,12 @@ type candidate struct {
 // place sets the target of every row. The result is a function of the candidates and of the previous targets.
 //
 // Each candidate gets ⌊Slots/n⌋ slots or one more. A slot moves only if it has to: because its target is gone, or because its
-// target has too many slots. Each such slot goes to the candidate with the highest weight for it among those with spare capacity.
-// This is rendezvous hashing (Thaler and Ravishankar 1998) with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2018), with the
-// lowest possible bound. Because the previous targets are known, the low bound causes no cascades of moves, as it would if the
-// placement were computed from the members alone.
+// target has too many slots. Each such slot goes to the candidate with the highest weight for it among those with remaining
+// capacity. This is rendezvous hashing (Thaler and Ravishankar 1998) with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2018),
+// with the lowest possible bound. Because the previous targets are known, the low bound causes no cascades of moves, as it would
+// if the placement were computed from the members alone.
 //
-// It costs O(Slots × candidates with spare capacity), and fewer than O(Slots) allocations.
+// It costs O(Slots × candidates with remaining capacity), and fewer than O(Slots) allocations.
 func place(rows *[Slots]row, hosts []candidate) {
 	if len(hosts) == 0 {
 		for i := range rows {
@@ -51,19 +51,19 @@ func place(rows *[Slots]row, hosts []candidate) {
 		}
 	}
 
-	spare := spareCapacities(load, hosts)
-	if slices.Min(spare) < 0 {
-		free = append(free, shedSurplus(rows, hosts, memberNumbers, spare)...)
+	capacity := remainingCapacities(load, hosts)
+	if slices.Min(capacity) < 0 {
+		free = append(free, shedExcess(rows, hosts, memberNumbers, capacity)...)
 	}
 	if len(free) > 0 {
-		assignFree(rows, hosts, free, spare)
+		assignFree(rows, hosts, free, capacity)
 	}
 }
 
-// spareCapacities returns how many slots each candidate should gain or, if negative, give away. load is the number of slots that
+// remainingCapacities returns how many slots each candidate should gain or, if negative, give away. load is the number of slots that
 // each candidate is currently the target of. If the slots do not divide evenly, the candidates that currently have the most keep
 // one more.
-func spareCapacities(load []int, hosts []candidate) []int {
+func remainingCapacities(load []int, hosts []candidate) []int {
 	n := len(hosts)
 	order := make([]int, n)
 	for i := range order {
@@ -74,43 +74,43 @@ func spareCapacities(load []int, hosts []candidate) []int {
 		return cmp.Or(cmp.Compare(load[b], load[a]), cmp.Compare(hosts[a].seed, hosts[b].seed), cmp.Compare(hosts[a].memberNumber, hosts[b].memberNumber))
 	})
 
-	spare := make([]int, n)
+	capacity := make([]int, n)
 	for rank, i := range order {
-		spare[i] = Slots/n - load[i]
+		capacity[i] = Slots/n - load[i]
 		if rank < Slots%n {
-			spare[i]++
+			capacity[i]++
 		}
 	}
 
-	return spare
+	return capacity
 }
 
-// shedSurplus picks the slots that overloaded candidates give away: those with the highest weight for a candidate with spare
+// shedExcess picks the slots that overloaded candidates give away: those with the highest weight for a candidate with remaining
 // capacity.
-func shedSurplus(rows *[Slots]row, hosts []candidate, memberNumbers []memberNumber, spare []int) (free []int) {
+func shedExcess(rows *[Slots]row, hosts []candidate, memberNumbers []memberNumber, capacity []int) (free []int) {
 	type weightedSlot struct {
 		slot   int
 		weight uint64
 	}
 
-	surplus := make([][]weightedSlot, len(hosts))
+	excess := make([][]weightedSlot, len(hosts))
 	for slot := range rows {
 		i := slices.Index(memberNumbers, rows[slot].target)
-		if i < 0 || spare[i] >= 0 {
+		if i < 0 || capacity[i] >= 0 {
 			continue
 		}
 
 		w := weightedSlot{slot: slot}
 		for j, c := range hosts {
-			if spare[j] > 0 {
+			if capacity[j] > 0 {
 				w.weight = max(w.weight, mix(c.seed, uint64(slot)))
 			}
 		}
 
-		surplus[i] = append(surplus[i], w)
+		excess[i] = append(excess[i], w)
 	}
 
-	for i, slots := range surplus {
+	for i, slots := range excess {
 		slices.SortFunc(slots, func(a, b weightedSlot) int {
 			if a.weight != b.weight {
 				return cmp.Compare(b.weight, a.weight)
@@ -118,7 +118,7 @@ func shedSurplus(rows *[Slots]row, hosts []candidate, memberNumbers []memberNumb
 			return cmp.Compare(a.slot, b.slot)
 		})
 
-		for _, w := range slots[:min(len(slots), -min(spare[i], 0))] {
+		for _, w := range slots[:min(len(slots), -min(capacity[i], 0))] {
 			free = append(free, w.slot)
 		}
 	}
@@ -126,9 +126,9 @@ func shedSurplus(rows *[Slots]row, hosts []candidate, memberNumbers []memberNumb
 	return free
 }
 
-// assignFree gives each free slot to the candidate with the highest weight for it among those with spare capacity. The positive
-// values in spare add up to the number of free slots, so each slot finds a candidate.
-func assignFree(rows *[Slots]row, hosts []candidate, free []int, spare []int) {
+// assignFree gives each free slot to the candidate with the highest weight for it among those with remaining capacity. The
+// positive values in capacity add up to the number of free slots, so each slot finds a candidate.
+func assignFree(rows *[Slots]row, hosts []candidate, free []int, capacity []int) {
 	var isFree [Slots]bool
 	for _, slot := range free {
 		isFree[slot] = true
@@ -142,14 +142,14 @@ func assignFree(rows *[Slots]row, hosts []candidate, free []int, spare []int) {
 		best := -1
 		weight := uint64(0)
 		for i, c := range hosts {
-			if w := mix(c.seed, uint64(slot)); spare[i] > 0 && (best < 0 || w > weight) {
+			if w := mix(c.seed, uint64(slot)); capacity[i] > 0 && (best < 0 || w > weight) {
 				best = i
 				weight = w
 			}
 		}
 
 		rows[slot].target = hosts[best].memberNumber
-		spare[best]--
+		capacity[best]--
 	}
 }
 

@@ -16,12 +16,12 @@ import (
 // version entries. So if no silo hosts the kind, every node can report which label is missing.
 
 const (
-	// lackingName is the name prefix of the version entries that list missing labels. A number follows the prefix.
-	lackingName = "lacks-label-"
-	// maxLackingEntries limits these entries, to leave space for other version entries. Kinds that do not fit are not advertised.
-	maxLackingEntries = 8
-	// lackingPerEntry is how many kinds fit into one version entry, beside a label of up to 100 bytes.
-	lackingPerEntry = 16
+	// missingLabelName is the name prefix of the version entries that list missing labels. A number follows the prefix.
+	missingLabelName = "lacks-label-"
+	// maxMissingLabelEntries limits these entries, to leave space for other version entries. Kinds that do not fit are not advertised.
+	maxMissingLabelEntries = 8
+	// missingLabelKindsPerEntry is how many kinds fit into one version entry, beside a label of up to 100 bytes.
+	missingLabelKindsPerEntry = 16
 )
 
 // HashText is the length of a [ShortHash].
@@ -38,14 +38,14 @@ func ShortHash(kind string) string {
 // their labels. kinds maps each missing label to its kinds.
 func LackingVersions(kinds map[string][]string) (pairs []Pair) {
 	for _, label := range slices.Sorted(maps.Keys(kinds)) {
-		for part := range slices.Chunk(slices.Sorted(slices.Values(kinds[label])), lackingPerEntry) {
+		for part := range slices.Chunk(slices.Sorted(slices.Values(kinds[label])), missingLabelKindsPerEntry) {
 			value := label + " "
 			for _, kind := range part {
 				value += ShortHash(kind)
 			}
 
-			if len(pairs) < maxLackingEntries && len(value) <= maxName {
-				pairs = append(pairs, Pair{fmt.Sprintf("%s%d", lackingName, len(pairs)), value})
+			if len(pairs) < maxMissingLabelEntries && len(value) <= maxName {
+				pairs = append(pairs, Pair{fmt.Sprintf("%s%d", missingLabelName, len(pairs)), value})
 			}
 		}
 	}
@@ -64,7 +64,7 @@ func (t *Table) LabelOf(kind string) string {
 
 		for _, v := range t.Members[i].Versions {
 			label, kinds, _ := strings.Cut(v.Value, " ")
-			for offset := 0; strings.HasPrefix(v.Name, lackingName) && offset+HashText <= len(kinds); offset += HashText {
+			for offset := 0; strings.HasPrefix(v.Name, missingLabelName) && offset+HashText <= len(kinds); offset += HashText {
 				if kinds[offset:offset+HashText] == hash {
 					return label
 				}

@@ -41,5 +41,5 @@ func TestNodesKnowWhichLabelIsMissing(t *testing.T) {
 		crowd[fmt.Sprint(i)] = []string{"k"}
 	}
 
-	require.Len(t, LackingVersions(crowd), maxLackingEntries)
+	require.Len(t, LackingVersions(crowd), maxMissingLabelEntries)
 }

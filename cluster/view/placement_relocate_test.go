@@ -134,7 +134,7 @@ func TestOlderClientsSkipRelocations(t *testing.T) {
 	l := newRelocatingLog(t)
 	l.relocate(true, member(0, 1).ID, "a")
 
-	older := shape{hasFormatByte: nil, 1: nil, 2: memberShape, 3: tableShape[3], 4: nil}
+	older := schema{hasFormatByte: nil, 1: nil, 2: memberSchema, 3: tableSchema[3], 4: nil}
 	table, err := decodeTable(withoutUnknown(l.Table().Append(nil), older))
 	require.NoError(t, err)
 	require.Empty(t, table.Relocations())

@@ -148,7 +148,7 @@ func requireMoved(t testing.TB, before, after []SiloID, least int, loser, winner
 	require.LessOrEqual(t, float64(moved), 1.1*float64(least), "%d keys moved, at least %d must", moved, least)
 }
 
-// The silos' names and ports differ in one digit: names that are near each other must not share fates.
+// The silos' names and ports differ in one digit: names that are near each other must not get correlated placements.
 func TestEightSilosWithConsecutivePorts(t *testing.T) {
 	t.Parallel()
 

@@ -12,9 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file places grains on the silo that leads their ledger (//grain:place ledger), which the code calls gathering. Members
-// list such kinds in their version entries. Once Gather is logged, these kinds get pools of their own, and Registry.arrange
-// computes their targets with placeWithLedger.
+// This file places grains on the silo that leads their ledger (//grain:place ledger). Members list such kinds in their version
+// entries. Once Gather is logged, these kinds get pools of their own, and Registry.arrange computes their targets with
+// placeWithLedger.
 //
 // The targets are a function of the view, and the leaders of the ledgers transfer leadership to the same silos. So leadership
 // follows the slots, and an election moves no grain. Safety does not depend on the grains and the leader being on the same silo.
@@ -31,12 +31,12 @@ func (Gather) tag() protowire.Number { return tagGather }
 const (
 	// GatherFormat is the [Format] of the builds that support Gather.
 	GatherFormat = 7
-	// gatherName is the name prefix of the version entries that list the hashes of the kinds that are placed with their ledgers.
+	// withLedgerName is the name prefix of the version entries that list the hashes of the kinds that are placed with their ledgers.
 	// A number follows the prefix.
-	gatherName       = "with-ledger-"
-	gatheredPerEntry = maxName / HashText
+	withLedgerName     = "with-ledger-"
+	withLedgerPerEntry = maxName / HashText
 	// MaxGathered is the maximum number of kinds placed with their ledgers that a member can advertise.
-	MaxGathered = 4 * gatheredPerEntry
+	MaxGathered = 4 * withLedgerPerEntry
 )
 
 // GatherVersions returns the version entries with which a member advertises which of its kinds are placed with their ledgers.
@@ -48,19 +48,19 @@ func GatherVersions(kinds map[string]wire.Kind) (pairs []Pair) {
 		}
 	}
 
-	for part := range slices.Chunk(hashes, gatheredPerEntry) {
-		pairs = append(pairs, Pair{fmt.Sprint(gatherName, len(pairs)), strings.Join(part, "")})
+	for part := range slices.Chunk(hashes, withLedgerPerEntry) {
+		pairs = append(pairs, Pair{fmt.Sprint(withLedgerName, len(pairs)), strings.Join(part, "")})
 	}
 
 	return pairs
 }
 
-func isGatherVersion(v Pair) bool { return strings.HasPrefix(v.Name, gatherName) }
+func isWithLedgerVersion(v Pair) bool { return strings.HasPrefix(v.Name, withLedgerName) }
 
 // placesWithLedger reports whether the member's build places a kind with its ledger.
 func (m *Member) placesWithLedger(kind string) bool {
 	for _, v := range m.Versions {
-		for offset := 0; isGatherVersion(v) && offset+HashText <= len(v.Value); offset += HashText {
+		for offset := 0; isWithLedgerVersion(v) && offset+HashText <= len(v.Value); offset += HashText {
 			if v.Value[offset:offset+HashText] == ShortHash(kind) {
 				return true
 			}
@@ -80,7 +80,7 @@ func (t *Table) WithLedger(kind string) bool {
 // awaitsGather reports whether a member has kinds to place with their ledgers while Gather is not logged yet.
 func (t *Table) awaitsGather() bool {
 	return !t.gathering && slices.ContainsFunc(t.Members, func(m Member) bool {
-		return m.Alive() && slices.ContainsFunc(m.Versions, isGatherVersion)
+		return m.Alive() && slices.ContainsFunc(m.Versions, isWithLedgerVersion)
 	})
 }
 

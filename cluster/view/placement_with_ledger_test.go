@@ -10,7 +10,7 @@ import (
 // gatherer hosts the kinds "k" and "near", and places the second with the ledger.
 func gatherer(n int, incarnation uint64, more ...Pair) Member {
 	m := member(n, incarnation, "k", "near")
-	m.Versions = append(more, FormatVersion(), Pair{gatherName + "0", ShortHash("near")})
+	m.Versions = append(more, FormatVersion(), Pair{withLedgerName + "0", ShortHash("near")})
 	return m
 }
 

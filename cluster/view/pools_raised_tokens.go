@@ -4,13 +4,13 @@ package view
 // did. It is immutable. The Keeper and each Fence replace theirs on every new view, by calling advance.
 //
 // A merge (pools.go) changes a slot's token without changing its holder, which had no chance to seal the slot first. So the
-// holder seals it afterwards. Its activations finish under the former token, as when a slot moves, and none begins under the
+// holder seals it afterwards. Its activations finish under the previous token, as when a slot moves, and none begins under the
 // raised token. The release then gives the slot back to the same holder. The Registry cannot avoid this, because it must compute
 // the same tables as earlier releases.
 type raisedTokens map[string]*[Slots]uint64
 
-// formerToken returns the token that a slot had before it was raised, or 0.
-func (r raisedTokens) formerToken(kind string, slot int) uint64 {
+// previousToken returns the token that a slot had before it was raised, or 0.
+func (r raisedTokens) previousToken(kind string, slot int) uint64 {
 	if tokens := r[kind]; tokens != nil {
 		return tokens[slot]
 	}
@@ -29,14 +29,14 @@ func (r raisedTokens) advance(old, next *Table) (result raisedTokens) {
 		}
 
 		// Only consecutive views prove a merge: in a skipped view, the slot may have had another holder.
-		step := poolStep{from: oldPool, to: p, former: r[kind], poolChanged: oldPool.id != p.id && next.Number == old.Number+1}
-		if !step.poolChanged && step.former == nil {
+		step := poolStep{from: oldPool, to: p, previous: r[kind], poolChanged: oldPool.id != p.id && next.Number == old.Number+1}
+		if !step.poolChanged && step.previous == nil {
 			continue
 		}
 
 		tokens, ok := cache[step]
 		if !ok {
-			tokens = step.formerTokens()
+			tokens = step.previousTokens()
 			cache[step] = tokens
 		}
 		if tokens == nil {
@@ -55,26 +55,26 @@ func (r raisedTokens) advance(old, next *Table) (result raisedTokens) {
 // poolStep describes how the pool of a kind changes from one view to the next.
 type poolStep struct {
 	from, to    *pool
-	former      *[Slots]uint64 // the kind's entry in raisedTokens before the step; nil if it has none
+	previous    *[Slots]uint64 // the kind's entry in raisedTokens before the step; nil if it has none
 	poolChanged bool
 }
 
-// formerTokens returns the kind's entry in raisedTokens after the step, or nil if no slot is raised.
-func (s poolStep) formerTokens() *[Slots]uint64 {
+// previousTokens returns the kind's entry in raisedTokens after the step, or nil if no slot is raised.
+func (s poolStep) previousTokens() *[Slots]uint64 {
 	var tokens [Slots]uint64
 	for slot := range s.to.rows {
 		row := s.to.rows[slot]
 		before := s.from.rows[slot]
 
-		var former uint64
-		if s.former != nil {
-			former = s.former[slot]
+		var previous uint64
+		if s.previous != nil {
+			previous = s.previous[slot]
 		}
 
 		switch {
 		case row.holder == 0 || row.holder != before.holder: // the slot has moved, and is no longer raised
-		case row.token == before.token, s.poolChanged && former != 0: // unchanged, or merged again: the first former token stays
-			tokens[slot] = former
+		case row.token == before.token, s.poolChanged && previous != 0: // unchanged, or merged again: the first previous token stays
+			tokens[slot] = previous
 		case s.poolChanged: // raised in this view. In the same pool, a new token comes from a release instead
 			tokens[slot] = before.token
 		}

@@ -358,7 +358,7 @@ func FuzzCommands(f *testing.F) {
 			return
 		}
 
-		require.Equal(t, withoutUnknown(b, commandsShape), EncodeCommands(commands...))
+		require.Equal(t, withoutUnknown(b, commandsSchema), EncodeCommands(commands...))
 		l := newLog(t)
 		l.join(1, 1)
 		_, err = l.Apply(b)
@@ -385,7 +385,7 @@ func FuzzRestore(f *testing.F) {
 			return
 		}
 
-		require.Equal(t, withoutUnknown(b, snapshotShape), g.Snapshot())
+		require.Equal(t, withoutUnknown(b, snapshotSchema), g.Snapshot())
 		table, err := DecodeTable(g.Table().Append(nil))
 		require.NoError(t, err)
 		require.Equal(t, g.Table(), table)

@@ -31,7 +31,7 @@ func newSimLog(w *simWorld) *simLog { return &simLog{w: w, registry: NewRegistry
 // propose takes an entry from a silo that leads, or believes so.
 func (l *simLog) propose(from machine.NodeID, term int, entry []byte) {
 	if from != l.leader {
-		return // what it proposed in a former term may still get in, once it leads again
+		return // what it proposed in an earlier term may still get in, once it leads again
 	}
 
 	term = l.term

@@ -35,7 +35,7 @@ func appendRows(b []byte, n protowire.Number, rows *[Slots]row) []byte {
 
 // DecodeTable is the inverse of [Table.Append]. It also accepts tables from later builds, and skips their new fields. It
 // allocates in proportion to the length of b, and does not retain b. Errors match [ErrMalformed].
-func DecodeTable(b []byte) (*Table, error) { return decodeKnown(b, tableShape, decodeTable) }
+func DecodeTable(b []byte) (*Table, error) { return decodeKnown(b, tableSchema, decodeTable) }
 
 func decodeTable(b []byte) (*Table, error) {
 	t := &Table{}
@@ -142,7 +142,7 @@ func (g *Registry) Restore(r io.Reader) error {
 		return fmt.Errorf("membership: snapshot: %w: of %d bytes, or not of a format that this version knows", ErrMalformed, len(b))
 	}
 
-	next, err := decodeKnown(b, snapshotShape, decodeSnapshot)
+	next, err := decodeKnown(b, snapshotSchema, decodeSnapshot)
 	if err != nil {
 		return err
 	}

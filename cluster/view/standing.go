@@ -39,7 +39,7 @@ type Standing struct {
 	raised          raisedTokens
 	hooks           hooks
 
-	windingDown map[Place]uint64 // the slots that are waiting to be sealed, with their tokens
+	drainingBackground map[Place]uint64 // the slots that are waiting to be sealed, with their tokens
 }
 
 // Table returns the view that the silo has applied.
@@ -135,11 +135,11 @@ func (s *Standing) checkRunning(now time.Duration, g Grant, skipChecks bool) err
 	return nil
 }
 
-// Finishes reports whether a merge of pools has raised the token of a grant's slot, which this silo still holds (pools_raised_tokens.go). The
-// slot is sealed, and the turns under the former token may finish.
+// Finishes reports whether a merge of pools has raised the token of a grant's slot, which this silo still holds
+// (pools_raised_tokens.go). The slot is sealed, and the turns under the previous token may finish.
 func (s *Standing) Finishes(g Grant) bool {
 	_, reason := s.holds(g)
-	return reason == Moving && g.Token != 0 && g.Token == s.raised.formerToken(g.Kind, g.Slot)
+	return reason == Moving && g.Token != 0 && g.Token == s.raised.previousToken(g.Kind, g.Slot)
 }
 
 // holds returns the pool and slot of a grant if this silo holds the slot under the grant's token, and otherwise the reason

@@ -26,18 +26,18 @@ type Table struct {
 
 	relocations []Relocation `pb:"5,limit=maxKinds"` // sorted by kind
 
-	pools         []*pool `pb:"3"` // sorted by id
-	kinds         map[string]*pool
-	memberNumbers map[memberNumber]int // the index in Members of each live member
-	keeperEntries []keeperEntry        // the members that store variables, sorted by ID
+	pools          []*pool `pb:"3"` // sorted by id
+	kinds          map[string]*pool
+	memberNumbers  map[memberNumber]int // the index in Members of each live member
+	storageMembers []storageMember      // the members that store variables, sorted by ID
 
 	groupings map[string]wire.Grouping // by kind, for the kinds that have a grouping
 
 	onlyDisksVote bool // see voters_diskless.go
 
-	zoned         bool
-	zoneKeepers   [][]keeperEntry // the members that store variables, grouped by zone; nil unless zoned
-	zoneKeepersOf [][]keeperEntry // by index in Members: the element of zoneKeepers for that member's zone
+	zoned           bool
+	storageByZone   [][]storageMember // the members that store variables, grouped by zone; nil unless zoned
+	storageInZoneOf [][]storageMember // by index in Members: the element of storageByZone for that member's zone
 }
 
 // pool holds the slots of a set of kinds. It is immutable once its table is built.
@@ -296,10 +296,10 @@ func (t *Table) index() {
 		}
 	}
 
-	t.keeperEntries = nil
+	t.storageMembers = nil
 	for i := range t.Members {
 		if m := &t.Members[i]; m.Keeps() {
-			t.keeperEntries = append(t.keeperEntries, keeperEntry{seedOf(m.ID), i})
+			t.storageMembers = append(t.storageMembers, storageMember{seedOf(m.ID), i})
 		}
 	}
 

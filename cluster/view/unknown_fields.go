@@ -7,37 +7,37 @@ import "google.golang.org/protobuf/encoding/protowire"
 // because a build writes a new field only when every member knows it (see [Table.Format]). An unknown command is not stripped but
 // refused, because its effect would be missing here.
 
-// shape lists the fields of a message that this build knows. A field that holds a nested message maps to the shape of that
+// schema lists the fields of a message that this build knows. A field that holds a nested message maps to the schema of that
 // message.
-type shape map[protowire.Number]shape
+type schema map[protowire.Number]schema
 
 const (
-	hasFormatByte = 0  // as a key in a shape: the message begins with a format byte
-	rejectUnknown = -1 // as a key in a shape: unknown fields are not stripped, so the decoder rejects them
+	hasFormatByte = 0  // as a key in a schema: the message begins with a format byte
+	rejectUnknown = -1 // as a key in a schema: unknown fields are not stripped, so the decoder rejects them
 )
 
 var (
-	runShape      = shape{1: nil, 2: nil}
-	renewalShape  = shape{1: nil, 2: nil, 3: nil}
-	absenceShape  = shape{1: nil, 2: nil, 3: nil, 4: nil}
-	pairShape     = shape{1: nil, 2: nil}
-	memberShape   = shape{1: nil, 2: nil, 3: nil, 4: nil, 5: pairShape, 6: pairShape, 7: nil, 8: nil, 9: nil, 10: nil}
-	commandsShape = shape{
+	runSchema      = schema{1: nil, 2: nil}
+	renewalSchema  = schema{1: nil, 2: nil, 3: nil}
+	absenceSchema  = schema{1: nil, 2: nil, 3: nil, 4: nil}
+	pairSchema     = schema{1: nil, 2: nil}
+	memberSchema   = schema{1: nil, 2: nil, 3: nil, 4: nil, 5: pairSchema, 6: pairSchema, 7: nil, 8: nil, 9: nil, 10: nil}
+	commandsSchema = schema{
 		hasFormatByte: nil, rejectUnknown: nil,
-		tagJoin: memberShape, tagReady: runShape, tagLeave: runShape, tagLeft: runShape, tagRenew: {1: renewalShape},
-		tagRelease: {1: nil, 2: nil, 3: nil, 4: nil, 5: nil}, tagRemove: renewalShape, tagPromote: {1: nil}, tagDemote: {1: nil},
-		tagSteer: {1: nil, 2: {1: nil, 2: nil, 3: nil}}, tagGather: {}, tagAbsent: {1: absenceShape},
+		tagJoin: memberSchema, tagReady: runSchema, tagLeave: runSchema, tagLeft: runSchema, tagRenew: {1: renewalSchema},
+		tagRelease: {1: nil, 2: nil, 3: nil, 4: nil, 5: nil}, tagRemove: renewalSchema, tagPromote: {1: nil}, tagDemote: {1: nil},
+		tagSteer: {1: nil, 2: {1: nil, 2: nil, 3: nil}}, tagGather: {}, tagAbsent: {1: absenceSchema},
 		tagRelocate: {1: nil, 2: nil, 3: nil, 4: nil, 5: nil},
 	}
-	tableShape    = shape{hasFormatByte: nil, 1: nil, 2: memberShape, 3: {1: nil, 2: nil, 3: nil}, 4: nil, 5: {1: nil, 2: nil, 3: nil, 4: nil}}
-	snapshotShape = shape{hasFormatByte: nil, 1: tableShape, 2: nil, 3: nil, 4: renewalShape, 5: absenceShape}
-	probeShape    = shape{hasFormatByte: nil, 1: nil, 2: nil, 3: runShape, 4: runShape, 5: runShape}
-	voteShape     = shape{hasFormatByte: nil, 1: runShape, 2: runShape, 3: nil}
+	tableSchema    = schema{hasFormatByte: nil, 1: nil, 2: memberSchema, 3: {1: nil, 2: nil, 3: nil}, 4: nil, 5: {1: nil, 2: nil, 3: nil, 4: nil}}
+	snapshotSchema = schema{hasFormatByte: nil, 1: tableSchema, 2: nil, 3: nil, 4: renewalSchema, 5: absenceSchema}
+	probeSchema    = schema{hasFormatByte: nil, 1: nil, 2: nil, 3: runSchema, 4: runSchema, 5: runSchema}
+	voteSchema     = schema{hasFormatByte: nil, 1: runSchema, 2: runSchema, 3: nil}
 )
 
-// withoutUnknown returns b without the fields that are not in the shape. It returns b itself if there are none, or if b is
+// withoutUnknown returns b without the fields that are not in the schema. It returns b itself if there are none, or if b is
 // malformed.
-func withoutUnknown(b []byte, s shape) []byte {
+func withoutUnknown(b []byte, s schema) []byte {
 	rest := b
 	if _, isKnown := s[hasFormatByte]; isKnown && len(b) > 0 {
 		rest = b[1:]
@@ -77,7 +77,7 @@ func withoutUnknown(b []byte, s shape) []byte {
 
 // decodeKnown decodes b. If that fails, it tries again without the unknown fields, and keeps the first error if that fails
 // too.
-func decodeKnown[T any](b []byte, s shape, decode func([]byte) (T, error)) (T, error) {
+func decodeKnown[T any](b []byte, s schema, decode func([]byte) (T, error)) (T, error) {
 	v, err := decode(b)
 	if err != nil {
 		if stripped := withoutUnknown(b, s); len(stripped) < len(b) {

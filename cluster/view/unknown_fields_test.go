@@ -11,7 +11,7 @@ import (
 )
 
 // grown returns a message as a later build may write it: with another field in it, and in each message inside.
-func grown(b []byte, s shape) []byte {
+func grown(b []byte, s schema) []byte {
 	var out []byte
 	if _, is := s[hasFormatByte]; is {
 		out = append(out, b[0])
@@ -49,24 +49,24 @@ func TestFieldsOfLaterBuildsArePassedOver(t *testing.T) {
 		Renew{[]Renewal{{a, 8}}}, Release{Run: a, Pool: 1, Held: []Held{{0, 1}}}, Promote{"a"})
 	want, err := DecodeCommands(entry)
 	require.NoError(t, err)
-	got, err := DecodeCommands(grown(entry, commandsShape))
+	got, err := DecodeCommands(grown(entry, commandsSchema))
 	require.NoError(t, err)
 	require.Equal(t, want, got)
 
-	table, err := DecodeTable(grown(l.Table().Append(nil), tableShape))
+	table, err := DecodeTable(grown(l.Table().Append(nil), tableSchema))
 	require.NoError(t, err)
 	require.Equal(t, l.Table(), table)
 
 	g := NewRegistry()
-	require.NoError(t, g.Restore(bytes.NewReader(grown(l.Snapshot(), snapshotShape))))
+	require.NoError(t, g.Restore(bytes.NewReader(grown(l.Snapshot(), snapshotSchema))))
 	require.Equal(t, l.Snapshot(), g.Snapshot())
 
 	p := Probe{Nack, 7, a, Run{"b", 1}, Run{"c", 3}}
-	probe, err := DecodeProbe(grown(p.Append(nil), probeShape))
+	probe, err := DecodeProbe(grown(p.Append(nil), probeSchema))
 	require.NoError(t, err)
 	require.Equal(t, p, probe)
 	v := Vote{a, Run{"b", 1}, true}
-	vote, err := DecodeVote(grown(v.Append(nil), voteShape))
+	vote, err := DecodeVote(grown(v.Append(nil), voteSchema))
 	require.NoError(t, err)
 	require.Equal(t, v, vote)
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file chooses the silos that store a variable, by rendezvous hashing. The candidates are called keepers: see
-// Member.Keeps. They have nothing to do with the type Keeper. Each keeper has a weight for the variable, and the highest
-// weights win. With zones the choice goes in rounds, and each round takes one keeper from every zone. rank gives one
-// member's position in the same order without building the list.
+// This file chooses the silos that store a variable, by rendezvous hashing. The candidates are the members that store variables,
+// or storage members: see Member.Keeps. Each has a weight for the variable, and the highest weights win. With zones the choice
+// goes in rounds, and each round takes one of them from every zone. rank gives one member's position in the same order without
+// building the list.
 
-// keeperEntry is a member that stores variables.
-type keeperEntry struct {
+// storageMember is a member that stores variables.
+type storageMember struct {
 	seed  uint64 // the hash of its store id; index is its position in Table.Members
 	index int
 }
@@ -28,11 +28,11 @@ func (t *Table) Keepers() []Member {
 }
 
 // Replicas returns the n members that store a variable, highest weight first. It uses rendezvous hashing over Keepers, some of
-// which may be down. If n is wire.Everywhere or exceeds the number of keepers, it returns all of them. It examines each keeper
-// once, and sorts only n of them.
+// which may be down. If n is wire.Everywhere or exceeds the number of those members, it returns all of them. It examines each of
+// them once, and sorts only n of them.
 //
-// With zones, the best keeper of each zone comes first, then the second best of each, and so on. The first
-// replica is the same as without zones. Adding a keeper never makes another keeper a replica.
+// With zones, the best member of each zone comes first, then the second best of each, and so on. The first replica is the same as
+// without zones. Adding a member never makes another member a replica.
 func (t *Table) Replicas(variable wire.ID, n int) []Member {
 	h := hash(variable)
 	n = t.replicaCount(n)
@@ -40,9 +40,9 @@ func (t *Table) Replicas(variable wire.ID, n int) []Member {
 		return t.zonedReplicas(h, n)
 	}
 
-	best := make([]rankedKeeper, 0, n+1)
-	for _, k := range t.keeperEntries {
-		r := rankedKeeper{mix(k.seed, h), k.index}
+	best := make([]rankedMember, 0, n+1)
+	for _, k := range t.storageMembers {
+		r := rankedMember{mix(k.seed, h), k.index}
 		if len(best) == n && (n == 0 || compareRanked(best[n-1], r) < 0) {
 			continue
 		}
@@ -62,35 +62,35 @@ func (t *Table) Replicas(variable wire.ID, n int) []Member {
 	return replicas
 }
 
-// rankedKeeper is a keeper with its weight for a variable.
-type rankedKeeper struct {
+// rankedMember is a storage member with its weight for a variable.
+type rankedMember struct {
 	weight uint64
 	index  int
 }
 
-// compareRanked orders keepers, best first. Members are sorted by ID.
-func compareRanked(a, b rankedKeeper) int {
+// compareRanked orders members, best first. Members are sorted by ID.
+func compareRanked(a, b rankedMember) int {
 	return cmp.Or(cmp.Compare(b.weight, a.weight), cmp.Compare(a.index, b.index))
 }
 
 // zonedReplicas implements Replicas for a zoned view, given the hash of a variable. In each round, every zone offers its best
-// keeper after the one that it supplied last (taken), and the offers are taken in order of weight. n is at most the number of
-// keepers, so the loop ends.
+// member after the one that it supplied last (taken), and the offers are taken in order of weight. n is at most the number of
+// storage members, so the loop ends.
 func (t *Table) zonedReplicas(h uint64, n int) []Member {
 	replicas := make([]Member, 0, n)
-	var takenBuf [8]rankedKeeper
-	taken := takenBuf[:0] // the last keeper taken from each zone; initially a sentinel that ranks before all keepers
-	for range t.zoneKeepers {
-		taken = append(taken, rankedKeeper{math.MaxUint64, -1})
+	var takenBuf [8]rankedMember
+	taken := takenBuf[:0] // the last member taken from each zone; initially a sentinel that ranks before all members
+	for range t.storageByZone {
+		taken = append(taken, rankedMember{math.MaxUint64, -1})
 	}
 
 	for len(replicas) < n {
-		var roundBuf [8]rankedKeeper
+		var roundBuf [8]rankedMember
 		round := roundBuf[:0]
-		for zone, keepers := range t.zoneKeepers {
-			best := rankedKeeper{index: -1}
-			for _, k := range keepers {
-				if r := (rankedKeeper{mix(k.seed, h), k.index}); taken[zone].ranksBefore(r) && (best.index < 0 || r.ranksBefore(best)) {
+		for zone, members := range t.storageByZone {
+			best := rankedMember{index: -1}
+			for _, k := range members {
+				if r := (rankedMember{mix(k.seed, h), k.index}); taken[zone].ranksBefore(r) && (best.index < 0 || r.ranksBefore(best)) {
 					best = r
 				}
 			}
@@ -110,7 +110,7 @@ func (t *Table) zonedReplicas(h uint64, n int) []Member {
 }
 
 // ranksBefore reports whether r ranks before o.
-func (r rankedKeeper) ranksBefore(o rankedKeeper) bool {
+func (r rankedMember) ranksBefore(o rankedMember) bool {
 	return r.weight > o.weight || r.weight == o.weight && r.index < o.index
 }
 
@@ -122,7 +122,7 @@ func (t *Table) IsReplica(variable wire.ID, n int, id SiloID) bool {
 	}
 
 	n = t.replicaCount(n)
-	return n == len(t.keeperEntries) || t.rank(variable, index) < n
+	return n == len(t.storageMembers) || t.rank(variable, index) < n
 }
 
 // WouldBeReplica reports whether the result of Replicas would include the member id if that member were among the Keepers.
@@ -131,20 +131,20 @@ func (t *Table) WouldBeReplica(variable wire.ID, n int, id SiloID) bool {
 	return ok && (n < 0 || t.rank(variable, index) < cmp.Or(n, DefaultReplicas))
 }
 
-// rank returns how many keepers rank before the member at an index, for a variable.
+// rank returns how many storage members rank before the member at an index, for a variable.
 func (t *Table) rank(variable wire.ID, index int) (better int) {
 	h := hash(variable)
-	own := rankedKeeper{mix(seedOf(t.Members[index].ID), h), index}
+	own := rankedMember{mix(seedOf(t.Members[index].ID), h), index}
 	if !t.zoned {
-		return own.countRankedBefore(t.keeperEntries, h)
+		return own.countRankedBefore(t.storageMembers, h)
 	}
 
-	// The member is taken in the round that equals its position in its own zone. Before it come the keepers of all earlier
+	// The member is taken in the round that equals its position in its own zone. Before it come the members of all earlier
 	// rounds, and the better ones of that round.
-	round := own.countRankedBefore(t.zoneKeepersOf[index], h)
-	for _, keepers := range t.zoneKeepers {
-		better += min(len(keepers), round)
-		if own.countRankedBefore(keepers, h) > round { // the zone's keeper of that round is better
+	round := own.countRankedBefore(t.storageInZoneOf[index], h)
+	for _, members := range t.storageByZone {
+		better += min(len(members), round)
+		if own.countRankedBefore(members, h) > round { // the zone's member of that round is better
 			better++
 		}
 	}
@@ -152,10 +152,10 @@ func (t *Table) rank(variable wire.ID, index int) (better int) {
 	return better
 }
 
-// countRankedBefore counts the keepers that come before r, for the hash of a variable.
-func (r rankedKeeper) countRankedBefore(keepers []keeperEntry, h uint64) (n int) {
-	for _, k := range keepers {
-		if (rankedKeeper{mix(k.seed, h), k.index}).ranksBefore(r) {
+// countRankedBefore counts the members that come before r, for the hash of a variable.
+func (r rankedMember) countRankedBefore(members []storageMember, h uint64) (n int) {
+	for _, k := range members {
+		if (rankedMember{mix(k.seed, h), k.index}).ranksBefore(r) {
 			n++
 		}
 	}
@@ -168,8 +168,8 @@ func (t *Table) replicaCount(n int) int {
 	if n == 0 {
 		n = DefaultReplicas
 	}
-	if n < 0 || n > len(t.keeperEntries) {
-		n = len(t.keeperEntries)
+	if n < 0 || n > len(t.storageMembers) {
+		n = len(t.storageMembers)
 	}
 
 	return n

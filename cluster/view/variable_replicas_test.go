@@ -45,7 +45,7 @@ func moved(t testing.TB, with, without [][]SiloID, of SiloID) (n int) {
 	return n
 }
 
-func keepers(t *Table) (ids []SiloID) {
+func storageIDs(t *Table) (ids []SiloID) {
 	for _, m := range t.Keepers() {
 		ids = append(ids, m.ID)
 	}
@@ -67,11 +67,11 @@ func TestReplicasOfAVoterThatDies(t *testing.T) {
 	}
 
 	before := kept(l.Table(), 3)
-	all := keepers(l.Table())
+	all := storageIDs(l.Table())
 	require.Len(t, all, 6)
 
 	stays := func(why string) {
-		require.Equal(t, all, keepers(l.Table()), why)
+		require.Equal(t, all, storageIDs(l.Table()), why)
 		require.Equal(t, before, kept(l.Table(), 3), why)
 		again, err := DecodeTable(l.Table().Append(nil))
 		require.NoError(t, err)
@@ -94,7 +94,7 @@ func TestReplicasOfAVoterThatDies(t *testing.T) {
 
 	stays("it has left, and votes")
 	require.Equal(t, []Outcome{Done}, l.put(Demote{runs[1].ID}).Outcomes)
-	require.NotContains(t, keepers(l.Table()), runs[1].ID)
+	require.NotContains(t, storageIDs(l.Table()), runs[1].ID)
 	require.InEpsilon(t, testVariables*3/6, moved(t, before, kept(l.Table(), 3), runs[1].ID), 0.1)
 
 	without := kept(l.Table(), 3)

@@ -53,9 +53,10 @@ type Electorate struct {
 	Addr func(Member) string
 	// CaughtUp reports whether a replica responds and its log is close to the leader's, so that its vote would count immediately.
 	CaughtUp func(SiloID) bool
-	// Gone reports whether a store will not come back. Either an administrator has expelled it, or the leaders have had no contact
-	// with it for the configured time, which is an hour by default. That time starts no earlier than when the store is added, so
-	// a store that has just been admitted, and whose Join is still in flight, is not gone. If Gone is nil, no store is ever gone.
+	// Gone reports whether a store is permanently down. Either an administrator has expelled it, or the leaders have had no
+	// contact with it for the configured time, which is an hour by default. That time starts no earlier than when the store is
+	// added, so a store that has just been admitted, and whose Join is still in flight, does not count. If Gone is nil, no store
+	// is ever permanently down.
 	Gone func(SiloID) bool
 	// Departed reports whether a silo has left in a scale-down: see [Absence]. If it is nil, no silo has.
 	Departed func(SiloID) bool
@@ -89,7 +90,7 @@ type Electorate struct {
 // votes like silos that leave: see voters_diskless.go.
 //
 // Removal is permanent, so a voter is always demoted first. A store without a vote remains a replica, at little cost, until it is
-// Gone. If it comes back, it still has its log, catches up, and may be promoted again.
+// permanently down (Gone). If it comes back before that, it still has its log, catches up, and may be promoted again.
 func (e Electorate) Next() (VoterChange, bool) {
 	s := e.serverStates()
 	for _, step := range []func(serverStates) (VoterChange, bool){e.add, e.drop, e.promote, e.demoteDead, e.demote, e.exchange, e.promoteWanted} {
@@ -106,7 +107,7 @@ type serverStates struct {
 	servers       map[SiloID]Server
 	serving       []Server // voters that are joining or active, or bootstrap silos that have not joined yet
 	leaving       []Server // voters that are leaving, or that may not vote
-	dead          []Server // voters whose last incarnation has ended, and those that are gone
+	dead          []Server // voters whose last incarnation has ended, and those that are permanently down
 	ready         []Server // non-voters that may be promoted
 	want          int      // the desired number of voters
 	lostZoneVoter SiloID   // counted among serving, although it is dead: see keepLostZoneVote
@@ -121,7 +122,7 @@ func (e Electorate) serverStates() serverStates {
 
 	voters := 0
 	for _, v := range e.Servers {
-		if v.Voting && !e.isGone(v.ID) && e.Table.MayVote(v.ID) {
+		if v.Voting && !e.isPermanentlyDown(v.ID) && e.Table.MayVote(v.ID) {
 			voters++
 		}
 	}
@@ -138,9 +139,9 @@ func (e Electorate) serverStates() serverStates {
 		s.servers[v.ID] = v
 		m, known := e.Table.Member(v.ID)
 		switch {
-		case v.Voting && !e.Table.MayVote(v.ID) && !e.isGone(v.ID):
+		case v.Voting && !e.Table.MayVote(v.ID) && !e.isPermanentlyDown(v.ID):
 			s.leaving = append(s.leaving, v)
-		case v.Voting && (known && !m.Alive() || !known && e.isGone(v.ID)): // the second case is a store that is gone, and that the view no longer lists
+		case v.Voting && (known && !m.Alive() || !known && e.isPermanentlyDown(v.ID)): // or it is permanently down, and the view no longer lists it
 			s.dead = append(s.dead, v)
 		case v.Voting && m.State == Leaving:
 			s.leaving = append(s.leaving, v)
@@ -167,11 +168,11 @@ func (e Electorate) add(s serverStates) (VoterChange, bool) {
 	return VoterChange{}, false
 }
 
-// drop removes non-voters that are gone. A live member is never gone. Nor is a store gone just because the view does not list it,
-// since its Join may still arrive.
+// drop removes non-voters that are permanently down. A live member never counts as such. Nor does a store just because the view
+// does not list it, since its Join may still arrive.
 func (e Electorate) drop(serverStates) (VoterChange, bool) {
 	for _, v := range e.Servers {
-		if !v.Voting && v.ID != e.Leader && e.isGone(v.ID) {
+		if !v.Voting && v.ID != e.Leader && e.isPermanentlyDown(v.ID) {
 			return VoterChange{Op: RemoveServer, ID: v.ID}, true
 		}
 	}
@@ -199,8 +200,8 @@ func (e Electorate) promoteWanted(s serverStates) (VoterChange, bool) {
 	return VoterChange{PromoteVoter, e.Wanted, s.ready[i].Addr}, true
 }
 
-// isGone reports whether a store is no longer a member and will not come back.
-func (e Electorate) isGone(id SiloID) bool {
+// isPermanentlyDown reports whether a store is no longer a member and will not come back.
+func (e Electorate) isPermanentlyDown(id SiloID) bool {
 	m, known := e.Table.Member(id)
 	return e.Gone != nil && !(known && m.Alive()) && e.Gone(id)
 }
@@ -244,9 +245,9 @@ func (e Electorate) hasDeparted(s serverStates, id SiloID) bool {
 	return e.Departed != nil && len(s.serving) >= minVotersAfterDeparture && !e.responds(id) && e.Departed(id)
 }
 
-// demoteDead takes the vote from dead voters that are gone or have departed. It also takes it from other dead voters if that
-// makes the majority smaller, so that the log tolerates more failures. When all silos stop, all keep their votes, so that any
-// majority can start again.
+// demoteDead takes the vote from dead voters that are permanently down or have departed. It also takes it from other dead voters
+// if that makes the majority smaller, so that the log tolerates more failures. When all silos stop, all keep their votes, so that
+// any majority can start again.
 func (e Electorate) demoteDead(s serverStates) (VoterChange, bool) {
 	voters := len(s.serving) + len(s.leaving) + len(s.dead)
 	alive := voters - len(slices.DeleteFunc(slices.Clone(s.dead), e.isRestarting))
@@ -254,7 +255,7 @@ func (e Electorate) demoteDead(s serverStates) (VoterChange, bool) {
 	// A majority of n voters is n/2 + 1.
 	shrinksMajority := len(s.serving) > 0 && alive/2 != voters/2
 	for _, v := range s.dead {
-		if (shrinksMajority && !e.isRestarting(v) || e.isGone(v.ID) || e.hasDeparted(s, v.ID)) && e.mayDemote(v.ID) {
+		if (shrinksMajority && !e.isRestarting(v) || e.isPermanentlyDown(v.ID) || e.hasDeparted(s, v.ID)) && e.mayDemote(v.ID) {
 			return VoterChange{Op: DemoteVoter, ID: v.ID}, true
 		}
 	}
@@ -269,10 +270,10 @@ func (e Electorate) isRestarting(v Server) bool {
 	m, _ := e.Table.Member(v.ID)
 	leader, _ := e.Table.Member(e.Leader)
 	crashed := e.Crashed != nil && e.Crashed(v.ID)
-	return e.responds(v.ID) && !e.isGone(v.ID) && (crashed || leader.State != Active || m.Since < leader.Since)
+	return e.responds(v.ID) && !e.isPermanentlyDown(v.ID) && (crashed || leader.State != Active || m.Since < leader.Since)
 }
 
-// demote takes the vote from leaving voters once they have been replaced, and from surplus voters.
+// demote takes the vote from leaving voters once they have been replaced, and from excess voters.
 func (e Electorate) demote(s serverStates) (VoterChange, bool) {
 	if len(s.serving) < s.want && !e.dependsOnLeavingVoters(s) {
 		return VoterChange{}, false // a leaving voter keeps its vote until it is replaced

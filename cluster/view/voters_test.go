@@ -200,7 +200,7 @@ func TestAllKeepTheirVotesWhenNobodyStays(t *testing.T) {
 	require.Empty(t, c.settle())
 }
 
-// A store is removed when it is gone for good, and at no other time: it could not come back.
+// A store is removed when it is permanently down, and at no other time: it could not come back.
 func TestOnlyWhoIsGoneIsRemoved(t *testing.T) {
 	t.Parallel()
 
@@ -229,8 +229,8 @@ func TestOnlyWhoIsGoneIsRemoved(t *testing.T) {
 	require.Equal(t, []string{"add 4", "promote 4"}, c.settle())
 }
 
-// A store that was let in is a replica before the view knows it: that its Join is still to come is no reason
-// to remove it, not even where nobody can say who is gone.
+// A store that was let in is a replica before the view knows it: that its Join is still to come is no reason to remove it, not
+// even where nobody can say which stores are permanently down.
 func TestStoresThatTheViewDoesNotKnowYetStay(t *testing.T) {
 	t.Parallel()
 	c := newMembershipLog(t, 2)
@@ -265,7 +265,7 @@ func TestNewVotersHaveCaughtUp(t *testing.T) {
 	require.Equal(t, []string{"promote 1"}, c.settle())
 }
 
-// Who leaves gives its vote to another if there is one; else it keeps it, until it is known to be gone.
+// Who leaves gives its vote to another if there is one; else it keeps it, until it is known to be permanently down.
 func TestLeavingVoters(t *testing.T) {
 	t.Parallel()
 
@@ -376,7 +376,7 @@ func TestNewAddresses(t *testing.T) {
 	require.Equal(t, 2, c.voters())
 }
 
-// A voter that the view has forgotten, and that is gone, does not count as serving for ever.
+// A voter that the view has forgotten, and that is permanently down, does not count as serving for ever.
 func TestAForgottenVoterLosesItsVote(t *testing.T) {
 	t.Parallel()
 

@@ -9,9 +9,9 @@ import (
 // keep one vote for a lost zone (one whose silos are all dead), and move the leadership to the configured leader zone. Without
 // zones each silo is a zone of its own (domainOf), and the spreading changes no choice.
 //
-// The rules work on a serverStates, in which each voter is serving, leaving or dead. Its field ready lists the
-// non-voters that are active and have caught up, and want is the desired number of voters. A store is gone if it is not a
-// live member and will not come back. It is Awaited if it has died recently.
+// The rules work on a serverStates, in which each voter is serving, leaving or dead. Its field ready lists the non-voters that
+// are active and have caught up, and want is the desired number of voters. A store is permanently down if it is not a live member
+// and will not come back. It is Awaited if it has died recently.
 
 // evenSpreadVoters is the number of voters that needs an even spread: five voters survive the loss of a zone only if no zone has
 // more than two.
@@ -27,7 +27,7 @@ func (e Electorate) limitForZones(want int) int {
 	sizes := map[failureDomain]int{}
 	for _, m := range e.Table.Members {
 		isVoter := slices.ContainsFunc(e.Servers, func(v Server) bool { return v.ID == m.ID && v.Voting })
-		isCounted := m.State == Active || m.State == Joining || isVoter && !e.isGone(m.ID)
+		isCounted := m.State == Active || m.State == Joining || isVoter && !e.isPermanentlyDown(m.ID)
 		if isCounted && e.Table.MayVote(m.ID) {
 			sizes[e.Table.domainOf(m.ID)]++
 		}
@@ -81,7 +81,7 @@ func (e Electorate) keepLostZoneVote(s *serverStates) {
 
 	i := slices.IndexFunc(s.dead, func(v Server) bool {
 		isTolerable := s.want >= evenSpreadVoters || e.Awaited != nil && e.Awaited(v.ID)
-		return isTolerable && e.Table.ZoneOf(v.ID) != "" && inUnservedZone(v) && !e.isGone(v.ID) && !e.hasDeparted(*s, v.ID)
+		return isTolerable && e.Table.ZoneOf(v.ID) != "" && inUnservedZone(v) && !e.isPermanentlyDown(v.ID) && !e.hasDeparted(*s, v.ID)
 	})
 	if i >= 0 {
 		s.lostZoneVoter, s.serving = s.dead[i].ID, append(s.serving, s.dead[i])
@@ -126,16 +126,16 @@ func (e Electorate) Successor() (SiloID, bool) {
 		return e.Wanted, e.Wanted != e.Leader && isVoter && e.CaughtUp(e.Wanted)
 	}
 
-	mustYield := !e.Table.MayVote(e.Leader)
+	mustTransfer := !e.Table.MayVote(e.Leader)
 	zone := e.Table.LeaderZone()
-	if !mustYield && (zone == "" || e.Table.ZoneOf(e.Leader) == zone) {
+	if !mustTransfer && (zone == "" || e.Table.ZoneOf(e.Leader) == zone) {
 		return "", false
 	}
 
 	for _, v := range e.Servers {
 		m, _ := e.Table.Member(v.ID)
 		canLead := v.Voting && m.State == Active && e.CaughtUp(v.ID) && e.Table.MayVote(v.ID)
-		if canLead && (mustYield || m.Zone() == zone) {
+		if canLead && (mustTransfer || m.Zone() == zone) {
 			return v.ID, true
 		}
 	}

@@ -99,11 +99,11 @@ func (t *Table) domainOf(id SiloID) failureDomain {
 	return failureDomain{silo: id}
 }
 
-// indexZones determines whether zones are in effect, and groups the keepers (the members that store variables) by zone.
+// indexZones determines whether zones are in effect, and groups the members that store variables by zone.
 func (t *Table) indexZones() {
 	t.zoned = false
-	t.zoneKeepers = nil
-	t.zoneKeepersOf = nil
+	t.storageByZone = nil
+	t.storageInZoneOf = nil
 
 	anyZoneNamed := false
 	for i := range t.Members {
@@ -120,42 +120,43 @@ func (t *Table) indexZones() {
 		return
 	}
 
-	var zoneKeepers [][]keeperEntry
+	var storageByZone [][]storageMember
 	indexes := map[failureDomain]int{}
-	for _, k := range t.keeperEntries {
+	for _, k := range t.storageMembers {
 		d := t.domainOf(t.Members[k.index].ID)
 		if _, exists := indexes[d]; !exists {
-			indexes[d], zoneKeepers = len(zoneKeepers), append(zoneKeepers, nil)
+			indexes[d], storageByZone = len(storageByZone), append(storageByZone, nil)
 		}
-		zoneKeepers[indexes[d]] = append(zoneKeepers[indexes[d]], k)
+		storageByZone[indexes[d]] = append(storageByZone[indexes[d]], k)
 	}
 
-	t.zoneKeepers = zoneKeepers
+	t.storageByZone = storageByZone
 	for i := range t.Members {
-		var own []keeperEntry
+		var own []storageMember
 		if n, exists := indexes[t.domainOf(t.Members[i].ID)]; exists {
-			own = zoneKeepers[n]
+			own = storageByZone[n]
 		}
-		t.zoneKeepersOf = append(t.zoneKeepersOf, own)
+		t.storageInZoneOf = append(t.storageInZoneOf, own)
 	}
 }
 
 // SameKeepers reports whether two views store variables on the same silos in the same zones. Then each variable has the same
 // replicas in both.
 func (t *Table) SameKeepers(o *Table) bool {
-	return slices.EqualFunc(t.keeperEntries, o.keeperEntries, func(a, b keeperEntry) bool {
+	return slices.EqualFunc(t.storageMembers, o.storageMembers, func(a, b storageMember) bool {
 		id := t.Members[a.index].ID
 		return id == o.Members[b.index].ID && t.ZoneOf(id) == o.ZoneOf(id)
 	})
 }
 
-// MostReplicas returns the maximum number of a variable's n replicas that can be on the given silos. Silos that are not keepers
-// count as if they were.
+// MostReplicas returns the maximum number of a variable's n replicas that can be on the given silos. Silos that store no
+// variables count as if they did.
 func (t *Table) MostReplicas(n int, silos []SiloID) (count int) {
-	// Replicas are assigned in rounds, one to each zone (variable_replicas.go). Assume the worst case: the given silos come first in their
-	// zones, and their zones come first in each round. For each zone, total counts the keepers, and given counts the given silos.
-	total, given := map[failureDomain]int{}, map[failureDomain]int{}
-	for _, k := range t.keeperEntries {
+	// Replicas are assigned in rounds, one to each zone (variable_replicas.go). Assume the worst case: the given silos come first
+	// in their zones, and their zones come first in each round. For each zone, total counts the members that store variables, and
+	// selected counts the given silos.
+	total, selected := map[failureDomain]int{}, map[failureDomain]int{}
+	for _, k := range t.storageMembers {
 		if id := t.Members[k.index].ID; !slices.Contains(silos, id) {
 			total[t.domainOf(id)]++
 		}
@@ -163,7 +164,7 @@ func (t *Table) MostReplicas(n int, silos []SiloID) (count int) {
 
 	for _, id := range silos {
 		total[t.domainOf(id)]++
-		given[t.domainOf(id)]++
+		selected[t.domainOf(id)]++
 	}
 
 	n = cmp.Or(n, DefaultReplicas)
@@ -172,17 +173,17 @@ func (t *Table) MostReplicas(n int, silos []SiloID) (count int) {
 	}
 
 	for round := 0; n > 0 && round < len(silos); round++ { // in each round, every zone supplies one replica
-		zonesLeft, givenLeft := 0, 0
+		zonesLeft, selectedLeft := 0, 0
 		for d, size := range total {
 			if size > round {
 				zonesLeft++
 			}
-			if given[d] > round {
-				givenLeft++
+			if selected[d] > round {
+				selectedLeft++
 			}
 		}
 
-		count = count + min(givenLeft, n)
+		count = count + min(selectedLeft, n)
 		n = n - zonesLeft
 	}
 
@@ -190,7 +191,7 @@ func (t *Table) MostReplicas(n int, silos []SiloID) (count int) {
 }
 
 // Spreads reports whether variables have different replicas in this view than a build without zones would compute. With one zone,
-// or with one keeper per zone, the zone-by-zone rounds of [Table.Replicas] produce the plain order of the weights.
+// or with one storage member per zone, the zone-by-zone rounds of [Table.Replicas] produce the plain order of the weights.
 func (t *Table) Spreads() bool {
-	return len(t.zoneKeepers) > 1 && len(t.zoneKeepers) < len(t.keeperEntries)
+	return len(t.storageByZone) > 1 && len(t.storageByZone) < len(t.storageMembers)
 }

@@ -93,9 +93,9 @@ func (d *FS) check() error {
 		}
 	}
 
-	// Earlier releases left no marks, so a directory without any log is judged by its other files. When pebble opens a database,
-	// it creates in this order: a new manifest, a log, an options file. An options file that is newer than the manifest shows
-	// that there was a log.
+	// Earlier releases left no marks, so if a directory has no log, its other files must show whether it had one. When pebble
+	// opens a database, it creates in this order: a new manifest, a log, an options file. An options file that is newer than the
+	// manifest shows that there was a log.
 	if !hasLog && numberOf(d.FS.PathBase(found.OptionsFilename)) > numberOf(d.FS.PathBase(found.ManifestFilename)) {
 		return errors.New("the files *.log, which hold the newest writes, are missing")
 	}

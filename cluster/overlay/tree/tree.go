@@ -33,8 +33,8 @@ func (t *Tree[N]) Arrived(from N, duplicate bool) (prune bool) {
 	return duplicate && !(t.hasParent && t.parent == from)
 }
 
-// Adopt makes a neighbour the parent: one that has answered a graft, or the root itself. The next duplicate prunes the
-// former parent.
+// Adopt makes a neighbour the parent: one that has answered a graft, or the root itself. The next duplicate prunes the previous
+// parent.
 func (t *Tree[N]) Adopt(parent N) {
 	t.parent = parent
 	t.hasParent = true

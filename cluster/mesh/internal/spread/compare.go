@@ -28,7 +28,7 @@ const (
 type pendingAnswer struct {
 	id     wire.ID
 	digest []byte
-	pieces [][]byte // the pieces that are still to be sent; nil until they are computed
+	chunks [][]byte // the chunks that are still to be sent; nil until they are computed
 	echo   *message
 }
 
@@ -101,25 +101,25 @@ func (m *Machine) sendDigests(l *link, offers []item) {
 	digests.flush()
 }
 
-// sendPending writes the pending answers in order, while the link's backlog is less than pieceSize.
+// sendPending writes the pending answers in order, while the link's backlog is less than chunkSize.
 func (m *Machine) sendPending(l *link) {
 	n := &l.State
 	deltas := batch{link: l, kind: recordDeltas}
-	for len(n.pending) > 0 && l.Backlog() < pieceSize {
+	for len(n.pending) > 0 && l.Backlog() < chunkSize {
 		answer := &n.pending[0]
 		if answer.echo != nil {
 			deltas.flush()
 			write(l, recordEcho, *answer.echo)
-		} else if answer.pieces == nil {
-			answer.pieces = m.missingPieces(n, answer.id, answer.digest)
+		} else if answer.chunks == nil {
+			answer.chunks = m.missingChunks(n, answer.id, answer.digest)
 		}
 
-		if len(answer.pieces) > 0 {
-			deltas.addDelta(m.itemOf(n, answer.id, answer.pieces[0]), m.entries(answer.id, answer.pieces[0]))
-			answer.pieces = answer.pieces[1:]
+		if len(answer.chunks) > 0 {
+			deltas.addDelta(m.itemOf(n, answer.id, answer.chunks[0]), m.entries(answer.id, answer.chunks[0]))
+			answer.chunks = answer.chunks[1:]
 		}
 
-		if len(answer.pieces) == 0 {
+		if len(answer.chunks) == 0 {
 			*answer, n.pending = pendingAnswer{}, n.pending[1:]
 		}
 	}
@@ -151,40 +151,40 @@ func (m *Machine) entries(id wire.ID, delta []byte) int {
 	return 1
 }
 
-// missingPieces returns the pieces of a variable that a neighbour with that digest lacks.
-func (m *Machine) missingPieces(n *neighbour, id wire.ID, digest []byte) [][]byte {
+// missingChunks returns the chunks of a variable that a neighbour with that digest lacks.
+func (m *Machine) missingChunks(n *neighbour, id wire.ID, digest []byte) [][]byte {
 	v := m.find(id)
 	if v == nil || !n.scope.Has(id) {
 		return nil
 	}
 
-	pieces, err := piecesOf(v.state, digest)
+	chunks, err := chunksOf(v.state, digest)
 	if err != nil {
 		n.warnUnreadable(id, err)
 	}
 
-	return pieces
+	return chunks
 }
 
-// piecesOf returns the part of a state that a digest lacks, split into pieces.
-func piecesOf(state wire.Object, digest []byte) (pieces [][]byte, err error) {
+// chunksOf returns the part of a state that a digest lacks, split into chunks.
+func chunksOf(state wire.Object, digest []byte) (chunks [][]byte, err error) {
 	err = catchPanic(func() error {
 		if len(digest) == 0 {
-			if whole := state.State(); len(whole) <= pieceSize {
-				pieces = [][]byte{whole}
+			if whole := state.State(); len(whole) <= chunkSize {
+				chunks = [][]byte{whole}
 				return nil
 			}
 		}
 
-		all, err := state.Pieces(digest, pieceSize)
+		all, err := state.Pieces(digest, chunkSize)
 		if err == nil {
-			pieces = slices.Collect(all)
+			chunks = slices.Collect(all)
 		}
 
 		return err
 	})
 
-	return pieces, err
+	return chunks, err
 }
 
 func (n *neighbour) warnUnreadable(id wire.ID, err error) {

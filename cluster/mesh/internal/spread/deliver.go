@@ -13,16 +13,16 @@ import (
 // This file makes sure that no write is lost when a node stops holding or forwarding a variable. The node keeps the state in
 // Machine.undelivered. At each tick, sendParts sends the parts that are due towards a node that wants the variable. That node
 // joins the part (handlePart), and its host stores it and calls Confirm. The receipt returns along the part's path
-// (handleReceipt). The first part is empty, and only asks for a hash. If the hashes differ, the state follows piece by piece.
+// (handleReceipt). The first part is empty, and only asks for a hash. If the hashes differ, the state follows chunk by chunk.
 
 const (
 	// A part without a receipt is resent with exponential backoff, between these numbers of ticks.
 	minRetryTicks, maxRetryTicks = 32, 512
 	// No part is written to a link whose backlog has reached this many bytes. Parts that this node relays have a higher limit
 	// than its own.
-	maxSendBacklog, maxRelayBacklog = 2 * pieceSize, 4 * pieceSize
-	// strandTicks is how many ticks a forwarded variable waits for a receipt before it is stored.
-	strandTicks = 2 * minRetryTicks
+	maxSendBacklog, maxRelayBacklog = 2 * chunkSize, 4 * chunkSize
+	// persistTicks is how many ticks a forwarded variable waits for a receipt before it is stored.
+	persistTicks = 2 * minRetryTicks
 )
 
 // outgoing is a variable that is being delivered. The node no longer wants or forwards it, and it may have writes that no
@@ -30,11 +30,11 @@ const (
 type outgoing struct {
 	id     wire.ID
 	state  wire.Object
-	pieces [][]byte // the pieces without a receipt; nil while the node only asks for a hash
+	chunks [][]byte // the chunks without a receipt; nil while the node only asks for a hash
 
 	ticket          uint64 // identifies the part in flight; 0 before it is sent
 	due, retryTicks uint64 // the tick at which the part is resent, and the current backoff in ticks
-	strandAt        uint64 // the tick at which the host is to store it; 0 if that is done or not needed
+	persistAt       uint64 // the tick at which the host is to store it; 0 if that is done or not needed
 }
 
 // A Receipt confirms that this node has received a part that another node has delivered. See [Machine.Confirm].
@@ -69,11 +69,11 @@ func (m *Machine) handOver(v *variable) bool {
 
 	switch p := m.undelivered[v.id]; {
 	case earlier == nil:
-		p.strandAt = m.ticks + strandTicks
-	case earlier.strandAt != 0:
-		p.strandAt = earlier.strandAt
+		p.persistAt = m.ticks + persistTicks
+	case earlier.persistAt != 0:
+		p.persistAt = earlier.persistAt
 	default: // the store has an older state
-		m.strand(p)
+		m.persist(p)
 	}
 
 	return true
@@ -82,16 +82,16 @@ func (m *Machine) handOver(v *variable) bool {
 // joinInto joins other into state.
 func joinInto(state, other wire.Object) error {
 	return catchPanic(func() error {
-		pieces, err := piecesOf(other, nil)
-		for i := 0; i < len(pieces) && err == nil; i++ {
-			_, err = state.Join(pieces[i])
+		chunks, err := chunksOf(other, nil)
+		for i := 0; i < len(chunks) && err == nil; i++ {
+			_, err = state.Join(chunks[i])
 		}
 		return err
 	})
 }
 
-func (m *Machine) strand(p *outgoing) {
-	p.strandAt, m.out.Stranded = 0, append(m.out.Stranded, Stranded{p.id, p.state})
+func (m *Machine) persist(p *outgoing) {
+	p.persistAt, m.out.Stranded = 0, append(m.out.Stranded, Stranded{p.id, p.state})
 }
 
 // HandOver begins to deliver all variables that the node has forwarded so far.
@@ -120,12 +120,12 @@ func (m *Machine) Leave() {
 // Leaving reports whether Leave was called.
 func (m *Machine) Leaving() bool { return m.leaving }
 
-// Stop prepares the node to stop. It strands the forwarded variables that have no receipt: it asks the host to store them.
+// Stop prepares the node to stop. It asks the host to store the forwarded variables that have no receipt.
 func (m *Machine) Stop() {
 	m.HandOver()
 	for _, p := range m.pendingDeliveries() {
-		if p.strandAt != 0 {
-			m.strand(p)
+		if p.persistAt != 0 {
+			m.persist(p)
 		}
 	}
 }
@@ -220,12 +220,12 @@ func (m *Machine) routePart(d delivery, maxBacklog int) bool {
 	return true
 }
 
-// sendParts strands the forwarded variables that have waited too long, and sends the current part of each delivery that is due. A
-// resent part keeps its ticket, so the receipt for any of its copies counts.
+// sendParts asks the host to store the forwarded variables that have waited too long, and sends the current part of each delivery
+// that is due. A resent part keeps its ticket, so the receipt for any of its copies counts.
 func (m *Machine) sendParts() {
 	for _, p := range m.pendingDeliveries() {
-		if p.strandAt != 0 && p.strandAt <= m.ticks {
-			m.strand(p)
+		if p.persistAt != 0 && p.persistAt <= m.ticks {
+			m.persist(p)
 		}
 
 		if p.due > m.ticks {
@@ -237,8 +237,8 @@ func (m *Machine) sendParts() {
 		}
 
 		part := delivery{ID: p.id, Ticket: p.ticket}
-		if p.pieces != nil {
-			part.Piece = p.pieces[0]
+		if p.chunks != nil {
+			part.Piece = p.chunks[0]
 		}
 
 		if m.routePart(part, maxSendBacklog) {
@@ -273,7 +273,7 @@ func (m *Machine) handleDelivery(l *link, kind byte, body []byte) error {
 func (m *Machine) handlePart(l *link, d delivery) {
 	v := m.findOrNew(d.ID)
 
-	// The intermediate nodes have not joined the piece, so its novelty must be sent over the incoming link too.
+	// The intermediate nodes have not joined the chunk, so its novelty must be sent over the incoming link too.
 	if err := catchPanic(func() error { return m.join(v, d.Piece, 0) }); err != nil {
 		l.State.warnUnreadable(d.ID, err)
 		return
@@ -297,8 +297,8 @@ func (m *Machine) Confirm(r Receipt) {
 	}
 }
 
-// handleReceipt advances a delivery of this node. Equal hashes end it, and so does the receipt for the last piece. If the receipt
-// for the first, empty part has a different hash, the state is split into pieces, which sendParts sends one at a time.
+// handleReceipt advances a delivery of this node. Equal hashes end it, and so does the receipt for the last chunk. If the receipt
+// for the first, empty part has a different hash, the state is split into chunks, which sendParts sends one at a time.
 func (m *Machine) handleReceipt(l *link, d delivery) {
 	p := m.undelivered[d.ID]
 	switch {
@@ -306,12 +306,12 @@ func (m *Machine) handleReceipt(l *link, d delivery) {
 	case p == nil || p.ticket == 0 || p.ticket != d.Ticket:
 		return
 	case d.Hash == p.state.Hash():
-		p.pieces = nil
-	case p.pieces != nil:
-		p.pieces = p.pieces[1:]
+		p.chunks = nil
+	case p.chunks != nil:
+		p.chunks = p.chunks[1:]
 	default:
 		var err error
-		p.pieces, err = piecesOf(p.state, nil)
+		p.chunks, err = chunksOf(p.state, nil)
 		if err != nil {
 			l.State.warnUnreadable(p.id, err)
 			return
@@ -322,13 +322,13 @@ func (m *Machine) handleReceipt(l *link, d delivery) {
 	p.due = 0
 	p.retryTicks = 0
 
-	if len(p.pieces) > 0 {
+	if len(p.chunks) > 0 {
 		return
 	}
 
-	// While strandAt is set, the host has not stored this state, and has nothing to record.
+	// While persistAt is set, the host has not stored this state, and has nothing to record.
 	delete(m.undelivered, p.id)
-	if p.strandAt == 0 {
+	if p.persistAt == 0 {
 		m.out.Delivered = append(m.out.Delivered, p.id)
 	}
 }

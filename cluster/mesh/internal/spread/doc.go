@@ -38,8 +38,8 @@
 // write.
 //
 // A node that ceases to forward a variable delivers it likewise, because the writers may have left. If that takes long, or the
-// node stops, the variable is stranded: the host stores it. A node without a store delivers the variables that it has written or
-// confirmed before it stops.
+// node stops, the host stores the variable. A node without a store delivers the variables that it has written or confirmed before
+// it stops.
 //
 // # Replica ids
 //
@@ -64,15 +64,15 @@
 //
 // # Terms
 //
-//   - A kind is a declared variable or family. A node's width is the number of kinds that it holds completely, with all keys.
+//   - A kind is a declared variable or family. A node holds it completely if it holds all its keys.
 //   - A scope is a set of variables, made of regions: keys or prefixes of keys (scope.go). A node's interest is the scope that it
 //     wants for itself.
 //   - A novelty is the new part of a delta. A digest summarizes a state, so that another node can send what the state lacks.
 //   - A row is one replica's count in a grow-only counter.
 //   - A record is one message on a link's ordered channel (message.go). Frames carry the records.
-//   - A node whose width is less than the root's adds a penalty, in hops, to the paths through it (spanning.Net.Toll). Its load
-//     is the number of its children.
-//   - A piece is a size-limited chunk of a state, encoded as a delta. A part is a record of a delivery, with at most one piece.
+//   - A node that holds fewer kinds completely than the root adds a penalty, in hops, to the paths through it
+//     (spanning.Net.Toll). Its load is the number of its children.
+//   - A part is a record of a delivery. It has at most one chunk of a state, which is encoded as a delta.
 //   - A barrier is a request to catch up with the neighbours. An echo is the record that is sent back and forth for it
 //     (route.go).
 //   - A bucket holds the variables whose ids hash to one index. Its sum adds up a hash of the id and the state of each variable.

@@ -69,7 +69,7 @@ type Send struct {
 	Entries int
 }
 
-// Stranded is a variable outside the interest. Its state must not be changed.
+// Stranded is a forwarded variable, outside the interest, that the host has to store. Its state must not be changed.
 type Stranded struct {
 	ID    wire.ID
 	State wire.Object
@@ -89,8 +89,8 @@ type neighbour struct {
 	common            Scope            // the kinds that both builds read in the same way
 	warnings          map[string]error // by kind
 
-	sentWidth, width int    // the width that this node has announced, and the peer's width
-	sentLoad, load   uint64 // the load that this node has announced, and the peer's load
+	sentKindCount, kindCount int    // the number of complete kinds that this node has announced, and the peer's number
+	sentLoad, load           uint64 // the load that this node has announced, and the peer's load
 
 	splitTicks                 int   // for how many ticks the two ends have reported different roots
 	used, usedByPeer           bool  // whether the link is in this node's tree; whether it is in the peer's tree
@@ -112,7 +112,7 @@ type Machine struct {
 	out       Effects
 
 	interest    Scope
-	width       int
+	kindCount   int
 	routesStale bool // the interests that were sent on the links may be out of date
 	leaving     bool // see Leave
 
@@ -210,11 +210,12 @@ func (m *Machine) push(l *link) {
 	m.net.Flush(l)
 }
 
-// sendHandshake sends a neighbour this node's width whenever that changes, and the hash of its build once.
+// sendHandshake sends a neighbour the number of kinds that this node holds completely whenever that changes, and the hash of its
+// build once.
 func (m *Machine) sendHandshake(l *link) {
-	if l.State.sentWidth != m.width { // sent first, so that the peer knows the width by the time it has agreed
-		l.State.sentWidth = m.width
-		write(l, recordWidth, message{Number: uint64(m.width)})
+	if l.State.sentKindCount != m.kindCount { // sent first, so that the peer knows the number by the time it has agreed
+		l.State.sentKindCount = m.kindCount
+		write(l, recordKindCount, message{Number: uint64(m.kindCount)})
 	}
 
 	if !l.State.sentBuild {
@@ -264,8 +265,8 @@ func (m *Machine) handleRecord(l *link, kind byte, body []byte) error {
 		} else {
 			write(l, recordKinds, m.describe())
 		}
-	case recordWidth:
-		l.State.width = int(min(msg.Number, maxWidth))
+	case recordKindCount:
+		l.State.kindCount = int(min(msg.Number, maxKindCount))
 	case recordLoad:
 		l.State.load = msg.Number
 	case recordKinds:

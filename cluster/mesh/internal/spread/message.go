@@ -9,19 +9,19 @@ import (
 
 // The kinds of records. The body of each is a message, or a delivery. A node skips kinds that it does not know.
 const (
-	recordBuild    = spanning.RecordPosition + 1 + iota // Number: a hash of the sender's kinds and schemas
-	recordKinds                                         // Items: each kind with its schema, if the hashes differ
-	recordWidth                                         // Number: how many kinds the sender holds completely
-	recordInterest                                      // Regions: what the sender's side of the tree wants
-	recordUnused                                        // the link has left the sender's tree
-	recordSums                                          // Sums of the variables in Regions
-	recordOffers                                        // Items with hashes
-	recordDigests                                       // Items with digests
-	recordDeltas                                        // Items with deltas
-	recordEcho                                          // Number: a barrier; Left: how many more times the echo is to be returned
-	recordPart                                          // a delivery, on its way to a node that wants the variable
-	recordReceipt                                       // a delivery, on its way back
-	recordLoad                                          // Number: the number of the sender's children, if it holds less than the root
+	recordBuild     = spanning.RecordPosition + 1 + iota // Number: a hash of the sender's kinds and schemas
+	recordKinds                                          // Items: each kind with its schema, if the hashes differ
+	recordKindCount                                      // Number: how many kinds the sender holds completely
+	recordInterest                                       // Regions: what the sender's side of the tree wants
+	recordUnused                                         // the link has left the sender's tree
+	recordSums                                           // Sums of the variables in Regions
+	recordOffers                                         // Items with hashes
+	recordDigests                                        // Items with digests
+	recordDeltas                                         // Items with deltas
+	recordEcho                                           // Number: a barrier; Left: how many more times the echo is to be returned
+	recordPart                                           // a delivery, on its way to a node that wants the variable
+	recordReceipt                                        // a delivery, on its way back
+	recordLoad                                           // Number: the number of the sender's children, if it holds less than the root
 )
 
 //pb:options append=*append decode=decodeMessage
@@ -45,16 +45,16 @@ type delivery struct {
 	ID     wire.ID  `pb:"1=Kind 2=Key"`
 	Ticket uint64   `pb:"3,fixed"` // random, so that an old receipt cannot confirm a later part
 	Path   []uint64 `pb:"4"`       // the nodes that the part has passed, and the receipt has still to pass
-	Piece  []byte   `pb:"5"`       // a piece of the state; the first part has none
+	Piece  []byte   `pb:"5"`       // a chunk of the state; the first part has none
 	Hash   uint64   `pb:"6,fixed"` // in a receipt: the hash of the receiver's state
 }
 
-// pieceSize is the approximate maximum size of a record, and of a piece of a state, in bytes.
-const pieceSize = 256 << 10
+// chunkSize is the approximate maximum size of a record, and of a chunk of a state, in bytes.
+const chunkSize = 256 << 10
 
 func write(l *link, kind byte, m message) { l.Write(kind, m.append(nil), 0) }
 
-// batch collects items for one link, and writes them in records of about pieceSize.
+// batch collects items for one link, and writes them in records of about chunkSize.
 type batch struct {
 	link    *link
 	kind    byte
@@ -70,7 +70,7 @@ func (b *batch) addDelta(i item, entries int) {
 	b.items = append(b.items, i)
 	b.entries = b.entries + entries
 	b.size += overhead + len(i.ID.Kind()) + len(i.ID.Key()) + len(i.Data) + len(i.Packed)
-	if b.size >= pieceSize {
+	if b.size >= chunkSize {
 		b.flush()
 	}
 }

@@ -22,8 +22,8 @@ const (
 
 	// The node with the smallest name (spanning.Net.Name) becomes the root. The low idBits bits of a name are the node's id. The
 	// bits above are smaller the more kinds the node holds completely.
-	idBits   = 48
-	maxWidth = math.MaxUint16 - 1
+	idBits       = 48
+	maxKindCount = math.MaxUint16 - 1
 	// The range of the hops that are added to a path through a node that holds fewer kinds than the root.
 	minPenalty, maxPenalty = 8, 24
 )
@@ -34,30 +34,30 @@ func (m *Machine) Interest() Scope { return m.interest }
 // SetInterest replaces what the node wants for itself. It delivers the variables that it drops: see [Machine.Deliver].
 func (m *Machine) SetInterest(s Scope) error {
 	dropped := m.interest.notCoveredBy(s)
-	m.interest, m.width, m.routesStale = s, min(len(m.allKinds.coveredBy(s)), maxWidth), true
+	m.interest, m.kindCount, m.routesStale = s, min(len(m.allKinds.coveredBy(s)), maxKindCount), true
 	if m.cfg.Mode == deltasync.Tree {
-		m.net.Name = machine.NodeID(math.MaxUint16-m.width)<<idBits | m.cfg.Self&(1<<idBits-1)
+		m.net.Name = machine.NodeID(math.MaxUint16-m.kindCount)<<idBits | m.cfg.Self&(1<<idBits-1)
 	}
 
 	return m.updateDeliveries(dropped)
 }
 
 // Width returns how many kinds the node holds completely, and whether a neighbour holds fewer.
-func (m *Machine) Width() (kinds int, narrower bool) {
-	return m.width, slices.ContainsFunc(m.net.Links(), func(l *link) bool { return l.State.agreed && l.State.width < m.width })
+func (m *Machine) Width() (kinds int, neighbourHasFewer bool) {
+	return m.kindCount, slices.ContainsFunc(m.net.Links(), func(l *link) bool { return l.State.agreed && l.State.kindCount < m.kindCount })
 }
 
-// widthOf returns the width that is encoded in a node's name.
-func widthOf(name machine.NodeID) uint64 { return math.MaxUint16 - uint64(name>>idBits) }
+// kindCountOf returns the number of complete kinds that is encoded in a node's name.
+func kindCountOf(name machine.NodeID) uint64 { return math.MaxUint16 - uint64(name>>idBits) }
 
 // pathPenalty returns how many hops this node adds to the paths through it. The fewer kinds it holds compared with the root, the
 // greater the penalty.
 func (m *Machine) pathPenalty(root machine.NodeID) uint64 {
-	ownWidth, rootWidth := widthOf(m.net.Name), widthOf(root)
-	if ownWidth >= rootWidth {
+	ownCount, rootCount := kindCountOf(m.net.Name), kindCountOf(root)
+	if ownCount >= rootCount {
 		return 0
 	}
-	return minPenalty + (maxPenalty-minPenalty)*(rootWidth-ownWidth)/rootWidth
+	return minPenalty + (maxPenalty-minPenalty)*(rootCount-ownCount)/rootCount
 }
 
 // linkEnded is called when a link ends or is reset. The interest of its other side must no longer be announced on the other

@@ -508,7 +508,7 @@ func TestALargeStateTravelsInPieces(t *testing.T) {
 	}, 300*period))
 
 	require.Len(t, w.shown(to, id), 100)
-	require.Less(t, backlog, 3*pieceSize)
+	require.Less(t, backlog, 3*chunkSize)
 }
 
 func TestGoldenBytes(t *testing.T) {

@@ -190,13 +190,13 @@ func (m *Machine) Adopt(id wire.ID, state wire.Object) error {
 		return nil
 	}
 
-	pieces, err := state.Pieces(nil, pieceSize)
+	chunks, err := state.Pieces(nil, chunkSize)
 	if err != nil {
 		return err
 	}
 
-	for piece := range pieces {
-		if err := m.join(m.findOrNew(id), piece, 0); err != nil {
+	for chunk := range chunks {
+		if err := m.join(m.findOrNew(id), chunk, 0); err != nil {
 			return err
 		}
 	}
@@ -336,11 +336,11 @@ func (m *Machine) sendDeltas(v *variable, batches []*batch, lattice wire.NamingL
 	}
 }
 
-// mergeDeltas joins deltas into fewer deltas, each of at most about pieceSize.
+// mergeDeltas joins deltas into fewer deltas, each of at most about chunkSize.
 func mergeDeltas(lattice wire.NamingLattice, deltas [][]byte) (sums [][]byte) {
 	for len(deltas) > 0 {
 		n := 1
-		for size := len(deltas[0]); n < len(deltas) && size+len(deltas[n]) <= pieceSize; n++ {
+		for size := len(deltas[0]); n < len(deltas) && size+len(deltas[n]) <= chunkSize; n++ {
 			size += len(deltas[n])
 		}
 
