@@ -35,8 +35,8 @@ func (p *peer) claim(principal string, reached bool) bool {
 	}
 }
 
-// isImpostor reports whether the client on this connection names an address that belongs to another principal.
-func (in *incoming) isImpostor() bool {
+// isSpoofing reports whether the client on this connection names an address that belongs to another principal.
+func (in *incoming) isSpoofing() bool {
 	if in.from.silo || in.from.peer == nil {
 		return false
 	}
@@ -44,9 +44,9 @@ func (in *incoming) isImpostor() bool {
 	return o != nil && o.principal != in.from.principal
 }
 
-// refuseImpostor returns the error that ends the connection of a client that names another principal's address. It also dials the
-// address, to learn who is really there. The refused client may be the rightful owner, and is then admitted when it reconnects.
-func (in *incoming) refuseImpostor(addr string) error {
+// refuseSpoofing returns the error that ends the connection of a client that names another principal's address. It also dials the
+// address, to learn who is really there. The refused client may be the real owner, and is then admitted when it reconnects.
+func (in *incoming) refuseSpoofing(addr string) error {
 	err := &Foreign{Addr: in.conn.RemoteAddr().String(), Reason: fmt.Sprintf(
 		"%q says that it is at %s, an address that another principal uses: give each client an address of its own", in.from.principal, addr)}
 	in.node.warn("a connection was refused", err)

@@ -263,6 +263,6 @@ func TestClientsShareInboxes(t *testing.T) {
 		}
 
 		require.Equal(t, 20, got)
-		require.Len(t, b.inboxes.spare.boxes, 1)
+		require.Len(t, b.inboxes.free.boxes, 1)
 	})
 }

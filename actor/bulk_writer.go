@@ -41,15 +41,15 @@ type transfer struct {
 type bulkWriter struct {
 	link   *link
 	conn   *watchedConn
-	who    identity
+	peerID identity
 	wrote  *atomic.Bool // an envelope may have been written
 	active []*transfer  // the interleaved transfers, in round-robin order
 	lastID uint32
 	buf    []byte
 }
 
-func newBulkWriter(l *link, conn *watchedConn, who identity, wrote *atomic.Bool, hello outgoing) *bulkWriter {
-	w := &bulkWriter{link: l, conn: conn, who: who, wrote: wrote}
+func newBulkWriter(l *link, conn *watchedConn, peerID identity, wrote *atomic.Bool, hello outgoing) *bulkWriter {
+	w := &bulkWriter{link: l, conn: conn, peerID: peerID, wrote: wrote}
 	w.active = append(w.active, w.begin(hello))
 	return w
 }
@@ -90,8 +90,8 @@ func (w *bulkWriter) pending() (bytes int) {
 	return bytes
 }
 
-// rest frees the writer's buffer while the connection is idle.
-func (w *bulkWriter) rest() { w.buf = nil }
+// releaseBuffers frees the writer's buffer while the connection is idle.
+func (w *bulkWriter) releaseBuffers() { w.buf = nil }
 
 // admit moves envelopes from the link's queue to the active transfers, up to maxActiveTransfers. It refuses envelopes that are
 // meant for a different node than the one reached, and drops envelopes whose caller has given up.
@@ -109,7 +109,7 @@ func (w *bulkWriter) admit() {
 		l.mu.Unlock()
 
 		size := o.queuedBytes()
-		if mismatch := o.checkDestination(l.addr, &w.who); mismatch != nil {
+		if mismatch := o.checkDestination(l.addr, &w.peerID); mismatch != nil {
 			l.releaseBytes(size)
 			l.tcp.node.refuse(o, mismatch)
 			continue

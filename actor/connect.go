@@ -49,9 +49,9 @@ type dialAttempt struct {
 	step    atomic.Value // one of the step constants
 
 	// The result, which is set when run returns.
-	conn net.Conn
-	who  identity
-	err  error
+	conn   net.Conn
+	peerID identity
+	err    error
 }
 
 // connect makes one connection attempt, on the link's goroutine. While the attempt runs, it fails the queued requests every
@@ -87,7 +87,7 @@ func (l *link) connect() (*watchedConn, identity, error) {
 		if a.err != nil {
 			return nil, identity{}, a.err
 		}
-		return &watchedConn{Conn: a.conn, done: make(chan struct{})}, a.who, nil
+		return &watchedConn{Conn: a.conn, done: make(chan struct{})}, a.peerID, nil
 	}
 }
 
@@ -111,10 +111,10 @@ func (l *link) refuseAllButReplies(cause error) {
 
 // run connects to addr. If the silo there redirects to another address, run follows that redirect once.
 func (a *dialAttempt) run(ctx context.Context, addr string) {
-	a.conn, a.who, a.err = a.open(ctx, addr)
+	a.conn, a.peerID, a.err = a.open(ctx, addr)
 
 	if redirect, ok := errors.AsType[*redirectError](a.err); ok && redirect.addr != addr {
-		a.conn, a.who, a.err = a.open(ctx, redirect.addr)
+		a.conn, a.peerID, a.err = a.open(ctx, redirect.addr)
 	}
 }
 
@@ -143,10 +143,10 @@ func (a *dialAttempt) open(ctx context.Context, addr string) (net.Conn, identity
 
 	a.step.Store(stepHandshake)
 	deadline := time.Now().Add(n.dialer.HandshakeTimeout(addr, timeout))
-	conn, who, err := n.guard.dial(raw, byte(a.channel), destination{addr: addr, legacy: n.usedLegacyHandshake(addr)}, deadline)
+	conn, peerID, err := n.guard.dial(raw, byte(a.channel), destination{addr: addr, legacy: n.usedLegacyHandshake(addr)}, deadline)
 	if err == nil {
 		n.dialer.HandshakeSucceeded(addr)
-		return conn, who, nil
+		return conn, peerID, nil
 	}
 
 	_ = raw.Close()

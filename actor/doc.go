@@ -83,8 +83,8 @@
 //     this node has dialled the address and found a silo. Each connection holds a reference to its peer, which is removed when
 //     the last connection ends.
 //   - identity (handshake.go; not the interface [Identity]) is what a handshake has established about the other end. Variables of
-//     this type are called who. An origin, usually called from, is the identity of an incoming envelope's sender, together with
-//     the channel and the peer.
+//     this type are called peerID. An origin, usually called from, is the identity of an incoming envelope's sender, together
+//     with the channel and the peer.
 //   - outgoing (node.go) is an envelope with its destination. outgoing.checkDestination refuses the envelope if the node that was
 //     reached is not the silo or the store that the sender intended.
 //   - A call has begun (call.begun, set by outgoing.begin) once its request may leave this process. A call that has not begun can
@@ -102,7 +102,6 @@
 //   - peer: here, any other node, known by its address. It need not be a device.
 //   - call: a request of this node that waits for its reply. A served request is one that this node handles.
 //   - worker: a goroutine that runs the handlers of requests (worker_pool.go).
-//   - fate ([CallError.Fate]): the outcome of a request that got no reply, either [ErrNotExecuted] or [ErrUnknown].
 //   - link: the send queue and the outgoing connection to one address on one channel.
 //   - transfer: one envelope on the Bulk channel, sent in chunks.
 //   - store: the id of a silo's data directory. It identifies the silo regardless of its address.
@@ -111,10 +110,9 @@
 //   - second port: the port after a silo's own, on which it accepts the connections of its Raft logs.
 //   - role: whether a node claims in the handshake to be a silo or a client.
 //   - dialler, acceptor: the node that opens a connection, and the node that accepts it.
-//   - statement, proof, verdict: the parts of a handshake. The statement holds a node's identity and its intended destination,
-//     the proof is an HMAC under the cluster's secret, and the verdict is the acceptor's result code.
-//   - first release, legacy handshake: release 0.1 of Martinelli, and its handshake without statements.
-//   - foreign: not a member of this cluster, or not the intended node.
+//   - identity message, proof: two parts of a handshake. The identity message holds a node's identity and its intended
+//     destination, and the proof is an HMAC under the cluster's secret.
+//   - first release, legacy handshake: release 0.1 of Martinelli, and its handshake without identity messages.
 //
 // # Design decisions
 //

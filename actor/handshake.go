@@ -25,24 +25,24 @@ import (
 //
 // A connection begins with these messages, inside TLS if that is enabled:
 //
-//	dialler:  greeting, channel (1 byte), role (1), nonce (16)
-//	acceptor: verdict (1), role (1), nonce (16)
-//	dialler:  statement, proof (32)
-//	acceptor: verdict (1), statement, proof (32)
+//	dialler:  protocol magic, channel (1 byte), role (1), nonce (16)
+//	acceptor: result code (1), role (1), nonce (16)
+//	dialler:  identity message, proof (32)
+//	acceptor: result code (1), identity message, proof (32)
 //
-// A statement holds the sender's identity and its intended destination: see handshake_statement.go. A proof is an HMAC-SHA256 under the
-// cluster's secret. It covers the side that gives the proof, the channel, both roles, both nonces, the statements so far (which
-// include the dialled address), and a key of the TLS session, so a relayed proof is worthless. Proofs are checked only between
-// two silos. A client has no secret, so on a connection with a client both ends send random bytes in place of a proof. If no
-// secret is configured, the HMAC key is empty.
+// An identity message holds the sender's identity and its intended destination: see handshake_statement.go. A proof is an
+// HMAC-SHA256 under the cluster's secret. It covers the side that gives the proof, the channel, both roles, both nonces, the
+// identity messages so far (which include the dialled address), and a key of the TLS session, so a relayed proof is worthless.
+// Proofs are checked only between two silos. A client has no secret, so on a connection with a client both ends send random bytes
+// in place of a proof. If no secret is configured, the HMAC key is empty.
 //
-// Nodes of release 0.1 use the legacy handshake, which has no statements, and whose proofs cover less. The suffix of a nonce
-// shows whether its sender supports statements. They are used if both ends support them.
+// Nodes of release 0.1 use the legacy handshake, which has no identity messages, and whose proofs cover less. The suffix of a
+// nonce shows whether its sender supports identity messages. They are used if both ends support them.
 const (
-	greeting             = "martinelli\x02" // the last byte is the protocol version
-	nonceSize            = 16
-	statementNonceSuffix = "mrtnl\x03" // the suffix of the nonce of a node that supports statements
-	handshakeTimeout     = 5 * time.Second
+	protocolMagic       = "martinelli\x02" // the last byte is the protocol version
+	nonceSize           = 16
+	identityNonceSuffix = "mrtnl\x03" // the suffix of the nonce of a node that supports identity messages
+	handshakeTimeout    = 5 * time.Second
 )
 
 // A role is what a node claims to be in the handshake: a client or a silo.
@@ -51,26 +51,26 @@ const (
 	roleSilo
 )
 
-// Verdicts are the acceptor's result codes. Those after verdictGreeting are sent only to nodes that support statements.
+// These are the acceptor's result codes. Those after codeWrongProtocol are sent only to nodes that support identity messages.
 const (
-	verdictWelcome byte = iota + 1
-	verdictFull
-	verdictSecret
-	verdictCertificate
-	verdictGreeting
-	verdictCluster // the acceptor belongs to another cluster, whose id follows
-	verdictStore   // the acceptor has another store, whose id follows
-	verdictOldCopy // Identity.Meet refuses the dialler, which runs on an outdated copy of its store; sent with a proof
-	verdictAddress // the acceptor must be dialled at another address, which follows
+	codeAccepted byte = iota + 1
+	codeConnectionLimit
+	codeWrongSecret
+	codeBadCertificate
+	codeWrongProtocol
+	codeWrongCluster // the acceptor belongs to another cluster, whose id follows
+	codeWrongStore   // the acceptor has another store, whose id follows
+	codeOldCopy      // Identity.Meet refuses the dialler, which runs on an outdated copy of its store; sent with a proof
+	codeWrongAddress // the acceptor must be dialled at another address, which follows
 )
 
 func newNonce(into []byte) {
 	_, _ = rand.Read(into) // never returns an error: it crashes the program instead
-	copy(into[nonceSize-len(statementNonceSuffix):], statementNonceSuffix)
+	copy(into[nonceSize-len(identityNonceSuffix):], identityNonceSuffix)
 }
 
-func supportsStatements(nonce []byte) bool {
-	return string(nonce[nonceSize-len(statementNonceSuffix):]) == statementNonceSuffix
+func supportsIdentityMessages(nonce []byte) bool {
+	return string(nonce[nonceSize-len(identityNonceSuffix):]) == identityNonceSuffix
 }
 
 // logChannel is the channel number of connections that do not belong to a Node, such as those of the Raft logs: see [Guard.Dial].
@@ -152,8 +152,8 @@ type identity struct {
 // connection to use in place of conn. If store is not empty, a silo with another store is refused. Dial closes conn on errors.
 // The error is a [*Foreign] if the other end is not a silo of this cluster.
 func (g *Guard) Dial(conn net.Conn, addr, store string) (net.Conn, error) {
-	out, who, err := g.dial(conn, logChannel, destination{addr: addr, store: store}, time.Now().Add(handshakeTimeout))
-	if err == nil && !who.silo {
+	out, peerID, err := g.dial(conn, logChannel, destination{addr: addr, store: store}, time.Now().Add(handshakeTimeout))
+	if err == nil && !peerID.silo {
 		err = &Foreign{Addr: addr, Reason: "it is not a silo"}
 	}
 
@@ -167,12 +167,12 @@ func (g *Guard) Dial(conn net.Conn, addr, store string) (net.Conn, error) {
 
 // Accept is the other end of [Guard.Dial].
 func (g *Guard) Accept(conn net.Conn) (net.Conn, error) {
-	in, channel, who, err := g.accept(conn)
+	in, channel, peerID, err := g.accept(conn)
 	switch {
 	case err != nil:
 	case channel != logChannel:
 		err = &Foreign{Addr: conn.RemoteAddr().String(), Reason: "it has connected to the wrong port: compare addresses and ports"}
-	case !who.silo:
+	case !peerID.silo:
 		err = &Foreign{Addr: conn.RemoteAddr().String(), Reason: "it is not a silo"}
 	}
 
@@ -206,8 +206,8 @@ func (g *Guard) dial(conn net.Conn, channel byte, dest destination, deadline tim
 		conn = secure
 	}
 
-	var hello [len(greeting) + 2 + nonceSize]byte
-	n := copy(hello[:], greeting)
+	var hello [len(protocolMagic) + 2 + nonceSize]byte
+	n := copy(hello[:], protocolMagic)
 	hello[n], hello[n+1] = channel, g.role
 	ownNonce := hello[n+2:]
 	newNonce(ownNonce)
@@ -217,36 +217,36 @@ func (g *Guard) dial(conn net.Conn, channel byte, dest destination, deadline tim
 	}
 
 	var answer [2 + nonceSize]byte
-	if err := readVerdict(conn, addr, answer[:]); err != nil {
+	if err := readResultCode(conn, addr, answer[:]); err != nil {
 		return nil, identity{}, err
 	}
 
 	role := answer[1]
 	peerNonce := answer[2:]
-	who, err := g.identify(conn, addr, role)
+	peerID, err := g.identify(conn, addr, role)
 	if err != nil {
 		return nil, identity{}, err
 	}
 
 	exchange := transcript{channel: channel, dialler: g.role, acceptor: role, diallersNonce: ownNonce, acceptorsNonce: peerNonce}
-	if supportsStatements(peerNonce) {
-		who, err = g.sendStatement(conn, dest, remote, who, exchange)
-		who.knowsIdleClose = true
+	if supportsIdentityMessages(peerNonce) {
+		peerID, err = g.sendIdentity(conn, dest, remote, peerID, exchange)
+		peerID.knowsIdleClose = true
 	} else {
-		err = g.dialLegacy(conn, dest, who, exchange)
+		err = g.dialLegacy(conn, dest, peerID, exchange)
 	}
 
 	if err != nil {
 		return nil, identity{}, err
 	}
 
-	return conn, who, conn.SetDeadline(time.Time{})
+	return conn, peerID, conn.SetDeadline(time.Time{})
 }
 
 // dialLegacy completes the dialler's side of the legacy handshake, with a node of release 0.1.
-func (g *Guard) dialLegacy(conn net.Conn, dest destination, who identity, exchange transcript) error {
+func (g *Guard) dialLegacy(conn net.Conn, dest destination, peerID identity, exchange transcript) error {
 	addr := dest.addr
-	bothSilos := who.silo && g.role == roleSilo
+	bothSilos := peerID.silo && g.role == roleSilo
 
 	// The legacy handshake proves less, and a man in the middle may have forced the downgrade. So Config.FirstRelease is
 	// consulted before the proof is sent, unless a node from that address has itself proved the secret in a legacy handshake.
@@ -261,7 +261,7 @@ func (g *Guard) dialLegacy(conn net.Conn, dest destination, who identity, exchan
 	}
 
 	var last [1 + sha256.Size]byte
-	if err := readVerdict(conn, addr, last[:]); err != nil {
+	if err := readResultCode(conn, addr, last[:]); err != nil {
 		return err
 	}
 	if bothSilos && !g.verifyProof("acceptor", exchange, last[1:]) {
@@ -289,11 +289,11 @@ func wrongSecretError(addr string) error {
 
 // accept performs the acceptor's side of the handshake. The returned connection counts in Guard.open until it is closed. accept
 // does not close raw on errors.
-func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, who identity, err error) {
+func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, peerID identity, err error) {
 	addr := raw.RemoteAddr().String()
 	leave, err := g.handshakes.enter(addr, handshakeTimeout)
 	if err != nil {
-		return nil, 0, who, err
+		return nil, 0, peerID, err
 	}
 	defer leave()
 
@@ -303,29 +303,29 @@ func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, who identity, er
 		secure := tls.Server(conn, g.keys.config())
 		if err := secure.Handshake(); err != nil {
 			if errors.As(err, new(tls.RecordHeaderError)) { // the dialler does not use TLS, so send the refusal in plaintext
-				_, _ = raw.Write(append([]byte{verdictGreeting}, make([]byte, 1+nonceSize)...))
+				_, _ = raw.Write(append([]byte{codeWrongProtocol}, make([]byte, 1+nonceSize)...))
 			}
-			return nil, 0, who, wrapTLSError(addr, err)
+			return nil, 0, peerID, wrapTLSError(addr, err)
 		}
 
 		conn = secure
 	}
 
-	var hello [len(greeting) + 2 + nonceSize]byte
+	var hello [len(protocolMagic) + 2 + nonceSize]byte
 	if _, err := io.ReadFull(conn, hello[:]); err != nil {
-		return nil, 0, who, fmt.Errorf("no greeting from %s: %w", addr, err)
+		return nil, 0, peerID, fmt.Errorf("no greeting from %s: %w", addr, err)
 	}
 
 	var answer [2 + nonceSize]byte
-	refuse := func(verdict byte, err error) (net.Conn, byte, identity, error) {
-		answer[0] = verdict
+	refuse := func(code byte, err error) (net.Conn, byte, identity, error) {
+		answer[0] = code
 		_, _ = conn.Write(answer[:])
 		return nil, 0, identity{}, err
 	}
 
-	n := len(greeting)
-	if string(hello[:n]) != greeting {
-		return refuse(verdictGreeting, &Foreign{
+	n := len(protocolMagic)
+	if string(hello[:n]) != protocolMagic {
+		return refuse(codeWrongProtocol, &Foreign{
 			Addr:   addr,
 			Reason: "it does not speak this build's protocol: either TLS is set on one side only, or the builds do not fit",
 		})
@@ -348,82 +348,82 @@ func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, who identity, er
 
 	if open > limit {
 		binary.BigEndian.PutUint32(answer[2:], uint32(min(limit, 1<<31)))
-		return refuse(verdictFull, &LimitReached{What: "incoming connections (Config.Connections), one more from " + addr, Limit: int(limit)})
+		return refuse(codeConnectionLimit, &LimitReached{What: "incoming connections (Config.Connections), one more from " + addr, Limit: int(limit)})
 	}
 
-	who, err = g.identify(conn, addr, role)
+	peerID, err = g.identify(conn, addr, role)
 	if err != nil {
-		return refuse(verdictCertificate, err)
+		return refuse(codeBadCertificate, err)
 	}
 
-	answer[0], answer[1] = verdictWelcome, g.role
+	answer[0], answer[1] = codeAccepted, g.role
 	newNonce(answer[2:])
 	if _, err := conn.Write(answer[:]); err != nil {
-		return nil, 0, who, err
+		return nil, 0, peerID, err
 	}
 
 	exchange := transcript{channel: channel, dialler: role, acceptor: g.role, diallersNonce: peerNonce, acceptorsNonce: answer[2:]}
-	if supportsStatements(peerNonce) {
-		who, err = g.receiveStatement(conn, raw.LocalAddr().String(), addr, who, exchange)
+	if supportsIdentityMessages(peerNonce) {
+		peerID, err = g.receiveIdentity(conn, raw.LocalAddr().String(), addr, peerID, exchange)
 	} else {
-		who, err = g.acceptLegacy(conn, addr, who, exchange)
+		peerID, err = g.acceptLegacy(conn, addr, peerID, exchange)
 	}
 
 	if err != nil {
-		return nil, 0, who, err
+		return nil, 0, peerID, err
 	}
 
-	return &countedConn{Conn: conn, guard: g}, channel, who, conn.SetDeadline(time.Time{})
+	return &countedConn{Conn: conn, guard: g}, channel, peerID, conn.SetDeadline(time.Time{})
 }
 
 // acceptLegacy completes the acceptor's side of the legacy handshake, with a node of release 0.1.
-func (g *Guard) acceptLegacy(conn net.Conn, addr string, who identity, exchange transcript) (identity, error) {
-	bothSilos := who.silo && g.role == roleSilo
+func (g *Guard) acceptLegacy(conn net.Conn, addr string, peerID identity, exchange transcript) (identity, error) {
+	bothSilos := peerID.silo && g.role == roleSilo
 	var proof [sha256.Size]byte
 	if _, err := io.ReadFull(conn, proof[:]); err != nil {
-		return who, fmt.Errorf("no proof from %s: %w", addr, err)
+		return peerID, fmt.Errorf("no proof from %s: %w", addr, err)
 	}
 
 	var last [1 + sha256.Size]byte
 	if bothSilos && !g.verifyProof("dialler", exchange, proof[:]) {
-		last[0] = verdictSecret
+		last[0] = codeWrongSecret
 		_, _ = conn.Write(last[:])
-		return who, wrongSecretError(addr)
+		return peerID, wrongSecretError(addr)
 	}
 
 	if bothSilos && exchange.channel == logChannel { // on other channels it may be an administrator's command
 		if err := g.checkFirstRelease(addr); err != nil {
-			last[0] = verdictGreeting
+			last[0] = codeWrongProtocol
 			_, _ = conn.Write(last[:])
-			return who, err
+			return peerID, err
 		}
 	}
 
-	last[0] = verdictWelcome
+	last[0] = codeAccepted
 	copy(last[1:], g.proof("acceptor", exchange, bothSilos))
 	_, err := conn.Write(last[:])
-	who.legacy = bothSilos
+	peerID.legacy = bothSilos
 
-	return who, err
+	return peerID, err
 }
 
 // identify returns the identity of the other end, which claims the given role. With TLS, it checks a claim to be a silo against
 // the certificate.
 func (g *Guard) identify(conn net.Conn, addr string, role byte) (identity, error) {
-	who := identity{silo: role == roleSilo}
+	peerID := identity{silo: role == roleSilo}
 	secure, ok := conn.(*tls.Conn)
 	if !ok {
-		return who, nil
+		return peerID, nil
 	}
 
 	cert := secure.ConnectionState().PeerCertificates[0]
-	who.principal = principalOf(cert)
-	if who.silo && !g.keys.isSilo(cert) {
+	peerID.principal = principalOf(cert)
+	if peerID.silo && !g.keys.isSilo(cert) {
 		return identity{}, &Foreign{Addr: addr, Reason: fmt.Sprintf(
-			"it says that it is a silo, and its certificate, of %q, does not bear the name %s that those of silos do", who.principal, g.keys.siloName)}
+			"it says that it is a silo, and its certificate, of %q, does not bear the name %s that those of silos do", peerID.principal, g.keys.siloName)}
 	}
 
-	return who, nil
+	return peerID, nil
 }
 
 // transcript is the handshake data that a proof covers.
@@ -431,8 +431,8 @@ type transcript struct {
 	channel, dialler, acceptor    byte
 	diallersNonce, acceptorsNonce []byte
 	// The legacy handshake does not have the following fields.
-	statements []byte // the statements exchanged so far
-	session    []byte // a key that both ends of the TLS session know; nil without TLS
+	identityMessages []byte // the identity messages exchanged so far
+	session          []byte // a key that both ends of the TLS session know; nil without TLS
 }
 
 // proof returns the proof that the given side ("dialler" or "acceptor") sends to another silo. If forSilo is false, it returns
@@ -450,7 +450,7 @@ func (g *Guard) proof(side string, t transcript, forSilo bool) []byte {
 	h.Write(t.diallersNonce)
 	h.Write(t.acceptorsNonce)
 	h.Write(t.session)
-	h.Write(t.statements)
+	h.Write(t.identityMessages)
 
 	return h.Sum(nil)
 }
@@ -459,26 +459,26 @@ func (g *Guard) verifyProof(side string, t transcript, proof []byte) bool {
 	return subtle.ConstantTimeCompare(g.proof(side, t, true), proof) == 1
 }
 
-// readVerdict reads into answer, and converts its first byte, the verdict, to an error. A response in another protocol may be
-// shorter than answer.
-func readVerdict(conn net.Conn, addr string, answer []byte) error {
-	// A truncated answer is a network error if it begins with a verdict up to verdictGreeting. Any other first byte belongs to
+// readResultCode reads into answer, and converts its first byte, the result code, to an error. A response in another protocol may
+// be shorter than answer.
+func readResultCode(conn net.Conn, addr string, answer []byte) error {
+	// A truncated answer is a network error if it begins with a code up to codeWrongProtocol. Any other first byte belongs to
 	// another protocol.
 	if n, err := io.ReadFull(conn, answer); err != nil && n == 0 {
 		return wrapTLSError(addr,
 			fmt.Errorf("it accepts connections but does not answer; if this is the second port of a silo, use the one before it: %w", err))
-	} else if err != nil && answer[0] <= verdictGreeting {
+	} else if err != nil && answer[0] <= codeWrongProtocol {
 		return fmt.Errorf("%s: %w", addr, err)
 	}
 
 	switch answer[0] {
-	case verdictWelcome:
+	case codeAccepted:
 		return nil
-	case verdictFull:
+	case codeConnectionLimit:
 		return &LimitReached{What: "incoming connections of " + addr + " (its Config.Connections)", Limit: int(binary.BigEndian.Uint32(answer[2:]))}
-	case verdictSecret:
+	case codeWrongSecret:
 		return &Foreign{Addr: addr, Reason: "this silo does not know the secret of the cluster there: give all silos the same Secret"}
-	case verdictCertificate:
+	case codeBadCertificate:
 		return &Foreign{
 			Addr:   addr,
 			Reason: "this node says that it is a silo, and its certificate does not bear the name that those of silos do (TLS.SiloName)",

@@ -12,15 +12,16 @@ import (
 
 // The second half of the handshake, which the legacy handshake lacks. It keeps a node from talking to the wrong cluster or store,
 // or to a silo that has started on an old copy of its data directory. The first half (handshake.go) has exchanged roles and
-// nonces, which are in the parameter exchange, and has checked certificates, whose result is in the parameter who.
+// nonces, which are in the parameter exchange, and has checked certificates, whose result is in the parameter peerID.
 //
-//  1. The dialler (Guard.sendStatement) sends its statement, and a proof of the transcript with that statement.
-//  2. The acceptor (Guard.receiveStatement) checks the proof, then the address, the cluster and the store that the dialler
-//     intended, and then asks Identity.Meet. It answers with a verdict, and with its own statement and proof if it agrees.
+//  1. The dialler (Guard.sendIdentity) sends its identity message, and a proof of the transcript with that identity message.
+//  2. The acceptor (Guard.receiveIdentity) checks the proof, then the address, the cluster and the store that the dialler
+//     intended, and then asks Identity.Meet. It answers with a result code, and with its own identity message and proof if it
+//     agrees.
 //  3. The dialler checks that proof, the cluster and the store, and asks its own Identity.Meet.
 //
 // Proofs are checked, and Meet is called, only if both ends are silos. A refusal has a text and no proof. The exception is
-// verdictOldCopy, which is sent for every error of Meet, and has a proof: Identity.Refused may stop the dialler's silo, so an
+// codeOldCopy, which is sent for every error of Meet, and has a proof: Identity.Refused may stop the dialler's silo, so an
 // unauthenticated peer must not be able to cause it. Guard.self is Config.Identity, and Guard.keys is nil without TLS.
 
 // Introduction is how a silo identifies itself when a connection begins.
@@ -51,27 +52,27 @@ type destination struct {
 	legacy bool
 }
 
-// statement is what a node declares in the handshake. On the wire it is a total length (2 bytes), followed by strings that each
+// identityMessage is what a node declares in the handshake. On the wire it is a total length (2 bytes), followed by strings that each
 // have a length prefix (2 bytes). The first three strings are the sender's Introduction. A dialler adds the address and the store
 // that it intends to reach, and the host:port to which the address has resolved. Further strings are reserved for later versions.
-type statement struct {
+type identityMessage struct {
 	Introduction
 	destination
 	remote string
 }
 
-const maxStatement = 1<<16 - 1
+const maxIdentityMessage = 1<<16 - 1
 
-func (s statement) encode() ([]byte, error) {
+func (s identityMessage) encode() ([]byte, error) {
 	b := make([]byte, 2)
 	for _, text := range []string{s.Cluster, s.Store, string(s.Run), s.addr, s.destination.store, s.remote} {
-		if len(text) > maxStatement {
+		if len(text) > maxIdentityMessage {
 			return nil, errors.New("this node's handshake statement is too long")
 		}
 		b = append(binary.BigEndian.AppendUint16(b, uint16(len(text))), text...)
 	}
 
-	if len(b)-2 > maxStatement {
+	if len(b)-2 > maxIdentityMessage {
 		return nil, errors.New("this node's handshake statement is too long")
 	}
 
@@ -79,7 +80,7 @@ func (s statement) encode() ([]byte, error) {
 	return b, nil
 }
 
-func decodeStatement(b []byte) (s statement, err error) {
+func decodeIdentityMessage(b []byte) (s identityMessage, err error) {
 	var run string
 	b = b[2:]
 	for _, text := range []*string{&s.Cluster, &s.Store, &run, &s.addr, &s.destination.store, &s.remote} {
@@ -132,11 +133,11 @@ func (g *Guard) introduction() Introduction {
 	return i
 }
 
-// sendStatement completes the dialler's side of a handshake with statements.
-func (g *Guard) sendStatement(conn net.Conn, dest destination, remote string, who identity, exchange transcript) (identity, error) {
-	bothSilos := who.silo && g.role == roleSilo
+// sendIdentity completes the dialler's side of a handshake with identity messages.
+func (g *Guard) sendIdentity(conn net.Conn, dest destination, remote string, peerID identity, exchange transcript) (identity, error) {
+	bothSilos := peerID.silo && g.role == roleSilo
 	own := g.introduction()
-	b, err := statement{own, dest, remote}.encode()
+	b, err := identityMessage{own, dest, remote}.encode()
 	if err == nil {
 		exchange.session, err = sessionKey(conn)
 	}
@@ -145,13 +146,13 @@ func (g *Guard) sendStatement(conn net.Conn, dest destination, remote string, wh
 		return identity{}, err
 	}
 
-	exchange.statements = b
+	exchange.identityMessages = b
 	if _, err := conn.Write(append(b[:len(b):len(b)], g.proof("dialler", exchange, bothSilos)...)); err != nil {
 		return identity{}, err
 	}
 
-	verdict := make([]byte, 1)
-	if _, err := io.ReadFull(conn, verdict); err != nil {
+	code := make([]byte, 1)
+	if _, err := io.ReadFull(conn, code); err != nil {
 		return identity{}, fmt.Errorf("%s: %w", dest.addr, err)
 	}
 
@@ -159,8 +160,8 @@ func (g *Guard) sendStatement(conn net.Conn, dest destination, remote string, wh
 	if err != nil {
 		return identity{}, fmt.Errorf("%s: %w", dest.addr, err)
 	}
-	if verdict[0] != verdictWelcome && verdict[0] != verdictOldCopy {
-		return identity{}, g.verdictError(verdict[0], dest, own, string(answer[2:]))
+	if code[0] != codeAccepted && code[0] != codeOldCopy {
+		return identity{}, g.refusalError(code[0], dest, own, string(answer[2:]))
 	}
 
 	proof := make([]byte, sha256.Size)
@@ -168,29 +169,29 @@ func (g *Guard) sendStatement(conn net.Conn, dest destination, remote string, wh
 		return identity{}, fmt.Errorf("%s: %w", dest.addr, err)
 	}
 
-	exchange.statements = append(b, answer...)
+	exchange.identityMessages = append(b, answer...)
 	if bothSilos && !g.verifyProof("acceptor", exchange, proof) {
 		return identity{}, wrongSecretError(dest.addr)
 	}
-	if verdict[0] == verdictOldCopy { // this verdict may stop this silo, so it is trusted only after the proof
-		return identity{}, g.verdictError(verdict[0], dest, own, string(answer[2:]))
+	if code[0] == codeOldCopy { // this code may stop this silo, so it is trusted only after the proof
+		return identity{}, g.refusalError(code[0], dest, own, string(answer[2:]))
 	}
 
-	theirs, err := decodeStatement(answer)
+	theirs, err := decodeIdentityMessage(answer)
 	if err != nil {
 		return identity{}, fmt.Errorf("%s: %w", dest.addr, err)
 	}
-	if !who.silo {
-		return who, nil
+	if !peerID.silo {
+		return peerID, nil
 	}
 
-	who.cluster = theirs.Cluster
-	who.store = theirs.Store
+	peerID.cluster = theirs.Cluster
+	peerID.store = theirs.Store
 	switch {
-	case differ(own.Cluster, who.cluster):
-		return identity{}, otherCluster(dest.addr, who.cluster, own.Cluster)
-	case differ(dest.store, who.store):
-		return identity{}, otherStore(dest.addr, dest.store, who.store)
+	case differ(own.Cluster, peerID.cluster):
+		return identity{}, otherCluster(dest.addr, peerID.cluster, own.Cluster)
+	case differ(dest.store, peerID.store):
+		return identity{}, otherStore(dest.addr, dest.store, peerID.store)
 	}
 
 	if bothSilos && g.self != nil {
@@ -199,84 +200,84 @@ func (g *Guard) sendStatement(conn net.Conn, dest destination, remote string, wh
 		}
 	}
 
-	return who, nil
+	return peerID, nil
 }
 
-// receiveStatement completes the acceptor's side of a handshake with statements. local and remote are the addresses of the
+// receiveIdentity completes the acceptor's side of a handshake with identity messages. local and remote are the addresses of the
 // connection's two ends.
-func (g *Guard) receiveStatement(conn net.Conn, local, remote string, who identity, exchange transcript) (identity, error) {
-	bothSilos := who.silo && g.role == roleSilo
+func (g *Guard) receiveIdentity(conn net.Conn, local, remote string, peerID identity, exchange transcript) (identity, error) {
+	bothSilos := peerID.silo && g.role == roleSilo
 	b, err := readLengthPrefixed(conn)
 	if err != nil {
-		return who, fmt.Errorf("no statement from %s: %w", remote, err)
+		return peerID, fmt.Errorf("no statement from %s: %w", remote, err)
 	}
 
 	proof := make([]byte, sha256.Size)
 	if _, err := io.ReadFull(conn, proof); err != nil {
-		return who, fmt.Errorf("no proof from %s: %w", remote, err)
+		return peerID, fmt.Errorf("no proof from %s: %w", remote, err)
 	}
 
-	refuse := func(verdict byte, text string, err error) (identity, error) {
-		_, _ = conn.Write(append([]byte{verdict, byte(len(text) >> 8), byte(len(text))}, text...))
-		return who, err
+	refuse := func(code byte, text string, err error) (identity, error) {
+		_, _ = conn.Write(append([]byte{code, byte(len(text) >> 8), byte(len(text))}, text...))
+		return peerID, err
 	}
 
-	exchange.statements = b
+	exchange.identityMessages = b
 	exchange.session, err = sessionKey(conn)
 	if err != nil {
-		return who, err
+		return peerID, err
 	}
 	if bothSilos && !g.verifyProof("dialler", exchange, proof) {
-		return refuse(verdictSecret, "", wrongSecretError(remote))
+		return refuse(codeWrongSecret, "", wrongSecretError(remote))
 	}
 
-	theirs, err := decodeStatement(b)
+	theirs, err := decodeIdentityMessage(b)
 	if err != nil {
-		return who, fmt.Errorf("%s: %w", remote, err)
+		return peerID, fmt.Errorf("%s: %w", remote, err)
 	}
 
 	own := g.introduction()
 	switch {
-	// With a secret and without TLS, only the address in the statement shows that a proof was relayed.
+	// With a secret and without TLS, only the address in the identity message shows that a proof was relayed.
 	case bothSilos && len(g.secret) > 0 && g.keys == nil && !g.isIntendedDestination(theirs, local, exchange.channel):
-		return refuse(verdictAddress, g.addr, &Foreign{Addr: remote, Reason: fmt.Sprintf("it means to reach %s, and this is %s", theirs.addr, g.addr)})
+		return refuse(codeWrongAddress, g.addr, &Foreign{Addr: remote, Reason: fmt.Sprintf("it means to reach %s, and this is %s", theirs.addr, g.addr)})
 	case differ(own.Cluster, theirs.Cluster):
-		return refuse(verdictCluster, own.Cluster, otherCluster(remote, theirs.Cluster, own.Cluster))
+		return refuse(codeWrongCluster, own.Cluster, otherCluster(remote, theirs.Cluster, own.Cluster))
 	case differ(own.Store, theirs.destination.store):
-		return refuse(verdictStore, own.Store, &Foreign{
+		return refuse(codeWrongStore, own.Store, &Foreign{
 			Addr:   remote,
 			Reason: fmt.Sprintf("it means to reach store %s, and this is %s", theirs.destination.store, own.Store),
 		})
 	}
 
-	who.cluster = theirs.Cluster
+	peerID.cluster = theirs.Cluster
 	if bothSilos {
-		who.store = theirs.Store
+		peerID.store = theirs.Store
 		if g.self != nil {
 			if reason, err := g.self.Meet(theirs.Introduction); err != nil {
-				reason = reason[:min(len(reason), maxStatement)]
+				reason = reason[:min(len(reason), maxIdentityMessage)]
 				text := append([]byte{byte(len(reason) >> 8), byte(len(reason))}, reason...)
-				exchange.statements = append(b, text...)
-				_, _ = conn.Write(append(append([]byte{verdictOldCopy}, text...), g.proof("acceptor", exchange, bothSilos)...))
-				return who, &Foreign{Addr: remote, Reason: "this silo refuses a connection with it", Cause: err}
+				exchange.identityMessages = append(b, text...)
+				_, _ = conn.Write(append(append([]byte{codeOldCopy}, text...), g.proof("acceptor", exchange, bothSilos)...))
+				return peerID, &Foreign{Addr: remote, Reason: "this silo refuses a connection with it", Cause: err}
 			}
 		}
 	}
 
-	answer, err := statement{Introduction: own}.encode()
+	answer, err := identityMessage{Introduction: own}.encode()
 	if err != nil {
-		return who, err
+		return peerID, err
 	}
 
-	exchange.statements = append(b, answer...)
-	_, err = conn.Write(append(append([]byte{verdictWelcome}, answer...), g.proof("acceptor", exchange, bothSilos)...))
-	return who, err
+	exchange.identityMessages = append(b, answer...)
+	_, err = conn.Write(append(append([]byte{codeAccepted}, answer...), g.proof("acceptor", exchange, bothSilos)...))
+	return peerID, err
 }
 
 // isIntendedDestination reports whether the dialler intended to reach this silo. If not, the node that was dialled may be
 // relaying the dialler's proof. TLS prevents that by itself. logChannel marks the connections of the Raft logs. They use a
 // different port from the node, so the same host is enough there.
-func (g *Guard) isIntendedDestination(s statement, local string, channel byte) bool {
+func (g *Guard) isIntendedDestination(s identityMessage, local string, channel byte) bool {
 	if s.remote == local || s.addr == g.addr || g.addr == "" {
 		return true
 	}
@@ -286,18 +287,18 @@ func (g *Guard) isIntendedDestination(s statement, local string, channel byte) b
 	return channel == logChannel && err == nil && ownErr == nil && host == own
 }
 
-// verdictError converts the negative verdict on a statement to an error.
-func (g *Guard) verdictError(verdict byte, dest destination, own Introduction, text string) error {
-	switch verdict {
-	case verdictSecret:
+// refusalError converts the result code with which the acceptor refuses an identity message to an error.
+func (g *Guard) refusalError(code byte, dest destination, own Introduction, text string) error {
+	switch code {
+	case codeWrongSecret:
 		return &Foreign{Addr: dest.addr, Reason: "this silo does not know the secret of the cluster there: give all silos the same Secret"}
-	case verdictCluster:
+	case codeWrongCluster:
 		return otherCluster(dest.addr, text, own.Cluster)
-	case verdictStore:
+	case codeWrongStore:
 		return otherStore(dest.addr, dest.store, text)
-	case verdictAddress:
+	case codeWrongAddress:
 		return &redirectError{Foreign{Addr: dest.addr, Reason: "it is the silo at " + text + ": name that address"}, text}
-	case verdictOldCopy:
+	case codeOldCopy:
 		err := &Foreign{Addr: dest.addr, Reason: "it refuses a connection with this silo"}
 		if g.self != nil {
 			err.Cause = g.self.Refused([]byte(text))
@@ -305,7 +306,7 @@ func (g *Guard) verdictError(verdict byte, dest destination, own Introduction, t
 		return err
 	}
 
-	return &Foreign{Addr: dest.addr, Reason: fmt.Sprintf("it refuses this node, for a reason of a newer version (%d)", verdict)}
+	return &Foreign{Addr: dest.addr, Reason: fmt.Sprintf("it refuses this node, for a reason of a newer version (%d)", code)}
 }
 
 // redirectError reports the address at which the dialled silo wants to be reached.

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// named is an Identity that refuses who says "old".
+// named is an Identity that refuses a silo which says "old".
 type named struct {
 	Introduction
 	told chan string // what others refused this one for; capacity 1
@@ -102,7 +102,7 @@ func TestProofsAreNotPassedOn(t *testing.T) {
 		defer target.Close()
 
 		acceptor := guardOf(t, Config{Silo: true, Secret: "s", TLS: files[1], Advertise: target.Addr().String()})
-		verdict := make(chan error, 1)
+		result := make(chan error, 1)
 		go func() {
 			conn, err := target.Accept()
 			if err == nil {
@@ -110,7 +110,7 @@ func TestProofsAreNotPassedOn(t *testing.T) {
 				_ = conn.Close()
 			}
 
-			verdict <- err
+			result <- err
 		}()
 
 		between, err := net.Listen("tcp", "127.0.0.1:0")
@@ -146,7 +146,7 @@ func TestProofsAreNotPassedOn(t *testing.T) {
 		dialler := guardOf(t, Config{Silo: true, Secret: "s", TLS: files[0]})
 		_, _, err = dialler.dial(conn, byte(Calls), destination{addr: between.Addr().String()}, time.Now().Add(3*time.Second))
 		require.ErrorAs(t, err, new(*Foreign), what)
-		require.ErrorAs(t, <-verdict, new(*Foreign), what)
+		require.ErrorAs(t, <-result, new(*Foreign), what)
 	}
 }
 
@@ -278,9 +278,9 @@ func TestTheFirstReleaseIsServed(t *testing.T) {
 				}
 			}()
 
-			_, who, err := silo.dial(near, byte(Calls), destination{}, time.Now().Add(3*time.Second))
+			_, peerID, err := silo.dial(near, byte(Calls), destination{}, time.Now().Add(3*time.Second))
 			if err == nil {
-				require.Equal(t, role == roleSilo, who.silo)
+				require.Equal(t, role == roleSilo, peerID.silo)
 			}
 
 			return err
@@ -424,7 +424,7 @@ func TestManyConnectionsOfOneHostAtOnce(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Who is told that it is an old copy stops. So only those are believed who know the secret.
+// A silo stops when it is told that it is an old copy. So it trusts that refusal only from a node that knows the secret.
 func TestStrangersCannotEndASilo(t *testing.T) {
 	t.Parallel()
 
@@ -432,14 +432,14 @@ func TestStrangersCannotEndASilo(t *testing.T) {
 	silo := guardOf(t, Config{Silo: true, Secret: "s", Identity: self})
 	near, far := net.Pipe()
 	go func() {
-		_, _ = io.ReadFull(far, make([]byte, len(greeting)+2+nonceSize))
+		_, _ = io.ReadFull(far, make([]byte, len(protocolMagic)+2+nonceSize))
 		welcome := make([]byte, 2+nonceSize)
-		welcome[0], welcome[1] = verdictWelcome, roleSilo
+		welcome[0], welcome[1] = codeAccepted, roleSilo
 		newNonce(welcome[2:])
 		_, _ = far.Write(welcome)
 		_, _ = readLengthPrefixed(far)
 		_, _ = io.ReadFull(far, make([]byte, sha256.Size))
-		_, _ = far.Write(append([]byte{verdictOldCopy, 0, 5}, "newer"...))
+		_, _ = far.Write(append([]byte{codeOldCopy, 0, 5}, "newer"...))
 		_, _ = far.Write(make([]byte, sha256.Size))
 	}()
 

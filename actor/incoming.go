@@ -35,7 +35,7 @@ type incoming struct {
 	reader        *bufio.Reader
 	from          origin
 	sender        string           // the sender's address, from the first envelope
-	spare         *incomingMessage // the memory into which the next envelope is decoded
+	nextMessage   *incomingMessage // the memory into which the next envelope is decoded
 	maxFrameBytes int              // the maximum size of a frame
 
 	filled bool   // a read has filled the reader's buffer
@@ -63,13 +63,13 @@ type incomingTransfer struct {
 }
 
 // serve reads a connection until it ends.
-func (t *tcp) serve(conn net.Conn, ch Channel, who identity, order uint64) {
+func (t *tcp) serve(conn net.Conn, ch Channel, peerID identity, order uint64) {
 	in := &incoming{
 		tcp:           t,
 		node:          t.node,
 		conn:          conn,
-		from:          origin{identity: who, channel: ch, requestQueue: new(requestQueue)},
-		spare:         new(incomingMessage),
+		from:          origin{identity: peerID, channel: ch, requestQueue: new(requestQueue)},
+		nextMessage:   new(incomingMessage),
 		order:         order,
 		lastRequestID: math.MaxUint64,
 	}
@@ -201,7 +201,7 @@ func (in *incoming) pong() error {
 
 // readWhole reads and handles an envelope that consists of a single frame.
 func (in *incoming) readWhole(size int) error {
-	env := &in.spare.env
+	env := &in.nextMessage.env
 	small := size <= in.reader.Size() // decode in the read buffer; at most the payload is retained
 	var b []byte
 	var err error
@@ -245,9 +245,9 @@ func (in *incoming) readWhole(size int) error {
 		env.Payload = append(make([]byte, 0, len(env.Payload)), env.Payload...)
 	}
 
-	// receive reports whether it retains in.spare. If it does not, the next envelope is decoded into the same memory.
-	if in.node.receive(in.spare, in.from) {
-		in.spare = new(incomingMessage)
+	// receive reports whether it retains in.nextMessage. If it does not, the next envelope is decoded into the same memory.
+	if in.node.receive(in.nextMessage, in.from) {
+		in.nextMessage = new(incomingMessage)
 	}
 
 	return nil
@@ -258,10 +258,10 @@ func (in *incoming) readWhole(size int) error {
 func (in *incoming) checkSender(env *Envelope) (bool, error) {
 	if in.sender == "" && env.Sender != "" && len(env.Sender) <= maxAddr {
 		if !in.setSender(env.Sender) {
-			return false, in.refuseImpostor(env.Sender)
+			return false, in.refuseSpoofing(env.Sender)
 		}
-	} else if in.isImpostor() {
-		return false, in.refuseImpostor(in.sender)
+	} else if in.isSpoofing() {
+		return false, in.refuseSpoofing(in.sender)
 	}
 
 	if env.Sender != in.sender || in.sender == "" {

@@ -75,8 +75,8 @@ type link struct {
 type writer interface {
 	// write writes part of the queue. more reports whether envelopes may remain.
 	write() (more bool, err error)
-	// rest releases buffers that an idle connection does not need.
-	rest()
+	// releaseBuffers releases buffers that an idle connection does not need.
+	releaseBuffers()
 	// pending is called under link.mu when the connection has ended. It returns how many of link.bytes are lost with it.
 	pending() int
 }
@@ -155,7 +155,7 @@ func (l *link) run() {
 	defer l.tcp.node.forget(l.addr)
 
 	for {
-		conn, who, err := l.connect()
+		conn, peerID, err := l.connect()
 		l.mu.Lock()
 		switch {
 		case err != nil:
@@ -168,7 +168,7 @@ func (l *link) run() {
 		default:
 			l.conn = conn
 			l.mu.Unlock()
-			l.use(conn, who)
+			l.use(conn, peerID)
 			l.mu.Lock()
 			l.conn = nil
 		}
@@ -227,23 +227,23 @@ func (l *link) releaseBytes(bytes int) {
 }
 
 // use writes to one connection until it is lost.
-func (l *link) use(conn *watchedConn, who identity) {
+func (l *link) use(conn *watchedConn, peerID identity) {
 	n := l.tcp.node
 	defer n.releasePeer(l.addr, n.acquirePeer(l.addr))
 
-	n.reached(l.addr, l.channel, who)
+	n.reached(l.addr, l.channel, peerID)
 	go l.readPongs(conn)
 	var wrote atomic.Bool
 	hello := outgoing{to: l.addr, env: n.hello(Service(l.channel) << channelShift)}
 	var w writer
 	if l.channel == Bulk {
-		w = newBulkWriter(l, conn, who, &wrote, hello)
+		w = newBulkWriter(l, conn, peerID, &wrote, hello)
 	} else {
-		w = newStreamWriter(l, conn, who, &wrote, hello)
+		w = newStreamWriter(l, conn, peerID, &wrote, hello)
 	}
 
 	// Only a connection to or from a client is closed when it is idle.
-	closedIdle := l.write(conn, w, who.knowsIdleClose && !(who.silo && n.cfg.Silo))
+	closedIdle := l.write(conn, w, peerID.knowsIdleClose && !(peerID.silo && n.cfg.Silo))
 	conn.end()
 
 	// Unless the connection was closed as idle, the calls that have begun on it fail. They fail with ErrNotExecuted if nothing
@@ -258,7 +258,7 @@ func (l *link) use(conn *watchedConn, who identity) {
 	// No call of a later connection can fail here, because this goroutine has yet to open that connection.
 	n.failCalls(l.addr, l.channel, wrote.Load())
 	l.mu.Unlock()
-	n.peerGone(l.addr)
+	n.notifyPeerLost(l.addr)
 }
 
 // write writes envelopes and pings until the connection or the link ends. With mayCloseIdle, it closes a connection that was
@@ -300,7 +300,7 @@ func (l *link) write(conn *watchedConn, w writer, mayCloseIdle bool) (closedIdle
 			}
 
 			if !more {
-				w.rest()
+				w.releaseBuffers()
 			}
 
 			if mayCloseIdle && idleTime >= l.tcp.idleTimeout && l.isIdle() {

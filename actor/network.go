@@ -238,13 +238,13 @@ type memoryTransport struct {
 
 // handshake simulates a handshake: this node and other exchange and check their introductions.
 func (m *memoryTransport) handshake(other *Node) (*identity, error) {
-	if who, ok := m.identities.Load(other); ok {
-		return who.(*identity), nil
+	if peerID, ok := m.identities.Load(other); ok {
+		return peerID.(*identity), nil
 	}
 
 	a, b := m.node.guard, other.guard
 	ours, theirs := a.introduction(), b.introduction()
-	who := &identity{silo: other.cfg.Silo, cluster: theirs.Cluster, store: theirs.Store}
+	peerID := &identity{silo: other.cfg.Silo, cluster: theirs.Cluster, store: theirs.Store}
 
 	if differ(ours.Cluster, theirs.Cluster) {
 		return nil, otherCluster(other.addr, theirs.Cluster, ours.Cluster)
@@ -259,17 +259,17 @@ func (m *memoryTransport) handshake(other *Node) (*identity, error) {
 		}
 	}
 
-	m.node.peer(other.addr).cluster.Store(&who.cluster)
+	m.node.peer(other.addr).cluster.Store(&peerID.cluster)
 
 	// Guard.self is a silo's Config.Identity, and is nil for a client.
 	if theirs.Cluster != "" && (ours.Cluster != "" || a.self == nil) || b.self == nil {
-		m.identities.Store(other, who) // not cached while either node has yet to join a cluster
-		if other.stopped.Load() {      // it has left meanwhile, and Node.leave may have missed this entry
+		m.identities.Store(other, peerID) // not cached while either node has yet to join a cluster
+		if other.stopped.Load() {         // it has left meanwhile, and Node.leave may have missed this entry
 			m.identities.Delete(other)
 		}
 	}
 
-	return who, nil
+	return peerID, nil
 }
 
 func (m *memoryTransport) send(o outgoing) error {
@@ -290,9 +290,9 @@ func (m *memoryTransport) send(o outgoing) error {
 	case target == nil && !lost:
 		return errUnreachable
 	case target != nil && target != m.node && !lost:
-		who, err := m.handshake(target)
+		peerID, err := m.handshake(target)
 		if err == nil {
-			err = o.checkDestination(o.to, who)
+			err = o.checkDestination(o.to, peerID)
 		}
 
 		if err != nil {

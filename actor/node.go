@@ -16,7 +16,7 @@ import (
 
 // This file has Node, its start and stop, and its state for each remote address (peer). request.go has the caller's side, and
 // serve.go the handler's side. Both use a transport: TCP (tcp.go) or memory (network.go). The transport reports established and
-// lost connections by calling reached, failCalls, callerLost and peerGone.
+// lost connections by calling reached, failCalls, callerLost and notifyPeerLost.
 
 // Handler answers requests. It runs on its own goroutine. ctx carries the caller's deadline, and is cancelled when the caller
 // cancels or is gone, or when this node stops without waiting. The handler may keep the payload, and its reply may alias it. An
@@ -34,7 +34,7 @@ type Node struct {
 	handlers       atomic.Pointer[map[Service]Handler]
 	notifyHandlers atomic.Pointer[map[Service]func(Peer, []byte)]
 	inlineHandlers atomic.Pointer[map[Service]func(Peer, []byte)] // the subset of notification handlers that a connection's reader may call directly
-	onGone         atomic.Pointer[[]func(string)]
+	onPeerLost     atomic.Pointer[[]func(string)]
 
 	lastRequestID atomic.Uint64 // the id of this node's last request
 	calls         callTable     // this node's requests that wait for replies
@@ -59,7 +59,7 @@ type Node struct {
 }
 
 // transport carries envelopes, each on the channel of its service. It calls
-// back Node.receive, failCalls, peerGone and callerLost, outgoing.begin and
+// back Node.receive, failCalls, notifyPeerLost and callerLost, outgoing.begin and
 // Node.refuse.
 type transport interface {
 	// send takes ownership of o. An error means that o was not sent and never will be. Otherwise o is on its way, or is refused
@@ -118,13 +118,13 @@ type peer struct {
 	received traffic // what has arrived from the address; counted only for silos
 }
 
-// checkDestination returns an error if o must not be sent to who, the node that was reached at addr.
-func (o *outgoing) checkDestination(addr string, who *identity) error {
+// checkDestination returns an error if o must not be sent to peerID, the node that was reached at addr.
+func (o *outgoing) checkDestination(addr string, peerID *identity) error {
 	switch {
-	case o.silo && !who.silo:
+	case o.silo && !peerID.silo:
 		return notASilo(addr)
-	case differ(o.store, who.store):
-		return otherStore(addr, o.store, who.store)
+	case differ(o.store, peerID.store):
+		return otherStore(addr, o.store, peerID.store)
 	}
 
 	return nil
@@ -249,12 +249,12 @@ func (n *Node) OnPeerGone(f func(addr string)) {
 	defer n.mu.Unlock()
 
 	var next []func(string)
-	if old := n.onGone.Load(); old != nil {
+	if old := n.onPeerLost.Load(); old != nil {
 		next = append(next, *old...)
 	}
 
 	next = append(next, f)
-	n.onGone.Store(&next)
+	n.onPeerLost.Store(&next)
 }
 
 // Fail tells the node that the peer at addr is known to be gone: all requests in flight to it fail at once with [ErrUnknown], its
@@ -320,9 +320,9 @@ func (n *Node) failCalls(addr string, ch Channel, delivered bool) {
 	n.calls.fail(addr, ch, "the connection was lost", delivered)
 }
 
-// peerGone calls the functions of OnPeerGone.
-func (n *Node) peerGone(addr string) {
-	if fs := n.onGone.Load(); fs != nil && !n.stopped.Load() {
+// notifyPeerLost calls the functions of OnPeerGone.
+func (n *Node) notifyPeerLost(addr string) {
+	if fs := n.onPeerLost.Load(); fs != nil && !n.stopped.Load() {
 		for _, f := range *fs {
 			go f(addr)
 		}
@@ -334,16 +334,16 @@ func (n *Node) peerGone(addr string) {
 func (n *Node) callerLost(addr string, ch Channel) {
 	n.served.cancelFrom(n.peer(addr), ch)
 	n.failCalls(addr, ch, true)
-	n.peerGone(addr)
+	n.notifyPeerLost(addr)
 }
 
 // reached is called when the transport has connected to addr. It records the identity of that node, and clears the last
 // incarnation: the next incarnation that sends from addr is the node that was just reached, and must not count as a restart.
-func (n *Node) reached(addr string, ch Channel, who identity) {
+func (n *Node) reached(addr string, ch Channel, peerID identity) {
 	p := n.peer(addr)
-	p.silo.Store(who.silo)
-	p.claim(who.principal, true)
-	p.cluster.Store(&who.cluster)
+	p.silo.Store(peerID.silo)
+	p.claim(peerID.principal, true)
+	p.cluster.Store(&peerID.cluster)
 	p.on[ch].incarnation.Store(0)
 }
 

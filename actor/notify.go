@@ -33,7 +33,7 @@ type inboxes struct {
 		swept time.Time // when idle inboxes were last removed
 		_     [24]byte  // pads each shard to a cache line
 	}
-	spare idleInboxes
+	free idleInboxes
 }
 
 // idleInboxes are idle actors, kept for the next senders. They are reused because the registry of protoactor-go grows with each
@@ -174,12 +174,12 @@ func (b *inboxes) put(env *Envelope, from origin) (retained bool) {
 
 // open returns an unused inbox.
 func (b *inboxes) open() *inbox {
-	b.spare.Lock()
-	defer b.spare.Unlock()
+	b.free.Lock()
+	defer b.free.Unlock()
 
-	if n := len(b.spare.boxes); n > 0 {
-		box := b.spare.boxes[n-1]
-		b.spare.boxes = b.spare.boxes[:n-1]
+	if n := len(b.free.boxes); n > 0 {
+		box := b.free.boxes[n-1]
+		b.free.boxes = b.free.boxes[:n-1]
 		return box
 	}
 
@@ -200,11 +200,11 @@ func (b *inboxes) sweep(boxes map[inboxKey]*inbox, since time.Time) {
 // release removes an empty inbox from its shard, whose lock the caller holds. Another sender may reuse the inbox immediately.
 func (b *inboxes) release(boxes map[inboxKey]*inbox, box *inbox) {
 	delete(boxes, box.key)
-	b.spare.Lock()
-	defer b.spare.Unlock()
+	b.free.Lock()
+	defer b.free.Unlock()
 
-	if len(b.spare.boxes) < maxIdleInboxes {
-		b.spare.boxes = append(b.spare.boxes, box)
+	if len(b.free.boxes) < maxIdleInboxes {
+		b.free.boxes = append(b.free.boxes, box)
 	} else {
 		b.root().Stop(box.pid)
 	}
@@ -273,12 +273,12 @@ func (b *inboxes) close() {
 		s.Unlock()
 	}
 
-	b.spare.Lock()
-	for _, box := range b.spare.boxes {
+	b.free.Lock()
+	for _, box := range b.free.boxes {
 		b.root().Stop(box.pid)
 	}
-	b.spare.boxes = nil
-	b.spare.Unlock()
+	b.free.boxes = nil
+	b.free.Unlock()
 
 	b.start.Do(func() {}) // prevents an actor system from being started later
 	if b.system != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor/porttest"
 )
 
-// Who has stopped a node can start the next one at its address, however early that was.
+// Once a node has stopped, however early, the next one can start at its address.
 func TestStoppedNodeLeavesItsPort(t *testing.T) {
 	// Not in parallel: a process that another test starts holds all open ports for a moment, between fork and exec.
 	addr := porttest.Addr(t)

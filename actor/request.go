@@ -357,7 +357,7 @@ func (t *callTable) failAll(reason string) {
 	t.end(ErrUnknown, reason, func(*call) bool { return true })
 }
 
-var errGone = errors.New("no answer will come")
+var errNoReply = errors.New("no answer will come")
 
 func (t *callTable) end(outcome error, reason string, match func(*call) bool) {
 	t.deleteIf(func(_ uint64, c *call) bool {
@@ -366,7 +366,7 @@ func (t *callTable) end(outcome error, reason string, match func(*call) bool) {
 		}
 
 		c.finished.Store(true)
-		c.answer <- answer{err: c.error(outcome, reason, errGone)} // never blocks: the table was the call's only owner
+		c.answer <- answer{err: c.error(outcome, reason, errNoReply)} // never blocks: the table was the call's only owner
 		return true
 	})
 }

@@ -81,7 +81,7 @@ func shake(t *testing.T, dialler, acceptor *Guard) (s shaken) {
 	return s
 }
 
-// Who is refused is called foreign at one end at least.
+// A refused handshake returns a *Foreign at one end at least.
 func TestWhoMayConnect(t *testing.T) {
 	t.Parallel()
 
@@ -381,11 +381,11 @@ func TestAcceptorsProveThemselves(t *testing.T) {
 			}
 			defer conn.Close()
 
-			_, _ = io.ReadFull(conn, make([]byte, len(greeting)+2+nonceSize))
-			_, _ = conn.Write(append([]byte{verdictWelcome, roleSilo}, make([]byte, nonceSize)...))
+			_, _ = io.ReadFull(conn, make([]byte, len(protocolMagic)+2+nonceSize))
+			_, _ = conn.Write(append([]byte{codeAccepted, roleSilo}, make([]byte, nonceSize)...))
 			proof := make([]byte, 32)
 			_, _ = io.ReadFull(conn, proof)
-			_, _ = conn.Write(append([]byte{verdictWelcome}, answer(proof)...))
+			_, _ = conn.Write(append([]byte{codeAccepted}, answer(proof)...))
 		}()
 
 		conn, err := net.Dial("tcp", l.Addr().String())

@@ -169,9 +169,9 @@ func TestIdleWorkersEnd(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := &workerPool{maxIdle: 10}
-		rest := func() chan struct{} {
+		park := func() chan struct{} {
 			called := make(chan struct{}, 1)
-			require.True(t, c.rest(new(Node), called))
+			require.True(t, c.park(new(Node), called))
 			return called
 		}
 
@@ -184,17 +184,17 @@ func TestIdleWorkersEnd(t *testing.T) {
 
 		var others []chan struct{}
 		for range 4 {
-			others = append(others, rest())
+			others = append(others, park())
 		}
 
-		last := rest()
+		last := park()
 		for range 10 {
 			time.Sleep(workerIdleTime / 2)
 			c.run(nil, &served{from: origin{requestQueue: new(requestQueue)}})
 			_, ok := <-last
 			require.True(t, ok)
 			require.NotNil(t, c.take(nil, true))
-			require.True(t, c.rest(new(Node), last))
+			require.True(t, c.park(new(Node), last))
 		}
 
 		for _, called := range others {
@@ -206,7 +206,7 @@ func TestIdleWorkersEnd(t *testing.T) {
 		time.Sleep(2 * workerIdleTime)
 		require.Zero(t, idle())
 
-		rest()
+		park()
 		time.Sleep(workerIdleTime)
 		require.Zero(t, idle())
 	})

@@ -14,8 +14,8 @@ import (
 )
 
 // An optimisation for Linux. The Guard wraps each TCP connection in a socket before the handshake. While the process is busy, a
-// socket reads and writes with syscall.RawSyscall, which does not notify Go's scheduler (package tuning calls such system calls
-// untold). The monitor is the sysmon thread of Go's runtime.
+// socket reads and writes with syscall.RawSyscall, which does not notify Go's scheduler (tuning.Values.UntoldBytes limits the
+// size of such calls). The monitor is the sysmon thread of Go's runtime.
 
 // socket is a TCP connection that makes raw system calls while the process is busy. The calls never block, because the network
 // poller still does the waiting. An ordinary system call wakes the monitor thread, which then checks every 20 µs whether to give

@@ -13,10 +13,10 @@ const (
 	// batchBytes is how much is written at a time. It is large enough to amortize a system call, and small compared with the
 	// kernel's buffer, so that pings are not delayed.
 	batchBytes = 64 << 10
-	// maxKeptBufferBytes is the largest buffer that a connection keeps for its next batch.
-	maxKeptBufferBytes = 2 * batchBytes
-	// maxKeptQueueLength is the largest queue capacity that a connection keeps, in envelopes.
-	maxKeptQueueLength = 2048
+	// maxReusedBufferBytes is the largest buffer that a connection keeps for its next batch.
+	maxReusedBufferBytes = 2 * batchBytes
+	// maxReusedQueueLength is the largest queue capacity that a connection keeps, in envelopes.
+	maxReusedQueueLength = 2048
 )
 
 // streamWriter writes to one connection of a channel other than Bulk. It writes all queued envelopes in order, with as few writes
@@ -25,7 +25,7 @@ const (
 type streamWriter struct {
 	link          *link
 	conn          *watchedConn
-	who           identity
+	peerID        identity
 	wrote         *atomic.Bool // an envelope may have been written
 	taken         []outgoing   // envelopes taken from the link's queue
 	next          int          // the index of the next envelope in taken
@@ -33,8 +33,8 @@ type streamWriter struct {
 	bufferedBytes int // bytes of the queue that are in buf
 }
 
-func newStreamWriter(l *link, conn *watchedConn, who identity, wrote *atomic.Bool, hello outgoing) *streamWriter {
-	w := &streamWriter{link: l, conn: conn, who: who, wrote: wrote}
+func newStreamWriter(l *link, conn *watchedConn, peerID identity, wrote *atomic.Bool, hello outgoing) *streamWriter {
+	w := &streamWriter{link: l, conn: conn, peerID: peerID, wrote: wrote}
 	w.append(hello.env)
 	return w
 }
@@ -67,7 +67,7 @@ func (w *streamWriter) fill() {
 		o := &w.taken[w.next]
 		w.next++
 		size := o.queuedBytes()
-		mismatch := o.checkDestination(w.link.addr, &w.who)
+		mismatch := o.checkDestination(w.link.addr, &w.peerID)
 		switch {
 		case mismatch != nil:
 			w.link.releaseBytes(size)
@@ -89,27 +89,27 @@ func (w *streamWriter) done() {
 	w.link.releaseBytes(w.bufferedBytes)
 	w.bufferedBytes = 0
 	w.buf = w.buf[:0]
-	if cap(w.buf) > maxKeptBufferBytes {
+	if cap(w.buf) > maxReusedBufferBytes {
 		w.buf = nil
 	}
 }
 
 // take takes all envelopes from the link's queue. The queue gets the slice of the last batch to reuse.
 func (w *streamWriter) take() {
-	spare := w.taken[:0]
-	if cap(spare) > maxKeptQueueLength {
-		spare = nil
+	reused := w.taken[:0]
+	if cap(reused) > maxReusedQueueLength {
+		reused = nil
 	}
 
 	w.link.mu.Lock()
 	w.taken = w.link.waiting
 	w.next = 0
-	w.link.waiting = spare
+	w.link.waiting = reused
 	w.link.mu.Unlock()
 }
 
-// rest frees the writer's buffers, and the link's queue too if that is empty.
-func (w *streamWriter) rest() {
+// releaseBuffers frees the writer's buffers, and the link's queue too if that is empty.
+func (w *streamWriter) releaseBuffers() {
 	w.buf = nil
 	w.taken = nil
 	w.next = 0

@@ -433,7 +433,7 @@ func TestRequestsAreUsedAgainWhenNobodyKnowsThem(t *testing.T) {
 	}
 	require.True(t, used(true, answer{replied: true}))
 	require.False(t, used(false, answer{replied: true}))
-	require.False(t, used(true, answer{err: errGone}))
+	require.False(t, used(true, answer{err: errNoReply}))
 }
 
 // What a connection has not begun to write when it is lost goes over the next.

@@ -109,7 +109,7 @@ func (t *tcp) accept() {
 
 // admit performs the handshake, and then reads the connection until it ends.
 func (t *tcp) admit(raw net.Conn, order uint64) {
-	conn, ch, who, err := t.node.guard.accept(raw)
+	conn, ch, peerID, err := t.node.guard.accept(raw)
 	if err == nil && ch >= byte(channels) {
 		_ = conn.Close()
 		err = &Foreign{Addr: raw.RemoteAddr().String(), Reason: "it has connected to the wrong port: compare addresses and ports"}
@@ -123,7 +123,7 @@ func (t *tcp) admit(raw net.Conn, order uint64) {
 		return
 	}
 
-	t.serve(conn, Channel(ch), who, order)
+	t.serve(conn, Channel(ch), peerID, order)
 }
 
 // send implements transport. It first tries the link that the peer has used last, which saves a lookup. A link that has ended
@@ -212,8 +212,8 @@ func (t *tcp) enter(in *incoming) bool {
 }
 
 // leave is called when an incoming connection has ended. It cancels the requests that came over it, and fails this node's
-// requests whose replies would have come over it. After an idle close it does neither. The end of the connection of an impostor,
-// a client that names an address which is not its own, fails no request of this node.
+// requests whose replies would have come over it. After an idle close it does neither. The end of a connection with a spoofed
+// address, a client that names an address which is not its own, fails no request of this node.
 func (t *tcp) leave(in *incoming) {
 	n := t.node
 	ch := in.from.channel
@@ -225,7 +225,7 @@ func (t *tcp) leave(in *incoming) {
 	switch {
 	case in.closedIdle:
 	case !in.from.silo && in.from.peer.silo.Load(), // a client used an address that has since turned out to be a silo's
-		in.isImpostor():
+		in.isSpoofing():
 		n.served.cancelConnection(in.from.requestQueue)
 	case latest: // no later connection has replaced it, so all replies from there are lost
 		n.callerLost(in.sender, ch)

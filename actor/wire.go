@@ -24,10 +24,10 @@ func decodeEnvelope(env *Envelope, b []byte, known string) error {
 
 	// Protobuf allows encodings that nodes never write, such as groups, so fall back to the protobuf library. Decode into a
 	// separate value, because passing env would make it escape to the heap.
-	var unusual Envelope
-	err := proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, &unusual)
-	*env = Envelope{Payload: unusual.Payload}
-	unusual.copyHeader(env)
+	var fallback Envelope
+	err := proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, &fallback)
+	*env = Envelope{Payload: fallback.Payload}
+	fallback.copyHeader(env)
 
 	return err
 }

@@ -154,7 +154,7 @@ func (c *workerPool) work(n *Node) {
 			s = c.take(n, false)
 		}
 
-		if !c.rest(n, wake) {
+		if !c.park(n, wake) {
 			return
 		}
 		if _, ok := <-wake; !ok {
@@ -163,8 +163,8 @@ func (c *workerPool) work(n *Node) {
 	}
 }
 
-// rest parks a worker on the idle list. It returns false if the worker must exit instead.
-func (c *workerPool) rest(n *Node, wake chan struct{}) bool {
+// park parks a worker on the idle list. It returns false if the worker must exit instead.
+func (c *workerPool) park(n *Node, wake chan struct{}) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

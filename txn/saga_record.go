@@ -284,11 +284,11 @@ func (r *sagaRecord) scheduleRetry(err error, initialDelay time.Duration, now ti
 }
 
 // fail records why the run does not complete, and begins to compensate.
-func (r *sagaRecord) fail(reason failureReason, why string, now time.Time) {
+func (r *sagaRecord) fail(reason failureReason, message string, now time.Time) {
 	r.Phase = Compensating
 	r.Reason = reason
 	r.Failed = r.Step
-	r.Why = why
+	r.Why = message
 	r.goToNextCompensation(now)
 }
 

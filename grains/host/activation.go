@@ -126,19 +126,19 @@ type runner interface {
 	Run(ctx context.Context, impl any) error
 }
 
-// verdict is the outcome of a call at an activation.
-type verdict uint8
+// callOutcome is the outcome of a call at an activation.
+type callOutcome uint8
 
 const (
-	notRun         verdict = iota // the method was not called, and will not be
-	ran                           // the error, if any, is the method's own, or explains why the grain was not activated
-	outcomeUnknown                // the method may have run, and its reply must not be trusted
-	ranEarlier                    // the call was made before and is not run again: request has the reply, or the error explains why not
+	notRun         callOutcome = iota // the method was not called, and will not be
+	ran                               // the error, if any, is the method's own, or explains why the grain was not activated
+	outcomeUnknown                    // the method may have run, and its reply must not be trusted
+	ranEarlier                        // the call was made before and is not run again: request has the reply, or the error explains why not
 )
 
 // run admits a call, runs it, and then admits the next call. If the call was not run, the error is errEnded, errSlowTurn, a
 // *view.Refusal, a *view.StaleToken or a *wire.CallError.
-func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
+func (a *activation) run(ctx context.Context, r *request) (callOutcome, error) {
 	t := newTurn(ctx, a, r)
 	if p := a.host.paused.Load(); p != nil {
 		p.delayCall(ctx, a, r)
@@ -219,7 +219,7 @@ func newTurn(ctx context.Context, a *activation, r *request) *turn {
 
 // runInTurn is the second half of run. It waits for the turn, and performs the call. As one function, the two halves would have
 // too many returns for the compiler to inline their deferred calls, which would slow a local call by about 5%.
-func runInTurn(ctx context.Context, t *turn, reentered reentry, r *request) (verdict, error) {
+func runInTurn(ctx context.Context, t *turn, reentered reentry, r *request) (callOutcome, error) {
 	a := t.activation
 
 	// A call that pulls the next batch from an iterator may need no turn: see streams.go.
@@ -244,11 +244,11 @@ func runInTurn(ctx context.Context, t *turn, reentered reentry, r *request) (ver
 }
 
 // perform runs a call that has the turn. inRunningTurn is the result of enter. The results are the same as those of run.
-func (a *activation) perform(ctx context.Context, t *turn, r *request, inRunningTurn bool) (verdict, error) {
-	// The standing is read after the call has the turn. Seal examines the turns after its silo has published the sealed standing.
-	// So either Seal sees this turn, or the turn is refused here.
-	standing := a.host.Standing()
-	start, err := mayBeginAt(a, r.handoffTime, standing, r.callerGrant, inRunningTurn)
+func (a *activation) perform(ctx context.Context, t *turn, r *request, inRunningTurn bool) (callOutcome, error) {
+	// The lease state is read after the call has the turn. Seal examines the turns after its silo has published the sealed lease
+	// state. So either Seal sees this turn, or the turn is refused here.
+	leaseState := a.host.Standing()
+	start, err := mayBeginAt(a, r.handoffTime, leaseState, r.callerGrant, inRunningTurn)
 	if err != nil {
 		return notRun, err
 	}
@@ -276,7 +276,7 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inRunning
 	}
 	isActive := err == nil
 
-	// This check follows the activation, because a slot that winds down does not wait for activations.
+	// This check follows the activation, because draining a slot does not wait for activations.
 	if isActive && !inRunningTurn && (r.background != nil || r.traits.Stream) {
 		if refused := a.refuseLongWork(r); refused != nil {
 			return notRun, refused
@@ -322,7 +322,7 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inRunning
 	if r.branch != nil && isActive {
 		a.report(r.branch)
 	}
-	if fenceErr := a.mayReply(t, standing); fenceErr != nil {
+	if fenceErr := a.mayReply(t, leaseState); fenceErr != nil {
 		if r.branch != nil { // its transaction has no effect, and the next attempt finds the grain at its new silo
 			err := &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrAborted, Detail: fenceErr.Error()}
 			r.branch.Doom(err)

@@ -14,8 +14,8 @@ import (
 
 // This file is the participant's side of transactions. A call in a transaction adds its attempt to the attemptTable (enter.go),
 // and each read and write is added to the attempt's record for that activation (state.go). The records go back to the coordinator
-// with the replies. The coordinator's notices arrive at handleNotice, which applies them to each visited activation, and so frees
-// its lock. attempts_monitor.go queries coordinators about attempts whose notices do not arrive.
+// with the replies. The coordinator's notices arrive at handleNotice, which applies them to each participating activation, and so
+// frees its lock. attempts_monitor.go queries coordinators about attempts whose notices do not arrive.
 
 // attemptTable tracks the transaction attempts that have reached this silo, until their outcome is known. It records what each
 // attempt has read and written at each activation, and delivers the coordinator's notices to those activations. Its lock is never
@@ -23,9 +23,9 @@ import (
 type attemptTable struct {
 	config     *Config
 	faults     *faults
-	table      *table // numbers the visits
+	table      *table // numbers the participations
 	planQueues *planQueues
-	epoch      uint64 // random; added to the numbers of visits, so that they differ from those of other hosts
+	epoch      uint64 // random; added to the numbers of participations, so that they differ from those of other hosts
 
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*attempt
@@ -35,31 +35,31 @@ type attemptTable struct {
 	closed      bool // the host has stopped, so no attempt is admitted
 	cachedBytes int  // the size of the values that snapshot reads have cached; at most cacheBytes
 
-	spare []*attempt // cleared entries, which are reused while they are in the CPU's caches
-	parts recordParts
+	freeList []*attempt // cleared entries, which are reused while they are in the CPU's caches
+	parts    recordParts
 }
 
-// maxSpareAttempts bounds attemptTable.spare.
-const maxSpareAttempts = 256
+// maxFreeAttempts bounds attemptTable.freeList.
+const maxFreeAttempts = 256
 
 // attempt is what this silo knows of one attempt.
 type attempt struct {
-	coordinator   string
-	visits        []*visit
-	first         visit     // storage for the first visit, which saves an allocation
-	visitsBuffer  [2]*visit // likewise, the first backing array of visits
-	planned       bool      // it has a plan, and may be in the plan queues of grains
-	submitted     bool
-	wounded       bool      // an older transaction needs something that it holds here
-	queryPending  bool      // a query about it has been sent to its coordinator
-	lastContact   time.Time // when this silo last heard from the attempt or its coordinator
-	missedQueries int       // the number of unanswered queries since lastContact
+	coordinator          string
+	participations       []*participation
+	first                participation     // storage for the first participation, which saves an allocation
+	participationsBuffer [2]*participation // likewise, the first backing array of participations
+	planned              bool              // it has a plan, and may be in the plan queues of grains
+	submitted            bool
+	wounded              bool      // an older transaction needs something that it holds here
+	queryPending         bool      // a query about it has been sent to its coordinator
+	lastContact          time.Time // when this silo last heard from the attempt or its coordinator
+	missedQueries        int       // the number of unanswered queries since lastContact
 
 	snapshot *snapshotReads // nil unless it has read without a lock
 }
 
-// visit is what one attempt did at one activation.
-type visit struct {
+// participation is what one attempt did at one activation.
+type participation struct {
 	activation      *activation
 	record          commit.Record
 	reported        bool         // the record has been given to the attempt's branch
@@ -67,7 +67,7 @@ type visit struct {
 	deactivateAfter bool         // the activation is deactivated when the attempt is submitted or finished
 }
 
-// register adds an attempt that may be wounded here although it has visited no grain.
+// register adds an attempt that may be wounded here although it has called no grain.
 func (p *attemptTable) register(id commit.Attempt, coordinator string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -97,14 +97,14 @@ func (p *attemptTable) isAborted(id commit.Attempt, coordinator string) bool {
 func (p *attemptTable) get(id commit.Attempt, coordinator string) *attempt {
 	entry := p.attempts[id]
 	if entry == nil {
-		if last := len(p.spare) - 1; last >= 0 {
-			entry = p.spare[last]
-			p.spare = p.spare[:last]
+		if last := len(p.freeList) - 1; last >= 0 {
+			entry = p.freeList[last]
+			p.freeList = p.freeList[:last]
 		} else {
 			entry = new(attempt)
 		}
 
-		entry.coordinator, entry.lastContact, entry.visits = coordinator, time.Now(), entry.visitsBuffer[:0]
+		entry.coordinator, entry.lastContact, entry.participations = coordinator, time.Now(), entry.participationsBuffer[:0]
 		p.attempts[id] = entry
 	}
 
@@ -129,7 +129,7 @@ func (p *attemptTable) join(id commit.Attempt, coordinator string, act *activati
 		entry.missedQueries = 0
 	}
 
-	p.visit(entry, act)
+	p.participation(entry, act)
 	return nil
 }
 
@@ -140,7 +140,7 @@ func (p *attemptTable) shareChanges(branch *link.Branch, act *activation) {
 	var previous *link.Branch
 	p.mu.Lock()
 	if entry := p.attempts[branch.Holder.Attempt]; entry != nil {
-		if v := entry.visitOf(act); v != nil {
+		if v := entry.participationAt(act); v != nil {
 			previous = v.branch
 			v.branch = branch
 		}
@@ -163,16 +163,16 @@ func (p *attemptTable) deactivateAfter(id commit.Attempt, act *activation) bool 
 		return false
 	}
 
-	v := entry.visitOf(act)
+	v := entry.participationAt(act)
 	if v != nil {
 		v.deactivateAfter = true
 	}
 	return v != nil
 }
 
-// visitOf returns the attempt's visit of an activation, or nil.
-func (t *attempt) visitOf(act *activation) *visit {
-	for _, v := range t.visits {
+// participationAt returns the attempt's participation at an activation, or nil.
+func (t *attempt) participationAt(act *activation) *participation {
+	for _, v := range t.participations {
 		if v.activation == act {
 			return v
 		}
@@ -204,27 +204,30 @@ func (p *attemptTable) expire() {
 	}
 }
 
-// visit returns the attempt's visit of an activation, and adds one if there is none. p.mu is held.
-func (p *attemptTable) visit(entry *attempt, act *activation) *visit {
-	if v := entry.visitOf(act); v != nil {
+// participation returns the attempt's participation at an activation, and adds one if there is none. p.mu is held.
+func (p *attemptTable) participation(entry *attempt, act *activation) *participation {
+	if v := entry.participationAt(act); v != nil {
 		return v
 	}
 
 	// If an attempt was presumed lost and then calls again, its earlier reads and writes here are gone. Its coordinator detects
-	// that, because the new visit has a different number.
+	// that, because the new participation has a different number.
 	number := p.epoch
-	if !p.faults.reuseVisitNumber.On() {
+	if !p.faults.reuseParticipationID.On() {
 		number += uint64(p.table.number(act.shard))
-		p.table.shards[act.shard].visits.Add(1)
+		p.table.shards[act.shard].nonCalls.Add(1)
 	}
 
 	v := &entry.first
-	if len(entry.visits) > 0 {
-		v = new(visit)
+	if len(entry.participations) > 0 {
+		v = new(participation)
 	}
 
-	*v = visit{activation: act, record: commit.Record{Participant: commit.Participant{Node: p.config.Addr, Grain: act.participant(number), Activation: number}}}
-	entry.visits = append(entry.visits, v)
+	*v = participation{
+		activation: act,
+		record:     commit.Record{Participant: commit.Participant{Node: p.config.Addr, Grain: act.participant(number), Activation: number}},
+	}
+	entry.participations = append(entry.participations, v)
 	return v
 }
 
@@ -246,7 +249,7 @@ func (p *attemptTable) changeRecord(id commit.Attempt, act *activation, apply fu
 		return errAttemptOver
 	}
 
-	v := p.visit(entry, act)
+	v := p.participation(entry, act)
 
 	// Records may reach the coordinator twice, or out of order. The coordinator keeps the highest revision.
 	v.record.Revision++
@@ -313,7 +316,7 @@ func (p *attemptTable) record(id commit.Attempt, act *activation) (commit.Record
 	defer p.mu.Unlock()
 
 	if entry := p.attempts[id]; entry != nil {
-		for _, v := range entry.visits {
+		for _, v := range entry.participations {
 			if v.activation == act {
 				v.reported = true
 				return v.record, true
@@ -355,7 +358,7 @@ func (p *attemptTable) coordinates(addr string, id commit.Attempt) bool {
 func (h *Host) Tell(n link.Notice) { h.attempts.handleNotice(n) }
 
 // handleNotice applies a notice. It updates the attempt's entry under p.mu. Then, without that lock, it passes the notice to each
-// activation that the attempt has visited, and removes a planned attempt from the plan queues.
+// activation that participates in the attempt, and removes a planned attempt from the plan queues.
 func (p *attemptTable) handleNotice(n link.Notice) {
 	defer p.notifyObservers(n)
 
@@ -366,8 +369,8 @@ func (p *attemptTable) handleNotice(n link.Notice) {
 		return
 	}
 
-	// applies is true if the visited activations must receive the notice, because it ends the attempt, or is the first to report
-	// that the attempt is submitted. Any other notice only shows that the attempt is alive.
+	// applies is true if the participating activations must receive the notice, because it ends the attempt, or is the first to
+	// report that the attempt is submitted. Any other notice only shows that the attempt is alive.
 	applies, isFinished := true, false
 	switch n.Kind {
 	case link.NoticeCommitted, link.NoticeAborted, link.NoticeLost:
@@ -384,11 +387,11 @@ func (p *attemptTable) handleNotice(n link.Notice) {
 	// A planned attempt leaves its plan queues when it is submitted or finished, or continues without its plan.
 	leavesQueues := entry.planned && (applies || n.Kind == link.NoticeUnplanned)
 	entry.planned = entry.planned && !leavesQueues
-	visited := make([]*activation, 0, 8)
+	activations := make([]*activation, 0, 8)
 	var toDeactivate []*activation
 	var reads []commit.Read
-	for _, v := range entry.visits {
-		visited = append(visited, v.activation)
+	for _, v := range entry.participations {
+		activations = append(activations, v.activation)
 		if v.deactivateAfter && applies {
 			toDeactivate = append(toDeactivate, v.activation)
 		}
@@ -400,9 +403,9 @@ func (p *attemptTable) handleNotice(n link.Notice) {
 		}
 	}
 
-	if isFinished && len(p.spare) < maxSpareAttempts { // safe to reuse, because no entry is used without p.mu
+	if isFinished && len(p.freeList) < maxFreeAttempts { // safe to reuse, because no entry is used without p.mu
 		*entry = attempt{}
-		p.spare = append(p.spare, entry)
+		p.freeList = append(p.freeList, entry)
 	}
 	p.mu.Unlock()
 
@@ -411,8 +414,8 @@ func (p *attemptTable) handleNotice(n link.Notice) {
 	}
 
 	failedAfterRelease := false
-	for i := 0; i < len(visited) && applies; i++ {
-		failedAfterRelease = visited[i].states.applyNotice(&visited[i].gate, n, reads) || failedAfterRelease
+	for i := 0; i < len(activations) && applies; i++ {
+		failedAfterRelease = activations[i].states.applyNotice(&activations[i].gate, n, reads) || failedAfterRelease
 	}
 
 	if leavesQueues {

@@ -11,7 +11,7 @@ import (
 // runSeries replaces activation.run for a delivery with a wire.Series, which has several events of one key in one call. Each
 // event has a turn of its own, so other calls, interceptors, timeouts and fencing treat it as if it had arrived alone. The
 // results are those of the last event that has run.
-func (a *activation) runSeries(ctx context.Context, r request) (verdict, error) {
+func (a *activation) runSeries(ctx context.Context, r request) (callOutcome, error) {
 	series := r.background.Series
 	start := time.Now()
 	first, _ := r.runner.(*encodedCall)

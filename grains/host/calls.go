@@ -14,10 +14,9 @@ import (
 // This file takes a call to an activation. Host.Call handles calls that are made in this process: they run here if this silo
 // holds the grain, and otherwise go through the router. Host.tryCall is the step that they share with calls from other nodes.
 //
-// A call whose verdict is notRun has had no effect, so it may be retried. After a view.Refusal the router looks for the grain's
+// A call whose outcome is notRun has had no effect, so it may be retried. After a view.Refusal the router looks for the grain's
 // silo. After errEnded the call waits for the next activation here. A view.StaleToken means that the calling grain has been
-// replaced, and fences the caller's turn. The verdict ranEarlier means that a retried call was answered from the outcome of its
-// transaction.
+// replaced, and fences the caller's turn. ranEarlier means that a retried call was answered from the outcome of its transaction.
 
 // errEnded means that a call was not executed, because the activation is ending.
 var errEnded = errors.New("the activation ended before the call's turn")
@@ -178,7 +177,7 @@ func (h *Host) callHere(ctx context.Context, site *callSite, target wire.ID,
 	r.inheritRoot(r.callerTurn.rootAttempt(r.branch))
 	var since waitingSince
 	for {
-		a, verdict, err := h.tryCall(ctx, target, kind.Grain(), &r)
+		a, outcome, err := h.tryCall(ctx, target, kind.Grain(), &r)
 		if r.branch != nil && isTransparent(kind.Grain()) {
 			if abandoned := r.branch.DoomIfAbandoned(ctx, target, name); abandoned != nil {
 				return true, nil, abandoned
@@ -186,11 +185,11 @@ func (h *Host) callHere(ctx context.Context, site *callSite, target wire.ID,
 		}
 
 		switch {
-		case verdict == ranEarlier && err != nil:
+		case outcome == ranEarlier && err != nil:
 			return true, nil, retryError(ctx, target, name, root, err)
-		case verdict == ranEarlier:
+		case outcome == ranEarlier:
 			return true, nil, inv.DecodeResult(r.reply)
-		case verdict != notRun:
+		case outcome != notRun:
 			return true, nil, err
 		}
 
@@ -231,7 +230,7 @@ func (h *Host) callHere(ctx context.Context, site *callSite, target wire.ID,
 //   - a *view.Refusal or a *view.StaleToken, because a slot has another holder;
 //   - errEnded, because another activation on this silo will replace a;
 //   - a *wire.CallError.
-func (h *Host) tryCall(ctx context.Context, target wire.ID, kind *wire.GrainKind, r *request) (a *activation, v verdict, err error) {
+func (h *Host) tryCall(ctx context.Context, target wire.ID, kind *wire.GrainKind, r *request) (a *activation, v callOutcome, err error) {
 	if kind.Workers > 0 {
 		return h.tryWorker(ctx, target, kind, r)
 	}
@@ -271,7 +270,7 @@ func (h *Host) tryCall(ctx context.Context, target wire.ID, kind *wire.GrainKind
 		return nil, notRun, err
 	}
 
-	if kind.HasOrdered() || h.ordered.hasForeign.Load() {
+	if kind.HasOrdered() || h.ordered.hasUndeclaredCalls.Load() {
 		a, err = h.afterQueue(ctx, a, r)
 		if err != nil {
 			return a, notRun, err
@@ -306,7 +305,7 @@ func (h *Host) tryCall(ctx context.Context, target wire.ID, kind *wire.GrainKind
 
 // prepareCall does the steps that precede a call's request for a turn. It looks up the outcome of a retried call, and adds the
 // grain to the participants of a local transaction. If skip is true, the call does not run.
-func (h *Host) prepareCall(ctx context.Context, target wire.ID, kind *wire.GrainKind, r *request) (skip bool, v verdict, err error) {
+func (h *Host) prepareCall(ctx context.Context, target wire.ID, kind *wire.GrainKind, r *request) (skip bool, v callOutcome, err error) {
 	if err := h.refuseIfStopping(target, r); err != nil {
 		return true, notRun, err
 	}

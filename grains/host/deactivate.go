@@ -78,7 +78,7 @@ func (a *activation) KeepAlive(d time.Duration) { a.gate.keepAlive(a.host.now(),
 type stopOptions struct {
 	reason      string          // a wire.DeactivationReason if hooks are called, and otherwise any text for the log
 	moves       bool            // the grain is leaving this silo, and its activation is healthy
-	dest        view.SiloID     // the silo that the grain hands its memory to; "" for none
+	dest        view.SiloID     // the silo that the grain hands its in-memory state to; "" for none
 	token       uint64          // the fencing token under which the slot is sealed
 	seal        sealID          // distinguishes that seal from others under the same token
 	handoverCtx context.Context // bounds the handover

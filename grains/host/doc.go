@@ -9,7 +9,7 @@
 //
 // The [glossary] defines the common terms. This package also uses these:
 //   - "The turn" is also the right to run at an activation, which one call has at a time.
-//   - A grant (view.Grant) is a slot with its fencing token. The standing (view.Standing) is an immutable snapshot of which
+//   - A grant (view.Grant) is a slot with its fencing token. The lease state (view.Standing) is an immutable snapshot of which
 //     grants this silo may serve now, and of when its lease expires. To fence a turn or an activation is to prevent it from
 //     having any further effect.
 //   - An attempt is one execution of a transaction. The node that runs the transaction's function is its coordinator. A branch
@@ -20,10 +20,11 @@
 //     takes its id from the root, so that a retried call runs the same transaction.
 //   - A notice (link.Notice) is a coordinator's message that an attempt is submitted, committed or aborted.
 //   - A hook's turn activates the grain, or runs HandOver or OnDeactivate. It serves no call (hooks.go).
-//   - A plain call is a call outside of any transaction. The opener of a transaction is the turn in which the transaction begins.
+//   - A plain call is a call outside of any transaction. The initiator of a transaction ([Opener]) is the turn in which the
+//     transaction begins.
 //   - The turnstile (commit.Turnstile) is the state machine that grants the turn of one grain, and the lock of its transactional
 //     state. The gate wraps it with a mutex and with waiting goroutines.
-//   - A visit holds what one attempt has read and written at one activation. Its record is sent to the coordinator.
+//   - A participation holds what one attempt has read and written at one activation. Its record is sent to the coordinator.
 //   - A cell is one field of transactional state. A draft is an attempt's uncommitted new value of a cell. A version is
 //     identified by the attempt that wrote it, and is tentative until the outcome of that attempt is known.
 //   - A plan lists the grains that a transaction will call. The plan queue of a grain orders its planned attempts.
@@ -36,18 +37,18 @@
 //     period. Its method During reports whether such a period is in progress, Skipped returns their total length, and Nudge
 //     briefly interrupts the current one.
 //   - To seal a slot is to stop new turns from beginning there, before the slot moves to another silo. Before it is sealed, a
-//     slot winds down: it still serves calls, but begins no background work.
-//   - A grain's memory, in a handover, is the in-memory state that the grain takes along to its next silo (handover.go).
+//     slot drains its long-running work (WindDown in exported names): it still serves calls, but begins no background work.
+//   - A handover sends a grain's in-memory state to its next silo (handover.go).
 //   - The primary activation is a grain's ordinary one. A secondary activation is an additional one, which serves only the calls
 //     that list or change the grain's reminders and durable calls while the primary is busy (secondary.go).
 //   - A single-transaction method is a method that consists of one transaction. It may give up its turn early, that is, while
-//     that transaction waits (turn_single_transaction.go). It "lends" the turn if it must reacquire it before the transaction
-//     returns (turn_lend.go).
+//     that transaction waits (turn_single_transaction.go). Unless it is pipelined, it must reacquire the turn before the
+//     transaction returns (turn_lend.go).
 //   - An attempt waits for serial execution if its coordinator queues it behind the transactions that it would conflict with.
 //   - A startup is the work of activating a grain: loading its durable state and running its hooks (startup.go).
 //   - A kind with location transparency is one whose local calls behave like calls from another silo.
 //   - A sealed kind (wire.KindOptions.Sealed) is a kind of the framework's own grains. It has nothing to do with sealed slots.
-//   - "The leader" is the Raft leader of a ledger. A tuning value is a field of the result of tuning.Get.
+//   - "The leader" is the Raft leader of a ledger.
 //   - The switches in faults turn safety checks off. Only tests set them.
 //
 // # Parts
@@ -55,7 +56,7 @@
 // A [Host] has these parts. Each owns its state and its lock.
 //
 //	table                 the activations, in 64 shards, and the pools of stateless workers
-//	ownership             the newest fencing token of each slot; checks the standing for what may be served
+//	ownership             the newest fencing token of each slot; checks the lease state for what may be served
 //	limits                the number and the size of the calls that are waiting or running
 //	attemptTable          what each attempt has read and written here; an attemptMonitor queries silent attempts
 //	planQueues            the order of planned transactions at each grain
@@ -190,10 +191,10 @@
 // # One-way calls
 //
 // A silo's one-way calls to one grain wait in a queue, and one goroutine makes them in order. If the running call waits on its
-// context, or the queued calls have waited for the tuning value TrayTime, each queued call gets a goroutine and waits at the
-// grain. Until then other calls overtake them, and they count only against the limit of the link.Outbox, not against Config.Queue
-// and Config.Calls. Calls of readonly and reentrant methods, of iterators and of stateless workers each get a goroutine
-// immediately. [Host.Stop] waits for one-way calls for up to half of its time.
+// context, or the queued calls have waited for tuning.Values.TrayTime, each queued call gets a goroutine and waits at the grain.
+// Until then other calls overtake them, and they count only against the limit of the link.Outbox, not against Config.Queue and
+// Config.Calls. Calls of readonly and reentrant methods, of iterators and of stateless workers each get a goroutine immediately.
+// [Host.Stop] waits for one-way calls for up to half of its time.
 //
 // While no other call wants the turn, a queued call gets it directly from the previous call (queued_turns.go). So do ordered
 // calls.
@@ -213,8 +214,9 @@
 // It uses the activation's copy of the state, or else a read that the leader confirms. The host remembers the last 4,096 durable
 // calls that have succeeded, and does not run them again.
 //
-// Events of one key may arrive as a series in one call. Each event gets a turn of its own, and none begins after the tuning value
-// SeriesTime. The reply has the outcome of the last event that ran, and the number of events that succeeded before it.
+// Events of one key may arrive as a series in one call. Each event gets a turn of its own, and none begins after
+// tuning.Values.SeriesTime. The reply has the outcome of the last event that ran, and the number of events that succeeded before
+// it.
 //
 // # Placement
 //
@@ -231,11 +233,12 @@
 // immediately, and running turns continue. Another activation replaces it only when the last turn has ended and OnDeactivate has
 // returned. If the silo has lost the slot, the turns are fenced, and OnDeactivate is not called.
 //
-// A slot that is about to move first winds down ([Host.WindDown]): its grains serve calls, but begin no background work, and the
-// silo waits for the long-running work that is in progress. Then the slot is sealed ([Host.Seal]), and long-running work that has
-// used up its grace period is cancelled. No new turn begins there, with one exception: while turns are left, the call of a
-// transaction is admitted if that transaction is older than one that was opened there, so that both can finish. A turn that takes
-// longer than Config.FinishWithin is fenced. A slot that moves only to balance load is paused first ([Host.Rest]).
+// A slot that is about to move first drains its long-running work ([Host.WindDown]): its grains serve calls, but begin no
+// background work, and the silo waits for the long-running work that is in progress. Then the slot is sealed ([Host.Seal]), and
+// long-running work that has used up its grace period is cancelled. No new turn begins there, with one exception: while turns are
+// left, the call of a transaction is admitted if that transaction is older than one that was opened there, so that both can
+// finish. A turn that takes longer than Config.FinishWithin is fenced. A slot that moves only to balance load is paused first
+// ([Host.Rest]).
 //
 // Idle grains are deactivated in small steps: the host examines 128 at a time, and runs up to 32 OnDeactivate hooks at a time. If
 // more than three quarters of the memory limit are in use, the grains that have been idle the longest are deactivated first.
@@ -256,7 +259,7 @@
 // # Why it is safe
 //
 // Only one activation of a grain has effects. An activation begins under a grant. The host checks that grant against the newest
-// standing when a call gets the turn, after each wait that the turn makes through its activation, and before the reply is sent
+// lease state when a call gets the turn, after each wait that the turn makes through its activation, and before the reply is sent
 // (ownership.go). A turn that fails a check once is fenced permanently: its context is cancelled, its transactions are doomed,
 // and its activation does nothing more for it. Its caller is told that the outcome is unknown or, in a transaction, that the
 // attempt is aborted. The activation ends if the slot has another token, and stays if the lease has merely expired. Calls and

@@ -18,8 +18,8 @@ import (
 // identified by its attempt, and so can stand for only one value. [commit.Turnstile.Returned] decides when early release is worth
 // the risk.
 //
-// The ledger's leader makes the commit records of the dependent attempts wait for the record of that attempt, but only for the
-// tuning value OrderTime, 200 ms. So if a transaction continues for longer than that after such a call, it or its dependents may
+// The ledger's leader makes the commit records of the dependent attempts wait for the record of that attempt, but only for
+// tuning.Values.OrderTime, 200 ms. So if a transaction continues for longer than that after such a call, it or its dependents may
 // have to run again.
 //
 // There are two entry points. activation.exit calls callReturned for a grain that the transaction has called. planner.PassOwn
@@ -148,7 +148,7 @@ func isUnimplemented(f reflect.StructField) bool {
 
 // sameGeneric reports whether t and T are instances of the same generic type.
 func sameGeneric[T any](t reflect.Type) bool {
-	like := reflect.TypeFor[T]()
-	name, _, _ := strings.Cut(like.Name(), "[")
-	return t.PkgPath() == like.PkgPath() && strings.HasPrefix(t.Name(), name+"[")
+	generic := reflect.TypeFor[T]()
+	name, _, _ := strings.Cut(generic.Name(), "[")
+	return t.PkgPath() == generic.PkgPath() && strings.HasPrefix(t.Name(), name+"[")
 }

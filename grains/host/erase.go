@@ -16,7 +16,7 @@ import (
 //
 //  1. backs off if calls are in progress that have given up their turn early (turn_single_transaction.go);
 //  2. refuses all other calls, and fences all turns, so that none can save the erased state again;
-//  3. discards the in-memory state that the grain's former silo has handed over, and the grain's ordered calls;
+//  3. discards the in-memory state that the grain's previous silo has handed over, and the grain's ordered calls;
 //  4. erases the stored state, and checks that this silo still holds the slot;
 //  5. ends the activation.
 
@@ -38,19 +38,19 @@ func (h *Host) Erase(ctx context.Context, id wire.ID, erase func(states.Owner) e
 		switch {
 		case e.ran: // err is ignored, because the erasure has fenced its own turn along with all others
 			return e.err
-		case err != errEarlyTurns:
+		case err != errTxnsInProgress:
 			return err
-		case !backoff.Sleep(ctx, earlyTurnsDelay):
+		case !backoff.Sleep(ctx, eraseRetryDelay):
 			return fmt.Errorf("%w: %w", err, context.Cause(ctx))
 		}
 	}
 }
 
-// errEarlyTurns means that calls are in progress which have given up their turn early. Erase waits for them as it does for a call
+// errTxnsInProgress means that calls are in progress which have given up their turn early. Erase waits for them as it does for a call
 // that has the turn. It waits without the turn, because they may need it again.
-var errEarlyTurns = errors.New("transactions of the grain are in progress")
+var errTxnsInProgress = errors.New("transactions of the grain are in progress")
 
-const earlyTurnsDelay = 10 * time.Millisecond
+const eraseRetryDelay = 10 * time.Millisecond
 
 // erasure is the runner for the turn of an Erase.
 type erasure struct {
@@ -64,9 +64,9 @@ type erasure struct {
 func (e *erasure) Run(context.Context, any) error {
 	a := e.a
 	a.gate.lock()
-	if a.gate.earlyTurns() > 0 {
+	if a.gate.countGivenUpEarly() > 0 {
 		a.gate.unlock()
-		return errEarlyTurns
+		return errTxnsInProgress
 	}
 
 	a.gate.unlockAndWound(a.gate.drop())

@@ -36,14 +36,14 @@ var (
 	BreakSilent      Fault = func(f *faults) { f.lostIfSilent = true }
 	BreakUnheard     Fault = func(f *faults) { f.lostIfNoAnswer = true }
 	ReadTwice        Fault = func(f *faults) { f.readTwice = true }
-	OneStay          Fault = func(f *faults) { f.reuseVisitNumber = true }
+	OneStay          Fault = func(f *faults) { f.reuseParticipationID = true }
 	AdmitLate        Fault = func(f *faults) { f.admitLate = true }
 	ReadersWrite     Fault = func(f *faults) { f.readersWrite = true }
 	PassFields       Fault = func(f *faults) { f.releaseWithFields = true }
 	EndInPeace       Fault = func(f *faults) { f.noWoundAtEnd = true }
 )
 
-// ExpectLate lets transactions hold their openers' turns before they can be wounded, and calls f in between.
+// ExpectLate lets transactions hold their initiators' turns before they can be wounded, and calls f in between.
 func ExpectLate(f func()) Fault { return func(to *faults) { to.beforeWoundable = f } }
 
 // Break switches a check off.

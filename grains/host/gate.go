@@ -88,7 +88,7 @@ func (g *gate) unlock() {
 		w.youngest = commit.Timestamp{}
 		_ = w.turnstile.Warm() // the next gate that takes it from the pool may be past its first turn
 		busyStatePool.Put(w)
-	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that transactions have visited keeps its busyState
+	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that transactions have used keeps its busyState
 		w.waiting = nil
 	}
 	g.mu.Unlock()

@@ -27,7 +27,7 @@ type endSignals struct {
 	drained    chan struct{} // closed when it refuses calls and no turn is left
 	terminated chan struct{} // closed when another activation may replace it
 
-	// These two fields are for a slot that winds down (winddown.go).
+	// These two fields are for a draining slot (winddown.go).
 	waits            map[chan struct{}]*turn // see leaveSignal
 	refusesIterators bool
 }

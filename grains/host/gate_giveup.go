@@ -135,8 +135,8 @@ func (g *gate) requestTurnAgain(t *turn, holder commit.Holder) bool {
 }
 
 // awaitReacquired waits until the turnstile answers w, which is the request of call to reacquire t's turn. When the context of
-// t's call ends, it stops waiting for the lock and for the queue, and waits only for the running turn. A turn that was lent to
-// other calls during its transaction (turn_lend.go) does so immediately.
+// t's call ends, it stops waiting for the lock and for the queue, and waits only for the running turn. A turn that was released
+// temporarily during its transaction (turn_lend.go) does so immediately.
 func (g *gate) awaitReacquired(t *turn, call commit.CallID, w *waiter) {
 	if !t.flags.has(reclaimsTurn) {
 		select {
@@ -183,7 +183,7 @@ func (g *gate) abandon(t *turn) {
 // false if t shares the turn with turns that wait for t.
 func (g *gate) pin(t *turn) (waited, ok bool) {
 	// The turn may have been given up early (turn_single_transaction.go).
-	g.takeBack(t)
+	g.reacquireGivenUp(t)
 	g.lock()
 
 	for t.state&givenUp != 0 {

@@ -170,7 +170,7 @@ func (g *gate) hasTurn(call commit.CallID) bool {
 func (g *gate) begin(t *turn, start time.Duration) any {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	t.startedAt = stampOf(start)
+	t.startedAt = compactTimeOf(start)
 	return g.impl
 }
 

@@ -14,9 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A grain that moves can take its in-memory state, here called its memory, to the next silo (grains.HandsOver). The old silo
-// sends it to the next holder of the slot, after the last turn and before the slot is released. The new silo keeps it for the
-// grain's first activation. The handover is best effort: memory that is lost, late or possibly stale is not used.
+// A grain that moves can take its in-memory state to the next silo (grains.HandsOver). The old silo sends it to the next holder
+// of the slot, after the last turn and before the slot is released. The new silo keeps it for the grain's first activation. The
+// handover is best effort: state that is lost, late or possibly stale is not used.
 
 // handOver sends the grain's in-memory state to its next silo.
 func (a *activation) handOver(e stopOptions) {
@@ -68,7 +68,7 @@ type handover struct {
 
 func appendHandover(b []byte, m handover) []byte { return putHandover(b, &m) }
 
-// decodeHandover decodes a handover; its memory is a copy.
+// decodeHandover decodes a handover; the state in it is a copy.
 func decodeHandover(b []byte) (m handover, err error) {
 	err = takeHandover(b, &m)
 	m.id = wire.NewID(m.grant.Kind, m.id.Key())
@@ -79,8 +79,8 @@ func decodeHandover(b []byte) (m handover, err error) {
 	return m, err
 }
 
-// ServeHandover receives the memory or the ordered calls of a grain that moves here. It is the handler of link.ServiceHandover,
-// which only silos may use. An error explains why the memory was not kept. The sender only logs it.
+// ServeHandover receives the in-memory state or the ordered calls of a grain that moves here. It is the handler of
+// link.ServiceHandover, which only silos may use. An error explains why the state was not kept. The sender only logs it.
 func (h *Host) ServeHandover(_ context.Context, payload []byte) ([]byte, error) {
 	if part, err := decodeQueuePart(payload); err == nil && len(part.calls) > 0 {
 		return nil, h.ordered.receive(part)
@@ -99,14 +99,14 @@ func (h *Host) ServeHandover(_ context.Context, payload []byte) ([]byte, error) 
 	return nil, h.handovers.put(m)
 }
 
-// handoverTTL is how long memory is kept for a grain that is not called.
+// handoverTTL is how long handed-over state is kept for a grain that is not called.
 const handoverTTL = 30 * time.Second
 
-// handovers keeps the memory that was handed over to grains that are not active yet.
+// handovers keeps the in-memory state that was handed over to grains that are not active yet.
 //
-// Memory that was sent under fencing token n may be used only under the slot's next token. Under a later token, another
-// activation may have served the grain in between. The memberships show which token is the next. If this silo has missed some
-// memberships and cannot prove that its token is the next, the memory is dropped.
+// State that was sent under fencing token n may be used only under the slot's next token. Under a later token, another activation
+// may have served the grain in between. The memberships show which token is the next. If this silo has missed some memberships
+// and cannot prove that its token is the next, the state is dropped.
 type handovers struct {
 	config    *Config
 	faults    *faults
@@ -129,7 +129,7 @@ type storedHandover struct {
 	timer       *time.Timer // drops the entry after handoverTTL
 }
 
-// put stores a grain's memory, or returns an error that explains why it cannot.
+// put stores a grain's in-memory state, or returns an error that explains why it cannot.
 func (s *handovers) put(m handover) error {
 	t := s.ownership.newestMembership()
 	s.applyMembership(t)
@@ -153,7 +153,7 @@ func (s *handovers) put(m handover) error {
 	}
 	if existing := s.byGrain[m.id]; existing != nil && (existing.senderToken > m.grant.Token ||
 		existing.senderToken == m.grant.Token && existing.seal.membership > m.seal.membership) {
-		return nil // newer memory has already arrived
+		return nil // newer state has already arrived
 	}
 
 	s.drop(m.id)
@@ -197,9 +197,9 @@ func (s *handovers) applyMembership(t *view.Table) {
 		case ok && row.Token <= m.senderToken && !m.seal.isValidIn(t, row): // its holder may serve it again
 			s.drop(id)
 		case ok && row.Token <= m.senderToken: // the slot has not moved yet
-			// A token is the number of the membership in which the slot was acquired. The next case keeps the memory under the token
-			// that is known to follow m.senderToken. The case after it learns that token: either this silo has missed no membership,
-			// or the slot was acquired in the first membership that it has missed.
+			// A token is the number of the membership in which the slot was acquired. The next case keeps the state under the
+			// token that is known to follow m.senderToken. The case after it learns that token: either this silo has missed no
+			// membership, or the slot was acquired in the first membership that it has missed.
 		case ok && row.Holder.ID == s.config.Self && row.Token == m.nextToken:
 		case ok && row.Holder.ID == s.config.Self && m.nextToken == 0 && (t.Number == next || row.Token == next):
 			m.nextToken = row.Token
@@ -209,7 +209,7 @@ func (s *handovers) applyMembership(t *view.Table) {
 	}
 }
 
-// take returns the memory that was handed over to a grain which is being activated under the given token. It removes the grain's
+// take returns the state that was handed over to a grain which is being activated under the given token. It removes the grain's
 // entry in any case.
 func (s *handovers) take(id wire.ID, token uint64) ([]byte, bool) {
 	s.applyMembership(s.ownership.newestMembership())

@@ -44,11 +44,11 @@ func (t *turn) isHook() bool { return t.call&hookCall != 0 }
 
 // newHookTurn returns a turn for a hook. method only gives it a name.
 func (a *activation) newHookTurn(ctx context.Context, method wire.Handler, traits trait) *turn {
-	a.host.table.shards[a.shard].visits.Add(1) // so that Host.Arrived does not count its number as a call
+	a.host.table.shards[a.shard].nonCalls.Add(1) // so that Host.Arrived does not count its number as a call
 
 	return &turn{
 		Context: ctx, activation: a, call: a.host.table.number(a.shard) | hookCall, method: method, traits: traits,
-		state: nested, startedAt: stampOf(a.host.Now()), // giveUp refuses a nested turn
+		state: nested, startedAt: compactTimeOf(a.host.Now()), // giveUp refuses a nested turn
 	}
 }
 

@@ -26,8 +26,8 @@ import (
 // Coordinator is the host's interface to package txn/host. It runs the transactions that the host's grains begin, and answers
 // queries about the transactions that call those grains.
 type Coordinator interface {
-	// Atomic runs a transaction that begins in the turn of opener.
-	Atomic(ctx context.Context, c wire.Closure, opener Opener) error
+	// Atomic runs a transaction that begins in the turn of initiator.
+	Atomic(ctx context.Context, c wire.Closure, initiator Opener) error
 	// Resume returns the reply of a retried call, if its transaction has committed. Otherwise the call must run, and number its
 	// attempts after priorAttempts. If rerun is set, the call also runs if only parts of it have committed.
 	Resume(ctx context.Context, id wire.BlockID, rerun bool) (reply []byte, priorAttempts uint32, done bool, err error)
@@ -249,27 +249,27 @@ type faults struct {
 	forwardAgain     mutations.Switch // calls that were already forwarded are forwarded again
 	trustForwarded   mutations.Switch // calls that silos forward count as those silos' own calls
 	drainAtOnce      mutations.Switch // sealed slots are released while turns are still running
-	applyOldMemory   mutations.Switch // handed-over memory is used even if another silo has served the grain since
+	applyOldMemory   mutations.Switch // handed-over state is used even if another silo has served the grain since
 	skipCompatCheck  mutations.Switch // calls are served although the numbers of their interface mean other things here
 
 	overlapReads  mutations.Switch // read-only calls run concurrently with other calls
 	unbounded     mutations.Switch // no call is refused because too many are waiting
 	skipReacquire mutations.Switch // a turn that was given up for a call continues while another call has the turn
 
-	keepWaiters       mutations.Switch // an ending activation does not refuse the waiting calls
-	waitInCycles      mutations.Switch // a call that reenters a grain which waits for it also waits, instead of failing
-	forgetWounds      mutations.Switch // a wound is sent only once
-	forgetReads       mutations.Switch // a transaction's reads in its opener's turn are not validated
-	readTwice         mutations.Switch // if an attempt has seen two versions of a state, only the first is validated
-	loadTwice         mutations.Switch // a state is reloaded whenever an attempt uses it again, which is otherwise rare
-	reuseVisitNumber  mutations.Switch // an attempt that was presumed lost and calls again gets the same visit number
-	releaseWithFields mutations.Switch // a planned transaction continues without the turn of a grain that has plain fields
-	admitLate         mutations.Switch // calls are admitted although they arrive after their attempt was aborted
-	readersWrite      mutations.Switch // a readonly method may update state
-	lostIfSilent      mutations.Switch // an attempt that has not been heard from counts as lost
-	lostIfNoAnswer    mutations.Switch // an attempt whose coordinator could not be queried counts as lost
-	noWoundAtEnd      mutations.Switch // a younger transaction that keeps an activation from ending is not wounded
-	beforeWoundable   func()           // called after a transaction holds its opener's turn, and before it can be wounded
+	keepWaiters          mutations.Switch // an ending activation does not refuse the waiting calls
+	waitInCycles         mutations.Switch // a call that reenters a grain which waits for it also waits, instead of failing
+	forgetWounds         mutations.Switch // a wound is sent only once
+	forgetReads          mutations.Switch // a transaction's reads in its initiator's turn are not validated
+	readTwice            mutations.Switch // if an attempt has seen two versions of a state, only the first is validated
+	loadTwice            mutations.Switch // a state is reloaded whenever an attempt uses it again, which is otherwise rare
+	reuseParticipationID mutations.Switch // an attempt that was presumed lost and calls again gets the same participation number
+	releaseWithFields    mutations.Switch // a planned transaction continues without the turn of a grain that has plain fields
+	admitLate            mutations.Switch // calls are admitted although they arrive after their attempt was aborted
+	readersWrite         mutations.Switch // a readonly method may update state
+	lostIfSilent         mutations.Switch // an attempt that has not been heard from counts as lost
+	lostIfNoAnswer       mutations.Switch // an attempt whose coordinator could not be queried counts as lost
+	noWoundAtEnd         mutations.Switch // a younger transaction that keeps an activation from ending is not wounded
+	beforeWoundable      func()           // called after a transaction holds its initiator's turn, and before it can be wounded
 }
 
 // New returns a host that runs until Stop.

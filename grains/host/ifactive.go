@@ -10,14 +10,14 @@ import (
 // This file refuses the calls of wire.IfActive. If the grain is not in the table, Host.tryCall refuses the call before it stores
 // anything. Otherwise the call waits for its turn, and activation.perform refuses it if the grain has no instance by then.
 
-// notActive returns the result of such a call. Its verdict is ran, because the caller must not look for another silo.
+// notActive returns the result of such a call. Its outcome is ran, because the caller must not look for another silo.
 func notActive(target wire.ID, r *request) error {
 	return &wire.CallError{To: target, Method: r.name, Cause: wire.ErrNotActive}
 }
 
 // refuseIfAbsent refuses a call if its grain is not in the table. The error is nil if the call may continue. A retry may always
 // continue, because it is answered from the ledger if the first call has committed.
-func (h *Host) refuseIfAbsent(ctx context.Context, target wire.ID, kind *wire.GrainKind, r *request) (verdict, error) {
+func (h *Host) refuseIfAbsent(ctx context.Context, target wire.ID, kind *wire.GrainKind, r *request) (callOutcome, error) {
 	if r.retry || h.table.find(target) != nil {
 		return notRun, nil
 	}

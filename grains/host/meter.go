@@ -222,9 +222,9 @@ func LiveHeap() int64 {
 	return int64(live)
 }
 
-// GrainOf returns the grain in whose turn a transaction was begun, or false if opener is nil.
-func GrainOf(opener Opener) (grain wire.ID, ok bool) {
-	switch o := opener.(type) {
+// GrainOf returns the grain in whose turn a transaction was begun, or false if initiator is nil.
+func GrainOf(initiator Opener) (grain wire.ID, ok bool) {
+	switch o := initiator.(type) {
 	case *turn:
 		return o.activation.id(), true
 	case parallelOpener:

@@ -87,8 +87,8 @@ func (h *Host) afterQueue(ctx context.Context, a *activation, r *request) (*acti
 }
 
 // acceptOrdered puts a call into its grain's queue, and waits for capacity if necessary. A refusal that a retry would also get
-// has the verdict ran, so that no router repeats the call.
-func (h *Host) acceptOrdered(ctx context.Context, target wire.ID, r *request) (verdict, error) {
+// has the outcome ran, so that no router repeats the call.
+func (h *Host) acceptOrdered(ctx context.Context, target wire.ID, r *request) (callOutcome, error) {
 	call := orderedCall{method: r.method.Info().Number, args: r.copyArgs(), values: wire.ValuesOf(ctx)}
 	if refusal := h.ordered.check(target, r, len(call.args)); refusal != nil {
 		return ran, refusal
@@ -313,8 +313,8 @@ func (s *orderedQueues) run(q *orderedQueue) {
 var errMethodRemoved = errors.New("this silo's build does not have the method")
 
 // runFirst tries the first call of a queue once, and may run further calls (queued_turns.go). If the call has not begun although
-// the verdict is ran, the activation has failed.
-func (s *orderedQueues) runFirst(q *orderedQueue, call orderedCall) (*activation, verdict, error) {
+// the outcome is ran, the activation has failed.
+func (s *orderedQueues) runFirst(q *orderedQueue, call orderedCall) (*activation, callOutcome, error) {
 	kind := s.host.Kinds[q.id.Kind()].Grain()
 	r := request{queue: q}
 

@@ -15,10 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file handles the queues of ordered calls when slots move and when the silo stops. A slot that winds down waits for the
-// calls that were queued before. The calls that are left once the sealed slot has no activations are copied to the slot's target
-// (its next holder), before the slot is released. If the target changes before the release is logged, the release has no effect,
-// and the slot is sealed and copied again (view.Seal).
+// This file handles the queues of ordered calls when slots move and when the silo stops. A draining slot waits for the calls that
+// were queued before. The calls that are left once the sealed slot has no activations are copied to the slot's target (its next
+// holder), before the slot is released. If the target changes before the release is logged, the release has no effect, and the
+// slot is sealed and copied again (view.Seal).
 //
 // The old holder keeps its copy, because it may get the slot back. Only the silo that holds the slot under the very next token runs
 // its copy, and all others drop theirs. So no call runs twice, or after a call that a later holder has queued.
@@ -328,7 +328,7 @@ func (s *orderedQueues) receive(part queuePart) error {
 	}
 
 	if !kind.HasOrdered() {
-		s.hasForeign.Store(true)
+		s.hasUndeclaredCalls.Store(true)
 	}
 
 	return s.keepCopy(id, part, calls)

@@ -95,8 +95,8 @@ func (w *queueWaiter) pass() {
 // orderedQueues has the queues of a silo. Its lock is taken before the locks of gates.
 type orderedQueues struct {
 	host *Host
-	// hasForeign reports whether calls have ever arrived for a kind that has no ordered methods in this build.
-	hasForeign atomic.Bool
+	// hasUndeclaredCalls reports whether calls have ever arrived for a kind that has no ordered methods in this build.
+	hasUndeclaredCalls atomic.Bool
 
 	mu           sync.Mutex
 	byGrain      map[wire.ID]*orderedQueue
@@ -169,12 +169,12 @@ func (s *orderedQueues) add(ctx context.Context, target wire.ID, slot int, r *re
 // open returns the queue of a grain, or a new one that is not in byGrain yet. If the silo does not serve the grain, the error is
 // a *view.Refusal. It then returns a queue only if the slot is sealed, and has not been handed over.
 //
-// The standing is read under the lock. So a seal finds each call that was queued without a refusal.
+// The lease state is read under the lock. So a seal finds each call that was queued without a refusal.
 func (s *orderedQueues) open(id wire.ID, slot int) (*orderedQueue, error) {
-	standing := s.host.Standing()
+	leaseState := s.host.Standing()
 	now := s.host.ownership.clock()
-	grant, refusal := standing.ActivateIn(now, id.Kind(), slot)
-	if refusal != nil && (!isMoving(refusal) || standing.Resume(now, grant) != nil) {
+	grant, refusal := leaseState.ActivateIn(now, id.Kind(), slot)
+	if refusal != nil && (!isMoving(refusal) || leaseState.Resume(now, grant) != nil) {
 		return nil, refusal
 	}
 
@@ -183,7 +183,7 @@ func (s *orderedQueues) open(id wire.ID, slot int) (*orderedQueue, error) {
 	q := s.byGrain[id]
 
 	if row.Holder.ID != s.host.Self || row.Token != grant.Token || s.handedOver[row.Place] == row.Token || q != nil && q.state != queueOpen {
-		return nil, &view.Refusal{Reason: view.Moving, Silo: view.Run{ID: s.host.Self}, Kind: id.Kind(), Slot: slot, View: standing.Table().Number}
+		return nil, &view.Refusal{Reason: view.Moving, Silo: view.Run{ID: s.host.Self}, Kind: id.Kind(), Slot: slot, View: leaseState.Table().Number}
 	}
 
 	if q == nil {

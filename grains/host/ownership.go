@@ -17,9 +17,9 @@ import (
 // sent. A turn that fails one of the last two checks is fenced permanently (turn.fence). The checks run on the turn's own
 // goroutine.
 //
-// Each check asks the standing whether the silo has a lease, and holds the slot under the activation's token. Standing.Begin also
-// refuses a sealed slot. Resume and Reply do not, so that the turns there can finish. A single check at the beginning would not
-// be enough: the lease may expire during any wait, and another silo may then activate the grain.
+// Each check asks the lease state whether the silo has a lease, and holds the slot under the activation's token. Standing.Begin
+// also refuses a sealed slot. Resume and Reply do not, so that the turns there can finish. A single check at the beginning would
+// not be enough: the lease may expire during any wait, and another silo may then activate the grain.
 
 // ownership decides which grains this silo may serve now. An activation begins under a view.Grant: a slot with a fencing token.
 // Each check uses the newest view.Standing, and a fresh reading of the lease clock. ownership also remembers the newest token of
@@ -111,12 +111,12 @@ func isGrantLost(err error) bool {
 // has been replaced. now is the time of the check. If inRunningTurn is set, the call is a part of a running turn, which may
 // finish where no new turn starts. The errors are errEnded, *view.Refusal and *view.StaleToken, and all mean that nothing was
 // executed.
-func (a *activation) mayBegin(standing *view.Standing, callerGrant view.Grant, inRunningTurn bool) (now time.Duration, err error) {
-	return mayBeginAt(a, 0, standing, callerGrant, inRunningTurn)
+func (a *activation) mayBegin(leaseState *view.Standing, callerGrant view.Grant, inRunningTurn bool) (now time.Duration, err error) {
+	return mayBeginAt(a, 0, leaseState, callerGrant, inRunningTurn)
 }
 
 // mayBeginAt is mayBegin for a caller that may have just read the lease clock. Other callers pass 0 for now.
-func mayBeginAt(a *activation, now time.Duration, standing *view.Standing, callerGrant view.Grant, inRunningTurn bool) (_ time.Duration, err error) {
+func mayBeginAt(a *activation, now time.Duration, leaseState *view.Standing, callerGrant view.Grant, inRunningTurn bool) (_ time.Duration, err error) {
 	h := a.host
 	if inRunningTurn && a.gate.isDropped() { // the turn that the call is a part of is fenced too
 		return 0, errEnded
@@ -131,9 +131,9 @@ func mayBeginAt(a *activation, now time.Duration, standing *view.Standing, calle
 	}
 
 	if inRunningTurn {
-		err = standing.Resume(now, a.grant())
+		err = leaseState.Resume(now, a.grant())
 	} else {
-		err = standing.Begin(now, a.grant())
+		err = leaseState.Begin(now, a.grant())
 	}
 
 	if err != nil && !(h.faults.serveAnything.On() && isGrantLost(err)) {
@@ -207,7 +207,7 @@ func newFencedError(id wire.ID, reason error) error {
 	return fmt.Errorf("%s: %v: %w", id, reason, wire.ErrFenced)
 }
 
-// mayReply returns an error if the reply of a turn must not be sent. initial is the standing under which the turn began.
+// mayReply returns an error if the reply of a turn must not be sent. initial is the lease state under which the turn began.
 func (a *activation) mayReply(t *turn, initial *view.Standing) error {
 	if err := t.fenceError(); err != nil {
 		return err
@@ -219,12 +219,12 @@ func (a *activation) mayReply(t *turn, initial *view.Standing) error {
 		return nil
 	}
 
-	standing := a.host.Standing()
-	if standing == initial && standing.Leased(now) { // a standing is immutable, so the silo still holds the slot
+	leaseState := a.host.Standing()
+	if leaseState == initial && leaseState.Leased(now) { // a lease state is immutable, so the silo still holds the slot
 		return nil
 	}
 
-	err := standing.Reply(now, a.grant())
+	err := leaseState.Reply(now, a.grant())
 	if err == nil || a.host.faults.serveAnything.On() && isGrantLost(err) {
 		return nil
 	}

@@ -258,14 +258,14 @@ func (p *planner) Enter(ctx context.Context, holder commit.Holder) (participants
 }
 
 // splitPlan divides a plan among silos. The first part is this silo's, and has the grain that begins the transaction.
-func (h *Host) splitPlan(opener wire.ID, plan []wire.ID) []planPart {
+func (h *Host) splitPlan(initiator wire.ID, plan []wire.ID) []planPart {
 	table := h.ownership.newestMembership()
-	parts := append(make([]planPart, 0, 3), planPart{steps: []commit.Step{{Grain: opener, Calls: 1}}})
+	parts := append(make([]planPart, 0, 3), planPart{steps: []commit.Step{{Grain: initiator, Calls: 1}}})
 	parts[0].member.ID = h.Self
 
 	for _, grain := range plan {
 		member, ok := table.OwnerOfSlot(grain.Kind(), h.Slot(grain))
-		if !ok || grain == opener {
+		if !ok || grain == initiator {
 			continue
 		}
 

@@ -17,7 +17,7 @@ import (
 
 // performQueued is perform for the first call of a queue, and for as many of the following calls as possible. It ends their
 // turns. It returns the results of the queue's current call, or link.ErrAdvanced if there is no such call or it has not begun.
-func performQueued(ctx context.Context, t *turn, r *request) (verdict, error) {
+func performQueued(ctx context.Context, t *turn, r *request) (callOutcome, error) {
 	a := t.activation
 	defer func() {
 		if t != nil {
@@ -53,9 +53,9 @@ func performQueued(ctx context.Context, t *turn, r *request) (verdict, error) {
 func canRunNextQueued(t *turn, r *request) bool {
 	a := t.activation
 	h := a.host
-	mayMeetOrdered := r.queue == nil && (a.kind.HasOrdered() || h.ordered.hasForeign.Load())
+	mayHaveOrdered := r.queue == nil && (a.kind.HasOrdered() || h.ordered.hasUndeclaredCalls.Load())
 
-	return t.holdCount.Load() == 0 && !mayMeetOrdered && !a.isWorker() && h.paused.Load() == nil && !h.draining.Load()
+	return t.holdCount.Load() == 0 && !mayHaveOrdered && !a.isWorker() && h.paused.Load() == nil && !h.draining.Load()
 }
 
 // advanceQueue reports the success of r to its queue, and makes r the next call. It returns the context of that call, or nil if none

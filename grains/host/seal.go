@@ -45,12 +45,12 @@ func (s sealID) isValidIn(t *view.Table, row view.Row) bool {
 // These calls come one at a time, on another goroutine. Each row is reported once, unless the host stops meanwhile, and does not
 // wait for other rows to drain.
 //
-// The standing in which these rows are sealed must have been published before: a turn that begins after that is
-// refused, and one that began before is seen here.
+// The lease state in which these rows are sealed must have been published before: a turn that begins after that is refused, and
+// one that began before is seen here.
 func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) { h.SealWithin(rows, nil, drained) }
 
-// SealWithin is Seal for rows that have wound down (see [Host.WindDown]). The work that the wind-down was waiting for is
-// cancelled when graceOver is closed.
+// SealWithin is Seal for rows that have been draining their long-running work (see [Host.WindDown]). The work that the drain was
+// waiting for is cancelled when graceOver is closed.
 func (h *Host) SealWithin(rows []view.Row, graceOver <-chan struct{}, drained func([]view.Row)) {
 	h.sealTasks.TryGo(func() { h.seal(rows, graceOver, drained) })
 }
@@ -219,8 +219,8 @@ func (h *Host) finish(a *activation, opts stopOptions) {
 var errDropped = errors.New("this incarnation of the silo was removed from the cluster")
 
 // Drop ends all activations at once, without OnDeactivate, because other silos serve their grains. The contexts of their turns
-// are cancelled, and their callers are told that the outcome is unknown. The silo must already have published a standing without
-// their slots.
+// are cancelled, and their callers are told that the outcome is unknown. The silo must already have published a lease state
+// without their slots.
 func (h *Host) Drop() {
 	for _, a := range h.table.all() {
 		mutations.Probe("slots/activation-dropped")

@@ -208,7 +208,7 @@ func (g *gate) leaveBacklog(delivery commit.CallID) {
 
 // runAtSecondary runs a call at the secondary activation, if that is still needed. Its results are those of run. It changes
 // r, so the caller passes a copy.
-func (a *activation) runAtSecondary(ctx context.Context, r *request) (verdict, error) {
+func (a *activation) runAtSecondary(ctx context.Context, r *request) (callOutcome, error) {
 	// An attempt that has used the secondary stays there. Any other call goes back to the primary if the slow turn has
 	// ended.
 	usedSecondary := a.hasUsedSecondary(r.branch)
@@ -329,5 +329,5 @@ func (p *attemptTable) hasReported(id commit.Attempt, act *activation) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry := p.attempts[id]
-	return entry != nil && slices.ContainsFunc(entry.visits, func(v *visit) bool { return v.activation == act && v.reported })
+	return entry != nil && slices.ContainsFunc(entry.participations, func(v *participation) bool { return v.activation == act && v.reported })
 }

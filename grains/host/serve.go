@@ -16,13 +16,13 @@ import (
 
 // This file serves the calls that arrive encoded from other nodes. serveAndEncode determines who has made the request
 // (authorize.go). serve checks the kind, the build (version.go) and the caller's permissions, runs the call with Host.tryCall,
-// and turns the verdict into a status. If another silo has the grain, serveAndEncode forwards the call once, or replies with the
+// and turns the outcome into a status. If another silo has the grain, serveAndEncode forwards the call once, or replies with the
 // address of that silo.
 //
-// The status tells the caller whether the method may have run. So a call is only refused if it has certainly not run (the verdict
-// notRun), and any doubt becomes StatusUnknown. The verdict ranEarlier means that the call is a retry, and that the outcome of
-// its transaction was looked up instead. The reply to a transaction's call also carries the attempt's records and, if the attempt
-// is doomed, the reason.
+// The status tells the caller whether the method may have run. So a call is only refused if it has certainly not run (the outcome
+// notRun), and any doubt becomes StatusUnknown. ranEarlier means that the call is a retry, and that the outcome of its
+// transaction was looked up instead. The reply to a transaction's call also carries the attempt's records and, if the attempt is
+// doomed, the reason.
 
 // Serve runs a call that came from another silo, or forwards it once to the silo that has the grain. It is the handler of
 // link.ServiceCalls. Calls from clients go to ServeClient instead.
@@ -230,7 +230,7 @@ func (f *encodedError) Unwrap() error { return f.error }
 // tryWithSuccessors is Host.tryCall for a call from another node. If the activation ends before the call's turn, the next
 // activation can serve the call sooner than its caller would retry. So the call is refused only if a deactivation takes long, or
 // several follow each other.
-func tryWithSuccessors(ctx context.Context, h *Host, target wire.ID, kind *wire.GrainKind, r *request) (verdict, error) {
+func tryWithSuccessors(ctx context.Context, h *Host, target wire.ID, kind *wire.GrainKind, r *request) (callOutcome, error) {
 	const maxSuccessors = 3
 
 	for successors := 0; ; successors++ {
@@ -324,19 +324,19 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, onAdmitted func()) (_ 
 		r.inheritRoot(req.Within)
 	}
 
-	verdict, err := tryWithSuccessors(ctx, h, req.To, kind.Grain(), &r)
+	outcome, err := tryWithSuccessors(ctx, h, req.To, kind.Grain(), &r)
 
 	switch {
-	case verdict == ranEarlier && errors.Is(err, wire.ErrReplyLost):
+	case outcome == ranEarlier && errors.Is(err, wire.ErrReplyLost):
 		return refuse(link.StatusReplyLost, ""), nil
-	case verdict == ranEarlier && errors.Is(err, wire.ErrAborted):
+	case outcome == ranEarlier && errors.Is(err, wire.ErrAborted):
 		aborted := retryError(ctx, req.To, info.Name, req.Root, err)
 		return &link.CallReply{Status: link.StatusError, Error: wire.AppendError(nil, aborted, nil)}, nil
-	case verdict == ranEarlier && err != nil:
+	case outcome == ranEarlier && err != nil:
 		return refuse(link.StatusUnknown, err.Error()), nil
-	case verdict == ranEarlier:
+	case outcome == ranEarlier:
 		return &link.CallReply{Status: link.StatusOK, Result: r.reply}, nil
-	case verdict == notRun:
+	case outcome == notRun:
 		switch err.(type) {
 		case *view.Refusal, *view.StaleToken:
 			return nil, err
@@ -346,12 +346,12 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, onAdmitted func()) (_ 
 	reply := &s.reply
 	reply.Status, reply.Result, reply.Anywhere = link.StatusOK, served.result, kind.Grain().Workers > 0
 	var call *wire.CallError
-	if verdict == notRun { // a method's own error may wrap itself
+	if outcome == notRun { // a method's own error may wrap itself
 		call, _ = errors.AsType[*wire.CallError](err)
 	}
 
 	switch {
-	case verdict == outcomeUnknown:
+	case outcome == outcomeUnknown:
 		reply = refuse(link.StatusUnknown, err.(*wire.CallError).Detail)
 	case served.badArguments != nil:
 		reply = h.refuseArguments(req, kind.Grain(), served.badArguments)
@@ -360,7 +360,7 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, onAdmitted func()) (_ 
 		reply = refuse(link.StatusCycle, call.Detail)
 	case call != nil && call.Cause == wire.ErrOverloaded:
 		reply = refuse(link.StatusOverloaded, call.Detail)
-	case verdict == notRun && !errors.Is(err, wire.ErrAborted) && !errors.Is(err, context.DeadlineExceeded):
+	case outcome == notRun && !errors.Is(err, wire.ErrAborted) && !errors.Is(err, context.DeadlineExceeded):
 		reply = refuse(link.StatusRefused, err.Error())
 	default: // this includes a call that has waited until its deadline, which must not be retried
 		reply = &link.CallReply{Status: link.StatusError}

@@ -61,7 +61,7 @@ type onActivator interface {
 }
 
 // activate returns a new instance for the first call, which has the turn t and waits until ctx ends. The method must not be
-// called after an error. If retry is true, the error belongs with the verdict notRun. Otherwise it is the call's result.
+// called after an error. If retry is true, the error belongs with the outcome notRun. Otherwise it is the call's result.
 func (a *activation) activate(ctx context.Context, t *turn, r *request) (impl any, retry bool, err error) {
 	impl, saved, err := a.construct()
 	if err != nil {
@@ -216,7 +216,7 @@ func (a *activation) startInstance(ctx context.Context, impl any, saved []wire.S
 		return nil, err
 	}
 
-	// The grain's former silo may have sent the grain's in-memory state (handover.go).
+	// The grain's previous silo may have sent the grain's in-memory state (handover.go).
 	memory, sent := a.host.handovers.take(a.id(), a.token)
 	receiver, takesOver := impl.(grains.HandsOver)
 	if !sent || !takesOver {

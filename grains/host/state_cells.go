@@ -84,7 +84,7 @@ func (s *txnStates) drafted(g *gate) bool {
 	return s.any(func(c *cell) bool { return c.dirty && c.owner == holder.Attempt })
 }
 
-// applyNotice applies a coordinator's notice about an attempt that has visited this activation. reads has the attempt's reads on
+// applyNotice applies a coordinator's notice about an attempt that has used this activation. reads has the attempt's reads on
 // this silo. failedAfterRelease is true if the attempt had released the lock early, and will not be submitted.
 //
 // It touches the value of a cell only to install a draft that was submitted, when the transaction's function has returned. At any

@@ -86,7 +86,7 @@ func (h *Host) IsActive(id wire.ID) bool { return h.table.find(id) != nil }
 // Arrived returns how many calls have reached grains here, including those that were refused or gave up.
 func (h *Host) Arrived() (n uint64) {
 	for i := range h.table.shards {
-		n += h.table.shards[i].turns.Load() - h.table.shards[i].visits.Load()
+		n += h.table.shards[i].turns.Load() - h.table.shards[i].nonCalls.Load()
 	}
 	return n
 }

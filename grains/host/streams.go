@@ -137,7 +137,7 @@ func (a *activation) Await(ctx context.Context, wait func(leaving <-chan struct{
 func (a *activation) Keep(ctx context.Context, onFenced func(reason error)) (release func()) {
 	t := turnOf(ctx)
 	a.gate.awaitRootTransaction(t)
-	t.flags.set(keptByIterator)
+	t.flags.set(heldByIterator)
 	t.holdCount.Add(1)
 	t.cancellable().onFenced.Store(&onFenced)
 

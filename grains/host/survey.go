@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// Survey walks the table for the silo's reports and metrics: how many grains are active, the longest queue, and the turns
+// Host.Survey scans the table for the silo's reports and metrics: how many grains are active, the longest queue, and the turns
 // that have run the longest. It locks one gate at a time.
 
-// Survey is the result of examining each active grain.
+// Survey holds the statistics that a scan of all active grains collects.
 type Survey struct {
 	Kinds map[string]int // the number of active grains, by kind
 	Queue int            // the length of the longest queue of calls at one grain
@@ -62,13 +62,15 @@ func (s *Survey) add(t Turn, maxTurns int) {
 	}
 }
 
-// stamp is a time in milliseconds that wraps around after 49 days, so it measures turns of up to 24 days. It fits into
+// compactTime is a time in milliseconds that wraps around after 49 days, so it measures turns of up to 24 days. It fits into
 // a turn without making that larger. It is always odd, so that 0 can stand for none.
-type stamp uint32
+type compactTime uint32
 
-func stampOf(now time.Duration) stamp { return stamp(uint32(now/time.Millisecond)) | 1 }
+func compactTimeOf(now time.Duration) compactTime {
+	return compactTime(uint32(now/time.Millisecond)) | 1
+}
 
 // since returns the time that has passed since s.
-func (s stamp) since(now time.Duration) time.Duration {
-	return time.Duration(max(int32(stampOf(now)-s), 0)) * time.Millisecond
+func (s compactTime) since(now time.Duration) time.Duration {
+	return time.Duration(max(int32(compactTimeOf(now)-s), 0)) * time.Millisecond
 }

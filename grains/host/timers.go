@@ -244,8 +244,8 @@ func (t *timer) Run(ctx context.Context, _ any) error {
 	return t.Do(ctx)
 }
 
-// slowTick is the minimum duration of a tick after which its timer skips further ticks in a slot that winds down. Other timers
-// continue, because the calls that the grain still serves may depend on them.
+// slowTick is the minimum duration of a tick after which its timer skips further ticks in a draining slot. Other timers continue,
+// because the calls that the grain still serves may depend on them.
 const slowTick = time.Second
 
 // wouldDelayMove reports whether the next tick is likely to be slow, and the grain's slot is about to move.

@@ -336,7 +336,7 @@ func TestBlocksThatNeedEachOthersTurns(t *testing.T) {
 	require.Error(t, cross(300*time.Millisecond, 2, grainhost.ForgetWounds))
 }
 
-// A transaction can be wounded from the moment that it holds its opener's turn, because an older transaction may arrive just
+// A transaction can be wounded from the moment that it holds its initiator's turn, because an older transaction may arrive just
 // then.
 func TestABlockIsWoundedAsItOpens(t *testing.T) {
 	t.Parallel()

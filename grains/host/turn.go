@@ -41,9 +41,9 @@ type turn struct {
 
 	repliedAt     time.Duration // when mayReply was called, by the lease clock; 0 if it was not
 	traits        trait
-	state         turnState // guarded by the gate
-	outgoingCalls uint16    // the calls in progress for which the turn was given up; guarded by the gate
-	startedAt     stamp     // 0 until the method begins; guarded by the gate
+	state         turnState   // guarded by the gate
+	outgoingCalls uint16      // the calls in progress for which the turn was given up; guarded by the gate
+	startedAt     compactTime // 0 until the method begins; guarded by the gate
 }
 
 // turnFlags records what has happened in a turn. Any goroutine may read the flags.
@@ -62,7 +62,7 @@ const (
 	expedited                // it has been moved to the front of the queue; see gate.awaitReacquired
 	inParallel               // its method waits in grains.Parallel, outside of transactions; see parallel.go
 	inTransaction            // a transaction has begun in it, and has not returned; see gate.beginTransaction
-	keptByIterator           // its method continues after its call is answered; see Keep
+	heldByIterator           // its method continues after its call is answered; see Keep
 	waitsConcurrently        // several goroutines have given it up at the same time
 	sharesBranch             // it serves a local call in a transaction
 	isTimed                  // it has a stopwatch
@@ -70,9 +70,9 @@ const (
 	hasCommitted             // see wire.CommittedChanges
 	returnedNil              // its method has succeeded, whatever the interceptors return
 	replyDiffers             // the reply that the ledger stores differs from the result of the whole method
-	awaitedByWindDown        // its slot winds down, and waits for it; see winddown.go
+	awaitedByWindDown        // its slot is draining, and waits for it; see winddown.go
 	keepsTurn                // its transaction is not wounded, and retries without giving the turn up; see keepTurnForReminders
-	reclaimsTurn             // it was lent, and reacquires the turn ahead of the queue; see turn.reclaim
+	reclaimsTurn             // it was released temporarily, and reacquires the turn ahead of the queue; see turn.reclaim
 )
 
 func (m *turnFlags) has(flag uint32) bool { return m.bits.Load()&flag != 0 }
@@ -113,8 +113,8 @@ const (
 type cancellable struct {
 	context.Context
 	cancel   context.CancelCauseFunc
-	fenceErr atomic.Pointer[error]           // the reason why the turn was fenced, or nil
-	onFenced atomic.Pointer[func(why error)] // called when the turn is fenced; see Keep
+	fenceErr atomic.Pointer[error]              // the reason why the turn was fenced, or nil
+	onFenced atomic.Pointer[func(reason error)] // called when the turn is fenced; see Keep
 }
 
 var errTurnOver = errors.New("the turn is over")
@@ -386,7 +386,7 @@ func (t *turn) pinAgain() error {
 	if !t.flags.has(givenUpEarly) {
 		return nil
 	}
-	if err := t.activation.gate.takeBackWithin(t.Context, t); err != nil {
+	if err := t.activation.gate.reacquireWithTimeout(t.Context, t); err != nil {
 		return err
 	}
 

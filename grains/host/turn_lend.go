@@ -10,14 +10,15 @@ import (
 )
 
 // A method that is listed in wire.KindOptions.OneTransaction gives up its turn like a pipelined method
-// (turn_single_transaction.go), but only lends it to other calls. This file has the two differences: the method takes the turn
-// back before its transaction returns, and it lends the turn only if no other turn would have to wait for that.
+// (turn_single_transaction.go), but only temporarily. This file has the two differences: the method takes the turn back before
+// its transaction returns, and it releases the turn only if no other turn would have to wait for that.
 
-// mayLendTurn reports whether the method of a call may lend its turn, provided that the other conditions of runsSingleTxn hold.
+// mayReleaseTurn reports whether the method of a call may release its turn temporarily, provided that the other conditions of
+// runsSingleTxn hold.
 //
 // The method keeps the turn if another turn waits for the call. A method that took the turn meanwhile could call that waiting
 // grain, and then neither could continue. No chain of calls would show that cycle.
-func mayLendTurn(kind *wire.GrainKind, r *request) bool {
+func mayReleaseTurn(kind *wire.GrainKind, r *request) bool {
 	if r.callerTurn != nil || len(r.chain) > 0 || r.callerGrant.Kind != "" { // A grain's call with another context has no chain.
 		return false
 	}
@@ -38,7 +39,7 @@ func mayLendTurn(kind *wire.GrainKind, r *request) bool {
 // isPipelined reports whether the turn's method has the directive //grain:pipelined.
 func (t *turn) isPipelined() bool { return t.activation.kind.IsPipelined(t.method.Info().Number) }
 
-// runTransaction runs a transaction that t opens. If t lends its turn meanwhile, it takes the turn back before the transaction
+// runTransaction runs a transaction that t opens. If t releases its turn meanwhile, it takes the turn back before the transaction
 // returns or panics.
 func (t *turn) runTransaction(ctx context.Context, c wire.Closure) error {
 	defer t.reclaim()
@@ -46,12 +47,13 @@ func (t *turn) runTransaction(ctx context.Context, c wire.Closure) error {
 	return t.activation.host.Blocks.Atomic(ctx, c, t)
 }
 
-// reclaim takes a lent turn back. The method needs it only to return, so it waits for the running turn, but not for the queue.
+// reclaim reacquires a turn that was released temporarily. The method needs it only to return, so it waits for the running turn,
+// but not for the queue.
 func (t *turn) reclaim() {
 	if !t.flags.has(isSingleTxn) || !t.flags.has(givenUpEarly) || t.isPipelined() || mutations.Is(mutations.TakeBack) {
 		return
 	}
 
 	t.flags.set(reclaimsTurn)
-	t.activation.gate.takeBack(t)
+	t.activation.gate.reacquireGivenUp(t)
 }

@@ -60,7 +60,7 @@ func (t *turn) hold() bool {
 
 // endCall ends the turn of a call that is about to be answered, unless the method of an iterator continues in it.
 func (a *activation) endCall(t *turn) {
-	if !t.flags.has(keptByIterator) {
+	if !t.flags.has(heldByIterator) {
 		t.finish()
 		if t.holdCount.Load() > 0 {
 			a.gate.awaitRootTransaction(t)

@@ -15,8 +15,9 @@ import (
 // nothing about what is locked or validated.
 //
 // grainc finds these methods, but a silo cannot tell whether a method's body has changed since grainc saw it. So by default a
-// method only lends its turn, and takes it back before its transaction returns (turn_lend.go). With //grain:pipelined the
-// application guarantees that the body is one transaction, and the turn is reacquired only if the method needs it again.
+// method releases its turn only temporarily, and takes it back before its transaction returns (turn_lend.go). With
+// //grain:pipelined the application guarantees that the body is one transaction, and the turn is reacquired only if the method
+// needs it again.
 //
 // activation.perform sets the flag isSingleTxn on the turns of both kinds of method. The coordinator calls Queue before an
 // attempt that has to wait for serial execution, that is, for the transactions that it would conflict with. It calls Submitted
@@ -33,7 +34,7 @@ func (a *activation) runsSingleTxn(impl any, r *request) bool {
 	}
 
 	number := r.method.Info().Number
-	isEligible := a.kind.IsPipelined(number) || mayLendTurn(a.kind, r)
+	isEligible := a.kind.IsPipelined(number) || mayReleaseTurn(a.kind, r)
 	if !isEligible || !onlyStates(impl) {
 		return false
 	}
@@ -64,7 +65,7 @@ func (a *activation) checkSingleTxn(ctx context.Context, t *turn) {
 		a.host.Logger.Error(problem+". Other calls may have run during its turn", "kind", a.id().Kind(), "method", info.Name)
 	}
 
-	a.gate.takeBack(t)
+	a.gate.reacquireGivenUp(t)
 }
 
 // Queue implements Opener. It calls wait, and returns with the turn held. next is zero before the transaction's first attempt.
@@ -85,7 +86,7 @@ func (t *turn) Queue(ctx context.Context, next commit.Holder, wait func()) error
 
 	a.gate.giveUpEarly(t)
 	wait()
-	if err := a.gate.takeBackWithin(ctx, t); err != nil {
+	if err := a.gate.reacquireWithTimeout(ctx, t); err != nil {
 		return err
 	}
 	if err := a.pin(ctx, t); err != nil {
@@ -120,15 +121,15 @@ func (g *gate) giveUpEarly(t *turn) {
 	}
 }
 
-// takeBack reacquires a turn that giveUpEarly has given up, and waits until it has it.
-func (g *gate) takeBack(t *turn) {
+// reacquireGivenUp reacquires a turn that giveUpEarly has given up, and waits until it has it.
+func (g *gate) reacquireGivenUp(t *turn) {
 	if t.flags.clear(givenUpEarly) {
 		g.reacquire(t, commit.Holder{})
 	}
 }
 
-// takeBackWithin is takeBack for a method that can return without its turn. It waits no longer than a new call would.
-func (g *gate) takeBackWithin(ctx context.Context, t *turn) error {
+// reacquireWithTimeout is reacquireGivenUp for a method that can return without its turn. It waits no longer than a new call would.
+func (g *gate) reacquireWithTimeout(ctx context.Context, t *turn) error {
 	if !t.flags.has(givenUpEarly) {
 		return nil
 	}
@@ -163,8 +164,8 @@ func (g *gate) hasWaitingTurn() bool {
 	return slices.ContainsFunc(g.turns, func(t *turn) bool { return t.flags.has(isWaiting) && t.state&givenUp == 0 })
 }
 
-// earlyTurns counts the calls that are in progress and have given their turn up early. The gate is locked.
-func (g *gate) earlyTurns() (n int) {
+// countGivenUpEarly counts the calls that are in progress and have given their turn up early. The gate is locked.
+func (g *gate) countGivenUpEarly() (n int) {
 	for _, t := range g.turns {
 		if t.flags.has(isSingleTxn) && t.state&givenUp != 0 {
 			n++
@@ -174,8 +175,8 @@ func (g *gate) earlyTurns() (n int) {
 	return n
 }
 
-// fullOfEarlyTurns is isFull, where the calls that have given their turn up early count as waiting. The gate is locked.
-func (g *gate) fullOfEarlyTurns(limit int) bool {
+// isFullCountingGivenUp is isFull, where the calls that have given their turn up early count as waiting. The gate is locked.
+func (g *gate) isFullCountingGivenUp(limit int) bool {
 	remaining := limit - g.turnstile.Queued()
-	return len(g.turns) > max(remaining, 0) && g.earlyTurns() > max(remaining, 0) && !g.shared.faults.unbounded.On()
+	return len(g.turns) > max(remaining, 0) && g.countGivenUpEarly() > max(remaining, 0) && !g.shared.faults.unbounded.On()
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the wind-down (view.WindDown), which is the step before a slot is sealed. The silo waits for the long-running
-// work in a slot that is about to move, while the slot's grains still serve calls. Long-running work consists of background work,
-// the calls that it makes, timer ticks, and iterators.
+// This file drains the long-running work of slots (view.WindDown), which is the step before a slot is sealed. The silo waits for
+// the long-running work in a slot that is about to move, while the slot's grains still serve calls. Long-running work consists of
+// background work, the calls that it makes, timer ticks, and iterators.
 //
 // The silo waits only for the turns that are in progress at the beginning. They must not be followed by other turns that take as
 // long. So background work is refused in the slot, a timer skips its ticks if the last tick was slow, and a grain whose iterator
@@ -20,7 +20,7 @@ import (
 // move: a wait in grains.Receive ends, and so does an iterator at its next element. The returned function lists the slots in
 // which some of that work is still in progress. It is not safe for concurrent use.
 //
-// The standing in which these rows wind down must have been published before: background work that begins after that is
+// The lease state in which these rows are draining must have been published before: background work that begins after that is
 // refused, and work that began before is seen here.
 func (h *Host) WindDown(rows []view.Row) (busy func() map[view.Place]bool) {
 	index := h.Standing().Table().IndexRows(rows)
@@ -28,7 +28,7 @@ func (h *Host) WindDown(rows []view.Row) (busy func() map[view.Place]bool) {
 	working := map[*activation]view.Place{}
 	for _, a := range h.table.all() {
 		i, ok := index.Find(a.id().Kind(), int(a.slot))
-		if ok && !a.isWorker() && a.gate.windDown() {
+		if ok && !a.isWorker() && a.gate.markLongWork() {
 			working[a] = rows[i].Place
 		}
 	}
@@ -50,9 +50,9 @@ func (h *Host) WindDown(rows []view.Row) (busy func() map[view.Place]bool) {
 	}
 }
 
-// windDown marks the turns with long-running work, and tells them that the grain is about to move. It reports whether there are
+// markLongWork marks the turns with long-running work, and tells them that the grain is about to move. It reports whether there are
 // any.
-func (g *gate) windDown() bool {
+func (g *gate) markLongWork() bool {
 	g.lock()
 	if g.startup != nil { // the seal cancels the startup, and its first call is refused if that is background work
 		g.unlock()
@@ -152,8 +152,7 @@ func (s *endSignals) notify(t *turn) {
 	}
 }
 
-// refuseLongWork returns an error if a call that has the turn must not run, because it would keep a slot that winds down from
-// moving.
+// refuseLongWork returns an error if a call that has the turn must not run, because it would keep a draining slot from moving.
 func (a *activation) refuseLongWork(r *request) error {
 	if a.isWorker() {
 		return nil

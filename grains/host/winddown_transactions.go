@@ -8,10 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file has the last step of a wind-down. A sealed slot serves no calls until all its turns have ended. So transactions that
-// have begun in sealed slots, and need each other's slots, would wait until they are fenced. That is likely when all slots of a
-// busy kind move at once. Grains that have only transactional state therefore finish their own transactions before the seal,
-// while they still serve the calls of other transactions.
+// This file has the last step of draining a slot before its seal (winddown.go). A sealed slot serves no calls until all its turns
+// have ended. So transactions that have begun in sealed slots, and need each other's slots, would wait until they are fenced.
+// That is likely when all slots of a busy kind move at once. Grains that have only transactional state therefore finish their own
+// transactions before the seal, while they still serve the calls of other transactions.
 
 // closingSlots has the slots in that step, with their fencing tokens. The zero value has none.
 type closingSlots struct {
@@ -61,18 +61,18 @@ func (c *closingSlots) refusal(a *activation, r *request) error {
 		return nil
 	}
 
-	standing := a.host.Standing()
-	row, ok := standing.Table().OfSlot(a.id().Kind(), int(a.slot))
+	leaseState := a.host.Standing()
+	row, ok := leaseState.Table().OfSlot(a.id().Kind(), int(a.slot))
 	if !ok || !c.has(row) {
 		return nil
 	}
 
-	return standing.BeginBackground(a.grant())
+	return leaseState.BeginBackground(a.grant())
 }
 
 // FinishTransactions makes the grains in the given slots refuse calls outside of transactions, if they have only transactional
-// state. The slots must be winding down, and have no long-running work left. The returned function lists the slots in which such
-// a call is still in progress. It is not safe for concurrent use.
+// state. The slots must be draining (see [Host.WindDown]), and have no long-running work left. The returned function lists the
+// slots in which such a call is still in progress. It is not safe for concurrent use.
 func (h *Host) FinishTransactions(rows []view.Row) (busy func() map[view.Place]bool) {
 	h.closing.add(rows)
 	index := h.Standing().Table().IndexRows(rows)

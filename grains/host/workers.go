@@ -40,7 +40,7 @@ func (h *Host) isWorker(id wire.ID) bool {
 }
 
 // tryWorker is tryCall for a worker. It never returns errEnded.
-func (h *Host) tryWorker(ctx context.Context, target wire.ID, kind *wire.GrainKind, r *request) (a *activation, v verdict, err error) {
+func (h *Host) tryWorker(ctx context.Context, target wire.ID, kind *wire.GrainKind, r *request) (a *activation, v callOutcome, err error) {
 	if overload := h.limits.checkCapacity(&h.table, target, r); overload != nil {
 		return nil, notRun, overload
 	}

@@ -79,7 +79,7 @@ type node struct {
 	coordinator *txnhost.Coordinator
 }
 
-// see gives the silo a view, and the standing of one whose lease never ends.
+// see gives the silo a view, and the lease state of one whose lease never ends.
 func (n *node) see(t *view.Table) {
 	n.stands.Store(view.Always(view.Run{ID: n.id, Incarnation: 1}, t))
 	n.views.Set(t)

@@ -392,7 +392,7 @@ func (b *Block) Resolved(r Result) Verdict {
 	return b.Lost()
 }
 
-// Retry begins the next attempt after the verdict Again. It has the same ID and timestamp, and the next number.
+// Retry begins the next attempt after the action Again. It has the same ID and timestamp, and the next number.
 func (b *Block) Retry() Attempt {
 	if b.phase != Ended {
 		panic("commit: Retry of an attempt that has not ended")

@@ -8,15 +8,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file bounds what the ledger remembers about devices, without ever applying a change twice. An opening is the time from one
+// This file bounds what the ledger remembers about devices, without ever applying a change twice. An incarnation lasts from one
 // opening of a device's database to the next ([Opening]). A push calls copyOf for each device that it names, changes the copy,
-// and stores it with update. To forget an opening, the ledger drops its receipts and raises a horizon to the opening's start
-// time. The ledger accepts no change from an unknown opening that began at or before the horizon, because it cannot tell whether
-// it has already applied that change. All modifications in this file happen while an entry is being applied.
+// and stores it with update. To forget an incarnation, the ledger drops its receipts and raises a horizon to the incarnation's
+// start time. The ledger accepts no change from an unknown incarnation that began at or before the horizon, because it cannot
+// tell whether it has already applied that change. All modifications in this file happen while an entry is being applied.
 
-// devices remembers which changes of devices the ledger has counted, so that none takes effect twice. Devices and their openings
-// are in memory. The receipts are stored as rows (devices_receipt_rows.go). A device that is forgotten leaves a tombstone (devices_expiry.go,
-// devices_tombstone.go).
+// devices remembers which changes of devices the ledger has processed, so that none takes effect twice. Devices and their
+// incarnations are in memory. The receipts are stored as rows (devices_receipt_rows.go). A device that is forgotten leaves a
+// tombstone (devices_expiry.go, devices_tombstone.go).
 type devices struct {
 	usage *usages // is updated on every addition and removal
 
@@ -36,10 +36,10 @@ func newDevices(rows Rows, records ownRecords, usage *usages) *devices {
 }
 
 const (
-	// minOpenings is how many openings of a device are remembered even if the device has received the answers to their changes,
-	// because a copy of its database may lack the answers. maxOpenings is the hard limit.
+	// minOpenings is how many incarnations of a device are remembered even if the device has received the answers to their
+	// changes, because a copy of its database may lack the answers. maxOpenings is the hard limit.
 	minOpenings, maxOpenings = 8, 1024
-	// sharedRetention is how long the ledger remembers an opening that changes of peers may refer to.
+	// sharedRetention is how long the ledger remembers an incarnation that changes of peers may refer to.
 	sharedRetention = int64(30 * 24 * time.Hour)
 	// DeviceTime is how long a device is remembered after its last change.
 	DeviceTime = 400 * 24 * time.Hour
@@ -66,7 +66,7 @@ type device struct {
 	openings []opening // sorted by createdAt
 }
 
-// opening is what the ledger remembers of an [Opening].
+// opening is what the ledger remembers of a device's incarnation ([Opening]).
 type opening struct {
 	name               crdt.Actor
 	createdAt, touched int64 // createdAt is Opening.Born, the start time; touched is the time of the last push, from deviceTimes.adjusted
@@ -100,7 +100,7 @@ func (d *devices) copyOf(k deviceKey) *device {
 	return &dev
 }
 
-// update stores a copy that a push has changed. It forgets the oldest openings if the device has received their answers.
+// update stores a copy that a push has changed. It forgets the oldest incarnations if the device has received their answers.
 func (d *devices) update(push *HandIn, id uint64, dev *device) {
 	k := deviceKey{push.Owner, id}
 	d.noteFirstHorizon(k, dev.horizon)
@@ -116,15 +116,15 @@ func (d *devices) update(push *HandIn, id uint64, dev *device) {
 	d.put(k, *dev)
 }
 
-// shouldPrune reports whether a push makes the ledger forget o, the oldest of the numOpenings openings of device id. The opening
-// is still needed if another device is pushing, if the device lacks the opening's answers (it has those of the openings that
-// began before push.Open), or if changes of peers may refer to the opening.
+// shouldPrune reports whether a push makes the ledger forget o, the oldest of the numOpenings incarnations of device id. The
+// incarnation is still needed if another device is pushing, if the device lacks the incarnation's answers (it has those of the
+// incarnations that began before push.Open), or if changes of peers may refer to the incarnation.
 func (d *devices) shouldPrune(push *HandIn, id uint64, o opening, numOpenings int) bool {
 	needed := id != push.Device || o.createdAt >= push.Open || o.shared && d.times.adjusted(push.Now)-o.touched < sharedRetention
 	return numOpenings > minOpenings && (!needed || numOpenings > maxOpenings)
 }
 
-// chargeReceipt charges a new receipt to its opening and its owner's quota. refused is true if the receipt's first change was
+// chargeReceipt charges a new receipt to its incarnation and its owner's quota. refused is true if the receipt's first change was
 // refused.
 func (d *devices) chargeReceipt(owner Owner, o *opening, v wire.ID, refused bool) {
 	var denied int64
@@ -185,8 +185,8 @@ func (l *Ledger) Counted(owner Owner, s Sequence) bool {
 }
 
 // Became translates a run of a device's dots as a push would, and calls each with the corresponding runs of the ledger's dots. It
-// returns ErrNameLost if the ledger has not counted the changes that created the dots, or no longer knows the mapping. each must
-// not call the ledger.
+// returns ErrNameLost if the ledger has not processed the changes that created the dots, or no longer knows the mapping. each
+// must not call the ledger.
 func (l *Ledger) Became(owner Owner, variable wire.ID, run crdt.Run, each func(crdt.Run)) error {
 	if !run.Actor.IsOpening() {
 		return nil

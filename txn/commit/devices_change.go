@@ -15,7 +15,7 @@ import (
 // ledger 0 as a HandIn. devices_push.go applies that command, and devices_receipt.go defines the answer.
 
 // Opening is one incarnation of a device: the time from one opening of its database to the next. Two copies of a database never
-// share an opening that began after the copy was made.
+// share an incarnation that began after the copy was made.
 type Opening struct {
 	Name   crdt.Actor // random; see crdt.FirstOpening
 	Device uint64     // random, and stored in the device's database
@@ -24,7 +24,7 @@ type Opening struct {
 	Born int64
 }
 
-// Sequence identifies the changes that one opening has made to one variable. They take effect in order, and only once.
+// Sequence identifies the changes that one incarnation has made to one variable. They take effect in order, and only once.
 type Sequence struct {
 	Opening  crdt.Actor
 	Variable wire.ID
@@ -86,8 +86,8 @@ func (c *Change) appendDots(b []byte, n protowire.Number) []byte {
 	return wire.AppendUint(b, n, c.Last-c.After)
 }
 
-// readOpening reads the name of a new opening, and clears the fields that c has inherited from the previous change's
-// opening. readKind does the same for the variable.
+// readOpening reads the name of a new incarnation, and clears the fields that c has inherited from the previous change's
+// incarnation. readKind does the same for the variable.
 func (c *Change) readOpening(f wire.Field) error {
 	name, _ := f.Raw()
 	c.Opening = Opening{Name: crdt.Actor(name)}

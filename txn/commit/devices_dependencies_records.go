@@ -12,8 +12,8 @@ import (
 )
 
 // This file contains the methods of groups, which maintain the data for [Ties]. Pushes call add for each group and expire once a
-// day, and Ledger.Tap calls ties. A variable set is a set of variables that a group has changed together. The memberships of a
-// variable list the variable sets that it has recently belonged to. The queue of a principal links its variable sets, oldest
+// day, and Ledger.Tap calls dependencies. A variable set is a set of variables that a group has changed together. The memberships
+// of a variable list the variable sets that it has recently belonged to. The queue of a principal links its variable sets, oldest
 // first, to bound their total size and their age.
 //
 // All three are ownRecords of the kinds below, so they are included in snapshots and backups. Only this file writes them, so
@@ -21,7 +21,7 @@ import (
 const variableSetsKind, queuesKind, setMembershipsKind = "martinelli.circles", "martinelli.circle-queues", "martinelli.seats"
 
 // The ledger may drop a variable set at any time, which raises Ties.Forgotten for its variables. A device that lacks the forgotten
-// group then does not apply a state of such a variable that it receives from a friend (a device of another principal).
+// group then does not apply a state of such a variable that it receives from a device of another principal.
 const (
 	// maxVariableSetBytes bounds the total size of the variable sets of one principal.
 	maxVariableSetBytes = 4 << 20
@@ -164,10 +164,10 @@ func (g *groups) expire(o Owner, now int64, hasDevices bool) {
 // variable exceeds MaxTies.
 func (s *setMemberships) add(next setMembership) {
 	s.all = append(slices.DeleteFunc(s.all, func(old setMembership) bool { return old.variableSet == next.variableSet }), next)
-	ties := 0
+	dependencies := 0
 	for i, membership := range slices.Backward(s.all) {
-		ties += membership.others
-		if ties > MaxTies {
+		dependencies += membership.others
+		if dependencies > MaxTies {
 			s.forget(i)
 			return
 		}
@@ -177,19 +177,19 @@ func (s *setMemberships) add(next setMembership) {
 // forget drops the memberships up to the index last, and records the position of that membership's group as forgotten.
 func (s *setMemberships) forget(last int) { s.all, s.forgotten = s.all[last+1:], s.all[last].position }
 
-// ties returns the other variables of the latest groups that have changed a variable.
-func (g *groups) ties(variable Tag) Ties {
+// dependencies returns the other variables of the latest groups that have changed a variable.
+func (g *groups) dependencies(variable Tag) Ties {
 	s := g.setMemberships(variable)
-	ties := Ties{Forgotten: s.forgotten}
+	dependencies := Ties{Forgotten: s.forgotten}
 	for _, membership := range s.all {
 		members, _ := DecodeTies(g.variableSet(membership.variableSet).members)
 		for _, m := range members.All {
 			m.Position = membership.position
 			if m.Variable != variable {
-				ties.All = append(ties.All, m)
+				dependencies.All = append(dependencies.All, m)
 			}
 		}
 	}
 
-	return ties
+	return dependencies
 }

@@ -12,19 +12,20 @@ import (
 )
 
 // This file applies a push (HandIn): the changes that devices have made. Ledger.Apply calls it with the lock held. Devices repeat
-// pushes, and also push on behalf of each other, so the rule is that each change is counted once, in the order of its sequence:
+// pushes, and also push on behalf of each other, so the rule is that each change is processed once, in the order of its sequence:
 //
 //  1. apply expires inactive devices, and replaces the names of deleted variables with hashes (Hide), which refuses their
 //     changes.
-//  2. applyChange compares each change with the Receipt of its Sequence. A change that is already counted is skipped. The next
-//     change of the sequence is applied or refused. Any other change stops the sequence. Groups are handled in devices_push_group.go.
+//  2. applyChange compares each change with the Receipt of its Sequence. A change that is already processed is skipped. The next
+//     change of the sequence is applied or refused. Any other change stops the sequence. Groups are handled in
+//     devices_push_group.go.
 //  3. effectOf calls the variable's type to create the delta under the ledger's Actor. The device dots that the change has
 //     observed are translated using the folds in receipts (translateDots). A Fold maps a range of a device's dots to the
 //     ledger's dots. The change's own dots get a new fold.
 //  4. finish publishes one delta for each variable, and stores the receipts and the devices.
 //
-// To count a change is to record in its receipt that it was applied or refused. So a refusal is final, and later changes of the
-// sequence proceed. In contrast, a stopped sequence (Answered.Stop) has no further change counted in this push.
+// A change is processed when its receipt records that it was applied or refused. So a refusal is final, and later changes of the
+// sequence proceed. In contrast, a stopped sequence (Answered.Stop) has no further change processed in this push.
 
 // pushes applies the changes that devices push. It decides whether each change takes effect, uses variables to create the deltas,
 // and uses devices to store the receipts. The state of a single command is kept in a pendingPush.
@@ -125,7 +126,8 @@ func (h *pendingPush) finish() Handed {
 	}
 
 	for id, d := range h.deviceCopies { // the order does not matter: each update affects only that device's receipts
-		// answerOf has added an opening for each change. An opening that got no receipt was charged no bytes, and is not kept.
+		// answerOf has added an incarnation for each change. An incarnation that got no receipt was charged no bytes, and is not
+		// kept.
 		d.openings = slices.DeleteFunc(d.openings, func(o opening) bool { return o.bytes == 0 })
 		if len(d.openings) == 0 {
 			continue
@@ -154,18 +156,18 @@ func (h *pendingPush) receipt(s Sequence) (_ receiptRecord, ok bool) {
 // applyChange applies one change if it is the next in its sequence.
 func (h *pendingPush) applyChange(c *Change) {
 	switch a := h.answerOf(c); {
-	case a.Stop != 0, a.Receipt.hasCounted(c): // stopped, or already counted
+	case a.Stop != 0, a.Receipt.hasProcessed(c): // stopped, or already processed
 	case !a.Receipt.isNext(c):
 		a.Stop = CauseForked
 	case c.Refusal != 0: // the silo has refused it
-		h.count(c, a, effect{cause: c.Refusal, reason: c.Reason})
+		h.process(c, a, effect{cause: c.Refusal, reason: c.Reason})
 	default:
-		h.count(c, a, h.effectOf(c, h.variables.ownOf(c.Variable)))
+		h.process(c, a, h.effectOf(c, h.variables.ownOf(c.Variable)))
 	}
 }
 
-// count applies the next change of a sequence, or records its refusal.
-func (h *pendingPush) count(c *Change, a *pendingAnswer, e effect) {
+// process applies the next change of a sequence, or records its refusal.
+func (h *pendingPush) process(c *Change, a *pendingAnswer, e effect) {
 	r := &a.Receipt
 	cause := e.cause
 	reason := e.reason
@@ -192,8 +194,8 @@ func (h *pendingPush) count(c *Change, a *pendingAnswer, e effect) {
 }
 
 // answerOf returns the answer for the sequence of a change, initialized from the stored receipt. It stops the sequence if the
-// opening's name was seen with a different device, or with a different start time in this push, or if the opening may have been
-// forgotten. It adds a new opening to its device.
+// incarnation's name was seen with a different device, or with a different start time in this push, or if the incarnation may
+// have been forgotten. It adds a new incarnation to its device.
 func (h *pendingPush) answerOf(c *Change) *pendingAnswer {
 	a := h.answers[c.Sequence()]
 	if a != nil {
@@ -241,7 +243,7 @@ type effect struct {
 	reason     string
 }
 
-// effectOf computes the effect of a change. own is the ledger's own state of the variable.
+// effectOf computes the effect of a change. own is the ledger's writer state of the variable.
 func (h *pendingPush) effectOf(c *Change, own []byte) effect {
 	if h.variables.actorOf(c.Variable) != Actor { // a device expects its dots to become those of Actor
 		return effect{cause: CauseInvalid, reason: "the variable is global, so a device can only read it. Write it through a grain"}
@@ -301,8 +303,8 @@ func (h *pendingPush) applyEffect(c *Change, r *Receipt, e effect) {
 }
 
 // translateDots translates dots that a change has observed on its device into the ledger's dots. It skips dots whose actor is not
-// an opening, such as those of an overlay (a device's in-memory layer over a variable, which is never pushed), because they are
-// not part of any state in this cluster.
+// an incarnation, such as those of an overlay (a device's in-memory layer over a variable, which is never pushed), because they
+// are not part of any state in this cluster.
 func (h *pendingPush) translateDots(variable wire.ID, run crdt.Run, each func(crdt.Run)) error {
 	if !run.Actor.IsOpening() {
 		return nil

@@ -24,7 +24,7 @@ func shortName(variable wire.ID) wire.ID {
 type Hidden map[wire.ID]wire.ID
 
 // Hide refuses the changes of deleted variables, together with the rest of their groups, and replaces the variables' names with
-// hashes. The ledger counts the changes under these hashes. So devices get the usual answers, and neither the log nor a receipt
+// hashes. The ledger records the changes under these hashes. So devices get the usual answers, and neither the log nor a receipt
 // names a deleted variable.
 func (h *HandIn) Hide(deleted func(wire.ID) bool) Hidden {
 	isDeleted := func(c Change) bool { return deleted(c.Variable) }

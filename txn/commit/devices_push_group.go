@@ -8,7 +8,7 @@ import (
 )
 
 // This file applies a group: changes of a device that take effect atomically. pushes.apply calls applyGroup for each group in a
-// push. applyGroup first computes all effects (tryGroup), and then counts either every change as applied or every change as
+// push. applyGroup first computes all effects (tryGroup), and then records either every change as applied or every change as
 // refused. A unit is a group or an ungrouped change.
 
 // Group identifies the group that a change belongs to, and its index in that group. It is zero for an ungrouped change. The
@@ -52,12 +52,12 @@ func Units(changes []Change) iter.Seq[[]Change] {
 // Whole reports whether a unit contains all changes of its group.
 func Whole(unit []Change) bool { return !unit[0].Grouped() || len(unit) == int(unit[0].Group.Size) }
 
-// applyGroup applies all changes of a group, or counts them all as refused.
+// applyGroup applies all changes of a group, or records them all as refused.
 //
 // A device pushes only part of a group if it has receipts for the rest. If the ledger lacks that rest, or a change that precedes
-// the group, it counts nothing, because another device may still push the complete group.
+// the group, it processes nothing, because another device may still push the complete group.
 func (h *pendingPush) applyGroup(group []Change) {
-	next, forked := h.uncounted(group)
+	next, forked := h.unprocessed(group)
 	if forked || !Whole(group) {
 		for _, c := range next {
 			if a := h.answerOf(c); a.Stop == 0 {
@@ -70,7 +70,7 @@ func (h *pendingPush) applyGroup(group []Change) {
 
 	var effects []effect
 
-	// An applied group is counted all at once. So if some of its changes are already counted, they were refused, and the
+	// An applied group is processed all at once. So if some of its changes are already processed, they were refused, and the
 	// remaining changes are refused too.
 	refusal := effect{cause: CauseInvalid, reason: "another change of its group was refused"}
 	if len(next) == len(group) {
@@ -81,15 +81,15 @@ func (h *pendingPush) applyGroup(group []Change) {
 		return
 	}
 
-	// Remember which variables have changed together, for their Ties. A refused group has changed no variable.
+	// Remember which variables have changed together, as their dependencies. A refused group has changed no variable.
 	h.groups.add(h.Owner, changedVariables(group, effects), h.progress.pos, h.devices.times.adjusted(h.Now))
 	for i, c := range next {
 		switch a := h.answerOf(c); {
 		case effects != nil:
-			h.count(c, a, effects[i])
+			h.process(c, a, effects[i])
 			h.groups.noteApplied(h.progress.pos)
 		case a.Stop == 0:
-			h.count(c, a, refusal)
+			h.process(c, a, refusal)
 		}
 	}
 }
@@ -105,9 +105,9 @@ func changedVariables(group []Change, effects []effect) (changed []Tie) {
 	return changed
 }
 
-// uncounted returns the changes of a group that the ledger has not counted yet. forked reports whether one of them does not
+// unprocessed returns the changes of a group that the ledger has not processed yet. forked reports whether one of them does not
 // continue its sequence, or a sequence of the group is stopped.
-func (h *pendingPush) uncounted(group []Change) (next []*Change, forked bool) {
+func (h *pendingPush) unprocessed(group []Change) (next []*Change, forked bool) {
 	ends := map[Sequence]Receipt{} // each receipt as it would be after the changes in next
 	for i := range group {
 		c := &group[i]
@@ -118,7 +118,7 @@ func (h *pendingPush) uncounted(group []Change) (next []*Change, forked bool) {
 		}
 
 		forked = forked || a.Stop != 0
-		if a.Receipt.hasCounted(c) {
+		if a.Receipt.hasProcessed(c) {
 			continue
 		}
 

@@ -12,8 +12,8 @@ import (
 //
 // Before a push is appended, a replica of the variable checks its edits, and admits an edit that builds on an earlier change in
 // the same push. Only the ledger knows whether the earlier change takes effect: it may have been refused before, with the answer
-// getting lost. A change of a forgotten opening (one incarnation of a device) counts as failed too, because it may never be
-// applied. So devices wait for the answer to such a change before they push edits of other openings that build on it.
+// getting lost. A change of a forgotten device incarnation counts as failed too, because it may never be applied. So devices wait
+// for the answer to such a change before they push edits of other incarnations that build on it.
 
 // failures tracks the changes of one variable that were admitted but had no effect.
 type failures struct {
@@ -44,7 +44,7 @@ func (h *pendingPush) noteFailures(changes []Change) {
 
 func (h *pendingPush) tookEffect(c *Change) bool {
 	a := h.answers[c.Sequence()]
-	if a == nil || a.Stop != 0 || !a.Receipt.hasCounted(c) {
+	if a == nil || a.Stop != 0 || !a.Receipt.hasProcessed(c) {
 		return false
 	}
 

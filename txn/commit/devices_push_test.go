@@ -46,7 +46,7 @@ func newDepot(t *testing.T) *depot {
 	return &depot{t, deviceLedger(), time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano(), OwnerOf("ada"), crdt.NewSet[string]()}
 }
 
-// maker makes the changes of one opening.
+// maker makes the changes of one incarnation.
 type maker struct{ last Change }
 
 func (c *depot) open(device uint64) *maker {
@@ -68,7 +68,7 @@ func (m *maker) remove(added Change) Change {
 	return m.make(crdt.SetOp[string]{Observed: []crdt.Dot{{Actor: added.Opening.Name, Counter: added.Last}}})
 }
 
-// hand hands changes in as the device of the last, which has the answers to all of its earlier openings.
+// hand hands changes in as the device of the last, which has the answers to all of its earlier incarnations.
 func (c *depot) hand(changes ...Change) Answered {
 	last := changes[len(changes)-1].Opening
 	return c.push(HandIn{Device: last.Device, Open: last.Born, Changes: changes})

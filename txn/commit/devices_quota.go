@@ -69,8 +69,9 @@ func (l *Ledger) Usage(o Owner) (u Usage, totalBytes int64) {
 	return l.usage.byOwner[o], l.usage.bytes
 }
 
-// Frees returns how many bytes of quota a push would free. newest is the newest opening of the pushing device among the changes.
-// If a change of that opening gets a receipt, the ledger forgets receipts of older openings that total at least bytes.
+// Frees returns how many bytes of quota a push would free. newest is the newest incarnation of the pushing device among the
+// changes. If a change of that incarnation gets a receipt, the ledger forgets receipts of older incarnations that total at least
+// bytes.
 func (l *Ledger) Frees(push HandIn) (newest Opening, bytes int64) {
 	named := map[crdt.Actor]bool{}
 	oldest := int64(0)
@@ -99,8 +100,9 @@ func (l *Ledger) Frees(push HandIn) (newest Opening, bytes int64) {
 		count++
 	}
 
-	// This predicts devices.update, which drops the oldest openings while shouldPrune returns true. It stops at an opening that
-	// the push names, or that is not older than all the named openings, because the push itself may make that opening needed.
+	// This predicts devices.update, which drops the oldest incarnations while shouldPrune returns true. It stops at an
+	// incarnation that the push names, or that is not older than all the named incarnations, because the push itself may make
+	// that incarnation needed.
 	for i, o := range d.openings {
 		if named[o.name] || o.createdAt >= oldest || !l.devices.shouldPrune(&push, push.Device, o, count-i) {
 			break

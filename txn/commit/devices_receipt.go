@@ -14,9 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A Receipt is the ledger's record of one Sequence of a device's changes: how many changes it has counted (applied or refused),
+// A Receipt is the ledger's record of one Sequence of a device's changes: how many changes it has processed (applied or refused),
 // which it has refused, and which of the ledger's dots have replaced the device's dots. devices_push.go updates receipts, and
-// devices_receipt_rows.go stores them. Devices receive them in the answer to a push (Handed) and from peers, and combine them with Merge.
+// devices_receipt_rows.go stores them. Devices receive them in the answer to a push (Handed) and from peers, and combine them
+// with Merge.
 
 // Cause is why a change of a device has not taken effect. The numbers are stored.
 type Cause uint8
@@ -94,7 +95,8 @@ const (
 var ErrNameLost = errors.New("it refers to an earlier change whose name the ledger does not know")
 
 // Became translates a run of the sequence's dots, and calls each with the corresponding runs under the ledger's actor. Dots of
-// refused changes map to nothing. It returns ErrNameLost for dots whose folds were dropped, or whose changes are not counted yet.
+// refused changes map to nothing. It returns ErrNameLost for dots whose folds were dropped, or whose changes are not processed
+// yet.
 func (r *Receipt) Became(run crdt.Run, ledger crdt.Actor, each func(crdt.Run)) error {
 	translate := func(f Fold) {
 		if from, to := max(run.From, f.After+1), min(run.To, f.Last); from <= to {
@@ -127,9 +129,9 @@ func (r *Receipt) Refused(number uint64) (Refusal, bool) {
 	return r.Refusals[i], true
 }
 
-// hasCounted reports whether a change is already counted. Only the Sum of the last counted change is kept, so an earlier change
-// is not checked for a fork (a different change with the same number).
-func (r *Receipt) hasCounted(c *Change) bool {
+// hasProcessed reports whether a change is already processed. Only the Sum of the last processed change is kept, so an earlier
+// change is not checked for a fork (a different change with the same number).
+func (r *Receipt) hasProcessed(c *Change) bool {
 	return c.Number < r.Count || c.Number == r.Count && c.Sum == r.Sum
 }
 
@@ -139,7 +141,7 @@ func (r *Receipt) isNext(c *Change) bool {
 	return c.Number == r.Count+1 && c.Previous == r.Sum && c.After == r.Dots
 }
 
-// advance counts the next change.
+// advance records the next change as processed.
 func (r *Receipt) advance(c *Change) {
 	r.Count = c.Number
 	r.Sum = c.Sum
@@ -197,7 +199,7 @@ func (r Receipt) since(c *Change) Receipt {
 	return r
 }
 
-// Merge adds another receipt of the same sequence, or a part of one, if the other receipt has counted more changes than r.
+// Merge adds another receipt of the same sequence, or a part of one, if the other receipt has processed more changes than r.
 func (r *Receipt) Merge(other Receipt) {
 	if other.Count <= r.Count {
 		return

@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file reads all receipts of a variable for the gateway, which forwards them to devices that share the variable with friends
-// (devices of other principals). The rows may be on disk, so they are read from a capture, without the ledger's lock. Tap also
-// collects the deltas that lie between a replica's state and those receipts: see devices_tap.go.
+// This file reads all receipts of a variable for the gateway, which forwards them to devices that share the variable with devices
+// of other principals. The rows may be on disk, so they are read from a capture, without the ledger's lock. Tap also collects the
+// deltas that lie between a replica's state and those receipts: see devices_tap.go.
 
 // TagOf returns the tag of a variable.
 func TagOf(id wire.ID) Tag {
@@ -58,8 +58,8 @@ func (l *Ledger) readUnlocked(read func(capturedDevices, CapturedRows)) {
 }
 
 // receiptsOf returns the receipts for a variable, except those of expired devices. It sets Shared if peers may still have the
-// changes, which means that the opening (one incarnation of a device) was shared and has pushed within sharedRetention. The time
-// of the last sweep is used as the current time.
+// changes, which means that the device incarnation was shared and has pushed within sharedRetention. The time of the last sweep
+// is used as the current time.
 func (d capturedDevices) receiptsOf(rows CapturedRows, tag Tag) (all []Owned) {
 	eachReceipt(rows, tag.rows(), func(r receiptRecord) {
 		dev, known := d.all.get(r.deviceKey())
@@ -79,8 +79,8 @@ func (d capturedDevices) receiptsOf(rows CapturedRows, tag Tag) (all []Owned) {
 }
 
 // Tap begins to collect the deltas of the given variables, up to maxBytes, and returns the current position. The caller then
-// reads the variables at a replica, and calls end exactly once. end returns the deltas, receipts and ties. A state from any
-// position between the two calls, joined with the deltas, is exactly the state that the receipts describe.
+// reads the variables at a replica, and calls end exactly once. end returns the deltas, receipts and dependencies. A state from
+// any position between the two calls, joined with the deltas, is exactly the state that the receipts describe.
 func (l *Ledger) Tap(variables []wire.ID, maxBytes int) (after uint64, end func() Tapped) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -97,7 +97,7 @@ func (l *Ledger) Tap(variables []wire.ID, maxBytes int) (after uint64, end func(
 		}
 
 		for id, trace := range t.traces {
-			trace.Ties = l.groups.ties(TagOf(id))
+			trace.Ties = l.groups.dependencies(TagOf(id))
 		}
 
 		pos := l.progress.pos

@@ -8,22 +8,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file stores the receipts of devices in Rows, and finds them by sequence, by opening or by the tag of their variable.
+// This file stores the receipts of devices in Rows, and finds them by sequence, by incarnation or by the tag of their variable.
 
 // A receipt is stored as three rows, whose keys end with its name (receiptKey.name). One row holds the value, and the other two
-// are indexes, by opening and by tag. These rows are not states, so they appear in no list, export or feed. A row that cannot be
-// read is treated as absent here, and the ledger halts.
+// are indexes, by incarnation and by tag. These rows are not states, so they appear in no list, export or feed. A row that cannot
+// be read is treated as absent here, and the ledger halts.
 //
 // A checkpoint has these rows in its files. Snapshot streams and backups contain the receipts in the record format that earlier
-// releases wrote. Devices and their openings stay in memory.
+// releases wrote. Devices and their incarnations stay in memory.
 const (
 	receiptRow = replicatedRows + "r" // its value is the receiptRecord
-	openingRow = replicatedRows + "o" // followed by owner, device and opening
+	openingRow = replicatedRows + "o" // followed by owner, device and incarnation
 	tagRow     = replicatedRows + "t" // followed by the tag of the variable
 )
 
-// name encodes the key so that names sort by variable, opening and owner, as in snapshots. Kind and key each end with 00 01, and
-// a zero byte within them is escaped as 00 ff. This preserves their order, which a length prefix would not.
+// name encodes the key so that names sort by variable, incarnation and owner, as in snapshots. Kind and key each end with 00 01,
+// and a zero byte within them is escaped as 00 ff. This preserves their order, which a length prefix would not.
 func (k receiptKey) name() string {
 	escape := func(s string) string { return strings.ReplaceAll(s, "\x00", "\x00\xff") + "\x00\x01" }
 	return escape(k.Variable.Kind()) + escape(k.Variable.Key()) + bigEndian(uint64(k.Opening)) + string(k.owner[:])
@@ -81,7 +81,7 @@ func (d *devices) putReceipt(r receiptRecord, isNew bool) {
 	}
 }
 
-// removeReceipts removes the receipts of an opening, without reading them.
+// removeReceipts removes the receipts of an incarnation, without reading them.
 func (d *devices) removeReceipts(k deviceKey, o opening) {
 	rows := d.rows.CaptureRows()
 	defer rows.Release()
@@ -101,8 +101,8 @@ func (d *devices) removeReceipt(r receiptRecord) {
 	}
 }
 
-// eachReceipt follows the index rows under the prefix of an opening or a tag, in name order. Captured rows have no lookup by key,
-// so each receipt is read as the first row of a scan.
+// eachReceipt follows the index rows under the prefix of an incarnation or a tag, in name order. Captured rows have no lookup by
+// key, so each receipt is read as the first row of a scan.
 func eachReceipt(rows CapturedRows, prefix string, each func(receiptRecord)) {
 	_ = rows.Scan(prefix, "", func(key, _ string) bool {
 		return rows.Scan(receiptRow+key[len(prefix):], "", func(_, row string) bool {

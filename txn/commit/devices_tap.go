@@ -7,9 +7,9 @@ import (
 )
 
 // A tap is a temporary subscription to the deltas of some variables: see [Ledger.Tap]. A silo gives devices the state of a
-// variable together with its receipts, so that they can forward both to friends (devices of other principals). The state comes
-// from a replica of the variable, and the receipts come from the ledger. The tap collects the deltas in between, so that state
-// and receipts correspond to the same position. The ledger's lock guards everything in this file.
+// variable together with its receipts, so that they can forward both to devices of other principals. The state comes from a
+// replica of the variable, and the receipts come from the ledger. The tap collects the deltas in between, so that state and
+// receipts correspond to the same position. The ledger's lock guards everything in this file.
 
 // Tapped holds the changes that the ledger has made to the tapped variables, up to a position.
 type Tapped struct {
@@ -19,7 +19,7 @@ type Tapped struct {
 	Variables map[wire.ID]*Trace
 }
 
-// Trace holds the deltas of a variable since a tap began, and all its receipts and ties at the end of the tap.
+// Trace holds the deltas of a variable since a tap began, and all its receipts and dependencies at the end of the tap.
 type Trace struct {
 	Deltas   [][]byte
 	Receipts []Owned

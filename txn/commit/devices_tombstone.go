@@ -12,18 +12,18 @@ import (
 )
 
 // When the ledger forgets a device (devices_expiry.go), it keeps a tombstone, which records how many changes of each sequence it
-// had counted. A device that returns asks for the tombstone, and so learns which of its changes were never applied, regardless of
-// what its peers, or devices with a copy of its database, have pushed. It can push those changes again under a new opening (one
-// incarnation of a device). That is safe only where the counts are complete, which is the case for the openings that began after
-// Unsure and up to Horizon. So Unsure is raised whenever counts are lost:
+// had processed. A device that returns asks for the tombstone, and so learns which of its changes were never applied, regardless
+// of what its peers, or devices with a copy of its database, have pushed. It can push those changes again under a new device
+// incarnation. That is safe only where the counts are complete, which is the case for the incarnations that began after Unsure
+// and up to Horizon. So Unsure is raised whenever counts are lost:
 //
-//   - devices.update has dropped openings of a live device, which leaves no counts (withHorizonOf).
+//   - devices.update has dropped incarnations of a live device, which leaves no counts (withHorizonOf).
 //   - The counts exceed maxCountsBytes (withCountsOf).
 //   - An earlier release has forgotten devices (unsureUpTo).
 //
 // Earlier releases keep no tombstones, and their replicas run side by side with newer ones. So tombstones are stored as system
 // records, which those releases preserve, and the results of entries do not depend on them. Each replica works out by itself for
-// which openings it may lack counts.
+// which incarnations it may lack counts.
 
 // Tombstone is what a replica of the ledger knows about the forgotten openings of one device. What it states about an opening
 // remains true.
@@ -61,7 +61,7 @@ func (t *Tombstone) Counts() func(Sequence) uint64 {
 	}
 
 	return func(s Sequence) uint64 {
-		// The receipt of a deleted variable was counted under its hidden name.
+		// The receipt of a deleted variable was stored under its hidden name.
 		deleted := Sequence{Opening: s.Opening, Variable: shortName(s.Variable)}
 		return max(all[s.hash()], all[deleted.hash()])
 	}
@@ -117,8 +117,8 @@ func (d *devices) tombstoneOf(k deviceKey) Tombstone {
 }
 
 // withHorizonOf returns t with the horizon of d. While a device is remembered, only devices.update raises its horizon, and it
-// keeps no counts for the openings that it drops. So if the horizon has risen, Unsure rises with it. update leaves at least
-// minOpenings openings, so it has dropped nothing from a device that has fewer.
+// keeps no counts for the incarnations that it drops. So if the horizon has risen, Unsure rises with it. update leaves at least
+// minOpenings incarnations, so it has dropped nothing from a device that has fewer.
 func (t Tombstone) withHorizonOf(d device) Tombstone {
 	if len(d.openings) >= minOpenings && d.horizon > t.Horizon {
 		t.Unsure = max(t.Unsure, d.horizon)
@@ -152,9 +152,9 @@ func (t Tombstone) withCountsOf(d deviceRecord, rows CapturedRows) Tombstone {
 	return t
 }
 
-// unsureUpTo returns the start time up to which an earlier release may have forgotten openings, either in this replica or in one
-// whose snapshot this replica has restored. Such a release advances times.swept, but not the record under sweptKey. So if the two
-// differ, any opening up to the horizon of all forgotten devices may lack counts.
+// unsureUpTo returns the start time up to which an earlier release may have forgotten incarnations, either in this replica or in
+// one whose snapshot this replica has restored. Such a release advances times.swept, but not the record under sweptKey. So if the
+// two differ, any incarnation up to the horizon of all forgotten devices may lack counts.
 func (d *devices) unsureUpTo() int64 {
 	if last := d.getTombstone(sweptKey); last.Horizon == d.times.swept {
 		return last.Unsure

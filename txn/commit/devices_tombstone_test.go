@@ -33,7 +33,7 @@ func TestATombstoneHasTheCountsOfAForgottenDevice(t *testing.T) {
 	require.Empty(t, c.states.memory.base, "until a device is forgotten, snapshots are those of earlier releases")
 
 	c.away(c.sweepNow)
-	for range minOpenings { // the device is back, and none of its openings is pruned
+	for range minOpenings { // the device is back, and none of its incarnations is pruned
 		c.hand(c.open(1).add("back"))
 	}
 

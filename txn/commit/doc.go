@@ -40,8 +40,8 @@
 //   - The state of a variable is kept by replicas outside the ledger. An operation describes a change. The ledger turns it into a
 //     delta, a small state that replicas join (merge). A dot identifies one addition by an actor (a writer's id) and a counter,
 //     and a crdt.Run is a range of one actor's dots.
-//   - The own state of a variable is the private state that the ledger's [Actor] must remember to create its next delta of that
-//     variable.
+//   - The writer state of a variable (called own in the code) is the private state that the ledger's [Actor] must remember to
+//     create its next delta of that variable.
 //   - An [Attempt] is one execution of a transaction. It consists of the transaction's [ID] (a client number and a sequence
 //     number) and the attempt number N. A version of a state is named after the attempt that wrote it. A read is stale if its
 //     version is not the current one.
@@ -65,7 +65,7 @@
 //   - A client is a number under which a coordinator (a silo or a client process) names its transactions. An [Owner] identifies
 //     the principal that may use a client number, or that a device belongs to.
 //   - A [Cut] is a snapshot read: the versions of a set of states at one moment.
-//   - The home of a transaction ([Prepare.Home]) is its coordinating ledger: the one whose log decides its two-phase commit.
+//   - The coordinating ledger of a transaction (Home in exported names) is the one whose log decides its two-phase commit.
 //   - A share is the part of a decision that concerns one ledger.
 //   - A prepare is a share that a ledger has voted to commit, and whose outcome it awaits ([Prepare]). A commit is settled once
 //     all participating ledgers have applied that outcome ([Settled]).
@@ -73,11 +73,11 @@
 //     two ledgers have in common.
 //   - To wound an attempt is to have its coordinator abort it, because an older transaction needs a lock or turn that it holds
 //     (wound-wait).
-//   - A [Turnstile] is the admission queue and the lock of one activation. An opener is a call that began a transaction in its
+//   - A [Turnstile] is the admission queue and the lock of one activation. An initiator is a call that began a transaction in its
 //     own turn. A plain call is one that belongs to no transaction.
 //   - A plan lists the grains that a transaction will call. [Lines] keeps a queue of planned attempts for each grain, and a
 //     [Place] is an attempt's position in such a queue.
-//   - A horizon is the point up to which the ledger has forgotten the ids of a client, or the openings of a device.
+//   - A horizon is the point up to which the ledger has forgotten the ids of a client, or the incarnations of a device.
 //   - The outbox keeps the ledger's deltas until all silos have logged them, which means stored them durably ([Logged]). Exported
 //     names call such deltas owed. To drain deltas is to deliver them to the silo's replicas of variables ([Ledger.Drain]).
 //   - The floor of a state is the last position at which it may have been deleted. The floor of the outbox is the position up to
@@ -96,14 +96,14 @@
 //
 // For devices:
 //
-//   - The gateway is the part of a silo that serves devices. A device's friends are devices of other principals.
+//   - The gateway is the part of a silo that serves devices.
 //   - A [Change] is one operation of a device. A [Group] is a set of changes that take effect atomically. A unit is either a
 //     group or an ungrouped change.
-//   - An [Opening] is one incarnation of a device: the time from one opening of its database to the next. It has a start time
-//     (Born) and a random name, which is the actor of the dots that the device creates during that time.
-//   - A [Sequence] consists of the changes that one opening has made to one variable. A change is counted once it has been
+//   - An incarnation of a device ([Opening]) lasts from one opening of its database to the next. It has a start time (Born) and a
+//     random name, which is the actor of the dots that the device creates during that time.
+//   - A [Sequence] consists of the changes that one incarnation has made to one variable. A change is processed once it has been
 //     applied or refused. (In the code for clients and outcomes, a sequence is ID.Seq instead.)
-//   - A [Receipt] records how far the ledger has counted a sequence. Each [Fold] in it maps a range of the device's dots to the
+//   - A [Receipt] records how far the ledger has processed a sequence. Each [Fold] in it maps a range of the device's dots to the
 //     ledger's dots.
 //   - A sequence has forked if two different changes have the same number in it, for example after a running device was cloned.
 //   - A device is expired if the ledger has forgotten it but has not purged it yet. Purging replaces its receipts with a
@@ -111,7 +111,7 @@
 //   - A [Tag] is a hash that stands for a variable's name. A hidden name consists of hashes, and replaces the name of a deleted
 //     variable in pushes and receipts ([HandIn.Hide]).
 //   - A denial is a refusal for lack of permission ([CauseDenied]).
-//   - The [Ties] of a variable are its dependencies: the other variables that recent groups have changed together with it. The
+//   - The dependencies of a variable ([Ties]) are the other variables that recent groups have changed together with it. The
 //     stored records for them are the types variableSet and setMembership.
 //   - A tap ([Ledger.Tap]) is a temporary subscription to the deltas of some variables. A [Trace] is what it has collected for
 //     one variable.
@@ -123,7 +123,7 @@
 //     vector. A vector covers an entry if it includes that entry.
 //   - An epoch (Era in exported names) is a stretch of a ledger's log under one random name. The name changes whenever the ledger
 //     may have been rolled back (see cluster/internal/history).
-//   - The stage ([Staged]) holds the pieces of a state transfer that have been received but not yet joined.
+//   - The staging area ([Staged]) holds the chunks of a state transfer that have been received but not yet joined.
 //   - To trim is to drop old entries from a region's log. To scrub is to remove the key and the deltas of a deleted variable from
 //     that log.
 //   - [Tidy] is the command that performs a bounded amount of such background work.
@@ -182,7 +182,7 @@
 //	decider    the commit rules; the prepares, unsettled commits and tallies of transactions that span ledgers (twoPhase)
 //	outcomes   the clients, and the outcomes of their transactions
 //	states     the committed states, in memory or in the Store; their lists, derived rows and deletion positions
-//	variables  the own state of each variable; deltas that are new, not yet logged by all silos (outbox) or recent
+//	variables  the writer state of each variable; deltas that are new, not yet logged by all silos (outbox) or recent
 //	progress   the position, the hash and the format, and why the replica has halted
 //	watchers   the callbacks and the Trail that are notified of writes
 //
@@ -190,7 +190,7 @@
 // the core parts:
 //
 //	pushes            the rules for applying the changes of devices
-//	devices           devices with their openings, receipts and tombstones
+//	devices           devices with their incarnations, receipts and tombstones
 //	groups            which variables have been changed together by a group
 //	usages            how much storage each owner's devices use
 //	taps              deltas that are collected for a reader of receipts
@@ -207,7 +207,7 @@
 //
 // For each client, outcomes keeps a horizon and the outcomes of the sequences after it, which range from lowest to highest. The
 // field records counts these outcomes, bytes is the size of their replies, and touched is the position of the client's last
-// entry. A keptOutcome records either that attempt n has committed, or that all attempts up to n are aborted. N = [AllAttempts]
+// entry. A storedOutcome records either that attempt n has committed, or that all attempts up to n are aborted. N = [AllAttempts]
 // aborts a transaction permanently. [Confirm] raises the horizon, and [End] drops the client. A Confirm with UpTo 0 only marks
 // the client as active, or makes a ledger other than ledger 0 admit the client's number.
 //
@@ -216,25 +216,25 @@
 // until they are settled. A command that conflicts with a prepare gets the result [Held], and is sent again. Only a result with
 // Result.Decided lets a participant commit.
 //
-// A device consists of its remembered openings, oldest first, and a horizon: the latest start time among its forgotten openings.
-// An opening records the time of its last push (touched), whether peers may have seen its changes (shared), and how many bytes
-// its receipts count against the owner's quota (bytes, and denied for receipts that began with a refusal). devices.all holds the
-// live devices, and devices.expired the expired ones. Times come from HandIn.Now. An adjusted time excludes large jumps of that
-// clock: see deviceTimes.
+// A device consists of its remembered incarnations, oldest first, and a horizon: the latest start time among its forgotten
+// incarnations. An incarnation records the time of its last push (touched), whether peers may have seen its changes (shared), and
+// how many bytes its receipts count against the owner's quota (bytes, and denied for receipts that began with a refusal).
+// devices.all holds the live devices, and devices.expired the expired ones. Times come from HandIn.Now. An adjusted time excludes
+// large jumps of that clock: see deviceTimes.
 //
 // While a push is being applied (pendingPush), answerOf gives each sequence a working copy of its receipt, and a Stop field. Once
-// Stop is set to a [Cause], this push counts no further change of that sequence. Receipt.hasCounted reports whether a change is
-// already counted, isNext reports whether it is the next one, and advance counts it.
+// Stop is set to a [Cause], this push processes no further change of that sequence. Receipt.hasProcessed reports whether a change
+// is already processed, isNext reports whether it is the next one, and advance records it as processed.
 //
 // The [Region] has an [Origin] for each origin that it knows. The ledger has applied the origin's entries up to Number, and the
 // region's log contains those after Trimmed. Others lists the linked regions, each with the vector that it last reported (Has).
-// Founded is false between a restore and the next [SetRegion]. Stage.Whole is set while all pieces of a transfer have arrived and
+// Founded is false between a restore and the next [SetRegion]. Stage.Whole is set while all chunks of a transfer have arrived and
 // are being joined.
 //
 // In a [Turnstile], turn holds the running call, the calls nested in it, and the transaction that the turn belongs to (holder).
 // readers are plain calls that share the turn. lock is the attempt that holds the lock. IsPlain is true for the zero [Holder],
 // which in the lock field means that the lock is free. The calls in queue wait for the turn, and those in lockQueue have the turn
-// and wait for the lock. An opener whose attempt was aborted yields its turn, and queues to get it back.
+// and wait for the lock. An initiator whose attempt was aborted yields its turn, and queues to get it back.
 //
 // A table is a map that can be captured. The capture, of type view, reads a frozen map (base) and the changes made since it was
 // frozen (overlay). ownRecords are system records that the ledger writes itself. Ledger.generation counts restores, so that code
@@ -279,22 +279,22 @@
 // numbers. A [Router] makes the ledgers behave like a single one. A transaction within one ledger is one entry in that ledger.
 // Any other transaction uses two-phase commit:
 //
-//  1. The coordinating ledger (the home) is ledger 0 if the transaction touches it, and otherwise the ledger of the first write.
-//     So ledger 0 never holds a prepare.
+//  1. The coordinating ledger is ledger 0 if the transaction touches it, and otherwise the ledger of the first write. So ledger 0
+//     never holds a prepare.
 //  2. Each other ledger logs a [Prepare], and votes to commit if the reads of its share are committed and current. Until the
 //     prepare is finished, no other transaction writes the states that it has read, and loads and validations wait for the states
 //     that it writes.
-//  3. The home logs the commit ([Conclude]), or an [Abort] after a vote to abort. Participants are told only what the home has
-//     logged ([Finish]). These commands carry a [Sum] of the whole transaction, so an id that is used twice cannot commit a part
-//     of another transaction.
-//  4. The router may crash. So the leader of a participant asks the home about each old prepare, and the home logs an abort
-//     unless it has committed. The home keeps a commit until all participants have finished it ([Settled]). [Recovery] implements
-//     both steps.
+//  3. The coordinating ledger logs the commit ([Conclude]), or an [Abort] after a vote to abort. Participants are told only what
+//     the coordinating ledger has logged ([Finish]). These commands carry a [Sum] of the whole transaction, so an id that is used
+//     twice cannot commit a part of another transaction.
+//  4. The router may crash. So the leader of a participant asks the coordinating ledger about each old prepare, and the
+//     coordinating ledger logs an abort unless it has committed. The coordinating ledger keeps a commit until all participants
+//     have finished it ([Settled]). [Recovery] implements both steps.
 //
 // Reads across several ledgers are validated in two rounds ([Router.Validate]). An inquiry about an outcome goes to all ledgers,
-// because each attempt may have a different home ([Router.Inquire]). Each ledger counts the transactions that it has in common
-// with each other ledger, which reveals when ledgers were started from copies of different ages ([Tally]). From format 8 on, it
-// also hashes these transactions ([Ahead]).
+// because each attempt may have a different coordinating ledger ([Router.Inquire]). Each ledger counts the transactions that it
+// has in common with each other ledger, which reveals when ledgers were started from copies of different ages ([Tally]). From
+// format 8 on, it also hashes these transactions ([Ahead]).
 //
 // Ledger 0 also ends client numbers. Every 10 seconds, the other ledgers compare their clients with those of ledger 0.
 //
@@ -304,15 +304,16 @@
 //
 // A device that is offline keeps its changes, and identifies each by its [Sequence] and a number. Any device of the same
 // principal may push a change ([HandIn]), any number of times. The ledger applies the change once, under its own actor, and keeps
-// a [Receipt]. The receipt records how many changes of the sequence the ledger has counted, which of them it has refused, and
+// a [Receipt]. The receipt records how many changes of the sequence the ledger has processed, which of them it has refused, and
 // which dots have replaced their dots. So no variable state on a silo contains the name of a device.
 //
-// The ledger computes the effects of all changes in a [Group] before it applies any, and counts no change of a group that arrives
-// incomplete. It remembers the latest groups of each variable ([Ties]). A device's changes are totally ordered, and no change
-// overtakes a group in that order. This provides the causal order of SwiftCloud's transactions without a dependency vector.
+// The ledger computes the effects of all changes in a [Group] before it applies any, and processes no change of a group that
+// arrives incomplete. It remembers the latest groups of each variable ([Ties]). A device's changes are totally ordered, and no
+// change overtakes a group in that order. This provides the causal order of SwiftCloud's transactions without a dependency
+// vector.
 //
 // Once a day, a push scans all devices and expires those that have changed nothing for [DeviceTime]. Later pushes replace the
-// receipts of each expired device with a [Tombstone], which tells a returning device which of its changes were counted.
+// receipts of each expired device with a [Tombstone], which tells a returning device which of its changes were processed.
 //
 // The ledger itself enforces almost no quotas. Silos read the [Usage] at their replica, and keep pushes that exceed a quota out
 // of the log.
@@ -341,13 +342,13 @@
 // transaction. So checks of variables, and later operations, see no difference. An Import also reports which entries its sender
 // has. The log drops the entries that all regions have, and also its oldest entries when it exceeds its size limit.
 //
-// A region that lacks a dropped entry receives a state transfer instead, in pieces ([Piece]):
+// A region that lacks a dropped entry receives a state transfer instead, in chunks ([Piece]):
 //
 //  1. The sender records its vector, and reads each variable at some later time. So the states include the entries of that
 //     vector, and parts of later entries.
 //  2. The sender then sends the changes of all later entries, followed by its vector ([Ledger.ExportRest]). The join of all
-//     pieces is exactly the states at that vector.
-//  3. The receiver stores the pieces, and continues to serve. When it has all pieces, it joins one per [Tidy], and then adopts
+//     chunks is exactly the states at that vector.
+//  3. The receiver stores the chunks, and continues to serve. When it has all chunks, it joins one per [Tidy], and then adopts
 //     the vector. Global reads and writes wait only during this step ([Region.Serves]). The step needs no other region, so two
 //     regions never wait for each other.
 //
@@ -371,7 +372,7 @@
 //
 //   - The ledger, not the build, determines which variables are global ([SetRegion]). So all replicas decide a transaction, and
 //     refuse a remote entry, in the same way. A replica whose build cannot store a delta halts.
-//   - The pieces of a state transfer are not visible until all have arrived. Otherwise a sender that fails midway would leave
+//   - The chunks of a state transfer are not visible until all have arrived. Otherwise a sender that fails midway would leave
 //     partial transactions visible forever.
 //   - The history of an origin is identified by epochs, not by a hash chain. A short list of epochs can verify any entry number,
 //     even one that is no longer in the log.
@@ -381,8 +382,8 @@
 //     not change with a library. The implementation also bounds the size of the result.
 //   - A commit record that conflicts with a prepare gets the result Held, and is sent again. It does not wait in the log, so each
 //     entry has its result as soon as it is applied.
-//   - No record states which ledger is the home of a transaction. Such a record in ledger 0 would cost every transaction an entry
-//     on every silo.
+//   - No record states which ledger coordinates a transaction. Such a record in ledger 0 would cost every transaction an entry on
+//     every silo.
 //   - Ledgers compare counts of common transactions, not positions. A ledger that was rolled back reaches its old position again
 //     with other entries, but a difference in counts persists.
 //   - The ledger keeps the counts of a forgotten device forever, up to 256 KiB. A device cannot tell that it is a copy, so only

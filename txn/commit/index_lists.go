@@ -21,12 +21,12 @@ type Lister struct {
 	// Version identifies the behavior of Of. A ledger rebuilds the lists of a checkpoint if they were built under a different
 	// Version.
 	Version string
-	// Of returns the function that computes the marks of a state, or nil if no value of that state is in a list. The marks must
-	// depend only on the value, and must not alias it.
-	Of func(StateKey) (marks func(value []byte) []Mark)
+	// Of returns the function that computes the entries of a state, or nil if no value of that state is in a list. The entries
+	// must depend only on the value, and must not alias it.
+	Of func(StateKey) (entries func(value []byte) []Mark)
 }
 
-// Mark is a state's entry in a list. No two marks of one state have the same List and Order.
+// Mark is a state's entry in a list. No two entries of one state have the same List and Order.
 type Mark struct {
 	// List names a list among the states of one kind and number. There must be few lists, because their lengths are kept in
 	// memory.
@@ -35,7 +35,7 @@ type Mark struct {
 	Brief string // the summary of the state that a ListPage shows
 }
 
-// Compare sorts by list, order and brief.
+// Compare sorts by List, Order and Brief.
 func (m Mark) Compare(o Mark) int {
 	return cmp.Or(m.comparePosition(o), strings.Compare(m.Brief, o.Brief))
 }
@@ -47,9 +47,9 @@ func (m Mark) comparePosition(o Mark) int {
 // The first byte of a row's key. Each comment gives the rest of the key, and then the value. A family is a kind and a state
 // number. Kinds and list names are length-prefixed.
 const (
-	lengthRow  = "c" // family, list: its length in decimal
-	markRow    = "m" // family, list, order, the grain's key: the brief
-	versionRow = "v" // Lister.Version
+	lengthRow    = "c" // family, list: its length in decimal
+	listEntryRow = "m" // family, list, order, the grain's key: Mark.Brief
+	versionRow   = "v" // Lister.Version
 )
 
 func familyOf(kind string, state uint32) string {
@@ -63,12 +63,12 @@ func positionKey(order int64, key string) string {
 	return string(binary.BigEndian.AppendUint64(nil, uint64(order)^1<<63)) + key
 }
 
-// lists keeps the marks of all states in order, and the length of each list. On each write it computes the state's marks from the
-// old and the new value, and changes the rows that differ. A ledger without a Lister has the zero value.
+// lists keeps the entries of all states in order, and the length of each list. On each write it computes the state's entries from
+// the old and the new value, and changes the rows that differ. A ledger without a Lister has the zero value.
 type lists struct {
-	markFunc func(StateKey) (marks func(value []byte) []Mark) // Lister.Of
-	rows     Rows
-	lengths  map[string]map[string]int // by family and list; empty lists are omitted
+	entriesFunc func(StateKey) (entries func(value []byte) []Mark) // Lister.Of
+	rows        Rows
+	lengths     map[string]map[string]int // by family and list; empty lists are omitted
 }
 
 // open loads the lists of a store, which may be nil. If the store cannot be read, the ledger halts.
@@ -77,7 +77,7 @@ func (ls *lists) open(lister Lister, store Store) {
 		return
 	}
 
-	*ls = lists{markFunc: lister.Of, rows: store, lengths: map[string]map[string]int{}}
+	*ls = lists{entriesFunc: lister.Of, rows: store, lengths: map[string]map[string]int{}}
 	if store == nil {
 		ls.rows = newMemoryRows()
 		return
@@ -116,19 +116,19 @@ func (ls *lists) addAll(store Store) {
 	defer all.Release()
 
 	_ = all.Scan(func(k StateKey, v Value) bool {
-		if marks := ls.markFunc(k); marks != nil && len(v.Bytes) > 0 {
-			ls.replaceMarks(k, nil, marks(v.Bytes))
+		if entriesFor := ls.entriesFunc(k); entriesFor != nil && len(v.Bytes) > 0 {
+			ls.replaceEntries(k, nil, entriesFor(v.Bytes))
 		}
 		return true
 	})
 }
 
-// marksOf returns the function that computes the marks of a state, or nil if no value of that state is in a list.
-func (ls *lists) marksOf(k StateKey) func(value []byte) []Mark {
+// entriesFuncOf returns the function that computes the entries of a state, or nil if no value of that state is in a list.
+func (ls *lists) entriesFuncOf(k StateKey) func(value []byte) []Mark {
 	if ls.rows == nil || !OfApplication(k.State) {
 		return nil
 	}
-	return ls.markFunc(k)
+	return ls.entriesFunc(k)
 }
 
 // readLength loads one lengthRow. In its key, the kind is followed by the 4 bytes of the state number, and then by the list.
@@ -147,25 +147,27 @@ func (ls *lists) lengthsOf(family string) map[string]int {
 	return ls.lengths[family]
 }
 
-// replaceMarks replaces the marks of a state.
-func (ls *lists) replaceMarks(k StateKey, oldMarks, newMarks []Mark) {
+// replaceEntries replaces the entries of a state.
+func (ls *lists) replaceEntries(k StateKey, oldEntries, newEntries []Mark) {
 	family := familyOf(k.Grain.Kind(), k.State)
-	key := func(m Mark) string { return markRow + listKey(family, m.List) + positionKey(m.Order, k.Grain.Key()) }
-	slices.SortFunc(oldMarks, Mark.Compare)
-	slices.SortFunc(newMarks, Mark.Compare)
+	key := func(m Mark) string {
+		return listEntryRow + listKey(family, m.List) + positionKey(m.Order, k.Grain.Key())
+	}
+	slices.SortFunc(oldEntries, Mark.Compare)
+	slices.SortFunc(newEntries, Mark.Compare)
 
-	for _, m := range oldMarks {
-		if _, stays := slices.BinarySearchFunc(newMarks, m, Mark.comparePosition); !stays {
+	for _, m := range oldEntries {
+		if _, remains := slices.BinarySearchFunc(newEntries, m, Mark.comparePosition); !remains {
 			ls.rows.RemoveRow(key(m))
 			ls.addToLength(family, m.List, -1)
 		}
 	}
 
-	for _, m := range newMarks {
-		if i, existed := slices.BinarySearchFunc(oldMarks, m, Mark.comparePosition); !existed {
+	for _, m := range newEntries {
+		if i, existed := slices.BinarySearchFunc(oldEntries, m, Mark.comparePosition); !existed {
 			ls.rows.AddRow(key(m), m.Brief)
 			ls.addToLength(family, m.List, +1)
-		} else if oldMarks[i].Brief != m.Brief {
+		} else if oldEntries[i].Brief != m.Brief {
 			ls.rows.PutRow(key(m), m.Brief)
 		}
 	}

@@ -120,11 +120,11 @@ func (l *Ledger) List(q ListQuery) (page ListPage, _ error) {
 	// order in 8 bytes with its sign bit flipped, and the grain's key. A scan ends when it has filled a page, or when the merged
 	// page is already full and the scan passes its last state.
 	for _, list := range lists {
-		prefix := markRow + listKey(family, list)
+		prefix := listEntryRow + listKey(family, list)
 		var listPage ListPage
-		err := rows.Scan(prefix, positionKey(q.Order, q.Key), func(key, brief string) bool {
+		err := rows.Scan(prefix, positionKey(q.Order, q.Key), func(key, summary string) bool {
 			position := key[len(prefix):]
-			next := Listed{int64(binary.BigEndian.Uint64([]byte(position[:8])) ^ 1<<63), position[8:], brief}
+			next := Listed{int64(binary.BigEndian.Uint64([]byte(position[:8])) ^ 1<<63), position[8:], summary}
 			if len(listPage.States) == q.Size || len(page.States) == q.Size && next.compare(page.States[q.Size-1]) > 0 {
 				hasMore = true
 				return false

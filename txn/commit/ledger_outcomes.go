@@ -18,25 +18,25 @@ type outcomes struct {
 
 	nextClient uint64 // the lowest number that has not been assigned
 	clients    clients
-	kept       *table[ID, keptOutcome] // the stored outcomes, by transaction
-	bytes      int                     // the size of clients and kept, as client.cost counts it
+	byID       *table[ID, storedOutcome] // the stored outcomes, by transaction
+	bytes      int                       // the size of clients and byID, as client.cost counts it
 }
 
 func newOutcomes(c *Config, p *progress, f *faults) *outcomes {
-	return &outcomes{config: c, progress: p, faults: f, nextClient: 1, kept: newTable[ID, keptOutcome]()}
+	return &outcomes{config: c, progress: p, faults: f, nextClient: 1, byID: newTable[ID, storedOutcome]()}
 }
 
-// keptOutcome is the stored outcome of one transaction.
-type keptOutcome struct {
+// storedOutcome is the stored outcome of one transaction.
+type storedOutcome struct {
 	committed bool
 	part      bool // the id belongs to a call, and another transaction has committed as a part of that call
 	hasReply  bool
 	n         uint32 // the attempt that committed, or the last aborted attempt
-	reply     keptReply
+	reply     storedReply
 }
 
 // result builds the result of a command about a committed transaction.
-func (k keptOutcome) result(code Code, id ID) Result {
+func (k storedOutcome) result(code Code, id ID) Result {
 	return Result{Code: code, Attempt: Attempt{ID: id, N: k.n}, Reply: k.replyBytes(), HasReply: k.hasReply}
 }
 
@@ -58,7 +58,7 @@ func (o *outcomes) mayCommit(a, call Attempt) (refusal Result, ok bool) {
 		return Result{Code: Forgotten, Attempt: a}, false
 	}
 
-	if k, ok := o.kept.get(id); ok && !o.faults.commitTwice.On() {
+	if k, ok := o.byID.get(id); ok && !o.faults.commitTwice.On() {
 		if k.committed {
 			return k.result(AlreadyCommitted, id), false
 		}
@@ -78,20 +78,20 @@ func (o *outcomes) mayCommit(a, call Attempt) (refusal Result, ok bool) {
 // callHasEnded reports whether the parts of this execution of a call can no longer commit, because the call was reported as
 // aborted or was retried. It returns false if the call's outcome is forgotten, because work that the call has begun may continue.
 func (o *outcomes) callHasEnded(call Attempt) bool {
-	k, ok := o.kept.get(call.ID)
+	k, ok := o.byID.get(call.ID)
 	return !call.IsZero() && ok && k.n >= call.N
 }
 
 // refuse records that an attempt will never commit, and returns r with that attempt.
 func (o *outcomes) refuse(a Attempt, r Result) Result {
-	o.keep(a.ID, keptOutcome{n: a.N})
+	o.keep(a.ID, storedOutcome{n: a.N})
 	r.Attempt = a
 	return r
 }
 
 // commit records that a decision has committed.
 func (o *outcomes) commit(d *Decision) {
-	o.keep(d.Attempt.ID, keptOutcome{committed: true, n: d.Attempt.N, hasReply: d.HasReply, reply: keepReply(d.Reply)})
+	o.keep(d.Attempt.ID, storedOutcome{committed: true, n: d.Attempt.N, hasReply: d.HasReply, reply: newStoredReply(d.Reply)})
 	o.notePart(d.Call.ID)
 }
 
@@ -102,7 +102,7 @@ func (o *outcomes) notePart(call ID) {
 		return
 	}
 
-	k, _ := o.kept.get(call)
+	k, _ := o.byID.get(call)
 	k.part = true
 	o.keep(call, k)
 }
@@ -119,7 +119,7 @@ func (o *outcomes) inquire(q Inquire) Result {
 		return Result{Code: Forgotten, Attempt: Attempt{ID: q.ID}}
 	}
 
-	k, ok := o.kept.get(q.ID)
+	k, ok := o.byID.get(q.ID)
 	// A committed part counts only for an inquiry about all attempts. An inquiry about one attempt comes from a coordinator,
 	// which is asking about its own transaction.
 	if ok && (k.committed || k.part && q.N == 0) {
@@ -148,10 +148,10 @@ func (q Inquire) lastAborted(n uint32) uint32 {
 
 // abort records that no attempt up to a will commit. The client must be known, and the transaction must not have committed.
 func (o *outcomes) abort(a Attempt) Result {
-	k, _ := o.kept.get(a.ID)
+	k, _ := o.byID.get(a.ID)
 	a.N = max(a.N, k.n)
 	if !o.faults.answerUnlogged.On() {
-		o.keep(a.ID, keptOutcome{n: a.N})
+		o.keep(a.ID, storedOutcome{n: a.N})
 	}
 
 	return Result{Code: Aborted, Attempt: a}
@@ -167,7 +167,7 @@ func (o *outcomes) peek(q Peek) Result {
 	if !known && !o.isNew(q.ID.Client) || q.ID.Seq <= c.horizon {
 		return Result{Code: Forgotten, Attempt: Attempt{ID: q.ID}}
 	}
-	if k, _ := o.kept.get(q.ID); k.committed || k.part && q.Parts {
+	if k, _ := o.byID.get(q.ID); k.committed || k.part && q.Parts {
 		return k.result(Committed, q.ID)
 	}
 
@@ -175,9 +175,9 @@ func (o *outcomes) peek(q Peek) Result {
 }
 
 // keep records an outcome of a known client, and forgets the oldest outcomes that no longer fit. It never clears the flag part.
-func (o *outcomes) keep(id ID, k keptOutcome) {
+func (o *outcomes) keep(id ID, k storedOutcome) {
 	c, _ := o.clients.get(id.Client)
-	old, existed := o.kept.get(id)
+	old, existed := o.byID.get(id)
 	k.part = k.part || old.part
 
 	if !existed {
@@ -188,7 +188,7 @@ func (o *outcomes) keep(id ID, k keptOutcome) {
 		o.bytes += outcomeCost
 	}
 
-	o.kept.put(id, k)
+	o.byID.put(id, k)
 	o.bytes += k.reply.len() - old.reply.len()
 	c.bytes += k.reply.len() - old.reply.len()
 	c.touched = o.progress.pos
@@ -220,7 +220,7 @@ func (o *outcomes) dropReplies(id ID, size int, c *client) {
 	c.firstReplySeq = max(c.firstReplySeq, c.lowest)
 	for ; c.bytes > o.config.KeptBytes && c.firstReplySeq < c.highest; c.firstReplySeq++ {
 		id.Seq = c.firstReplySeq
-		if k, ok := o.kept.get(id); ok && k.reply.len() > 0 {
+		if k, ok := o.byID.get(id); ok && k.reply.len() > 0 {
 			o.dropReply(id, k, c)
 		}
 	}
@@ -228,8 +228,8 @@ func (o *outcomes) dropReplies(id ID, size int, c *client) {
 
 // dropAllReplies drops the replies of all clients. The outcomes are kept.
 func (o *outcomes) dropAllReplies() {
-	all := o.kept.capture()
-	defer o.kept.release()
+	all := o.byID.capture()
+	defer o.byID.release()
 
 	for id, k := range all.all {
 		if k.reply.len() > 0 {
@@ -240,12 +240,12 @@ func (o *outcomes) dropAllReplies() {
 	}
 }
 
-func (o *outcomes) dropReply(id ID, k keptOutcome, c *client) {
+func (o *outcomes) dropReply(id ID, k storedOutcome, c *client) {
 	c.bytes -= k.reply.len()
 	o.bytes -= k.reply.len()
-	k.reply = keptReply{}
+	k.reply = storedReply{}
 	k.hasReply = false
-	o.kept.put(id, k)
+	o.byID.put(id, k)
 }
 
 // forgetUpTo raises the horizon of client n, and drops the outcomes up to the new horizon. That takes at most Config.Window
@@ -258,11 +258,11 @@ func (o *outcomes) forgetUpTo(n uint64, c *client, horizon uint64) {
 	last := min(horizon, c.highest)
 	for ; c.records > 0 && c.lowest <= last; c.lowest++ {
 		id := ID{Client: n, Seq: c.lowest}
-		if k, ok := o.kept.get(id); ok {
+		if k, ok := o.byID.get(id); ok {
 			c.records--
 			c.bytes -= k.reply.len()
 			o.bytes -= outcomeCost + k.reply.len()
-			o.kept.remove(id)
+			o.byID.remove(id)
 		}
 	}
 

@@ -13,7 +13,7 @@ func Recall(l *Ledger, a Attempt) Code {
 
 	_, isDecided := l.decider.twoPhase.decided[a]
 	client, isLive := l.outcomes.clients.get(a.ID.Client)
-	outcome, _ := l.outcomes.kept.get(a.ID)
+	outcome, _ := l.outcomes.byID.get(a.ID)
 
 	switch {
 	case isDecided, outcome.committed && outcome.n == a.N:

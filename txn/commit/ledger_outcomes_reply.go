@@ -1,25 +1,25 @@
 package commit
 
-// keptReply is the stored reply of a committed transaction. A short reply is stored inline. The last reply of a killed client
+// storedReply is the stored reply of a committed transaction. A short reply is stored inline. The last reply of a killed client
 // remains for a long time, and as a separate object it would prevent a whole page of the heap from being released.
-type keptReply struct {
+type storedReply struct {
 	long  *[]byte // nil if the reply is short; never modified
 	short [15]byte
 	n     uint8 // the number of bytes used in short
 }
 
-// keepReply copies a reply.
-func keepReply(b []byte) (r keptReply) {
+// newStoredReply copies a reply.
+func newStoredReply(b []byte) (r storedReply) {
 	if len(b) > len(r.short) {
 		long := append([]byte(nil), b...)
-		return keptReply{long: &long}
+		return storedReply{long: &long}
 	}
 
 	r.n = uint8(copy(r.short[:], b))
 	return r
 }
 
-func (r keptReply) len() int {
+func (r storedReply) len() int {
 	if r.long != nil {
 		return len(*r.long)
 	}
@@ -27,7 +27,7 @@ func (r keptReply) len() int {
 }
 
 // bytes returns the reply, which must not be changed.
-func (r keptReply) bytes() []byte {
+func (r storedReply) bytes() []byte {
 	if r.long != nil {
 		return *r.long
 	}
@@ -35,7 +35,7 @@ func (r keptReply) bytes() []byte {
 }
 
 // replyBytes returns the reply of an outcome, or nil if it has none.
-func (k keptOutcome) replyBytes() []byte {
+func (k storedOutcome) replyBytes() []byte {
 	if !k.hasReply {
 		return nil
 	}

@@ -11,7 +11,7 @@ func TestRepliesOfAnyLengthAreKept(t *testing.T) {
 	const text = "a reply that is too long to be stored in place"
 	for n := range len(text) {
 		b := []byte(text[:n])
-		r := keepReply(b)
+		r := newStoredReply(b)
 		clear(b)
 		require.Equal(t, n, r.len())
 		require.Equal(t, []byte(text[:n]), r.bytes())

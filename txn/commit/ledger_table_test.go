@@ -10,12 +10,12 @@ import (
 // A map of Go grows where keys come and go.
 func TestTableDoesNotGrow(t *testing.T) { // not in parallel: it looks at the memory of the process
 	const live = 4000
-	some := newTable[ID, keptOutcome]()
+	some := newTable[ID, storedOutcome]()
 	seq := uint64(0)
 	memory := func(n int) int {
 		for range n {
 			seq++
-			some.put(ID{1, seq}, keptOutcome{n: uint32(seq)})
+			some.put(ID{1, seq}, storedOutcome{n: uint32(seq)})
 			some.remove(ID{1, seq - live})
 
 			if seq%100_000 == 0 { // what changes while it is captured is merged afterwards

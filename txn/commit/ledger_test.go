@@ -269,7 +269,7 @@ func TestLedgerKeepsNoMoreThanItsBounds(t *testing.T) {
 	}
 
 	require.Equal(t, 2, r.outcomes.clients.len())
-	require.Empty(t, r.outcomes.kept.base)
+	require.Empty(t, r.outcomes.byID.base)
 }
 
 func TestOperationsAreAllOrNothing(t *testing.T) {

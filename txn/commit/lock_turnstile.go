@@ -78,7 +78,7 @@ type Signal struct {
 // # What calls wait for
 //
 // A plain call waits for the turn. A transaction's call is admitted only when the turn is free, and the lock is free or held by
-// its own attempt. So a call that needs the lock never keeps the turn from the lock's holder. Only an opener, a call that has
+// its own attempt. So a call that needs the lock never keeps the turn from the lock's holder. Only an initiator, a call that has
 // begun a transaction in its own turn, waits for the lock while it has the turn. No other waiting call holds anything here. A
 // transaction that takes no lock waits only for the turn: see [Need].
 //
@@ -92,10 +92,10 @@ type Signal struct {
 // # Why there is no deadlock
 //
 // A transaction that waits for the lock or the turn of a younger transaction wounds that transaction. The coordinator aborts the
-// wounded attempt, which gives up both, and also its opener's turn ([Turnstile.Yield]). So only younger transactions keep waiting
-// for older ones, and that order has no cycle. A submitted attempt waits only for the log. Plain calls are never wounded: if they
-// wait for each other in a cycle, their deadlines end them. The same applies to a transaction that was opened in a call from
-// another grain's plain turn, and needs that grain again.
+// wounded attempt, which gives up both, and also its initiator's turn ([Turnstile.Yield]). So only younger transactions keep
+// waiting for older ones, and that order has no cycle. A submitted attempt waits only for the log. Plain calls are never wounded:
+// if they wait for each other in a cycle, their deadlines end them. The same applies to a transaction that was opened in a call
+// from another grain's plain turn, and needs that grain again.
 //
 // # Why there is no starvation
 //
@@ -124,12 +124,12 @@ type Turnstile struct {
 
 // turn describes the running call, and the reentrant calls of its own call chain.
 type turn struct {
-	call    CallID   // the first call; 0 once it has left
-	nested  []CallID // the reentrant calls inside the first call
-	opener  CallID   // the call that opened holder's transaction here; 0 if the transaction came with the call
-	holder  Holder   // the transaction that the turn belongs to; zero if the turn is plain, or once it is submitted
-	wounded bool     // holder was wounded
-	shared  bool     // call is a reader, and has the turn exclusively only because the turnstile is cold
+	call      CallID   // the first call; 0 once it has left
+	nested    []CallID // the reentrant calls inside the first call
+	initiator CallID   // the call that opened holder's transaction here; 0 if the transaction came with the call
+	holder    Holder   // the transaction that the turn belongs to; zero if the turn is plain, or once it is submitted
+	wounded   bool     // holder was wounded
+	shared    bool     // call is a reader, and has the turn exclusively only because the turnstile is cold
 }
 
 func (t *turn) free() bool { return t.call == 0 && len(t.nested) == 0 }
@@ -161,8 +161,8 @@ func (t *turn) remove(c CallID) {
 		}
 	}
 
-	if t.opener == c || t.free() {
-		t.opener = 0
+	if t.initiator == c || t.free() {
+		t.initiator = 0
 		t.holder = Holder{}
 		t.wounded = false
 	}
@@ -329,15 +329,15 @@ func (t *Turnstile) lockAllows(holder Holder) bool {
 func (t *Turnstile) OpenBlock(call CallID, holder Holder) []Signal {
 	t.signals = t.signals[:0]
 	if t.turn.has(call) && t.turn.holder.IsPlain() {
-		t.turn.opener, t.turn.holder, t.turn.wounded = call, holder, false
+		t.turn.initiator, t.turn.holder, t.turn.wounded = call, holder, false
 	}
 	return t.woundForWaiters()
 }
 
 // CloseBlock records that the transaction which call had opened is submitted or over. The turn is plain again.
 func (t *Turnstile) CloseBlock(call CallID) {
-	if t.turn.opener == call {
-		t.turn.opener, t.turn.holder, t.turn.wounded = 0, Holder{}, false
+	if t.turn.initiator == call {
+		t.turn.initiator, t.turn.holder, t.turn.wounded = 0, Holder{}, false
 	}
 }
 
@@ -355,7 +355,7 @@ func (t *Turnstile) Yield(call CallID, next Holder) (granted bool, signals []Sig
 
 	t.supersede(next)
 	yielded := t.turn
-	yielded.opener, yielded.holder, yielded.wounded = 0, Holder{}, false
+	yielded.initiator, yielded.holder, yielded.wounded = 0, Holder{}, false
 	t.turn = turn{}
 
 	return t.requeue(waiter{call: call, holder: next, yielded: &yielded})
@@ -474,7 +474,7 @@ func (t *Turnstile) release(a Attempt) {
 	}
 
 	if t.turn.holder.Attempt == a {
-		t.turn.opener, t.turn.holder, t.turn.wounded = 0, Holder{}, false
+		t.turn.initiator, t.turn.holder, t.turn.wounded = 0, Holder{}, false
 	}
 
 	t.refuse(func(holder Holder) bool { return holder.Attempt.ID == a.ID && holder.Attempt.N <= a.N })

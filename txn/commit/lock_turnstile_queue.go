@@ -207,16 +207,16 @@ func (t *Turnstile) refuse(match func(Holder) bool) {
 
 	clear(t.queue[len(rest):])
 	t.queue = rest
-	lockRest := t.lockQueue[:0]
+	remainingLockWaiters := t.lockQueue[:0]
 	for _, w := range t.lockQueue {
 		if match(w.holder) {
 			t.emit(Signal{Kind: Refuse, Call: w.call})
 		} else {
-			lockRest = append(lockRest, w)
+			remainingLockWaiters = append(remainingLockWaiters, w)
 		}
 	}
 
-	t.lockQueue = lockRest
+	t.lockQueue = remainingLockWaiters
 }
 
 // dropQueued removes a call that waits for the turn. A yielded turn may have several calls, and stays queued until the last of

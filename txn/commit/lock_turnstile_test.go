@@ -198,20 +198,20 @@ func TestTheOpenerWaitsForTheLockInsideItsTurn(t *testing.T) {
 
 	c := turnstileCheck{T: t}
 	holder := txHolder(5, 1)
-	opener := txHolder(7, 1)
+	initiator := txHolder(7, 1)
 	old := txHolder(1, 1)
 	c.arrive(true, 1, holder)
 	c.lockFor(true, 1, holder)
 	c.signals(c.Leave(1))
 	c.arrive(true, 2, Holder{})
-	c.signals(c.OpenBlock(2, opener))
-	c.lockFor(false, 2, opener)
-	c.arrive(false, 3, old, wound(holder), wound(opener))
+	c.signals(c.OpenBlock(2, initiator))
+	c.lockFor(false, 2, initiator)
+	c.arrive(false, 3, old, wound(holder), wound(initiator))
 	c.signals(c.Release(holder.Attempt), grant(2)) // it is wounded, and may still hold the lock till it is told
 	c.signals(c.Leave(2))                          // its call ends; the lock stays
-	require.Equal(t, []Attempt{opener.Attempt}, c.Wounded())
+	require.Equal(t, []Attempt{initiator.Attempt}, c.Wounded())
 
-	c.signals(c.Release(opener.Attempt), grant(3))
+	c.signals(c.Release(initiator.Attempt), grant(3))
 }
 
 func TestASubmittedBlockIsNotWounded(t *testing.T) {

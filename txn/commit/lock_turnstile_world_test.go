@@ -32,13 +32,13 @@ type place struct {
 
 // frame is one call of a worker at a grain.
 type frame struct {
-	at      int
-	call    CallID
-	running bool
-	shared  bool
-	touch   bool // wants the lock
-	locked  bool
-	opener  bool // a plain call that opens the transaction
+	at        int
+	call      CallID
+	running   bool
+	shared    bool
+	touch     bool // wants the lock
+	locked    bool
+	initiator bool // a plain call that opens the transaction
 }
 
 // worker runs a chain of calls, each made from inside the one before or after it had returned.
@@ -63,7 +63,7 @@ type worker struct {
 type visit struct {
 	at    int
 	touch bool
-	depth int // how many frames above the opener stay open below it
+	depth int // how many frames above the initiator stay open below it
 }
 
 func newWorld(choose func(int) int, broken func(*Turnstile)) *world {
@@ -185,9 +185,9 @@ func (w *world) advance(k *worker) {
 	}
 }
 
-func (w *world) call(k *worker, at int, touch, opener bool) {
+func (w *world) call(k *worker, at int, touch, initiator bool) {
 	w.calls++
-	f := frame{at: at, call: w.calls, touch: touch, opener: opener, shared: k.reads && (opener || k.plain)}
+	f := frame{at: at, call: w.calls, touch: touch, initiator: initiator, shared: k.reads && (initiator || k.plain)}
 	var within CallID
 	for _, o := range k.stack {
 		if o.at == at {
@@ -196,7 +196,7 @@ func (w *world) call(k *worker, at int, touch, opener bool) {
 	}
 
 	by := k.by
-	if opener {
+	if initiator {
 		by = Holder{}
 	}
 
@@ -295,9 +295,9 @@ func (w *world) entered(k *worker, call CallID) {
 		w.failf("%s runs in grain %d beside another", k.name, f.at)
 	}
 
-	if f.opener && f.shared {
+	if f.initiator && f.shared {
 		w.own(k, f)
-	} else if f.opener {
+	} else if f.initiator {
 		w.signals(f.at, g.OpenBlock(call, k.by))
 	}
 }
@@ -365,7 +365,7 @@ func (w *world) release(k *worker, at int) {
 	}
 }
 
-// abort undoes a wounded attempt in random order, yields the opener's turn and starts again.
+// abort undoes a wounded attempt in random order, yields the initiator's turn and starts again.
 func (w *world) abort(k *worker) {
 	base := 0
 	if k.home >= 0 && k.frame(k.stack[0].call).running {

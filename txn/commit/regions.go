@@ -194,9 +194,9 @@ func (r *regions) checkSettings(c SetRegion) string {
 		return ""
 	}
 
-	// A kind for which the ledger has an own state has been changed as a local variable, and no other region would receive those
-	// changes.
-	if used := r.variables.withOwnState(func(kind string) bool { return slices.Contains(added, kind) }); len(used) > 0 {
+	// A kind for which the ledger has a writer state has been changed as a local variable, and no other region would receive
+	// those changes.
+	if used := r.variables.withWriterState(func(kind string) bool { return slices.Contains(added, kind) }); len(used) > 0 {
 		return fmt.Sprintf("variable %q has data of this cluster alone, and cannot become global. Declare a new variable", used[0].Kind())
 	}
 
@@ -207,8 +207,8 @@ func tooManyOriginsError() *LinkError {
 	return LinkInvalid.Errorf("the regions have been founded or restored %d times, which is the limit. Export the data into new regions", MaxOrigins)
 }
 
-// bootstrap begins a new origin, which is a new actor. It drops the own states of the global variables, which belonged to the old
-// actor. In exported names and stored texts, to found a region is to bootstrap it.
+// bootstrap begins a new origin, which is a new actor. It drops the writer states of the global variables, which belonged to the
+// old actor. In exported names and stored texts, to found a region is to bootstrap it.
 func (r *regions) bootstrap(c SetRegion) {
 	if r.ID.Founder == "" {
 		r.ID.Founder, r.LogLimit = c.Cluster, DefaultLogLimit
@@ -217,7 +217,7 @@ func (r *regions) bootstrap(c SetRegion) {
 	r.ID.Cluster, r.ID.Since, r.Founded = c.Cluster, max(c.Now, r.ID.Since+1), true
 	r.Origins = append(r.Origins, Origin{ID: r.ID.Origin()})
 
-	for _, variable := range r.variables.withOwnState(r.IsGlobal) {
+	for _, variable := range r.variables.withWriterState(r.IsGlobal) {
 		r.variables.forgetOwn(variable)
 	}
 

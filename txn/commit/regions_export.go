@@ -42,9 +42,9 @@ func (l *Ledger) Export(dest RegionID, seen Vector, maxBytes int) (_ Import, nex
 	return c, withEntries(seen, entries), cmp.Or(l.haltErr(), err)
 }
 
-// ExportRest is [Ledger.Export] for the end of a state transfer whose states include the entries of seen. It returns a piece with
-// the changes of later entries. The piece is marked Last if those entries reach the end of the log, and this ledger is not itself
-// joining a state transfer. The caller numbers the piece.
+// ExportRest is [Ledger.Export] for the end of a state transfer whose states include the entries of seen. It returns a chunk with
+// the changes of later entries. The chunk is marked Last if those entries reach the end of the log, and this ledger is not itself
+// joining a state transfer. The caller numbers the chunk.
 func (l *Ledger) ExportRest(dest RegionID, seen Vector, maxBytes int) (_ Import, next Vector, _ error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -73,7 +73,7 @@ func (l *Ledger) ExportRest(dest RegionID, seen Vector, maxBytes int) (_ Import,
 	return c, withEntries(seen, entries), cmp.Or(l.haltErr(), err)
 }
 
-// ExportNothing returns an Import without entries, to which the caller adds a piece.
+// ExportNothing returns an Import without entries, to which the caller adds a chunk.
 func (l *Ledger) ExportNothing(dest RegionID) (Import, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -189,7 +189,7 @@ func (r *Region) Untidy() bool {
 }
 
 // Pressed reports whether some of the work of [Region.Untidy] is urgent: the log exceeds its limit, a transfer is waiting to be
-// joined, or pieces of a discarded transfer or deleted data are still stored. Trimming entries that all other regions have is not
+// joined, or chunks of a discarded transfer or deleted data are still stored. Trimming entries that all other regions have is not
 // urgent, because they only use space.
 func (r *Region) Pressed() bool {
 	return r.LogBytes > r.LogLimit || r.Stage.Whole || r.Stage.removed < r.Stage.stale || r.Scrubbing()

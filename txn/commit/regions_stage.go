@@ -3,21 +3,21 @@ package commit
 import "slices"
 
 // This file is the receiving side of a state transfer. A region that lacks entries which the sender's log has dropped receives
-// the states of all global variables instead, in pieces. The stage is where the receiver stores the pieces until all have
-// arrived. In this file, a stream is the sender's response to one request for pieces.
+// the states of all global variables instead, in chunks. The staging area is where the receiver stores the chunks until all have
+// arrived. In this file, a stream is the sender's response to one request for chunks.
 //
-//  1. Piece 0 begins a stream (beginStream). The sender goes through the variables in tag order, and Transfer.Done is the tag up
+//  1. Chunk 0 begins a stream (beginStream). The sender goes through the variables in tag order, and Transfer.Done is the tag up
 //     to which all have been sent. An interrupted transfer resumes from that tag in a new stream.
-//  2. stage stores each further piece, in order, without making it visible. So a transfer whose sender fails has no visible
+//  2. stage stores each further chunk, in order, without making it visible. So a transfer whose sender fails has no visible
 //     effect.
-//  3. The last piece lists the origins, with the entries that the pieces add up to. The stage is then Whole.
-//  4. Each Tidy joins one piece, without involving the sender (tidyStage). After the last piece, the ledger adopts those origins.
+//  3. The last chunk lists the origins, with the entries that the chunks add up to. Staged.Whole is then set.
+//  4. Each Tidy joins one chunk, without involving the sender (tidyStage). After the last chunk, the ledger adopts those origins.
 //
-// One command removes only a bounded number of rows. So discard only marks the pieces as stale, and later Tidy commands remove
+// One command removes only a bounded number of rows. So discard only marks the chunks as stale, and later Tidy commands remove
 // them.
 
-// stageOrigin is a pseudo-origin under which the pieces are stored as rows of the region's log, so that a deletion also scrubs
-// its variable from the pieces.
+// stageOrigin is a pseudo-origin under which the chunks are stored as rows of the region's log, so that a deletion also scrubs
+// its variable from the chunks.
 const stageOrigin = 0
 
 // Staged is the state transfer that a ledger is receiving. A ledger has at most one at a time.
@@ -39,15 +39,15 @@ type Staged struct {
 	unfinished uint64 `pb:"10"`
 }
 
-// Pieces returns how many pieces are stored and not yet joined.
+// Pieces returns how many chunks are stored and not yet joined.
 func (s *Staged) Pieces() uint64 { return s.last - max(s.removed, s.stale) }
 
-// Received returns how many pieces the current stream has delivered.
+// Received returns how many chunks the current stream has delivered.
 func (s *Staged) Received() uint64 { return s.next }
 
 func (s *Staged) discard() { *s = Staged{removed: s.removed, stale: s.last, last: s.last} }
 
-// stage stores a piece, if it is the next one.
+// stage stores a chunk, if it is the next one.
 func (r *regions) stage(sender string, after Vector, p *Piece) *LinkError {
 	s := &r.Stage
 	switch {
@@ -57,7 +57,7 @@ func (r *regions) stage(sender string, after Vector, p *Piece) *LinkError {
 		return r.beginStream(sender, p)
 	case sender != s.Sender || p.Stream != s.stream || p.Number != s.next:
 		return lostMessageError()
-	case !r.Has().Covers(after): // the sender's log has dropped entries that neither the pieces nor this ledger have
+	case !r.Has().Covers(after): // the sender's log has dropped entries that neither the chunks nor this ledger have
 		s.discard()
 		return LinkTrimmed.Errorf("the log of region %q has overflowed while it sent its states, so they are sent again. If that repeats, "+
 			"raise the bound of its log", sender)
@@ -92,7 +92,7 @@ func (r *regions) stage(sender string, after Vector, p *Piece) *LinkError {
 	return nil
 }
 
-// beginStream handles the first piece of a stream. It either starts a new transfer, or resumes the current transfer exactly where
+// beginStream handles the first chunk of a stream. It either starts a new transfer, or resumes the current transfer exactly where
 // it stopped.
 func (r *regions) beginStream(sender string, p *Piece) *LinkError {
 	s := &r.Stage
@@ -105,7 +105,7 @@ func (r *regions) beginStream(sender string, p *Piece) *LinkError {
 		return lostMessageError()
 	}
 
-	// Remove the pieces that came after Transfer.Done last advanced, because the new stream sends their changes again.
+	// Remove the chunks that came after Transfer.Done last advanced, because the new stream sends their changes again.
 	for budget := trimBatchSize; s.unfinished > 0; s.last, s.unfinished = s.last-1, s.unfinished-1 {
 		if budget <= 0 { // too many for one command: refuse this stream, and the next one removes more
 			s.next = 0
@@ -151,7 +151,7 @@ func (r *regions) checkOrigins(all []Origin) *LinkError {
 	return nil
 }
 
-// tidyStage removes or joins one piece. After the last piece, it adopts the sender's vector.
+// tidyStage removes or joins one chunk. After the last chunk, it adopts the sender's vector.
 func (r *regions) tidyStage() *LinkError {
 	switch s := &r.Stage; {
 	case s.removed < s.stale:
@@ -171,7 +171,7 @@ func (r *regions) tidyStage() *LinkError {
 		s.removed++
 		r.removeEntry(stageOrigin, s.removed)
 		r.join(changes)
-	case s.Whole && r.trimSuperseded(): // all pieces are joined; the entries that they stand for are not in this region's log
+	case s.Whole && r.trimSuperseded(): // all chunks are joined; the entries that they stand for are not in this region's log
 		for _, remote := range s.origins {
 			if local := r.origin(remote.ID); local.Number < remote.Number {
 				*local = remote

@@ -345,22 +345,22 @@ func TestABuildThatCannotJoinADeltaHalts(t *testing.T) {
 
 func TestAResumedTransferDropsWhatComesAgain(t *testing.T) {
 	eu, us := twoRegions(t)
-	piece := func(stream, number uint64, done Tag, changes int) *LinkError {
+	chunk := func(stream, number uint64, done Tag, changes int) *LinkError {
 		p := &Piece{Stream: stream, Number: number, Transfer: Transfer{Done: done}}
 		p.Changes = slices.Repeat([]GlobalChange{{Variable: wordsID, Delta: []byte("delta")}}, changes)
 		return LinkErrorOf(us.one(Import{From: eu.Region().ID, Piece: p}))
 	}
-	require.Nil(t, piece(1, 0, Tag{}, 0))
-	require.Nil(t, piece(1, 1, Tag{}, 1))
+	require.Nil(t, chunk(1, 0, Tag{}, 0))
+	require.Nil(t, chunk(1, 1, Tag{}, 1))
 
 	for number := range uint64(4) {
-		require.Nil(t, piece(1, 2+number, Tag{1}, trimBatchSize/2))
+		require.Nil(t, chunk(1, 2+number, Tag{1}, trimBatchSize/2))
 	}
 
-	require.Equal(t, lostMessageError(), piece(2, 0, Tag{1}, 0), "it is too much for one command")
-	require.Equal(t, lostMessageError(), piece(1, 6, Tag{2}, 1), "the pieces before it are gone")
-	require.Equal(t, lostMessageError(), piece(2, 1, Tag{2}, 1))
-	require.Nil(t, piece(3, 0, Tag{1}, 0))
+	require.Equal(t, lostMessageError(), chunk(2, 0, Tag{1}, 0), "it is too much for one command")
+	require.Equal(t, lostMessageError(), chunk(1, 6, Tag{2}, 1), "the pieces before it are gone")
+	require.Equal(t, lostMessageError(), chunk(2, 1, Tag{2}, 1))
+	require.Nil(t, chunk(3, 0, Tag{1}, 0))
 	require.EqualValues(t, 2, us.regions.Stage.Pieces())
 	require.Equal(t, 1+trimBatchSize/2, us.loggedDeltas())
 }

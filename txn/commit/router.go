@@ -17,9 +17,9 @@ import (
 
 // This file commits and validates transactions in a cluster with several ledgers. A silo's coordinator (txn/host) calls
 // Router.Decide. A decision that concerns one ledger is sent there unchanged. Any other decision is split into one part per
-// ledger (a share), and commits in two phases: the participants prepare (vote), and the coordinating ledger, called the home,
-// logs the commit (conclude) or an abort. The caller then sends Finish to the participants. If the router crashes,
-// twophase_recovery.go completes its work.
+// ledger (a share), and commits in two phases: the participants prepare (vote), and the coordinating ledger logs the commit
+// (conclude) or an abort. The caller then sends Finish to the participants. If the router crashes, twophase_recovery.go completes
+// its work.
 
 // Request asks the leader of one ledger either to append Commands as one entry, or to validate Reads and Checks.
 type Request struct {
@@ -70,12 +70,12 @@ type Router struct {
 
 // routeFaults turns off safety checks, for the tests that prove that the checkers detect the resulting bugs.
 type routeFaults struct {
-	validateOnce mutations.Switch // reads in several ledgers are validated in one round
-	cutOnce      mutations.Switch // a cut of several ledgers is taken in one round
-	askHomeOnly  mutations.Switch // an inquiry records its abort only in ledger 0
-	presumeAbort mutations.Switch // an overdue prepare is aborted without asking its home
-	noRecovery   mutations.Switch
-	noSums       mutations.Switch // a prepare is matched to its transaction by the attempt alone
+	validateOnce      mutations.Switch // reads in several ledgers are validated in one round
+	cutOnce           mutations.Switch // a cut of several ledgers is taken in one round
+	askLedgerZeroOnly mutations.Switch // an inquiry records its abort only in ledger 0
+	presumeAbort      mutations.Switch // an overdue prepare is aborted without asking its coordinating ledger
+	noRecovery        mutations.Switch
+	noSums            mutations.Switch // a prepare is matched to its transaction by the attempt alone
 }
 
 // LedgerOf returns the ledger of a state that transactions read and write. System records are in ledger 0, except for slot
@@ -98,22 +98,22 @@ func (d Decision) IsSave() bool {
 }
 
 // Spans reports whether a decision concerns more than one ledger.
-func (r Router) Spans(d Decision) bool { return r.twoPhase(d, r.home(d)) }
+func (r Router) Spans(d Decision) bool { return r.twoPhase(d, r.coordinatingLedger(d)) }
 
-// twoPhase reports whether a decision requires two-phase commit, because it concerns a ledger other than home.
-func (r Router) twoPhase(d Decision, home int) bool {
+// twoPhase reports whether a decision requires two-phase commit, because it concerns a ledger other than the coordinating one.
+func (r Router) twoPhase(d Decision, coordinating int) bool {
 	// Without Whole, ledger 0 stores the claims and all states that grains save, regardless of what LedgerOf returns for those
 	// states.
 	if !r.Whole && d.IsSave() {
 		return false
 	}
-	return slices.ContainsFunc(d.Reads, func(x Read) bool { return r.LedgerOf(x.Key) != home }) ||
-		slices.ContainsFunc(d.Writes, func(x Write) bool { return r.LedgerOf(x.Key) != home })
+	return slices.ContainsFunc(d.Reads, func(x Read) bool { return r.LedgerOf(x.Key) != coordinating }) ||
+		slices.ContainsFunc(d.Writes, func(x Write) bool { return r.LedgerOf(x.Key) != coordinating })
 }
 
-// home returns the coordinating ledger, which decides the transaction. That is ledger 0 if it takes part at all, because an
+// coordinatingLedger returns the ledger that decides the transaction. That is ledger 0 if it takes part at all, because an
 // operation on a variable may be refused when it is applied, and because silos read ledger 0 without regard to prepares.
-func (r Router) home(d Decision) int {
+func (r Router) coordinatingLedger(d Decision) int {
 	switch {
 	case len(d.Ops)+len(d.Checks) > 0 || slices.ContainsFunc(d.Reads, func(x Read) bool { return r.LedgerOf(x.Key) == 0 }):
 		return 0
@@ -127,17 +127,17 @@ func (r Router) home(d Decision) int {
 	return 1 + int((d.Attempt.ID.Client+d.Attempt.ID.Seq)%uint64(r.Ledgers))
 }
 
-// split returns the command for the home, and the prepare requests for the other ledgers.
-func (r Router) split(d Decision, home int, sum Sum, extra []Command) (Command, []Request) {
-	if !r.twoPhase(d, home) {
+// split returns the command for the coordinating ledger, and the prepare requests for the other ledgers.
+func (r Router) split(d Decision, coordinating int, sum Sum, extra []Command) (Command, []Request) {
+	if !r.twoPhase(d, coordinating) {
 		return d, nil
 	}
 
-	homeShare := d
-	homeShare.Reads = nil
-	homeShare.Writes = nil
+	coordinatingShare := d
+	coordinatingShare.Reads = nil
+	coordinatingShare.Writes = nil
 
-	shares := map[int]*Decision{home: &homeShare}
+	shares := map[int]*Decision{coordinating: &coordinatingShare}
 	share := func(k StateKey) *Decision {
 		n := r.LedgerOf(k)
 		if shares[n] == nil {
@@ -156,11 +156,11 @@ func (r Router) split(d Decision, home int, sum Sum, extra []Command) (Command, 
 		s.Writes = append(s.Writes, x)
 	}
 
-	delete(shares, home)
-	c := Conclude{Share: homeShare, Sum: sum, Participants: slices.Sorted(maps.Keys(shares)), Counted: r.Counts, Hashed: r.Hashes}
+	delete(shares, coordinating)
+	c := Conclude{Share: coordinatingShare, Sum: sum, Participants: slices.Sorted(maps.Keys(shares)), Counted: r.Counts, Hashed: r.Hashes}
 	prepares := make([]Request, len(c.Participants))
 	for i, n := range c.Participants {
-		prepares[i] = request(n, append([]Command{Prepare{Share: *shares[n], Home: home, Sum: sum}}, extra...)...)
+		prepares[i] = request(n, append([]Command{Prepare{Share: *shares[n], Home: coordinating, Sum: sum}}, extra...)...)
 	}
 
 	return c, prepares
@@ -179,8 +179,8 @@ func (r Router) Decide(logs Logs, d Decision, extra ...Command) (_ Result, finis
 		return Result{Code: Forgotten, Attempt: d.Attempt}, nil, nil
 	}
 
-	x := decideCall{logs: logs, attempt: d.Attempt, home: r.home(d)}
-	if r.twoPhase(d, x.home) && !r.faults.noSums.On() {
+	x := decideCall{logs: logs, attempt: d.Attempt, coordinating: r.coordinatingLedger(d)}
+	if r.twoPhase(d, x.coordinating) && !r.faults.noSums.On() {
 		x.sum = sha256.Sum256(d.body(nil))
 	}
 
@@ -194,7 +194,7 @@ func (r Router) Decide(logs Logs, d Decision, extra ...Command) (_ Result, finis
 		}
 	}
 
-	decision, prepares := r.split(d, x.home, x.sum, extra)
+	decision, prepares := r.split(d, x.coordinating, x.sum, extra)
 	var result Result
 	if abortVote, err := x.vote(prepares); abortVote != nil || err != nil {
 		result, err = x.abort(abortVote, err)
@@ -205,8 +205,9 @@ func (r Router) Decide(logs Logs, d Decision, extra ...Command) (_ Result, finis
 	return r.completeDecision(&x, prepares, result, err)
 }
 
-// completeDecision is the last step of Decide. If the home has given a final answer, it creates a Finish for each participant. If
-// an inquiry has aborted the transaction at its home, it asks all ledgers whether another attempt has committed.
+// completeDecision is the last step of Decide. If the coordinating ledger has given a final answer, it creates a Finish for each
+// participant. If an inquiry has aborted the transaction at its coordinating ledger, it asks all ledgers whether another attempt
+// has committed.
 func (r Router) completeDecision(x *decideCall, prepares []Request, result Result, err error) (_ Result, finish []Request, _ error) {
 	if x.decided {
 		outcome := Finish{Attempt: x.attempt, Sum: x.sum, Commit: result.Decided, Counted: result.Counted, Hashed: result.Hashed}
@@ -277,12 +278,12 @@ func askUntilAnswered(logs Logs, requests ...Request) []Reply {
 
 // decideCall is the state of one call of Decide.
 type decideCall struct {
-	logs       Logs
-	attempt    Attempt
-	home       int
-	sum        Sum
-	answerLost bool // the home may have applied a decision whose answer was lost
-	decided    bool // the home has given a final answer
+	logs         Logs
+	attempt      Attempt
+	coordinating int
+	sum          Sum
+	answerLost   bool // the coordinating ledger may have applied a decision whose answer was lost
+	decided      bool // the coordinating ledger has given a final answer
 }
 
 // vote asks all participants to prepare, and retries the prepares that are unanswered or have the result [Held]. It returns nil,
@@ -324,10 +325,10 @@ func (x *decideCall) vote(prepares []Request) (abortVote *Result, err error) {
 	return nil, nil
 }
 
-// conclude sends the decision to the home until it is answered. A duplicate gets the same result as the original.
+// conclude sends the decision to the coordinating ledger until it is answered. A duplicate gets the same result as the original.
 func (x *decideCall) conclude(cmds []Command) (Result, error) {
 	for round := 1; ; round++ {
-		reply := x.logs.Ask(request(x.home, cmds...))[0]
+		reply := x.logs.Ask(request(x.coordinating, cmds...))[0]
 		x.answerLost = x.answerLost || errors.Is(reply.Err, wire.ErrUnknown)
 
 		switch {
@@ -345,10 +346,10 @@ func (x *decideCall) conclude(cmds []Command) (Result, error) {
 	}
 }
 
-// abort asks the home to log an abort, because of abortVote or the error cause. Participants are told only of an abort that the
-// home has logged. The home may answer that the transaction has committed after all.
+// abort asks the coordinating ledger to log an abort, because of abortVote or the error cause. Participants are told only of an
+// abort that the coordinating ledger has logged. The coordinating ledger may answer that the transaction has committed after all.
 func (x *decideCall) abort(abortVote *Result, cause error) (Result, error) {
-	reply := askUntilAnswered(x.logs, request(x.home, Abort{Attempt: x.attempt, Sum: x.sum}))[0]
+	reply := askUntilAnswered(x.logs, request(x.coordinating, Abort{Attempt: x.attempt, Sum: x.sum}))[0]
 	if reply.Err != nil {
 		return Result{}, x.failure(cmp.Or(cause, reply.Err))
 	}
@@ -376,7 +377,7 @@ func (x *decideCall) abort(abortVote *Result, cause error) (Result, error) {
 	return r, nil
 }
 
-// failure returns the error for a transaction whose home has not answered.
+// failure returns the error for a transaction whose coordinating ledger has not answered.
 func (x *decideCall) failure(cause error) error {
 	switch {
 	case x.answerLost:

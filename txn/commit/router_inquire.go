@@ -94,7 +94,7 @@ func (r Router) toAll(c Command) []Request {
 // abortAll makes every ledger record an abort.
 func (r Router) abortAll(logs Logs, c Abort) (Result, error) {
 	requests := r.toAll(c)
-	if r.faults.askHomeOnly.On() {
+	if r.faults.askLedgerZeroOnly.On() {
 		requests = requests[:1]
 	}
 

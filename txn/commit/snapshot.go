@@ -142,7 +142,7 @@ const (
 
 	recHead        = 1
 	recClient      = 2
-	recKept        = 3 // the outcome of a transaction
+	recOutcome     = 3 // the outcome of a transaction
 	recState       = 4
 	recOwn         = 5 // the private state that the ledger needs to create its next delta of a variable
 	recLogged      = 6 // the position up to which a silo has stored the deltas
@@ -187,7 +187,7 @@ type clientRecord struct {
 type keptRecord struct {
 	attempt Attempt // the attempt that committed, or the last aborted attempt
 	bytes   []byte
-	keptOutcome
+	storedOutcome
 }
 
 //pb:options 1=Grain.Kind 2=Grain.Key 3=State,get=uint32Of 4=version,omitzero 5=value

@@ -13,14 +13,14 @@ import (
 type capturedOutcomes struct {
 	nextClient uint64
 	clients    clients
-	kept       view[ID, keptOutcome]
+	byID       view[ID, storedOutcome]
 }
 
 func (o *outcomes) capture() capturedOutcomes {
-	return capturedOutcomes{o.nextClient, o.clients.clone(), o.kept.capture()}
+	return capturedOutcomes{o.nextClient, o.clients.clone(), o.byID.capture()}
 }
 
-func (o *outcomes) release() { o.kept.release() }
+func (o *outcomes) release() { o.byID.release() }
 
 func (s *capturedOutcomes) write(e *recordWriter) {
 	for n := range s.clients.numbers() {
@@ -28,7 +28,7 @@ func (s *capturedOutcomes) write(e *recordWriter) {
 		e.record(recClient, clientRecord{n, c}.body)
 	}
 
-	writeAll(e, recKept, sortedByID(s.kept), func(b []byte, id ID, k keptOutcome) []byte {
+	writeAll(e, recOutcome, sortedByID(s.byID), func(b []byte, id ID, k storedOutcome) []byte {
 		return putKeptRecord(b, &keptRecord{Attempt{ID: id, N: k.n}, k.reply.bytes(), k})
 	})
 }
@@ -37,7 +37,7 @@ func (s *capturedOutcomes) write(e *recordWriter) {
 func (o *outcomes) restoreNextClient(n uint64) { o.nextClient = n }
 
 // readClient reads a client from a snapshot. It rejects a number that was never assigned, an owner before format 3, and sequences
-// that do not fit into Config.Window. The client's counts and its lowest sequence are not stored: readKept rebuilds them.
+// that do not fit into Config.Window. The client's counts and its lowest sequence are not stored: readOutcome rebuilds them.
 func (o *outcomes) readClient(b []byte) error {
 	r, err := decodeClient(b)
 	num := r.number
@@ -56,16 +56,16 @@ func (o *outcomes) readClient(b []byte) error {
 	return nil
 }
 
-func (o *outcomes) readKept(b []byte) error {
+func (o *outcomes) readOutcome(b []byte) error {
 	r, err := decodeKept(b)
 	if err != nil || r.part && o.progress.format < formatV3 {
 		return cmp.Or(err, errMalformed)
 	}
 
 	a := r.attempt
-	k := r.keptOutcome
+	k := r.storedOutcome
 	if k.hasReply {
-		k.reply = keepReply(r.bytes)
+		k.reply = newStoredReply(r.bytes)
 	}
 
 	c, ok := o.clients.get(a.ID.Client)
@@ -74,7 +74,7 @@ func (o *outcomes) readKept(b []byte) error {
 	}
 
 	k.n = a.N
-	if _, isDuplicate := o.kept.get(a.ID); isDuplicate {
+	if _, isDuplicate := o.byID.get(a.ID); isDuplicate {
 		return fmt.Errorf("%w: two results of %v", errMalformed, a.ID)
 	}
 
@@ -87,7 +87,7 @@ func (o *outcomes) readKept(b []byte) error {
 	c.bytes += k.reply.len()
 	o.bytes += outcomeCost + k.reply.len()
 	o.clients.put(a.ID.Client, c)
-	o.kept.put(a.ID, k)
+	o.byID.put(a.ID, k)
 
 	return nil
 }
@@ -103,14 +103,14 @@ func (o *outcomes) copyFrom(s *capturedOutcomes) {
 		o.bytes += c.cost()
 	}
 
-	for id, k := range s.kept.all {
-		o.kept.put(id, k)
+	for id, k := range s.byID.all {
+		o.byID.put(id, k)
 	}
 }
 
 // absorb merges the outcomes of another ledger into o. It also forgets whatever the other ledger has forgotten, because a
 // forgotten transaction may have committed there. If both have an outcome for the same id, a commit wins, and otherwise the later
-// abort. keptOutcome.part stays set if either outcome has it.
+// abort. storedOutcome.part stays set if either outcome has it.
 func (o *outcomes) absorb(s *capturedOutcomes) {
 	for _, n := range slices.Collect(o.clients.numbers()) {
 		c, _ := o.clients.get(n)
@@ -122,12 +122,12 @@ func (o *outcomes) absorb(s *capturedOutcomes) {
 		}
 	}
 
-	for id, other := range sortedByID(s.kept) {
+	for id, other := range sortedByID(s.byID) {
 		if c, known := o.clients.get(id.Client); !known || id.Seq <= c.horizon {
 			continue
 		}
 
-		k, _ := o.kept.get(id)
+		k, _ := o.byID.get(id)
 		part := k.part || other.part
 		if !k.committed && (other.committed || other.n > k.n) {
 			k = other

@@ -183,8 +183,8 @@ func (p *parts) readRecord(tag uint64, b []byte) error {
 		return err
 	case recClient:
 		return p.outcomes.readClient(b)
-	case recKept:
-		return p.outcomes.readKept(b)
+	case recOutcome:
+		return p.outcomes.readOutcome(b)
 	case recState:
 		return p.states.readState(b)
 	case recOwn:

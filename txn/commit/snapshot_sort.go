@@ -17,14 +17,14 @@ type pair[K, V any] struct {
 }
 
 // sortedByID yields outcomes in the order of their ids.
-func sortedByID(v view[ID, keptOutcome]) iter.Seq2[ID, keptOutcome] {
-	return func(yield func(ID, keptOutcome) bool) {
-		all := make([]pair[ID, keptOutcome], 0, len(v.base)+len(v.overlay))
+func sortedByID(v view[ID, storedOutcome]) iter.Seq2[ID, storedOutcome] {
+	return func(yield func(ID, storedOutcome) bool) {
+		all := make([]pair[ID, storedOutcome], 0, len(v.base)+len(v.overlay))
 		for id, k := range v.all {
-			all = append(all, pair[ID, keptOutcome]{id, k})
+			all = append(all, pair[ID, storedOutcome]{id, k})
 		}
 
-		slices.SortFunc(all, func(a, b pair[ID, keptOutcome]) int { return a.k.Compare(b.k) })
+		slices.SortFunc(all, func(a, b pair[ID, storedOutcome]) int { return a.k.Compare(b.k) })
 		for _, p := range all {
 			if !yield(p.k, p.v) {
 				return

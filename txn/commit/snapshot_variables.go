@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file writes and reads the snapshot records of variables: the ledger's own states, the outbox (variables_outbox.go), and the recent
+// This file writes and reads the snapshot records of variables: the writer states, the outbox (variables_outbox.go), and the recent
 // deltas (variables_recent.go). The readers reject records that are out of order.
 
 // capturedVariables is the variables part of a snapshot.
@@ -71,7 +71,7 @@ func (v *variables) forgetBootstrapSilos() { v.outbox = newOutbox(nil, v.faults,
 // any part of it.
 func (v *variables) redrainOutbox() {
 	v.restored = v.outbox.spill.last
-	v.undrained = slices.Clone(v.outbox.kept)
+	v.undrained = slices.Clone(v.outbox.buffered)
 }
 
 func (v *variables) readOwn(b []byte) error {
@@ -107,9 +107,9 @@ func (v *variables) readOutboxDelta(b []byte) error {
 		return err
 	}
 
-	kept := v.outbox.kept
+	buffered := v.outbox.buffered
 	switch {
-	case d.Pos <= v.outbox.floor, d.Pos > v.progress.pos, len(kept) > 0 && kept[len(kept)-1].Pos > d.Pos, !bytes.Equal(appendDelta(nil, d), b):
+	case d.Pos <= v.outbox.floor, d.Pos > v.progress.pos, len(buffered) > 0 && buffered[len(buffered)-1].Pos > d.Pos, !bytes.Equal(appendDelta(nil, d), b):
 		return fmt.Errorf("%w: a delta of %v at %d", errMalformed, d.Variable, d.Pos)
 	}
 

@@ -83,20 +83,20 @@ func (s *states) remove(k StateKey) {
 
 // updateLists is called before a state gets a value. An empty value is in no list.
 func (s *states) updateLists(k StateKey, value []byte) {
-	marks := s.lists.marksOf(k)
-	if marks == nil {
+	entriesFor := s.lists.entriesFuncOf(k)
+	if entriesFor == nil {
 		return
 	}
 
-	var oldMarks, newMarks []Mark
+	var oldEntries, newEntries []Mark
 	if old, _ := s.get(k); len(old.value) > 0 {
-		oldMarks = marks(old.value)
+		oldEntries = entriesFor(old.value)
 	}
 	if len(value) > 0 {
-		newMarks = marks(value)
+		newEntries = entriesFor(value)
 	}
 
-	s.lists.replaceMarks(k, oldMarks, newMarks)
+	s.lists.replaceEntries(k, oldEntries, newEntries)
 }
 
 // err returns the first failure of the store.

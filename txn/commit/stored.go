@@ -91,7 +91,7 @@ var AllStored = []Stored{
 	{Name: "the time of the last erasure of accounts", Kind: "martinelli.account-batches", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
 
 	{Name: "position, clients and devices", Records: []int{recHead, recClient, recTimes, recDevice}, Backup: true, Erasure: Impersonal},
-	{Name: Replies, Records: []int{recKept}, Backup: true, Erasure: Swept},
+	{Name: Replies, Records: []int{recOutcome}, Backup: true, Erasure: Swept},
 	{Name: Receipts, Records: []int{recReceipt}, Backup: true, Erasure: Swept},
 	{Name: "the ledger's part and latest changes of variables", Records: []int{recOwn, recSegment, recRecentDelta}, Backup: true, Erasure: WithKey},
 	// The variables of a backup already include these changes.

@@ -10,11 +10,11 @@ import (
 )
 
 // These are the commands of two-phase commit, for clusters with several ledgers. Router and Recovery send them, and
-// twophase_decider.go applies most of them. The home is the coordinating ledger, and a share is the part of a decision that
-// concerns one ledger. Only silos send these commands. They require [view.Format] 5.
+// twophase_decider.go applies most of them. A share is the part of a decision that concerns one ledger. Only silos send these
+// commands. They require [view.Format] 5.
 
 // Sum is the SHA-256 hash of a transaction's whole decision. A client chooses the ids of its calls, and may use one twice. So
-// only the attempt and the sum together prove that a prepare belongs to the transaction that a home has committed.
+// only the attempt and the sum together prove that a prepare belongs to the transaction that a coordinating ledger has committed.
 type Sum [32]byte
 
 func decodeSum(f wire.Field) (none Sum, _ error) {

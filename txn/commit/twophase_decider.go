@@ -3,14 +3,15 @@ package commit
 import "slices"
 
 // This file contains the decider's rules for transactions that span ledgers, which use two-phase commit. Each participant logs a
-// Prepare. The coordinating ledger, called the home (Prepare.Home), logs a Conclude or an Abort. Then each participant logs a
-// Finish, and the home logs a Settled.
+// Prepare. The coordinating ledger (Prepare.Home) logs a Conclude or an Abort. Then each participant logs a Finish, and the
+// coordinating ledger logs a Settled.
 //
 // A share is the part of a transaction's commit record that concerns one ledger, and a Sum is the hash of the whole record.
 //
-// Only the home's log decides: whichever of Conclude and Abort comes first there wins. The home keeps a commit in twoPhase.decided
-// until it is settled, even if outcomes forgets the client. So a participant that asks late is never told Aborted or Forgotten
-// for a transaction that has committed. Any command may arrive twice, and the duplicate changes nothing.
+// Only the coordinating ledger's log decides: whichever of Conclude and Abort comes first there wins. The coordinating ledger
+// keeps a commit in twoPhase.decided until it is settled, even if outcomes forgets the client. So a participant that asks late is
+// never told Aborted or Forgotten for a transaction that has committed. Any command may arrive twice, and the duplicate changes
+// nothing.
 
 // checkPrepares checks whether d conflicts with a prepare. d must wait for a prepare that has read a state that d writes, or that
 // writes a state that d has read.
@@ -65,7 +66,7 @@ func (b *decider) prepare(c Prepare) Result {
 	return Result{Code: Done, Attempt: d.Attempt}
 }
 
-// conclude decides a transaction at its home, and keeps a commit until it is settled.
+// conclude decides a transaction at its coordinating ledger, and keeps a commit until it is settled.
 func (b *decider) conclude(c Conclude) Result {
 	a := c.Share.Attempt
 	if _, ok := b.twoPhase.decided[a]; ok {
@@ -94,7 +95,7 @@ func (b *decider) conclude(c Conclude) Result {
 	return r
 }
 
-// finish ends a prepare as the home has decided.
+// finish ends a prepare as the coordinating ledger has decided.
 func (b *decider) finish(c Finish) Result {
 	if p := b.twoPhase.prepared[c.Attempt]; p != nil && p.Sum == c.Sum {
 		b.twoPhase.release(p)
@@ -114,8 +115,9 @@ func (b *decider) finish(c Finish) Result {
 	return Result{Code: Done}
 }
 
-// abort records an abort, unless the transaction has committed or is forgotten. A participant also uses it to ask its home for
-// the outcome of a prepare. The result then has Decided set if that same transaction, identified by its Sum, has committed.
+// abort records an abort, unless the transaction has committed or is forgotten. A participant also uses it to ask its
+// coordinating ledger for the outcome of a prepare. The result then has Decided set if that same transaction, identified by its
+// Sum, has committed.
 func (b *decider) abort(c Abort) Result {
 	id := c.Attempt.ID
 	b.outcomes.admit(id.Client)
@@ -145,15 +147,15 @@ func (b *decider) settle(c Settled) Result {
 	return Result{Code: Done}
 }
 
-// addToTally adds to the [Tally] for another ledger, which counts the transactions that this ledger has committed as the home,
-// and those that it has finished as a participant.
+// addToTally adds to the [Tally] for another ledger, which counts the transactions that this ledger has committed as the
+// coordinating ledger, and those that it has finished as a participant.
 func (b *decider) addToTally(increment Tally) {
 	b.twoPhase.count(increment)
 	b.progress.raiseFormat(TallyFormat)
 }
 
-// addPreparedReads adds to stale the reads of states that a prepare writes, because the prepare's home may have committed
-// already. Reads of a version other than the current one are in stale already.
+// addPreparedReads adds to stale the reads of states that a prepare writes, because the prepare's coordinating ledger may have
+// committed already. Reads of a version other than the current one are in stale already.
 func (b *decider) addPreparedReads(stale, reads []Read) []Read {
 	if len(b.twoPhase.holds) == 0 || b.faults.validateIgnoresPrepares.On() {
 		return stale

@@ -9,17 +9,18 @@ import (
 
 // This file finishes two-phase commits whose Router has crashed. Coordinator.Tend in txn/host drives it in rounds.
 //
-// As a participant, the ledger asks the coordinating ledger (the home) about each old prepare: see Overdue and Recover. The
-// inquiry is an Abort command. The home logs the abort unless it has committed, so a router that is merely slow cannot commit
-// afterwards. The participant then logs a Finish, which commits only if the home's result has Decided set. A home that does not
-// answer is asked again.
+// As a participant, the ledger asks the coordinating ledger about each old prepare: see Overdue and Recover. The inquiry is an
+// Abort command. The coordinating ledger logs the abort unless it has committed, so a router that is merely slow cannot commit
+// afterwards. The participant then logs a Finish, which commits only if the coordinating ledger's result has Decided set. A
+// coordinating ledger that does not answer is asked again.
 //
-// As a home, the ledger resends Finish to the participants of each commit, and logs Settled once all have answered: see Settle.
-// Only then does it forget the commit. Logs.Ask appends entries, and the reply to a failed request has no Results.
+// As a coordinating ledger, the ledger resends Finish to the participants of each commit, and logs Settled once all have
+// answered: see Settle. Only then does it forget the commit. Logs.Ask appends entries, and the reply to a failed request has no
+// Results.
 
-// Recovery is run by the leader of a ledger to complete transactions whose routers may have crashed. It only forwards what homes
-// have logged, so a replica that wrongly believes that it is the leader does no harm. Only Recover and Settle may run
-// concurrently.
+// Recovery is run by the leader of a ledger to complete transactions whose routers may have crashed. It only forwards what
+// coordinating ledgers have logged, so a replica that wrongly believes that it is the leader does no harm. Only Recover and
+// Settle may run concurrently.
 type Recovery struct {
 	Router  Router
 	Replica *Ledger
@@ -47,7 +48,7 @@ func (c *Recovery) capture() capturedTwoPhase {
 	return c.Replica.decider.twoPhase.capture()
 }
 
-// Overdue begins a round, and returns the inquiries about overdue prepares, keyed by home ledger.
+// Overdue begins a round, and returns the inquiries about overdue prepares, keyed by coordinating ledger.
 func (c *Recovery) Overdue() map[int][]Command {
 	twoPhase := c.capture()
 	rounds := make(map[Attempt]int, len(twoPhase.prepared))
@@ -55,8 +56,8 @@ func (c *Recovery) Overdue() map[int][]Command {
 	for _, a := range sortedAttempts(twoPhase.prepared) {
 		rounds[a] = c.rounds[a] + 1
 		if rounds[a] > overdueRounds && !c.Router.faults.noRecovery.On() {
-			home := twoPhase.prepared[a].Home
-			overdue[home] = append(overdue[home], Abort{Attempt: a, Sum: twoPhase.prepared[a].Sum, Bare: true})
+			coordinating := twoPhase.prepared[a].Home
+			overdue[coordinating] = append(overdue[coordinating], Abort{Attempt: a, Sum: twoPhase.prepared[a].Sum, Bare: true})
 		}
 	}
 
@@ -75,8 +76,8 @@ func batches(commands map[int][]Command) (requests []Request) {
 	return requests
 }
 
-// Recover asks the homes about overdue prepares, and finishes each prepare according to the answer. A home that has no decision
-// logs an abort.
+// Recover asks the coordinating ledgers about overdue prepares, and finishes each prepare according to the answer. A coordinating
+// ledger that has no decision logs an abort.
 func (c *Recovery) Recover(logs Logs, overdue map[int][]Command) {
 	inquiries := batches(overdue)
 	var finish []Command
@@ -91,8 +92,8 @@ func (c *Recovery) Recover(logs Logs, overdue map[int][]Command) {
 	logs.Ask(batches(map[int][]Command{c.Replica.config.Number: finish})...)
 }
 
-// Settle resends commits to their participants, in case they have missed them. The home may then forget the commits that all
-// participants have finished.
+// Settle resends commits to their participants, in case they have missed them. The coordinating ledger may then forget the
+// commits that all participants have finished.
 func (c *Recovery) Settle(logs Logs) {
 	decided := c.capture().decided
 	attempts := sortedAttempts(decided)

@@ -297,7 +297,7 @@ func (w *twoPhaseWorld) call(t *task, id ID, p transferPlan) {
 		return !w.execute(t, NewBlock(id, Timestamp{}), p, Attempt{}, answered).IsZero()
 	}))
 	for tries := 0; !done && tries < 3; tries++ {
-		q, again := Inquire{ID: id}, w.plan() // it may come to other states, and so to another home
+		q, again := Inquire{ID: id}, w.plan() // it may come to other states, and so to another coordinating ledger
 		if t.chance(65) {
 			q.Past = simPast
 		}
@@ -652,7 +652,7 @@ func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 			w.router.faults.noSums = true
 		},
 		"logged abort":              inLedgers(func(f *faults) { f.answerUnlogged = true }),
-		"abort in every ledger":     func(w *twoPhaseWorld) { w.router.faults.askHomeOnly = true },
+		"abort in every ledger":     func(w *twoPhaseWorld) { w.router.faults.askLedgerZeroOnly = true },
 		"validation of reads":       func(w *twoPhaseWorld) { w.skipValidation = true },
 		"validation minds prepares": inLedgers(func(f *faults) { f.validateIgnoresPrepares = true }),
 		"cuts mind prepares":        inLedgers(func(f *faults) { f.cutIgnoresPrepares = true }),

@@ -7,8 +7,8 @@ import (
 )
 
 // This file holds one ledger's state for two-phase commit, and twophase_decider.go contains the rules that change it. A prepare holds
-// the states that it reads and writes until it is finished. Its transaction may already have committed at the coordinating ledger
-// (the home), so readers call the Await methods first.
+// the states that it reads and writes until it is finished. Its transaction may already have committed at the coordinating
+// ledger, so readers call the Await methods first.
 
 // twoPhase is what a ledger knows about transactions that span several ledgers: its votes as a participant, and its commits as
 // the coordinating ledger. The zero value is empty.
@@ -34,9 +34,9 @@ type decided struct {
 }
 
 // hasCommitted reports whether a coordinating ledger has committed the transaction with the given attempt and sum (the hash of
-// its decision). home holds that ledger's unsettled commits.
-func hasCommitted(home map[Attempt]decided, a Attempt, sum Sum) bool {
-	d, ok := home[a]
+// its decision). unsettled holds that ledger's unsettled commits.
+func hasCommitted(unsettled map[Attempt]decided, a Attempt, sum Sum) bool {
+	d, ok := unsettled[a]
 	return ok && d.sum == sum
 }
 

@@ -8,7 +8,7 @@ import (
 
 // When ledgers are started from copies of their data directories that were made at different times, one ledger may have its part
 // of a transaction while another lacks its part. To detect this, each ledger keeps a tally: it counts the transactions that it
-// has in common with each other ledger, both as their coordinating ledger (home) and as a participant. A loss leaves a difference
+// has in common with each other ledger, both as their coordinating ledger and as a participant. A loss leaves a difference
 // between the counts of two ledgers, which later transactions do not change. Silos collect the tallies and call FindGap
 // (cluster/silo/internal/ledgers).
 //
@@ -16,8 +16,8 @@ import (
 // can then count the same number of transactions, but different ones. So a tally also has hashes, which Ahead compares. A hash
 // adds up the 64-bit prefixes of the transactions' sums, modulo 2^64, so their order does not matter.
 //
-// The home's log records whether a transaction is counted and hashed, and each Finish repeats that. So both ledgers treat the
-// transaction in the same way, even if the cluster's format is raised between its steps.
+// The coordinating ledger's log records whether a transaction is counted and hashed, and each Finish repeats that. So both
+// ledgers treat the transaction in the same way, even if the cluster's format is raised between its steps.
 
 // TallyFormat is the first format in which ledgers keep tallies.
 const TallyFormat = formatV7
@@ -145,14 +145,14 @@ func FindGap(first, second map[int]Tallies) (_ Gap, found bool) {
 			}
 
 			after := tallies.With(ledger)
-			// A participant finishes a commit only after the home has logged it. So the other ledger has lost commits as the
-			// home.
+			// A participant finishes a commit only after the coordinating ledger has logged it. So the other ledger has lost
+			// commits as the coordinating ledger.
 			if before.Finished > after.Committed {
 				return Gap{before.Other, ledger, before.Finished - after.Committed}, true
 			}
 
-			// A home commits only after the participant has prepared. So the other ledger must by now have finished each commit,
-			// or still have its prepare. Otherwise it has lost transactions as a participant.
+			// A coordinating ledger commits only after the participant has prepared. So the other ledger must by now have
+			// finished each commit, or still have its prepare. Otherwise it has lost transactions as a participant.
 			if accounted := after.Finished + countCommon(before.Decided, after.Prepared); before.Committed > accounted {
 				return Gap{before.Other, ledger, before.Committed - accounted}, true
 			}
@@ -162,25 +162,27 @@ func FindGap(first, second map[int]Tallies) (_ Gap, found bool) {
 	return Gap{}, false
 }
 
-// Ahead compares the tallies that two stopped ledgers have for each other, for the transactions whose home is the first ledger.
-// It reports which ledger definitely has its part of a transaction that the other lacks. If neither is ahead, they have the same
-// transactions, or at least the same number of transactions that were not hashed. For running ledgers, use [FindGap].
-func Ahead(home, participant Tally) (homeIsAhead, participantIsAhead bool) {
-	// A transaction takes effect at the participant if it is finished there, or prepared there and committed at the home.
-	count := participant.Finished + countCommon(home.Decided, participant.Prepared)
-	if count != home.Committed {
-		return home.Committed > count, count > home.Committed
+// Ahead compares the tallies that two stopped ledgers have for each other, for the transactions whose coordinating ledger is the
+// first ledger. It reports which ledger definitely has its part of a transaction that the other lacks. If neither is ahead, they
+// have the same transactions, or at least the same number of transactions that were not hashed. For running ledgers, use
+// [FindGap].
+func Ahead(coordinating, participant Tally) (coordinatingIsAhead, participantIsAhead bool) {
+	// A transaction takes effect at the participant if it is finished there, or prepared there and committed at the coordinating
+	// ledger.
+	count := participant.Finished + countCommon(coordinating.Decided, participant.Prepared)
+	if count != coordinating.Committed {
+		return coordinating.Committed > count, count > coordinating.Committed
 	}
 
 	hash := participant.FinishedHash
-	for _, sum := range home.DecidedHashed {
+	for _, sum := range coordinating.DecidedHashed {
 		if slices.Contains(participant.Prepared, sum) {
 			hash += sum
 		}
 	}
 
 	// If two sets of the same size differ, each has an element that the other lacks.
-	differ := hash != home.CommittedHash
+	differ := hash != coordinating.CommittedHash
 
 	return differ, differ
 }

@@ -17,11 +17,11 @@ func talliesOf(ledgers []*Ledger) map[int]Tallies {
 
 // checkNoneIsAhead compares the tallies of one moment.
 func checkNoneIsAhead(all map[int]Tallies) error {
-	for home := range all {
+	for coordinating := range all {
 		for participant := range all {
-			first, second := Ahead(all[home].With(participant), all[participant].With(home))
+			first, second := Ahead(all[coordinating].With(participant), all[participant].With(coordinating))
 			if first || second {
-				return fmt.Errorf("ledgers %d and %d seem to have different transactions", home, participant)
+				return fmt.Errorf("ledgers %d and %d seem to have different transactions", coordinating, participant)
 			}
 		}
 	}
@@ -33,30 +33,31 @@ func checkNoneIsAhead(all map[int]Tallies) error {
 func TestHashesShowDifferentTransactionsBehindEqualCounts(t *testing.T) {
 	t.Parallel()
 
-	restored := func(seq uint64) (home, participant Tally) {
+	restored := func(seq uint64) (coordinating, participant Tally) {
 		s := newShelf(t)
 		s.Counts = true
 		require.Equal(t, Committed, s.decide(s.change(1, 1, 2)).Code)
 		s.Hashes = true
 		require.Equal(t, Committed, s.decide(s.change(seq, 1, 2)).Code)
 
-		home = copyOf(s.ledgers[1], NewLedger(Config{Number: 1})).Tallies().With(2)
+		coordinating = copyOf(s.ledgers[1], NewLedger(Config{Number: 1})).Tallies().With(2)
 		participant = copyOf(s.ledgers[2], NewLedger(Config{Number: 2})).Tallies().With(1)
 
-		return home, participant
+		return coordinating, participant
 	}
-	home, participant := restored(2)
+	coordinating, participant := restored(2)
 	_, stranger := restored(3)
-	require.Equal(t, home.Committed, stranger.Finished)
+	require.Equal(t, coordinating.Committed, stranger.Finished)
 
-	homeIsAhead, participantIsAhead := Ahead(home, participant)
-	require.False(t, homeIsAhead || participantIsAhead)
+	coordinatingIsAhead, participantIsAhead := Ahead(coordinating, participant)
+	require.False(t, coordinatingIsAhead || participantIsAhead)
 
-	homeIsAhead, participantIsAhead = Ahead(home, stranger)
-	require.True(t, homeIsAhead && participantIsAhead)
+	coordinatingIsAhead, participantIsAhead = Ahead(coordinating, stranger)
+	require.True(t, coordinatingIsAhead && participantIsAhead)
 }
 
-// The router dies after the commit, and the home restores a snapshot. Either ledger may then finish the transaction.
+// The router dies after the commit, and the coordinating ledger restores a snapshot. Either ledger may then finish the
+// transaction.
 func TestARecoveredCommitIsHashedInBothLedgers(t *testing.T) {
 	t.Parallel()
 
@@ -101,15 +102,15 @@ func TestHashedCommandsRequireFormat8(t *testing.T) {
 	}
 }
 
-// A transaction has its home in ledger 1. Ledgers 1 and 2 are each rolled back to every step of the transaction.
+// A transaction is coordinated by ledger 1. Ledgers 1 and 2 are each rolled back to every step of the transaction.
 func TestTalliesShowJustTheCopiesThatSplitABlock(t *testing.T) {
 	t.Parallel()
 	const begun, prepared, decided, finished, settled = 0, 1, 2, 3, 4
 	s := newShelf(t)
 	s.Counts = true
-	var home, participant []*Ledger
+	var coordinating, participant []*Ledger
 	keep := func(Request) {
-		home, participant = append(home, copyOf(s.ledgers[1], NewLedger(Config{Number: 1}))), append(participant,
+		coordinating, participant = append(coordinating, copyOf(s.ledgers[1], NewLedger(Config{Number: 1}))), append(participant,
 			copyOf(s.ledgers[2], NewLedger(Config{Number: 2})))
 	}
 	s.before = keep
@@ -118,9 +119,9 @@ func TestTalliesShowJustTheCopiesThatSplitABlock(t *testing.T) {
 	s.before = func(Request) {}
 	(&Recovery{Router: s.Router, Replica: s.ledgers[1]}).Settle(s)
 	keep(Request{})
-	require.Len(t, home, settled+1)
+	require.Len(t, coordinating, settled+1)
 
-	for h := range home {
+	for h := range coordinating {
 		for p := range participant {
 			var want Gap
 			switch {
@@ -129,7 +130,7 @@ func TestTalliesShowJustTheCopiesThatSplitABlock(t *testing.T) {
 			case h <= prepared && p >= finished:
 				want = Gap{Lacks: 1, Has: 2, Blocks: 1}
 			}
-			all := talliesOf([]*Ledger{s.ledgers[0], home[h], participant[p]})
+			all := talliesOf([]*Ledger{s.ledgers[0], coordinating[h], participant[p]})
 			gap, _ := FindGap(all, all)
 			require.Equal(t, want, gap, "the home at step %d, and the participant at %d", h, p)
 		}

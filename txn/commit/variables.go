@@ -25,7 +25,7 @@ type variables struct {
 	faults   *faults
 	variableHooks
 
-	own       *table[wire.ID, []byte] // the own states: what the ledger's actor needs to create the next delta
+	own       *table[wire.ID, []byte] // the writer states: what the ledger's actor needs to create the next delta
 	kinds     map[string]bool         // the kinds of all variables that have been in own
 	undrained []Delta                 // the deltas that Drain has not delivered yet
 	outbox    outbox
@@ -58,20 +58,21 @@ func newVariables(c *Config, p *progress, f *faults, spilled spill, hooks variab
 	}
 }
 
-// ownOf returns the own state of a variable, which is initially nil.
+// ownOf returns the writer state of a variable, which is initially nil.
 func (v *variables) ownOf(id wire.ID) []byte {
 	own, _ := v.own.get(id)
 	return own
 }
 
-// putOwn replaces the own state of a variable.
+// putOwn replaces the writer state of a variable.
 func (v *variables) putOwn(id wire.ID, own []byte) {
 	v.own.put(id, own)
 	v.kinds[id.Kind()] = true
 }
 
-// withOwnState returns the sorted ids of the variables that have an own state and whose kind matches. It scans all variables.
-func (v *variables) withOwnState(matchesKind func(string) bool) (ids []wire.ID) {
+// withWriterState returns the sorted ids of the variables that have a writer state and whose kind matches. It scans all
+// variables.
+func (v *variables) withWriterState(matchesKind func(string) bool) (ids []wire.ID) {
 	defer v.own.release()
 
 	for id := range v.own.capture().all {
@@ -84,7 +85,7 @@ func (v *variables) withOwnState(matchesKind func(string) bool) (ids []wire.ID) 
 	return ids
 }
 
-// forgetOwn drops the own state of a variable that gets a different actor.
+// forgetOwn drops the writer state of a variable that gets a different actor.
 func (v *variables) forgetOwn(id wire.ID) { v.own.remove(id) }
 
 // commit applies the effects of a decision.
@@ -196,8 +197,8 @@ func (l *Ledger) Changed(kind string) bool {
 	return l.variables.kinds[kind]
 }
 
-// Keeps returns the own state of a variable, from which the ledger creates its next delta, and the ledger's position. The bytes
-// must not be modified.
+// Keeps returns the writer state of a variable, from which the ledger creates its next delta, and the ledger's position. The
+// bytes must not be modified.
 func (l *Ledger) Keeps(variable wire.ID) (own []byte, pos uint64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -11,7 +11,7 @@ import (
 
 // This file turns a decision's operations on variables into deltas, by calling the functions in Config. decider.decide calls
 // effectsOf before it changes anything, so an error refuses the whole transaction. variables.commit then installs the result. The
-// own state of a variable is what the ledger's actor must remember to create its next delta.
+// writer state of a variable is what the ledger's actor must remember to create its next delta.
 
 // effects are the results of a decision's operations, computed before anything is changed.
 type effects struct {
@@ -56,7 +56,7 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 	e.own = make(map[wire.ID][]byte, len(d.Ops))
 
 	// In a late decision, each operation also observes the earlier operations of the same transaction. ownDeltas collects their
-	// deltas. ownHistory holds, for each variable, the own state before each of those operations, under a name that the
+	// deltas. ownHistory holds, for each variable, the writer state before each of those operations, under a name that the
 	// variable's type can look up (wire.ChangeNames).
 	ownDeltas := &deltaSegment{}
 	ownHistory := map[wire.ID]*ownBefore{}
@@ -99,9 +99,9 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 	return e, err
 }
 
-// keepsOwn reports whether the ledger stores the own state that an operation has returned. For a global variable it does so only
-// if there is a delta. A region learns the key of such a variable only from a delta, and without the key, a deletion from another
-// region could not find the own state.
+// keepsOwn reports whether the ledger stores the writer state that an operation has returned. For a global variable it does so
+// only if there is a delta. A region learns the key of such a variable only from a delta, and without the key, a deletion from
+// another region could not find the writer state.
 func (v *variables) keepsOwn(variable wire.ID, delta []byte) bool {
 	return len(delta) > 0 || v.actorOf(variable) == Actor
 }

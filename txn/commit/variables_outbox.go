@@ -38,11 +38,11 @@ const maxSilos = 4096
 type outbox struct {
 	faults *faults
 
-	spill  spill             // the deltas that are older than those in kept
-	kept   []Delta           // sorted by Pos; all are after floor
-	bytes  int               // the total size of kept
-	logged map[string]uint64 // the silos that the outbox waits for, and the position that each has reported
-	floor  uint64            // the lowest position in logged; math.MaxUint64 if logged is empty
+	spill    spill             // the deltas that are older than those in buffered
+	buffered []Delta           // sorted by Pos; all are after floor
+	bytes    int               // the total size of buffered
+	logged   map[string]uint64 // the silos that the outbox waits for, and the position that each has reported
+	floor    uint64            // the lowest position in logged; math.MaxUint64 if logged is empty
 }
 
 func newOutbox(silos []string, f *faults, spilled spill) outbox {
@@ -64,23 +64,23 @@ func (o *outbox) add(d Delta) {
 	}
 
 	// Batches contain whole entries, so deltas are spilled only before the first delta of an entry is added.
-	for o.bytes > maxOutboxMemory && o.kept[len(o.kept)-1].Pos < d.Pos && o.spill.isAllowed() {
+	for o.bytes > maxOutboxMemory && o.buffered[len(o.buffered)-1].Pos < d.Pos && o.spill.isAllowed() {
 		o.spillOldest()
 	}
 
-	o.kept = append(o.kept, d)
+	o.buffered = append(o.buffered, d)
 	o.bytes += d.size()
 }
 
 // spillOldest moves one batch from memory to the store.
 func (o *outbox) spillOldest() {
 	n := 0
-	for size := 0; n < len(o.kept) && size < batchBytes; n++ {
-		size += o.kept[n].size()
+	for size := 0; n < len(o.buffered) && size < batchBytes; n++ {
+		size += o.buffered[n].size()
 	}
-	n = o.countUpTo(o.kept[n-1].Pos)
+	n = o.countUpTo(o.buffered[n-1].Pos)
 
-	o.spill.add(o.kept[:n])
+	o.spill.add(o.buffered[:n])
 	o.dropOldest(n)
 }
 
@@ -94,14 +94,14 @@ func sizeOf(deltas []Delta) (bytes int) {
 
 // countUpTo returns how many of the deltas in memory are at positions up to pos.
 func (o *outbox) countUpTo(pos uint64) int {
-	return sort.Search(len(o.kept), func(i int) bool { return o.kept[i].Pos > pos })
+	return sort.Search(len(o.buffered), func(i int) bool { return o.buffered[i].Pos > pos })
 }
 
 // remove drops the deltas of a variable.
 func (o *outbox) remove(v wire.ID) {
-	if matches := func(d Delta) bool { return d.Variable == v }; slices.ContainsFunc(o.kept, matches) {
-		o.kept = slices.DeleteFunc(slices.Clone(o.kept), matches)
-		o.bytes = sizeOf(o.kept)
+	if matches := func(d Delta) bool { return d.Variable == v }; slices.ContainsFunc(o.buffered, matches) {
+		o.buffered = slices.DeleteFunc(slices.Clone(o.buffered), matches)
+		o.bytes = sizeOf(o.buffered)
 	}
 
 	o.spill.remove(v)
@@ -158,17 +158,17 @@ func (o *outbox) trim() {
 
 // dropOldest drops the first n deltas that are in memory.
 func (o *outbox) dropOldest(n int) {
-	o.bytes -= sizeOf(o.kept[:n])
+	o.bytes -= sizeOf(o.buffered[:n])
 
 	// Move the remaining deltas to the front if that is cheap and the array is not mostly unused. Otherwise just reslice.
-	switch remaining := len(o.kept) - n; {
+	switch remaining := len(o.buffered) - n; {
 	case remaining == 0:
-		o.kept = nil
-	case remaining <= 4*n && len(o.kept) >= cap(o.kept)/4: // under a steady load, the slice is never reallocated
-		o.kept = slices.Delete(o.kept, 0, n)
+		o.buffered = nil
+	case remaining <= 4*n && len(o.buffered) >= cap(o.buffered)/4: // under a steady load, the slice is never reallocated
+		o.buffered = slices.Delete(o.buffered, 0, n)
 	default:
-		clear(o.kept[:n])
-		o.kept = o.kept[n:]
+		clear(o.buffered[:n])
+		o.buffered = o.buffered[n:]
 	}
 }
 
@@ -179,11 +179,11 @@ func (l *Ledger) Owes(after uint64) bool {
 
 	o := &l.variables.outbox
 
-	return o.countUpTo(after) < len(o.kept) || !o.spill.isEmpty() && o.spill.last > after
+	return o.countUpTo(after) < len(o.buffered) || !o.spill.isEmpty() && o.spill.last > after
 }
 
-// Outbox returns the kept deltas after a position, in log order. These are the deltas that some silo in [Ledger.Silos] has not
-// logged yet. Its cost is proportional to the result, which may not fit into memory: see [Ledger.EachOwed]. If the ledger is
+// Outbox returns the retained deltas after a position, in log order. These are the deltas that some silo in [Ledger.Silos] has
+// not logged yet. Its cost is proportional to the result, which may not fit into memory: see [Ledger.EachOwed]. If the ledger is
 // halted afterwards, some deltas may be missing.
 func (l *Ledger) Outbox(after uint64) []Delta {
 	deltas := []Delta{}
@@ -212,12 +212,12 @@ func (l *Ledger) EachOwed(after uint64, each func(Delta) error) error {
 
 // capturedOutbox is the deltas of an outbox after a position, at one moment.
 type capturedOutbox struct {
-	after uint64
-	kept  []Delta // the deltas that were in memory
+	after    uint64
+	buffered []Delta // the deltas that were in memory
 }
 
 func (o *outbox) capture(after uint64) capturedOutbox {
-	return capturedOutbox{after: max(after, o.floor), kept: slices.Clone(o.kept[o.countUpTo(after):])}
+	return capturedOutbox{after: max(after, o.floor), buffered: slices.Clone(o.buffered[o.countUpTo(after):])}
 }
 
 // captureRows returns the rows of the store, or nil if the outbox has nothing there.
@@ -238,7 +238,7 @@ func (c capturedOutbox) each(rows CapturedRows, f func(Delta) error) error {
 		}
 	}
 
-	return eachAfter(c.kept, 0, f)
+	return eachAfter(c.buffered, 0, f)
 }
 
 // LoggedUpTo returns the position up to which a silo has reported all deltas as logged. It returns 0 for a silo that the ledger

@@ -54,7 +54,7 @@ func TestOutboxKeepsDeltasUntilAllHaveLoggedThem(t *testing.T) {
 	require.Equal(t, at[4], r.Outbox(0)[0].Pos)
 
 	r.do(Logged{Silo: "b", Pos: at[5]})
-	require.Empty(t, r.variables.outbox.kept)
+	require.Empty(t, r.variables.outbox.buffered)
 }
 
 func TestSilosThatDeltasAreKeptForComeAndGo(t *testing.T) {

@@ -296,8 +296,8 @@ type operationPast struct {
 	change     uint64 // the operation's name among those of its decision; 0 if it is the only one, or not late
 }
 
-// ownBefore holds, for one variable, the ledger's own state as it was before each operation of a decision. The keys of own come
-// from names.
+// ownBefore holds, for one variable, the ledger's writer state as it was before each operation of a decision. The keys of own
+// come from names.
 type ownBefore struct {
 	names wire.ChangeNames
 	own   map[uint64][]byte

@@ -210,8 +210,8 @@ func storeMax(dest *atomic.Uint64, n uint64) {
 	}
 }
 
-// Atomic runs a transaction. opener is the turn in which it is begun, or nil outside of any turn.
-func (c *Coordinator) Atomic(ctx context.Context, closure wire.Closure, opener grainhost.Opener) error {
+// Atomic runs a transaction. initiator is the turn in which it is begun, or nil outside of any turn.
+func (c *Coordinator) Atomic(ctx context.Context, closure wire.Closure, initiator grainhost.Opener) error {
 	if outer := wire.BlockOf(ctx); outer != nil {
 		return link.BranchOf(outer).Run(ctx, closure.Run)
 	}
@@ -219,19 +219,19 @@ func (c *Coordinator) Atomic(ctx context.Context, closure wire.Closure, opener g
 	var root grainhost.Root
 	switch {
 	case closure.ReadOnly:
-	case opener != nil:
-		root = opener.Root()
+	case initiator != nil:
+		root = initiator.Root()
 	default: // A method may begin a transaction at its silo, and not at its grain.
 		root = grainhost.RootOf(ctx)
 	}
-	return runTransaction(ctx, c, closure, opener, root)
+	return runTransaction(ctx, c, closure, initiator, root)
 }
 
 // runTransaction runs a new transaction, as part of the call that root identifies.
-func runTransaction(ctx context.Context, c *Coordinator, closure wire.Closure, opener grainhost.Opener, root grainhost.Root) error {
+func runTransaction(ctx context.Context, c *Coordinator, closure wire.Closure, initiator grainhost.Opener, root grainhost.Root) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
-	x, err := c.begin(ctx, closure, opener, root)
+	x, err := c.begin(ctx, closure, initiator, root)
 	if err != nil {
 		c.counts.aborted.Add(1)
 		return err
@@ -304,11 +304,11 @@ func (x *execution) execute(ctx context.Context) error {
 // execution is one transaction from its first attempt to its end.
 type execution struct {
 	*Coordinator
-	closure wire.Closure
-	opener  grainhost.Opener
-	guest   *Guest // nil unless a silo runs the transaction for a client
-	id      commit.ID
-	call    commit.Attempt // the call from outside that the transaction is part of; N is the last attempt of that call's execution
+	closure   wire.Closure
+	initiator grainhost.Opener
+	clientTxn *Guest // nil unless a silo runs the transaction for a client
+	id        commit.ID
+	call      commit.Attempt // the call from outside that the transaction is part of; N is the last attempt of that call's execution
 	// The ledger may forget the outcomes of this client's ids up to answeredUpTo, if the client number is not this node's.
 	answeredUpTo uint64
 	hasCallID    bool       // the id is that of a call from outside
@@ -318,7 +318,7 @@ type execution struct {
 	funcErr      error // the function's error, if that error ends the transaction
 	retries      int
 	afterPos     uint64 // the position up to which replicas apply the ledger before they prepare the transaction's operations
-	// yieldFor is the next attempt, if the opener's turn still has to be released for it. waitForSerializer releases the turn,
+	// yieldFor is the next attempt, if the initiator's turn still has to be released for it. waitForSerializer releases the turn,
 	// because Opener.Yield would wound the attempt that holds the serializer (serial.go).
 	yieldFor commit.Holder
 	ticket   *serialTicket // the current attempt's ticket for the serializer, until the attempt is submitted or over
@@ -360,12 +360,12 @@ func (f *firstAttempt) nextMemory() *attemptMemory {
 
 // begin gives a transaction its id and its age. The transaction takes the id of its call from outside if that id is unused
 // (callid.go), and otherwise gets a new one.
-func (c *Coordinator) begin(ctx context.Context, closure wire.Closure, opener grainhost.Opener, root grainhost.Root) (*execution, error) {
+func (c *Coordinator) begin(ctx context.Context, closure wire.Closure, initiator grainhost.Opener, root grainhost.Root) (*execution, error) {
 	// An older silo would not refuse the changes of a read-only transaction.
 	closure.ReadOnly = closure.ReadOnly || root.ReadOnly && c.Format() >= checksFormat
-	x := &execution{Coordinator: c, closure: closure, opener: opener}
-	if opener != nil && closure.Plan != nil {
-		x.planner = opener.Planner(closure.Plan)
+	x := &execution{Coordinator: c, closure: closure, initiator: initiator}
+	if initiator != nil && closure.Plan != nil {
+		x.planner = initiator.Planner(closure.Plan)
 	}
 
 	x.expectsNoChange = closure.ReadOnly || root.ReadOnly
@@ -440,15 +440,15 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 	x.attempts[name] = &memory.running
 	x.mu.Unlock()
 
-	if releasedTurn { // enterQueues has released the opener's turn
+	if releasedTurn { // enterQueues has released the initiator's turn
 		defer func() { _ = x.planner.Back(ctx, commit.Holder{}) }() // reacquires the turn, which checks again that it may run before it continues
 		if err := x.awaitQueues(attemptCtx, branch, participants); err != nil {
 			return x.abandon(branch, err)
 		}
 	}
 
-	if x.opener != nil {
-		x.opener.Open(branch)
+	if x.initiator != nil {
+		x.initiator.Open(branch)
 	}
 
 	err := x.run(branch.Enter(attemptCtx), branch)
@@ -508,8 +508,8 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 
 // attemptContext returns the context of an attempt. A wound ends it, unless the attempt is submitted.
 func (x *execution) attemptContext(ctx context.Context) (context.Context, context.CancelCauseFunc) {
-	if x.opener != nil {
-		return x.opener.Below(ctx)
+	if x.initiator != nil {
+		return x.initiator.Below(ctx)
 	}
 	return context.WithCancelCause(ctx)
 }
@@ -543,8 +543,8 @@ func isRetryable(cause error) bool {
 	return false
 }
 
-// abandon ends an attempt that was not submitted, and notifies its participants. With an error the verdict is Fail. With nil it
-// is Again.
+// abandon ends an attempt that was not submitted, and notifies its participants. With an error the result is Fail. With nil it is
+// Again.
 func (x *execution) abandon(branch *link.Branch, err error) (v commit.Verdict) {
 	branch.With(func(b *commit.Block) {
 		v = b.Abandon(err)
@@ -553,8 +553,8 @@ func (x *execution) abandon(branch *link.Branch, err error) (v commit.Verdict) {
 		}
 	})
 
-	if x.opener != nil {
-		x.opener.Close(branch)
+	if x.initiator != nil {
+		x.initiator.Close(branch)
 	}
 
 	x.endAttempt(branch, link.Notice{Kind: link.NoticeAborted, Attempt: branch.Holder.Attempt, Stale: x.staleReads})
@@ -585,14 +585,14 @@ func sleepBeforeRetry(ctx context.Context, attempt int) {
 
 // restoreReply restores the reply of an earlier attempt that has turned out to be committed.
 func (x *execution) restoreReply(v commit.Verdict) error {
-	if !v.HasReply || x.opener == nil {
+	if !v.HasReply || x.initiator == nil {
 		return fmt.Errorf("transaction %v: %w", x.id, wire.ErrReplyLost)
 	}
-	return x.closure.Restore(x.opener.Result(), v.Reply)
+	return x.closure.Restore(x.initiator.Result(), v.Reply)
 }
 
 // prepareRetry prepares the next attempt. It backs off from the second retry on, and takes a new cut if one is needed. It also
-// releases and reacquires the opener's turn, so that an older transaction that waits for the turn can proceed.
+// releases and reacquires the initiator's turn, so that an older transaction that waits for the turn can proceed.
 func (x *execution) prepareRetry(ctx context.Context, v commit.Verdict) error {
 	x.retries++
 	recordRetry(x)
@@ -621,8 +621,8 @@ func (x *execution) prepareRetry(ctx context.Context, v commit.Verdict) error {
 
 	if x.usesSerializer() && x.serializer.isOn() {
 		x.yieldFor = next
-	} else if x.opener != nil {
-		if err := x.opener.Yield(next); err != nil {
+	} else if x.initiator != nil {
+		if err := x.initiator.Yield(next); err != nil {
 			return abortError(err)
 		}
 	}

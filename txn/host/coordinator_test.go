@@ -97,7 +97,7 @@ func writeAt(grain string, ran *int, value string) wire.Closure {
 	}
 }
 
-// turn is an opener that serves a call of that id.
+// turn is an initiator that serves a call of that id.
 type turn struct {
 	id       wire.BlockID
 	after    uint32

@@ -29,8 +29,8 @@
 //     operations on variables (Ops), and its checks. A check asserts that no entry has changed a variable since some position.
 //   - A position is the number of an entry of a ledger. Ledger 0 holds the variables and the client numbers. With several
 //     ledgers, ledgers 1 and up hold the states of grains.
-//   - A transaction that spans ledgers commits in two phases. Its home is the coordinating ledger, which decides. Each other
-//     ledger first logs a prepare, which holds the transaction's states until a commit.Finish delivers the outcome.
+//   - A transaction that spans ledgers commits in two phases. Its coordinating ledger (Home in exported names) decides. Each
+//     other ledger first logs a prepare, which holds the transaction's states until a commit.Finish delivers the outcome.
 //   - An id consists of a client number, which ledger 0 assigns to a silo or a client, and a sequence number. A commit.Confirm
 //     lets the ledger forget the outcomes up to a sequence number. The owner of a client number is the party that may use its
 //     ids.
@@ -42,7 +42,7 @@
 //   - A format is a version of the encoding of entries. Config.Format is the newest format that all silos support.
 //   - An execution is one transaction, from its first attempt to its end. A branch (link.Branch) is the context of one attempt
 //     that its calls carry.
-//   - The opener is the grain's turn in which a transaction was begun.
+//   - The initiator (grainhost.Opener) is the grain's turn in which a transaction was begun.
 //   - A call from outside (an external call) is a call that no grain has made. It has an id too. A transaction that the call
 //     causes, and that has an id of its own, is a part of that call. If the call is retried, each run of it is also called an
 //     execution.
@@ -60,15 +60,15 @@
 //     transaction reads with it.
 //   - Pass, in exported names, means early lock release. Forgo means to tell the leader that an attempt will have no commit
 //     record.
-//   - Lane, in exported names and in tunings, means serial execution of conflicting transactions.
+//   - Lane, in exported names, means serial execution of conflicting transactions.
 //   - A claim is the record with the fencing token of the silo that may save the grains of a slot.
-//   - The location of a kind ([HomeOf]) records which provider has its states. A mark is a random name that identifies a
-//     provider. The enrolment of a kind records which silos are configured to move its states.
+//   - The location of a kind ([HomeOf]) records which provider has its states. A provider's id is a random name that is stored in
+//     that provider. The enrolment of a kind records which silos are configured to move its states.
 //   - Ledgers have whole grains (commit.Router.Whole) if a grain's ledger also holds its saved states, journals and reminders.
 //     A saved state is a grains.State, which is stored outside transactions.
-//   - "The tuning X" is the field X of tuning.Values. A field named faults holds switches that only tests turn on.
+//   - A field named faults holds switches that only tests turn on.
 //
-// # Phases and verdicts
+// # Phases and results
 //
 // An execution keeps its attempts in a commit.Block, which it reaches under a lock through Branch.With. An attempt is Running,
 // then Submitted, then Asking if the leader's answer was lost, and finally Ended. Each way of ending it yields a commit.Verdict:

@@ -37,7 +37,7 @@ func (c *Coordinator) AtomicFor(ctx context.Context, g Guest) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
 
-	x := &execution{Coordinator: c, closure: wire.Closure{Run: g.Run, ReadOnly: g.ReadOnly}, id: commit.ID(g.ID), answeredUpTo: g.Answered, guest: &g}
+	x := &execution{Coordinator: c, closure: wire.Closure{Run: g.Run, ReadOnly: g.ReadOnly}, id: commit.ID(g.ID), answeredUpTo: g.Answered, clientTxn: &g}
 	x.expectsNoChange = g.ReadOnly
 	x.txn = commit.NewBlock(x.id, commit.Timestamp{Time: c.clock.at(c.Now().Add(g.Younger)), Client: x.id.Client, Seq: x.id.Seq})
 
@@ -46,10 +46,10 @@ func (c *Coordinator) AtomicFor(ctx context.Context, g Guest) error {
 
 // check returns an error if a decision must not be submitted.
 func (x *execution) check(ctx context.Context, d commit.Decision) error {
-	if err := x.Check(d); err != nil || x.guest == nil {
+	if err := x.Check(d); err != nil || x.clientTxn == nil {
 		return err
 	}
-	return x.guest.Check(ctx, d)
+	return x.clientTxn.Check(ctx, d)
 }
 
 // RegisterFor gets a client number for a client's ids. [Coordinator.NewSeries] does the same, and also returns where the ids

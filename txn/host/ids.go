@@ -166,9 +166,9 @@ func (c *Coordinator) Gone(n uint64) {
 	}
 }
 
-// NextCall returns the id of a new call from outside. It returns zero if the log cannot be reached within the tuning
-// RegisterTime, because most grains need no log, and their calls must not wait for it. The outcome of a call without an id cannot
-// be queried.
+// NextCall returns the id of a new call from outside. It returns zero if the log cannot be reached within
+// tuning.Values.RegisterTime, because most grains need no log, and their calls must not wait for it. The outcome of a call
+// without an id cannot be queried.
 func (c *Coordinator) NextCall(ctx context.Context) wire.BlockID {
 	s := c.callSeries.Load()
 	if c.needsReplacement(s) && time.Now().UnixNano() >= c.noIDsUntil.Load() {
@@ -193,7 +193,7 @@ func (c *Coordinator) NextCall(ctx context.Context) wire.BlockID {
 // or somebody has guessed the id and asked for the outcome. Nothing under the old id has taken effect, or ever will. A
 // transaction with the id of a call is not renewed: its caller may have retried the call, and may already have the answer.
 func (x *execution) renewID(ctx context.Context, cause error) bool {
-	if x.hasCallID || x.guest != nil || x.faults.skipIDRenewal.On() {
+	if x.hasCallID || x.clientTxn != nil || x.faults.skipIDRenewal.On() {
 		return false
 	}
 

@@ -58,8 +58,8 @@ func (c *Coordinator) isOpenElsewhere(ctx context.Context, id commit.ID) bool {
 		return false
 	}
 
-	// The caller must not be able to cut this short. A silo that does not answer within the tuning VouchTime counts as having no
-	// such transaction: it may have died, which is the usual reason for an inquiry.
+	// The caller must not be able to cut this short. A silo that does not answer within tuning.Values.VouchTime counts as having
+	// no such transaction: it may have died, which is the usual reason for an inquiry.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tuning.Get().VouchTime)
 	defer cancel()
 

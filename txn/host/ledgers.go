@@ -143,7 +143,7 @@ func (c *Coordinator) decideAcrossLedgers(ledgers *ledgerClient, d commit.Decisi
 }
 
 // finishPrepares tells the ledgers that have prepared a transaction what its coordinating ledger has decided. They hold its
-// states until then. So a request whose answer is lost is sent again, for the tuning AskTime. After that, recovery
+// states until then. So a request whose answer is lost is sent again, for tuning.Values.AskTime. After that, recovery
 // (maintenance.go) finishes the prepare.
 func (c *Coordinator) finishPrepares(requests []commit.Request) {
 	mutations.Pause("commit/decided-before-finish")

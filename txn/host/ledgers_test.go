@@ -179,12 +179,12 @@ func TestLeadersRecoverWhatARouterHasLeft(t *testing.T) {
 	})
 }
 
-// prepare leaves a state of ledger 2 held for a home, and returns the state.
-func (o *leaderSilo) prepare(ctx context.Context, home int) commit.StateKey {
+// prepare leaves a state of ledger 2 held for a coordinating ledger, and returns the state.
+func (o *leaderSilo) prepare(ctx context.Context, coord int) commit.StateKey {
 	key := o.keyIn(2)
-	key.State = 1 + uint32(home)
-	(&ledgerClient{leader: o.Leader, ctx: ctx}).send(2, []commit.Command{commit.Prepare{Home: home, Share: commit.Decision{
-		Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: 100 + uint64(home)}, N: 1}, Reads: []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key}},
+	key.State = 1 + uint32(coord)
+	(&ledgerClient{leader: o.Leader, ctx: ctx}).send(2, []commit.Command{commit.Prepare{Home: coord, Share: commit.Decision{
+		Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: 100 + uint64(coord)}, N: 1}, Reads: []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key}},
 	}}})
 
 	return key
@@ -233,7 +233,7 @@ func TestAFinishThatIsLostIsSentAgain(t *testing.T) {
 			return apply()
 		}
 
-		zero := commit.StateKey{Grain: o.keyIn(1).Grain, State: wire.PlaceState} // makes ledger 0 the home
+		zero := commit.StateKey{Grain: o.keyIn(1).Grain, State: wire.PlaceState} // makes ledger 0 the coordinating ledger
 		made, err := o.Write(t.Context(), []commit.Read{{Key: zero}, {Key: o.keyIn(2)}}, []commit.Write{{Key: o.keyIn(2)}})
 		require.NoError(t, err)
 		time.Sleep(10 * time.Millisecond)

@@ -25,19 +25,19 @@ import (
 //
 // A move has three steps. Each is a compare-and-swap on both records, so no silo decides based on stale values:
 //
-//  1. Each silo with a state.Move enrols as a mover, with its plan (movePlan, which is unrelated to the plan of a transaction).
-//     Its grains keep using the old provider.
+//  1. Each silo with a state.Move enrols as a migrating silo, with its plan (movePlan, which is unrelated to the plan of a
+//     transaction). Its grains keep using the old provider.
 //  2. When all members that host the kind have enrolled with the same plan, the location becomes "moving". From then on locate
 //     refuses a silo without that Move or its reverse, because such a silo would miss states.
 //  3. When the old provider is empty, Move.Finish sets the location to the new one. It fails if the enrolment's Round has
 //     changed, because a silo with another plan may have put states there again.
 
 // The first load of a kind records in the ledger where its durable state is: its location. So a silo that has gained or lost its
-// Config.States never mistakes stored grains for new ones. A provider that takes part in a move gets a mark: a random name,
-// stored in a record of its own. From then on silos can distinguish it from other providers.
+// Config.States never mistakes stored grains for new ones. A provider that takes part in a move gets an id: a random name, stored
+// in a record of its own. From then on silos can distinguish it from other providers.
 //
 // A location is "ledger", "provider", "provider MARK", or "moving MARK MARK". Earlier releases interpret all but the first as
-// their own provider. The ledger's mark is "ledger".
+// their own provider. The ledger's id is "ledger".
 const (
 	locationsKind                = "martinelli.states"
 	inLedger, atProvider, moving = "ledger", "provider", "moving"
@@ -69,23 +69,24 @@ type enrolment struct {
 	// View is the number of a membership that contains every silo that has used the states. A move begins based on this
 	// membership or a later one, so it overlooks no silo.
 	View uint64 `json:"view"`
-	// Movers are the members that have a state.Move. Once there has been a mover, a provider without a mark is the wrong
-	// provider. Before that, it may be the empty provider of a cluster that was bootstrapped from a backup.
-	Movers map[view.SiloID]mover `json:"movers,omitempty"`
-	// Round grows whenever a mover enrols whose Plan differs from the previous one.
+	// Movers are the migrating silos: the members that have a state.Move. Once there has been a migrating silo, a provider
+	// without an id is the wrong provider. Before that, it may be the empty provider of a cluster that was bootstrapped from a
+	// backup.
+	Movers map[view.SiloID]migratingSilo `json:"movers,omitempty"`
+	// Round grows whenever a migrating silo enrols whose Plan differs from the previous one.
 	Round uint64   `json:"round,omitempty"`
 	Plan  movePlan `json:"plan,omitzero"`
 }
 
-// mover is an incarnation of a silo that has a state.Move for the kind.
-type mover struct {
+// migratingSilo is an incarnation of a silo that has a state.Move for the kind.
+type migratingSilo struct {
 	Incarnation uint64   `json:"incarnation"`
 	Plan        movePlan `json:"plan"`
 }
 
 // movePlan is a move as one silo would make it.
 type movePlan struct {
-	From string `json:"from"` // the mark of the old provider
+	From string `json:"from"` // the id of the old provider
 	To   string `json:"to"`
 	// Fields lists the fields that leave the ledger. The ledger cannot distinguish them from a txn.State, so the builds must
 	// agree on them.
@@ -95,12 +96,12 @@ type movePlan struct {
 // movingLocation returns the location of a kind while this move is in progress.
 func (p movePlan) movingLocation() string { return moving + " " + p.From + " " + p.To }
 
-// locationAt returns the location of a kind whose states are at the provider with that mark.
-func locationAt(mark string) string {
-	if mark == inLedger {
+// locationAt returns the location of a kind whose states are at the provider with that id.
+func locationAt(storedID string) string {
+	if storedID == inLedger {
 		return inLedger
 	}
-	return atProvider + " " + mark
+	return atProvider + " " + storedID
 }
 
 // changeLocation is Directory.Change for the records of a kind.
@@ -139,7 +140,7 @@ func (e *Misplaced) Error() string { return "the states of " + e.Kind + " " + e.
 // ledger. Other errors come from a provider.
 func (p *Providers) Check(ctx context.Context, kind string) error {
 	location, r := p.location(kind)
-	// A location without a mark, and no mover so far: the kind has never moved.
+	// A location without an id, and no migrating silo so far: the kind has never moved.
 	if !strings.Contains(location, " ") && r.Round == 0 {
 		return nil
 	}
@@ -200,21 +201,21 @@ func (p *Providers) membership() *view.Table {
 	return p.Host.Standing().Table()
 }
 
-// enrol adds this incarnation to the movers, and drops the movers that have left. It begins the move if all other silos have
-// enrolled.
+// enrol adds this incarnation to the migrating silos, and drops the migrating silos that have left. It begins the move if all
+// other silos have enrolled.
 func (m *Move) enrol(location *string, r *enrolment, table *view.Table) {
-	maps.DeleteFunc(r.Movers, func(id view.SiloID, _ mover) bool {
+	maps.DeleteFunc(r.Movers, func(id view.SiloID, _ migratingSilo) bool {
 		_, member := table.Member(id)
 		return !member && table.Number >= r.View
 	})
 
 	if r.Movers == nil {
-		r.Movers = map[view.SiloID]mover{}
+		r.Movers = map[view.SiloID]migratingSilo{}
 	}
 
-	r.Movers[m.providers.Self.ID] = mover{m.providers.Self.Incarnation, m.plan}
+	r.Movers[m.providers.Self.ID] = migratingSilo{m.providers.Self.Incarnation, m.plan}
 	switch {
-	case r.Round > 0: // only the first mover writes its marks: the location has none so far, or the marks from a backup
+	case r.Round > 0: // only the first migrating silo writes its ids: the location has none so far, or the ids from a backup
 	case strings.HasPrefix(*location, moving):
 		*location = m.plan.movingLocation()
 	default:
@@ -230,7 +231,7 @@ func (m *Move) enrol(location *string, r *enrolment, table *view.Table) {
 }
 
 // locate returns the provider that finds all states of a kind with that location, or a *Misplaced. from and to are the ends
-// of this silo's state.Move. Without a Move, from is its one provider, and to is nil. Providers are compared by their marks,
+// of this silo's state.Move. Without a Move, from is its one provider, and to is nil. Providers are compared by their ids,
 // because a Config cannot tell whether two silos mean the same storage.
 func (p *Providers) locate(ctx context.Context, kind, location string, r enrolment) (state.Provider, error) {
 	from, to := Ends(p.configured, kind)
@@ -251,23 +252,23 @@ func (p *Providers) locate(ctx context.Context, kind, location string, r enrolme
 
 	m := &Move{providers: p, kind: kind, from: p.resolvePlaceholder(from), to: p.resolvePlaceholder(to)}
 	var err error
-	m.plan.To, err = p.markOf(ctx, kind, to, true)
+	m.plan.To, err = p.providerID(ctx, kind, to, true)
 	if err != nil {
 		return nil, err
 	}
 
 	if location == locationAt(m.plan.To) { // the move is complete, and the old provider may be gone
-		markCtx, cancel := context.WithTimeout(ctx, oldProviderTimeout)
+		loadCtx, cancel := context.WithTimeout(ctx, oldProviderTimeout)
 		defer cancel()
 
-		if oldMark, err := p.markOf(markCtx, kind, from, false); err == nil && oldMark == m.plan.To {
+		if oldID, err := p.providerID(loadCtx, kind, from, false); err == nil && oldID == m.plan.To {
 			return m.to, checkNotCopy(ctx, kind, from, to)
 		}
 
 		return m.to, nil
 	}
 
-	m.plan.From, err = p.markOf(ctx, kind, from, true)
+	m.plan.From, err = p.providerID(ctx, kind, from, true)
 	if err != nil {
 		return nil, err
 	}
@@ -279,7 +280,8 @@ func (p *Providers) locate(ctx context.Context, kind, location string, r enrolme
 	reverse := movePlan{From: m.plan.To, To: m.plan.From}
 
 	// The Move fits if the states are at its old provider, or moving between its two providers in either direction, or at a
-	// provider without a mark. Before the first mover, the marks in the location may be those of a backup, so any Move fits.
+	// provider without an id. Before the first migrating silo, the ids in the location may be those of a backup, so any Move
+	// fits.
 	switch fits := location == locationAt(m.plan.From) || location == m.plan.movingLocation() ||
 		location == reverse.movingLocation() || location == atProvider; {
 	case m.plan.From == m.plan.To: // both ends are the same provider, or one is a copy of the other
@@ -300,10 +302,10 @@ func (p *Providers) locate(ctx context.Context, kind, location string, r enrolme
 	return nil, &Misplaced{kind, "are at neither provider of this silo's state.Move: move them from the provider that has them now"}
 }
 
-// oldProviderTimeout is how long a provider that is no longer needed may take to return its mark.
+// oldProviderTimeout is how long a provider that is no longer needed may take to return its id.
 const oldProviderTimeout = time.Second
 
-// checkNotCopy checks two providers that have the same mark. It saves a probe record at from, and returns an error if to does not
+// checkNotCopy checks two providers that have the same id. It saves a probe record at from, and returns an error if to does not
 // show it. In that case one provider is a copy of the other: nothing would move, and the copy would be mistaken for the original.
 func checkNotCopy(ctx context.Context, kind string, from, to state.Provider) error {
 	if from == state.Ledger {
@@ -345,9 +347,9 @@ func (p *Providers) locateWithoutMove(ctx context.Context, kind string, provider
 		return provider, nil
 	}
 
-	mark, err := p.markOf(ctx, kind, provider, false)
-	// A provider without a mark is accepted until there has been a mover: see enrolment.Movers.
-	if err == nil && mark != location[1] && (mark != "" || r.Round > 0) {
+	storedID, err := p.providerID(ctx, kind, provider, false)
+	// A provider without an id is accepted until there has been a migrating silo: see enrolment.Movers.
+	if err == nil && storedID != location[1] && (storedID != "" || r.Round > 0) {
 		err = &Misplaced{
 			kind,
 			"are at another provider than this silo has: set Config.States to the one that has them, or to a state.Move from there. " +
@@ -380,8 +382,8 @@ func (p *Providers) DurableFields(kind string) (numbers []uint32) {
 	return numbers
 }
 
-// markOf returns the mark of a provider for a kind. If the provider has none and create is set, it is given one.
-func (p *Providers) markOf(ctx context.Context, kind string, provider state.Provider, create bool) (string, error) {
+// providerID returns the id of a provider for a kind. If the provider has none and create is set, it is given one.
+func (p *Providers) providerID(ctx context.Context, kind string, provider state.Provider, create bool) (string, error) {
 	if provider == state.Ledger {
 		return inLedger, nil
 	}

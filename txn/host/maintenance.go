@@ -16,16 +16,15 @@ import (
 
 // With several ledgers, a silo runs Tend, the periodic maintenance, on one goroutine for each ledger that it has a replica of
 // (cluster/silo/internal/ledgers). Each tick does a round of commit.Recovery. Less often, each ledger other than ledger 0
-// compares its clients with those of ledger 0, and forgets the outcomes that exceed the quotas. A home is the coordinating ledger
-// of a transaction.
+// compares its clients with those of ledger 0, and forgets the outcomes that exceed the quotas.
 
 // Tend does the periodic maintenance of a ledger in a cluster with several ledgers, whenever this silo leads that ledger. It
 // returns when ctx ends.
 //
-// The silo that routes a transaction may die between its two phases. So at each tick, Recover asks the home of each old prepare,
-// which logs an abort unless it has a commit, and finishes the prepare accordingly. Settle tells the other ledgers again of the
-// commits that were decided here, so that this ledger can forget them. Both only pass on what a home has logged, so a silo that
-// wrongly believes that it leads does no harm.
+// The silo that routes a transaction may die between its two phases. So at each tick, Recover asks the coordinating ledger of
+// each old prepare, which logs an abort unless it has a commit, and finishes the prepare accordingly. Settle tells the other
+// ledgers again of the commits that were decided here, so that this ledger can forget them. Both only pass on what a coordinating
+// ledger has logged, so a silo that wrongly believes that it leads does no harm.
 func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledger, isLeader func() bool) {
 	ledgers := &ledgerClient{leader: c.Leader, ctx: ctx}
 	recovery := commit.Recovery{Router: c.router(), Replica: replica}
@@ -70,9 +69,9 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 		}
 
 		if overdue := recovery.Overdue(); isLeader() { // a follower tracks overdue prepares too, so that it need not start from scratch when it is elected
-			for home, inquiries := range overdue {
+			for target, inquiries := range overdue {
 				mutations.Pause("commit/prepare-recovered")
-				start(&recovering[uint(home)%uint(len(recovering))], func() { recovery.Recover(ledgers, map[int][]commit.Command{home: inquiries}) })
+				start(&recovering[uint(target)%uint(len(recovering))], func() { recovery.Recover(ledgers, map[int][]commit.Command{target: inquiries}) })
 			}
 			start(&settling, func() { recovery.Settle(ledgers) })
 		}

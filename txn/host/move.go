@@ -190,7 +190,7 @@ func (m *Move) To() state.Provider { return m.to }
 func (m *Move) unenrolledSilos(r enrolment, table *view.Table) (addrs []string) {
 	for i := range table.Members {
 		member := &table.Members[i]
-		if (member.Alive() || member.Voter) && member.Hosts(m.kind) && r.Movers[member.ID] != (mover{member.Incarnation, m.plan}) {
+		if (member.Alive() || member.Voter) && member.Hosts(m.kind) && r.Movers[member.ID] != (migratingSilo{member.Incarnation, m.plan}) {
 			addrs = append(addrs, member.Addr)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // the next attempt at a grain continues with the tentative version.
 func (c *Coordinator) notifyParticipants(branch *link.Branch, n link.Notice) {
 	var buf [4]string
-	nodes := append(buf[:0], c.Addr) // the opener's silo may have been wounded without being a participant
+	nodes := append(buf[:0], c.Addr) // the initiator's silo may have been wounded without being a participant
 	branch.With(func(b *commit.Block) {
 		// Participants that have released their locks early need not be notified of the submission.
 		nodes = b.AppendNodes(nodes, n.Kind == link.NoticeSubmitted)
@@ -32,8 +32,8 @@ func (c *Coordinator) notifyParticipants(branch *link.Branch, n link.Notice) {
 	}
 }
 
-// appendSilos appends the addresses of the silos that are not in nodes yet, unless more silos are alive than the tuning MostTold,
-// the largest cluster size at which an abort is broadcast.
+// appendSilos appends the addresses of the silos that are not in nodes yet, unless more silos are alive than
+// tuning.Values.MostTold, the largest cluster size at which an abort is broadcast.
 func (c *Coordinator) appendSilos(nodes []string) []string {
 	if c.Views == nil || c.Views.Current() == nil {
 		return nodes

@@ -35,7 +35,7 @@ func observe(x *execution, ticket *serialTicket) {
 	}
 
 	a := Attempt{Retry: x.retries > 0, Queued: ticket != nil && ticket.ready != nil}
-	a.Grain, a.InGrain = grainhost.GrainOf(x.opener)
+	a.Grain, a.InGrain = grainhost.GrainOf(x.initiator)
 
 	x.txnMu.Lock()
 	defer x.txnMu.Unlock()

@@ -220,7 +220,7 @@ func (o *Order[E]) flush() {
 	o.armExpiryTimer()
 }
 
-// armExpiryTimer sets the expiry timer if any decision is held back. Its period is the tuning RingTime, the interval at which
+// armExpiryTimer sets the expiry timer if any decision is held back. Its period is tuning.Values.RingTime, the interval at which
 // the leader looks for cycles.
 func (o *Order[E]) armExpiryTimer() {
 	for len(o.held) > 0 && o.held[0].missing == nil {
@@ -239,8 +239,8 @@ func (o *Order[E]) armExpiryTimer() {
 	}
 }
 
-// expire queues the decisions that have waited in vain: for the tuning OrderTime, or chainWaitFactor times as long if the
-// decision that they need is held here too. The expiry timer calls it.
+// expire queues the decisions that have timed out: they have waited for tuning.Values.OrderTime, or chainWaitFactor times as long
+// if the decision that they need is held here too. The expiry timer calls it.
 func (o *Order[E]) expire() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -91,13 +91,13 @@ func (c *Coordinator) Ask(ctx context.Context, addr string, a commit.Attempt) (l
 }
 
 // Forgo tells the leader that an attempt will have no decision, so that [Order] stops holding back the decisions that have read
-// its versions. If the message is lost, they stop waiting after the tuning OrderTime. It implements grainhost.Coordinator.
+// its versions. If the message is lost, they stop waiting after tuning.Values.OrderTime. It implements grainhost.Coordinator.
 func (c *Coordinator) Forgo(a commit.Attempt) {
 	if !c.Forgoes() {
 		return
 	}
 
-	go func() { // ends after the tuning OrderTime
+	go func() { // ends after tuning.Values.OrderTime
 		ctx, cancel := context.WithTimeout(c.lifetimeCtx, tuning.Get().OrderTime)
 		defer cancel()
 		_, _ = c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpForgo, Forgone: a})

@@ -11,9 +11,9 @@ import (
 )
 
 // A transaction with a plan declares in advance the grains that it will call. Before such an attempt runs, enterQueues releases
-// the opener's turn, and gets the attempt a position in the queue of each grain (commit.Lines). awaitQueues then waits until the
-// attempt is first at the opener's grain, and reacquires the turn. execution.attempt calls both. The messages are sent by the
-// Planner of package grains/host.
+// the initiator's turn, and gets the attempt a position in the queue of each grain (commit.Lines). awaitQueues then waits until
+// the attempt is first at the initiator's grain, and reacquires the turn. execution.attempt calls both. The messages are sent by
+// the Planner of package grains/host.
 
 // planState is the state that an execution keeps for a transaction with a plan.
 type planState struct {
@@ -26,7 +26,7 @@ type planState struct {
 // mayReleaseEarly reports whether the next attempt may release locks before it is submitted. That requires a leader that orders
 // decisions ([Order]), and a function that does not wait for a client. With several ledgers, transactions keep their locks.
 func (x *execution) mayReleaseEarly() bool {
-	return (x.retries == 0 || x.planned) && !x.keepsLocks && x.Silo && x.guest == nil && x.Leader.Ledgers.Count == 0 && x.Forgoes()
+	return (x.retries == 0 || x.planned) && !x.keepsLocks && x.Silo && x.clientTxn == nil && x.Leader.Ledgers.Count == 0 && x.Forgoes()
 }
 
 // enterQueues gets the next attempt its positions in the queues, if it has a plan, and returns the grains that must be notified

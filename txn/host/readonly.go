@@ -29,7 +29,7 @@ type readOnlyState struct {
 	checksInconclusive bool
 	// expectsNoChange reports that the transaction is expected to change nothing.
 	expectsNoChange bool
-	// failedCuts counts the failed attempts that a cut should have helped. At the tuning CutTries, the transaction uses locks.
+	// failedCuts counts the failed attempts that a cut should have helped. At tuning.Values.CutTries, the transaction uses locks.
 	failedCuts uint8
 	// cut is nil unless attempts read without locks.
 	cut *cut

@@ -10,10 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file implements serial execution for conflicting transactions, which exported names and tunings call the lane. Before each
-// attempt, execution.waitForSerializer takes a ticket, and waits until the ticket holds the coordinator's serializer. The attempt
-// releases the serializer when it is submitted or over. It does so early if it waits for another node or a commit, or after the
-// tuning LaneTime.
+// This file implements serial execution for conflicting transactions, which exported names call the lane. Before each attempt,
+// execution.waitForSerializer takes a ticket, and waits until the ticket holds the coordinator's serializer. The attempt releases
+// the serializer when it is submitted or over. It does so early if it waits for another node or a commit, or after
+// tuning.Values.LaneTime.
 
 // serializer lets the attempts of one coordinator run one after another, each until it is submitted. Then they do not wound
 // each other. It only decides which attempt waits: locks and validation work as without it.
@@ -30,7 +30,7 @@ type serializer struct {
 	holder    *serialTicket
 	since     time.Time // when the holder got the serializer
 	waiting   []*serialTicket
-	holdTimer *time.Timer // takes the serializer from its holder after the tuning LaneTime
+	holdTimer *time.Timer // takes the serializer from its holder after tuning.Values.LaneTime
 	served    uint64      // the number of attempts that have held the serializer
 }
 
@@ -205,7 +205,7 @@ func (s *serializer) switchOff(attempts int) {
 // transaction do not: planned ones have an order of their own, read-only ones keep no locks, and the function of a [Guest] runs
 // on a client.
 func (x *execution) usesSerializer() bool {
-	return x.Silo && x.guest == nil && x.planner == nil && !x.expectsNoChange && tuning.Get().LaneTime > 0
+	return x.Silo && x.clientTxn == nil && x.planner == nil && !x.expectsNoChange && tuning.Get().LaneTime > 0
 }
 
 // waitForSerializer returns when the next attempt may run. An error ends the transaction. It takes an unused ticket and returns
@@ -222,12 +222,12 @@ func (x *execution) waitForSerializer(ctx context.Context, ticket *serialTicket)
 
 	ticket.serializer = &x.serializer
 	mustWait := ticket.enter()
-	if x.opener == nil || !mustWait && !mustYield {
+	if x.initiator == nil || !mustWait && !mustYield {
 		ticket.await(ctx)
 		return ticket, nil
 	}
 
-	if err := x.opener.Queue(ctx, next, func() { ticket.await(ctx) }); err != nil {
+	if err := x.initiator.Queue(ctx, next, func() { ticket.await(ctx) }); err != nil {
 		ticket.end(false)
 		return nil, err
 	}

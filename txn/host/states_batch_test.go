@@ -64,13 +64,13 @@ func TestSavesShareEntriesAndFailAlone(t *testing.T) {
 
 		for i, err := range saveAll("second") {
 			value := "second"
-			var fate error
+			var wantErr error
 			if i%slots == 0 {
 				value = "first"
-				fate = state.ErrFenced
+				wantErr = state.ErrFenced
 			}
 
-			require.ErrorIs(t, err, fate)
+			require.ErrorIs(t, err, wantErr)
 			found, err := successor.Load(t.Context(), owner(i, 2), fields)
 			require.NoError(t, err)
 			require.Equal(t, value, string(found[0].Value))

@@ -35,7 +35,7 @@ func (x *execution) encodeReply(branch *link.Branch) (reply []byte, hasReply boo
 		}
 	}()
 
-	reply, hasReply = x.closure.Encode(x.opener.Result())
+	reply, hasReply = x.closure.Encode(x.initiator.Result())
 	return reply, hasReply, nil
 }
 
@@ -65,8 +65,8 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch, proposalBuf
 	if err != nil {
 		return x.abandon(branch, nil)
 	}
-	if x.opener != nil {
-		x.opener.Close(branch)
+	if x.initiator != nil {
+		x.initiator.Close(branch)
 	}
 
 	d.Checks = branch.Checks()
@@ -87,17 +87,17 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch, proposalBuf
 
 	x.checksInconclusive, x.cut = false, nil
 	s := submission{execution: x, branch: branch, releaseHeldLocks: x.releaseLocks(branch, d), decision: decision}
-	// A guest's decision must pass Guest.Check first, and several ledgers need the router. decide does both.
-	if x.guest == nil && !x.usesRouter() {
+	// The decision of a client's transaction must pass Guest.Check first, and several ledgers need the router. decide does both.
+	if x.clientTxn == nil && !x.usesRouter() {
 		s.send(proposalBuf)
 	}
-	// While it waits for the commit, a planned transaction releases its turn. Any other transaction tells its opener whether the
-	// next turn may already begin. That is allowed only if the locks are released, and no later turn can distinguish the decision
-	// from a committed one.
+	// While it waits for the commit, a planned transaction releases its turn. Any other transaction tells its initiator whether
+	// the next turn may already begin. That is allowed only if the locks are released, and no later turn can distinguish the
+	// decision from a committed one.
 	if x.planned {
 		x.planner.Away()
-	} else if x.opener != nil && x.planner == nil {
-		x.opener.Submitted(s.releaseHeldLocks == nil && changesOnlyStates(d))
+	} else if x.initiator != nil && x.planner == nil {
+		x.initiator.Submitted(s.releaseHeldLocks == nil && changesOnlyStates(d))
 	}
 	x.leaveSerializer(false)
 	if s.proposal != nil {
@@ -178,23 +178,23 @@ func (s *submission) firstResult() (commit.Result, uint64, error) {
 	return s.decodeResult(s.sent, reply, s.commands)
 }
 
-// decideInBackground runs decide on a goroutine of its own, and waits for it. If ctx ends first, the verdict is InDoubt, and
+// decideInBackground runs decide on a goroutine of its own, and waits for it. If ctx ends first, the result is InDoubt, and
 // decide continues.
 func (s submission) decideInBackground(ctx context.Context) commit.Verdict {
-	verdict := make(chan commit.Verdict, 1) // buffered, so that the only send never blocks
+	done := make(chan commit.Verdict, 1) // buffered, so that the only send never blocks
 	s.settleTasks.Go(func() {
 		actor.DeepStack()
 		settleCtx, cancel := context.WithTimeout(s.lifetimeCtx, s.Settle)
 		defer cancel()
-		verdict <- s.decide(settleCtx)
+		done <- s.decide(settleCtx)
 	})
 
 	select {
-	case v := <-verdict:
+	case v := <-done:
 		return v
 	case <-ctx.Done():
 		select {
-		case v := <-verdict:
+		case v := <-done:
 			return v
 		default:
 			return commit.Verdict{Action: commit.InDoubt}
@@ -265,7 +265,7 @@ func (s *submission) decide(ctx context.Context) (v commit.Verdict) {
 	return s.finish(v, applied)
 }
 
-// finish notifies the participants of a verdict, and returns it.
+// finish notifies the participants of an attempt's result, and returns it.
 func (s *submission) finish(v commit.Verdict, applied uint64) commit.Verdict {
 	if s.releaseHeldLocks != nil {
 		s.releaseHeldLocks()
@@ -300,8 +300,8 @@ func (x *execution) recordVariableChanges(d commit.Decision, pos uint64) {
 	storeMax(&x.variablesChangedPos, pos)
 	for _, o := range d.Ops {
 		x.Committed(o.Variable, pos)
-		if x.guest != nil {
-			x.guest.Committed(o.Variable, pos)
+		if x.clientTxn != nil {
+			x.clientTxn.Committed(o.Variable, pos)
 		}
 	}
 }
