@@ -35,9 +35,9 @@ type Config struct {
 	// index.html.
 	Page fs.FS
 	// Routes adds handlers of your own, once the silo is serving. No rule guards them or the calls that they make. The function
-	// who checks the login of a request, and returns the principal as rules see it. Without a login it refuses everybody.
-	// Default: none.
-	Routes func(s *silo.Silo, mux *http.ServeMux, who func(*http.Request) (principal string, err error))
+	// authenticate checks the login of a request, and returns the principal as rules see it. Without a login it refuses
+	// everybody. Default: none.
+	Routes func(s *silo.Silo, mux *http.ServeMux, authenticate func(*http.Request) (principal string, err error))
 	// Packages names each Go package of the application once. They add to Silo.Grains, Silo.Rules and Serve.
 	Packages []Package
 	// Public names the served file stores (package grains/files) that callers without a login may read, if a rule allows
@@ -127,7 +127,7 @@ func usage() string {
 
 Environment variables:`, filepath.Base(os.Args[0]))
 	for _, v := range envVars {
-		text += fmt.Sprintf("\n  %s=%s\n      %s", v.name, v.example, v.about)
+		text += fmt.Sprintf("\n  %s=%s\n      %s", v.name, v.example, v.description)
 	}
 	return text
 }
@@ -152,7 +152,7 @@ func (s *settings) serve(ctx context.Context) error {
 	c, log := s.Silo, cmp.Or(s.Silo.Logger, slog.Default())
 	c.Grains = slices.Concat(c.Grains, site.grains())
 	if s.backups != "" {
-		c = withSchedule(c, &backups.Schedule{Directory: s.directory(), Every: s.backupEvery, Keep: s.backupKeep, Operate: s.operate, Log: log})
+		c = withSchedule(c, &backups.Schedule{Directory: s.directory(), Every: s.backupEvery, Keep: s.backupKeep, Operate: s.connectAsAdmin, Log: log})
 	}
 
 	ctx, stop := context.WithCancel(ctx)

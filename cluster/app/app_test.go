@@ -52,9 +52,9 @@ func newMachine(t *testing.T) *machine {
 			Logger: slog.New(slog.DiscardHandler),
 		},
 		Serve: []string{"bank.Account", "bank.sent"},
-		Routes: func(_ *silo.Silo, mux *http.ServeMux, who whoFunc) {
+		Routes: func(_ *silo.Silo, mux *http.ServeMux, authenticate authFunc) {
 			mux.HandleFunc("GET /whoami", func(w http.ResponseWriter, r *http.Request) {
-				principal, err := who(r)
+				principal, err := authenticate(r)
 				if err != nil {
 					w.WriteHeader(http.StatusUnauthorized)
 				}
@@ -330,7 +330,7 @@ func TestReadinessIsServedBesideAnyRoutes(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
 	m.config.Serve = nil
-	m.config.Routes = func(_ *silo.Silo, mux *http.ServeMux, _ whoFunc) {
+	m.config.Routes = func(_ *silo.Silo, mux *http.ServeMux, _ authFunc) {
 		for _, pattern := range []string{"/", "GET /", "GET /readyz", "GET /{tenant}/readyz"} {
 			mux.Handle(pattern, http.NotFoundHandler())
 		}
@@ -445,7 +445,7 @@ func TestAScheduledBackupRestoresAStoredFile(t *testing.T) {
 	photos := files.Of("photos", files.Limits{})
 	running := make(chan *silo.Silo, 3)
 	m.config.Silo.Grains = append(bank.Grains(), photos.Kind())
-	m.config.Routes = func(s *silo.Silo, _ *http.ServeMux, _ whoFunc) { running <- s }
+	m.config.Routes = func(s *silo.Silo, _ *http.ServeMux, _ authFunc) { running <- s }
 	content := strings.Repeat("a portrait ", 100_000)
 	m.start()
 	_, err := photos.At(<-running, "ada").Put(t.Context(), strings.NewReader(content), files.Options{Owner: "ada"})

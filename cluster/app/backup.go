@@ -23,8 +23,10 @@ import (
 // backup and the schedule connect to the running silo over its own port, as an administrator. Package backups manages the
 // directory.
 
-// operate connects the schedule to the silo.
-func (s *settings) operate(ctx context.Context) (backups.Operator, error) { return s.connect(ctx) }
+// connectAsAdmin connects the schedule to the silo.
+func (s *settings) connectAsAdmin(ctx context.Context) (backups.Operator, error) {
+	return s.connect(ctx)
+}
 
 func (s *settings) directory() backups.Directory {
 	return backups.Directory{Path: s.backups, Space: backups.DiskSpace}

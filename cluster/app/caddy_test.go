@@ -182,8 +182,8 @@ func TestARestartBehindCaddyInChromium(t *testing.T) {
 	c.Silo.Files, c.Silo.Grains, c.Serve = storage, append(c.Silo.Grains, docs.Kind()), append(c.Serve, "docs")
 	c.Silo.Rules = append(c.Silo.Rules, rules.Read(docs, rules.SignedIn), rules.Write(docs, rules.SignedIn))
 
-	c.Routes = func(s *silo.Silo, mux *http.ServeMux, who whoFunc) {
-		routes(s, mux, who)
+	c.Routes = func(s *silo.Silo, mux *http.ServeMux, authenticate authFunc) {
+		routes(s, mux, authenticate)
 		mux.Handle("GET /page.js", http.FileServer(http.Dir("../web/build/caddy")))
 		mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = io.WriteString(w, `<!doctype html><body data-token="`+token+`"><script type="module" src="/page.js"></script>`)

@@ -27,7 +27,7 @@ func TestPublicFilesAndTheirAddresses(t *testing.T) {
 	}}
 	m.config.Public = []string{"logos"}
 	m.config.AddressTime = time.Hour
-	m.config.Routes = func(s *silo.Silo, _ *http.ServeMux, _ whoFunc) { running <- s }
+	m.config.Routes = func(s *silo.Silo, _ *http.ServeMux, _ authFunc) { running <- s }
 	m.start()
 
 	s := <-running

@@ -34,8 +34,8 @@ type mock struct {
 	*testing.T
 	dir  string
 	stop func()
-	// operate connects to the cluster, which by default is the mock itself.
-	operate func(context.Context) (backups.Operator, error)
+	// connectAsAdmin connects to the cluster, which by default is the mock itself.
+	connectAsAdmin func(context.Context) (backups.Operator, error)
 
 	mu       sync.Mutex
 	id       string
@@ -49,7 +49,7 @@ func onMock(t *testing.T, test func(*mock)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := &mock{T: t, dir: filepath.Join(t.TempDir(), "backups"), id: "first", free: 50e9, stop: func() {}}
-		m.operate = func(context.Context) (backups.Operator, error) { return m, nil }
+		m.connectAsAdmin = func(context.Context) (backups.Operator, error) { return m, nil }
 		defer func() { m.stop() }()
 		test(m)
 	})
@@ -105,7 +105,7 @@ func (m *mock) start() {
 	m.stop()
 	m.schedule = &backups.Schedule{
 		Directory: m.directory(), Every: time.Hour, Keep: 2, Log: slog.New(slog.DiscardHandler),
-		Operate: m.operate,
+		Operate: m.connectAsAdmin,
 	}
 
 	ctx, cancel := context.WithCancel(m.Context())
@@ -338,7 +338,7 @@ func onAlbum(t *testing.T, test func(*album)) {
 		defer s.Stop(m.Context())
 		defer func() { m.stop() }()
 
-		m.operate = func(ctx context.Context) (backups.Operator, error) {
+		m.connectAsAdmin = func(ctx context.Context) (backups.Operator, error) {
 			return cluster.Operate(ctx, cluster.Config{Silos: "silo:1", Listen: "operator:1", Network: network.Messages, Logger: quiet}, "")
 		}
 		info, err := photos.At(s, "ada").Put(m.Context(), strings.NewReader("a portrait"), files.Options{})
@@ -394,10 +394,10 @@ func (d degraded) Backup(ctx context.Context, dir string, o cluster.BackupOption
 
 func TestTheLastCopyOfALostFileIsKeptWhileTheStorageIsDown(t *testing.T) {
 	onAlbum(t, func(a *album) {
-		healthy := a.operate
+		healthy := a.connectAsAdmin
 		backUp := func(storageDown bool) string {
 			a.stop()
-			a.operate = func(ctx context.Context) (backups.Operator, error) {
+			a.connectAsAdmin = func(ctx context.Context) (backups.Operator, error) {
 				o, err := healthy(ctx)
 				return degraded{o, storageDown}, err
 			}
@@ -477,7 +477,7 @@ func TestOneSiloOfAClusterBacksUp(t *testing.T) {
 		root := t.TempDir()
 		network := silo.NewNetwork()
 		quiet := slog.New(slog.DiscardHandler)
-		operate := func(ctx context.Context, from string) (*cluster.Operator, error) {
+		connectAsAdmin := func(ctx context.Context, from string) (*cluster.Operator, error) {
 			return cluster.Operate(ctx, cluster.Config{Silos: "a:1,c:1", Listen: from + ":9", Network: network.Messages, Logger: quiet}, "")
 		}
 		silos := make([]*silo.Silo, 3)
@@ -487,7 +487,7 @@ func TestOneSiloOfAClusterBacksUp(t *testing.T) {
 			if name != "a" {
 				c = withSchedule(c, &backups.Schedule{
 					Directory: backups.Directory{Path: filepath.Join(root, name), Space: backups.DiskSpace}, Every: time.Hour, Keep: 1, Log: quiet,
-					Operate: func(ctx context.Context) (backups.Operator, error) { return operate(ctx, name) },
+					Operate: func(ctx context.Context) (backups.Operator, error) { return connectAsAdmin(ctx, name) },
 				})
 			}
 			starts.Go(func() {
@@ -505,7 +505,7 @@ func TestOneSiloOfAClusterBacksUp(t *testing.T) {
 			}
 			starts.Wait()
 		}()
-		operator, err := operate(t.Context(), "test")
+		operator, err := connectAsAdmin(t.Context(), "test")
 		require.NoError(t, err)
 		defer operator.Close()
 		warnings := func() string {

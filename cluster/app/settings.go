@@ -26,7 +26,7 @@ const randomText = "(paste what openssl rand -hex 24 prints)"
 const providerSecret = "(paste it from the provider)"
 
 // envVars are the environment variables that Main reads. field names the field of silo.Config that a variable sets.
-var envVars = []struct{ name, example, field, about string }{
+var envVars = []struct{ name, example, field, description string }{
 	{"HTTP", "127.0.0.1:8080", "", "the address of the page and the API; this is the default"},
 	{"MONITOR", "127.0.0.1:9090", "", "the address of the health probes, the metrics and the live page; this is the default"},
 	{"DATA", "/var/lib/app/data", "DataDir", "the data directory; default ./data"},

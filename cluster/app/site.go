@@ -27,8 +27,8 @@ const (
 	regionPath = ownPaths + "/region"
 )
 
-// whoFunc authenticates a request, and returns its principal.
-type whoFunc = func(*http.Request) (string, error)
+// authFunc authenticates a request, and returns its principal.
+type authFunc = func(*http.Request) (string, error)
 
 // site is everything that a server serves at the address in the setting HTTP.
 type site struct {
@@ -89,7 +89,7 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 		mux.Handle("POST "+regionPath, running.RegionHandler())
 	}
 
-	who := bearerAuth(s.token)
+	authenticate := bearerAuth(s.token)
 	prefix := ""
 	if s.login.Issuer != "" {
 		l, err := login.New(running, s.login)
@@ -97,10 +97,10 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 			return loginSettingError(err)
 		}
 
-		who = l.Who
+		authenticate = l.Who
 		prefix = "user:"
 		mux.Handle("/login/", l)
-		mux.Handle("/edge", running.Edges(who, silo.EdgeConfig{Prefix: prefix, NoBlocks: true}))
+		mux.Handle("/edge", running.Edges(authenticate, silo.EdgeConfig{Prefix: prefix, NoBlocks: true}))
 
 		if err := s.mountStaff(running, mux, l); err != nil {
 			return err
@@ -108,7 +108,7 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 	}
 
 	if len(s.Serve) > 0 {
-		api := running.API(who, silo.APIConfig{Prefix: prefix, Serve: s.Serve, Public: s.Public, AddressTime: s.AddressTime})
+		api := running.API(authenticate, silo.APIConfig{Prefix: prefix, Serve: s.Serve, Public: s.Public, AddressTime: s.AddressTime})
 		mux.Handle("/api/", http.StripPrefix("/api", api))
 	}
 
@@ -116,7 +116,7 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 		mux.Handle("/", s.page)
 	}
 	if s.Routes != nil {
-		s.Routes(running, mux, who)
+		s.Routes(running, mux, authenticate)
 	}
 
 	return nil
@@ -132,7 +132,7 @@ type withoutBody struct{ http.ResponseWriter }
 func (withoutBody) Write(b []byte) (int, error) { return len(b), nil }
 
 // bearerAuth returns a function that admits the requests that present token. If token is empty, it admits none.
-func bearerAuth(token string) whoFunc {
+func bearerAuth(token string) authFunc {
 	want := sha256.Sum256([]byte("Bearer " + token)) // Hashes have a fixed length, so timing does not reveal the token's length.
 	return func(r *http.Request) (string, error) {
 		got := sha256.Sum256([]byte(r.Header.Get("Authorization")))

@@ -73,13 +73,13 @@ func send(t *testing.T, name string, base, file []byte) (sent int) {
 	var got, wanted []byte
 	for rest := bytes.NewBuffer(file); ; {
 		more := rest.Next(100_000)
-		data, outline := s.Next(wanted, more, rest.Len() == 0)
-		next, wants, err := r.Next(data, outline)
+		data, hashList := s.Next(wanted, more, rest.Len() == 0)
+		next, wants, err := r.Next(data, hashList)
 		require.NoError(t, err)
 		got = append(got, next...)
 		wanted = wants
-		sent = sent + len(data) + len(outline)
-		if rest.Len()+len(outline) == 0 {
+		sent = sent + len(data) + len(hashList)
+		if rest.Len()+len(hashList) == 0 {
 			require.True(t, bytes.Equal(file, got), name)
 			return sent
 		}
@@ -221,15 +221,15 @@ func TestTheStepsKeepTheirForm(t *testing.T) {
 func TestAReceiverTakesOnlyWhatWasOutlined(t *testing.T) {
 	t.Parallel()
 
-	_, outline := NewSender(Ledger).Next(nil, []byte("right"), true)
+	_, hashList := NewSender(Ledger).Next(nil, []byte("right"), true)
 	r := NewReceiver(Ledger, strings.NewReader(""))
-	_, _, err := r.Next(nil, outline[:len(outline)-1])
-	require.ErrorIs(t, err, errOutline)
+	_, _, err := r.Next(nil, hashList[:len(hashList)-1])
+	require.ErrorIs(t, err, errHashList)
 
-	_, _, err = r.Next(nil, outline)
+	_, _, err = r.Next(nil, hashList)
 	require.NoError(t, err)
 	_, _, err = r.Next([]byte("wrong"), nil)
-	require.ErrorIs(t, err, errOutline)
+	require.ErrorIs(t, err, errHashList)
 }
 
 func few(text string) files { return filesOf([][]byte{[]byte("same"), []byte(text)}) }

@@ -9,7 +9,7 @@ import (
 	"io"
 )
 
-// How an incremental backup stores a file. Writer.Write passes the new file through a differ, which looks each piece up in the
+// How an incremental backup stores a file. Writer.Write passes the new file through a differ, which looks each chunk up in the
 // base (pieces.go). Chain.File reads the file back through a patchReader. Both go through the base once, forward only.
 
 // A changes file is a delta that reconstructs a file from the base's file. It is a list of steps. Each step is a varint: four
@@ -48,13 +48,13 @@ func (d *differ) finish() error {
 	return cmp.Or(d.err, d.base.err)
 }
 
-// add writes the steps for one piece. The piece is copied if the base has the same bytes at its key, and they are not used
+// add writes the steps for one chunk. The chunk is copied if the base has the same bytes at its key, and they are not used
 // up yet. Consecutive copies become one step.
-func (d *differ) add(piece []byte) {
-	size := int64(len(piece))
-	if old := d.base.find(d.key, len(piece)); d.base.offset < d.used || !bytes.Equal(old, piece) {
+func (d *differ) add(chunk []byte) {
+	size := int64(len(chunk))
+	if old := d.base.find(d.key, len(chunk)); d.base.offset < d.used || !bytes.Equal(old, chunk) {
 		d.endCopy()
-		d.writeStep(stepAdd, size, piece)
+		d.writeStep(stepAdd, size, chunk)
 		return
 	}
 

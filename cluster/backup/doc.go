@@ -15,13 +15,13 @@
 //
 // An incremental backup saves space in two places. On the network, a silo's [Sender] and the administrator's [Receiver] leave out
 // what the base has (outline.go). On disk, the Writer stores only the differences from the base (changes.go). Both find what is
-// unchanged by the keys of pieces (pieces.go).
+// unchanged by the keys of chunks (pieces.go).
 //
 // # What several files share
 //
-//   - A splitter (pieces.go) splits a file into pieces. Its method cutAll passes on each piece of some bytes, with splitter.key
-//     set to the piece's key, and returns the bytes that it cannot split yet. No piece is longer than window.
-//   - A cursor (pieces.go) reads the base, forward only. Its method find advances to the first piece whose key is not less than
+//   - A splitter (pieces.go) splits a file into chunks. Its method cutAll passes on each chunk of some bytes, with splitter.key
+//     set to the chunk's key, and returns the bytes that it cannot split yet. No chunk is longer than window.
+//   - A cursor (pieces.go) reads the base, forward only. Its method find advances to the first chunk whose key is not less than
 //     the given key, and returns bytes from there. Those bytes may belong to another key, so callers compare them. cursor.offset
 //     is their offset in the file.
 //   - A [Chain] is a manifest with its directory and its base. For an incremental backup, Manifest.Files describes the files as a
@@ -32,9 +32,9 @@
 // The [glossary] defines the common terms. This package also uses these:
 //   - base: the earlier backup that an incremental one builds on. A chain is a backup with all its bases.
 //   - file: ledger, variables or streams. A stored file is one of package grains/files.
-//   - piece: one record of a file, or a part of a long record, with a key by which the pieces are sorted.
-//   - section: consecutive pieces, about 2 KiB of them.
-//   - outline: the keys, sizes and hashes of the next sections.
+//   - chunk: one record of a file, or a part of a long record, with a key by which the chunks are sorted.
+//   - section: consecutive chunks, about 2 KiB of them.
+//   - hash list: the keys, sizes and hashes of the next sections.
 //   - changes: the steps (copy, skip, add) that reconstruct a file from the base's file.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md

@@ -87,8 +87,8 @@ func (c *Chain) eachRecord(f func(wire.ID, seam.Record) error) error {
 	return cmp.Or(group.Wait(), err)
 }
 
-// findHolder returns the backup in the chain that has the bytes of the named file, or nil if none has. The chain may be nil.
-func (c *Chain) findHolder(name string) *Chain {
+// findBackupWith returns the backup in the chain that has the bytes of the named file, or nil if none has. The chain may be nil.
+func (c *Chain) findBackupWith(name string) *Chain {
 	for ; c != nil; c = c.base {
 		if _, err := os.Lstat(c.pathOf(name)); !errors.Is(err, fs.ErrNotExist) {
 			break
@@ -115,13 +115,13 @@ func copyChecked(r seam.Record, dest io.Writer, fill func(io.Writer) error) erro
 
 // readFile copies the bytes of a record from the chain, and checks them.
 func (c *Chain) readFile(r seam.Record, dest io.Writer) error {
-	holder := c.findHolder(r.Name)
+	backupWithFile := c.findBackupWith(r.Name)
 	name := filesDir + "/" + r.Name
-	if holder == nil {
+	if backupWithFile == nil {
 		return &Damaged{c.dir, name, "it is missing here and in all bases"}
 	}
 
-	f, err := os.Open(holder.pathOf(r.Name))
+	f, err := os.Open(backupWithFile.pathOf(r.Name))
 	if err != nil {
 		return err
 	}
@@ -135,8 +135,8 @@ func (c *Chain) readFile(r seam.Record, dest io.Writer) error {
 		return err
 	}
 
-	err = (&Damaged{holder.dir, name, "it has other bytes than were stored"})
-	if holder != c {
+	err = (&Damaged{backupWithFile.dir, name, "it has other bytes than were stored"})
+	if backupWithFile != c {
 		err = fmt.Errorf("%s is an incremental backup, and %w: %w", c.dir, ErrBase, err)
 	}
 
@@ -208,7 +208,7 @@ func (w *Writer) WriteFiles(partial bool, fetch func(name string, dest io.Writer
 	var lostKeys []string
 	err = w.fillFiles(c, func(id wire.ID, r seam.Record) (err error) {
 		name := filepath.Join(filesDir, r.Name)
-		isNew := w.base.findHolder(r.Name) == nil
+		isNew := w.base.findBackupWith(r.Name) == nil
 		if isNew {
 			err = w.create(name, func(dest io.Writer) error {
 				return copyChecked(r, dest, func(dest io.Writer) error { return fetch(r.Name, dest) })
@@ -248,7 +248,7 @@ func (w *Writer) WriteFiles(partial bool, fetch func(name string, dest io.Writer
 
 // HoldsFile reports whether the directory of a backup has the bytes of the named file, or may have them because it cannot be
 // read.
-func HoldsFile(dir, name string) bool { return (&Chain{dir: dir}).findHolder(name) != nil }
+func HoldsFile(dir, name string) bool { return (&Chain{dir: dir}).findBackupWith(name) != nil }
 
 // EachFile calls f with the record and the path of each file of a backup that Prepare has created, from several goroutines.
 func EachFile(dir string, f func(r seam.Record, path string) error) error {

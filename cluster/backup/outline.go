@@ -10,33 +10,33 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// How an incremental backup avoids sending what its base has. A silo knows nothing of earlier backups. So its Sender sends an
-// outline of the next bytes of a file, and then those bytes that the administrator's Receiver has not found in the base. Each
-// request by which cluster.Operator.Backup fetches a chunk is one such round.
+// How an incremental backup avoids sending what its base has. A silo knows nothing of earlier backups. So its Sender sends a hash
+// list for the next bytes of a file, and then those bytes that the administrator's Receiver has not found in the base. Each
+// request by which cluster.Operator.Backup fetches data is one such round.
 //
-// An outline lists sections: runs of consecutive pieces (pieces.go). For each it has the key of the first piece, the size and the
-// SHA-256. The size is a varint, and the other two have length prefixes. The Receiver answers with a byte for each section, which
-// is 1 if it wants that section.
+// A hash list describes sections, which are runs of consecutive chunks (pieces.go). For each it has the key of the first chunk,
+// the size and the SHA-256. The size is a varint, and the other two have length prefixes. The Receiver answers with a byte for
+// each section, which is 1 if it wants that section.
 
-// sectionSize is the size at which a section ends. Smaller sections make the outline longer. Larger ones send more bytes for
+// sectionSize is the size at which a section ends. Smaller sections make the hash list longer. Larger ones send more bytes for
 // each change.
 const sectionSize = 2 << 10
 
-var errOutline = errors.New("the silo and this program disagree on what was sent: take the backup again")
+var errHashList = errors.New("the silo and this program disagree on what was sent: take the backup again")
 
 // Sender is the silo's side of one file of an incremental backup.
 type Sender struct {
 	splitter
 	pending  []byte
-	sections [][]byte // of the last outline
+	sections [][]byte // of the last hash list
 }
 
 // NewSender returns the Sender for a file, such as [Ledger].
 func NewSender(name string) *Sender { return &Sender{splitter: splitter{name: name}} }
 
-// Next returns the wanted sections of the last outline, and the next outline. more holds the next bytes of the file, and end
-// reports that none follow. Everything has been sent when end is set and the returned outline is empty.
-func (s *Sender) Next(wanted, more []byte, end bool) (data, outline []byte) {
+// Next returns the wanted sections of the last hash list, and the next hash list. more holds the next bytes of the file, and end
+// reports that none follow. Everything has been sent when end is set and the returned hash list is empty.
+func (s *Sender) Next(wanted, more []byte, end bool) (data, hashList []byte) {
 	for i, section := range s.sections {
 		if i < len(wanted) && wanted[i] == 1 {
 			data = append(data, section...)
@@ -47,18 +47,18 @@ func (s *Sender) Next(wanted, more []byte, end bool) (data, outline []byte) {
 	size := 0
 	endSection := func() {
 		sum := sha256.Sum256(s.pending[:size])
-		outline = protowire.AppendBytes(binary.AppendUvarint(outline, uint64(size)), sum[:])
+		hashList = protowire.AppendBytes(binary.AppendUvarint(hashList, uint64(size)), sum[:])
 		s.sections = append(s.sections, s.pending[:size])
 		s.pending = s.pending[size:]
 		size = 0
 	}
 
-	s.cutAll(s.pending, end, func(piece []byte) {
+	s.cutAll(s.pending, end, func(chunk []byte) {
 		if size == 0 {
-			outline = protowire.AppendBytes(outline, s.key)
+			hashList = protowire.AppendBytes(hashList, s.key)
 		}
 
-		size += len(piece)
+		size += len(chunk)
 		if size >= sectionSize {
 			endSection()
 		}
@@ -68,13 +68,13 @@ func (s *Sender) Next(wanted, more []byte, end bool) (data, outline []byte) {
 		endSection()
 	}
 
-	return data, outline
+	return data, hashList
 }
 
 // Receiver is the administrator's side of a [Sender].
 type Receiver struct {
 	base     *cursor
-	sections []section // of the last outline
+	sections []section // of the last hash list
 }
 
 type section struct {
@@ -94,8 +94,8 @@ func NewReceiver(name string, base io.Reader) *Receiver {
 }
 
 // Next takes what [Sender.Next] has returned. It returns the next bytes of the file, and which sections to ask for. Data that was
-// not preceded by an outline is the file itself, as silos of earlier releases send it.
-func (r *Receiver) Next(data, outline []byte) (file, wanted []byte, _ error) {
+// not preceded by a hash list is the file itself, as silos of earlier releases send it.
+func (r *Receiver) Next(data, hashList []byte) (file, wanted []byte, _ error) {
 	if len(r.sections) == 0 {
 		file = data
 	}
@@ -103,7 +103,7 @@ func (r *Receiver) Next(data, outline []byte) (file, wanted []byte, _ error) {
 	for _, s := range r.sections {
 		if s.found == nil {
 			if len(data) < s.size || !s.matches(data[:s.size]) {
-				return nil, nil, errOutline
+				return nil, nil, errHashList
 			}
 			s.found, data = data[:s.size], data[s.size:]
 		}
@@ -112,13 +112,13 @@ func (r *Receiver) Next(data, outline []byte) (file, wanted []byte, _ error) {
 	}
 
 	r.sections = nil
-	for h := (headerReader{rest: outline}); len(h.rest) > 0; {
+	for h := (headerReader{rest: hashList}); len(h.rest) > 0; {
 		key := h.text()
 		size := h.number()
 		sum := h.text()
 
 		if h.malformed || size > sectionSize+window {
-			return nil, nil, errOutline
+			return nil, nil, errHashList
 		}
 
 		s := section{size: int(size), sum: sum}

@@ -16,7 +16,7 @@ import (
 )
 
 // Each file of a backup has sorted records, so one pass over two files finds what they share. For that, the files are split into
-// pieces: records, and parts of long records. The keys of the pieces ascend in byte order.
+// chunks: records, and parts of long records. The keys of the chunks ascend in byte order.
 //
 // A splitter splits the new file, for a Sender (outline.go) or a differ (changes.go). A cursor splits the base, and finds a key
 // there.
@@ -24,28 +24,28 @@ import (
 // Keys only say where to look, and nothing stored depends on them. If they are wrong, a backup is larger, but has the same contents.
 
 const (
-	// window is how many bytes are examined to cut one piece. No piece is longer.
+	// window is how many bytes are examined to cut one chunk. No chunk is longer.
 	window = 128 << 10
-	// pieceSize is the length of the parts of a long record, unless its key is long too.
-	pieceSize = 2 << 10
+	// chunkSize is the length of the parts of a long record, unless its key is long too.
+	chunkSize = 2 << 10
 )
 
-// splitter splits one file into pieces.
+// splitter splits one file into chunks.
 type splitter struct {
 	name string // the file's name
-	key  []byte // the last piece's key: its record's key, followed by count
+	key  []byte // the last chunk's key: its record's key, followed by count
 
 	record    []byte // the key of the last record
-	count     uint64 // the number of pieces with that record key so far
+	count     uint64 // the number of chunks with that record key so far
 	remaining uint64 // bytes of that record that are not cut yet
 	stream    string // in the file Streams: the name of the stream that is being read
 }
 
-// cut returns the piece with which b begins, and sets key. b holds at least window bytes, or all that is left of the file.
+// cut returns the chunk with which b begins, and sets key. b holds at least window bytes, or all that is left of the file.
 func (c *splitter) cut(b []byte) []byte {
 	b = b[:min(len(b), window)]
 
-	// A new record begins. Consecutive records with equal keys continue the count, so the keys of their pieces still ascend.
+	// A new record begins. Consecutive records with equal keys continue the count, so the keys of their chunks still ascend.
 	if c.remaining == 0 {
 		h := headerReader{rest: b}
 		key, body := c.readHead(&h, c.key[:0])
@@ -60,7 +60,7 @@ func (c *splitter) cut(b []byte) []byte {
 		}
 	}
 
-	size := min(c.remaining, uint64(min(len(b), max(pieceSize, 4*len(c.record)))))
+	size := min(c.remaining, uint64(min(len(b), max(chunkSize, 4*len(c.record)))))
 	c.remaining = c.remaining - size
 	c.count = c.count + 1
 	c.key = appendKeyNumber(append(c.key[:0], c.record...), c.count)
@@ -68,13 +68,13 @@ func (c *splitter) cut(b []byte) []byte {
 	return b[:size]
 }
 
-// cutAll calls each with the pieces of b that can be cut so far, and returns the remaining bytes. end reports that no more bytes
+// cutAll calls each with the chunks of b that can be cut so far, and returns the remaining bytes. end reports that no more bytes
 // will follow.
-func (c *splitter) cutAll(b []byte, end bool, each func(piece []byte)) (rest []byte) {
+func (c *splitter) cutAll(b []byte, end bool, each func(chunk []byte)) (rest []byte) {
 	for len(b) >= window || end && len(b) > 0 {
-		piece := c.cut(b)
-		each(piece)
-		b = b[len(piece):]
+		chunk := c.cut(b)
+		each(chunk)
+		b = b[len(chunk):]
 	}
 
 	return b
@@ -198,12 +198,12 @@ func (h *headerReader) text() []byte {
 	return text
 }
 
-// cursor goes through the pieces of a file, forward only.
+// cursor goes through the chunks of a file, forward only.
 type cursor struct {
 	splitter
 	src    *bufio.Reader
-	offset int64 // the offset of the current piece
-	size   int   // the size of the current piece; 0 before the first and after the last
+	offset int64 // the offset of the current chunk
+	size   int   // the size of the current chunk; 0 before the first and after the last
 	atEOF  bool  // the rest of the file is buffered
 	err    error // a read error; nothing is found after it
 }
@@ -212,11 +212,11 @@ func newCursor(name string, src io.Reader) *cursor {
 	return &cursor{splitter: splitter{name: name}, src: bufio.NewReaderSize(src, 4*window)}
 }
 
-// find advances to the first piece whose key is not less than key, and returns up to size bytes from there. They are valid until
+// find advances to the first chunk whose key is not less than key, and returns up to size bytes from there. They are valid until
 // the next call.
 func (c *cursor) find(key []byte, size int) []byte {
 	for c.size == 0 || bytes.Compare(c.key, key) < 0 {
-		_, _ = c.src.Discard(c.size) // cannot fail: the piece is buffered
+		_, _ = c.src.Discard(c.size) // cannot fail: the chunk is buffered
 		c.offset = c.offset + int64(c.size)
 		c.size = 0
 		b := c.peek(window)

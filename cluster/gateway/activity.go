@@ -12,7 +12,7 @@ import (
 )
 
 // This file adds the requests of sessions and the changes of devices to the silo's activity log (package activity), which the
-// dashboard shows. Package api does the same for visitors.
+// dashboard shows. Package api does the same for API sessions.
 
 // recordRequest records a call, a write or a read. It skips reads that wait for a change.
 func (g *Guest) recordRequest(service session.Service, r *protocol.Request, reply protocol.Reply, start time.Time) {
@@ -49,8 +49,8 @@ func (g *Guest) recordRequest(service session.Service, r *protocol.Request, repl
 }
 
 // recordChanges records the ledger's result for each of the changes, or the failure to append them.
-func (d *holder) recordChanges(changes []commit.Change, result commit.Handed, failure error) {
-	if !d.guest.activity.Keeps() {
+func (d *deviceSession) recordChanges(changes []commit.Change, result commit.Handed, failure error) {
+	if !d.node.activity.Keeps() {
 		return
 	}
 
@@ -62,7 +62,7 @@ func (d *holder) recordChanges(changes []commit.Change, result commit.Handed, fa
 	for i := range changes {
 		c := &changes[i]
 		entry := activity.Request{
-			At: d.pushStart, Via: "device", Op: "write", Kind: c.Variable.Kind(), Key: c.Variable.Key(), Principal: d.guest.Principal,
+			At: d.pushStart, Via: "device", Op: "write", Kind: c.Variable.Kind(), Key: c.Variable.Key(), Principal: d.node.Principal,
 			Seconds: time.Since(d.pushStart).Seconds(),
 		}
 
@@ -72,7 +72,7 @@ func (d *holder) recordChanges(changes []commit.Change, result commit.Handed, fa
 			entry.Error = failure.Error()
 		}
 
-		d.guest.activity.Add(entry)
+		d.node.activity.Add(entry)
 	}
 }
 

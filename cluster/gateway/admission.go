@@ -61,8 +61,8 @@ func (l *pendingConns) enter(addr string, evict context.CancelFunc) *pendingConn
 	return conn
 }
 
-// markGreeted moves a connection that has sent its hello to the back, so that it is evicted last. The connection may be nil.
-func (l *pendingConns) markGreeted(conn *pendingConn) {
+// markHelloReceived moves a connection that has sent its hello to the back, so that it is evicted last. The connection may be nil.
+func (l *pendingConns) markHelloReceived(conn *pendingConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -101,12 +101,12 @@ type sessionLimiter struct {
 
 	mu        sync.Mutex
 	count     int
-	evictable map[string][]*Guest // by principal, the guests that may be evicted, the oldest first
+	evictable map[string][]*Guest // by principal, the nodes that may be evicted, the oldest first
 }
 
-// admit counts a guest's session until it ends, or returns a refusal if the handler is full. At the limit it closes the newest
+// admit counts a node's session until it ends, or returns a refusal if the handler is full. At the limit it closes the newest
 // session of the principal with the most sessions, if that principal is above sessionShare and has at least two more than the
-// guest's principal. A principal with its own Quota.Sessions is never evicted. A nil limiter admits every guest.
+// node's principal. A principal with its own Quota.Sessions is never evicted. A nil limiter admits every node.
 func (s *sessionLimiter) admit(g *Guest) *session.Refused {
 	if s == nil {
 		return nil
@@ -121,10 +121,10 @@ func (s *sessionLimiter) admit(g *Guest) *session.Refused {
 
 		// Only a principal with more sessions than this may lose one.
 		threshold := max(min(sessionShare, s.limit/8), len(s.evictable[g.Principal])+1)
-		for _, guests := range s.evictable {
-			if len(guests) > threshold {
-				threshold = len(guests)
-				newest = guests[len(guests)-1]
+		for _, nodes := range s.evictable {
+			if len(nodes) > threshold {
+				threshold = len(nodes)
+				newest = nodes[len(nodes)-1]
 			}
 		}
 

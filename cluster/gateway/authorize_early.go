@@ -58,10 +58,10 @@ func (c *client) mayCall(ctx context.Context, r *protocol.Request, early bool) e
 		return nil
 	}
 
-	return c.guest.mayAccess(ctx, wire.Access{Grain: r.To, Method: name}, &wire.Asked{Early: early, Kind: kind, Method: called, Args: r.Body})
+	return c.node.mayAccess(ctx, wire.Access{Grain: r.To, Method: name}, &wire.Asked{Early: early, Kind: kind, Method: called, Args: r.Body})
 }
 
-// MayBegin returns an error if the rules refuse the visitor a grain's method or a variable, whatever the body is. key is the
+// MayBegin returns an error if the rules refuse the API session a grain's method or a variable, whatever the body is. key is the
 // request's idempotency key, or "". A retry with such a key passes, because it gets the stored answer.
 //
 // A request that passes counts against the quotas later. A refused request counts here. After a refusal, the next request goes
@@ -69,7 +69,7 @@ func (c *client) mayCall(ctx context.Context, r *protocol.Request, early bool) e
 func (v *Visitor) MayBegin(ctx context.Context, access wire.Access, key string) error {
 	check := func(ctx context.Context, _ *protocol.Request) (reply protocol.Reply) {
 		defer v.recoverPanic(session.ServiceCalls, &reply.Error)
-		reply.Error = v.guest.mayAccess(ctx, access, &wire.Asked{Early: true, Kind: v.silo.Kinds[access.Grain.Kind()]})
+		reply.Error = v.node.mayAccess(ctx, access, &wire.Asked{Early: true, Kind: v.silo.Kinds[access.Grain.Kind()]})
 		return reply
 	}
 
@@ -82,7 +82,7 @@ func (v *Visitor) MayBegin(ctx context.Context, access wire.Access, key string) 
 	r := &protocol.Request{Method: wire.MethodInfo{Traits: wire.Traits{ReadOnly: true}}} // read-only, so that a silo that shuts down does not wait for it
 	err := v.serveWithQuota(ctx, session.ServiceCalls, r, func(ctx context.Context, r *protocol.Request) protocol.Reply {
 		reply := check(ctx, r)
-		if reply.Error != nil && key != "" && v.host.Keys.MayHave(ctx, v.guest.Principal, key) {
+		if reply.Error != nil && key != "" && v.host.Keys.MayHave(ctx, v.node.Principal, key) {
 			reply.Error = nil
 		}
 		return reply

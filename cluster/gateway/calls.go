@@ -10,18 +10,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// call routes a guest's call to the silo that has the grain, marked as relayed for the guest's principal. That silo asks
+// call routes a node's call to the silo that has the grain, marked as relayed for the node's principal. That silo asks
 // Authorize, because it knows the method. guardedCall has already run this silo's own checks.
 func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
-	// In is the transaction's attempt, or nil outside of transactions. Written lets the hooks of the grain's silo see the guest's
+	// In is the transaction's attempt, or nil outside of transactions. Written lets the hooks of the grain's silo see the node's
 	// own writes.
 	options := link.Calling{
 		In:  link.BranchOf(wire.BlockOf(ctx)),
-		For: &link.Relay{Principal: c.guest.Principal, Claims: c.guest.claims.Load(), Written: c.guest.written.all(), Serve: c.silo.ServeCall},
+		For: &link.Relay{Principal: c.node.Principal, Claims: c.node.claims.Load(), Written: c.node.written.all(), Serve: c.silo.ServeCall},
 	}
 
 	options.For.ServeRequest = c.silo.ServeRequest
-	if v := c.guest.visitor; v != nil {
+	if v := c.node.apiSession; v != nil {
 		options.For.Serve = v.serve
 		options.For.ServeRequest = v.serveRequest
 	}
@@ -36,7 +36,7 @@ func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 	// A call outside of transactions may have an id, so that it commits only once if it is retried. The id must belong to the
 	// principal.
 	if options.In == nil && r.ID.Client != 0 {
-		if err := c.silo.MayUse(ctx, c.guest.Principal, r.ID.Client); errors.Is(err, wire.ErrDenied) {
+		if err := c.silo.MayUse(ctx, c.node.Principal, r.ID.Client); errors.Is(err, wire.ErrDenied) {
 			return refuse(wire.ErrDenied, reasonOf(err))
 		} else if err != nil {
 			return refuse(wire.ErrNotExecuted, err.Error())

@@ -12,11 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// guardedCall is the handler of ServiceCalls, and serves the calls of visitors too. Before it forwards a call, it does this:
+// guardedCall is the handler of ServiceCalls, and serves the calls of API sessions too. Before it forwards a call, it does this:
 //
 //  1. It refuses methods that only silos may call, because the grain's silo may run a release that does not refuse them.
 //  2. It checks the decoded size of the arguments. For large arguments it first asks the rules, because that check costs work. It
-//     also decodes the arguments of a visitor's one-way call, because the caller would never learn that the grain rejects them.
+//     also decodes the arguments of an API session's one-way call, because the caller would never learn that the grain rejects them.
 //  3. It counts a published event against Quota.Written.
 //  4. It replaces the names by which retries are recognized (PublishOnce, grains.CallKey) with scopedName.
 func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.Reply {
@@ -26,27 +26,27 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 			return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: wire.ErrDenied, Detail: err.Error()}}
 		}
 
-		if len(r.Body) > maxSmallBody && c.guest.visitor == nil { // For a visitor, package api has already asked.
+		if len(r.Body) > maxSmallBody && c.node.apiSession == nil { // For an API session, package api has already asked.
 			if err := c.mayCall(ctx, r, true); err != nil { // an early check, of the sender only
 				return protocol.Reply{Error: err}
 			}
 		}
 
-		w := &decodedMemory{guest: c.guest, body: len(r.Body)}
+		w := &decodedMemory{node: c.node, body: len(r.Body)}
 		defer w.release()
 
 		if err := w.checkCallSize(kind, r, c.silo.MaxMessage); err != nil {
 			return protocol.Reply{Error: err}
 		}
 
-		if c.guest.visitor != nil && r.Method.OneWay && !r.Method.Stream {
+		if c.node.apiSession != nil && r.Method.OneWay && !r.Method.Stream {
 			if invalid := wire.RefusedArguments(kind, r.Method.Number, r.Body, w.scale(c.silo.MaxMessage)); invalid != nil {
 				return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: wire.ErrIncompatible, Detail: invalid.Error()}}
 			}
 		}
 	}
 
-	if s := c.guest.sessionQuota; kind.Events() != nil && !c.traitsOf(r).Stream && s != nil { // The call publishes an event.
+	if s := c.node.sessionQuota; kind.Events() != nil && !c.traitsOf(r).Stream && s != nil { // The call publishes an event.
 		if err := s.refusal(s.account.Spend(quota.Written, int64(len(r.Body)), time.Now())); err != nil {
 			return protocol.Reply{Error: err}
 		}
@@ -63,16 +63,16 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 		r.Body = kind.Renamed(r.Method.Number, r.Body, c.scopedName)
 	}
 
-	if r.Block != 0 && c.guest.Authorize != nil {
+	if r.Block != 0 && c.node.Authorize != nil {
 		return c.callInTransaction(ctx, r)
 	}
 
 	return c.callWithReservation(ctx, r)
 }
 
-// scopedName hashes a name that the guest has chosen together with its principal, so that no other principal can produce the same
+// scopedName hashes a name that the node has chosen together with its principal, so that no other principal can produce the same
 // name. All silos and all builds must compute it in the same way.
 func (c *client) scopedName(name string) string {
-	sum := sha256.Sum256(append(appendSized(nil, c.guest.Principal), name...))
+	sum := sha256.Sum256(append(appendSized(nil, c.node.Principal), name...))
 	return "_" + base64.RawURLEncoding.EncodeToString(sum[:16])
 }

@@ -19,17 +19,17 @@ import (
 func TestARelayedIdempotentCallIsRepeatedOnlyWithAnID(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		node, err := actor.Start(actor.Config{Network: &actor.Network{}, Addr: "silo", Silo: true, Logger: slog.New(slog.DiscardHandler)})
+		actorNode, err := actor.Start(actor.Config{Network: &actor.Network{}, Addr: "silo", Silo: true, Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
-		defer func() { require.NoError(t, node.Stop(t.Context())) }()
+		defer func() { require.NoError(t, actorNode.Stop(t.Context())) }()
 
 		to := wire.NewID("test.Desk", "a")
 		views := &view.Holder{}
 		views.Set(view.Frozen(1, []string{to.Kind()}, view.Member{Run: view.Run{ID: "silo", Incarnation: 1}, Addr: "silo"}))
 
 		attempts := 0
-		c := &client{guest: &Guest{}, Clients: &Clients{silo: Silo{
-			Router: &link.Router{Peers: link.Peers{Node: node, Views: views}, Refresh: func(context.Context, uint64) {}},
+		c := &client{node: &Guest{}, Clients: &Clients{silo: Silo{
+			Router: &link.Router{Peers: link.Peers{Node: actorNode, Views: views}, Refresh: func(context.Context, uint64) {}},
 			MayUse: func(context.Context, string, uint64) error { return nil },
 			ServeCall: func(context.Context, []byte) ([]byte, error) {
 				attempts++

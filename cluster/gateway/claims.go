@@ -63,9 +63,9 @@ func claimsKey(c *wire.Claims) string {
 
 var errClaimsChanged = &session.Refused{Reason: session.Unavailable, Detail: "the claims of the login have changed"}
 
-// renewClaims gives the guest the claims that a later check of its login has found. It returns an error if the client has to
-// reconnect instead. That is the case if the guest has lost a role, because everything that it has open must be authorized again.
-// It is also the case if the claims differ and other requests share the guest.
+// renewClaims gives the node the claims that a later check of its login has found. It returns an error if the client has to
+// reconnect instead. That is the case if the node has lost a role, because everything that it has open must be authorized again.
+// It is also the case if the claims differ and other requests share the node.
 func (g *Guest) renewClaims(current *wire.Claims, shared bool) error {
 	previous := g.claims.Load()
 	if claimsKey(previous) == claimsKey(current) {
@@ -81,9 +81,9 @@ func (g *Guest) renewClaims(current *wire.Claims, shared bool) error {
 	return nil
 }
 
-// mayDecide is Silo.MayDecide for the guest. Hooks find its claims in the context.
+// mayDecide is Silo.MayDecide for the node. Hooks find its claims in the context.
 func (c *client) mayDecide(ctx context.Context, d commit.Decision) error {
-	return c.silo.MayDecide(wire.Asking(ctx, &wire.Asked{Claims: c.guest.claims.Load()}), c.guest.Principal, d)
+	return c.silo.MayDecide(wire.Asking(ctx, &wire.Asked{Claims: c.node.claims.Load()}), c.node.Principal, d)
 }
 
 var errNoClaims = errors.New("logins have claims, and none are stored for the author")

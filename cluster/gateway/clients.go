@@ -32,7 +32,7 @@ type Silo struct {
 	// MaxMessage and MaxKey come from the silo's Config.
 	MaxMessage int
 	MaxKey     int
-	// CopyBytes bounds the copies of variables that visitors share. Zero means the default of package copies.
+	// CopyBytes bounds the copies of variables that API sessions share. Zero means the default of package copies.
 	CopyBytes int64
 	Router    *link.Router
 	Blocks    *txnhost.Coordinator
@@ -50,13 +50,13 @@ type Silo struct {
 	MayDecide func(ctx context.Context, principal string, d commit.Decision) error
 }
 
-// Clients is the [Part] that does for guests what a client with a listening port does for itself: it routes calls, coordinates
+// Clients is the [Part] that does for nodes what a client with a listening port does for itself: it routes calls, coordinates
 // transactions, asks replicas and keeps observers. It serves the engine of package remote.
 type Clients struct {
 	silo            Silo
 	variables       *variablehost.Client
 	engine          engine.Engine // for variables, inside and outside of transactions
-	copies          *copies.Set   // of the variables that visitors read
+	copies          *copies.Set   // of the variables that API sessions read
 	observerProxies observerProxies
 	deniedWrites    deniedWrites
 	debts           debts
@@ -67,7 +67,7 @@ type Clients struct {
 func NewClients(s Silo) *Clients {
 	c := &Clients{silo: s}
 
-	// Guests use the replicas that clients without a zone use, and not this silo's own. So they read their own writes, whichever
+	// Nodes use the replicas that clients without a zone use, and not this silo's own. So they read their own writes, whichever
 	// silo hosts their next session.
 	c.variables = variablehost.NewClient(s.Views, s.Kinds, replicaTransport{s.Replicas, &c.silo}, s.MaxMessage+protocol.Slack).ForSessions()
 	c.engine = engine.Engine{Variables: c.variables, Blocks: s.Blocks, Kinds: s.Kinds, Untrusted: true}
@@ -81,14 +81,14 @@ func NewClients(s Silo) *Clients {
 	return c
 }
 
-// Committed records that the ledger has changed a variable at a position. Guests then read the variable at replicas that have
+// Committed records that the ledger has changed a variable at a position. Nodes then read the variable at replicas that have
 // applied the change.
 func (c *Clients) Committed(variable wire.ID, pos uint64) { c.variables.Committed(variable, pos) }
 
-// client is the state that Clients keep for one guest.
+// client is the state that Clients keep for one node.
 type client struct {
 	*Clients
-	guest *Guest
+	node *Guest
 
 	mu          sync.Mutex
 	lastAttempt uint64              // the number of the last attempt
@@ -97,7 +97,7 @@ type client struct {
 
 // Attach implements Part.
 func (c *Clients) Attach(g *Guest) (detach func()) {
-	state := &client{Clients: c, guest: g}
+	state := &client{Clients: c, node: g}
 	state.handle(session.ServiceCalls, (*client).guardedCall)
 	state.handle(session.ServiceVariables, (*client).variableWithReservation)
 	state.handle(session.ServiceLedger, (*client).serveLedger)
@@ -107,7 +107,7 @@ func (c *Clients) Attach(g *Guest) (detach func()) {
 	return func() { c.observerProxies.leave(g) }
 }
 
-// Close ends the observers that wait for their clients to reconnect, and the copies of variables that visitors share.
+// Close ends the observers that wait for their clients to reconnect, and the copies of variables that API sessions share.
 func (c *Clients) Close() {
 	c.observerProxies.close()
 	c.copies.Close(fmt.Errorf("the silo is stopping. Try another: %w", wire.ErrNotExecuted))
@@ -115,7 +115,7 @@ func (c *Clients) Close() {
 
 // handle registers the handler of a service. If a request names an attempt, the handler runs inside that attempt.
 func (c *client) handle(service session.Service, serve func(*client, context.Context, *protocol.Request) protocol.Reply) {
-	c.guest.Session.Handle(service, func(ctx context.Context, b []byte) ([]byte, error) {
+	c.node.Session.Handle(service, func(ctx context.Context, b []byte) ([]byte, error) {
 		r, err := protocol.DecodeRequest(b)
 		if err == nil {
 			err = grainhost.CheckKey(r.To, c.silo.MaxKey)
@@ -139,9 +139,9 @@ func (c *client) handle(service session.Service, serve func(*client, context.Con
 
 		start := time.Now()
 		reply := serve(c, ctx, r)
-		c.guest.recordRequest(service, r, reply, start)
+		c.node.recordRequest(service, r, reply, start)
 
-		return c.encodeConcealed(ctx, service, r, reply), nil
+		return c.encodeRedacted(ctx, service, r, reply), nil
 	})
 }
 

@@ -18,11 +18,11 @@ import (
 
 // Errors may have details that a session must not see: the values of panics, the addresses of silos, the value of a counter. Each
 // message that leaves for a session passes through one of these functions. They find the errors in the message, and package
-// conceal decides what to hide. Visitors get complete errors, and Silo.API passes those through Reception.Shown.
+// conceal decides what to hide. API sessions get complete errors, and Silo.API passes those through Reception.Shown.
 
-// encodeConcealed encodes the reply to a client, and conceals the details in its errors.
-func (c *client) encodeConcealed(ctx context.Context, service session.Service, r *protocol.Request, reply protocol.Reply) []byte {
-	f := c.guest.errors
+// encodeRedacted encodes the reply to a client, and redacts the details in its errors.
+func (c *client) encodeRedacted(ctx context.Context, service session.Service, r *protocol.Request, reply protocol.Reply) []byte {
+	f := c.node.errors
 
 	// The body of a call's reply may have errors too: the method's own, those among an iterator's elements, or those of a
 	// saga's runs.
@@ -42,11 +42,11 @@ func (c *client) encodeConcealed(ctx context.Context, service session.Service, r
 
 	filter := f.Error
 
-	// A crdt.NoRights reveals how far a bounded counter can still be decremented. Only a guest that may read the counter learns
+	// A crdt.NoRights reveals how far a bounded counter can still be decremented. Only a node that may read the counter learns
 	// that.
 	if c.maySeeCounter(ctx, r, reply.Error) {
 		filter = f.OfReadable
-	} else if noRights, ok := errors.AsType[*crdt.NoRights](reply.Error); ok && c.guest.AuthorizeRead != nil {
+	} else if noRights, ok := errors.AsType[*crdt.NoRights](reply.Error); ok && c.node.AuthorizeRead != nil {
 		reply.Error = replacedError{reply.Error, &crdt.NoRights{Want: noRights.Want}}
 	}
 
@@ -76,32 +76,32 @@ func (c *client) traitsOf(r *protocol.Request) wire.Traits {
 	return r.Method.Traits
 }
 
-// maySeeCounter reports whether a write has failed because a bounded counter cannot be decremented that far, and the guest may
+// maySeeCounter reports whether a write has failed because a bounded counter cannot be decremented that far, and the node may
 // read that counter.
 func (c *client) maySeeCounter(ctx context.Context, r *protocol.Request, err error) bool {
-	return r.Op == protocol.Mutate && errors.As(err, new(*crdt.NoRights)) && c.guest.MayRead(ctx, wire.Reading{Variable: r.To}) == nil
+	return r.Op == protocol.Mutate && errors.As(err, new(*crdt.NoRights)) && c.node.MayRead(ctx, wire.Reading{Variable: r.To}) == nil
 }
 
-// encodeConcealed encodes a message about a view, and conceals the details in its errors.
-func (g *viewGuest) encodeConcealed(m *exchange.Message) []byte {
+// encodeRedacted encodes a message about a view, and redacts the details in its errors.
+func (g *viewSession) encodeRedacted(m *exchange.Message) []byte {
 	own := *m // copied, because viewSubscription.send compares m.Failure with that of its next message
 	own.Failure, own.Denied = g.errors.Operator(m.Failure), g.errors.Text(m.Denied)
 	return own.Encode()
 }
 
-// conceal hides the details in the reasons of a message to a device.
-func (d *holder) conceal(m *device.Message) {
-	f := d.guest.errors
-	concealAll := func(problems []device.Problem) {
+// redact hides the details in the reasons of a message to a device.
+func (d *deviceSession) redact(m *device.Message) {
+	f := d.node.errors
+	redactAll := func(problems []device.Problem) {
 		for i := range problems {
 			problems[i].Reason = f.Text(problems[i].Reason)
 		}
 	}
 
-	concealAll(m.Revoked)
+	redactAll(m.Revoked)
 	m.Failed = f.Text(m.Failed)
 	if m.Fetched != nil {
-		concealAll(m.Fetched.Problems)
+		redactAll(m.Fetched.Problems)
 	}
 	if m.Listed != nil {
 		m.Listed.Reason = f.Text(m.Listed.Reason)

@@ -16,7 +16,7 @@ import (
 // decodedMemory is the memory that one request decodes to. It counts against the session's memory quota (session.Budget) until
 // release.
 type decodedMemory struct {
-	guest    *Guest
+	node     *Guest
 	body     int // the encoded size of the request, which the quota counts already
 	bytes    int
 	releases []func()
@@ -40,7 +40,7 @@ func (w *decodedMemory) reserve(total int) error {
 	}
 
 	want := total + total/8
-	if s := w.guest.sessionQuota; s != nil {
+	if s := w.node.sessionQuota; s != nil {
 		if limit := s.account.Limit(quota.Memory); limit > 0 {
 			// The request's bytes are already counted. Also leave space for meter.Free, the size up to which the check reserves
 			// nothing.
@@ -51,7 +51,7 @@ func (w *decodedMemory) reserve(total int) error {
 		}
 	}
 
-	release, err := w.guest.Session.Hold(want - w.bytes)
+	release, err := w.node.Session.Hold(want - w.bytes)
 	if err == nil {
 		w.bytes, w.releases = want, append(w.releases, release)
 	}
@@ -59,13 +59,13 @@ func (w *decodedMemory) reserve(total int) error {
 	return err
 }
 
-// Measuring even a small struct by decoding it takes a tenth of the time of a visitor's call. So up to maxSmallCalls concurrent
-// calls of visitors count against no quota, if they have at most maxSmallBody bytes and decode to at most about maxSmallDecodedSize.
+// Measuring even a small struct by decoding it takes a tenth of the time of an API session's call. So up to maxSmallCalls concurrent
+// calls of API sessions count against no quota, if they have at most maxSmallBody bytes and decode to at most about maxSmallDecodedSize.
 // The types of their arguments usually prove that limit without decoding.
 const maxSmallCalls, maxSmallBody, maxSmallDecodedSize = 64, 1 << 10, 256 << 10
 
 func (w *decodedMemory) checkCallSize(k wire.Kind, r *protocol.Request, maxMessage int) error {
-	if v := w.guest.visitor; v != nil && len(r.Body) <= maxSmallBody {
+	if v := w.node.apiSession; v != nil && len(r.Body) <= maxSmallBody {
 		w.small = v.host.smallCallCount.Add(1) <= maxSmallCalls && wire.WeighCall(k, r.Method.Number, r.Body, meter.Scale{Spare: maxSmallDecodedSize}) == nil
 		if w.small {
 			return nil
@@ -78,7 +78,7 @@ func (w *decodedMemory) checkCallSize(k wire.Kind, r *protocol.Request, maxMessa
 
 func (w *decodedMemory) release() {
 	if w.small {
-		w.guest.visitor.host.smallCallCount.Add(-1)
+		w.node.apiSession.host.smallCallCount.Add(-1)
 	}
 
 	for _, release := range w.releases {

@@ -25,11 +25,11 @@ func TestOnlySoManyLightCallsPassTheBudget(t *testing.T) {
 	}}
 	kind := wire.NewKind("book", wire.KindOptions{}, func(g *wire.Grain) *wire.Grain { return g }, method)
 	unused, _ := session.Pipe()
-	guest := &Guest{Session: session.New(unused, session.Config{Budget: spentBudget{}}), visitor: &Visitor{host: &Host{}}}
-	defer guest.Session.Close(nil)
+	node := &Guest{Session: session.New(unused, session.Config{Budget: spentBudget{}}), apiSession: &Visitor{host: &Host{}}}
+	defer node.Session.Close(nil)
 
 	weigh := func(pages int, want error) *decodedMemory {
-		w := &decodedMemory{guest: guest, body: pages}
+		w := &decodedMemory{node: node, body: pages}
 		require.ErrorIs(t, w.checkCallSize(kind, &protocol.Request{Method: method.Info(), Body: make([]byte, pages)}, 1<<20), want)
 		return w
 	}

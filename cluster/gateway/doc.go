@@ -2,17 +2,18 @@
 // port and edge nodes, and acts on their behalf in the cluster. Applications use it through Silo.Edges. It is an engine, and not
 // for applications: see docs/stability.md.
 //
-// A [Handler] turns HTTP requests into sessions. A [Host] holds the sessions of one incarnation of a silo. Each session is a
-// [Guest], which the host's [Part]s serve. A guest is never trusted: whatever it sends is checked under its principal.
+// A [Handler] turns HTTP requests into sessions. A [Host] holds the sessions of one incarnation of a silo. The remote end of a
+// session is a node ([Guest]), which the host's [Part]s serve. A node is never trusted: whatever it sends is checked under its
+// principal.
 //
-// A [Visitor] is the equivalent of a guest for a caller of Silo.API. It runs the checks of a session on the request's own
-// goroutine. A grain method on the same silo runs on another goroutine, so that the request can end at its deadline.
+// An API session ([Visitor]) is the equivalent of a session for a caller of Silo.API. It runs the checks of a session on the
+// request's own goroutine. A grain method on the same silo runs on another goroutine, so that the request can end at its deadline.
 //
 // Package cluster/silo/internal/edges builds the host and its parts.
 //
 // # Parts
 //
-//	admission     handler.go, host.go, admission.go, claims.go, revoke.go; for visitors reception.go
+//	admission     handler.go, host.go, admission.go, claims.go, revoke.go; for API sessions reception.go
 //	[Clients]     clients.go, calls*.go, transactions*.go, variables.go, observers.go
 //	[Holds]       holds*.go (to devices), push*.go (from devices), friends*.go, marks.go, unknown_variables.go
 //	[Views]       views*.go
@@ -23,30 +24,31 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - A node is a client or a device. A guest is the silo's record of a node that has a session. A visitor is a guest without a
-//     connection: the handler of Silo.API calls its methods. A [Reception] checks logins and creates visitors.
-//   - The login function is the parameter "who" of Silo.Edges and Silo.API. The application supplies it, and it returns the
+//   - A node is a client or a device that has a session. An API session has no connection: the handler of Silo.API calls its
+//     methods. It has a [Guest] too, so the code that serves nodes also serves it. A [Reception] checks logins and creates API
+//     sessions.
+//   - The login function is the first parameter of Silo.Edges and Silo.API. The application supplies it, and it returns the
 //     principal of an HTTP request.
 //   - The hooks are Authorize and AuthorizeRead. Here they include the rules: package guard combines both. A hook allows,
-//     refuses, or is undecided because it failed or ran out of time. Its answer is a verdict. Only a refusal is final.
+//     refuses, or is undecided because it failed or ran out of time. Only a refusal is final.
 //   - A recheck (Silo.Recheck) makes the silo ask the hooks again about one variable or view.
 //   - A request's decoded size is the memory that it will decode to. Functions named Weigh compute it. A small request has at
 //     most 1 KiB.
-//   - Fate, as in wire.WithoutFate, is a request's execution status: it has run, it has not, or that is unknown.
+//   - A request's execution status (Fate, as in wire.WithoutFate) has three values: run, not run, and unknown.
 //   - An attempt is one execution of a transaction's function. A transaction that loses a conflict makes another attempt.
 //   - An id identifies a call or a transaction, so that its outcome can be queried. It begins with a number from the ledger.
-//   - A holder is the silo's state for one connected device. It has a hold for each variable that the device has fetched.
+//   - A device session is the silo's state for one connected device. It has a hold for each variable that the device has fetched.
 //   - A novelty is the new part of a delta. Replicas send the silo the novelties of the variables in which it has registered an
-//     interest (variablehost.Interests). They wait in a holder's backlog until a flush sends them.
+//     interest (variablehost.Interests). They wait in a device session's backlog until a flush sends them.
 //   - A push (commit.HandIn) is one batch of a device's changes. A unit is a group, or one change outside of groups. A sequence
 //     is the numbered changes that a device has made to one variable since it opened its database. The ledger counts each change
 //     of a sequence once, applied or refused, in the sequence's receipt.
-//   - A change is relayed if a peer or a friend pushes it on behalf of its author. Friends are devices of other principals. The
-//     bulletin lists their revoked grants. A void change has no operation, and only keeps the numbers consecutive.
+//   - A change is relayed if a peer or a friend pushes it on behalf of its author. Friends are devices of other principals. A
+//     no-op change (device.Void) has no operation, and only keeps the numbers consecutive.
 //   - A cut (device.Cut) is a position of the ledger up to which a device was sent every group completely. A grouped kind is a
 //     kind of variable that some group has changed.
-//   - A mark (device.Mark) names a state of the ledger, or of one silo's variables. A device's past is the marks that it has
-//     seen. A new restore epoch (Mark.Era) begins whenever the cluster may have gone back in time.
+//   - A mark (device.Mark) names a state of the ledger, or of one silo's variables. A device remembers the marks that it has seen
+//     (device.Past). A new restore epoch (Mark.Era) begins whenever the cluster may have been rolled back.
 //   - In views*.go, a group is the rows of one key of a view, as in dataflow.Group.
 //   - A ticket is the secret by which peers trust each other. A signal is a message by which they set up a connection.
 //   - A dot names one addition to a variable, by an actor and a counter. A run (crdt.Run) is consecutive dots of one actor.
@@ -63,19 +65,18 @@
 //     silos' port.
 //   - A plain request is an HTTP request to Silo.API that is not a WebSocket.
 //   - A record of a process (package record) is the hidden variable that stores what a dataflow process has written for one key.
-//   - To pace a principal is to throttle it: its work is delayed while other principals need the silo. Pacing never refuses a
-//     request.
+//   - Throttling delays the work of a principal while other principals need the silo. It never refuses a request.
 //
-// # State of a guest
+// # State of a node
 //
-// Each part has a type for its state of one guest: client (clients.go), holder (holds.go) and viewGuest (views.go). The receiver
-// d is a holder in holds*.go and push*.go. Guest.sessionQuota connects the guest to the account of its principal. Its methods
-// acquire and release count a resource. Its methods chargeAndWait and chargeValidation charge work, by which the principal is
-// paced.
+// Each part has a type for its state of one node: client (clients.go), deviceSession (holds.go) and viewSession (views.go). The
+// receiver d is a deviceSession in holds*.go and push*.go. Guest.sessionQuota connects the node to the account of its principal.
+// Its methods acquire and release count a resource. Its methods chargeAndWait and chargeValidation charge work, by which the
+// principal is throttled.
 //
-// A hold has four states. It is requested when a fetch names its variable (holder.requestHold). It is allowed when the hook has
-// agreed (holder.applyVerdict). Only then is it in Holds.byVariable and receives novelties. It is stale from a missed novelty
-// until the next fetch. A recheck sets needsRecheck and clears allowed, so that the hook is asked again. holder.release ends a
+// A hold has four states. It is requested when a fetch names its variable (deviceSession.requestHold). It is allowed when the hook has
+// agreed (deviceSession.applyDecision). Only then is it in Holds.byVariable and receives novelties. It is stale from a missed novelty
+// until the next fetch. A recheck sets needsRecheck and clears allowed, so that the hook is asked again. deviceSession.release ends a
 // hold in any state.
 //
 // # Asking hooks
@@ -83,14 +84,14 @@
 // The context of a hook is a wire.Asked. The gateway fills in what it knows, and reads back what the hook has done:
 //
 //	Op, Args  the encoded operation or arguments. They are decoded only if a rule or a hook looks at them
-//	Looked    a rule or a hook has looked at them, so the verdict applies to this request only
+//	Looked    a rule or a hook has looked at them, so the decision applies to this request only
 //	Weigh     checks the decoded size before Op is decoded; an error prevents the decoding
 //	Names     translates the device's dots to the ledger's, for rules
 //	Reads     called with each variable that a rule or a hook reads
 //	Written   the variables that must be read at all replicas (fresh_reads.go)
 //	Doubt     a read may have been out of date. Package guard then asks again, with fresh reads, before it refuses
 //
-// A verdict is nil, a refusal, or any other error, which means "not now". The function isRefusal distinguishes the last two.
+// A decision is nil, a refusal, or any other error, which means "not now". The function isRefusal distinguishes the last two.
 //
 // # Answers to a push
 //

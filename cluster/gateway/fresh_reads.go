@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A hook reads variables at the nearest replica, which may lack the latest write. That matters if the guest has just changed a
+// A hook reads variables at the nearest replica, which may lack the latest write. That matters if the node has just changed a
 // variable that gives it a permission, or if a recheck has just revoked a permission. So the silo remembers such variables for a
 // while, and hookContext tells package guard to read them at all replicas. That is called a fresh read.
 
@@ -64,9 +64,9 @@ const allVariables = ^wire.Written(0)
 // have missed a revocation.
 func (h *Host) ReadFresh() { h.rechecked.addAll(allVariables) }
 
-// hookContext returns the context of a hook that is asked about the guest and a variable or a view. It completes the wire.Asked
+// hookContext returns the context of a hook that is asked about the node and a variable or a view. It completes the wire.Asked
 // that ctx may have. After a recheck the hook must see the change that revoked a permission, wherever the change was made.
-func (g *Guest) hookContext(ctx context.Context, about wire.ID) context.Context {
+func (g *Guest) hookContext(ctx context.Context, target wire.ID) context.Context {
 	a := wire.AskedOf(ctx)
 	if a == nil {
 		a = new(wire.Asked)
@@ -75,7 +75,7 @@ func (g *Guest) hookContext(ctx context.Context, about wire.ID) context.Context 
 
 	a.Origin = wire.Origin{Principal: g.Principal, Client: true, Session: true, Direct: true}
 	a.Claims, a.Written, a.InBlock = g.claims.Load(), g.written.all(), wire.BlockOf(ctx) != nil
-	if g.wasRechecked(about) {
+	if g.wasRechecked(target) {
 		a.Written = allVariables
 	}
 
@@ -85,8 +85,8 @@ func (g *Guest) hookContext(ctx context.Context, about wire.ID) context.Context 
 // wasRechecked reports whether a variable or a view may have been rechecked recently.
 func (g *Guest) wasRechecked(id wire.ID) bool { return g.rechecked != nil && g.rechecked.all().Has(id) }
 
-// committed records that a transaction of the guest has changed a variable.
+// committed records that a transaction of the node has changed a variable.
 func (c *client) committed(variable wire.ID, pos uint64) {
 	c.variables.Committed(variable, pos)
-	c.guest.written.add(variable)
+	c.node.written.add(variable)
 }

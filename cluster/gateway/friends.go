@@ -61,7 +61,7 @@ type FriendsConfig struct {
 	Logger  *slog.Logger
 	Tally   *friend.Tally
 	Logins  *logins.Registry
-	// Office catches up with the ledger, and returns the cluster's signing key and its bulletin of revoked grants.
+	// Office catches up with the ledger, and returns the cluster's signing key and its revocation list for grants.
 	Office func(context.Context) (grant.Signer, grant.Bulletin, error)
 	// CatchUp waits until Ledger has reached the leader's current position. Applied waits until Ledger has applied the given
 	// position.
@@ -74,8 +74,8 @@ type FriendsConfig struct {
 const friendsTimeout = 25 * time.Second
 
 // serveFriends is the handler of session.ServiceFriends.
-func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
-	if d.guest.Principal == "" {
+func (d *deviceSession) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
+	if d.node.Principal == "" {
 		return nil, fmt.Errorf("a session without a principal has no friends. Log in: %w", wire.ErrDenied)
 	}
 
@@ -85,15 +85,15 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 	}
 
 	// Count the memory of the largest state once, if any statement is wanted.
-	release, err := d.guest.Session.Hold(min(len(r.Wants), 1) * friend.MaxState)
+	release, err := d.node.Session.Hold(min(len(r.Wants), 1) * friend.MaxState)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
 
-	d.guest.sessionQuota.chargeAndWait(ctx, ticketWork+(len(r.Scopes)+len(r.Wants)+len(r.Units))*signatureWork)
+	d.node.sessionQuota.chargeAndWait(ctx, ticketWork+(len(r.Scopes)+len(r.Wants)+len(r.Units))*signatureWork)
 	if len(r.Wants)+len(r.Units) == 0 {
-		d.awaitsBulletin.Store(true) // before the bulletin is read, so that the device is notified of the next one
+		d.awaitsRevocations.Store(true) // before the revocation list is read, so that the device is notified of the next one
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, friendsTimeout)
@@ -101,8 +101,8 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 
 	config := d.holds.config.Friends
 	n := friend.Notary{
-		Silo:      &friendRequest{holder: d, config: config, ctx: ctx},
-		Principal: d.guest.Principal,
+		Silo:      &friendRequest{deviceSession: d, config: config, ctx: ctx},
+		Principal: d.node.Principal,
 		GrantTime: cmp.Or(config.GrantTime, 7*24*time.Hour),
 	}
 
@@ -125,7 +125,7 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 	}
 
 	for i, result := range answer.Results {
-		answer.Results[i].Reason = d.guest.errors.Text(result.Reason)
+		answer.Results[i].Reason = d.node.errors.Text(result.Reason)
 	}
 
 	if grouped, _ := d.holds.advanceCut(); grouped != "" && len(r.Wants) > 0 {
@@ -135,14 +135,14 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 	return answer.Append(nil), err
 }
 
-// announceBulletin tells each device with friends that there is a new bulletin of revocations. It skips a device that has
+// announceRevocations tells each device with friends that there is a new revocation list. It skips a device that has
 // not fetched the last one yet.
-func (h *Holds) announceBulletin() {
+func (h *Holds) announceRevocations() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	for d := range h.holders {
-		if s := d.guest.Session; d.awaitsBulletin.Swap(false) {
+	for d := range h.deviceSessions {
+		if s := d.node.Session; d.awaitsRevocations.Swap(false) {
 			go func() { _ = s.Notify(s.Context(), session.ServiceFriends, session.Control, []byte{1}) }() // The goroutine ends with the session.
 		}
 	}
@@ -151,10 +151,10 @@ func (h *Holds) announceBulletin() {
 // friendRequest implements friend.Silo for one request of a device. The comments of that interface describe its exported
 // methods.
 type friendRequest struct {
-	*holder
-	config       *FriendsConfig
-	ctx          context.Context
-	acceptedPast []byte // the last encoded device.Past that Vet has accepted
+	*deviceSession
+	config        *FriendsConfig
+	ctx           context.Context
+	acceptedMarks []byte // the last encoded device.Past that Vet has accepted
 }
 
 func (o *friendRequest) Now() int64     { return time.Now().UnixNano() }
@@ -172,7 +172,7 @@ func (o *friendRequest) Grouped() string {
 // principal's quota.
 func (o *friendRequest) Receipts(tag commit.Tag) []commit.Owned {
 	all := o.config.Ledger.Receipts(tag)
-	o.guest.sessionQuota.chargeValidation(len(all))
+	o.node.sessionQuota.chargeValidation(len(all))
 	return all
 }
 
@@ -183,7 +183,7 @@ func (o *friendRequest) Tap(ids []wire.ID, maxBytes int) (uint64, func() commit.
 	return after, func() commit.Tapped {
 		tapped := end()
 		for _, trace := range tapped.Variables {
-			o.guest.sessionQuota.chargeValidation(len(trace.Receipts) + len(trace.Ties.All))
+			o.node.sessionQuota.chargeValidation(len(trace.Receipts) + len(trace.Ties.All))
 		}
 		return tapped
 	}
@@ -228,12 +228,12 @@ func (o *friendRequest) rights(ctx context.Context, s grant.Scope) (write bool, 
 	if err := o.checkShareable(s.Variable); err != nil {
 		return false, err
 	}
-	if err := o.guest.MayRead(ctx, wire.Reading{Variable: s.Variable, Keys: s.Prefix}); err != nil {
+	if err := o.node.MayRead(ctx, wire.Reading{Variable: s.Variable, Keys: s.Prefix}); err != nil {
 		return false, err
 	}
 
 	if hook := o.config.Grant; hook != nil {
-		write, err = hook(o.guest.hookContext(ctx, s.Variable), Sharing{o.guest.Principal, s.Variable, s.Prefix})
+		write, err = hook(o.node.hookContext(ctx, s.Variable), Sharing{o.node.Principal, s.Variable, s.Prefix})
 		if err != nil || !write || s.Prefix {
 			return write, wire.Denied(s.Variable, err)
 		}
@@ -242,12 +242,12 @@ func (o *friendRequest) rights(ctx context.Context, s grant.Scope) (write bool, 
 	}
 
 	switch result := o.authorizeChange(ctx, s.Variable, nil); {
-	case result.verdict == nil || result.perChange: // a hook that looks at changes authorizes each change when it is pushed
+	case result.decision == nil || result.perChange: // a hook that looks at changes authorizes each change when it is pushed
 		return true, nil
-	case isRefusal(result.verdict):
+	case isRefusal(result.decision):
 		return false, nil
 	default:
-		return false, result.verdict
+		return false, result.decision
 	}
 }
 
@@ -300,19 +300,19 @@ func (o *friendRequest) Advance(id wire.ID, state, past []byte, deltas [][]byte)
 	}
 
 	marks.Marks[0] = o.holds.config.Mark(0)
-	state, err = o.joinPieces(id, append([][]byte{state}, deltas...))
+	state, err = o.joinChunks(id, append([][]byte{state}, deltas...))
 	return state, marks.Append(nil), err
 }
 
 // readState reads the full state of a variable at the replica whose changes the device receives.
 func (o *friendRequest) readState(ctx context.Context, c variablehost.Comparison) ([]byte, error) {
 	h := o.holds
-	pieces, err := h.interests.Lacks(ctx, c)
+	chunks, err := h.interests.Lacks(ctx, c)
 
 	// A large variable needs a token from the principal's semaphore and one from the silo's. Acquire both and ask again.
 	c.Large = errors.Is(err, variablehost.ErrLarge)
 	if c.Large {
-		defer o.guest.sessionQuota.acquireLargeToken(ctx)()
+		defer o.node.sessionQuota.acquireLargeToken(ctx)()
 
 		select {
 		case h.largeTokens <- struct{}{}:
@@ -321,7 +321,7 @@ func (o *friendRequest) readState(ctx context.Context, c variablehost.Comparison
 			return nil, ctx.Err()
 		}
 
-		pieces, err = h.interests.Lacks(ctx, c)
+		chunks, err = h.interests.Lacks(ctx, c)
 	}
 
 	if err != nil {
@@ -329,27 +329,27 @@ func (o *friendRequest) readState(ctx context.Context, c variablehost.Comparison
 	}
 
 	size := 0
-	for _, piece := range pieces {
-		size += len(piece)
+	for _, chunk := range chunks {
+		size += len(chunk)
 	}
 
-	o.guest.sessionQuota.chargeAndWait(ctx, size)
-	if size > 2*friend.MaxState { // the pieces are larger in total than the joined state
+	o.node.sessionQuota.chargeAndWait(ctx, size)
+	if size > 2*friend.MaxState { // the chunks are larger in total than the joined state
 		return nil, friend.TooLarge(size)
 	}
 
-	return o.joinPieces(c.Variable, pieces)
+	return o.joinChunks(c.Variable, chunks)
 }
 
-// joinPieces joins the pieces in which a replica has sent a state, and any further deltas, into one state. It returns nil if that
+// joinChunks joins the chunks in which a replica has sent a state, and any further deltas, into one state. It returns nil if that
 // state is empty.
-func (o *friendRequest) joinPieces(id wire.ID, pieces [][]byte) ([]byte, error) {
+func (o *friendRequest) joinChunks(id wire.ID, chunks [][]byte) ([]byte, error) {
 	state := o.holds.config.Kinds[id.Kind()].Variable().Lattice.New()
-	for _, piece := range pieces {
-		if len(piece) == 0 {
+	for _, chunk := range chunks {
+		if len(chunk) == 0 {
 			continue
 		}
-		if _, err := state.Join(piece); err != nil {
+		if _, err := state.Join(chunk); err != nil {
 			return nil, err
 		}
 	}

@@ -18,10 +18,10 @@ import (
 // A device, the relay, may push signed changes that a friend, the author, has made. friend.Notary, which serves the requests
 // about friends, then calls Vet (validation), Renamed and Apply of friend.Silo. Apply runs the ordinary push (push.go) as the
 // author. But the ledger records no refusal of a relayed change: the author may have made an earlier change that allows it, and
-// should receive the verdict directly.
+// should receive the decision directly.
 
-// Vet refuses a unit that would decode to too much memory, has a variable that cannot be shared, or builds on changes that the
-// cluster has lost.
+// Vet validates a unit. It refuses one that would decode to too much memory, has a variable that cannot be shared, or builds on
+// changes that the cluster has lost.
 func (o *friendRequest) Vet(p *friend.Opened) error {
 	config := &o.holds.config
 	for _, c := range p.Changes {
@@ -33,8 +33,8 @@ func (o *friendRequest) Vet(p *friend.Opened) error {
 		}
 	}
 
-	// Past is the marks that the author had seen. Units with the same marks need only one verdict.
-	if bytes.Equal(p.Past, o.acceptedPast) {
+	// Past is the marks that the author had seen. Units with the same marks need only one check.
+	if bytes.Equal(p.Past, o.acceptedMarks) {
 		return nil
 	}
 
@@ -44,14 +44,14 @@ func (o *friendRequest) Vet(p *friend.Opened) error {
 	}
 
 	past.Cluster = o.config.Cluster
-	switch verdict, err := o.holds.checkMarks(o.ctx, &past); {
+	switch decision, err := o.holds.checkMarks(o.ctx, &past); {
 	case err != nil:
 		return err
-	case verdict > device.Same: // the dots that the unit removes may now belong to other elements
+	case decision > device.Same: // the dots that the unit removes may now belong to other elements
 		return friend.Refusal{Why: errors.New("its author has seen changes that the cluster has lost")}
 	}
 
-	o.acceptedPast = p.Past
+	o.acceptedMarks = p.Past
 	return nil
 }
 
@@ -93,7 +93,7 @@ func (s stoppedSequences) withoutRefusals(changes []commit.Change) (rest []commi
 	return rest
 }
 
-// These errors are generic, because a relay must not learn a hook's verdict on another principal.
+// These errors are generic, because a relay must not learn a hook's decision on another principal.
 var (
 	errAuthorOnly      = friend.Refusal{Why: errors.New("the silos take it only from its author, if at all")}
 	errAuthorPostponed = errors.New("the silos cannot take changes of its author now")
@@ -101,13 +101,13 @@ var (
 
 // Apply performs the push that the author's device would perform, with the author's permissions, claims and quotas.
 func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped map[commit.Sequence]error, err error) {
-	relay := o.guest
+	relay := o.node
 	stoppedSeqs := stoppedSequences{}
 	g := &Guest{Principal: author, Session: relay.Session, Authorize: relay.Authorize, rechecked: relay.rechecked}
 	if relay.sessionQuota != nil {
 		relay.sessionQuota.chargeAndWait(o.ctx, sessionWork) // not charged to the author: a relay can repeat a denied unit at will
 		var overQuota *wire.OverQuota
-		g.sessionQuota, overQuota = relay.sessionQuota.quotas.openUnpaced(author)
+		g.sessionQuota, overQuota = relay.sessionQuota.quotas.openUnthrottled(author)
 		if overQuota != nil {
 			return stoppedSeqs.stop(changes, errAuthorPostponed), nil
 		}
@@ -133,12 +133,12 @@ func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped m
 	// author knows which receipts it no longer needs.
 	push := commit.HandIn{Device: changes[0].Opening.Device, Shared: true, Changes: slices.Clone(changes)}
 
-	// This holder stands for the author, and holds nothing. With stoppedSequences set, holder.append leaves refused changes out
-	// of the entry, and records their sequences in stoppedSeqs.
-	authorHolder := &holder{holds: o.holds, guest: g, stoppedSequences: stoppedSeqs}
-	propose := authorHolder.propose
+	// This deviceSession stands for the author, and holds nothing. With stoppedSequences set, deviceSession.append leaves
+	// refused changes out of the entry, and records their sequences in stoppedSeqs.
+	authorSession := &deviceSession{holds: o.holds, node: g, stoppedSequences: stoppedSeqs}
+	propose := authorSession.propose
 	if push.HasGroup() {
-		propose = authorHolder.proposeInOrder
+		propose = authorSession.proposeInOrder
 	}
 
 	result, err := propose(o.ctx, push)

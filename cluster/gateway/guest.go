@@ -17,7 +17,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Guest is a node that has a session with this silo. Its fields do not change.
+// Guest describes the remote node of a session with this silo: a client, a device, or the caller behind an API session. Its
+// fields do not change.
 type Guest struct {
 	// Principal is the identity that the application has determined for the node.
 	Principal string
@@ -36,15 +37,15 @@ type Guest struct {
 
 	errors       *conceal.Filter
 	activity     *activity.Log
-	visitor      *Visitor         // nil unless the guest is a visitor
+	apiSession   *Visitor         // nil unless this Guest belongs to an API session
 	sessionQuota *sessionQuota    // nil: it has no quota
-	written      recentVariables  // the variables that the guest changed recently
+	written      recentVariables  // the variables that the node changed recently
 	rechecked    *recentVariables // Host.rechecked; it may be nil
-	keepsMarks   bool             // the guest is a device that has sent marks in its hello, and gets new ones (marks.go)
+	keepsMarks   bool             // the node is a device that has sent marks in its hello, and gets new ones (marks.go)
 	restoreEpoch uint64           // the ledger's restore epoch that was sent in the welcome
 }
 
-// MayWrite asks whether the guest may change a variable. A refusal is wire.ErrDenied, and wraps the hook's error.
+// MayWrite asks whether the node may change a variable. A refusal is wire.ErrDenied, and wraps the hook's error.
 func (g *Guest) MayWrite(ctx context.Context, variable wire.ID) error {
 	if variable.Kind() == record.Name || builtin.Is(variable.Kind()) {
 		return fmt.Errorf("no session writes %v: %w", variable, wire.ErrDenied)
@@ -57,7 +58,7 @@ func (g *Guest) MayWrite(ctx context.Context, variable wire.ID) error {
 	return wire.Denied(a, g.Authorize(g.hookContext(ctx, variable), a))
 }
 
-// MayRead asks whether the guest may read something; it sets r.Principal. A refusal is wire.ErrDenied, and wraps the
+// MayRead asks whether the node may read something; it sets r.Principal. A refusal is wire.ErrDenied, and wraps the
 // hook's error.
 func (g *Guest) MayRead(ctx context.Context, r wire.Reading) error {
 	if err := cmp.Or(guard.Closed(r.View), guard.ClosedVariable(r.Variable)); err != nil {
@@ -68,12 +69,12 @@ func (g *Guest) MayRead(ctx context.Context, r wire.Reading) error {
 	}
 
 	r.Principal = g.Principal
-	about := r.Variable
+	target := r.Variable
 	if r.View != "" {
-		about = wire.NewID(r.View, "")
+		target = wire.NewID(r.View, "")
 	}
 
-	return wire.Denied(r, g.AuthorizeRead(g.hookContext(ctx, about), r))
+	return wire.Denied(r, g.AuthorizeRead(g.hookContext(ctx, target), r))
 }
 
 // receiptReason is reasonOf for the reason that the ledger stores in a refused change's receipt. The ledger keeps receipts for a
@@ -85,7 +86,7 @@ func receiptReason(err error) string {
 	return reasonOf(err)
 }
 
-// Part is a service that a silo provides to its guests. If it has a method Close() or Close() error, the method is called when
+// Part is a service that a silo provides to its nodes. If it has a method Close() or Close() error, the method is called when
 // the silo's incarnation ends, after the last detach.
 type Part interface {
 	// Attach registers the part's handlers. The session has not started yet. Detach may be nil. It is called once, when

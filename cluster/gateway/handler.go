@@ -72,11 +72,11 @@ type Handler struct {
 	sessionLimiter sessionLimiter
 }
 
-// NewHandler returns a handler. The parameter who is the login function, as for Silo.Edges. The parameter host returns the host
-// of the silo's incarnation, or nil while the silo is not serving. If an argument is invalid, the handler logs the error and
-// refuses every session.
-func NewHandler(who func(*http.Request) (string, error), host func() *Host, logger *slog.Logger, configs ...Config) *Handler {
-	return newHandler("Silo.Edges", who, host, logger, configs...)
+// NewHandler returns a handler. The parameter authenticate is the login function, as for Silo.Edges. The parameter host returns
+// the host of the silo's incarnation, or nil while the silo is not serving. If an argument is invalid, the handler logs the
+// error and refuses every session.
+func NewHandler(authenticate func(*http.Request) (string, error), host func() *Host, logger *slog.Logger, configs ...Config) *Handler {
+	return newHandler("Silo.Edges", authenticate, host, logger, configs...)
 }
 
 func newHandler(name string, loginFunc func(*http.Request) (string, error), host func() *Host, logger *slog.Logger, configs ...Config) *Handler {
@@ -181,7 +181,7 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, pe
 		return refuse(&session.Refused{Reason: session.WrongOrigin, Detail: "the page is from " + r.Header.Get("Origin")})
 	}
 
-	h.pendingConns.markGreeted(pending)
+	h.pendingConns.markHelloReceived(pending)
 	l := &login{handler: h, request: r.Clone(context.Background()), byToken: hello.Token != ""}
 	l.request.Body = http.NoBody
 	l.request.GetBody = nil
@@ -234,12 +234,12 @@ func (h *Handler) allowsOrigin(r *http.Request) bool {
 	return false
 }
 
-// login keeps the request with which a guest has connected, so that the login function can be called again.
+// login keeps the request with which a node has connected, so that the login function can be called again.
 type login struct {
 	handler *Handler
 	request *http.Request
 	byToken bool // the hello had a token
-	shared  bool // the guest serves other requests too, each with a login of its own
+	shared  bool // the node serves other requests too, each with a login of its own
 }
 
 // identify calls the login function with the stored request. A token, if there is one, becomes the request's bearer token.
@@ -265,7 +265,7 @@ func (h *Handler) identify(r *http.Request) (principal string, claims *wire.Clai
 	case err == errPrefix:
 		return "", nil, &session.Refused{Reason: session.Misconfigured, Detail: err.Error()}
 	case err != nil && (r.Context().Err() != nil || isInconclusive(err)):
-		return "", nil, &session.Refused{Reason: session.Unavailable, Detail: "the login could not be checked: " + h.concealText(wire.WithoutFate(err.Error()))}
+		return "", nil, &session.Refused{Reason: session.Unavailable, Detail: "the login could not be checked: " + h.redactText(wire.WithoutFate(err.Error()))}
 	case err != nil:
 	case principal == "" && (config.RefuseAnonymous || config.Prefix != ""):
 		err = errors.New("the login names nobody")
@@ -275,11 +275,11 @@ func (h *Handler) identify(r *http.Request) (principal string, claims *wire.Clai
 		return config.Prefix + principal, claims, nil
 	}
 
-	return "", nil, &session.Refused{Reason: session.Denied, Detail: h.concealText(err.Error())}
+	return "", nil, &session.Refused{Reason: session.Denied, Detail: h.redactText(err.Error())}
 }
 
-// concealText returns the part of an error text that a caller may see.
-func (h *Handler) concealText(text string) string {
+// redactText returns the part of an error text that a caller may see.
+func (h *Handler) redactText(text string) string {
 	return h.errors.Load().Text(text)
 }
 
@@ -315,7 +315,7 @@ func (l *login) reconfirmPeriodically(g *Guest) {
 	stop.Store(new(context.AfterFunc(sessionCtx, func() { timer.Stop() })))
 }
 
-// confirm returns an error if the guest's login is no longer valid. A guest with a token is asked for its current token, so a
+// confirm returns an error if the node's login is no longer valid. A node with a token is asked for its current token, so a
 // login that was renewed keeps its session.
 func (l *login) confirm(g *Guest) error {
 	ctx, cancel := context.WithTimeout(g.Session.Context(), helloTimeout)
@@ -336,7 +336,7 @@ func (l *login) confirm(g *Guest) error {
 	return l.reconfirm(ctx, g, string(token))
 }
 
-// reconfirm calls the login function again, and updates the guest's claims. It returns an error unless the principal is still the
+// reconfirm calls the login function again, and updates the node's claims. It returns an error unless the principal is still the
 // same.
 func (l *login) reconfirm(ctx context.Context, g *Guest, token string) error {
 	principal, claims, refused := l.identify(ctx, token)

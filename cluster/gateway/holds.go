@@ -26,7 +26,7 @@ import (
 // again.
 //
 // No change is lost between the fetch and the novelties, because a hold starts to receive novelties before the replica compares
-// (applyVerdict, then Interests.Lacks). The device may get a change twice, which does no harm. A message's class is its priority.
+// (applyDecision, then Interests.Lacks). The device may get a change twice, which does no harm. A message's class is its priority.
 // Answers to fetches have the class session.Bulk, so a flush, which has the more urgent class Changes, may overtake them.
 //
 // "The lock" is Holds.mu, here and in the other holds*.go files.
@@ -70,7 +70,7 @@ type HoldsConfig struct {
 	Cuts  CutsConfig
 	// Friends is nil if the silo does not serve friends.
 	Friends *FriendsConfig
-	// Committed is called with the ledger position at which a variable was changed, before the device is told.
+	// Committed is called with the ledger position at which a variable was changed, before the device is notified.
 	Committed func(variable wire.ID, pos uint64)
 }
 
@@ -83,16 +83,16 @@ type Holds struct {
 	presenceCache presenceCache
 	cuts          cuts
 
-	mu           sync.Mutex      // also guards the holders; taken before the lock of interests
-	byVariable   holdsByVariable // the allowed holds of all devices
-	holders      map[*holder]struct{}
-	heldPrefixes variablehost.Prefixes[map[*heldPrefix]struct{}]
+	mu             sync.Mutex      // also guards the device sessions; taken before the lock of interests
+	byVariable     holdsByVariable // the allowed holds of all devices
+	deviceSessions map[*deviceSession]struct{}
+	heldPrefixes   variablehost.Prefixes[map[*heldPrefix]struct{}]
 }
 
-// holder is the silo's state for one connected device. Holds.mu guards its fields, unless they say otherwise.
-type holder struct {
+// deviceSession is the silo's state for one connected device. Holds.mu guards its fields, unless they say otherwise.
+type deviceSession struct {
 	holds   *Holds
-	guest   *Guest
+	node    *Guest
 	timer   *time.Timer // repeats the authorization periodically
 	largeMu sync.Mutex  // held while the device is sent a large variable, so that it gets one at a time
 
@@ -118,17 +118,17 @@ type holder struct {
 	prefixes map[wire.ID]*heldPrefix // the ranges that the device holds, by prefix; see holds_prefix.go
 	listing  bool                    // a goroutine runs listRounds
 
-	pushStart  time.Time         // when the current push began; only that push uses it
-	leftOut    map[wire.ID]error // why the current push accepts no more changes of a variable; only that push uses it
-	admitCount uint              // counts the calls of admit, which rotates its order by it; only the current push uses it
+	pushStart     time.Time         // when the current push began; only that push uses it
+	leftOut       map[wire.ID]error // why the current push accepts no more changes of a variable; only that push uses it
+	validateCount uint              // counts the calls of validate, which rotates its order by it; only the current push uses it
 
-	awaitsBulletin   atomic.Bool      // the device has friends, and must be notified of the next revocation
-	stoppedSequences stoppedSequences // nil, unless the holder only represents the author of changes that a friend pushes
+	awaitsRevocations atomic.Bool      // the device has friends, and must be notified of the next revocation
+	stoppedSequences  stoppedSequences // nil, unless the device session only represents the author of changes that a friend pushes
 }
 
 // NewHolds returns the Holds part. Close stops it.
 func NewHolds(c HoldsConfig) *Holds {
-	h := &Holds{config: c, largeTokens: make(chan struct{}, maxLarge), holders: map[*holder]struct{}{}}
+	h := &Holds{config: c, largeTokens: make(chan struct{}, maxLarge), deviceSessions: map[*deviceSession]struct{}{}}
 
 	// The second function is called when novelties of a variable may have been missed.
 	h.interests = c.Variables.Interests(h.onNovelty, func(id wire.ID) { h.onNovelty(id, nil) })
@@ -146,7 +146,7 @@ func (h *Holds) Close() {
 
 // Attach implements Part.
 func (h *Holds) Attach(g *Guest) (detach func()) {
-	d := &holder{holds: h, guest: g}
+	d := &deviceSession{holds: h, node: g}
 	g.Session.HandleNotify(session.ServiceSync, d.handleMessage)
 	g.Session.Handle(session.ServicePast, h.servePast)
 
@@ -157,12 +157,12 @@ func (h *Holds) Attach(g *Guest) (detach func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	h.holders[d] = struct{}{}
+	h.deviceSessions[d] = struct{}{}
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 
-		delete(h.holders, d)
+		delete(h.deviceSessions, d)
 		if d.timer != nil {
 			d.timer.Stop()
 		}
@@ -183,7 +183,7 @@ var errOverLimit = errors.New("the device asks for more at a time than the proto
 
 // handleMessage handles a message from the device, on the session's reader goroutine. Fetches and pushes get goroutines of their
 // own. An error ends the session.
-func (d *holder) handleMessage(b []byte) error {
+func (d *deviceSession) handleMessage(b []byte) error {
 	m, err := device.DecodeOfDevice(b)
 	if err == nil {
 		err = d.checkPeerMarks(m.Past) // the next message waits for it
@@ -217,7 +217,7 @@ func (d *holder) handleMessage(b []byte) error {
 			return errOverLimit
 		}
 
-		release, err := d.guest.Session.Hold(len(b))
+		release, err := d.node.Session.Hold(len(b))
 		if err != nil {
 			return err
 		}
@@ -233,7 +233,7 @@ func (d *holder) handleMessage(b []byte) error {
 	}
 
 	if d.timer == nil && (m.Fetch != nil || len(d.prefixes) > 0) {
-		d.timer = time.AfterFunc(d.guest.Every, d.reauthorize)
+		d.timer = time.AfterFunc(d.node.Every, d.reauthorize)
 	}
 
 	if m.AskTime {
@@ -246,7 +246,7 @@ func (d *holder) handleMessage(b []byte) error {
 			return errOverLimit
 		}
 
-		release, err := d.guest.Session.Hold(len(b))
+		release, err := d.node.Session.Hold(len(b))
 		if err != nil {
 			return err
 		}
@@ -263,14 +263,14 @@ func (d *holder) handleMessage(b []byte) error {
 
 // requestHold creates or renews the hold of a variable that a fetch asks for, unless the device holds too many. It returns an
 // equal id that shares its strings with those that the silo already keeps, to save memory. The caller holds the lock.
-func (d *holder) requestHold(id wire.ID, fetch uint64) wire.ID {
+func (d *deviceSession) requestHold(id wire.ID, fetch uint64) wire.ID {
 	hld := d.held.Get(id)
 	if hld == nil {
 		if d.held.Len() >= maxHeld || variablehost.CheckID(id) != nil {
 			return id
 		}
 
-		d.quotaErr = d.guest.sessionQuota.acquire(quota.Held)
+		d.quotaErr = d.node.sessionQuota.acquire(quota.Held)
 		if d.quotaErr != nil {
 			return id
 		}
@@ -281,7 +281,7 @@ func (d *holder) requestHold(id wire.ID, fetch uint64) wire.ID {
 			id = wire.NewID(k.Name(), id.Key())
 		}
 
-		hld = &hold{id: id, holder: d}
+		hld = &hold{id: id, deviceSession: d}
 		d.held.Put(hld)
 	}
 
@@ -291,16 +291,16 @@ func (d *holder) requestHold(id wire.ID, fetch uint64) wire.ID {
 }
 
 // allowed reports whether the device holds a variable, and the hook has allowed that. The caller holds the lock.
-func (d *holder) allowed(id wire.ID) bool {
+func (d *deviceSession) allowed(id wire.ID) bool {
 	hld := d.held.Get(id)
 	return hld != nil && hld.allowed
 }
 
 // runRecovering runs f. If a hook or a type of the application panics, it closes the session instead of crashing the silo.
-func (d *holder) runRecovering(f func()) {
+func (d *deviceSession) runRecovering(f func()) {
 	defer func() {
 		if p := recover(); p != nil {
-			d.guest.Session.Close(errors.New(d.guest.errors.Text(fmt.Sprint("the silo has panicked while it served this device: ", p))))
+			d.node.Session.Close(errors.New(d.node.errors.Text(fmt.Sprint("the silo has panicked while it served this device: ", p))))
 		}
 	}()
 
@@ -308,13 +308,13 @@ func (d *holder) runRecovering(f func()) {
 }
 
 // release ends a hold. The caller holds the lock.
-func (d *holder) release(id wire.ID) {
+func (d *deviceSession) release(id wire.ID) {
 	h := d.holds
 	if d.allowed(id) {
 		h.byVariable.remove(d.held.Get(id))
 	}
 	if d.held.Get(id) != nil {
-		d.guest.sessionQuota.release(quota.Held)
+		d.node.sessionQuota.release(quota.Held)
 	}
 
 	d.held.Delete(id)
@@ -332,14 +332,14 @@ func (h *Holds) dropUnheld(id wire.ID) {
 // encodeBuffers pools the buffers in which messages are encoded. A session keeps a copy of the exact size.
 var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-func (d *holder) send(class session.Class, m *device.Message) {
-	s := d.guest.Session
+func (d *deviceSession) send(class session.Class, m *device.Message) {
+	s := d.node.Session
 	if err := d.addMarks(class, m); err != nil {
-		s.Close(errors.New(d.guest.errors.Text(err.Error())))
+		s.Close(errors.New(d.node.errors.Text(err.Error())))
 		return
 	}
 
-	d.conceal(m)
+	d.redact(m)
 	b := encodeBuffers.Get().(*[]byte)
 	*b = m.Append((*b)[:0])
 	_ = s.Notify(s.Context(), session.ServiceSync, class, *b) // it fails only when the session has ended
@@ -350,32 +350,32 @@ func (d *holder) send(class session.Class, m *device.Message) {
 }
 
 // serveFetch answers a fetch. Small deltas share a message.
-func (d *holder) serveFetch(f *device.Fetch) {
+func (d *deviceSession) serveFetch(f *device.Fetch) {
 	answer := &device.Message{}
 	bytes := 0
 	done := &device.Fetched{Number: f.Number}
 	ids := make([]wire.ID, len(f.Wants))
-	verdicts := make([]error, len(f.Wants))
+	decisions := make([]error, len(f.Wants))
 	for i, w := range f.Wants {
-		ids[i], verdicts[i] = w.Variable, errNotAsked
+		ids[i], decisions[i] = w.Variable, errNotAsked
 	}
 
 	askedAt := make([]time.Time, len(ids))
 	d.authorizeEach(ids, func(i int, err error) {
-		verdicts[i] = err
+		decisions[i] = err
 		askedAt[i] = time.Now()
 	})
 
 	var sent []wire.ID
 	for i, w := range f.Wants {
-		if verdicts[i] == nil && time.Since(askedAt[i]) > hookTimeout { // slow hooks or large variables have delayed this variable since it was authorized
-			verdicts[i] = d.mayHold(d.guest.Session.Context(), w.Variable)
+		if decisions[i] == nil && time.Since(askedAt[i]) > hookTimeout { // slow hooks or large variables have delayed this variable since it was authorized
+			decisions[i] = d.mayHold(d.node.Session.Context(), w.Variable)
 		}
 
 		var summary variablehost.Summary
-		err := d.serveVariable(f, w, verdicts[i], &summary, func(piece []byte) {
-			answer.Deltas = append(answer.Deltas, commit.Delta{Variable: w.Variable, Bytes: piece})
-			bytes += len(piece)
+		err := d.serveVariable(f, w, decisions[i], &summary, func(chunk []byte) {
+			answer.Deltas = append(answer.Deltas, commit.Delta{Variable: w.Variable, Bytes: chunk})
+			bytes += len(chunk)
 			if bytes >= session.MaxFrame {
 				d.send(session.Bulk, answer)
 				answer.Deltas = nil
@@ -405,17 +405,17 @@ func (d *holder) serveFetch(f *device.Fetch) {
 	d.send(session.Bulk, answer)
 }
 
-// serveVariable calls send with the pieces of one variable that the device lacks. The verdict is the hook's result for the
+// serveVariable calls send with the chunks of one variable that the device lacks. The decision is the hook's result for the
 // variable.
-func (d *holder) serveVariable(f *device.Fetch, w device.Want, verdict error, summary *variablehost.Summary, send func(piece []byte)) error {
-	ctx := d.guest.Session.Context()
+func (d *deviceSession) serveVariable(f *device.Fetch, w device.Want, decision error, summary *variablehost.Summary, send func(chunk []byte)) error {
+	ctx := d.node.Session.Context()
 	h := d.holds
 	id := w.Variable
-	err := d.applyVerdict(id, f.Number, verdict)
+	err := d.applyDecision(id, f.Number, decision)
 
 	// A recheck has happened since the hook was asked, so ask again.
 	for err == errRechecked {
-		err = d.applyVerdict(id, f.Number, d.mayHold(ctx, id))
+		err = d.applyDecision(id, f.Number, d.mayHold(ctx, id))
 	}
 
 	if err != nil {
@@ -436,13 +436,13 @@ func (d *holder) serveVariable(f *device.Fetch, w device.Want, verdict error, su
 		c.Summary = summary
 	}
 
-	pieces, err := h.interests.Lacks(ctx, c)
+	chunks, err := h.interests.Lacks(ctx, c)
 	// A large variable waits for d.largeMu, and for a token from the principal's semaphore and one from the silo's. Then the
 	// replica is asked again.
 	if errors.Is(err, variablehost.ErrLarge) {
 		d.largeMu.Lock()
 		defer d.largeMu.Unlock()
-		defer d.guest.sessionQuota.acquireLargeToken(ctx)()
+		defer d.node.sessionQuota.acquireLargeToken(ctx)()
 
 		select {
 		case h.largeTokens <- struct{}{}:
@@ -452,15 +452,15 @@ func (d *holder) serveVariable(f *device.Fetch, w device.Want, verdict error, su
 		}
 
 		c.Large = true
-		pieces, err = h.interests.Lacks(ctx, c)
+		chunks, err = h.interests.Lacks(ctx, c)
 		defer d.requireProgress()()
 	} else if err == nil { // Small variables count as memory. The tokens of Holds.largeTokens limit the large ones.
 		size := 0
-		for _, piece := range pieces {
-			size += len(piece)
+		for _, chunk := range chunks {
+			size += len(chunk)
 		}
 
-		release, err := d.guest.Session.Hold(size)
+		release, err := d.node.Session.Hold(size)
 		if err != nil {
 			return err // The device asks again.
 		}
@@ -468,23 +468,23 @@ func (d *holder) serveVariable(f *device.Fetch, w device.Want, verdict error, su
 	}
 
 	if errors.Is(err, wire.ErrDeleted) {
-		return d.applyVerdict(id, f.Number, errDeleted)
+		return d.applyDecision(id, f.Number, errDeleted)
 	}
 
-	for _, piece := range pieces {
-		err = d.maySee(ctx, id, piece)
+	for _, chunk := range chunks {
+		err = d.maySee(ctx, id, chunk)
 		if err != nil {
-			return d.applyVerdict(id, f.Number, err)
+			return d.applyDecision(id, f.Number, err)
 		}
-		send(piece)
+		send(chunk)
 	}
 
 	return err
 }
 
-// applyVerdict records the authorization verdict on a hold, and returns an error if the variable must not be sent. A non-nil
-// verdict ends the hold. After a recheck, it returns errRechecked once, because the verdict may be older than the recheck.
-func (d *holder) applyVerdict(id wire.ID, fetch uint64, verdict error) error {
+// applyDecision records the authorization decision on a hold, and returns an error if the variable must not be sent. A non-nil
+// decision ends the hold. After a recheck, it returns errRechecked once, because the decision may be older than the recheck.
+func (d *deviceSession) applyDecision(id wire.ID, fetch uint64, decision error) error {
 	h := d.holds
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -495,7 +495,7 @@ func (d *holder) applyVerdict(id wire.ID, fetch uint64, verdict error) error {
 		// The device was at its limit of holds, or it has released the variable or fetched it again since.
 	case hld == nil || hld.fetch != fetch:
 		return fmt.Errorf("a device may hold %d variables. Release some", maxHeld)
-	case verdict != nil:
+	case decision != nil:
 		d.release(id)
 	case hld.needsRecheck:
 		hld.needsRecheck = false
@@ -505,14 +505,14 @@ func (d *holder) applyVerdict(id wire.ID, fetch uint64, verdict error) error {
 		h.byVariable.add(hld)
 	}
 
-	return verdict
+	return decision
 }
 
 // enqueue adds a novelty to the backlog of each device that holds the variable. With a nil novelty, or a full backlog, the
 // device is told to fetch the variable instead. The caller holds the lock.
 func (h *Holds) enqueue(id wire.ID, novelty []byte) {
 	for hld := h.byVariable.first.Get(id); hld != nil; hld = hld.next {
-		d := hld.holder
+		d := hld.deviceSession
 		switch {
 		case hld.stale:
 			continue
@@ -529,7 +529,7 @@ func (h *Holds) enqueue(id wire.ID, novelty []byte) {
 }
 
 // flushSoon starts a flush of the backlog, unless one is running. The caller holds the lock.
-func (d *holder) flushSoon() {
+func (d *deviceSession) flushSoon() {
 	if !d.flushing {
 		d.flushing = true
 		go d.runRecovering(d.flush)
@@ -537,7 +537,7 @@ func (d *holder) flushSoon() {
 }
 
 // flush sends the backlog until it is empty. Each message carries the cut of the moment at which its deltas were taken.
-func (d *holder) flush() {
+func (d *deviceSession) flush() {
 	for {
 		d.holds.mu.Lock()
 		m := d.backlog
@@ -556,14 +556,14 @@ func (d *holder) flush() {
 		m.Cut = d.nextCut()
 		d.holds.mu.Unlock()
 
-		// The device must be told the new keys of its ranges before it gets the cut that covers them.
+		// The device must receive the new keys of its ranges before it gets the cut that covers them.
 		for f, keys := range pendingKeys {
 			f.announceNewKeys(keys)
 		}
 
 		m.Deltas = slices.DeleteFunc(m.Deltas, func(delta commit.Delta) bool {
-			large := len(delta.Bytes) > d.holds.config.MaxMessage // a fetch transfers it in pieces
-			if large || d.maySee(d.guest.Session.Context(), delta.Variable, delta.Bytes) != nil {
+			large := len(delta.Bytes) > d.holds.config.MaxMessage // a fetch transfers it in chunks
+			if large || d.maySee(d.node.Session.Context(), delta.Variable, delta.Bytes) != nil {
 				m.Stale = append(m.Stale, delta.Variable)
 				return true
 			}

@@ -40,23 +40,23 @@ const (
 )
 
 // authorizeEach asks whether the device may hold each variable, and returns when all hooks have returned. It asks in order, but
-// moves on to the next variable after hookDelay: a slow hook must not delay the revocation of other variables. So verdict may be
+// moves on to the next variable after hookDelay: a slow hook must not delay the revocation of other variables. So decision may be
 // called from several goroutines. It is not called for a hook that panics.
-func (d *holder) authorizeEach(ids []wire.ID, verdict func(i int, err error)) {
-	ctx := d.guest.Session.Context()
+func (d *deviceSession) authorizeEach(ids []wire.ID, decision func(i int, err error)) {
+	ctx := d.node.Session.Context()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 
 	for i, id := range ids {
-		if d.guest.AuthorizeRead == nil {
-			verdict(i, d.mayHold(ctx, id))
+		if d.node.AuthorizeRead == nil {
+			decision(i, d.mayHold(ctx, id))
 			continue
 		}
 
 		done := make(chan struct{})
 		wg.Go(func() {
 			defer close(done)
-			d.runRecovering(func() { verdict(i, d.mayHold(ctx, id)) })
+			d.runRecovering(func() { decision(i, d.mayHold(ctx, id)) })
 		})
 
 		select {
@@ -71,15 +71,15 @@ func (d *holder) authorizeEach(ids []wire.ID, verdict func(i int, err error)) {
 }
 
 // mayRead asks the hook, with a timeout of hookTimeout.
-func (d *holder) mayRead(ctx context.Context, id wire.ID) error {
-	if d.guest.AuthorizeRead == nil {
+func (d *deviceSession) mayRead(ctx context.Context, id wire.ID) error {
+	if d.node.AuthorizeRead == nil {
 		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, hookTimeout)
 	defer cancel()
 
-	return undecidedIfTimedOut(ctx, d.guest.MayRead(ctx, wire.Reading{Variable: id}))
+	return undecidedIfTimedOut(ctx, d.node.MayRead(ctx, wire.Reading{Variable: id}))
 }
 
 // undecidedIfTimedOut keeps the error of a hook that has timed out from counting as a refusal. A database may report a timeout
@@ -93,7 +93,7 @@ func undecidedIfTimedOut(ctx context.Context, err error) error {
 
 // mayHold asks whether the device may hold a variable. The record of what a process has written for a key may be held by
 // principals that may read that key, and all variables that the record names.
-func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
+func (d *deviceSession) mayHold(ctx context.Context, id wire.ID) error {
 	kinds := d.holds.config.Kinds
 	if kinds[id.Kind()].Variable() == nil {
 		return d.holds.unknownKind(id.Kind())
@@ -132,8 +132,8 @@ func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
 
 // maySee asks whether the device may see a delta of a variable that it may hold. Only a record needs this check, because its
 // delta may name further variables.
-func (d *holder) maySee(ctx context.Context, id wire.ID, delta []byte) error {
-	if id.Kind() != record.Name || d.guest.AuthorizeRead == nil {
+func (d *deviceSession) maySee(ctx context.Context, id wire.ID, delta []byte) error {
+	if id.Kind() != record.Name || d.node.AuthorizeRead == nil {
 		return nil
 	}
 
@@ -157,9 +157,9 @@ func (d *holder) maySee(ctx context.Context, id wire.ID, delta []byte) error {
 	return err
 }
 
-// reauthorize authorizes everything that the device holds again, on the goroutine of holder.timer. The device deletes the
+// reauthorize authorizes everything that the device holds again, on the goroutine of deviceSession.timer. The device deletes the
 // variables that are now refused.
-func (d *holder) reauthorize() {
+func (d *deviceSession) reauthorize() {
 	h := d.holds
 	h.mu.Lock()
 	var ids []wire.ID
@@ -185,12 +185,12 @@ func (d *holder) reauthorize() {
 		d.relistAll()
 		d.backlog.Confirmed = true
 		d.flushSoon()
-		d.timer.Reset(d.guest.Every)
+		d.timer.Reset(d.node.Every)
 	}
 }
 
 // suspend stops sending a variable. If authorization could not decide, the device keeps what it has and asks again.
-func (d *holder) suspend(id wire.ID, cause error) {
+func (d *deviceSession) suspend(id wire.ID, cause error) {
 	d.holds.mu.Lock()
 	defer d.holds.mu.Unlock()
 

@@ -37,7 +37,7 @@ const (
 type CutsConfig struct {
 	// Feed is the method Feed of the silo's commit.Ledger, which calls its argument for each entry that the ledger applies. It is bound
 	// to the ledger's record that lists the grouped kinds.
-	Feed func(tell func(commit.Fed)) (cancel func())
+	Feed func(notify func(commit.Fed)) (cancel func())
 	// Announce adds a kind to that record. It returns when all live silos have applied the addition.
 	Announce func(ctx context.Context, kind string) error
 	// CatchUp waits until the ledger has reached the leader's current position. Applied waits until it has applied the given
@@ -53,7 +53,7 @@ type cuts struct {
 	stop      func()
 	announced sync.Map // the kinds for which Announce has succeeded
 
-	entriesMu sync.Mutex   // the ledger takes it, and must not wait for the holders
+	entriesMu sync.Mutex   // the ledger takes it, and must not wait for the device sessions
 	entries   []commit.Fed // applied by the ledger, and not queued yet
 
 	// Holds.mu guards the rest.
@@ -139,7 +139,7 @@ func (h *Holds) feedDelta(delta commit.Delta) {
 
 	for heldPrefixes := range h.heldPrefixes.Of(id) {
 		for f := range heldPrefixes {
-			if !f.holder.allowed(id) {
+			if !f.deviceSession.allowed(id) {
 				f.announceAtFlush(id.Key())
 			}
 		}
@@ -164,7 +164,7 @@ func (h *Holds) handleFeedGap() {
 		h.enqueue(hld.id, nil)
 	}
 
-	for d := range h.holders {
+	for d := range h.deviceSessions {
 		for _, f := range d.prefixes {
 			f.newKeys().missed = true
 		}
@@ -259,7 +259,7 @@ func (h *Holds) announce(ctx context.Context, group []commit.Change) error {
 
 // sendCut returns when everything that is queued has been sent to the device, with a cut. No later message of a fetch or a push
 // overtakes that flush.
-func (d *holder) sendCut() {
+func (d *deviceSession) sendCut() {
 	sent := make(chan struct{})
 	d.holds.mu.Lock()
 	d.holds.advanceCutLocked()
@@ -269,20 +269,20 @@ func (d *holder) sendCut() {
 
 	select {
 	case <-sent:
-	case <-d.guest.Session.Context().Done():
+	case <-d.node.Session.Context().Done():
 	}
 }
 
 // completeGroups is called after replicas have answered requests about the given variables or prefixes. An answer may have
 // contained a part of a group, so completeGroups waits for the ledger, and sends the device the rest with a cut. It returns the
 // ids for which this failed, and the error.
-func (d *holder) completeGroups(ids ...wire.ID) ([]wire.ID, error) {
+func (d *deviceSession) completeGroups(ids ...wire.ID) ([]wire.ID, error) {
 	grouped, _ := d.holds.advanceCut()
 	ids = slices.DeleteFunc(ids, func(id wire.ID) bool { return !grouped.Has(id) })
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	if err := d.holds.catchUp(d.guest.Session.Context()); err != nil {
+	if err := d.holds.catchUp(d.node.Session.Context()); err != nil {
 		return ids, err
 	}
 
@@ -291,13 +291,13 @@ func (d *holder) completeGroups(ids ...wire.ID) ([]wire.ID, error) {
 }
 
 // completeAnswer is completeGroups for the deltas in the answer to a push.
-func (d *holder) completeAnswer(result *commit.Handed) error {
+func (d *deviceSession) completeAnswer(result *commit.Handed) error {
 	grouped, _ := d.holds.advanceCut()
 	if !slices.ContainsFunc(result.Deltas, func(delta commit.Delta) bool { return grouped.Has(delta.Variable) }) {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(d.guest.Session.Context(), pushTimeout)
+	ctx, cancel := context.WithTimeout(d.node.Session.Context(), pushTimeout)
 	defer cancel()
 
 	if err := d.holds.config.Cuts.Applied(ctx, result.Pos); err != nil {
@@ -310,7 +310,7 @@ func (d *holder) completeAnswer(result *commit.Handed) error {
 
 // nextCut returns the cut that ends the backlog; nil in a cluster without groups. It leaves out the grouped kinds if the
 // device knows them. The caller holds the lock.
-func (d *holder) nextCut() *device.Cut {
+func (d *deviceSession) nextCut() *device.Cut {
 	cut := d.holds.cuts.current
 
 	// No grouped kinds means no groups. In a cut that is sent, no kinds means "the same as before".
@@ -333,9 +333,9 @@ type newKeys struct {
 	missed bool // more keys may have changed
 }
 
-// newKeys returns the prefix's entry in holder.pendingKeys, and schedules a flush. The caller holds the lock.
+// newKeys returns the prefix's entry in deviceSession.pendingKeys, and schedules a flush. The caller holds the lock.
 func (f *heldPrefix) newKeys() *newKeys {
-	d := f.holder
+	d := f.deviceSession
 	if d.pendingKeys == nil {
 		d.pendingKeys = map[*heldPrefix]*newKeys{}
 	}
@@ -358,8 +358,8 @@ func (f *heldPrefix) announceAtFlush(key string) {
 // announceNewKeys sends the device the names of new keys before their cut is sent. If that fails, the device has to list the
 // prefix again before it advances to that cut.
 func (f *heldPrefix) announceNewKeys(n *newKeys) {
-	d := f.holder
-	if n.missed || f.announceKeys(d.guest.Session.Context(), slices.Sorted(maps.Keys(n.keys))) != nil {
+	d := f.deviceSession
+	if n.missed || f.announceKeys(d.node.Session.Context(), slices.Sorted(maps.Keys(n.keys))) != nil {
 		d.send(session.Changes, &device.Message{Listed: &device.Listed{Prefix: f.Prefix, Number: f.Number, Again: true}})
 	}
 }

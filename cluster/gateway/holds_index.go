@@ -8,12 +8,12 @@ import (
 // hold is the silo's record of one variable that one device has fetched. A silo has one for each key of each device, so the
 // struct is kept small.
 type hold struct {
-	id           wire.ID
-	holder       *holder
-	fetch        uint64 // the number of the last fetch that has asked for it
-	allowed      bool   // the hook has allowed it, and it is in Holds.byVariable
-	stale        bool   // the device has been told that it missed a change
-	needsRecheck bool   // there was a recheck since the hook was last asked
+	id            wire.ID
+	deviceSession *deviceSession
+	fetch         uint64 // the number of the last fetch that has asked for it
+	allowed       bool   // the hook has allowed it, and it is in Holds.byVariable
+	stale         bool   // the device has been notified that it missed a change
+	needsRecheck  bool   // there was a recheck since the hook was last asked
 
 	previous, next *hold // the other holds of the same variable
 }

@@ -36,7 +36,7 @@ const (
 // fields that change.
 type heldPrefix struct {
 	device.Follow
-	holder *holder
+	deviceSession *deviceSession
 
 	allowed     bool                // it is in Holds.heldPrefixes, and counts against Quota.Readers
 	stale       bool                // it must be listed again
@@ -46,7 +46,7 @@ type heldPrefix struct {
 }
 
 // follow starts holding a prefix, or stops holding it if request.Number is 0. The caller holds the lock.
-func (d *holder) follow(request device.Follow) error {
+func (d *deviceSession) follow(request device.Follow) error {
 	d.unfollow(request.Prefix)
 	if request.Number == 0 {
 		return nil
@@ -59,13 +59,13 @@ func (d *holder) follow(request device.Follow) error {
 		d.prefixes = map[wire.ID]*heldPrefix{}
 	}
 
-	d.prefixes[request.Prefix] = &heldPrefix{Follow: request, holder: d}
+	d.prefixes[request.Prefix] = &heldPrefix{Follow: request, deviceSession: d}
 	d.prefixes[request.Prefix].relist()
 	return nil
 }
 
 // unfollow ends the hold of a prefix. The caller holds the lock.
-func (d *holder) unfollow(prefix wire.ID) {
+func (d *deviceSession) unfollow(prefix wire.ID) {
 	if f := d.prefixes[prefix]; f != nil {
 		f.suspend()
 		if f.retry != nil {
@@ -75,11 +75,11 @@ func (d *holder) unfollow(prefix wire.ID) {
 	}
 }
 
-func (f *heldPrefix) ended() bool { return f.holder.prefixes[f.Prefix] != f }
+func (f *heldPrefix) ended() bool { return f.deviceSession.prefixes[f.Prefix] != f }
 
 // resume adds f to Holds.heldPrefixes, so that it is notified of changed keys. That counts against Quota.Readers.
 func (f *heldPrefix) resume() error {
-	h := f.holder.holds
+	h := f.deviceSession.holds
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -90,7 +90,7 @@ func (f *heldPrefix) resume() error {
 		return nil
 	}
 
-	if err := f.holder.guest.sessionQuota.acquire(quota.Readers); err != nil {
+	if err := f.deviceSession.node.sessionQuota.acquire(quota.Readers); err != nil {
 		return err
 	}
 
@@ -104,9 +104,9 @@ func (f *heldPrefix) resume() error {
 
 // suspend undoes resume. The caller holds the lock.
 func (f *heldPrefix) suspend() {
-	h := f.holder.holds
+	h := f.deviceSession.holds
 	if f.allowed {
-		f.holder.guest.sessionQuota.release(quota.Readers)
+		f.deviceSession.node.sessionQuota.release(quota.Readers)
 	}
 
 	f.allowed = false
@@ -127,7 +127,7 @@ func (h *Holds) onKeyChanged(id wire.ID) {
 	for heldPrefixes := range h.heldPrefixes.Of(id) {
 		for f := range heldPrefixes {
 			switch {
-			case f.stale || f.holder.allowed(id): // The upcoming list will contain the key, or the device already receives its deltas.
+			case f.stale || f.deviceSession.allowed(id): // The upcoming list will contain the key, or the device already receives its deltas.
 			case len(f.changedKeys) >= maxChangedKeys:
 				f.relist()
 			default:
@@ -135,7 +135,7 @@ func (h *Holds) onKeyChanged(id wire.ID) {
 					f.changedKeys = map[string]struct{}{}
 				}
 				f.changedKeys[id.Key()] = struct{}{}
-				f.holder.listSoon()
+				f.deviceSession.listSoon()
 			}
 		}
 	}
@@ -145,7 +145,7 @@ func (h *Holds) onKeyChanged(id wire.ID) {
 func (h *Holds) onKeysMissed() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for d := range h.holders {
+	for d := range h.deviceSessions {
 		d.relistAll()
 	}
 }
@@ -155,17 +155,17 @@ func (h *Holds) onKeysMissed() {
 func (f *heldPrefix) relist() {
 	f.stale = true
 	f.changedKeys = nil
-	f.holder.listSoon()
+	f.deviceSession.listSoon()
 }
 
-func (d *holder) relistAll() {
+func (d *deviceSession) relistAll() {
 	for _, f := range d.prefixes {
 		f.relist()
 	}
 }
 
 // relist schedules the prefixes that cover a variable to be listed again.
-func (d *holder) relist(id wire.ID) {
+func (d *deviceSession) relist(id wire.ID) {
 	for prefix, f := range d.prefixes {
 		if device.Under(id, prefix) {
 			f.relist()
@@ -173,7 +173,7 @@ func (d *holder) relist(id wire.ID) {
 	}
 }
 
-func (d *holder) listSoon() {
+func (d *deviceSession) listSoon() {
 	if !d.listing {
 		d.listing = true
 		go d.runRecovering(d.listRounds)
@@ -181,8 +181,8 @@ func (d *holder) listSoon() {
 }
 
 // listRounds serves the prefixes of a device until none has anything new to send.
-func (d *holder) listRounds() {
-	ctx := d.guest.Session.Context()
+func (d *deviceSession) listRounds() {
+	ctx := d.node.Session.Context()
 	for ctx.Err() == nil {
 		d.holds.mu.Lock()
 		due := slices.DeleteFunc(slices.Collect(maps.Values(d.prefixes)), func(f *heldPrefix) bool { return !f.stale && len(f.changedKeys) == 0 })
@@ -203,8 +203,8 @@ func (d *holder) listRounds() {
 
 // serve does one round for a prefix. It announces all keys if the prefix is stale, and otherwise the keys that have changed.
 func (f *heldPrefix) serve(ctx context.Context) {
-	d := f.holder
-	h := f.holder.holds
+	d := f.deviceSession
+	h := f.deviceSession.holds
 	h.mu.Lock()
 	fullList, keys := f.stale, slices.Sorted(maps.Keys(f.changedKeys))
 	f.stale = false
@@ -255,8 +255,8 @@ func (f *heldPrefix) retryLater() {
 
 	f.retryDelay = max(minRetryDelay, backoff.Next(f.retryDelay, maxRetryDelay))
 	f.retry = time.AfterFunc(f.retryDelay, func() {
-		f.holder.holds.mu.Lock()
-		defer f.holder.holds.mu.Unlock()
+		f.deviceSession.holds.mu.Lock()
+		defer f.deviceSession.holds.mu.Unlock()
 		f.retry = nil
 		f.relist()
 	})
@@ -265,7 +265,7 @@ func (f *heldPrefix) retryLater() {
 // list returns the keys of the prefix, if the device may hold it. Permission to read each key is not enough: an application may
 // rely on keys that cannot be guessed.
 func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
-	d, kind := f.holder, f.Prefix.Kind()
+	d, kind := f.deviceSession, f.Prefix.Kind()
 	k := d.holds.config.Kinds[kind].Variable()
 	switch {
 	case k == nil:
@@ -277,7 +277,7 @@ func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
 	hookCtx, cancel := context.WithTimeout(ctx, hookTimeout)
 	defer cancel()
 
-	if err := undecidedIfTimedOut(hookCtx, d.guest.MayRead(hookCtx, wire.Reading{Variable: f.Prefix, Keys: true})); err != nil {
+	if err := undecidedIfTimedOut(hookCtx, d.node.MayRead(hookCtx, wire.Reading{Variable: f.Prefix, Keys: true})); err != nil {
 		return nil, err
 	}
 	if err := f.resume(); err != nil {
@@ -298,14 +298,14 @@ func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
 		found = maxHeld
 	}
 
-	d.guest.sessionQuota.chargeAndWait(ctx, ticketWork+found*chunkWork)
+	d.node.sessionQuota.chargeAndWait(ctx, ticketWork+found*chunkWork)
 	return keys, err
 }
 
 // announceKeys sends the device each of the keys that it may read and does not hold yet. It returns an error if a hook could not
 // decide.
 func (f *heldPrefix) announceKeys(ctx context.Context, keys []string) (undecidedErr error) {
-	d := f.holder
+	d := f.deviceSession
 	for part := range slices.Chunk(keys, device.MaxListed) {
 		var ids []wire.ID
 		d.holds.mu.Lock()
@@ -316,12 +316,12 @@ func (f *heldPrefix) announceKeys(ctx context.Context, keys []string) (undecided
 		}
 		d.holds.mu.Unlock()
 
-		verdicts := slices.Repeat([]error{errNotAsked}, len(ids))
-		d.authorizeEach(ids, func(i int, err error) { verdicts[i] = err })
-		d.guest.sessionQuota.chargeAndWait(ctx, len(ids)*chunkWork)
+		decisions := slices.Repeat([]error{errNotAsked}, len(ids))
+		d.authorizeEach(ids, func(i int, err error) { decisions[i] = err })
+		d.node.sessionQuota.chargeAndWait(ctx, len(ids)*chunkWork)
 
 		listed := &device.Listed{Prefix: f.Prefix, Number: f.Number}
-		for i, err := range verdicts {
+		for i, err := range decisions {
 			if err == nil {
 				listed.Keys = append(listed.Keys, ids[i].Key())
 			} else if !isRefusal(err) {

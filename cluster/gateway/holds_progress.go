@@ -15,8 +15,8 @@ const (
 var errSlow = errors.New("the device takes a large variable too slowly, and others wait for their turn")
 
 // requireProgress closes the session if the device reads too slowly, until stop is called.
-func (d *holder) requireProgress() (stop func()) {
-	s := d.guest.Session
+func (d *deviceSession) requireProgress() (stop func()) {
+	s := d.node.Session
 	stopped := make(chan struct{})
 	before, _ := s.Bytes()
 	go func() {

@@ -21,7 +21,7 @@ func TestLargeTransferMustMakeProgress(t *testing.T) {
 			device.HandleNotify(session.ServiceSync, func([]byte) error { return nil })
 			s.Start()
 			device.Start()
-			stop := (&holder{guest: &Guest{Session: s}}).requireProgress()
+			stop := (&deviceSession{node: &Guest{Session: s}}).requireProgress()
 
 			for range 3 * 4 {
 				_ = s.Notify(t.Context(), session.ServiceSync, session.Bulk, make([]byte, perMinute/4))

@@ -28,26 +28,26 @@ func TestEagerDeviceIsRejected(t *testing.T) {
 	}
 
 	for name, c := range map[string]struct {
-		holder  *holder
-		message device.Message
-		err     error
+		deviceSession *deviceSession
+		message       device.Message
+		err           error
 	}{
-		"too many fetches": {&holder{fetches: device.MaxFetches}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants[:1]}}, errOverLimit},
-		"too many wants":   {&holder{}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants}}, wire.ErrDecode},
-		"a second push":    {&holder{pushing: true}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes[:1]}}, errOverLimit},
-		"too many changes": {&holder{}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes}}, wire.ErrDecode},
+		"too many fetches": {&deviceSession{fetches: device.MaxFetches}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants[:1]}}, errOverLimit},
+		"too many wants":   {&deviceSession{}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants}}, wire.ErrDecode},
+		"a second push":    {&deviceSession{pushing: true}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes[:1]}}, errOverLimit},
+		"too many changes": {&deviceSession{}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes}}, wire.ErrDecode},
 	} {
-		c.holder.holds = &Holds{}
-		require.ErrorIs(t, c.holder.handleMessage(c.message.Append(nil)), c.err, name)
+		c.deviceSession.holds = &Holds{}
+		require.ErrorIs(t, c.deviceSession.handleMessage(c.message.Append(nil)), c.err, name)
 	}
 }
 
 func TestHoldsOfADeviceAreBounded(t *testing.T) {
 	t.Parallel()
 
-	d := &holder{holds: &Holds{}, guest: &Guest{}}
+	d := &deviceSession{holds: &Holds{}, node: &Guest{}}
 	hold := func(i int) error {
-		return d.applyVerdict(d.requestHold(wire.NewID("notes", strconv.Itoa(i)), 1), 1, nil)
+		return d.applyDecision(d.requestHold(wire.NewID("notes", strconv.Itoa(i)), 1), 1, nil)
 	}
 	for i := range maxHeld {
 		require.NoError(t, hold(i))

@@ -33,7 +33,7 @@ type Host struct {
 	Parts         []Part
 	// Quotas limits the resources that each principal uses. Default: no limits.
 	Quotas *Quotas
-	// Keys stores the idempotency keys of visitors. The host closes it. A host with visitors requires it, and Quotas.
+	// Keys stores the idempotency keys of API sessions. The host closes it. A host with API sessions requires it, and Quotas.
 	Keys *idempotency.Store
 	// Errors hides the parts of errors that no session may see. Default: nothing is hidden.
 	Errors *conceal.Filter
@@ -43,16 +43,16 @@ type Host struct {
 	Logger *slog.Logger
 	// Activity counts the requests of sessions, and may keep the latest. It may be nil.
 	Activity *activity.Log
-	// KeepWorkers serves the calls of visitors on goroutines that are reused until Close.
+	// KeepWorkers serves the calls of API sessions on goroutines that are reused until Close.
 	KeepWorkers bool
 	// IsSuspended reports whether the host must refuse new sessions for now. It must not block, and may be nil.
 	IsSuspended func() bool
 
-	smallCallCount atomic.Int64 // the visitors' small calls in progress whose memory no quota counts: see maxSmallCalls
+	smallCallCount atomic.Int64 // the API sessions' small calls in progress whose memory no quota counts: see maxSmallCalls
 
 	mu        sync.Mutex
 	closed    bool
-	guests    map[*Guest]struct{}
+	nodes     map[*Guest]struct{}
 	revoked   revocations
 	rechecked recentVariables // the variables and views of recent rechecks
 	attached  sync.WaitGroup
@@ -66,7 +66,7 @@ var errUnavailable = &session.Refused{
 	Detail: "the silo is starting, stopping, rejoining its cluster, or waiting for older silos to be upgraded",
 }
 
-// defaultEvery is the default of Config.Every: how long an authorization decision about a guest stays valid.
+// defaultEvery is the default of Config.Every: how long an authorization decision about a node stays valid.
 const defaultEvery = 5 * time.Minute
 
 // Serve welcomes a node that has sent its hello on c, and starts its session. It closes c if it fails. The parameter every
@@ -167,7 +167,7 @@ func (h *Host) serve(ctx context.Context, c session.Conn, checked checkedLogin) 
 	return g, nil
 }
 
-// add registers a guest. It returns false if the host is closed or suspended, or the principal was revoked while its login was checked.
+// add registers a node. It returns false if the host is closed or suspended, or the principal was revoked while its login was checked.
 func (h *Host) add(g *Guest, revocations uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -181,11 +181,11 @@ func (h *Host) add(g *Guest, revocations uint64) bool {
 	if h.revoked.revokedSince(g.Principal, 0) { // Its hooks must see the change that caused the revocation.
 		g.written.addAll(allVariables)
 	}
-	if h.guests == nil {
-		h.guests = map[*Guest]struct{}{}
+	if h.nodes == nil {
+		h.nodes = map[*Guest]struct{}{}
 	}
 
-	h.guests[g] = struct{}{}
+	h.nodes[g] = struct{}{}
 	h.attached.Add(1)
 	return true
 }
@@ -200,7 +200,7 @@ func (h *Host) remove(g *Guest, detaches []func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	delete(h.guests, g)
+	delete(h.nodes, g)
 }
 
 func (h *Host) logger() *slog.Logger {
@@ -218,13 +218,13 @@ func (h *Host) logPanic(service session.Service, value any, stack []byte) {
 func (h *Host) Sessions() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return len(h.guests)
+	return len(h.nodes)
 }
 
-// drainTimeout is how long guests may take to finish what they have begun.
+// drainTimeout is how long nodes may take to finish what they have begun.
 const drainTimeout = 2 * time.Second
 
-// Drain admits no more guests, and ends each session as soon as its calls and transactions have their answers. So a silo that
+// Drain admits no more nodes, and ends each session as soon as its calls and transactions have their answers. So a silo that
 // shuts down gracefully leaves no request with an unknown outcome. It waits for at most two seconds, or until ctx ends. Call
 // Close afterwards.
 func (h *Host) Drain(ctx context.Context) {
@@ -235,10 +235,10 @@ func (h *Host) Drain(ctx context.Context) {
 	h.mu.Lock()
 	h.closed = true
 
-	for g := range h.guests {
+	for g := range h.nodes {
 		wg.Go(func() {
-			if g.visitor != nil {
-				g.visitor.drain(ctx)
+			if g.apiSession != nil {
+				g.apiSession.drain(ctx)
 			} else {
 				_, _ = g.Session.Request(ctx, session.ServiceLeaving, session.Control, nil) // The session is closed whatever the node answers.
 			}
@@ -256,7 +256,7 @@ func (h *Host) Disconnect() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	for g := range h.guests {
+	for g := range h.nodes {
 		g.Session.Close(errUnavailable)
 	}
 }

@@ -46,7 +46,7 @@ func TestTheConnectionThatHasWaitedLongestGivesWay(t *testing.T) {
 	enter("d", "192.0.2.2:3")
 	require.Equal(t, "b", ended, "an address has half of the room")
 
-	l.markGreeted(a)
+	l.markHelloReceived(a)
 	enter("f", "192.0.2.4:1")
 	require.Equal(t, "bc", ended)
 

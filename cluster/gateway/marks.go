@@ -13,23 +13,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A cluster can go back in time, for instance when it is restored from a backup. A device that has seen the lost changes must not
+// A cluster can be rolled back, for instance when it is restored from a backup. A device that has seen the lost changes must not
 // continue as if nothing had happened. So messages to a device carry marks (device.Mark), which identify states of the ledger and
-// of the silos' variables. The device sends the marks that it has seen (device.Past) in each hello. The silo's verdict (a
-// device.Verdict, unrelated to the verdict of a hook) tells the device whether the cluster still has all those states. A verdict
-// above device.Same means that it does not: the cluster went back, was restored, or is a different cluster.
+// of the silos' variables. The device sends the marks that it has seen (device.Past) in each hello. The silo compares them with
+// its own history, and the result (a device.Verdict) tells the device whether the cluster still has all those states. A result
+// above device.Same means that it does not: the cluster was rolled back, was restored, or is a different cluster.
 //
 // Writes outside of transactions do not go through the ledger, so each silo has marks of its own. "Store" here means the
 // variables in one silo's data directory. In the mark of a store, the field Era is not a restore epoch but an incarnation of the
 // silo, and the position counts its syncs to disk. config.Mark(0) is the ledger's current mark.
 
-// checkMarksTimeout is how long a verdict may take. It requires a majority if the silo's replica of the ledger is behind the device.
+// checkMarksTimeout is how long the check of a device's marks may take. It requires a majority if the silo's replica of the ledger
+// is behind the device.
 const checkMarksTimeout = 5 * time.Second
 
 var errLostChanges = errors.New("a peer of this device has seen changes that the cluster has lost")
 
-// welcome returns session.Welcome.Past: the verdict on the marks in a device's hello, and the ledger's current mark. Devices of
-// earlier releases send no marks, and get nothing.
+// welcome returns session.Welcome.Past: the result of checking the marks in a device's hello, and the ledger's current mark.
+// Devices of earlier releases send no marks, and get nothing.
 func (h *Holds) welcome(ctx context.Context, g *Guest, hello string) (string, error) {
 	if hello == "" || h.config.Judge == nil {
 		return "", nil
@@ -40,12 +41,12 @@ func (h *Holds) welcome(ctx context.Context, g *Guest, hello string) (string, er
 		return "", err
 	}
 
-	verdict, err := h.checkMarks(ctx, &past)
+	decision, err := h.checkMarks(ctx, &past)
 	mark := h.config.Mark(0)
 	g.keepsMarks = true
 	g.restoreEpoch = mark.Era
 
-	return string((&device.Past{Marks: []device.Mark{mark}, Verdict: verdict, Can: device.Can}).Append(nil)), err
+	return string((&device.Past{Marks: []device.Mark{mark}, Verdict: decision, Can: device.Can}).Append(nil)), err
 }
 
 // servePast is the handler of ServicePast. It returns the cluster's current marks, which the client sends in its next hello.
@@ -61,7 +62,7 @@ func MarkOf(p variablehost.Progress) device.Mark {
 	return device.Mark{Era: p.Run, Position: p.Position, Store: p.Store}
 }
 
-// checkMarks returns the verdict on a device's marks. It is 0 for a device that has never connected to a cluster.
+// checkMarks compares a device's marks with the cluster's history. The result is 0 for a device that has never connected to a cluster.
 func (h *Holds) checkMarks(ctx context.Context, past *device.Past) (device.Verdict, error) {
 	if past.Cluster == "" || len(past.Marks) == 0 || h.config.Judge == nil {
 		return 0, nil
@@ -70,23 +71,23 @@ func (h *Holds) checkMarks(ctx context.Context, past *device.Past) (device.Verdi
 	ctx, cancel := context.WithTimeout(ctx, checkMarksTimeout)
 	defer cancel()
 
-	verdict, err := h.config.Judge(ctx, past)
+	decision, err := h.config.Judge(ctx, past)
 	if err != nil {
 		return 0, fmt.Errorf("the silo cannot tell yet whether it has all that this device has seen: %w", err)
 	}
 
-	return verdict, nil
+	return decision, nil
 }
 
 // checkPeerMarks checks marks that a device has received from a peer during its session. An error ends the session, and the next
-// hello gets the verdict.
-func (d *holder) checkPeerMarks(past *device.Past) error {
+// welcome carries the result.
+func (d *deviceSession) checkPeerMarks(past *device.Past) error {
 	if past == nil {
 		return nil
 	}
 
-	verdict, err := d.holds.checkMarks(d.guest.Session.Context(), past)
-	if verdict > device.Same {
+	decision, err := d.holds.checkMarks(d.node.Session.Context(), past)
+	if decision > device.Same {
 		return errLostChanges
 	}
 
@@ -95,9 +96,9 @@ func (d *holder) checkPeerMarks(past *device.Past) error {
 
 // addMarks adds marks to a message that was just created, if it needs any: the mark of the ledger, and the marks of the stores
 // that its deltas came from.
-func (d *holder) addMarks(class session.Class, m *device.Message) error {
+func (d *deviceSession) addMarks(class session.Class, m *device.Message) error {
 	m.Past = nil
-	if !d.guest.keepsMarks || len(m.Deltas) == 0 && m.Handed == nil && m.Cut == nil {
+	if !d.node.keepsMarks || len(m.Deltas) == 0 && m.Handed == nil && m.Cut == nil {
 		return nil
 	}
 
@@ -108,7 +109,7 @@ func (d *holder) addMarks(class session.Class, m *device.Message) error {
 
 	mark := d.holds.config.Mark(pos)
 	// The device interprets 0 as the restore epoch that it received in its welcome.
-	if mark.Era == d.guest.restoreEpoch {
+	if mark.Era == d.node.restoreEpoch {
 		mark.Era = 0
 	}
 
@@ -117,7 +118,7 @@ func (d *holder) addMarks(class session.Class, m *device.Message) error {
 		return nil
 	}
 
-	sources, err := d.holds.interests.Progress(d.guest.Session.Context(), func(yield func(wire.ID) bool) {
+	sources, err := d.holds.interests.Progress(d.node.Session.Context(), func(yield func(wire.ID) bool) {
 		for _, delta := range m.Deltas {
 			if !yield(delta.Variable) {
 				return

@@ -18,21 +18,21 @@ import (
 // takes them over by presenting the key that it chose for them (resumeKey). Package remote has the client's side.
 
 const (
-	// maxObservers bounds the observers of one guest.
+	// maxObservers bounds the observers of one node.
 	maxObservers = 1024
 	// resumeTimeout is how long observers outlive their session. Clients with a listening port may be unresponsive for the same
 	// time before they lose their observers.
 	resumeTimeout = 10 * time.Second
-	// maxResumeKey bounds the key of a guest's observers, in bytes.
+	// maxResumeKey bounds the key of a node's observers, in bytes.
 	maxResumeKey = 64
 )
 
 // observerProxies has the proxies of all clients of a silo. The zero value is ready.
 type observerProxies struct {
-	mu      sync.Mutex
-	byKey   map[resumeKey]*proxySet
-	byGuest map[*Guest]*proxySet
-	closed  bool
+	mu     sync.Mutex
+	byKey  map[resumeKey]*proxySet
+	byNode map[*Guest]*proxySet
+	closed bool
 }
 
 // resumeKey is what a later session must present to get the proxies of an earlier one. The client chooses the key.
@@ -42,25 +42,25 @@ type resumeKey struct{ principal, key string }
 type proxySet struct {
 	resumeKey
 	stops     map[uint64]func() // stops each proxy, by the number that the client gave its observer
-	guest     *Guest
-	takenOver chan struct{} // closed when another guest takes the set over
-	expiry    *time.Timer   // runs after the guest's session has ended
+	node      *Guest
+	takenOver chan struct{} // closed when another node takes the set over
+	expiry    *time.Timer   // runs after the node's session has ended
 }
 
 // serveObservers is the handler of ServiceObservers.
 func (c *client) serveObservers(_ context.Context, r *protocol.Request) (reply protocol.Reply) {
 	proxies := &c.observerProxies
-	key := resumeKey{c.guest.Principal, r.Key}
+	key := resumeKey{c.node.Principal, r.Key}
 	proxies.mu.Lock()
 	defer proxies.mu.Unlock()
 
-	if proxies.closed || c.guest.Session.Context().Err() != nil { // It may have been detached already.
+	if proxies.closed || c.node.Session.Context().Err() != nil { // It may have been detached already.
 		return protocol.Reply{Error: session.ErrOffline}
 	}
 
-	switch set := proxies.byGuest[c.guest]; r.Op {
+	switch set := proxies.byNode[c.node]; r.Op {
 	case protocol.Observe:
-		reply.Observer, reply.Error = proxies.observe(c.silo.Observers, c.guest, key, r.Observer)
+		reply.Observer, reply.Error = proxies.observe(c.silo.Observers, c.node, key, r.Observer)
 	case protocol.Forget:
 		if set != nil && set.stops[r.Observer] != nil {
 			set.stops[r.Observer]()
@@ -71,7 +71,7 @@ func (c *client) serveObservers(_ context.Context, r *protocol.Request) (reply p
 		if earlier := proxies.byKey[key]; earlier == nil || set != nil && set != earlier {
 			reply.Status = protocol.Gone
 		} else {
-			proxies.transfer(earlier, c.guest)
+			proxies.transfer(earlier, c.node)
 		}
 	default:
 		return unsupported(r)
@@ -81,8 +81,8 @@ func (c *client) serveObservers(_ context.Context, r *protocol.Request) (reply p
 }
 
 // observe creates a proxy. The caller holds mu.
-func (p *observerProxies) observe(host wire.ObserverHost, guest *Guest, key resumeKey, number uint64) (ref wire.ObserverRef, err error) {
-	set := p.byGuest[guest]
+func (p *observerProxies) observe(host wire.ObserverHost, node *Guest, key resumeKey, number uint64) (ref wire.ObserverRef, err error) {
+	set := p.byNode[node]
 	if set == nil {
 		if len(key.key) > maxResumeKey || p.byKey[key] != nil {
 			return ref, fmt.Errorf("the key of the observers is too long, or taken: %w", wire.ErrNotExecuted)
@@ -90,11 +90,11 @@ func (p *observerProxies) observe(host wire.ObserverHost, guest *Guest, key resu
 
 		if p.byKey == nil {
 			p.byKey = map[resumeKey]*proxySet{}
-			p.byGuest = map[*Guest]*proxySet{}
+			p.byNode = map[*Guest]*proxySet{}
 		}
 
-		set = &proxySet{resumeKey: key, stops: map[uint64]func(){}, guest: guest, takenOver: make(chan struct{})}
-		p.byKey[key], p.byGuest[guest] = set, set
+		set = &proxySet{resumeKey: key, stops: map[uint64]func(){}, node: node, takenOver: make(chan struct{})}
+		p.byKey[key], p.byNode[node] = set, set
 	}
 
 	switch {
@@ -104,7 +104,7 @@ func (p *observerProxies) observe(host wire.ObserverHost, guest *Guest, key resu
 		return ref, fmt.Errorf("the client has %d observers. Stop some: %w", maxObservers, wire.ErrOverloaded)
 	}
 
-	if err := guest.sessionQuota.acquire(quota.Readers); err != nil {
+	if err := node.sessionQuota.acquire(quota.Readers); err != nil {
 		return ref, err
 	}
 
@@ -113,7 +113,7 @@ func (p *observerProxies) observe(host wire.ObserverHost, guest *Guest, key resu
 		return nil
 	})
 
-	sessionQuota := guest.sessionQuota
+	sessionQuota := node.sessionQuota
 	if err != nil {
 		sessionQuota.release(quota.Readers)
 		return ref, err
@@ -127,16 +127,16 @@ func (p *observerProxies) observe(host wire.ObserverHost, guest *Guest, key resu
 	return ref, nil
 }
 
-// forward sends a call to the guest that owns the set. If its session has ended, forward waits for the next session, and further
+// forward sends a call to the node that owns the set. If its session has ended, forward waits for the next session, and further
 // calls queue behind it.
 func (p *observerProxies) forward(ctx context.Context, set *proxySet, r *protocol.Request) {
 	for {
 		p.mu.Lock()
-		guest := set.guest
+		node := set.node
 		next := set.takenOver
 		p.mu.Unlock()
 
-		if guest.Session.Notify(ctx, session.ServiceObservers, session.Changes, r.Append(nil)) == nil {
+		if node.Session.Notify(ctx, session.ServiceObservers, session.Changes, r.Append(nil)) == nil {
 			return
 		}
 
@@ -148,9 +148,9 @@ func (p *observerProxies) forward(ctx context.Context, set *proxySet, r *protoco
 	}
 }
 
-// transfer moves a set to a guest, and closes the earlier session. The caller holds mu.
-func (p *observerProxies) transfer(set *proxySet, guest *Guest) {
-	if set.guest == guest {
+// transfer moves a set to a node, and closes the earlier session. The caller holds mu.
+func (p *observerProxies) transfer(set *proxySet, node *Guest) {
+	if set.node == node {
 		return
 	}
 
@@ -158,30 +158,30 @@ func (p *observerProxies) transfer(set *proxySet, guest *Guest) {
 		set.expiry.Stop()
 	}
 
-	set.guest.Session.Close(nil) // This silo may not have noticed yet that the connection is broken.
-	delete(p.byGuest, set.guest)
+	set.node.Session.Close(nil) // This silo may not have noticed yet that the connection is broken.
+	delete(p.byNode, set.node)
 	close(set.takenOver)
-	set.guest = guest
+	set.node = node
 	set.takenOver = make(chan struct{})
 	set.expiry = nil
-	p.byGuest[guest] = set
+	p.byNode[node] = set
 }
 
-// leave records that a guest's session has ended. Its proxies end after resumeTimeout, unless another session takes them over.
-func (p *observerProxies) leave(guest *Guest) {
+// leave records that a node's session has ended. Its proxies end after resumeTimeout, unless another session takes them over.
+func (p *observerProxies) leave(node *Guest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	set := p.byGuest[guest]
+	set := p.byNode[node]
 	if set == nil {
 		return
 	}
 
-	delete(p.byGuest, guest)
+	delete(p.byNode, node)
 	set.expiry = time.AfterFunc(resumeTimeout, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if set.guest == guest {
+		if set.node == node {
 			p.end(set)
 		}
 	})
@@ -209,7 +209,7 @@ func (p *observerProxies) revoke(isRevoked func(principal string) bool) {
 
 	for key, set := range p.byKey {
 		if isRevoked(key.principal) {
-			delete(p.byGuest, set.guest)
+			delete(p.byNode, set.node)
 			p.end(set)
 		}
 	}

@@ -22,7 +22,7 @@ import (
 // sessions have asked for a ticket, to tell them when it is revoked (renew). peers_signal.go forwards the signals.
 
 // Peers is the [Part] by which the devices of one principal find and trust each other. It issues tickets and forwards signals. A
-// guest without a principal gets neither: all such guests would be peers.
+// node without a principal gets neither: all such nodes would be peers.
 type Peers struct {
 	// Cluster is the cluster's id.
 	Cluster string
@@ -39,7 +39,7 @@ type Peers struct {
 
 	mu             sync.Mutex
 	signalSessions map[string][]*signalSession // by principal
-	// ticketHolders are the guests that have asked for a ticket, by principal, and whether each can be told to ask again.
+	// ticketHolders are the nodes that have asked for a ticket, by principal, and whether each can be told to ask again.
 	ticketHolders map[string]map[*Guest]bool
 	ctx           context.Context // the context of the calls of Refused; nil before the first call
 	cancel        context.CancelFunc
@@ -56,7 +56,7 @@ func (p *Peers) Attach(g *Guest) (detach func()) {
 		}
 
 		// A non-empty request means that the device understands the notification that renew sends.
-		p.addTicketHolder(g, len(acceptsNotify) > 0) // Before the epoch is read, so that the guest is notified of the next epoch.
+		p.addTicketHolder(g, len(acceptsNotify) > 0) // Before the epoch is read, so that the node is notified of the next epoch.
 		key, err := p.keyOf(ctx, g.Principal)
 		if err != nil {
 			return nil, fmt.Errorf("the cluster's key for peers: %w", err)
@@ -69,7 +69,7 @@ func (p *Peers) Attach(g *Guest) (detach func()) {
 		return nil
 	}
 
-	s := &signalSession{guest: g}
+	s := &signalSession{node: g}
 	g.Session.HandleNotify(session.ServiceSignal, func(b []byte) error { return p.handleSignal(s, b) })
 	return func() {
 		p.leave(s)
@@ -111,11 +111,11 @@ func (p *Peers) dropTicketHolder(g *Guest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	holders := p.ticketHolders[g.Principal]
-	_, hasTicket := holders[g]
-	delete(holders, g)
+	deviceSessions := p.ticketHolders[g.Principal]
+	_, hasTicket := deviceSessions[g]
+	delete(deviceSessions, g)
 
-	if len(holders) == 0 {
+	if len(deviceSessions) == 0 {
 		delete(p.ticketHolders, g.Principal)
 	}
 

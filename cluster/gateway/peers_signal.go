@@ -16,14 +16,14 @@ import (
 
 // Signals beyond these limits are dropped. Nodes try again. One connection needs about ten signals each way.
 const (
-	signalBurst       = 256 // signals that a guest may send at once, and that may be queued for one guest
+	signalBurst       = 256 // signals that a node may send at once, and that may be queued for one node
 	signalInterval    = 100 * time.Millisecond
 	maxSignalSessions = 64 // of one principal on one silo
 )
 
-// signalSession is a guest that may look for peers. It gets signals only after it has sent one.
+// signalSession is a node that may look for peers. It gets signals only after it has sent one.
 type signalSession struct {
-	guest      *Guest
+	node       *Guest
 	spentUntil time.Time // the time until which its signals have used up its rate limit; only the session's reader uses it
 
 	// Peers.mu guards these.
@@ -33,7 +33,7 @@ type signalSession struct {
 	sending bool
 }
 
-// handleSignal handles a guest's signal. An error ends its session.
+// handleSignal handles a node's signal. An error ends its session.
 func (p *Peers) handleSignal(from *signalSession, b []byte) error {
 	signal, err := peering.DecodeSignal(b)
 	if err != nil {
@@ -41,9 +41,9 @@ func (p *Peers) handleSignal(from *signalSession, b []byte) error {
 	}
 
 	if from.allowSignal(time.Now()) && p.join(from, signal.From) {
-		p.deliver(from.guest.Principal, signal, b)
+		p.deliver(from.node.Principal, signal, b)
 		// Relay also if the receiver has a session here: it may have abandoned that session and connected to another silo.
-		p.Relay(append(appendSized(nil, from.guest.Principal), b...))
+		p.Relay(append(appendSized(nil, from.node.Principal), b...))
 	}
 
 	return nil
@@ -68,7 +68,7 @@ func (p *Peers) join(s *signalSession, id peering.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	principal := s.guest.Principal
+	principal := s.node.Principal
 	if s.id == (peering.NodeID{}) && !s.left && len(p.signalSessions[principal]) < maxSignalSessions {
 		if p.signalSessions == nil {
 			p.signalSessions = map[string][]*signalSession{}
@@ -85,7 +85,7 @@ func (p *Peers) leave(s *signalSession) {
 
 	s.left = true
 	s.queue = nil
-	principal := s.guest.Principal
+	principal := s.node.Principal
 	if rest := slices.DeleteFunc(p.signalSessions[principal], func(o *signalSession) bool { return o == s }); len(rest) > 0 {
 		p.signalSessions[principal] = rest
 	} else {
@@ -106,7 +106,7 @@ func (p *Peers) Relayed(b []byte) {
 	}
 }
 
-// deliver queues a signal for the guests that it is meant for. It waits for none of them.
+// deliver queues a signal for the nodes that it is meant for. It waits for none of them.
 func (p *Peers) deliver(principal string, signal peering.Signal, encoded []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -126,7 +126,7 @@ func (p *Peers) deliver(principal string, signal peering.Signal, encoded []byte)
 }
 
 func (p *Peers) forward(s *signalSession) {
-	for dest := s.guest.Session; ; {
+	for dest := s.node.Session; ; {
 		p.mu.Lock()
 		if len(s.queue) == 0 {
 			s.queue = nil

@@ -41,16 +41,16 @@ func twoSilos() (*Peers, *Peers) {
 	return a, b
 }
 
-type peerGuest struct {
+type peerNode struct {
 	*session.Session
 	t     *testing.T
 	id    peering.NodeID
 	heard []string
 }
 
-func newPeerGuest(t *testing.T, p *Peers, principal string, id byte) *peerGuest {
+func newPeerNode(t *testing.T, p *Peers, principal string, id byte) *peerNode {
 	here, there := session.Pipe()
-	g := &peerGuest{Session: session.New(here, session.Config{}), t: t, id: peering.NodeID{id}}
+	g := &peerNode{Session: session.New(here, session.Config{}), t: t, id: peering.NodeID{id}}
 	silo := session.New(there, session.Config{})
 	if detach := p.Attach(&Guest{Principal: principal, Session: silo}); detach != nil {
 		context.AfterFunc(silo.Context(), detach)
@@ -72,7 +72,7 @@ func newPeerGuest(t *testing.T, p *Peers, principal string, id byte) *peerGuest 
 	return g
 }
 
-func (g *peerGuest) say(to peering.NodeID, body string) {
+func (g *peerNode) say(to peering.NodeID, body string) {
 	signal := peering.Signal{Kind: peering.Hello, From: g.id, To: to, Body: body}
 	require.NoError(g.t, g.Notify(g.t.Context(), session.ServiceSignal, session.Calls, signal.Encode()))
 	synctest.Wait()
@@ -82,15 +82,15 @@ func TestPeerSignalsStayWithTheirPrincipal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		one, two := twoSilos()
 		all := peering.NodeID{}
-		bob := newPeerGuest(t, one, "bob", 1)
-		farBob := newPeerGuest(t, two, "bob", 2)
-		quiet := newPeerGuest(t, one, "alice", 3)
-		a := newPeerGuest(t, one, "alice", 4)
-		near := newPeerGuest(t, one, "alice", 5)
-		far := newPeerGuest(t, two, "alice", 6)
-		nobody := newPeerGuest(t, one, "", 7)
-		nobodyElse := newPeerGuest(t, one, "", 8)
-		for _, g := range []*peerGuest{bob, farBob, a, near, far, nobody, nobodyElse} {
+		bob := newPeerNode(t, one, "bob", 1)
+		farBob := newPeerNode(t, two, "bob", 2)
+		quiet := newPeerNode(t, one, "alice", 3)
+		a := newPeerNode(t, one, "alice", 4)
+		near := newPeerNode(t, one, "alice", 5)
+		far := newPeerNode(t, two, "alice", 6)
+		nobody := newPeerNode(t, one, "", 7)
+		nobodyElse := newPeerNode(t, one, "", 8)
+		for _, g := range []*peerNode{bob, farBob, a, near, far, nobody, nobodyElse} {
 			g.say(peering.NodeID{99}, "joins")
 		}
 
@@ -105,7 +105,7 @@ func TestPeerSignalsStayWithTheirPrincipal(t *testing.T) {
 		require.Equal(t, []string{"to all", "to near"}, near.heard)
 		require.Equal(t, []string{"to all", "to far"}, far.heard)
 
-		for _, g := range []*peerGuest{a, bob, farBob, quiet, nobodyElse} {
+		for _, g := range []*peerNode{a, bob, farBob, quiet, nobodyElse} {
 			require.Empty(t, g.heard)
 		}
 
@@ -126,8 +126,8 @@ func TestPeerSignalsStayWithTheirPrincipal(t *testing.T) {
 func TestPeerSignalsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		one, two := twoSilos()
-		a := newPeerGuest(t, one, "alice", 1)
-		b := newPeerGuest(t, two, "alice", 2)
+		a := newPeerNode(t, one, "alice", 1)
+		b := newPeerNode(t, two, "alice", 2)
 		b.say(a.id, "joins")
 		for range 2 * signalBurst {
 			a.say(b.id, "fast")
@@ -144,11 +144,11 @@ func TestPeerSignalsAreBounded(t *testing.T) {
 		require.Empty(t, a.heard)
 
 		for i := range maxSignalSessions + 5 {
-			newPeerGuest(t, one, "alice", byte(10+i)).say(a.id, "joins")
+			newPeerNode(t, one, "alice", byte(10+i)).say(a.id, "joins")
 		}
 		require.Len(t, a.heard, maxSignalSessions-1)
 
-		stuck := &signalSession{guest: &Guest{Principal: "carol"}, sending: true}
+		stuck := &signalSession{node: &Guest{Principal: "carol"}, sending: true}
 		require.True(t, one.join(stuck, a.id))
 		for range 2 * signalBurst {
 			one.deliver("carol", peering.Signal{To: a.id}, nil)

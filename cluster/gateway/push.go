@@ -26,7 +26,7 @@ import (
 const pushTimeout = 5 * time.Second
 
 // servePush submits the changes of a device to the ledger, and sends the device the answer.
-func (d *holder) servePush(push *commit.HandIn, withTombstone bool) {
+func (d *deviceSession) servePush(push *commit.HandIn, withTombstone bool) {
 	var answer device.Message
 	d.leftOut = nil
 	d.pushStart = time.Now()
@@ -35,7 +35,7 @@ func (d *holder) servePush(push *commit.HandIn, withTombstone bool) {
 		propose = d.proposeInOrder
 	}
 
-	result, err := propose(d.guest.Session.Context(), *push)
+	result, err := propose(d.node.Session.Context(), *push)
 	if err == nil {
 		err = d.completeAnswer(&result)
 	}
@@ -43,7 +43,7 @@ func (d *holder) servePush(push *commit.HandIn, withTombstone bool) {
 		answer.Tombstone, err = d.tombstone(push.Device, result.Pos)
 	}
 
-	d.guest.activity.Count(time.Since(d.pushStart), err != nil)
+	d.node.activity.Count(time.Since(d.pushStart), err != nil)
 	if err != nil {
 		answer.Failed = err.Error()
 	} else {
@@ -64,15 +64,15 @@ func (d *holder) servePush(push *commit.HandIn, withTombstone bool) {
 
 // tombstone returns what the ledger still knows of the device's openings whose receipts it has dropped, as of the position pos or
 // later: how many changes of each sequence it had counted.
-func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
+func (d *deviceSession) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 	if d.holds.config.Tombstone == nil {
 		return nil, nil
 	}
 
-	ctx, cancel := context.WithTimeout(d.guest.Session.Context(), pushTimeout)
+	ctx, cancel := context.WithTimeout(d.node.Session.Context(), pushTimeout)
 	defer cancel()
 
-	t, err := d.holds.config.Tombstone(ctx, commit.OwnerOf(d.guest.Principal), device, pos)
+	t, err := d.holds.config.Tombstone(ctx, commit.OwnerOf(d.node.Principal), device, pos)
 	if err != nil {
 		return nil, fmt.Errorf("the silo's replica of the ledger lags: %w", err)
 	}
@@ -85,14 +85,14 @@ func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 //
 //  1. Remove the changes that a quota delays.
 //  2. Check the decoded size of the small changes. A large change is checked only when a rule looks at it or allows it.
-//  3. Ask the hook about the first change of each variable (authorize). An error in pushAuth.verdicts applies to all changes of
+//  3. Ask the hook about the first change of each variable (authorize). An error in pushAuth.decisions applies to all changes of
 //     that variable.
 //  4. Go through the changes in order, and collect them for an entry. If the hook of a change has read a variable that the
 //     collected changes write, those changes go to the ledger first (appendEntry). So one push may need several entries.
-func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit.Handed, err error) {
+func (d *deviceSession) propose(ctx context.Context, push commit.HandIn) (result commit.Handed, err error) {
 	config := &d.holds.config
 	var postponedAnswers []commit.Answered
-	push.Changes, postponedAnswers = d.guest.sessionQuota.filterPush(push)
+	push.Changes, postponedAnswers = d.node.sessionQuota.filterPush(push)
 	for _, a := range postponedAnswers {
 		d.postponed.record(a.Variable, true)
 	}
@@ -114,32 +114,32 @@ func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit
 	}
 
 	auth := d.authorize(ctx, push.Device, push.Changes)
-	verdicts := auth.verdicts
-	abandoned := d.abandonedSequences(push.Changes, verdicts)
+	decisions := auth.decisions
+	abandoned := d.abandonedSequences(push.Changes, decisions)
 
 	// MayApply makes a change wait while some silo's build lacks a field that it writes. It decodes the change, so check
 	// the decoded size first.
 	mayApply := func(i int) error {
 		checkSize(i)
-		if verdicts[changes[i].Variable] == nil && config.MayApply != nil {
-			verdicts[changes[i].Variable] = config.MayApply(changes[i].Variable, changes[i].Op)
+		if decisions[changes[i].Variable] == nil && config.MayApply != nil {
+			decisions[changes[i].Variable] = config.MayApply(changes[i].Variable, changes[i].Op)
 		}
-		return verdicts[changes[i].Variable]
+		return decisions[changes[i].Variable]
 	}
 
 	deferred := map[int]bool{} // large changes that will probably be refused, so their size check can wait
 	for i, c := range changes {
-		if len(c.Op) > maxSmallBody && auth.results[c.Variable].verdict != nil {
+		if len(c.Op) > maxSmallBody && auth.results[c.Variable].decision != nil {
 			deferred[i] = true
 		} else {
-			_ = mayApply(i) // It records its result in verdicts.
+			_ = mayApply(i) // It records its result in decisions.
 		}
 	}
 
 	bytes := 0
 	push.Changes = make([]commit.Change, 0, len(changes))
 	appendEntry := func() error {
-		part, waiting, err := d.admitAndAppend(ctx, push)
+		part, waiting, err := d.validateAndAppend(ctx, push)
 		push.Changes, postponedAnswers = push.Changes[:0], append(postponedAnswers, waiting...)
 		mergeResults(&result, part)
 		return err
@@ -153,16 +153,16 @@ func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit
 			auth.markCommitted()
 		}
 
-		verdict := auth.verdictFor(ctx, &c)
-		if verdict == errPushOutOfTime {
+		decision := auth.decisionFor(ctx, &c)
+		if decision == errPushOutOfTime {
 			d.postponed.recordAll(changes[i:])
 			break // the device resends the rest
 		}
 
-		if errors.Is(verdict, errChangeTooLarge) {
+		if errors.Is(decision, errChangeTooLarge) {
 			checkSize(i)
-		} else if verdict == nil && deferred[i] {
-			verdict = mayApply(i)
+		} else if decision == nil && deferred[i] {
+			decision = mayApply(i)
 		}
 
 		// Only the silo decides on refusals, so a refusal that the device has sent is dropped. A change that matches no case is
@@ -170,17 +170,17 @@ func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit
 		c.Refusal = 0
 		c.Reason = ""
 		switch {
-		case abandoned[c.Sequence()] || errors.Is(verdict, errDropped): // CauseInvalid, because earlier releases could not read a new commit.Cause
+		case abandoned[c.Sequence()] || errors.Is(decision, errDropped): // CauseInvalid, because earlier releases could not read a new commit.Cause
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrDropped.Error()
-		case sizeErrs[i] != nil && (verdict == nil || isRefusal(verdict)):
+		case sizeErrs[i] != nil && (decision == nil || isRefusal(decision)):
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, wire.WithoutFate(sizeErrs[i].Error())
-			// A void change stands for a change that the device has lost.
-		case verdict == nil && device.Void(&c):
+			// A no-op change stands for a change that the device has lost.
+		case decision == nil && device.Void(&c):
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrLost.Error()
-		case isRefusal(verdict):
-			c.Op, c.Refusal, c.Reason = nil, commit.CauseDenied, receiptReason(verdict)
-		case verdict != nil:
-			postponedAnswers = append(postponedAnswers, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: verdict.Error()})
+		case isRefusal(decision):
+			c.Op, c.Refusal, c.Reason = nil, commit.CauseDenied, receiptReason(decision)
+		case decision != nil:
+			postponedAnswers = append(postponedAnswers, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: decision.Error()})
 			continue
 		case len(c.Op) > config.MaxMessage:
 			c.Refusal, c.Reason = commit.CauseInvalid, fmt.Sprintf("it has %d bytes, and the limit is %d", len(c.Op), config.MaxMessage)
@@ -212,34 +212,34 @@ func (d *holder) propose(ctx context.Context, push commit.HandIn) (result commit
 	return result, nil
 }
 
-// errChangeTooLarge is part of the verdict on a change that would decode to too much memory for a rule to look at it.
+// errChangeTooLarge is part of the decision on a change that would decode to too much memory for a rule to look at it.
 var errChangeTooLarge = errors.New("the change takes too much memory")
 
 // checkDecodedSize returns an error if an operation would decode to too much memory. It counts nothing against the quota: a device that is
 // told to wait would resend the same change forever.
-func (d *holder) checkDecodedSize(id wire.ID, op []byte) error {
+func (d *deviceSession) checkDecodedSize(id wire.ID, op []byte) error {
 	config := &d.holds.config
 	return checkOperationSize(config.Kinds[id.Kind()], op, meter.For(config.MaxMessage))
 }
 
-// admitAndAppend lets replicas check the changes, and appends them to the ledger as one entry. It also returns the answers for
+// validateAndAppend lets replicas check the changes, and appends them to the ledger as one entry. It also returns the answers for
 // the changes that it left out.
-func (d *holder) admitAndAppend(ctx context.Context, push commit.HandIn) (result commit.Handed, postponedAnswers []commit.Answered, err error) {
+func (d *deviceSession) validateAndAppend(ctx context.Context, push commit.HandIn) (result commit.Handed, postponedAnswers []commit.Answered, err error) {
 	push.Now = time.Now().UnixNano()
-	postponedAnswers = d.admit(ctx, &push)
+	postponedAnswers = d.validate(ctx, &push)
 	faults.Pause("devices/push-admitted")
 	result, err = d.append(ctx, push)
 	return result, postponedAnswers, err
 }
 
 // append appends changes that replicas have checked to the ledger, as one entry.
-func (d *holder) append(ctx context.Context, push commit.HandIn) (result commit.Handed, err error) {
+func (d *deviceSession) append(ctx context.Context, push commit.HandIn) (result commit.Handed, err error) {
 	if d.stoppedSequences != nil {
 		push.Changes = d.stoppedSequences.withoutRefusals(push.Changes)
 	}
 
 	config := &d.holds.config
-	push.Owner = commit.OwnerOf(d.guest.Principal)
+	push.Owner = commit.OwnerOf(d.node.Principal)
 	if len(push.Changes) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, pushTimeout)
 		defer cancel()
@@ -258,12 +258,12 @@ func (d *holder) append(ctx context.Context, push commit.HandIn) (result commit.
 
 		hidden.Reveal(&result)
 		d.recordChanges(push.Changes, result, nil)
-		d.guest.sessionQuota.chargeWritten(push.Changes)
+		d.node.sessionQuota.chargeWritten(push.Changes)
 	}
 
 	for _, s := range result.Sequences {
 		config.Committed(s.Variable, result.Pos)
-		d.guest.written.add(s.Variable)
+		d.node.written.add(s.Variable)
 	}
 
 	return result, nil

@@ -13,23 +13,23 @@ import (
 )
 
 // Whether an operation is valid may depend on the state of its variable, which the replicas have. So before each entry of a push,
-// the silo checks the changes against that state (variablehost.Host.AdmitChanges). This check is called admitting the changes. It
-// is the last step before the ledger, and runs on the push's goroutine.
+// the silo checks the changes against that state (variablehost.Host.AdmitChanges). This validation is the last step before the
+// ledger, and runs on the push's goroutine.
 //
 // AdmitChanges corrects a change in place, or sets its Refusal. CauseLater in that field means that AdmitChanges stopped before
 // the change. An error makes all changes of the variable wait. AdmitChanges also returns the cost of its checks
 // (crdt.Admission.Work), and one entry may use up to variablehost.MaxWork.
 
-// admitTimeout is how long one entry waits for replicas on other silos. Changes that need no such replica proceed after that
+// validateTimeout is how long one entry waits for replicas on other silos. Changes that need no such replica proceed after that
 // time.
-const admitTimeout = 2 * time.Second
+const validateTimeout = 2 * time.Second
 
 var errPushFull = errors.New("it does not fit into the push")
 
-// admit replaces the changes that would damage their variables with refusals. It removes the changes that have to wait from the
+// validate replaces the changes that would damage their variables with refusals. It removes the changes that have to wait from the
 // push, and returns their answers. The ledger would refuse a change whose predecessor is missing, so d.leftOut keeps their
 // variables out of the push's later entries too.
-func (d *holder) admit(ctx context.Context, push *commit.HandIn) (postponedAnswers []commit.Answered) {
+func (d *deviceSession) validate(ctx context.Context, push *commit.HandIn) (postponedAnswers []commit.Answered) {
 	var order []wire.ID
 	byVariable := map[wire.ID][]*commit.Change{}
 	for i := range push.Changes {
@@ -45,14 +45,14 @@ func (d *holder) admit(ctx context.Context, push *commit.HandIn) (postponedAnswe
 		d.leftOut = map[wire.ID]error{}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, admitTimeout)
+	ctx, cancel := context.WithTimeout(ctx, validateTimeout)
 	defer cancel()
 
 	waitReasons := d.leftOut
-	d.admitCount++ // rotates the order, so that a variable whose replicas hang is not always the first
+	d.validateCount++ // rotates the order, so that a variable whose replicas hang is not always the first
 	work := 0
 	for i := range order {
-		switch id := order[(d.admitCount+uint(i))%uint(len(order))]; {
+		switch id := order[(d.validateCount+uint(i))%uint(len(order))]; {
 		case waitReasons[id] != nil:
 		case work >= variablehost.MaxWork:
 			waitReasons[id] = errPushFull
@@ -63,7 +63,7 @@ func (d *holder) admit(ctx context.Context, push *commit.HandIn) (postponedAnswe
 		}
 	}
 
-	d.guest.sessionQuota.chargeValidation(work)
+	d.node.sessionQuota.chargeValidation(work)
 
 	// If a variable waits, its changes leave the entry. Adjacent changes of one sequence share an answer.
 	push.Changes = slices.DeleteFunc(push.Changes, func(c commit.Change) bool {
@@ -106,13 +106,13 @@ func (d *holder) admit(ctx context.Context, push *commit.HandIn) (postponedAnswe
 }
 
 // checkOperation lets replicas check one operation on behalf of a rule. It implements wire.Asked.Admits.
-func (d *holder) checkOperation(ctx context.Context, id wire.ID, op []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, admitTimeout)
+func (d *deviceSession) checkOperation(ctx context.Context, id wire.ID, op []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, validateTimeout)
 	defer cancel()
 
 	c := &commit.Change{Variable: id, Op: op}
 	work, err := d.holds.config.Variables.AdmitChanges(ctx, id, time.Now().UnixNano(), []*commit.Change{c})
-	d.guest.sessionQuota.chargeValidation(work)
+	d.node.sessionQuota.chargeValidation(work)
 
 	switch {
 	case err != nil:

@@ -18,13 +18,12 @@ import (
 )
 
 // This file asks Authorize about the changes of a push, on the push's goroutine. authorize first asks once for each variable.
-// propose (push.go) then goes through the changes in order, and calls dependsOnUncommitted and verdictFor for each. The hook is
+// propose (push.go) then goes through the changes in order, and calls dependsOnUncommitted and decisionFor for each. The hook is
 // asked again only if it has looked at the operation, or has read a variable that has changed since. A hook that hangs for one
 // variable moves to the background, so that the device's other changes can proceed.
 //
-// The hook is the application's Authorize, together with the rules. A holder is the silo's state for one connected device. A void
-// change (device.Void) is a placeholder without an effect. A wire.Asked is the hook's context: it supplies the operation, and
-// records what the hook has looked at.
+// The hook is the application's Authorize, together with the rules. A no-op change (device.Void) is a placeholder without an
+// effect. A wire.Asked is the hook's context: it supplies the operation, and records what the hook has looked at.
 
 const (
 	// authorizeBudget is how long one push keeps starting calls of Authorize for further variables. After these first calls, the
@@ -42,7 +41,7 @@ var (
 
 // authResult is the result of Authorize for one change. It applies to all changes of the variable, unless perChange is set.
 type authResult struct {
-	verdict   error // nil allows the change; isRefusal distinguishes a refusal from a delay
+	decision  error // nil allows the change; isRefusal distinguishes a refusal from a delay
 	op        []byte
 	perChange bool      // the hook has looked at op
 	reads     []wire.ID // the variables that the hook has read
@@ -53,23 +52,23 @@ type authResult struct {
 // change. So if the hook of a change reads a variable that earlier changes write, those changes go to the ledger first, as an
 // entry of their own.
 type pushAuth struct {
-	holder   *holder
-	device   uint64                 // the id of the device that pushes
-	verdicts map[wire.ID]error      // errors that apply to all changes of a variable; nil if each change is authorized separately
-	results  map[wire.ID]authResult // the last result for each variable
-	deadline time.Time              // after this, the hook is asked about no further change
+	deviceSession *deviceSession
+	device        uint64                 // the id of the device that pushes
+	decisions     map[wire.ID]error      // errors that apply to all changes of a variable; nil if each change is authorized separately
+	results       map[wire.ID]authResult // the last result for each variable
+	deadline      time.Time              // after this, the hook is asked about no further change
 
-	hasProgress bool             // some change has a final verdict, so the push makes progress
+	hasProgress bool             // some change has a final decision, so the push makes progress
 	changed     map[wire.ID]bool // variables with allowed changes that are not in the ledger yet
 }
 
 // authorize asks about the first change of each variable. It begins where the last push ran out of time, so that a variable for
 // which Authorize hangs does not keep the others waiting.
-func (d *holder) authorize(ctx context.Context, deviceID uint64, changes []commit.Change) *pushAuth {
-	auth := &pushAuth{holder: d, device: deviceID, verdicts: map[wire.ID]error{}, results: map[wire.ID]authResult{}, changed: map[wire.ID]bool{}}
+func (d *deviceSession) authorize(ctx context.Context, deviceID uint64, changes []commit.Change) *pushAuth {
+	auth := &pushAuth{deviceSession: d, device: deviceID, decisions: map[wire.ID]error{}, results: map[wire.ID]authResult{}, changed: map[wire.ID]bool{}}
 	ops := map[wire.ID][]byte{}
 
-	// Iterating backwards leaves the first operation of each variable that is not void, if there is one.
+	// Iterating backwards leaves the first operation of each variable that is not a no-op, if there is one.
 	for i := len(changes) - 1; i >= 0; i-- {
 		if c := &changes[i]; ops[c.Variable] == nil || !device.Void(c) {
 			ops[c.Variable] = c.Op
@@ -91,13 +90,13 @@ func (d *holder) authorize(ctx context.Context, deviceID uint64, changes []commi
 		if _, slow := d.slowChecks[id]; slow {
 			result = d.authorizeInBackground(ctx, id, ops[id])
 		} else if time.Since(start) > authorizeBudget {
-			result.verdict = errNotAsked
+			result.decision = errNotAsked
 			if d.notAsked.IsZero() {
 				d.notAsked = id
 			}
 		} else {
 			result = d.authorizeChange(ctx, id, ops[id])
-			if errors.Is(result.verdict, context.DeadlineExceeded) && len(d.slowChecks) < maxSlowChecks {
+			if errors.Is(result.decision, context.DeadlineExceeded) && len(d.slowChecks) < maxSlowChecks {
 				if d.slowChecks == nil {
 					d.slowChecks = map[wire.ID]*backgroundCheck{}
 				}
@@ -108,8 +107,8 @@ func (d *holder) authorize(ctx context.Context, deviceID uint64, changes []commi
 		// A refusal applies to all changes of the variable only if the hook has looked neither at the operation nor at a
 		// variable.
 		auth.results[id] = result
-		if !isRefusal(result.verdict) || !result.perChange && len(result.reads) == 0 {
-			auth.verdicts[id] = result.verdict
+		if !isRefusal(result.decision) || !result.perChange && len(result.reads) == 0 {
+			auth.decisions[id] = result.decision
 		}
 	}
 
@@ -122,19 +121,19 @@ func (d *holder) authorize(ctx context.Context, deviceID uint64, changes []commi
 func (a *pushAuth) resultFor(ctx context.Context, c *commit.Change) authResult {
 	result := a.results[c.Variable]
 	switch {
-	case a.verdicts[c.Variable] == errNotAsked && a.hasProgress: // later changes must not overtake it
-		return authResult{verdict: errPushOutOfTime}
-	case a.verdicts[c.Variable] != nil:
-		return authResult{verdict: a.verdicts[c.Variable]}
-	case result.perChange && device.Void(c): // a void change has no effect
+	case a.decisions[c.Variable] == errNotAsked && a.hasProgress: // later changes must not overtake it
+		return authResult{decision: errPushOutOfTime}
+	case a.decisions[c.Variable] != nil:
+		return authResult{decision: a.decisions[c.Variable]}
+	case result.perChange && device.Void(c): // a no-op change has no effect
 		return authResult{}
 	case !result.outdated && (!result.perChange || bytes.Equal(result.op, c.Op)):
 		return result
 	case a.hasProgress && time.Now().After(a.deadline):
-		return authResult{verdict: errPushOutOfTime}
+		return authResult{decision: errPushOutOfTime}
 	}
 
-	result = a.holder.authorizeChange(ctx, c.Variable, c.Op)
+	result = a.deviceSession.authorizeChange(ctx, c.Variable, c.Op)
 	a.results[c.Variable] = result
 	return result
 }
@@ -161,42 +160,42 @@ func (a *pushAuth) markCommitted() {
 	clear(a.changed)
 }
 
-// verdictFor returns the verdict on the next change: nil, a refusal, or the reason why it has to wait. A refusal becomes a wait
+// decisionFor returns the decision on the next change: nil, a refusal, or the reason why it has to wait. A refusal becomes a wait
 // if the hook has read a variable whose changes are still to come (push_postponed.go).
-func (a *pushAuth) verdictFor(ctx context.Context, c *commit.Change) error {
-	d, id, result := a.holder, c.Variable, a.resultFor(ctx, c)
+func (a *pushAuth) decisionFor(ctx context.Context, c *commit.Change) error {
+	d, id, result := a.deviceSession, c.Variable, a.resultFor(ctx, c)
 
 	// A relayed change was made by another device. Such changes do not arrive in causal order, so a refusal may be premature.
 	relayed := c.Opening.Device != a.device && !device.Void(c)
 	switch {
-	case result.verdict == nil && relayed:
+	case result.decision == nil && relayed:
 		d.postponed.lastRelayed = time.Now()
-	case result.verdict != nil && d.postponed.isBlocked(id, result.reads),
-		relayed && isRefusal(result.verdict) && d.postponed.expectsDependency(id, result.reads):
-		result.verdict = errDependsOnPostponed
+	case result.decision != nil && d.postponed.isBlocked(id, result.reads),
+		relayed && isRefusal(result.decision) && d.postponed.expectsDependency(id, result.reads):
+		result.decision = errDependsOnPostponed
 	}
 
-	waits := result.verdict != nil && !isRefusal(result.verdict)
+	waits := result.decision != nil && !isRefusal(result.decision)
 	d.postponed.record(id, waits)
 	if waits {
-		a.verdicts[id] = result.verdict
-		if result.verdict == errDependsOnPostponed {
+		a.decisions[id] = result.decision
+		if result.decision == errDependsOnPostponed {
 			d.postponed.markDependent(id)
 		}
 	} else {
-		a.hasProgress, a.changed[id] = true, a.changed[id] || result.verdict == nil
+		a.hasProgress, a.changed[id] = true, a.changed[id] || result.decision == nil
 	}
 
-	return result.verdict
+	return result.decision
 }
 
 // authorizeChange authorizes one change within hookTimeout, and records what the hook has looked at.
-func (d *holder) authorizeChange(ctx context.Context, id wire.ID, op []byte) authResult {
+func (d *deviceSession) authorizeChange(ctx context.Context, id wire.ID, op []byte) authResult {
 	return d.authorizeChangeAfter(ctx, id, op, nil)
 }
 
 // authorizeChangeAfter is authorizeChange for a change that follows other changes of its group.
-func (d *holder) authorizeChangeAfter(ctx context.Context, id wire.ID, op []byte, earlier []commit.Change) authResult {
+func (d *deviceSession) authorizeChangeAfter(ctx context.Context, id wire.ID, op []byte, earlier []commit.Change) authResult {
 	ctx, cancel := context.WithTimeout(ctx, hookTimeout)
 	defer cancel()
 
@@ -234,9 +233,9 @@ func (d *holder) authorizeChangeAfter(ctx context.Context, id wire.ID, op []byte
 		asked.Weigh = sizeCheck.result
 	}
 
-	result := authResult{verdict: undecidedIfTimedOut(ctx, d.mayChange(wire.Asking(ctx, asked), id)), op: op}
+	result := authResult{decision: undecidedIfTimedOut(ctx, d.mayChange(wire.Asking(ctx, asked), id)), op: op}
 	if sizeCheck.errIfChecked() != nil {
-		result.verdict = wire.Denied(id, errChangeTooLarge)
+		result.decision = wire.Denied(id, errChangeTooLarge)
 	}
 
 	mu.Lock()
@@ -262,23 +261,23 @@ var errStillAuthorizing = fmt.Errorf("authorization has not decided in time: %w"
 // authorizeInBackground returns the result of a background call that ended recently. If there is none, it starts a call unless
 // one is already running, and makes the change wait. So a hook that keeps hanging for one variable delays the other variables
 // only once.
-func (d *holder) authorizeInBackground(ctx context.Context, id wire.ID, op []byte) authResult {
+func (d *deviceSession) authorizeInBackground(ctx context.Context, id wire.ID, op []byte) authResult {
 	if check := d.slowChecks[id]; check != nil {
 		select {
 		case <-check.done:
 		default:
-			return authResult{verdict: errStillAuthorizing}
+			return authResult{decision: errStillAuthorizing}
 		}
 
-		if time.Since(check.finishedAt) < hookTimeout && !errors.Is(check.verdict, context.DeadlineExceeded) {
+		if time.Since(check.finishedAt) < hookTimeout && !errors.Is(check.decision, context.DeadlineExceeded) {
 			delete(d.slowChecks, id)
 			// The variables that the hook has read may have changed since, so resultFor asks again before an error counts.
-			check.outdated = check.verdict != nil && len(check.reads) > 0
+			check.outdated = check.decision != nil && len(check.reads) > 0
 			return check.authResult
 		}
 	}
 
-	check := &backgroundCheck{done: make(chan struct{}), authResult: authResult{verdict: errStillAuthorizing}}
+	check := &backgroundCheck{done: make(chan struct{}), authResult: authResult{decision: errStillAuthorizing}}
 	d.slowChecks[id] = check
 
 	go d.runRecovering(func() {
@@ -287,11 +286,11 @@ func (d *holder) authorizeInBackground(ctx context.Context, id wire.ID, op []byt
 		check.finishedAt = time.Now()
 	})
 
-	return authResult{verdict: errStillAuthorizing}
+	return authResult{decision: errStillAuthorizing}
 }
 
 // mayChange returns an error if a change of a variable is refused or has to wait.
-func (d *holder) mayChange(ctx context.Context, id wire.ID) error {
+func (d *deviceSession) mayChange(ctx context.Context, id wire.ID) error {
 	config := &d.holds.config
 	k := config.Kinds[id.Kind()].Variable()
 	switch {
@@ -308,5 +307,5 @@ func (d *holder) mayChange(ctx context.Context, id wire.ID) error {
 		return fmt.Errorf("no device writes %v: %w", id, wire.ErrDenied)
 	}
 
-	return d.guest.MayWrite(ctx, id)
+	return d.node.MayWrite(ctx, id)
 }

@@ -28,7 +28,7 @@ import (
 // the next push.
 const maxGroupWork = 16 * variablehost.MaxWork
 
-// refusal is the verdict on a group that must have no effect. Any other error makes it wait.
+// refusal is the decision on a group that must have no effect. Any other error makes it wait.
 type refusal struct {
 	cause  commit.Cause
 	reason string
@@ -41,7 +41,7 @@ var errOutdated = errors.New("earlier changes have to be committed first")
 
 // orderedPush is a push that contains groups. No change overtakes another in it.
 type orderedPush struct {
-	*holder
+	*deviceSession
 	entry     commit.HandIn                     // the accepted changes that have not gone to the ledger yet
 	changed   map[wire.ID]bool                  // the variables that entry changes
 	inserted  map[wire.ID]variablehost.Inserted // by variable, the text or list elements that entry inserts
@@ -52,12 +52,12 @@ type orderedPush struct {
 
 // proposeInOrder is propose for a push that begins with a group. It stops before the first group that has to wait, and before the
 // first single change that is not applied. The device resends those at the front of another push.
-func (d *holder) proposeInOrder(ctx context.Context, push commit.HandIn) (commit.Handed, error) {
-	o := &orderedPush{holder: d, entry: push, changed: map[wire.ID]bool{}, inserted: map[wire.ID]variablehost.Inserted{}, overQuota: map[wire.ID]error{}}
+func (d *deviceSession) proposeInOrder(ctx context.Context, push commit.HandIn) (commit.Handed, error) {
+	o := &orderedPush{deviceSession: d, entry: push, changed: map[wire.ID]bool{}, inserted: map[wire.ID]variablehost.Inserted{}, overQuota: map[wire.ID]error{}}
 
 	// The quota check overwrites the changes that it gets, and only its answers are needed here.
 	o.entry.Changes = slices.Clone(push.Changes)
-	_, postponedAnswers := d.guest.sessionQuota.filterPush(o.entry)
+	_, postponedAnswers := d.node.sessionQuota.filterPush(o.entry)
 	for _, a := range postponedAnswers {
 		o.overQuota[a.Variable] = errors.New(a.Reason)
 	}
@@ -65,7 +65,7 @@ func (d *holder) proposeInOrder(ctx context.Context, push commit.HandIn) (commit
 	start := time.Now()
 	bytes := 0
 	o.entry.Changes, o.entry.Now = nil, start.UnixNano()
-	defer func() { d.guest.sessionQuota.chargeValidation(o.work) }()
+	defer func() { d.node.sessionQuota.chargeValidation(o.work) }()
 
 	for unit := range commit.Units(push.Changes) {
 		// The first unit is checked whatever it costs, so that each push makes progress.
@@ -75,20 +75,20 @@ func (d *holder) proposeInOrder(ctx context.Context, push commit.HandIn) (commit
 			break
 		}
 
-		verdict := o.checkUnit(ctx, unit)
-		if verdict == errOutdated {
+		decision := o.checkUnit(ctx, unit)
+		if decision == errOutdated {
 			if err := o.flush(ctx); err != nil {
 				return commit.Handed{}, err
 			}
-			verdict = o.checkUnit(ctx, unit)
+			decision = o.checkUnit(ctx, unit)
 		}
 
-		if r, refused := verdict.(*refusal); refused && unit[0].Grouped() {
+		if r, refused := decision.(*refusal); refused && unit[0].Grouped() {
 			strip(unit)
 			unit[0].Refusal, unit[0].Reason = r.cause, wire.Cut(r.reason, commit.MaxReason)
-		} else if verdict != nil && first {
-			return retryLaterAnswer(unit, verdict), nil
-		} else if verdict != nil {
+		} else if decision != nil && first {
+			return retryLaterAnswer(unit, decision), nil
+		} else if decision != nil {
 			break
 		}
 
@@ -177,12 +177,12 @@ func (o *orderedPush) checkUnit(ctx context.Context, unit []commit.Change) error
 			return err
 		}
 
-		if i < len(unit)-1 && o.guest.Authorize != nil {
+		if i < len(unit)-1 && o.node.Authorize != nil {
 			o.extendPreview(effects, unit[i], unit[:i])
 		}
 	}
 
-	if err := o.admitAll(ctx, unit); err != nil {
+	if err := o.validateAll(ctx, unit); err != nil {
 		return err
 	}
 
@@ -206,7 +206,7 @@ func (o *orderedPush) checkChange(ctx context.Context, c commit.Change, earlier 
 		result = o.authorizeChangeAfter(ctx, c.Variable, c.Op, earlier)
 	}
 
-	if result.verdict == nil || errors.Is(result.verdict, errChangeTooLarge) {
+	if result.decision == nil || errors.Is(result.decision, errChangeTooLarge) {
 		if err := sizeCheck.result(); err != nil {
 			return &refusal{commit.CauseInvalid, wire.WithoutFate(err.Error())}
 		}
@@ -215,14 +215,14 @@ func (o *orderedPush) checkChange(ctx context.Context, c commit.Change, earlier 
 	switch {
 	case slices.ContainsFunc(result.reads, func(id wire.ID) bool { return o.changed[id] }):
 		return errOutdated
-	case result.verdict == nil && config.MayApply != nil:
+	case result.decision == nil && config.MayApply != nil:
 		return config.MayApply(c.Variable, c.Op)
-	case errors.Is(result.verdict, errDropped), o.abandonedSequences([]commit.Change{c}, map[wire.ID]error{c.Variable: result.verdict}) != nil:
+	case errors.Is(result.decision, errDropped), o.abandonedSequences([]commit.Change{c}, map[wire.ID]error{c.Variable: result.decision}) != nil:
 		return &refusal{commit.CauseInvalid, device.ErrDropped.Error()}
-	case isRefusal(result.verdict):
-		return &refusal{commit.CauseDenied, device.GroupDenial(c.Variable) + receiptReason(result.verdict)} // the reason is reported for the whole group
+	case isRefusal(result.decision):
+		return &refusal{commit.CauseDenied, device.GroupDenial(c.Variable) + receiptReason(result.decision)} // the reason is reported for the whole group
 	default:
-		return result.verdict
+		return result.decision
 	}
 }
 
@@ -256,7 +256,7 @@ func (o *orderedPush) extendPreview(p preview, c commit.Change, earlier []commit
 
 // translateDots translates a run of a device's dots to the ledger's names, and calls each with the resulting runs. Dots that
 // earlier changes of the same group created keep their names.
-func (d *holder) translateDots(id wire.ID, earlier []commit.Change, run crdt.Run, each func(crdt.Run)) error {
+func (d *deviceSession) translateDots(id wire.ID, earlier []commit.Change, run crdt.Run, each func(crdt.Run)) error {
 	i := slices.IndexFunc(earlier, func(c commit.Change) bool { return c.Variable == id && c.Opening.Name == run.Actor })
 	// The group's own dots of this opening are the dots after earlier[i].After. The ledger translates the part of the run before
 	// them.
@@ -269,13 +269,13 @@ func (d *holder) translateDots(id wire.ID, earlier []commit.Change, run crdt.Run
 		return nil
 	}
 
-	return d.holds.config.Became(commit.OwnerOf(d.guest.Principal), id, run, each)
+	return d.holds.config.Became(commit.OwnerOf(d.node.Principal), id, run, each)
 }
 
-// admitAll lets replicas check and correct all changes of a unit. A change may refer to text or list elements that earlier
+// validateAll lets replicas check and correct all changes of a unit. A change may refer to text or list elements that earlier
 // changes of the entry insert, and that no replica has yet. So these insertions are passed along. The insertions of this unit are
-// added to o.inserted only if the whole unit is admitted.
-func (o *orderedPush) admitAll(ctx context.Context, unit []commit.Change) error {
+// added to o.inserted only if the whole unit is valid.
+func (o *orderedPush) validateAll(ctx context.Context, unit []commit.Change) error {
 	startWork := o.work
 	unitInserted := map[wire.ID]variablehost.Inserted{}
 	for i := range unit {
@@ -292,7 +292,7 @@ func (o *orderedPush) admitAll(ctx context.Context, unit []commit.Change) error 
 			inserted = o.inserted[c.Variable]
 		}
 
-		bounded, cancel := context.WithTimeout(ctx, admitTimeout)
+		bounded, cancel := context.WithTimeout(ctx, validateTimeout)
 		work, err := o.holds.config.Variables.AdmitAfter(bounded, c.Variable, o.entry.Now, &inserted, []*commit.Change{c})
 		cancel()
 		o.work += work

@@ -29,7 +29,7 @@ type Quota struct {
 	// Calls bounds its requests that wait or run, and separately its transactions. Bytes bounds their size. Share: a 16th of
 	// Config.Calls, and of Config.CallBytes. Spare: half of those two settings, divided by the number of silos.
 	//
-	// By default the shares are 1,024 and 8 MiB, and the spares 8,192 and 64 MiB before that division.
+	// By default the shares are 1,024 and 8 MiB, and the spare pools 8,192 and 64 MiB before that division.
 	Calls, Bytes int
 	// Memory bounds the bytes of its messages that arrive, are served, or wait to be read. The silo's copy of each variable that
 	// it watches or queries through Silo.API counts once. Share: 64 MiB. Spare: 512 MiB.
@@ -38,12 +38,12 @@ type Quota struct {
 	Memory int
 	// Rate bounds its requests and pushes per second. Default: no limit.
 	//
-	// While other principals make requests too, the principal is paced (throttled) to the extent that the silo's CPUs do not keep
+	// While other principals make requests too, the principal is throttled to the extent that the silo's CPUs do not keep
 	// up. It can still begin 100 requests per second per CPU, or Rate if that is more. Each 16 KiB that it transfers counts as a
-	// request. A negative Rate turns pacing off too.
+	// request. A negative Rate turns throttling off too.
 	//
-	// Paced requests wait, and are not refused; martinelli_quota_paced_seconds_total sums the waits. The principal also gets
-	// twice as many requests as the other principals make on average. Only the sessions of other principals start pacing.
+	// Throttled requests wait, and are not refused; martinelli_quota_paced_seconds_total sums the waits. The principal also gets
+	// twice as many requests as the other principals make on average. Only the sessions of other principals start throttling.
 	Rate int
 	// Readers bounds its observers, its watches of variables, and the views that it follows. Share: 1,024. Spare: 65,536.
 	//
@@ -100,16 +100,16 @@ type QuotasConfig struct {
 
 // Quotas has the accounts of the principals of a [Host].
 type Quotas struct {
-	config QuotasConfig
-	book   quota.Book
-	paced  atomic.Int64 // nanoseconds
+	config    QuotasConfig
+	accounts  quota.Book
+	throttled atomic.Int64 // nanoseconds
 }
 
 // NewQuotas returns accounts with no usage.
 func NewQuotas(c QuotasConfig) *Quotas {
 	q := &Quotas{config: c}
 	calls := int64(max(c.Calls/16, 16))
-	q.book.Shares = quota.Amounts{
+	q.accounts.Shares = quota.Amounts{
 		quota.Calls: calls, quota.Blocks: calls, quota.Bytes: int64(max(c.CallBytes/16, 1)), quota.Memory: 64 << 20,
 		quota.Readers: 1 << 10, quota.Held: 1 << 16, quota.Entries: 12_000,
 		quota.Devices: 1 << 10, quota.Stored: 32 << 20, quota.Written: 256 << 20,
@@ -117,21 +117,21 @@ func NewQuotas(c QuotasConfig) *Quotas {
 
 	processors := int64(runtime.GOMAXPROCS(0))
 
-	// While it is paced, a principal still gets Pace requests per second, and runs up to Places requests at a time.
-	q.book.Spare = q.spare
-	q.book.Pace = 100 * processors
-	q.book.Places = 4 * processors
+	// While it is throttled, a principal still gets Pace requests per second, and runs up to Places requests at a time.
+	q.accounts.Spare = q.spareCapacity
+	q.accounts.Pace = 100 * processors
+	q.accounts.Places = 4 * processors
 
 	if !c.Simulated {
-		q.book.Busy = new(cpuMonitor).busy
+		q.accounts.Busy = new(cpuMonitor).busy
 	}
 
 	return q
 }
 
-// spare returns how much of a resource all principals together may borrow beyond their shares. For Written it only indicates
+// spareCapacity returns how much of a resource all principals together may borrow beyond their shares. For Written it only indicates
 // whether they may borrow at all.
-func (q *Quotas) spare(r quota.Resource) int64 {
+func (q *Quotas) spareCapacity(r quota.Resource) int64 {
 	switch c := &q.config; r {
 	case quota.Calls, quota.Blocks: // The calls that are borrowed at all silos may go to the grains of one silo.
 		return int64(c.Calls / 2 / max(c.Silos(), 1))
@@ -169,5 +169,5 @@ func (q *Quotas) Stats() QuotaStats {
 	if q == nil {
 		q = new(Quotas)
 	}
-	return QuotaStats{q.book.Len(), q.book.Refused(), time.Duration(q.paced.Load())}
+	return QuotaStats{q.accounts.Len(), q.accounts.Refused(), time.Duration(q.throttled.Load())}
 }

@@ -16,11 +16,11 @@ import (
 
 // This file charges everything that a session does to the account of its principal (package quota). The session calls a
 // sessionQuota as its session.Meter and session.Budget; a Visitor calls it directly. There are two mechanisms. A limit refuses a
-// request with a *wire.OverQuota. Pacing (throttling) only delays, and only while other principals compete: work, counted in
+// request with a *wire.OverQuota. Throttling only delays, and only while other principals compete: work, counted in
 // bytes, waits for its turn, the time at which it may proceed (quota.Turn, unrelated to the turn of a grain), and a request waits
 // for one of a few permits (quota.Place).
 //
-// Account.Begin gives a request a permit only if it must be paced. The request waits for the permit and then for its turn, and
+// Account.Begin gives a request a permit only if it must be throttled. The request waits for the permit and then for its turn, and
 // runs. It releases the permit when it ends, or after Place.Time if that is sooner. The size of the answer is known only
 // afterwards, so an estimate is charged first (precharged), and Account.Answered corrects it.
 
@@ -39,15 +39,15 @@ const (
 	syncBytes, syncWeight = 32 << 10, 96
 )
 
-// maxWelcomeDelay limits the pacing delay before a welcome. The requests that follow wait for the rest of the delay.
+// maxWelcomeDelay limits the throttling delay before a welcome. The requests that follow wait for the rest of the delay.
 const maxWelcomeDelay = 2 * time.Second
 
 // readPermitTime is how long a read may keep its permit. A slow read is rarely just waiting: usually its answer is large.
 const readPermitTime = 250 * time.Millisecond
 
-// A pacing delay is re-evaluated after pacePollInterval, or after a quarter of the time that it has lasted so far if that is
+// A throttling delay is re-evaluated after throttlePollInterval, or after a quarter of the time that it has lasted so far if that is
 // longer.
-const pacePollInterval = 100 * time.Millisecond
+const throttlePollInterval = 100 * time.Millisecond
 
 // A session needs one client number from the ledger, with which its ids begin. It gets another number every numberInterval, in
 // bursts of up to numberBurst.
@@ -63,13 +63,13 @@ type sessionQuota struct {
 	numbers quota.Bucket
 }
 
-// open counts one more session of a principal, until close. It may pace the caller for up to maxWelcomeDelay.
+// open counts one more session of a principal, until close. It may throttle the caller for up to maxWelcomeDelay.
 func (q *Quotas) open(ctx context.Context, principal string) (*sessionQuota, *wire.OverQuota) {
 	if q == nil {
 		return nil, nil
 	}
 
-	s, overQuota := q.openUnpaced(principal)
+	s, overQuota := q.openUnthrottled(principal)
 	ctx, cancel := context.WithTimeout(ctx, maxWelcomeDelay)
 	defer cancel()
 
@@ -77,14 +77,14 @@ func (q *Quotas) open(ctx context.Context, principal string) (*sessionQuota, *wi
 	return s, overQuota
 }
 
-// openUnpaced is like open, but does not charge the work of opening a session.
-func (q *Quotas) openUnpaced(principal string) (*sessionQuota, *wire.OverQuota) {
+// openUnthrottled is like open, but does not charge the work of opening a session.
+func (q *Quotas) openUnthrottled(principal string) (*sessionQuota, *wire.OverQuota) {
 	var own Quota
 	if q.config.Of != nil {
 		own = q.config.Of(principal)
 	}
 
-	account, overQuota := q.book.Open(principal, own.withDefaults(q.config.Each), time.Now())
+	account, overQuota := q.accounts.Open(principal, own.withDefaults(q.config.Each), time.Now())
 	s := &sessionQuota{quotas: q, account: account, principal: principal}
 	if s.refusal(overQuota) != nil {
 		return nil, overQuota
@@ -172,8 +172,8 @@ func (s *sessionQuota) pauseUntil(turn quota.Turn) session.Pause {
 	start := time.Now()
 	return func() time.Duration {
 		now := time.Now()
-		d := min(turn.Wait(now), max(pacePollInterval, now.Sub(start)/4))
-		s.quotas.paced.Add(int64(d))
+		d := min(turn.Wait(now), max(throttlePollInterval, now.Sub(start)/4))
+		s.quotas.throttled.Add(int64(d))
 		return d
 	}
 }
@@ -193,7 +193,7 @@ func (s *sessionQuota) await(ctx context.Context, turn quota.Turn) {
 func (s *sessionQuota) Serve(ctx context.Context, service session.Service, b []byte,
 	handle func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
 	switch service {
-	case session.ServicePast: // An idle client sends this request. It is cheap, and its frames are paced.
+	case session.ServicePast: // An idle client sends this request. It is cheap, and its frames are throttled.
 		return handle(ctx, b)
 	case session.ServiceCalls:
 		actor.DeepStack()
@@ -203,7 +203,7 @@ func (s *sessionQuota) Serve(ctx context.Context, service session.Service, b []b
 	return s.serve(ctx, service, kind, op, b, handle)
 }
 
-// serve counts a request against the limits, paces it, calls handle, and charges the size of the answer.
+// serve counts a request against the limits, throttles it, calls handle, and charges the size of the answer.
 func (s *sessionQuota) serve(ctx context.Context, service session.Service, kind quota.Resource, op protocol.Op, b []byte,
 	handle func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
 	now := time.Now()
@@ -256,7 +256,7 @@ func (s *sessionQuota) awaitPermit(ctx context.Context, permit *quota.Place, sin
 	if permit.Ready != nil {
 		select {
 		case <-permit.Ready:
-			s.quotas.paced.Add(int64(time.Since(since)))
+			s.quotas.throttled.Add(int64(time.Since(since)))
 		case <-ctx.Done():
 		}
 	}

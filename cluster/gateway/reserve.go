@@ -36,7 +36,7 @@ func (c *client) variableWithReservation(ctx context.Context, r *protocol.Reques
 	return reply
 }
 
-// withReservation sends a request to a replica. If the request serves a guest's read, the reply counts as part of the guest's
+// withReservation sends a request to a replica. If the request serves a node's read, the reply counts as part of the node's
 // answer.
 func withReservation(ctx context.Context, payload []byte, maxBytes int, request func() ([]byte, error)) ([]byte, error) {
 	refuse, _ := ctx.Value(refuseKey{}).(context.CancelCauseFunc)
@@ -76,7 +76,7 @@ func (sizes *resultSizes) of(principal string, r *protocol.Request) *atomic.Int6
 
 // callWithReservation is like call, but first reserves memory for a result as large as the method's recent results.
 func (c *client) callWithReservation(ctx context.Context, r *protocol.Request) protocol.Reply {
-	recent := c.resultSizes.of(c.guest.Principal, r)
+	recent := c.resultSizes.of(c.node.Principal, r)
 	expected := recent.Load()
 	if expected > smallResult {
 		if err := session.Reserve(ctx, int(expected)); err != nil {

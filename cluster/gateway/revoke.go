@@ -93,7 +93,7 @@ func (h *Host) endSessions(hashes map[uint64]bool, isRevoked func(principal stri
 		}
 	})
 
-	for g := range h.guests {
+	for g := range h.nodes {
 		if isRevoked(g.Principal) {
 			g.Session.Close(errRevoked)
 		}
@@ -101,20 +101,20 @@ func (h *Host) endSessions(hashes map[uint64]bool, isRevoked func(principal stri
 }
 
 // RenewTickets makes the devices of a principal get a new ticket for peers, and makes all devices with friends fetch the new
-// bulletin of revoked grants.
+// revocation list for grants.
 func (h *Host) RenewTickets(principal string) {
 	for _, p := range h.Parts {
 		switch part := p.(type) {
 		case *Peers:
 			part.renew(principal)
 		case *Holds:
-			part.announceBulletin()
+			part.announceRevocations()
 		}
 	}
 }
 
 // Recheck calls the method Recheck of each part that has one: for a variable and the views that are computed from it, or for
-// a view. The part sends no later change to a guest before the hook was asked again.
+// a view. The part sends no later change to a node before the hook was asked again.
 func (h *Host) Recheck(id wire.ID) {
 	// For a while, hooks for these variables and views read all replicas (fresh_reads.go), and so see the change that revoked the
 	// permission. If id names a group, the rows of one key of a view, this applies to the whole view too.
@@ -179,7 +179,7 @@ func (h *Holds) eachHeld(each func(wire.ID)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	for d := range h.holders {
+	for d := range h.deviceSessions {
 		for hld := range d.held.Values() {
 			id := hld.id
 			if name, key, _ := record.Split(id.Key()); id.Kind() == record.Name && h.config.Kinds[name].Process() != nil {
@@ -195,7 +195,7 @@ func derivesFrom(s *flow.Spec, variable string) bool {
 	return s != nil && (s.Source == variable || slices.ContainsFunc(s.Inputs, func(in *flow.Spec) bool { return derivesFrom(in, variable) }))
 }
 
-// errRechecked means that the verdict on a hold may be older than a recheck.
+// errRechecked means that the decision on a hold may be older than a recheck.
 var errRechecked = errors.New("the variable is to be authorized again")
 
 // Recheck stops sending a variable, and the records of the processes that run for it. The devices fetch them again, and each
@@ -211,12 +211,12 @@ func (h *Holds) Recheck(variable wire.ID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	for d := range h.holders {
+	for d := range h.deviceSessions {
 		d.relist(variable)
 	}
 
 	for _, id := range ids {
-		for d := range h.holders {
+		for d := range h.deviceSessions {
 			hld := d.held.Get(id)
 			if hld == nil {
 				continue

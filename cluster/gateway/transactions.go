@@ -23,7 +23,7 @@ import (
 // number of the attempt, or 0 outside of transactions. The client no longer needs the outcomes of its ids up to the field
 // Answered.
 
-// attempt is one execution of a transaction's function on the guest. Its number, the key in client.attempts, means nothing in
+// attempt is one execution of a transaction's function on the node. Its number, the key in client.attempts, means nothing in
 // other sessions.
 type attempt struct {
 	ctx      context.Context // inside the transaction
@@ -49,11 +49,11 @@ var (
 	errAttemptOver    = fmt.Errorf("the transaction's attempt is over: %w: %w", wire.ErrAborted, wire.ErrNotExecuted)
 )
 
-// atomic coordinates a transaction under one of the guest's ids.
+// atomic coordinates a transaction under one of the node's ids.
 func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply {
-	principal := c.guest.Principal
+	principal := c.node.Principal
 	err := errors.New("it has no id, or is inside another")
-	if c.guest.noTransactions {
+	if c.node.noTransactions {
 		err = errNoTransactions
 	} else if r.ID.Client != 0 && r.Block == 0 {
 		err = c.silo.MayUse(ctx, principal, r.ID.Client)
@@ -78,7 +78,7 @@ func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply
 	return protocol.Reply{Error: err}
 }
 
-// runAttempt asks the guest to run the function once. All attempts share the transaction's time limit, because older transactions
+// runAttempt asks the node to run the function once. All attempts share the transaction's time limit, because older transactions
 // win conflicts, and a transaction keeps its age across attempts, so a later attempt gets the same locks again. The limit does
 // not apply to the commit, so a timeout leaves no transaction in doubt.
 func (c *client) runAttempt(ctx context.Context, id wire.BlockID, timer *txnTimer) error {
@@ -98,7 +98,7 @@ func (c *client) runAttempt(ctx context.Context, id wire.BlockID, timer *txnTime
 	timer.running = a
 	c.mu.Unlock()
 
-	b, err := c.guest.Session.Request(a.ctx, session.ServiceRun, session.Calls, r.Append(nil))
+	b, err := c.node.Session.Request(a.ctx, session.ServiceRun, session.Calls, r.Append(nil))
 
 	c.mu.Lock()
 	delete(c.attempts, r.Block)
@@ -116,8 +116,8 @@ func (c *client) runAttempt(ctx context.Context, id wire.BlockID, timer *txnTime
 		return fmt.Errorf("transaction %v: running its function: %s: %w", id, wire.WithoutFate(err.Error()), wire.ErrAborted)
 	}
 
-	// The client does not know whether one of its requests ran. So the transaction's effects are unknown, and Doom keeps the
-	// attempt from committing.
+	// The client does not know whether one of its requests ran. So the transaction's effects are unknown, and Doom marks the
+	// attempt as rollback-only.
 	branch := link.BranchOf(wire.BlockOf(ctx))
 	if reply.Error != nil {
 		branch.Doom(fmt.Errorf("its function has not waited for a call or an operation: %w", wire.ErrAborted))
@@ -132,7 +132,7 @@ func (c *client) runAttempt(ctx context.Context, id wire.BlockID, timer *txnTime
 	return nil
 }
 
-// enterAttempt returns the context for a request that names an attempt of this guest. The context ends with the attempt. The
+// enterAttempt returns the context for a request that names an attempt of this node. The context ends with the attempt. The
 // request counts as in flight until exit is called.
 func (c *client) enterAttempt(ctx context.Context, r *protocol.Request) (txnCtx context.Context, exit func(), err error) {
 	changes := 1
@@ -172,17 +172,17 @@ func (c *client) enterAttempt(ctx context.Context, r *protocol.Request) (txnCtx 
 	}, nil
 }
 
-// serveLedger is the handler of ServiceLedger. It assigns the number with which the guest's ids begin, returns the outcome of an
+// serveLedger is the handler of ServiceLedger. It assigns the number with which the node's ids begin, returns the outcome of an
 // id, or releases the number.
 func (c *client) serveLedger(ctx context.Context, r *protocol.Request) (reply protocol.Reply) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
 
-	principal := c.guest.Principal
+	principal := c.node.Principal
 	number := r.ID.Client
 	switch r.Op {
 	case protocol.Register:
-		// The guest's ids will consist of this number (Client) and the sequence numbers after Seq. Reply.Trail carries Seq.
+		// The node's ids will consist of this number (Client) and the sequence numbers after Seq. Reply.Trail carries Seq.
 		before, err := c.silo.Blocks.NewSeries(ctx, commit.OwnerOf(principal))
 		reply.Number = before.Client
 		reply.Trail = before.Seq

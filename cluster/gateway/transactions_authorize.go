@@ -14,12 +14,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file authorizes the calls that a guest makes inside a transaction. A guest sees the results and can then abort, so
+// This file authorizes the calls that a node makes inside a transaction. A node sees the results and can then abort, so
 // authorizing only at the commit would be too late. Instead, the hook Authorize is asked about everything that a call has changed
-// before the guest gets the result. A refusal ends the attempt.
+// before the node gets the result. A refusal ends the attempt.
 //
 // A call that changes nothing needs no write permission, and it is not known in advance whether a call will write. But a refusal
-// leaks information too. Consider a safe that counts wrong codes: only a wrong guess writes, so the guest learns from each
+// leaks information too. Consider a safe that counts wrong codes: only a wrong guess writes, so the node learns from each
 // refusal, and the count is never committed. So once a principal has been denied a write through a method, the hook is asked
 // about the grain before each further call of that method.
 //
@@ -85,7 +85,7 @@ func (c *client) callInTransaction(ctx context.Context, r *protocol.Request) pro
 		return protocol.Reply{Error: errAttemptOver}
 	}
 
-	method := deniedWrite{c.guest.Principal, r.To.Kind(), r.Method.Number}
+	method := deniedWrite{c.node.Principal, r.To.Kind(), r.Method.Number}
 
 	// This asks the hook about a hypothetical write of the grain's state, whether or not the call would write.
 	checkIfDeniedBefore := func() error {
@@ -99,7 +99,7 @@ func (c *client) callInTransaction(ctx context.Context, r *protocol.Request) pro
 		})
 	}
 
-	refuse := func(err error) protocol.Reply { // The guest learns of the refusal at once, so add to deniedWrites first.
+	refuse := func(err error) protocol.Reply { // The node learns of the refusal at once, so add to deniedWrites first.
 		a.abort(&abortCause{err})
 		return protocol.Reply{Error: fmt.Errorf("%w: %w", wire.ErrAborted, err)}
 	}
@@ -187,9 +187,9 @@ func (c *client) mayOperate(ctx context.Context, o commit.Operation, attemptOps 
 		return ops
 	}}
 
-	ctx = c.guest.hookContext(wire.Asking(ctx, asked), o.Variable)
+	ctx = c.node.hookContext(wire.Asking(ctx, asked), o.Variable)
 	asked.InBlock = true
-	access := wire.Access{Principal: c.guest.Principal, Variable: o.Variable}
+	access := wire.Access{Principal: c.node.Principal, Variable: o.Variable}
 
-	return wire.Denied(access, c.guest.Authorize(ctx, access))
+	return wire.Denied(access, c.node.Authorize(ctx, access))
 }

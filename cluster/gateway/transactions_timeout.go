@@ -48,7 +48,7 @@ func (d *debts) add(principal string, amount, limit time.Duration) time.Duration
 	if d.repaidAt == nil {
 		d.repaidAt = map[string]time.Time{}
 	} else if len(d.repaidAt) > 2*d.sizeAfterSweep {
-		maps.DeleteFunc(d.repaidAt, func(_ string, paid time.Time) bool { return paid.Before(now) })
+		maps.DeleteFunc(d.repaidAt, func(_ string, repaidTime time.Time) bool { return repaidTime.Before(now) })
 		d.sizeAfterSweep = len(d.repaidAt)
 	}
 
@@ -74,7 +74,7 @@ type txnTimer struct {
 
 func (c *client) startTimer() *txnTimer {
 	const year = 365 * 24 * time.Hour // multiples of a longer duration could overflow
-	t := &txnTimer{client: c, start: time.Now(), timeout: min(cmp.Or(c.guest.txnTimeout, defaultTxnTimeout), year)}
+	t := &txnTimer{client: c, start: time.Now(), timeout: min(cmp.Or(c.node.txnTimeout, defaultTxnTimeout), year)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -107,7 +107,7 @@ func (t *txnTimer) tick() {
 	// The cases decide who is responsible for the delay. No debt accrues between attempts, during the commit, or while the
 	// attempt waits for its first result.
 	switch {
-	case a != nil && a.requests == 0: // The silo waits for the guest's function.
+	case a != nil && a.requests == 0: // The silo waits for the node's function.
 		amount = step
 		limit = 2 * t.timeout
 	case a != nil && a.answered: // The attempt may be waiting for another transaction's lock, or pretending to, so half counts as debt.
@@ -115,7 +115,7 @@ func (t *txnTimer) tick() {
 		limit = t.timeout / 2
 	}
 
-	debt := c.debts.add(c.guest.Principal, amount, limit)
+	debt := c.debts.add(c.node.Principal, amount, limit)
 	age := time.Since(t.start)
 	t.finished = age >= 2*t.timeout || age >= t.timeout && debt > t.timeout/5
 	if !t.finished {

@@ -65,7 +65,7 @@ var errDropped = fmt.Errorf("%w: %w", device.ErrDropped, wire.ErrDenied)
 // errDeleted is a refusal whose reason is wire.ErrDeleted.
 var errDeleted = fmt.Errorf("%w: %w", wire.ErrDeleted, wire.ErrDenied)
 
-// errUnknownVariable makes a change wait, unless holder.abandonedSequences lists its sequence.
+// errUnknownVariable makes a change wait, unless deviceSession.abandonedSequences lists its sequence.
 var errUnknownVariable = fmt.Errorf("deploy one that does, or add it to the silos' Config.Grains: %w", wire.ErrNoSuchKind)
 
 // unknownKind returns the error for a kind that is not a variable of this build. Only errDropped is final.
@@ -83,11 +83,11 @@ func (h *Holds) unknownKind(kind string) error {
 // abandonedSequences returns the sequences whose variable no silo has or ever will have. That is the case if the device that made
 // the changes no longer declares the variable, or if the ledger has already counted a change of the sequence. The build of a
 // device that only forwards a change is irrelevant, because it may be older than the build of its peer.
-func (d *holder) abandonedSequences(changes []commit.Change, verdicts map[wire.ID]error) map[commit.Sequence]bool {
+func (d *deviceSession) abandonedSequences(changes []commit.Change, decisions map[wire.ID]error) map[commit.Sequence]bool {
 	var sequences map[commit.Sequence]bool
-	counted, owner := d.holds.config.Counted, commit.OwnerOf(d.guest.Principal)
+	counted, owner := d.holds.config.Counted, commit.OwnerOf(d.node.Principal)
 	for _, c := range changes {
-		if !errors.Is(verdicts[c.Variable], errUnknownVariable) || counted == nil {
+		if !errors.Is(decisions[c.Variable], errUnknownVariable) || counted == nil {
 			continue
 		}
 

@@ -39,7 +39,7 @@ func (c *client) serveVariable(ctx context.Context, r *protocol.Request) (reply 
 		reply = c.read(ctx, r, consistency)
 	case protocol.Keys:
 		family := r.To.Kind()
-		reply.Error = c.guest.MayRead(ctx, wire.Reading{Variable: wire.NewID(family, ""), Keys: true})
+		reply.Error = c.node.MayRead(ctx, wire.Reading{Variable: wire.NewID(family, ""), Keys: true})
 		if reply.Error == nil {
 			reply.Texts, reply.Error = c.engine.Keys(withConsistency(ctx, consistency), family)
 		}
@@ -67,7 +67,7 @@ func withConsistency(ctx context.Context, consistency wire.Consistency) context.
 //   - With r.Only, the first attempt is made at that replica alone.
 //   - With r.Silo, the write is retried at that replica.
 func (c *client) mutate(ctx context.Context, r *protocol.Request, consistency wire.Consistency) (reply protocol.Reply) {
-	w := &decodedMemory{guest: c.guest, body: len(r.Body)}
+	w := &decodedMemory{node: c.node, body: len(r.Body)}
 	defer w.release()
 
 	sizeCheck := &lazySizeCheck{checkDecodedSize: func() error { return checkOperationSize(c.silo.Kinds[r.To.Kind()], r.Body, w.scale(c.silo.MaxMessage)) }}
@@ -76,13 +76,13 @@ func (c *client) mutate(ctx context.Context, r *protocol.Request, consistency wi
 		asked.Before = branch.Changes
 	}
 
-	if err := c.guest.MayWrite(wire.Asking(ctx, asked), r.To); err != nil {
+	if err := c.node.MayWrite(wire.Asking(ctx, asked), r.To); err != nil {
 		return protocol.Reply{Error: cmp.Or(sizeCheck.errIfChecked(), err)}
 	}
 	if err := sizeCheck.result(); err != nil {
 		return protocol.Reply{Error: err}
 	}
-	defer c.guest.written.add(r.To)
+	defer c.node.written.add(r.To)
 
 	if r.Once == "" || r.Block != 0 {
 		return protocol.Reply{Error: c.engine.Mutate(withConsistency(ctx, consistency), r.To, r.Body)}
@@ -105,7 +105,7 @@ func (c *client) mutate(ctx context.Context, r *protocol.Request, consistency wi
 }
 
 func (c *client) read(ctx context.Context, r *protocol.Request, consistency wire.Consistency) (reply protocol.Reply) {
-	if err := c.guest.MayRead(ctx, wire.Reading{Variable: r.To}); err != nil {
+	if err := c.node.MayRead(ctx, wire.Reading{Variable: r.To}); err != nil {
 		return protocol.Reply{Error: err}
 	}
 
@@ -126,8 +126,8 @@ func (c *client) read(ctx context.Context, r *protocol.Request, consistency wire
 	}
 
 	err := c.engine.Read(readCtx, r.To, func(o wire.Object) { reply.Status, reply.Body = c.answerOrState(r, o) })
-	if err == nil && c.guest.wasRechecked(r.To) { // perhaps while the read waited
-		err = c.guest.MayRead(ctx, wire.Reading{Variable: r.To})
+	if err == nil && c.node.wasRechecked(r.To) { // perhaps while the read waited
+		err = c.node.MayRead(ctx, wire.Reading{Variable: r.To})
 	}
 
 	if err != nil {
@@ -155,7 +155,7 @@ func (c *client) answerOrState(r *protocol.Request, state wire.Object) (protocol
 	return protocol.State, state.State()
 }
 
-// replicaChoice limits the first attempt of a write with an id to the replica that the guest has named; see
+// replicaChoice limits the first attempt of a write with an id to the replica that the node has named; see
 // protocol.Request.Only.
 type replicaChoice struct {
 	only   view.SiloID

@@ -21,24 +21,24 @@ import (
 // A client or a device keeps a copy of a view through the requests of package exchange: it opens the view, compares its copy or
 // fetches a snapshot, and then listens for changes. This file authorizes and dispatches those requests, each on its own
 // goroutine, and counts the users of the shared copies. A shared copy is the encoded state of a view that the silo keeps once for
-// all its guests (views_shared.go). views_subscription.go sends the changes. A group here is the rows of one key of a view.
+// all its nodes (views_shared.go). views_subscription.go sends the changes. A group here is the rows of one key of a view.
 //
-// The requests are named by their Type. Open creates a subscription. The guest chooses its number, and increases the number with
-// each Open. Compare, Piece and Since bring the guest's copy to a version of the shared copy, and Listen asks for all changes
-// after that version. The answer Behind means that the guest cannot continue from its position: it fetches a snapshot, or opens
+// The requests are named by their Type. Open creates a subscription. The node chooses its number, and increases the number with
+// each Open. Compare, Piece and Since bring the node's copy to a version of the shared copy, and Listen asks for all changes
+// after that version. The answer Behind means that the node cannot continue from its position: it fetches a snapshot, or opens
 // the view again. Page is a query, and needs no subscription.
 
-// viewLinger is how long a silo keeps the encoded copy of a view after its last guest has left. So a guest that comes and goes
+// viewLinger is how long a silo keeps the encoded copy of a view after its last node has left. So a node that comes and goes
 // cannot make the silo encode the view all the time.
 const viewLinger = 5 * time.Second
 
-// maxFollowed bounds the views and groups that one guest follows.
+// maxFollowed bounds the views and groups that one node follows.
 const maxFollowed = 1024
 
-// Views is the Part that serves the copies of package mirror. It keeps one encoded copy of each view that guests follow. For a
-// guest it keeps a position in that copy's changes, and at most 1 MiB while the two compare their elements.
+// Views is the Part that serves the copies of package mirror. It keeps one encoded copy of each view that nodes follow. For a
+// node it keeps a position in that copy's changes, and at most 1 MiB while the two compare their elements.
 //
-// Locks, in the order in which they may be taken: viewGuest.mu, Views.mu; viewSubscription.mu, sharedView.mu.
+// Locks, in the order in which they may be taken: viewSession.mu, Views.mu; viewSubscription.mu, sharedView.mu.
 type Views struct {
 	engine wire.Engine
 	kinds  map[string]wire.Kind
@@ -58,7 +58,7 @@ type Views struct {
 type viewKey struct {
 	name    string
 	foreign bool       // this silo's build lacks the view or defines it differently, so other silos compute it
-	build   wire.Build // the guest's build of the view; set only if foreign is
+	build   wire.Build // the node's build of the view; set only if foreign is
 }
 
 // followContext returns the context in which the silo's engine follows the view.
@@ -154,7 +154,7 @@ func (p *Views) run(ctx context.Context, v *sharedView) error {
 	return v.runGroup(ctx, parent, string(group))
 }
 
-// Recheck ends the subscriptions to a view, or to a group. The guests open it again, and that asks the hook. So a slow hook
+// Recheck ends the subscriptions to a view, or to a group. The nodes open it again, and that asks the hook. So a slow hook
 // cannot prolong a permission.
 func (p *Views) Recheck(id wire.ID) {
 	p.rechecks.Add(1)
@@ -205,8 +205,8 @@ func (p *Views) remove(v *sharedView) {
 	}
 }
 
-// viewGuest holds the view subscriptions of one guest.
-type viewGuest struct {
+// viewSession holds the view subscriptions of one node.
+type viewSession struct {
 	*Guest
 	part *Views
 	ctx  context.Context
@@ -217,8 +217,8 @@ type viewGuest struct {
 
 // Attach implements Part.
 func (p *Views) Attach(g *Guest) (detach func()) {
-	guestCtx, cancel := context.WithCancel(g.Session.Context())
-	guest := &viewGuest{Guest: g, part: p, ctx: guestCtx, subscriptions: map[string]*viewSubscription{}}
+	nodeCtx, cancel := context.WithCancel(g.Session.Context())
+	node := &viewSession{Guest: g, part: p, ctx: nodeCtx, subscriptions: map[string]*viewSubscription{}}
 	g.Session.Handle(session.ServiceViews, func(ctx context.Context, b []byte) ([]byte, error) {
 		m, err := exchange.Decode(b)
 		// The answer may have many elements. So wait for the largest reservation that the session allows.
@@ -226,20 +226,20 @@ func (p *Views) Attach(g *Guest) (detach func()) {
 			err = session.Reserve(ctx, math.MaxInt)
 		}
 		if err == nil {
-			m, err = guest.serve(ctx, m)
+			m, err = node.serve(ctx, m)
 		}
 
 		if err != nil {
 			return nil, err
 		}
 
-		return guest.encodeConcealed(m), nil
+		return node.encodeRedacted(m), nil
 	})
 
 	return cancel
 }
 
-func (g *viewGuest) serve(ctx context.Context, m *exchange.Message) (*exchange.Message, error) {
+func (g *viewSession) serve(ctx context.Context, m *exchange.Message) (*exchange.Message, error) {
 	switch m.Type {
 	case exchange.Open:
 		return g.open(ctx, m)
@@ -259,7 +259,7 @@ func (g *viewGuest) serve(ctx context.Context, m *exchange.Message) (*exchange.M
 	case exchange.Compare:
 		return s.compare(m.Cells)
 	case exchange.Piece:
-		return s.view.piece(m.Version, m.Part), nil
+		return s.view.chunk(m.Version, m.Part), nil
 	case exchange.Since:
 		answer, _ := s.view.since(m.Version)
 		return answer, nil
@@ -274,9 +274,9 @@ func (g *viewGuest) serve(ctx context.Context, m *exchange.Message) (*exchange.M
 	return &exchange.Message{}, nil
 }
 
-// mayFollow asks whether the guest may read a view, or the group of an encoded key. The error is a wire.ErrDenied, or a
+// mayFollow asks whether the node may read a view, or the group of an encoded key. The error is a wire.ErrDenied, or a
 // wire.ErrNotExecuted if the hook could not decide.
-func (g *viewGuest) mayFollow(ctx context.Context, view string, group []byte) error {
+func (g *viewSession) mayFollow(ctx context.Context, view string, group []byte) error {
 	err := undecidedIfTimedOut(ctx, g.MayRead(wire.Asking(ctx, &wire.Asked{Group: group}), wire.Reading{View: view}))
 	if errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("the silo could not find out who may read the view. Try again later (%s): %w", err.Error(), wire.ErrNotExecuted)
@@ -284,8 +284,8 @@ func (g *viewGuest) mayFollow(ctx context.Context, view string, group []byte) er
 	return err
 }
 
-// admit checks a request that names a view for the first time. A guest that may not read a view does not learn whether it exists.
-func (g *viewGuest) admit(ctx context.Context, m *exchange.Message) (viewKey, error) {
+// admit checks a request that names a view for the first time. A node that may not read a view does not learn whether it exists.
+func (g *viewSession) admit(ctx context.Context, m *exchange.Message) (viewKey, error) {
 	view, group := wire.SplitGroup(m.View)
 	if view == "" || group != nil && (m.Type == exchange.Page || m.View != wire.GroupName(view, group)) {
 		return viewKey{}, fmt.Errorf("the request names no view: %w", wire.ErrDecode)
@@ -299,7 +299,7 @@ func (g *viewGuest) admit(ctx context.Context, m *exchange.Message) (viewKey, er
 		return viewKey{}, err
 	}
 
-	// The guest states which code it expects to compute the view. If this silo's code differs, silos of the guest's build serve
+	// The node states which code it expects to compute the view. If this silo's code differs, silos of the node's build serve
 	// the view.
 	theirs := wire.Build{Fingerprint: m.Fingerprint, Code: m.Code}
 	if ours, known := g.part.builds[view]; known && ours.Serves(theirs) {
@@ -309,7 +309,7 @@ func (g *viewGuest) admit(ctx context.Context, m *exchange.Message) (viewKey, er
 	return viewKey{m.View, true, theirs}, nil
 }
 
-// followError returns the error for a guest whose view cannot be followed.
+// followError returns the error for a node whose view cannot be followed.
 func (p *Views) followError(name string, err error) error {
 	view, _ := wire.SplitGroup(name)
 	if _, known := p.builds[view]; !known && errors.As(err, new(*wire.BuildError)) {
@@ -318,7 +318,7 @@ func (p *Views) followError(name string, err error) error {
 	return err
 }
 
-func (g *viewGuest) open(ctx context.Context, m *exchange.Message) (*exchange.Message, error) {
+func (g *viewSession) open(ctx context.Context, m *exchange.Message) (*exchange.Message, error) {
 	rechecks := g.part.rechecks.Load()
 	key, err := g.admit(ctx, m)
 	if err != nil {
@@ -342,7 +342,7 @@ func (g *viewGuest) open(ctx context.Context, m *exchange.Message) (*exchange.Me
 		answer = &exchange.Message{Behind: true}
 	}
 
-	// No silo has the guest's build of the view. A guest that does not set m.Builds runs a release that ignores this error.
+	// No silo has the node's build of the view. A node that does not set m.Builds runs a release that ignores this error.
 	if buildErr, ok := errors.AsType[*wire.BuildError](err); ok && !m.Builds && m.Fingerprint != 0 {
 		return &exchange.Message{Failure: buildErr.Operator()}, nil // after an error, an older release would go on showing its copy
 	}
@@ -350,8 +350,8 @@ func (g *viewGuest) open(ctx context.Context, m *exchange.Message) (*exchange.Me
 	return answer, g.part.followError(m.View, err)
 }
 
-// subscribe replaces the guest's subscription to a view. It returns nil if a later request has overtaken this one.
-func (g *viewGuest) subscribe(view viewKey, id uint64) (_ *viewSubscription, err error) {
+// subscribe replaces the node's subscription to a view. It returns nil if a later request has overtaken this one.
+func (g *viewSession) subscribe(view viewKey, id uint64) (_ *viewSubscription, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -367,7 +367,7 @@ func (g *viewGuest) subscribe(view viewKey, id uint64) (_ *viewSubscription, err
 		return nil, err
 	}
 
-	s := &viewSubscription{guest: g, id: id, allowed: make(chan struct{}, 1)}
+	s := &viewSubscription{node: g, id: id, allowed: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancel(g.ctx)
 	context.AfterFunc(s.ctx, func() { g.sessionQuota.release(quota.Readers) })
 	s.view, err = g.part.acquire(s.ctx, view)
@@ -383,7 +383,7 @@ func (g *viewGuest) subscribe(view viewKey, id uint64) (_ *viewSubscription, err
 	return s, nil
 }
 
-func (g *viewGuest) leave(s *viewSubscription) {
+func (g *viewSession) leave(s *viewSubscription) {
 	s.cancel()
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -393,7 +393,7 @@ func (g *viewGuest) leave(s *viewSubscription) {
 	}
 }
 
-func (g *viewGuest) page(ctx context.Context, m *exchange.Message) (*exchange.Message, error) {
+func (g *viewSession) page(ctx context.Context, m *exchange.Message) (*exchange.Message, error) {
 	key, err := g.admit(ctx, m)
 	if err != nil {
 		return nil, err

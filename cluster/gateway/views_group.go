@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A group here is the rows of one key of a view. A guest may follow just one group, which then has a sharedView of its own. The
+// A group here is the rows of one key of a view. A node may follow just one group, which then has a sharedView of its own. The
 // sharedView of the whole view passes it its elements and their changes. So a change of the view is encoded once, and costs work
 // only for the groups that it touches. The whole view's lock is taken before that of a group.
 //
@@ -19,7 +19,7 @@ import (
 // viewGroups is a whole view's index of its groups, by their encoded keys.
 type viewGroups struct {
 	members  map[string]map[string]struct{} // the encoded elements of every group
-	followed map[string]*sharedView         // the copies of the groups that guests follow
+	followed map[string]*sharedView         // the copies of the groups that nodes follow
 }
 
 // put adds or removes an element, and returns its key.

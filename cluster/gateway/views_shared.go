@@ -15,16 +15,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// For each view that guests follow, the silo keeps one shared copy with encoded elements, called "the copy" in this file. One
+// For each view that nodes follow, the silo keeps one shared copy with encoded elements, called "the copy" in this file. One
 // goroutine (run) applies the changes of its source to it, which is the decoded copy that the silo's engine follows. Each change
-// gets a version, and goes into a bounded log. Guests read it under its lock in three ways: the changes since a version (since),
-// the difference from their own copy (compare), or a snapshot in pieces (piece). An element's name is its hash, and the table is
+// gets a version, and goes into a bounded log. Nodes read it under its lock in three ways: the changes since a version (since),
+// the difference from their own copy (compare), or a snapshot in chunks (chunk). An element's name is its hash, and the table is
 // an invertible Bloom lookup table of those names, by which two sets find their difference. It consists of cells: see package
 // exchange.
 //
 // A batch is a list of encoded elements with weights: +1 adds one, and -1 removes one. An exchange.State has the version, the
-// frontier (which updates of its input the view contains), and Whole, a hash of all elements. Guests check each step against
-// Whole. So put must keep elements, Whole and table consistent. The answer Behind tells a guest that it cannot continue in this
+// frontier (which updates of its input the view contains), and Whole, a hash of all elements. Nodes check each step against
+// Whole. So put must keep elements, Whole and table consistent. The answer Behind tells a node that it cannot continue in this
 // way.
 
 const (
@@ -34,17 +34,17 @@ const (
 	// retried.
 	viewPollInterval = time.Second
 
-	// maxViewBatchBytes bounds a change or a difference in one message, in bytes. After a larger change guests fetch a snapshot.
+	// maxViewBatchBytes bounds a change or a difference in one message, in bytes. After a larger change nodes fetch a snapshot.
 	maxViewBatchBytes = 768 << 10
-	// viewPieceBytes is the size of the pieces of a snapshot, in bytes.
-	viewPieceBytes = 256 << 10
+	// viewChunkBytes is the size of the chunks of a snapshot, in bytes.
+	viewChunkBytes = 256 << 10
 	// The maximum size of a copy's log, in bytes and in changes.
 	maxViewLogBytes, maxViewLogChanges = 4 << 20, 4096
 	// The maximum number of snapshots that a copy keeps, and how long it keeps each after its last use.
 	maxViewSnapshots, viewSnapshotTTL = 3, time.Minute
 )
 
-// sharedView is the encoded copy of a view that all guests of a silo share.
+// sharedView is the encoded copy of a view that all nodes of a silo share.
 type sharedView struct {
 	viewKey
 	kind *wire.NodeKind
@@ -54,7 +54,7 @@ type sharedView struct {
 	// Views.mu guards these.
 	users   int
 	linger  *time.Timer
-	recheck chan struct{} // closed and replaced when guests must be authorized again
+	recheck chan struct{} // closed and replaced when nodes must be authorized again
 
 	done chan struct{} // closed when endErr is set
 
@@ -67,12 +67,12 @@ type sharedView struct {
 	elements   map[uint64]string   // by name
 	collisions map[string]struct{} // elements whose hash collides with that of another element; comparisons may miss them, and then fall back to a snapshot
 	bytes      int
-	table      exchange.Table // the first cells for comparisons; it grows when a guest needs more
+	table      exchange.Table // the first cells for comparisons; it grows when a node needs more
 	log        []viewChange   // the last one leads to state.Version
 	logBytes   int
 
 	snapshots []*viewSnapshot // the newest last
-	groups    *viewGroups     // nil until a guest follows one
+	groups    *viewGroups     // nil until a node follows one
 }
 
 // viewChange leads from one version to the next. The field reset means that the view's operator has restarted.
@@ -84,7 +84,7 @@ type viewChange struct {
 
 type viewSnapshot struct {
 	state    exchange.State
-	pieces   [][]byte
+	chunks   [][]byte
 	lastUsed time.Time
 }
 
@@ -324,7 +324,7 @@ func (v *sharedView) since(version uint64) (m *exchange.Message, changed <-chan 
 	return m, changed
 }
 
-// compare answers exchange.Compare for a guest whose table begins with these cells.
+// compare answers exchange.Compare for a node whose table begins with these cells.
 func (v *sharedView) compare(cells exchange.Table) *exchange.Message {
 	v.extendTable(len(cells))
 	v.mu.RLock()
@@ -342,7 +342,7 @@ func (v *sharedView) compare(cells exchange.Table) *exchange.Message {
 		return &exchange.Message{Want: uint64(min(2*len(cells), exchange.MaxCells))}
 	}
 
-	// Only one side has each of the names. The guest gets the elements that are here, and drops the others.
+	// Only one side has each of the names. The node gets the elements that are here, and drops the others.
 	answer := &exchange.Message{State: v.state, Failure: v.failure}
 	var added []flow.Weighted[string]
 	size := 0
@@ -384,8 +384,8 @@ func (v *sharedView) extendTable(n int) {
 	}
 }
 
-// piece answers exchange.Piece. Part 0 chooses a snapshot; requests for later parts name its version.
-func (v *sharedView) piece(version, part uint64) *exchange.Message {
+// chunk answers exchange.Piece. Part 0 chooses a snapshot; requests for later parts name its version.
+func (v *sharedView) chunk(version, part uint64) *exchange.Message {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
@@ -394,17 +394,17 @@ func (v *sharedView) piece(version, part uint64) *exchange.Message {
 	}
 
 	for _, s := range v.snapshots {
-		if n := uint64(len(s.pieces)); s.state.Version == version && part < n {
+		if n := uint64(len(s.chunks)); s.state.Version == version && part < n {
 			s.lastUsed = time.Now()
-			return &exchange.Message{State: s.state, Batch: s.pieces[part], More: part+1 < n, Failure: v.failure}
+			return &exchange.Message{State: s.state, Batch: s.chunks[part], More: part+1 < n, Failure: v.failure}
 		}
 	}
 
 	return &exchange.Message{Behind: true}
 }
 
-// snapshot returns a snapshot from which a guest can catch up through the log. It creates a new snapshot only when the last one
-// is far behind, so guests cannot make the silo encode more than in proportion to the view's own changes. The caller holds mu.
+// snapshot returns a snapshot from which a node can catch up through the log. It creates a new snapshot only when the last one
+// is far behind, so nodes cannot make the silo encode more than in proportion to the view's own changes. The caller holds mu.
 func (v *sharedView) snapshot() *viewSnapshot {
 	if n := len(v.snapshots); n > 0 {
 		changes, ok := v.changesAfter(v.snapshots[n-1].state.Version)
@@ -418,7 +418,7 @@ func (v *sharedView) snapshot() *viewSnapshot {
 		}
 	}
 
-	s := &viewSnapshot{state: v.state, lastUsed: time.Now(), pieces: exchange.Pieces(v.all, viewPieceBytes)}
+	s := &viewSnapshot{state: v.state, lastUsed: time.Now(), chunks: exchange.Pieces(v.all, viewChunkBytes)}
 	if len(v.snapshots) == maxViewSnapshots {
 		v.snapshots = slices.Delete(v.snapshots, 0, 1)
 	}

@@ -13,12 +13,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// viewGuest.subscribe (views.go) creates a subscription when a guest opens a view. It has up to three goroutines. send forwards
-// the changes of the shared copy (views_shared.go), once the guest listens. reauthorize asks the hook again at intervals.
+// viewSession.subscribe (views.go) creates a subscription when a node opens a view. It has up to three goroutines. send forwards
+// the changes of the shared copy (views_shared.go), once the node listens. reauthorize asks the hook again at intervals.
 // endAtRecheck ends the subscription at a recheck.
 //
-// A message with Behind makes the guest open the view again, and one with Denied makes it delete its copy. A message without a
-// change confirms the guest's copy: a device may show a copy only for a limited time after the last confirmation. So send sends
+// A message with Behind makes the node open the view again, and one with Denied makes it delete its copy. A message without a
+// change confirms the node's copy: a device may show a copy only for a limited time after the last confirmation. So send sends
 // such a message each time the hook has agreed again.
 
 const (
@@ -28,23 +28,23 @@ const (
 	defaultViewAuthInterval = 5 * time.Minute
 )
 
-// viewSubscription is one guest's subscription to one view. Its goroutines end with ctx.
+// viewSubscription is one node's subscription to one view. Its goroutines end with ctx.
 type viewSubscription struct {
-	guest   *viewGuest
+	node    *viewSession
 	view    *sharedView
 	id      uint64
 	ctx     context.Context
 	cancel  context.CancelFunc
-	allowed chan struct{} // capacity one: the hook has allowed the view again, and the guest has not been told
+	allowed chan struct{} // capacity one: the hook has allowed the view again, and the node has not been notified
 
 	mu        sync.Mutex
-	cells     exchange.Table // what the guest has sent of its table
+	cells     exchange.Table // what the node has sent of its table
 	compared  bool           // the comparison is finished; a subscription has only one
 	listening bool
 }
 
-// compare takes more cells of the guest's invertible Bloom lookup table (see package exchange), and tries to find the difference
-// between the guest's copy and the shared copy. Each request must at least double the table, so all attempts together cost twice
+// compare takes more cells of the node's invertible Bloom lookup table (see package exchange), and tries to find the difference
+// between the node's copy and the shared copy. Each request must at least double the table, so all attempts together cost twice
 // as much as the last.
 func (s *viewSubscription) compare(more []exchange.Cell) (*exchange.Message, error) {
 	s.mu.Lock()
@@ -69,9 +69,9 @@ func (s *viewSubscription) compare(more []exchange.Cell) (*exchange.Message, err
 	return answer, nil
 }
 
-// reauthorize periodically checks whether the guest may still read the view. It does so even while the guest reads no messages.
+// reauthorize periodically checks whether the node may still read the view. It does so even while the node reads no messages.
 func (s *viewSubscription) reauthorize() {
-	every := s.guest.Every
+	every := s.node.Every
 	if every <= 0 {
 		every = defaultViewAuthInterval
 	}
@@ -79,13 +79,13 @@ func (s *viewSubscription) reauthorize() {
 	view, group := wire.SplitGroup(s.view.name)
 	for delay := every; backoff.Sleep(s.ctx, delay); {
 		ctx, cancel := context.WithTimeout(s.ctx, every)
-		err := s.guest.mayFollow(ctx, view, group)
+		err := s.node.mayFollow(ctx, view, group)
 		cancel()
 
 		switch {
 		case errors.Is(err, wire.ErrDenied):
-			s.guest.leave(s)
-			_ = s.notify(s.guest.ctx, &exchange.Message{Denied: err.Error()}) // Without a session there is nobody to tell.
+			s.node.leave(s)
+			_ = s.notify(s.node.ctx, &exchange.Message{Denied: err.Error()}) // Without a session there is nobody to tell.
 			return
 		case err != nil:
 			delay = min(every, viewAuthRetryDelay)
@@ -99,21 +99,21 @@ func (s *viewSubscription) reauthorize() {
 	}
 }
 
-// endAtRecheck makes the guest open the view again after a recheck. It does not wait for reauthorize, which may wait for the
+// endAtRecheck makes the node open the view again after a recheck. It does not wait for reauthorize, which may wait for the
 // hook.
 func (s *viewSubscription) endAtRecheck(recheck <-chan struct{}) {
 	select {
 	case <-s.ctx.Done():
 	case <-recheck:
-		s.guest.leave(s)
-		_ = s.notify(s.guest.ctx, &exchange.Message{Behind: true}) // Without a session there is nobody to tell.
+		s.node.leave(s)
+		_ = s.notify(s.node.ctx, &exchange.Message{Behind: true}) // Without a session there is nobody to tell.
 	}
 }
 
 func (s *viewSubscription) notify(ctx context.Context, m *exchange.Message) error {
 	m.View = s.view.name
 	m.Subscription = s.id
-	return s.guest.Session.Notify(ctx, session.ServiceViewChanges, session.Changes, s.guest.encodeConcealed(m))
+	return s.node.Session.Notify(ctx, session.ServiceViewChanges, session.Changes, s.node.encodeRedacted(m))
 }
 
 // listen starts sending the changes after a version.
@@ -129,7 +129,7 @@ func (s *viewSubscription) listen(version uint64) {
 	}
 }
 
-// send builds each message only after the previous one is queued. So a slow guest gets fewer and larger changes, and a guest that
+// send builds each message only after the previous one is queued. So a slow node gets fewer and larger changes, and a node that
 // is so slow that sharedView.log has dropped its next change is told to compare again.
 func (s *viewSubscription) send(version uint64) {
 	var lastSent *exchange.Message

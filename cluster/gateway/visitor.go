@@ -21,15 +21,16 @@ import (
 
 // Package api serves each request of Silo.API through the methods of a Visitor, on the request's goroutine. A method builds the
 // protocol.Request that a client would send, and serveWithQuota passes it through the quotas to the same handler that serves
-// sessions. The visitor also does what a client does for itself: it gives calls their ids. visitor_idempotency.go serves requests with
+// sessions. The API session also does what a client does for itself: it gives calls their ids. visitor_idempotency.go serves requests with
 // idempotency keys, visitor_views.go views, and visitor_copies.go the shared copies of variables.
 //
 // Visitor.ids generates the ids. It gets the client number, with which they begin, from the ledger (Register) when the first call
 // needs one. Settle releases an id when nobody will ask for its outcome, and r.Answered tells the ledger which outcomes it may
 // forget.
 
-// Visitor is a guest on whose behalf a handler in this process acts. It is a wire.Engine that goes through the checks and quotas
-// of a session, without a connection. The error of a method that has run is a front.Ran.
+// Visitor is an API session: it represents a caller of Silo.API, on whose behalf a handler in this process acts. It is a
+// wire.Engine that goes through the checks and quotas of a session, without a connection. The error of a method that has run is
+// a front.Ran.
 type Visitor struct {
 	client
 	host  *Host
@@ -37,8 +38,8 @@ type Visitor struct {
 	ids   *calling.Series
 	localServers
 
-	// Speaker is storage for the handler that acts on behalf of the visitor. The handler keeps state there that all the visitor's
-	// requests share.
+	// Speaker is storage for the handler that acts on behalf of the caller. The handler keeps state there that all requests of
+	// the API session share.
 	Speaker atomic.Value
 
 	draining     atomic.Bool  // the silo is shutting down
@@ -46,7 +47,7 @@ type Visitor struct {
 	activeWrites atomic.Int64 // requests whose outcome would be unknown if the silo stopped now
 }
 
-func (h *Host) newVisitor(ctx context.Context, checked checkedLogin) (*Visitor, error) {
+func (h *Host) newAPISession(ctx context.Context, checked checkedLogin) (*Visitor, error) {
 	sessionQuota, overQuota := h.Quotas.open(ctx, checked.principal)
 	if overQuota != nil {
 		return nil, overQuota
@@ -56,12 +57,12 @@ func (h *Host) newVisitor(ctx context.Context, checked checkedLogin) (*Visitor, 
 	s := session.New(unused, session.Config{Budget: sessionQuota}) // Never started: it only provides the lifetime, and counts memory.
 	context.AfterFunc(s.Context(), sessionQuota.close)
 	v := &Visitor{host: h, ids: calling.NewSeries()}
-	v.guest = &Guest{
+	v.node = &Guest{
 		Principal: checked.principal, Session: s, Every: checked.config.Every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead,
-		sessionQuota: sessionQuota, visitor: v,
+		sessionQuota: sessionQuota, apiSession: v,
 	}
 
-	v.guest.claims.Store(checked.claims)
+	v.node.claims.Store(checked.claims)
 	for _, p := range h.Parts {
 		switch p := p.(type) {
 		case *Clients:
@@ -72,8 +73,8 @@ func (h *Host) newVisitor(ctx context.Context, checked checkedLogin) (*Visitor, 
 	}
 
 	v.localServers = newLocalServers(v)
-	refused := checked.sessionLimiter.admit(v.guest)
-	if refused == nil && !h.add(v.guest, checked.revocations) {
+	refused := checked.sessionLimiter.admit(v.node)
+	if refused == nil && !h.add(v.node, checked.revocations) {
 		refused = errUnavailable
 	}
 
@@ -82,25 +83,25 @@ func (h *Host) newVisitor(ctx context.Context, checked checkedLogin) (*Visitor, 
 		return nil, refused
 	}
 
-	context.AfterFunc(s.Context(), func() { h.remove(v.guest, nil) })
+	context.AfterFunc(s.Context(), func() { h.remove(v.node, nil) })
 	h.Keys.Start()
 	return v, nil
 }
 
-// Context ends when the visitor is closed or revoked, or the silo stops.
-func (v *Visitor) Context() context.Context { return v.guest.Session.Context() }
+// Context ends when the API session is closed or revoked, or the silo stops.
+func (v *Visitor) Context() context.Context { return v.node.Session.Context() }
 
 // Identity implements calling.Registrar.
 func (v *Visitor) Identity() calling.Identity {
-	return calling.Identity{Cluster: v.host.Cluster, Principal: v.guest.Principal}
+	return calling.Identity{Cluster: v.host.Cluster, Principal: v.node.Principal}
 }
 
 // Leased reports whether the silo has a lease, which calls require.
 func (v *Visitor) Leased() bool { return v.silo.Router.Leased() }
 
-// Close ends the visitor. It may wait a second for the ledger.
+// Close ends the API session. It may wait a second for the ledger.
 func (v *Visitor) Close() {
-	v.guest.Session.Close(nil)
+	v.node.Session.Close(nil)
 	if number := v.ids.End(v.Identity()); number != 0 && !v.draining.Load() {
 		ctx, cancel := context.WithTimeout(v.host.Keys.Context(), time.Second)
 		defer cancel()
@@ -118,18 +119,18 @@ func (v *Visitor) drain(ctx context.Context) {
 }
 
 // Hold counts memory against the principal's quota, until release.
-func (v *Visitor) Hold(bytes int) (release func(), err error) { return v.guest.Session.Hold(bytes) }
+func (v *Visitor) Hold(bytes int) (release func(), err error) { return v.node.Session.Hold(bytes) }
 
 // Weigh returns a function that counts the memory that a request decodes to, until release. The argument of reserve is the total
 // so far. The parameter body is the size of the request, which is counted already.
 func (v *Visitor) Weigh(body int) (reserve func(total int) error, release func()) {
-	w := &decodedMemory{guest: v.guest, body: body}
+	w := &decodedMemory{node: v.node, body: body}
 	return w.reserve, w.release
 }
 
 // Pace counts a message that the handler transfers, and throttles the caller: it waits if other principals need the silo.
 func (v *Visitor) Pace(ctx context.Context, bytes int) {
-	s := v.guest.sessionQuota
+	s := v.node.sessionQuota
 	s.await(ctx, s.account.Work(int64(bytes+chunkWork), time.Now()))
 }
 
@@ -147,7 +148,7 @@ func (v *Visitor) serveWithQuota(ctx context.Context, service session.Service, r
 
 	err := grainhost.CheckKey(r.To, v.silo.MaxKey)
 
-	// A visitor that has ended may still close its iterators, so that the grain need not keep them.
+	// An API session that has ended may still close its iterators, so that the grain need not keep them.
 	closesIterator := r.Method.Stream && r.Method.OneWay
 	switch limit := v.silo.MaxMessage; {
 	case v.Context().Err() != nil && !closesIterator, mutates && v.draining.Load():
@@ -162,7 +163,7 @@ func (v *Visitor) serveWithQuota(ctx context.Context, service session.Service, r
 			kind = quota.Readers
 		}
 
-		_, err = v.guest.sessionQuota.serve(ctx, service, kind, r.Op, r.Body, func(ctx context.Context, _ []byte) ([]byte, error) {
+		_, err = v.node.sessionQuota.serve(ctx, service, kind, r.Op, r.Body, func(ctx context.Context, _ []byte) ([]byte, error) {
 			reply = handle(ctx, r)
 			return reply.Body, reply.Error
 		})
@@ -182,7 +183,7 @@ func (v *Visitor) recoverPanic(service session.Service, err *error) {
 
 // Register implements calling.Registrar. It is a part of the request that needs an id.
 func (v *Visitor) Register(ctx context.Context) (wire.BlockID, error) {
-	s := v.guest.sessionQuota
+	s := v.node.sessionQuota
 	if err := s.refusal(s.spend(protocol.Register, 0, time.Now())); err != nil {
 		return wire.BlockID{}, err
 	}
@@ -263,10 +264,10 @@ func (v *Visitor) callWithID(ctx context.Context, r *protocol.Request) protocol.
 // mayCallNow asks the rules about a call, with its arguments, before its idempotency key is claimed. A refusal stops only a new
 // key, not a retry.
 func (v *Visitor) mayCallNow(ctx context.Context, r *protocol.Request) error {
-	w := &decodedMemory{guest: v.guest, body: len(r.Body)}
+	w := &decodedMemory{node: v.node, body: len(r.Body)}
 	defer w.release()
 
-	if kind := v.silo.Kinds[r.To.Kind()]; kind.Grain() != nil && v.guest.Authorize != nil {
+	if kind := v.silo.Kinds[r.To.Kind()]; kind.Grain() != nil && v.node.Authorize != nil {
 		if err := w.checkCallSize(kind, r, v.silo.MaxMessage); err != nil {
 			return err
 		}
@@ -288,7 +289,7 @@ func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	r := &protocol.Request{Op: protocol.Mutate, To: id, Body: op}
 	err := v.serveWithQuota(ctx, session.ServiceVariables, r, handle).Error
 
-	// A bounded counter cannot be decremented that far, and the visitor may read it. So the error may reveal how much is left:
+	// A bounded counter cannot be decremented that far, and the API session may read it. So the error may reveal how much is left:
 	// Shown keeps package api from hiding that.
 	if v.maySeeCounter(ctx, r, err) {
 		p := front.Explain(err)
@@ -378,7 +379,7 @@ func (v *Visitor) Hosted(name string) (wire.Kind, bool) {
 
 // Observe implements the method Observe of wire.ObserverHost.
 func (v *Visitor) Observe(handler wire.Hear) (wire.ObserverRef, func(), error) {
-	sessionQuota := v.guest.sessionQuota
+	sessionQuota := v.node.sessionQuota
 	if err := sessionQuota.acquire(quota.Readers); err != nil {
 		return wire.ObserverRef{}, nil, err
 	}

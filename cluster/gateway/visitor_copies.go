@@ -12,12 +12,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// All visitors of a silo read variables through one copies.Set, a cache of decoded states. The silo keeps that cache up to date
+// All API sessions of a silo read variables through one copies.Set, a cache of decoded states. The silo keeps that cache up to date
 // without asking rules or hooks. This file implements front.Guard, by which package front checks the permissions and quotas of
-// each visitor.
+// each API session.
 
 // SharedCopies implements front.Guard.
-func (v *Visitor) SharedCopies() (_ *copies.Set, payer string) { return v.copies, v.guest.Principal }
+func (v *Visitor) SharedCopies() (_ *copies.Set, payer string) { return v.copies, v.node.Principal }
 
 // BeginRead implements front.Guard.
 func (v *Visitor) BeginRead(ctx context.Context, id wire.ID, read func(context.Context) (fetched int, err error)) error {
@@ -26,13 +26,13 @@ func (v *Visitor) BeginRead(ctx context.Context, id wire.ID, read func(context.C
 
 	return v.serveWithQuota(ctx, session.ServiceVariables, &protocol.Request{Op: protocol.Read, To: id},
 		func(ctx context.Context, _ *protocol.Request) protocol.Reply {
-			if err := v.guest.MayRead(ctx, wire.Reading{Variable: id}); err != nil {
+			if err := v.node.MayRead(ctx, wire.Reading{Variable: id}); err != nil {
 				return protocol.Reply{Error: err}
 			}
 
 			fetched, err := read(withConsistency(ctx, wire.Consistency{})) // As in Read, the consistency in the handler's context is ignored.
 			if fetched > chunkWork {
-				v.guest.sessionQuota.account.Answered(int64(fetched), 0, time.Now())
+				v.node.sessionQuota.account.Answered(int64(fetched), 0, time.Now())
 			}
 
 			return protocol.Reply{Error: err}
@@ -44,7 +44,7 @@ func (v *Visitor) MayRead(ctx context.Context, id wire.ID) (err error) {
 	if v.Context().Err() != nil {
 		return errUnavailable
 	}
-	if v.guest.AuthorizeRead == nil {
+	if v.node.AuthorizeRead == nil {
 		return nil
 	}
 	defer v.recoverPanic(session.ServiceVariables, &err)
@@ -52,16 +52,16 @@ func (v *Visitor) MayRead(ctx context.Context, id wire.ID) (err error) {
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
 
-	return v.guest.MayRead(ctx, wire.Reading{Variable: id})
+	return v.node.MayRead(ctx, wire.Reading{Variable: id})
 }
 
 // WasRechecked implements front.Guard.
-func (v *Visitor) WasRechecked(id wire.ID) bool { return v.guest.wasRechecked(id) }
+func (v *Visitor) WasRechecked(id wire.ID) bool { return v.node.wasRechecked(id) }
 
 // BeginWatch implements front.Guard.
 func (v *Visitor) BeginWatch() (end func(), err error) {
-	if err := v.guest.sessionQuota.acquire(quota.Readers); err != nil {
+	if err := v.node.sessionQuota.acquire(quota.Readers); err != nil {
 		return nil, err
 	}
-	return func() { v.guest.sessionQuota.release(quota.Readers) }, nil
+	return func() { v.node.sessionQuota.release(quota.Readers) }, nil
 }

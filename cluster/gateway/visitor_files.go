@@ -16,12 +16,12 @@ func (v *Visitor) BeginFile(ctx context.Context, file wire.ID, writes bool) erro
 	}).Error
 }
 
-// MayUseFile returns an error if the rules and hooks do not let the visitor read or write a file. They see the file as a
+// MayUseFile returns an error if the rules and hooks do not let the API session read or write a file. They see the file as a
 // variable.
 func (v *Visitor) MayUseFile(ctx context.Context, file wire.ID, writes bool) (err error) {
 	defer v.recoverPanic(session.ServiceCalls, &err)
 	if writes {
-		return v.guest.MayWrite(ctx, file)
+		return v.node.MayWrite(ctx, file)
 	}
-	return v.guest.MayRead(ctx, wire.Reading{Variable: file})
+	return v.node.MayRead(ctx, wire.Reading{Variable: file})
 }

@@ -34,7 +34,7 @@ import (
 // maxIdempotencyKey bounds an idempotency key, in bytes.
 const maxIdempotencyKey = 255
 
-// Keeping configures how a visitor retains the idempotency keys of requests. A context with a front.Once must also have a Keeping
+// Keeping configures how an API session retains the idempotency keys of requests. A context with a front.Once must also have a Keeping
 // and a deadline.
 type Keeping struct {
 	Time time.Duration
@@ -61,8 +61,8 @@ const (
 
 type attemptFunc = func(context.Context, *protocol.Request, *idempotency.Claim) (protocol.Reply, attemptOutcome)
 
-// serveOnce serves a request that has an idempotency key. An attempt continues after its caller has gone, because a retry will
-// need its answer.
+// serveOnce serves a request that has an idempotency key. An attempt continues after its caller has disconnected, because a
+// retry will need its answer.
 func (v *Visitor) serveOnce(caller context.Context, r *protocol.Request, hasID bool, run attemptFunc) protocol.Reply {
 	deadline, _ := caller.Deadline()
 	ctx, cancel := context.WithDeadline(v.host.Keys.Context(), deadline)
@@ -126,14 +126,14 @@ func inDoubtError(err error) error {
 func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID bool) (_ *idempotency.Claim, err error) {
 	once := front.OnceOf(caller)
 	retention := caller.Value(keepingKey{}).(Keeping)
-	sessionQuota := v.guest.sessionQuota
+	sessionQuota := v.node.sessionQuota
 
 	if len(once.Key) > maxIdempotencyKey {
 		return nil, front.Wrong("Idempotency-Key", "a key has at most %d bytes", maxIdempotencyKey)
 	}
 
 	request := idempotency.Request{
-		Principal: v.guest.Principal, Key: once.Key, To: r.To, Keep: retention.Time, Gone: caller.Done(),
+		Principal: v.node.Principal, Key: once.Key, To: r.To, Keep: retention.Time, Gone: caller.Done(),
 		Content: []string{r.To.Kind(), r.To.Key(), strconv.FormatUint(uint64(r.Method.Number), 10), string(once.Content)},
 		Admit: func(ownBytes, totalBytes int64) error {
 			if once.Refusal != nil {
@@ -221,18 +221,18 @@ func (v *Visitor) mutateOnce(ctx context.Context, r *protocol.Request) protocol.
 // mayMutateNow asks the rules about a write before its key is claimed. A refusal stops only a new key, not a retry: the rule may
 // refuse just because the first request has taken effect.
 func (v *Visitor) mayMutateNow(ctx context.Context, r *protocol.Request) error {
-	if r.Body == nil || v.guest.Authorize == nil {
+	if r.Body == nil || v.node.Authorize == nil {
 		return nil
 	}
 
-	w := &decodedMemory{guest: v.guest, body: len(r.Body)}
+	w := &decodedMemory{node: v.node, body: len(r.Body)}
 	defer w.release()
 
 	if err := checkOperationSize(v.silo.Kinds[r.To.Kind()], r.Body, w.scale(v.silo.MaxMessage)); err != nil {
 		return err
 	}
 
-	return v.guest.MayWrite(wire.Asking(ctx, &wire.Asked{Op: r.Body}), r.To)
+	return v.node.MayWrite(wire.Asking(ctx, &wire.Asked{Op: r.Body}), r.To)
 }
 
 func outcomeOfWrite(err error, c *idempotency.Claim) attemptOutcome {
@@ -261,7 +261,7 @@ func (v *Visitor) attemptInTransaction(ctx context.Context, r *protocol.Request,
 		return protocol.Reply{Error: errors.New("the ledger has forgotten the outcome of an earlier attempt")}, outcomeInDoubt
 	}
 
-	err := v.guest.MayWrite(wire.Asking(ctx, &wire.Asked{Op: r.Body}), r.To)
+	err := v.node.MayWrite(wire.Asking(ctx, &wire.Asked{Op: r.Body}), r.To)
 	if err == nil {
 		err = v.silo.Blocks.AtomicFor(ctx, txnhost.Guest{
 			ID: c.ID, Answered: v.ids.Answered(c.ID), Committed: v.committed,

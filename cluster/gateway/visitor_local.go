@@ -12,11 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file serves a visitor's calls of grains on this silo. Such a call returns when its context ends, as a request to another
+// This file serves an API session's calls of grains on this silo. Such a call returns when its context ends, as a request to another
 // silo does, even if the method keeps running. So the method runs on another goroutine. The client of a session enforces its own
 // deadline.
 
-// localServers has the functions for the link.Relay of a visitor's calls.
+// localServers has the functions for the link.Relay of an API session's calls.
 type localServers struct {
 	serve        func(ctx context.Context, request []byte) ([]byte, error)
 	serveRequest func(ctx context.Context, request link.CallRequest) ([]byte, error) // nil if the silo has none
@@ -46,7 +46,7 @@ func newLocalServers(v *Visitor) (servers localServers) {
 
 // serveUntilDeadline serves a call, and waits until that is done or ctx ends.
 func (v *Visitor) serveUntilDeadline(ctx context.Context, c *localCall) ([]byte, error) {
-	c.visitor = v
+	c.apiSession = v
 	c.ctx = ctx
 	c.start()
 
@@ -69,10 +69,10 @@ type localCall struct {
 	timer *time.Timer
 	wake  chan struct{} // wakes its worker, with capacity one; nil if each call gets a new goroutine
 
-	visitor *Visitor
-	ctx     context.Context
-	encoded []byte // nil if request has the call
-	request link.CallRequest
+	apiSession *Visitor
+	ctx        context.Context
+	encoded    []byte // nil if request has the call
+	request    link.CallRequest
 
 	reply         []byte
 	err, panicked error
@@ -119,12 +119,12 @@ func (c *localCall) discard() {
 
 func (c *localCall) serve() {
 	defer func() { c.done <- struct{}{} }()
-	defer c.visitor.recoverPanic(session.ServiceCalls, &c.panicked)
+	defer c.apiSession.recoverPanic(session.ServiceCalls, &c.panicked)
 
 	if c.encoded != nil {
-		c.reply, c.err = c.visitor.silo.ServeCall(c.ctx, c.encoded)
+		c.reply, c.err = c.apiSession.silo.ServeCall(c.ctx, c.encoded)
 	} else {
-		c.reply, c.err = c.visitor.silo.ServeRequest(c.ctx, c.request)
+		c.reply, c.err = c.apiSession.silo.ServeRequest(c.ctx, c.request)
 	}
 
 	c.returned = true

@@ -11,7 +11,7 @@ import (
 )
 
 // The cursor with which a client asks for the next page of a view is a row of that view, which may have fields that JSON leaves
-// out. Package front asks the visitor to seal (encrypt and authenticate) such rows, with a secret of the cluster.
+// out. Package front asks the API session to seal (encrypt and authenticate) such rows, with a secret of the cluster.
 
 // Seal implements front.Sealer. The nonce is a keyed hash of the row, so a page that has not changed keeps the same cursor.
 func (v *Visitor) Seal(view string, row []byte) ([]byte, error) {

@@ -17,11 +17,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A visitor reads views in two ways. A page of rows is read by a query to the silo's engine (Follow). A watch reads the change
-// log of the encoded copy that all guests share (views_shared.go) on the request's goroutine (FollowView). It asks the hook again
+// An API session reads views in two ways. A page of rows is read by a query to the silo's engine (Follow). A watch reads the change
+// log of the encoded copy that all nodes share (views_shared.go) on the request's goroutine (FollowView). It asks the hook again
 // at intervals of Guest.Every, and after a recheck. A group here is the rows of one key of a view.
 
-// serveViewRequest runs the function do as a request, if the visitor may read a view or a group.
+// serveViewRequest runs the function do as a request, if the API session may read a view or a group.
 func (v *Visitor) serveViewRequest(ctx context.Context, name string, do func(context.Context) error) error {
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
@@ -40,7 +40,7 @@ func (v *Visitor) mayFollow(ctx context.Context, name string) (err error) {
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
 	view, group := wire.SplitGroup(name)
-	return (&viewGuest{Guest: v.guest}).mayFollow(ctx, view, group)
+	return (&viewSession{Guest: v.node}).mayFollow(ctx, view, group)
 }
 
 // Follow implements wire.Engine for pages. See FollowView.
@@ -57,12 +57,12 @@ func (v *Visitor) Follow(ctx context.Context, view string) (wire.Followed, error
 	})
 }
 
-// FollowView is the Follow of front.Data. It reads the copy that all guests share, and keeps only a position in its changes.
+// FollowView is the Follow of front.Data. It reads the copy that all nodes share, and keeps only a position in its changes.
 func (v *Visitor) FollowView(ctx context.Context, name string, changed func(front.Change) bool) error {
-	if err := v.guest.sessionQuota.acquire(quota.Readers); err != nil {
+	if err := v.node.sessionQuota.acquire(quota.Readers); err != nil {
 		return err
 	}
-	defer v.guest.sessionQuota.release(quota.Readers)
+	defer v.node.sessionQuota.release(quota.Readers)
 
 	ctx, release := context.WithCancel(ctx)
 	defer release()
@@ -84,14 +84,14 @@ func (v *Visitor) FollowView(ctx context.Context, name string, changed func(fron
 	}
 
 	recheck := v.views.recheckChan(r.view)
-	due := time.Now().Add(v.guest.Every)
+	due := time.Now().Add(v.node.Every)
 	for missedRecheck := v.views.rechecks.Load() != rechecks; ctx.Err() == nil; missedRecheck = false {
 		change, wake, err := r.next()
 
 		// Checked after the change is taken, so that no change from after a recheck gets through.
 		if current := v.views.recheckChan(r.view); missedRecheck || current != recheck || !time.Now().Before(due) {
 			recheck = current
-			due = time.Now().Add(v.guest.Every)
+			due = time.Now().Add(v.node.Every)
 			err = errors.Join(err, v.mayFollow(ctx, name))
 		}
 

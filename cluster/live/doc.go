@@ -2,7 +2,7 @@
 // and serve the silo's Handler.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// Each silo describes itself with [Figures]. A [Watcher] on the silo that serves the page asks all members for their figures,
+// Each silo reports its metrics as [Figures]. A [Watcher] on the silo that serves the page asks all members for their metrics,
 // once per second while a page is open. It builds a [Snapshot] from them: rates, links, and the problems in plain sentences.
 // [Handler] serves the page, which draws snapshots. [Guard] decides who may see it.
 //
@@ -16,8 +16,8 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - Figures are the counters and gauges that one silo reports. A sample is one such report.
-//   - A round asks each member once for its figures.
+//   - A sample is one report of a silo's metrics ([Figures]).
+//   - A round asks each member once for its metrics.
 //   - A probe is a request by which a silo tests its connection to another. A peer, here, is that other silo.
 //   - A link is the pair of directions between two silos.
 //   - A flow is an output of a dataflow graph. Its followers are what receives that output on a silo.

@@ -99,7 +99,7 @@ type Output struct {
 	Failure  string  `json:"failure,omitempty"` // why it failed; it may quote an element, so it is hidden like keys
 }
 
-// Encode returns the figures in at most limit bytes, if leaving out outputs and peers can achieve that.
+// Encode returns the metrics in at most limit bytes, if leaving out outputs and peers can achieve that.
 func (f Figures) Encode(limit int) ([]byte, error) {
 	for {
 		b, err := json.Marshal(f)

@@ -16,18 +16,20 @@ const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 
 
 var contentTypes = map[string]string{".html": "text/html", ".css": "text/css", ".js": "text/javascript"}
 
-// Handler serves the page at /live/, and the snapshots that look returns at /live/state.json. The page refers to its
+// Handler serves the page at /live/, and the snapshots that getSnapshot returns at /live/state.json. The page refers to its
 // parts by relative addresses, so it also works behind http.StripPrefix.
-func Handler(g Guard, look func() *Snapshot) http.Handler { return HandlerWith(g, look, nil) }
+func Handler(g Guard, getSnapshot func() *Snapshot) http.Handler {
+	return HandlerWith(g, getSnapshot, nil)
+}
 
 // HandlerWith is like [Handler], and also serves stored values at /live/values.json, unless values is nil.
-func HandlerWith(g Guard, look func() *Snapshot, values Values) http.Handler {
-	return Dashboard(g, look, values, http.NotFoundHandler())
+func HandlerWith(g Guard, getSnapshot func() *Snapshot, values Values) http.Handler {
+	return Dashboard(g, getSnapshot, values, http.NotFoundHandler())
 }
 
 // Dashboard is like [HandlerWith], for the full dashboard. Its further screens get their data from api, which serves the paths
 // below /live/api.
-func Dashboard(g Guard, look func() *Snapshot, values Values, api http.Handler) http.Handler {
+func Dashboard(g Guard, getSnapshot func() *Snapshot, values Values, api http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	api = http.NewCrossOriginProtection().Handler(http.StripPrefix("/live/api", api))
 	mux.Handle("GET /live/api/", api)
@@ -47,14 +49,14 @@ func Dashboard(g Guard, look func() *Snapshot, values Values, api http.Handler) 
 	mux.HandleFunc("GET /live/{file}", func(w http.ResponseWriter, r *http.Request) { serveFile(w, r, r.PathValue("file")) })
 
 	mux.HandleFunc("GET /live/state.json", func(w http.ResponseWriter, _ *http.Request) {
-		b, err := json.Marshal(look())
+		b, err := json.Marshal(getSnapshot())
 		if err != nil {
 			http.Error(w, "the figures of a silo are out of range: "+err.Error(), http.StatusInternalServerError)
 			return
 		}
 
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(b) // it fails only if the browser has gone
+		_, _ = w.Write(b) // it fails only if the browser has disconnected
 	})
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -85,5 +87,5 @@ func serveFile(w http.ResponseWriter, r *http.Request, name string) {
 	}
 
 	w.Header().Set("Content-Type", contentTypes[path.Ext(name)]+"; charset=utf-8")
-	_, _ = w.Write(b) // it fails only if the browser has gone
+	_, _ = w.Write(b) // it fails only if the browser has disconnected
 }

@@ -23,7 +23,7 @@ type model struct {
 	members []live.Member
 	outside error
 	hung    map[int]bool    // these answer nobody
-	older   map[int]bool    // these answer without figures
+	older   map[int]bool    // these answer without metrics
 	lost    map[[2]int]bool // messages from one silo to another
 	change  func(silo int, f *live.Figures)
 	asked   int
@@ -50,7 +50,7 @@ func (m *model) Ask(ctx context.Context, id, via string) (*live.Figures, error) 
 
 	m.mu.Lock()
 	m.asked++
-	reached, older, f := m.works(0, by) && m.works(by, at), m.older[at], m.figures(at)
+	reached, older, f := m.works(0, by) && m.works(by, at), m.older[at], m.metrics(at)
 	m.mu.Unlock()
 
 	switch {
@@ -73,7 +73,7 @@ func (m *model) works(a, b int) bool {
 	return !m.hung[a] && !m.hung[b] && !m.lost[[2]int{a, b}] && !m.lost[[2]int{b, a}]
 }
 
-func (m *model) figures(at int) *live.Figures {
+func (m *model) metrics(at int) *live.Figures {
 	now := time.Since(m.began).Seconds()
 	f := &live.Figures{
 		Run: 1, Clock: now, Leased: true, KnowsLeader: true, KnowsLedger: true, Leads: at == 1, LeadsLedger: at == 2,
@@ -268,7 +268,7 @@ func TestRatesSurviveRestartsAndPauses(t *testing.T) {
 func TestFiguresFitTheirMessage(t *testing.T) {
 	t.Parallel()
 
-	f := newModel(3).figures(0)
+	f := newModel(3).metrics(0)
 	for i := range 1000 {
 		f.Outputs = append(f.Outputs, live.Output{Name: fmt.Sprint("output", i), Failed: i == 999, Failure: "secret"})
 	}

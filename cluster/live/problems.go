@@ -89,15 +89,15 @@ func (s *Snapshot) addrsWhere(match func(*Silo) bool) (addrs []string) {
 	return addrs
 }
 
-// addrsWithFigures is like addrsWhere, but considers only the silos that have current figures.
-func (s *Snapshot) addrsWithFigures(match func(*Silo) bool) []string {
-	return s.addrsWhere(func(x *Silo) bool { return x.figures != nil && match(x) })
+// addrsWithMetrics is like addrsWhere, but considers only the silos that have current metrics.
+func (s *Snapshot) addrsWithMetrics(match func(*Silo) bool) []string {
+	return s.addrsWhere(func(x *Silo) bool { return x.metrics != nil && match(x) })
 }
 
 // checkMajority reports a missing majority, or a log without a leader. stopped is true if no silo can renew its lease, so that
 // missing leases need no separate problem.
 func (s *Snapshot) checkMajority() (stopped bool) {
-	all := s.addrsWithFigures(func(*Silo) bool { return true })
+	all := s.addrsWithMetrics(func(*Silo) bool { return true })
 	if len(all) == 0 {
 		return false
 	}
@@ -106,8 +106,8 @@ func (s *Snapshot) checkMajority() (stopped bool) {
 	missing := s.addrsWhere(func(x *Silo) bool {
 		return x.Voter && (x.Condition == Silent || x.Condition == Down || x.Condition == Absent)
 	})
-	leased := len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.Leased })) > 0
-	hasLeader := len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.KnowsLeader })) > 0
+	leased := len(s.addrsWithMetrics(func(x *Silo) bool { return x.metrics.Leased })) > 0
+	hasLeader := len(s.addrsWithMetrics(func(x *Silo) bool { return x.metrics.KnowsLeader })) > 0
 	const advice = "An election takes a few seconds. If this persists, check that the silos can reach each other's Raft port, " +
 		"which is their listening port plus one."
 	switch {
@@ -118,7 +118,7 @@ func (s *Snapshot) checkMajority() (stopped bool) {
 	case !hasLeader:
 		s.addProblem(Critical, nil, advice, "The membership log has no leader, so no silo can renew its lease.")
 		return true
-	case len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.KnowsLedger })) == 0:
+	case len(s.addrsWithMetrics(func(x *Silo) bool { return x.metrics.KnowsLedger })) == 0:
 		s.addProblem(Critical, nil, advice, "The ledger has no leader, so no transaction commits and no state is saved.")
 	}
 
@@ -216,8 +216,8 @@ func (s *Snapshot) checkLinks() {
 func (s *Snapshot) checkWarnings() (flowWarnings map[string]trouble.Trouble) {
 	var all []trouble.Trouble
 	for _, x := range s.Silos {
-		if x.figures != nil {
-			all = append(all, trouble.From(x.Addr, x.figures.Troubles)...)
+		if x.metrics != nil {
+			all = append(all, trouble.From(x.Addr, x.metrics.Troubles)...)
 		}
 	}
 
@@ -310,17 +310,17 @@ func (s *Snapshot) checkVariables() {
 }
 
 func (s *Snapshot) checkLoad() {
-	if full := s.addrsWithFigures(func(x *Silo) bool { return x.Load.Refused > 0 }); len(full) > 0 {
+	if full := s.addrsWithMetrics(func(x *Silo) bool { return x.Load.Refused > 0 }); len(full) > 0 {
 		s.addProblem(Critical, full, "Look at the hot grains: one grain runs one call at a time.",
 			"%s overloaded: %s calls per second are refused.", formatSubject(full, "is", "are"), formatNumber(s.Total.Refused))
 	}
 
-	if stuck := s.addrsWithFigures(func(x *Silo) bool { return x.figures.Longest != nil && x.figures.Longest.Seconds >= stuckAfter }); len(stuck) > 0 {
+	if stuck := s.addrsWithMetrics(func(x *Silo) bool { return x.metrics.Longest != nil && x.metrics.Longest.Seconds >= stuckAfter }); len(stuck) > 0 {
 		var t Turn
 		addr := ""
 		for _, x := range s.Silos {
-			if x.figures != nil && x.figures.Longest != nil && x.figures.Longest.Seconds > t.Seconds {
-				t = *x.figures.Longest
+			if x.metrics != nil && x.metrics.Longest != nil && x.metrics.Longest.Seconds > t.Seconds {
+				t = *x.metrics.Longest
 				addr = x.Addr
 			}
 		}
@@ -329,7 +329,7 @@ func (s *Snapshot) checkLoad() {
 			"A call of %s has been running for %.0f s in %s on %s.", t.Method, t.Seconds, t.Grain, addr)
 	}
 
-	if inDoubt := s.addrsWithFigures(func(x *Silo) bool { return x.Load.Unknown > 0 }); len(inDoubt) > 0 {
+	if inDoubt := s.addrsWithMetrics(func(x *Silo) bool { return x.Load.Unknown > 0 }); len(inDoubt) > 0 {
 		s.addProblem(Warning, inDoubt, "They may have committed. Their callers must look up the outcome.",
 			"%s transactions per second have an unknown outcome.", formatNumber(s.Total.Unknown))
 	}
@@ -337,7 +337,7 @@ func (s *Snapshot) checkLoad() {
 		s.addProblem(Warning, nil, "Look at the hot grains: transactions that use the same grains conflict with each other.",
 			"Transactions contend: there are %s retries and %s commits per second.", formatNumber(t.Retries), formatNumber(t.Committed))
 	}
-	if full := s.addrsWithFigures(func(x *Silo) bool { return x.figures.DiskFull >= diskFull }); len(full) > 0 {
+	if full := s.addrsWithMetrics(func(x *Silo) bool { return x.metrics.DiskFull >= diskFull }); len(full) > 0 {
 		s.addProblem(Warning, full, "A silo stops when its disk is full. Free some space, or enlarge the disk.",
 			"%s less than 5 %% of the disk left.", formatSubject(full, "has", "have"))
 	}

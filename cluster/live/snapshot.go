@@ -63,7 +63,7 @@ const (
 	Joining    Condition = "joining"
 	Leaving    Condition = "leaving"
 	Asked      Condition = "being asked" // it has been asked, and the timeout has not passed yet
-	OlderBuild Condition = "older build" // it answers, without figures
+	OlderBuild Condition = "older build" // it answers, without metrics
 	NoLease    Condition = "no lease"
 	Removed    Condition = "removed" // it answers, but is not a member
 	Silent     Condition = "no answer"
@@ -71,20 +71,20 @@ const (
 	Absent     Condition = "not joined"
 )
 
-// Silo is a member with its figures.
+// Silo is a member with its metrics.
 type Silo struct {
 	Member
 	Condition   Condition `json:"condition"`
 	Leads       bool      `json:"leads,omitempty"`
 	LeadsLedger bool      `json:"leads_ledger,omitempty"`
-	Load        *Load     `json:"load,omitempty"` // nil without figures
+	Load        *Load     `json:"load,omitempty"` // nil without metrics
 
 	watched *watchedSilo
-	figures *Figures // nil unless the silo answers with figures now
+	metrics *Figures // nil unless the silo answers with metrics now
 }
 
 // hasAnswered reports whether the silo was reached.
-func (s *Silo) hasAnswered() bool { return s.figures != nil || s.Condition == OlderBuild }
+func (s *Silo) hasAnswered() bool { return s.metrics != nil || s.Condition == OlderBuild }
 
 // LinkFault is what is wrong with a link.
 type LinkFault string
@@ -166,22 +166,22 @@ func snapshotOf(all []*watchedSilo, now time.Time) *Snapshot {
 		s.Silos = append(s.Silos, silo)
 		s.Settled = s.Settled || len(w.samples) >= settledAfter
 
-		if silo.figures == nil {
+		if silo.metrics == nil {
 			continue
 		}
 
-		if r := silo.figures.Region; r != nil && (s.Region == nil || silo.LeadsLedger) {
+		if r := silo.metrics.Region; r != nil && (s.Region == nil || silo.LeadsLedger) {
 			s.Region = r
 		}
-		if age := silo.figures.BackupAge; age != nil && (s.BackupAge == nil || *age < *s.BackupAge) {
+		if age := silo.metrics.BackupAge; age != nil && (s.BackupAge == nil || *age < *s.BackupAge) {
 			s.BackupAge = age
 		}
 		if s.Relocations == nil || silo.Leads {
-			s.Relocations = silo.figures.Relocations
+			s.Relocations = silo.metrics.Relocations
 		}
 
 		s.Total.add(*silo.Load)
-		for _, h := range silo.figures.Hot {
+		for _, h := range silo.metrics.Hot {
 			h.Silo = silo.Addr
 			s.Hot = append(s.Hot, h)
 		}
@@ -215,7 +215,7 @@ func siloOf(w *watchedSilo, now time.Time) Silo {
 		s.Condition = OlderBuild
 	default:
 		s.Condition = conditionOf(w.State, f)
-		s.figures = f
+		s.metrics = f
 		s.Leads = f.Leads
 		s.LeadsLedger = f.LeadsLedger
 
@@ -248,15 +248,15 @@ func conditionOf(state string, f *Figures) Condition {
 
 // peer returns what a silo reports about another silo.
 func (s *Silo) peer(o *Silo) (p Peer, known bool) {
-	if s.figures != nil {
-		p, known = s.figures.Peers[o.ID]
+	if s.metrics != nil {
+		p, known = s.metrics.Peers[o.ID]
 	}
 	return p, known
 }
 
 // trafficFrom returns the traffic from another silo.
 func (s *Silo) trafficFrom(from *Silo) Traffic {
-	if s.figures == nil {
+	if s.metrics == nil {
 		return Traffic{}
 	}
 
@@ -281,7 +281,7 @@ func (s *Snapshot) addLinks() {
 
 			l := Link{From: i, To: j, Forth: b.trafficFrom(a), Back: a.trafficFrom(b), RoundTrip: max(ab.RoundTrip, ba.RoundTrip)}
 
-			// A silo that has just died is Silent a moment later. Until then its last figures must not mark a link as faulty.
+			// A silo that has just died is Silent a moment later. Until then its last metrics must not mark a link as faulty.
 			fresh := a.watched.waitingSince.IsZero() && b.watched.waitingSince.IsZero()
 			switch both := aKnowsB && bKnowsA; {
 			case max(ab.Unanswered, ba.Unanswered) < Patience.Seconds():
@@ -328,7 +328,7 @@ func SortOutputs(all []Output) {
 func (s *Snapshot) addFlows() {
 	flows := map[string]*Flow{}
 	for _, silo := range s.Silos {
-		if silo.figures == nil {
+		if silo.metrics == nil {
 			continue
 		}
 
@@ -340,7 +340,7 @@ func (s *Snapshot) addFlows() {
 			}
 		}
 
-		for _, o := range silo.figures.Outputs {
+		for _, o := range silo.metrics.Outputs {
 			if flows[o.Name] == nil {
 				flows[o.Name] = &Flow{Name: o.Name, RunsOn: []string{}, State: Running}
 			}

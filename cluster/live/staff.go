@@ -34,5 +34,5 @@ func serveStaffIndex(w http.ResponseWriter, _ *http.Request) {
 
 	index, _ := page.ReadFile("page/index.html") // It is embedded.
 	index = bytes.Replace(index, []byte("</head>"), []byte(staffMetaTag+"</head>"), 1)
-	_, _ = w.Write(index) // It fails only if the browser has gone.
+	_, _ = w.Write(index) // It fails only if the browser has disconnected.
 }

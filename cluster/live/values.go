@@ -75,6 +75,6 @@ func serveValues(w http.ResponseWriter, r *http.Request, values Values) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 	default:
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(answer) // it fails only if the browser has gone
+		_ = json.NewEncoder(w).Encode(answer) // it fails only if the browser has disconnected
 	}
 }

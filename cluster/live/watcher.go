@@ -17,8 +17,8 @@ import (
 type Cluster interface {
 	// Members returns the members as this silo knows them, or an error that explains why it belongs to no cluster now.
 	Members() ([]Member, error)
-	// Ask asks a member for its figures: directly if via is empty, else through the member with that id. A silo of an
-	// older build answers without figures.
+	// Ask asks a member for its metrics: directly if via is empty, else through the member with that id. A silo of an
+	// older build answers without metrics.
 	Ask(ctx context.Context, id, via string) (*Figures, error)
 }
 
@@ -56,7 +56,7 @@ const (
 	rateWindow       = 5.0                    // seconds
 )
 
-// Watcher gathers the figures of all silos. It does nothing while nobody calls Look.
+// Watcher gathers the metrics of all silos. It does nothing while nobody calls Look.
 type Watcher struct {
 	lifetime context.Context
 	cluster  Cluster

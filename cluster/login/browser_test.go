@@ -67,8 +67,8 @@ func TestSignInWithChromium(t *testing.T) {
 		}
 		present.Load().ServeHTTP(w, r)
 	})
-	who := func(r *http.Request) (string, error) { return present.Load().Who(r) }
-	mux.Handle("/api/", http.StripPrefix("/api", c.Silo(0).API(who, silo.APIConfig{Serve: []string{"desks.Desk"}})))
+	authenticate := func(r *http.Request) (string, error) { return present.Load().Who(r) }
+	mux.Handle("/api/", http.StripPrefix("/api", c.Silo(0).API(authenticate, silo.APIConfig{Serve: []string{"desks.Desk"}})))
 	mux.HandleFunc("/dev/", func(w http.ResponseWriter, r *http.Request) { provider.Load().ServeHTTP(w, r) })
 	mux.Handle("/page.js", http.FileServer(http.Dir("../web/build/login")))
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {

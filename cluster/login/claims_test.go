@@ -156,11 +156,11 @@ func TestASessionGetsNewClaimsAtItsCheck(t *testing.T) {
 func TestClaimsOfAnotherLogin(t *testing.T) {
 	simulate(t, graintest.Config{}, func(s *site) {
 		var renamed atomic.Bool
-		who := silo.WithClaims(func(r *http.Request) (string, grains.Claims, error) {
+		authenticate := silo.WithClaims(func(r *http.Request) (string, grains.Claims, error) {
 			return "ada", grains.Claims{Name: fmt.Sprint(renamed.Load()), Roles: []string{r.Header.Get("Role")}}, nil
 		})
 		api := s.Silo(0).API(func(r *http.Request) (string, error) {
-			principal, err := who(r)
+			principal, err := authenticate(r)
 			if as := r.Header.Get("Act-As"); as != "" {
 				principal = as
 			}
@@ -299,8 +299,8 @@ func TestAChangeWaitsAlsoIfItsCarrierHasNoClaims(t *testing.T) {
 		}
 		require.EqualValues(s, 1, carry(1), "no login has had claims")
 
-		who := silo.WithClaims(func(*http.Request) (string, grains.Claims, error) { return "ada", grains.Claims{Name: "Ada"}, nil })
-		status, _ := s.caller(s.Silo(0).API(who, silo.APIConfig{Serve: []string{"*"}}), "")
+		authenticate := silo.WithClaims(func(*http.Request) (string, grains.Claims, error) { return "ada", grains.Claims{Name: "Ada"}, nil })
+		status, _ := s.caller(s.Silo(0).API(authenticate, silo.APIConfig{Serve: []string{"*"}}), "")
 		require.Equal(s, http.StatusOK, status)
 		require.EqualValues(s, 1, carry(10))
 	})

@@ -45,7 +45,7 @@
 //
 // For 30 days the ledger keeps the time of the erasure under the hash. Meanwhile only a token whose auth_time is later,
 // by the clocks of provider and silo, creates a new principal. Linked regions all erase the login, and keep that time
-// permanently. A region that could not tell the others of an erasure sends them its time later. That does not hold for
+// permanently. A region that could not notify the others of an erasure sends them its time later. That does not hold for
 // erasures from before the cluster was linked.
 //
 // If the command reports that a login is erased only in this region, finish the erasure in all regions before the person signs in

@@ -70,15 +70,15 @@ func (l *Login) serveConfig(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (l *Login) serveUser(w http.ResponseWriter, r *http.Request) {
-	who, err := l.Identify(r)
+	identity, err := l.Identify(r)
 	if err != nil {
 		writeError(w, err)
 		return
 	}
 
-	claims := who.Claims
+	claims := identity.Claims
 	writeJSON(w, http.StatusOK, map[string]any{
-		"principal": who.Principal,
+		"principal": identity.Principal,
 		"name":      claims.Name,
 		"email":     claims.Email,
 		"roles":     append([]string{}, claims.Roles...),
@@ -123,5 +123,5 @@ func writeError(w http.ResponseWriter, err error) {
 func writeJSON(w http.ResponseWriter, status int, value any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(value) // An error means that the client has gone.
+	_ = json.NewEncoder(w).Encode(value) // An error means that the client has disconnected.
 }

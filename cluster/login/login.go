@@ -165,13 +165,13 @@ func New(s *silo.Silo, c Config) (*Login, error) {
 // If the error wraps grains.ErrNotExecuted, the token may be valid: the provider or the cluster has not answered. Any other error
 // refuses the token.
 func (l *Login) Who(r *http.Request) (principal string, err error) {
-	who, err := l.Identify(r)
+	identity, err := l.Identify(r)
 	if err != nil {
 		return "", err
 	}
 
-	logins.Tell(r.Context(), logins.Note{Principal: who.Principal, Claims: &who.Claims, Whole: true})
-	return who.Principal, nil
+	logins.Tell(r.Context(), logins.Note{Principal: identity.Principal, Claims: &identity.Claims, Whole: true})
+	return identity.Principal, nil
 }
 
 // maxToken bounds a token, in bytes. The first message of a session (a connection through Silo.Edges or Silo.API) cannot carry a

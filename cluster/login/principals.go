@@ -52,7 +52,7 @@ type principals struct {
 	sweptAt     time.Time
 }
 
-// person is who a token stands for.
+// person is the user that a token identifies.
 type person struct {
 	principal string
 	name      string // the last known name, for tokens that have none
@@ -69,7 +69,7 @@ func newPrincipals(silo grains.Caller) *principals {
 	return &principals{silo: silo, cache: map[string]cacheEntry{}}
 }
 
-// lookup returns the principal of a person, and the last known name. The grain is told of each newer token, because the token may
+// lookup returns the principal of a person, and the last known name. Each newer token is passed to the grain, because the token may
 // have other claims.
 func (p *principals) lookup(ctx context.Context, key string, t accounts.Token) (person, error) {
 	p.mu.Lock()
@@ -96,7 +96,7 @@ func (p *principals) lookup(ctx context.Context, key string, t accounts.Token) (
 	defer cancel()
 
 	found, err := p.askGrain(lookupCtx, directory, key, t)
-	if ctx.Err() != nil { // The client has left, which says nothing about the cluster.
+	if ctx.Err() != nil { // The client has disconnected, which says nothing about the cluster.
 		return person{}, errNoPrincipal
 	}
 

@@ -190,10 +190,10 @@ func TestALoginFromBeforeAnErasureStoresNothing(t *testing.T) {
 		token := s.token(ada)
 		subject := accounts.GetSubject(s.Silo(0), keyOf(issuer, "Ada"))
 		s.erase(s.principal(0, token))
-		require.Equal(s, everywhere("refused"), s.verdicts(token))
+		require.Equal(s, everywhere("refused"), s.outcomes(token))
 
 		before := s.position()
-		require.Equal(s, everywhere("refused"), s.verdicts(s.token(early)), "a renewed token")
+		require.Equal(s, everywhere("refused"), s.outcomes(s.token(early)), "a renewed token")
 		require.Equal(s, before, s.position())
 
 		_, err := subject.SignIn(s.Context(), accounts.Token{SignedIn: early.SignedIn.Unix()})

@@ -102,7 +102,7 @@ func (rl *relay) forward(w http.ResponseWriter, r *http.Request, fields []string
 
 	status, response, err := rl.postWithSecret(ctx, endpoint(metadata), form)
 	switch {
-	case r.Context().Err() != nil: // The page has left, which says nothing about the provider.
+	case r.Context().Err() != nil: // The page has disconnected, which says nothing about the provider.
 	case err != nil:
 		rl.failing.NoteFor(err, refreshInterval)
 	case refusesClient(status, response) || status >= http.StatusInternalServerError:

@@ -26,8 +26,8 @@ import (
 
 func encoded(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
 
-// verdicts returns what each endpoint says of a token: "in", "refused" or "later".
-func (s *site) verdicts(token string) map[string]string {
+// outcomes returns what each endpoint says of a token: "in", "refused" or "later".
+func (s *site) outcomes(token string) map[string]string {
 	byStatus := func(status int, _ string) string {
 		return map[int]string{http.StatusOK: "in", http.StatusUnauthorized: "refused", http.StatusServiceUnavailable: "later"}[status]
 	}
@@ -38,9 +38,9 @@ func (s *site) verdicts(token string) map[string]string {
 	}
 
 	ws, answer := s.socket(s.apis[0], token)
-	for word, verdict := range map[string]string{`"welcome"`: "in", `"Unauthenticated"`: "refused", `"Unavailable"`: "later"} {
+	for word, outcome := range map[string]string{`"welcome"`: "in", `"Unauthenticated"`: "refused", `"Unavailable"`: "later"} {
 		if strings.Contains(answer, word) {
-			all["socket"] = verdict
+			all["socket"] = outcome
 		}
 	}
 
@@ -57,8 +57,8 @@ func (s *site) verdicts(token string) map[string]string {
 	return all
 }
 
-func everywhere(verdict string) map[string]string {
-	return map[string]string{"request": verdict, "page": verdict, "event stream": verdict, "socket": verdict, "session": verdict}
+func everywhere(outcome string) map[string]string {
+	return map[string]string{"request": outcome, "page": outcome, "event stream": outcome, "socket": outcome, "session": outcome}
 }
 
 // badTokens are refused without a question to the provider.
@@ -82,13 +82,13 @@ func (s *site) badTokens() map[string]string {
 
 func TestBadTokensAreRefusedAtEveryEndpoint(t *testing.T) {
 	simulate(t, graintest.Config{}, func(s *site) {
-		require.Equal(s, everywhere("in"), s.verdicts(s.token(ada)))
+		require.Equal(s, everywhere("in"), s.outcomes(s.token(ada)))
 		require.Equal(s, http.StatusUnauthorized, s.status(s.token(logintest.User{Subject: strings.Repeat("a", maxToken)})), "too long")
 
 		for _, down := range []bool{false, true} {
 			s.down.Store(down)
 			for name, token := range s.badTokens() {
-				require.Equal(s, everywhere("refused"), s.verdicts(token), "%s, provider down: %v", name, down)
+				require.Equal(s, everywhere("refused"), s.outcomes(token), "%s, provider down: %v", name, down)
 			}
 		}
 	})
@@ -102,7 +102,7 @@ func TestAWrongSignatureIsRefusedAfterAFetch(t *testing.T) {
 			time.Sleep(2 * minFetchInterval)
 			token, before := parts[0]+"."+parts[1]+"."+signature, s.fetches.Load()
 			require.Equal(s, http.StatusUnauthorized, s.status(token))
-			require.Equal(s, everywhere("later"), s.verdicts(token), "the key may be newer than that fetch")
+			require.Equal(s, everywhere("later"), s.outcomes(token), "the key may be newer than that fetch")
 			require.Equal(s, before+1, s.fetches.Load())
 		}
 	})
@@ -180,21 +180,21 @@ func TestAProviderThatIsDownRefusesNobody(t *testing.T) {
 		s.provider.Rotate() // The silo may have fetched the first key.
 		s.down.Store(true)
 		token := s.token(ada)
-		require.Equal(s, everywhere("later"), s.verdicts(token))
+		require.Equal(s, everywhere("later"), s.outcomes(token))
 		time.Sleep(refreshInterval)
 		require.Contains(s, s.metrics(0), warningMetric)
 
 		s.down.Store(false)
 		time.Sleep(3 * minFetchInterval)
 		require.NotContains(s, s.metrics(0), warningMetric, "without a request")
-		require.Equal(s, everywhere("in"), s.verdicts(token))
+		require.Equal(s, everywhere("in"), s.outcomes(token))
 
 		s.hangs.Store(true)
 		time.Sleep(refreshInterval + 3*fetchTimeout)
 		require.Contains(s, s.metrics(0), warningMetric)
-		require.Equal(s, everywhere("in"), s.verdicts(s.token(bob)), "the known key goes on")
+		require.Equal(s, everywhere("in"), s.outcomes(s.token(bob)), "the known key goes on")
 		s.provider.Rotate()
-		require.Equal(s, everywhere("later"), s.verdicts(s.token(bob)))
+		require.Equal(s, everywhere("later"), s.outcomes(s.token(bob)))
 	})
 }
 
@@ -205,7 +205,7 @@ func TestKeysRotateWithoutARestart(t *testing.T) {
 		time.Sleep(minFetchInterval)
 		s.provider.Rotate()
 		second := s.token(ada)
-		require.Equal(s, everywhere("in"), s.verdicts(second))
+		require.Equal(s, everywhere("in"), s.outcomes(second))
 		require.Equal(s, http.StatusUnauthorized, s.status(first))
 
 		s.provider.Rotate() // and no token tells the silo
@@ -298,12 +298,12 @@ func TestWhichClaimsOfATokenCount(t *testing.T) {
 	require.Len(t, must(read("roles", many(256))).Roles, 256)
 	require.Len(t, must(read("roles", `{"name":"`+strings.Repeat("a", wire.MaxClaimBytes)+`"}`)).Name, wire.MaxClaimBytes)
 
-	for payload, why := range map[string]string{
+	for payload, wantText := range map[string]string{
 		many(257): "257 roles", `{"roles":{"a":1}}`: "not a list of strings", `{"roles":[1]}`: "not a list of strings",
 		`{"roles":{"admin":{"roles":["a"]}}}`: "not a list of strings",
 	} {
 		_, err := read("roles", payload)
-		require.ErrorContains(t, err, why)
+		require.ErrorContains(t, err, wantText)
 	}
 }
 

@@ -71,10 +71,10 @@ func TestClaimsOfEachVendor(t *testing.T) {
 				require.Equal(s, grains.Claims{Name: user.Name, Email: user.Email, Roles: c.want}, got, c.vendor)
 			}
 
-			for why, token := range map[string]string{"audience": s.imitation.Token("bank", user), "logout token": s.imitation.LogoutToken("phone", user)} {
+			for reason, token := range map[string]string{"audience": s.imitation.Token("bank", user), "logout token": s.imitation.LogoutToken("phone", user)} {
 				status, body := s.ask(l, token, "GET", "/login/user", "")
 				require.Equal(s, http.StatusUnauthorized, status, c.vendor)
-				require.Contains(s, body, why, c.vendor)
+				require.Contains(s, body, reason, c.vendor)
 			}
 		}
 	})
@@ -84,7 +84,7 @@ func TestManyGroupsPassEveryEndpointAndReachOtherSilos(t *testing.T) {
 	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
 		user := logintest.User{Name: "Ada", Roles: uuids(256)}
 		token := s.token(user)
-		require.Equal(s, everywhere("in"), s.verdicts(token))
+		require.Equal(s, everywhere("in"), s.outcomes(token))
 
 		for _, api := range s.apis {
 			_, caller := s.caller(api, token)

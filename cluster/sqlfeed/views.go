@@ -96,7 +96,7 @@ func (v *sqlView) add(c cluster.Column, condition string) {
 }
 
 // selectList returns the SELECT list for a view that already has the existing columns. These keep their positions and types,
-// because users' own views may depend on them. A column whose field is gone becomes null. A field whose type has changed gets a
+// because users' own views may depend on them. A column whose field was removed becomes null. A field whose type has changed gets a
 // new column, NAME:TYPE.
 func (v sqlView) selectList(existing []column) string {
 	for _, c := range v.columns {

@@ -172,7 +172,7 @@ func (c *caller) serveAddress(ctx context.Context, w http.ResponseWriter, host s
 		return tryAgain("the silo does not serve")
 	}
 
-	login := newSignedLogin(c.visitor, time.Now().Add(c.AddressTime))
+	login := newSignedLogin(c.apiSession, time.Now().Add(c.AddressTime))
 	login.Filename = name
 	key, err := secrets.Key(ctx)
 	if err == nil {
@@ -183,9 +183,9 @@ func (c *caller) serveAddress(ctx context.Context, w http.ResponseWriter, host s
 		return secretsError(err)
 	}
 
-	// Revoke ends the visitor before it changes the epoch. So a login that was checked before a Revoke never gets the new epoch.
-	if visitorCtx := c.visitor.Context(); visitorCtx.Err() != nil {
-		return explainEnd(visitorCtx)
+	// Revoke ends the API session before it changes the epoch. So a login that was checked before a Revoke never gets the new epoch.
+	if apiSessionCtx := c.apiSession.Context(); apiSessionCtx.Err() != nil {
+		return explainEnd(apiSessionCtx)
 	}
 
 	signature, err := login.seal(key, file)
@@ -260,7 +260,7 @@ func (h *handler) serveSignedFile(w http.ResponseWriter, r *http.Request, rt *ro
 		return errRevokedAddress
 	}
 
-	v, done, err := h.visitAs(r, logins.Note{Principal: principal, Claims: signed.claims()})
+	v, done, err := h.apiSessionAs(r, logins.Note{Principal: principal, Claims: signed.claims()})
 	if err != nil {
 		return err
 	}
@@ -273,8 +273,8 @@ func (h *handler) serveSignedFile(w http.ResponseWriter, r *http.Request, rt *ro
 
 type knownLoginKey struct{}
 
-// visitAs returns the visitor of a principal whose login needs no check.
-func (h *handler) visitAs(r *http.Request, login logins.Note) (_ *gateway.Visitor, done func(), _ error) {
+// apiSessionAs returns the API session of a principal whose login needs no check.
+func (h *handler) apiSessionAs(r *http.Request, login logins.Note) (_ *gateway.Visitor, done func(), _ error) {
 	return h.withoutLogin.Visit(r.WithContext(context.WithValue(r.Context(), knownLoginKey{}, login)))
 }
 
@@ -285,12 +285,12 @@ func knownLogin(r *http.Request) (string, error) {
 	return login.Principal, nil
 }
 
-// visit returns the visitor of a request. A request that reads a public store without a login gets the visitor of the empty
-// principal.
-func (h *handler) visit(r *http.Request) (_ *gateway.Visitor, done func(), _ error) {
-	v, done, err := h.reception.Visit(r)
+// apiSessionFor returns the API session of a request. A request that reads a public store without a login gets the API session of
+// the empty principal.
+func (h *handler) apiSessionFor(r *http.Request) (_ *gateway.Visitor, done func(), _ error) {
+	v, done, err := h.authenticator.Visit(r)
 	if refused, ok := errors.AsType[*session.Refused](err); ok && refused.Reason == session.Denied && h.readsPublicFile(r) {
-		return h.visitAs(r, logins.Note{})
+		return h.apiSessionAs(r, logins.Note{})
 	}
 	return v, done, err
 }

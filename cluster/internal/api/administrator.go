@@ -11,7 +11,7 @@ import (
 )
 
 // Administrator calls grains and controls sagas through JSON, with the authority of the silo itself. No rule or quota applies,
-// and errors are not concealed.
+// and errors are not redacted.
 type Administrator struct {
 	// Table has the methods and types of the silo's build.
 	Table *transcode.Table

@@ -10,7 +10,7 @@ import (
 )
 
 // Reading and decoding a large body costs memory and time. So before a body of more than maxSmallBody bytes is decoded, the
-// rules are asked whether this principal may make such a request at all. The visitor authorizes the whole request later.
+// rules are asked whether this principal may make such a request at all. The API session authorizes the whole request later.
 
 const (
 	// maxSmallBody is the size up to which decoding a body costs less than asking the rules a second time.
@@ -52,7 +52,7 @@ func (c *caller) mayBegin(ctx context.Context, r *front.Request) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 
-	return c.visitor.MayBegin(ctx, access, r.Once)
+	return c.apiSession.MayBegin(ctx, access, r.Once)
 }
 
 // admit is called before a body is decoded. For a large body it asks the rules, and counts the memory that decoding will take,
@@ -72,7 +72,7 @@ func (c *caller) admit(ctx context.Context, r *front.Request) (release func(), e
 		total = 3*total + valueBytes*values
 	}
 
-	reserve, release := c.visitor.Weigh(len(r.Body))
+	reserve, release := c.apiSession.Weigh(len(r.Body))
 	if total > smallBody {
 		err = reserve(total)
 	}

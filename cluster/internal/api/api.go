@@ -78,30 +78,30 @@ type Silo struct {
 type handler struct {
 	Config
 	Silo
-	reception    *gateway.Reception
-	withoutLogin *gateway.Reception // for requests with a signed address, and for requests that read a public store
-	table        *transcode.Table
-	innerTable   func() *transcode.Table // for the requests of package grpcapi
-	shapes       front.Shapes
-	served       map[servedName]bool
-	public       map[string]bool // by the kind of a store
-	iterators    sync.Map        // *resumableIterator by iteratorKey
-	endedBytes   atomic.Int64    // the bytes of the iterators that have ended and can still resume
-	shutdowns    sync.Map        // by *http.Server, a context that its Shutdown ends
-	configErr    error           // what is wrong with the arguments of New
+	authenticator *gateway.Reception
+	withoutLogin  *gateway.Reception // for requests with a signed address, and for requests that read a public store
+	table         *transcode.Table
+	innerTable    func() *transcode.Table // for the requests of package grpcapi
+	shapes        front.Shapes
+	served        map[servedName]bool
+	public        map[string]bool // by the kind of a store
+	iterators     sync.Map        // *resumableIterator by iteratorKey
+	endedBytes    atomic.Int64    // the bytes of the iterators that have ended and can still resume
+	shutdowns     sync.Map        // by *http.Server, a context that its Shutdown ends
+	configErr     error           // what is wrong with the arguments of New
 }
 
 // servedName is a method of a kind. With the empty method it stands for the kind as a whole.
 type servedName struct{ kind, method string }
 
-// New returns the handler. The parameter who is the login function, as for Silo.API.
-func New(who func(*http.Request) (string, error), c Config, s Silo) http.Handler {
+// New returns the handler. The parameter authenticate is the login function, as for Silo.API.
+func New(authenticate func(*http.Request) (string, error), c Config, s Silo) http.Handler {
 	c.MaxBody, c.Timeout, c.KeepKeys = cmp.Or(c.MaxBody, s.MaxMessage), cmp.Or(c.Timeout, calling.DefaultTimeout), cmp.Or(c.KeepKeys, 24*time.Hour)
 	c.AddressTime = cmp.Or(c.AddressTime, defaultAddressTime)
 	h := &handler{Config: c, Silo: s, table: transcode.Of(s.Kinds), shapes: front.AllShapes(), served: map[servedName]bool{}, public: map[string]bool{}}
 	h.innerTable = sync.OnceValue(func() *transcode.Table { return transcode.Base64Of(s.Kinds) })
 	h.withoutLogin, _ = gateway.NewReception(knownLogin, s.Host, s.Logger, gateway.Config{}) // These arguments are always valid.
-	h.reception, h.configErr = gateway.NewReception(who, s.Host, s.Logger, gateway.Config{
+	h.authenticator, h.configErr = gateway.NewReception(authenticate, s.Host, s.Logger, gateway.Config{
 		Origins: c.Origins, MaxSessions: c.MaxSockets, Every: c.Every, RefuseAnonymous: c.RefuseAnonymous, Prefix: c.Prefix, Reserved: c.Reserved,
 	})
 	if err := h.configure(); err != nil {

@@ -42,11 +42,11 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, rt *route) (rel
 		}
 	}
 
-	memory := &countedMemory{hold: c.visitor.Hold}
+	memory := &countedMemory{hold: c.apiSession.Hold}
 
 	// Package grpcapi generates the body while it is read. The memory for that counts as the principal's too.
 	if inner := front.InnerOf(r.Context()); inner != nil {
-		reserve, release := c.visitor.Weigh(0)
+		reserve, release := c.apiSession.Weigh(0)
 		defer release()
 		inner.Reserve, inner.MaxBody = reserve, c.MaxBody
 	}
@@ -70,7 +70,7 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, rt *route) (rel
 		rt.Key = front.InnerOf(r.Context()).Key
 	}
 	if len(body) > smallBody {
-		c.visitor.Pace(r.Context(), len(body))
+		c.apiSession.Pace(r.Context(), len(body))
 	}
 
 	return memory.release, nil

@@ -19,19 +19,19 @@ import (
 // Requests over HTTP and over sockets both reach caller.do, which picks the operation. Package front serves variables and views.
 // This file serves calls of grains, queries for the outcome of a call that is in doubt, and observers (objects on a client that
 // receive one-way calls). It has no Go types of the application: package transcode turns JSON into the encoding of grains and
-// back, and the visitor makes the call with those bytes.
+// back, and the API session makes the call with those bytes.
 
 // caller serves the requests of one principal, whichever transport delivered them.
 type caller struct {
 	*handler
-	visitor   *gateway.Visitor
-	data      front.Data
-	observers *sync.Map // observer by the text of its request's id; nil without a socket
-	isInner   bool      // it serves a request of package grpcapi
+	apiSession *gateway.Visitor
+	data       front.Data
+	observers  *sync.Map // observer by the text of its request's id; nil without a socket
+	isInner    bool      // it serves a request of package grpcapi
 }
 
 func (h *handler) newCaller(v *gateway.Visitor) *caller {
-	c := &caller{handler: h, visitor: v}
+	c := &caller{handler: h, apiSession: v}
 	c.data = front.Data{
 		Engine: v, Table: h.table, Shapes: h.shapes, Serves: h.serves, MaxSize: h.MaxBody, Follow: v.FollowView, Hold: v.Hold,
 		Pace: v.Pace, Admit: c.admit, Sealer: v, Guard: v, KeepsKeys: true,
@@ -40,7 +40,7 @@ func (h *handler) newCaller(v *gateway.Visitor) *caller {
 	return c
 }
 
-// sharedCaller returns the caller that all plain requests of a visitor share. It must not be changed.
+// sharedCaller returns the caller that all plain requests of an API session share. It must not be changed.
 func (h *handler) sharedCaller(v *gateway.Visitor) *caller {
 	c, ok := v.Speaker.Load().(*caller)
 	if !ok {
@@ -252,7 +252,7 @@ func (c *caller) outcome(ctx context.Context, r *front.Request) ([]byte, error) 
 		return nil, front.Wrong("id", "give the id of a problem, such as 12.345")
 	}
 
-	outcome, err := c.visitor.Outcome(ctx, wire.BlockID{Client: client, Seq: seq})
+	outcome, err := c.apiSession.Outcome(ctx, wire.BlockID{Client: client, Seq: seq})
 	return transcode.AppendText(nil, outcome.String()), err
 }
 
@@ -283,7 +283,7 @@ func (c *caller) serveObserver(ctx context.Context, r *front.Request, emit front
 	defer cancel()
 
 	calls := make(chan wire.Told) // Unbuffered: calls wait in the observer's queue, which is bounded.
-	ref, stop, err := c.visitor.Observe(func(_ context.Context, t wire.Told) error {
+	ref, stop, err := c.apiSession.Observe(func(_ context.Context, t wire.Told) error {
 		select {
 		case calls <- t:
 		case <-ctx.Done():

@@ -33,8 +33,8 @@ func (c codec) recode(b []byte) ([]byte, error) {
 func (c *caller) encodeForStorage(appCodec codec, value []byte) ([]byte, error) {
 	decode := func(b []byte) { appCodec.decode.Call([]reflect.Value{reflect.ValueOf(b)}) }
 	scale := meter.For(c.MaxMessage)
-	if c.visitor != nil { // An Administrator has no quota.
-		reserve, release := c.visitor.Weigh(len(value))
+	if c.apiSession != nil { // An Administrator has no quota.
+		reserve, release := c.apiSession.Weigh(len(value))
 		defer release()
 		scale.Reserve = reserve
 	}

@@ -8,13 +8,13 @@
 //
 // # Terms
 //
-//   - The login function is the parameter "who" of Silo.API. The application supplies it, and it returns the principal of a
+//   - The login function is the first parameter of Silo.API. The application supplies it, and it returns the principal of a
 //     request.
-//   - A visitor (gateway.Visitor) represents one principal at the silo. A caller is this package's wrapper of it. The reception
-//     (gateway.Reception) checks logins, and creates visitors.
+//   - An API session (gateway.Visitor) represents one principal at the silo. A caller is this package's wrapper of it. A
+//     gateway.Reception checks logins, and creates API sessions.
 //   - A problem (front.Problem) is an error as JSON. Its field Fate is the execution status: the request has run, it has
 //     not, or that is unknown.
-//   - An inner request (front.Inner) comes from another handler in this process, such as that of package grpcapi.
+//   - An in-process request (front.Inner) comes from another handler in this process, such as that of package grpcapi.
 //   - Visitor.Hold counts bytes against the principal's Memory, and Visitor.Weigh counts the memory that a value decodes to.
 //     Visitor.Pace throttles a principal while other principals need the silo.
 //   - The group of a view is the key by which its rows are selected. A store is a named collection of files.
@@ -52,7 +52,7 @@
 //     keys.
 //   - A retry gets the first answer, even if that is a method's error. Rules are not asked again. Whitespace and the order of
 //     fields make no difference to what counts as the same request.
-//   - A request with a key continues after its caller has gone. A first request that did not run leaves its key free.
+//   - A request with a key continues after its caller has disconnected. A first request that did not run leaves its key free.
 //   - Readonly methods ignore a key, and other iterators refuse it.
 //   - An answer of more than 64 KiB is not kept. A retry gets ReplyLost, or a plain error if the request had failed.
 //   - An increment counts once for a Counter, a GCounter and a CounterStore. If the ledger has forgotten the outcome of the first

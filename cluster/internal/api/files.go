@@ -14,7 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file serves /files/{store}/{key}, where a store is a named collection of files. It routes the request, lets the visitor
+// This file serves /files/{store}/{key}, where a store is a named collection of files. It routes the request, lets the API session
 // ask the rules and count the quotas, and then passes it to the silo's host of files. That host transfers the bytes, and is
 // reached through package seam, which declares the host's interface. addresses.go handles requests without a login.
 
@@ -125,7 +125,7 @@ func (c *caller) handleFile(w http.ResponseWriter, r *http.Request, rt *route) e
 	}
 
 	if intended := r.Header.Get(principalHeader); intended != "" {
-		if principal, err := url.PathUnescape(intended); err != nil || principal != c.visitor.Identity().Principal {
+		if principal, err := url.PathUnescape(intended); err != nil || principal != c.apiSession.Identity().Principal {
 			return front.Refuse(unauthenticated, "the login is not that of the principal in the header %s. Sign in as that user", principalHeader)
 		}
 	}
@@ -139,12 +139,12 @@ func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, rt *route) er
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
 
-	endWithVisitor := func() {
-		if visitorCtx := c.visitor.Context(); visitorCtx.Err() != nil {
-			cancel(explainEnd(visitorCtx))
+	endWithAPISession := func() {
+		if apiSessionCtx := c.apiSession.Context(); apiSessionCtx.Err() != nil {
+			cancel(explainEnd(apiSessionCtx))
 		}
 	}
-	defer context.AfterFunc(c.visitor.Context(), endWithVisitor)()
+	defer context.AfterFunc(c.apiSession.Context(), endWithAPISession)()
 
 	id := wire.NewID(rt.Name, rt.Key)
 	authorize := func(check func(context.Context, wire.ID, bool) error) error {
@@ -153,7 +153,7 @@ func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, rt *route) er
 		return check(ctx, id, writesFile(rt))
 	}
 
-	if err := authorize(c.visitor.BeginFile); err != nil {
+	if err := authorize(c.apiSession.BeginFile); err != nil {
 		return err
 	}
 
@@ -175,18 +175,18 @@ func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, rt *route) er
 		memory += int(min(uint64(r.ContentLength), uploadMemory)) // An unknown length is -1.
 	}
 
-	release, err := c.visitor.Hold(memory)
+	release, err := c.apiSession.Hold(memory)
 	if err != nil {
 		return err
 	}
 	defer release()
 
 	err = host.(fileServer).ServeFile(w, r.WithContext(ctx), seam.Request{
-		ID: id, Principal: c.visitor.Identity().Principal,
-		Allowed: func() error { return authorize(c.visitor.MayUseFile) },
+		ID: id, Principal: c.apiSession.Identity().Principal,
+		Allowed: func() error { return authorize(c.apiSession.MayUseFile) },
 		Pace: func(bytes int) {
-			endWithVisitor() // The goroutine of AfterFunc may run long after Revoke has returned.
-			c.visitor.Pace(ctx, bytes/fileWork)
+			endWithAPISession() // The goroutine of AfterFunc may run long after Revoke has returned.
+			c.apiSession.Pace(ctx, bytes/fileWork)
 		},
 	})
 

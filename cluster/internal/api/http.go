@@ -12,7 +12,7 @@ import (
 )
 
 // This is the path of every request except a WebSocket, on the request's goroutine. ServeHTTP checks the origin, and handles
-// CORS. respond gets the principal's visitor, routes, waits for the session token, reads the body, and calls caller.do or
+// CORS. respond gets the principal's API session, routes, waits for the session token, reads the body, and calls caller.do or
 // caller.stream. An error from any step becomes a problem in JSON. A front.Inner in the context marks a request from package
 // grpcapi.
 
@@ -40,7 +40,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	var p *front.Problem
 	if err != nil {
-		p = h.concealProblem(explain(err))
+		p = h.redactProblem(explain(err))
 		if r.Method == http.MethodPost && r.Header.Get("Idempotency-Key") != "" && !hasLegacyKey(r) { // rt.Once may not be set yet
 			p = p.UnderKey()
 		}
@@ -82,7 +82,7 @@ func (h *handler) checkBeforeLogin(r *http.Request) error {
 	switch {
 	case h.configErr != nil:
 		return front.Refuse(front.Internal, "%v", h.configErr)
-	case !h.reception.Allows(r):
+	case !h.authenticator.Allows(r):
 		return front.Refuse(wrongOrigin, "pages from %.200q may not call. Add that origin to APIConfig.Origins", r.Header.Get("Origin"))
 	}
 
@@ -139,7 +139,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, rt *route) err
 		return h.serveSignedFile(w, r, rt)
 	}
 
-	v, done, err := h.visit(r)
+	v, done, err := h.apiSessionFor(r)
 	if err != nil {
 		return err
 	}
@@ -220,7 +220,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, rt *route) err
 // longLivedContext returns the context of a long-lived request. It ends when the login is no longer valid. Shutdown of the HTTP
 // server ends it too, because Shutdown would otherwise wait for the request.
 func (c *caller) longLivedContext(r *http.Request) (context.Context, func()) {
-	ctx, cancel := c.reception.Stay(r, c.visitor, nil)
+	ctx, cancel := c.authenticator.Stay(r, c.apiSession, nil)
 	server, ok := r.Context().Value(http.ServerContextKey).(*http.Server)
 	if !ok {
 		return ctx, cancel
@@ -244,7 +244,7 @@ func (c *caller) longLivedContext(r *http.Request) (context.Context, func()) {
 
 func (c *caller) answer(w http.ResponseWriter, r *http.Request, rt *route, result []byte) error {
 	if len(result) > smallBody {
-		release, err := c.visitor.Hold(len(result))
+		release, err := c.apiSession.Hold(len(result))
 		if err != nil && rt.isPost {
 			return front.Ran{Err: err}
 		} else if err != nil {
@@ -252,7 +252,7 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, rt *route, resul
 		}
 		defer release()
 
-		c.visitor.Pace(r.Context(), len(result))
+		c.apiSession.Pace(r.Context(), len(result))
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(sendTimeout(len(result)))) // A client may never read it.
 	}
 

@@ -15,23 +15,23 @@ import (
 )
 
 // A method that returns an iterator cannot be run again from the middle. So for server-sent events, the iterator runs on a
-// goroutine of its own (fill), and the silo keeps its last elements. The request's goroutine is the reader (emitFrom). Each
+// goroutine of its own (fill), and the silo buffers its last elements. The request's goroutine is the reader (emitFrom). Each
 // event's id has the iterator's id and a count. A client that loses its connection reconnects with that id within resumeTimeout,
 // and gets what it has missed.
 
 const (
 	// resumeTimeout is how long an iterator waits for its reader to reconnect.
 	resumeTimeout = 30 * time.Second
-	// replayBytes bounds the elements that one iterator keeps. Each counts elementBytes more than its JSON.
+	// replayBytes bounds the elements that one iterator buffers. Each counts elementBytes more than its JSON.
 	replayBytes, elementBytes = 256 << 10, 64
 	// maxEndedBytes bounds the ended iterators that a handler keeps. No quota counts them, because few are read again.
 	maxEndedBytes = 32 << 20
 )
 
-// iteratorKey is the key of handler.iterators. It includes the visitor, so that no other principal finds an iterator.
+// iteratorKey is the key of handler.iterators. It includes the API session, so that no other principal finds an iterator.
 type iteratorKey struct {
-	visitor *gateway.Visitor
-	id      string
+	apiSession *gateway.Visitor
+	id         string
 }
 
 // resumableIterator is an iterator that outlives its connection. It is at most one element ahead of its reader.
@@ -42,15 +42,15 @@ type resumableIterator struct {
 
 	mu       sync.Mutex
 	readers  int
-	first    int // the number of the first element that is kept
-	elements []keptElement
+	first    int // the number of the first buffered element
+	elements []bufferedElement
 	bytes    int
 	ended    bool
 	err      error
 	changed  chan struct{} // closed and replaced with each element, and at the end
 }
 
-type keptElement struct {
+type bufferedElement struct {
 	json    []byte
 	release func()
 }
@@ -67,7 +67,7 @@ func (c *caller) serveIterator(ctx context.Context, r *front.Request, lastID str
 	}
 
 	id, count, _ := strings.Cut(lastID, ".")
-	t, found := c.iterators.Load(iteratorKey{c.visitor, id})
+	t, found := c.iterators.Load(iteratorKey{c.apiSession, id})
 	next, err := strconv.Atoi(count)
 	if !found || err != nil {
 		return errIteratorLost
@@ -76,11 +76,11 @@ func (c *caller) serveIterator(ctx context.Context, r *front.Request, lastID str
 	return t.(*resumableIterator).emitFrom(ctx, next, emit)
 }
 
-// startIterator starts an iterator. Its goroutine ends with the visitor, or when it has had no reader for resumeTimeout.
+// startIterator starts an iterator. Its goroutine ends with the API session, or when it has had no reader for resumeTimeout.
 func (c *caller) startIterator(r *front.Request) *resumableIterator {
-	ctx, cancel := context.WithCancel(c.visitor.Context())
+	ctx, cancel := context.WithCancel(c.apiSession.Context())
 	t := &resumableIterator{id: rand.Text(), expiry: time.AfterFunc(resumeTimeout, cancel), wanted: make(chan struct{}, 1), changed: make(chan struct{})}
-	name := iteratorKey{c.visitor, t.id}
+	name := iteratorKey{c.apiSession, t.id}
 	c.iterators.Store(name, t)
 
 	go func() {
@@ -89,11 +89,11 @@ func (c *caller) startIterator(r *front.Request) *resumableIterator {
 
 		// After its end the iterator stays until it expires, if the handler is within maxEndedBytes. The last elements may not
 		// have reached the client.
-		keptBytes := t.end(c.fill(ctx, r, t))
-		size := int64(keptBytes + streamBytes)
+		bufferedBytes := t.end(c.fill(ctx, r, t))
+		size := int64(bufferedBytes + streamBytes)
 		defer c.endedBytes.Add(-size)
 
-		if c.endedBytes.Add(size) <= maxEndedBytes && keptBytes > 0 { // The reader may still miss the kept elements.
+		if c.endedBytes.Add(size) <= maxEndedBytes && bufferedBytes > 0 { // The reader may still miss the buffered elements.
 			<-ctx.Done()
 		}
 
@@ -103,7 +103,7 @@ func (c *caller) startIterator(r *front.Request) *resumableIterator {
 	return t
 }
 
-// end records how the method has ended. The kept elements no longer count as the principal's memory, because a reader has
+// end records how the method has ended. The buffered elements no longer count as the principal's memory, because a reader has
 // consumed them all. It returns their size.
 func (t *resumableIterator) end(err error) (bytes int) {
 	t.update(func() {
@@ -129,13 +129,13 @@ func (c *caller) fill(ctx context.Context, r *front.Request, t *resumableIterato
 	}()
 
 	_, err = c.do(ctx, r, func(u front.Update) error {
-		release, err := c.visitor.Hold(len(u.JSON) + elementBytes)
+		release, err := c.apiSession.Hold(len(u.JSON) + elementBytes)
 		if err != nil {
 			return front.Ran{Err: err}
 		}
 
 		t.update(func() {
-			t.elements = append(t.elements, keptElement{u.JSON, release})
+			t.elements = append(t.elements, bufferedElement{u.JSON, release})
 			t.bytes = t.bytes + len(u.JSON) + elementBytes
 			t.trim(replayBytes, 2)
 
@@ -170,7 +170,7 @@ func (t *resumableIterator) trim(maxBytes, minElements int) {
 	for ; t.bytes > maxBytes && len(t.elements) > minElements; t.first++ {
 		t.elements[0].release()
 		t.bytes -= len(t.elements[0].json) + elementBytes
-		t.elements[0] = keptElement{}
+		t.elements[0] = bufferedElement{}
 		t.elements = t.elements[1:]
 	}
 }

@@ -67,18 +67,18 @@ func explain(err error) *front.Problem {
 	}
 }
 
-// concealProblem returns a problem without the details that callers must not see (package conceal). The problem may be nil. Every
-// problem passes through concealProblem before it is sent.
-func (h *handler) concealProblem(p *front.Problem) *front.Problem {
+// redactProblem returns a problem without the details that callers must not see (package conceal). The problem may be nil. Every
+// problem passes through redactProblem before it is sent.
+func (h *handler) redactProblem(p *front.Problem) *front.Problem {
 	if p == nil || p.Shown {
 		return p
 	}
 
-	concealed := *p
-	concealed.Detail, concealed.Reason = h.reception.Shown(p.Detail), h.reception.Shown(p.Reason)
-	concealed.GRPCStatus = conceal.Status(p.GRPCStatus, h.reception.Shown)
+	redacted := *p
+	redacted.Detail, redacted.Reason = h.authenticator.Shown(p.Detail), h.authenticator.Shown(p.Reason)
+	redacted.GRPCStatus = conceal.Status(p.GRPCStatus, h.authenticator.Shown)
 
-	return &concealed
+	return &redacted
 }
 
 func tryAgain(reason string) *front.Problem {

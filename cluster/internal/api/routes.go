@@ -177,7 +177,7 @@ func (c *caller) routeCall(rt *route, method string) error {
 	rt.accepted, rt.iterates = m.OneWay || m.Durable, m.Stream
 
 	// GET is only for readonly methods, and not for the methods of a presence room (a grain that tracks who is online).
-	if hosted, _ := c.visitor.Hosted(rt.Name); !m.ReadOnly || hosted.Presence() != nil { // Any page can cause a GET with the user's cookies.
+	if hosted, _ := c.apiSession.Hosted(rt.Name); !m.ReadOnly || hosted.Presence() != nil { // Any page can cause a GET with the user's cookies.
 		rt.allow = onlyPost
 	}
 

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file serves the requests about one run of a saga. It uses the ordinary txn.Run through the visitor, with the saga's
+// This file serves the requests about one run of a saga. It uses the ordinary txn.Run through the API session, with the saga's
 // data as encoded bytes.
 
 // startAndWait is the method of a request that starts a run and then waits for its result.
@@ -50,7 +50,7 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 			return nil, err
 		}
 
-		status.Problem, status.Cause = c.reception.Shown(status.Problem), c.reception.Shown(status.Cause)
+		status.Problem, status.Cause = c.authenticator.Shown(status.Problem), c.authenticator.Shown(status.Cause)
 		return json.Marshal(status)
 	case "data":
 		data, err = run.Data(ctx)

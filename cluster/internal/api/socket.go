@@ -20,7 +20,7 @@ import (
 )
 
 // This file is the transport of GET /socket; front.Conn speaks the protocol. The request's goroutine reads the hello (the
-// client's first message), gets a visitor, and then watches the silo's lease until the socket ends. One more goroutine reads
+// client's first message), gets an API session, and then watches the silo's lease until the socket ends. One more goroutine reads
 // messages, and another pings. At the end the client gets a "bye" message with the reason.
 
 const (
@@ -54,7 +54,7 @@ func (h *handler) serveSocket(w http.ResponseWriter, r *http.Request) {
 	r = r.WithContext(context.WithoutCancel(r.Context())) // The timeouts of middleware are for plain requests.
 	s := &socket{handler: h, ws: ws}
 	hello := &front.Request{Op: "hello"}
-	v, err := h.reception.Greet(r, func(ctx context.Context) (string, error) { return s.readHello(ctx, r) })
+	v, err := h.authenticator.Greet(r, func(ctx context.Context) (string, error) { return s.readHello(ctx, r) })
 	if err != nil {
 		h.Metrics.count(hello, explain(err))
 		s.sendBye(explain(err))
@@ -102,14 +102,14 @@ func (s *socket) readHello(ctx context.Context, r *http.Request) (string, error)
 
 // run serves the socket, and returns the reason why it ended. Its goroutines end when the socket is closed.
 func (s *socket) run(r *http.Request, v *gateway.Visitor) *front.Problem {
-	ctx, cancel := s.reception.Stay(r, v, s.requestToken)
+	ctx, cancel := s.authenticator.Stay(r, v, s.requestToken)
 	defer cancel()
 
 	c := s.newCaller(v)
 	c.observers = new(sync.Map)
 	retention := gateway.Keeping{Time: min(s.KeepKeys, socketKeyTTL), Replayed: func() { s.Metrics.replays.Add(1) }}
 	conn := front.NewConn(retention.In(ctx), front.ConnConfig{
-		Data: &c.data, Other: c.do, Explain: func(err error) *front.Problem { return s.concealProblem(explain(err)) },
+		Data: &c.data, Other: c.do, Explain: func(err error) *front.Problem { return s.redactProblem(explain(err)) },
 		Ended: func(r *front.Request, p *front.Problem) {
 			s.Metrics.count(r, p)
 			s.recordActivity("WebSocket", v.Identity().Principal, r, p)
@@ -142,7 +142,7 @@ func (s *socket) run(r *http.Request, v *gateway.Visitor) *front.Problem {
 	return explainEnd(conn.Context())
 }
 
-// keepAlive pings the client periodically, and closes the connection if the client is gone.
+// keepAlive pings the client periodically, and closes the connection if the client does not answer.
 func (s *socket) keepAlive(conn *front.Conn) {
 	for backoff.Sleep(conn.Context(), heartbeatInterval) {
 		pingCtx, cancel := context.WithTimeout(conn.Context(), pongTimeout)
@@ -260,7 +260,7 @@ func (s *socket) requestToken(ctx context.Context) (string, error) {
 func (s *socket) sendBye(problem *front.Problem) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	if s.ws.Write(ctx, websocket.MessageText, front.Object{}.Text("op", "bye").Raw("error", s.concealProblem(problem).Append(nil)).End()) == nil {
+	if s.ws.Write(ctx, websocket.MessageText, front.Object{}.Text("op", "bye").Raw("error", s.redactProblem(problem).Append(nil)).End()) == nil {
 		_ = s.ws.Close(websocket.StatusNormalClosure, "") // The socket ends either way.
 	}
 }

@@ -45,7 +45,7 @@ func (c *caller) stream(w http.ResponseWriter, r *http.Request, rt *route) error
 		return c.answer(w, r, rt, nil)
 	}
 
-	release, err := c.visitor.Hold(streamBytes)
+	release, err := c.apiSession.Hold(streamBytes)
 	if err != nil {
 		return err
 	}
@@ -58,11 +58,11 @@ func (c *caller) stream(w http.ResponseWriter, r *http.Request, rt *route) error
 	_ = control.SetReadDeadline(time.Time{})
 	_ = control.SetWriteDeadline(time.Now().Add(heartbeatInterval + sendTimeout(0)))
 	out := &eventWriter{caller: c, w: w, writeLock: make(chan struct{}, 1)}
-	p := c.concealProblem(out.run(r, rt, lastID))
+	p := c.redactProblem(out.run(r, rt, lastID))
 	c.Metrics.count(&rt.Request, p)
 
 	switch {
-	case out.err != nil || r.Context().Err() != nil: // The client has gone.
+	case out.err != nil || r.Context().Err() != nil: // The client has disconnected.
 	case p == nil:
 		_ = out.write(formatEvent("end", endOfStream, []byte("null"))) // A write error cannot be reported to the client.
 	case out.started:
@@ -74,7 +74,7 @@ func (c *caller) stream(w http.ResponseWriter, r *http.Request, rt *route) error
 	return nil
 }
 
-// run writes the updates that follow the event lastID. It returns nil at their end, and when the client has gone.
+// run writes the updates that follow the event lastID. It returns nil at their end, and when the client has disconnected.
 func (out *eventWriter) run(r *http.Request, rt *route, lastID string) *front.Problem {
 	ctx, cancel := out.longLivedContext(r)
 	var heartbeat sync.WaitGroup
@@ -96,13 +96,13 @@ func (out *eventWriter) run(r *http.Request, rt *route, lastID string) *front.Pr
 			return out.write([]byte(":\n\n"))
 		}
 
-		release, err := out.visitor.Hold(len(u.JSON))
+		release, err := out.apiSession.Hold(len(u.JSON))
 		if err != nil {
 			return err
 		}
 		defer release()
 
-		out.visitor.Pace(ctx, len(u.JSON))
+		out.apiSession.Pace(ctx, len(u.JSON))
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file publishes to a stream, and reads its events. It uses the ordinary stream.Topic through the visitor, with events as
+// This file publishes to a stream, and reads its events. It uses the ordinary stream.Topic through the API session, with events as
 // encoded bytes. A reader that loses its iterator continues from its last position, so the client does not notice.
 
 // topic is one key of a stream. Its events stay encoded.
@@ -39,13 +39,13 @@ func (c *caller) topic(r *front.Request, method string) (*topic, error) {
 		return nil, err
 	}
 
-	hosted, _ := c.visitor.Hosted(k.Name)
+	hosted, _ := c.apiSession.Hosted(k.Name)
 	t := &topic{event: k.Value, codec: codecOf(hosted.Events().Codec)}
 
 	// Declare the stream once more, with string keys and encoded events. Its codec passes each event through the application's
 	// codec (codec.go).
 	family := stream.By[string](stream.Of[wire.Encoded](k.Name))
-	t.Topic = family.At(wire.NewCaller(singleKindEngine{c.visitor, stream.KindBy(family, wire.EncodedCodec(t.codec.recode))}), r.Key)
+	t.Topic = family.At(wire.NewCaller(singleKindEngine{c.apiSession, stream.KindBy(family, wire.EncodedCodec(t.codec.recode))}), r.Key)
 	return t, front.CheckKey(k, r.Key)
 }
 

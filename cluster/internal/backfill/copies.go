@@ -26,7 +26,7 @@ type Copying struct {
 	Field state.Field
 	// Round returns the Goal.Round to work towards, or else the silos that may still save a value without a copy.
 	Round func(context.Context) (round uint64, others []string, err error)
-	// Doubt marks a grain's copy of the field as possibly out of date. The holder of the grain's slot then keeps trying to repair
+	// Doubt marks a grain's copy of the field as possibly out of date. The owner of the grain's slot then keeps trying to repair
 	// the copy, and reports it. It needs no turn of the grain.
 	Doubt func(context.Context, state.Owner) error
 }
@@ -102,7 +102,7 @@ type copySource struct {
 
 func (c copySource) isCheap() bool { return false }
 
-func (c copySource) prepare(ctx context.Context, sh share) error {
+func (c copySource) prepare(ctx context.Context, sh assignment) error {
 	for _, d := range c.all {
 		if err := d.prepare(ctx, sh); err != nil {
 			return err
@@ -112,7 +112,7 @@ func (c copySource) prepare(ctx context.Context, sh share) error {
 	return nil
 }
 
-func (c copySource) list(ctx context.Context, sh share, each func(int, state.Entry)) error {
+func (c copySource) list(ctx context.Context, sh assignment, each func(int, state.Entry)) error {
 	for _, d := range c.all {
 		if err := d.list(ctx, sh, func(slot int, e state.Entry) { each(slot, state.Entry{Grain: e.Grain, Field: c.copying.Field.Number}) }); err != nil {
 			return err
@@ -124,7 +124,7 @@ func (c copySource) list(ctx context.Context, sh share, each func(int, state.Ent
 
 // process loads the records. If a grain fails in a slot that has failed before, process passes it to Copying.Doubt, so that the
 // index does not wait for it. It does not do so while a provider is down.
-func (c copySource) process(ctx context.Context, sh share, records []state.Entry) []outcome {
+func (c copySource) process(ctx context.Context, sh assignment, records []state.Entry) []outcome {
 	loadCtx, cancel := context.WithTimeout(ctx, stepTimeout)
 	outcomes := c.durableSource.process(loadCtx, sh, records)
 	cancel()

@@ -2,7 +2,7 @@
 // still at a provider which the silos are leaving.
 //
 // Each silo works through its own slots. It lists their values, converts a few at a time, and pauses for as long as that took.
-// About once a second it adds the slots that it has finished to a record in the ledger. So the next holder of a slot continues
+// About once a second it adds the slots that it has finished to a record in the ledger. So the next owner of a slot continues
 // where a killed silo stopped. A backfill is finished when all slots are finished.
 //
 // A txn.State is replaced in the ledger, on the condition that its version is still the one that was converted. An activation
@@ -11,7 +11,7 @@
 // knowledge, because the grain's next Save would fail with ErrChanged.
 //
 // A silo lists the old values from its replica of a ledger, or from the provider. With several ledgers, each leader lists the
-// txn.State of its own ledger, and sends the holders of slots the saved states (grains.State) of those slots, in pages. One entry
+// txn.State of its own ledger, and sends the owners of slots the saved states (grains.State) of those slots, in pages. One entry
 // replaces up to 256 values. The record names the round in which the backfill began, and the start of an older build begins a new
 // round.
 //
@@ -23,8 +23,8 @@
 //   - A job is one migration, move, copy or check of expiries. Its plan describes what it has to do now, or what it waits for.
 //   - A [Goal] is a version and a round. The progress is the job's record in ledger 0: the slots that have reached the goal.
 //   - A source lists and converts the records of a job. It is transactional for txn.State, and durable for a provider.
-//   - A share is the slots that this silo works on together, and a pass goes through one share once.
-//   - The holder of a slot is the silo that serves it.
+//   - An assignment is a set of slots that this silo works on together, and a pass goes through one assignment once.
+//   - The owner of a slot is the silo that serves it.
 //   - A part (wire.PartSchema) is what a kind stores under one name or number, such as a state. Each migration adds a version to
 //     it.
 //   - A copy is the duplicate, in the ledger, of an indexed field whose value a provider stores. Indexes read the copies.
@@ -41,7 +41,7 @@
 // # Why a finished slot has no old value
 //
 //  1. A migration gets a source only while no silo may store old values.
-//  2. Before it lists, a pass fences the earlier holders of its slots, or catches up with the ledger (source.prepare). So the
+//  2. Before it lists, a pass fences the earlier owners of its slots, or catches up with the ledger (source.prepare). So the
 //     list has everything that those silos have stored.
 //  3. A slot is finished only if each listed record was processed without an error.
 //  4. Progress counts for one goal. A new round begins with no slot finished.
@@ -51,7 +51,7 @@
 // # When it runs
 //
 // A backfill converts txn.State, grains.State, the events of journals, and the data and signals of sagas. It begins
-// when all silos have the migration. If an older build starts, it begins again once that build is gone. With several
+// when all silos have the migration. If an older build starts, it begins again once no silo runs that build. With several
 // ledgers, a replica of each must host the kind, or the backfill waits.
 //
 // While the build has the migration, the silos read the whole kind again after the backfill has finished, and then less often,

@@ -18,7 +18,7 @@ import (
 // slots that it serves, and rewrites each in a turn of its grain. Migrations, moves, copies and checks of expiries all use
 // it, with different functions.
 
-// durableSource is the source for the records of a kind at a provider, which may be the ledger. The holder of a slot processes
+// durableSource is the source for the records of a kind at a provider, which may be the ledger. The owner of a slot processes
 // the slot's records.
 type durableSource struct {
 	*Service
@@ -34,12 +34,12 @@ type durableSource struct {
 	visit func(ctx context.Context, grain wire.ID, record []byte) error
 }
 
-// heldShare returns the slots of a kind that this silo holds.
-func (s *Service) heldShare(kind string) share {
-	standing := s.States.Host.Standing()
+// ownAssignment returns the slots of a kind that this silo holds.
+func (s *Service) ownAssignment(kind string) assignment {
+	ownership := s.States.Host.Standing()
 	tokens := map[int]uint64{}
-	return share{tokens: tokens, slots: view.SlotsWhere(func(slot int) bool {
-		grant, holds := standing.HoldsSlot(kind, slot)
+	return assignment{tokens: tokens, slots: view.SlotsWhere(func(slot int) bool {
+		grant, holds := ownership.HoldsSlot(kind, slot)
 		if holds {
 			tokens[slot] = grant.Token
 		}
@@ -47,11 +47,11 @@ func (s *Service) heldShare(kind string) share {
 	})}
 }
 
-func (d *durableSource) shares() []share { return []share{d.heldShare(d.kind)} }
+func (d *durableSource) assignments() []assignment { return []assignment{d.ownAssignment(d.kind)} }
 
-// prepare fences the earlier holders of the slots, so that none of them saves a value that the list would miss. A provider that
+// prepare fences the earlier owners of the slots, so that none of them saves a value that the list would miss. A provider that
 // is not a state.Fencer cannot do so.
-func (d *durableSource) prepare(ctx context.Context, sh share) error {
+func (d *durableSource) prepare(ctx context.Context, sh assignment) error {
 	if inLedger(d.provider) {
 		return d.States.Fence(ctx, d.kind, sh.tokens)
 	}
@@ -67,7 +67,7 @@ func (d *durableSource) prepare(ctx context.Context, sh share) error {
 
 // list yields only the old values if the records are in the ledger, where it can see their values. A provider lists only names,
 // so all its records are yielded, and rewrite tests each.
-func (d *durableSource) list(ctx context.Context, sh share, each func(int, state.Entry)) error {
+func (d *durableSource) list(ctx context.Context, sh assignment, each func(int, state.Entry)) error {
 	found := func(e state.Entry) {
 		if slot := d.States.Host.Slot(e.Grain); sh.slots.Has(slot) {
 			each(slot, e)
@@ -102,8 +102,8 @@ func (d *durableSource) list(ctx context.Context, sh share, each func(int, state
 	return context.Cause(ctx)
 }
 
-// scan calls each with the records of a share in the ledgers, and with some other records.
-func (d *durableSource) scan(ctx context.Context, sh share, each func(state.Entry, []byte)) error {
+// scan calls each with the records of an assignment in the ledgers, and with some other records.
+func (d *durableSource) scan(ctx context.Context, sh assignment, each func(state.Entry, []byte)) error {
 	// Unless view.Ledgers.Whole is set, ledger 0 has the saved states (grains.State) of all grains, and this silo has a replica
 	// of it.
 	if !d.Ledgers.Whole {
@@ -134,7 +134,7 @@ func (d *durableSource) batchSize() int {
 }
 
 // process works on different grains in parallel. The pass has sorted the records by their grains.
-func (d *durableSource) process(ctx context.Context, _ share, records []state.Entry) []outcome {
+func (d *durableSource) process(ctx context.Context, _ assignment, records []state.Entry) []outcome {
 	ctx, cancel := context.WithTimeout(ctx, 2*stepTimeout)
 	defer cancel()
 

@@ -31,7 +31,7 @@ func (j *job) watch(ctx context.Context, p plan) {
 		j.checkInterval = 0
 	}
 
-	// The silo that checks is the holder of the kind's empty key.
+	// The silo that checks is the owner of the kind's empty key.
 	if _, holds := j.States.Host.Standing().Holds(wire.NewID(j.title.Kind, "")); !holds || j.progress().Reached == p.goal {
 		j.passFailure.Note(nil)
 		return

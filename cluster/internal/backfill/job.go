@@ -319,19 +319,19 @@ func (j *job) work(ctx context.Context) {
 	worked := false
 	hasUnfinished := false
 	var passErr error
-	for _, share := range p.source.shares() {
-		share.slots = view.SlotsWhere(func(slot int) bool {
-			open := share.slots.Has(slot) && !finished.Has(slot)
+	for _, assignment := range p.source.assignments() {
+		assignment.slots = view.SlotsWhere(func(slot int) bool {
+			open := assignment.slots.Has(slot) && !finished.Has(slot)
 			hasUnfinished = hasUnfinished || open
 			return open && !j.attempted.Has(slot)
 		})
-		if countSlots(share.slots) == 0 {
+		if countSlots(assignment.slots) == 0 {
 			continue
 		}
 
-		j.attempted = view.SlotsWhere(func(slot int) bool { return j.attempted.Has(slot) || share.slots.Has(slot) })
+		j.attempted = view.SlotsWhere(func(slot int) bool { return j.attempted.Has(slot) || assignment.slots.Has(slot) })
 		worked = true
-		if err := (&pass{job: j, plan: p, share: share, save: j.updateProgress}).run(ctx); err != nil && !errors.Is(err, errOtherGoal) {
+		if err := (&pass{job: j, plan: p, assignment: assignment, save: j.updateProgress}).run(ctx); err != nil && !errors.Is(err, errOtherGoal) {
 			passErr = errors.Join(passErr, err)
 		}
 	}
@@ -385,9 +385,9 @@ func (j *job) recheck(ctx context.Context, p plan, finishedAt time.Time) {
 		j.nextCheck = time.Now().Add(max(minCheckInterval, j.checkInterval, checkDelayFactor*time.Since(start)))
 	}()
 
-	for _, share := range p.source.shares() {
+	for _, assignment := range p.source.assignments() {
 		var found [view.Slots]bool
-		err := p.source.list(ctx, share, func(slot int, _ state.Entry) { found[slot] = true })
+		err := p.source.list(ctx, assignment, func(slot int, _ state.Entry) { found[slot] = true })
 		if err == nil && slices.Contains(found[:], true) {
 			j.attempted = view.SlotSet{}
 			j.retryDelay = 0
@@ -458,9 +458,9 @@ func (j *job) examine(f *wire.Findings) {
 	}
 
 	record := j.progress().forGoal(p.goal)
-	standing := j.States.Host.Standing()
+	ownership := j.States.Host.Standing()
 	holds := func(slot int) bool {
-		_, holds := standing.HoldsSlot(j.title.Kind, slot)
+		_, holds := ownership.HoldsSlot(j.title.Kind, slot)
 		return holds
 	}
 

@@ -15,14 +15,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has one pass of a job over a share of slots. The pass lists the records that need work, converts them in batches,
-// slot by slot, and sleeps after each batch. About once a second it adds the finished slots to the job's progress. If there are
-// too many keys for memory, it divides the slots into portions, and lists again for each portion.
+// This file has one pass of a job over an assignment, which is a set of slots. The pass lists the records that need work, converts
+// them in batches, slot by slot, and sleeps after each batch. About once a second it adds the finished slots to the job's progress.
+// If there are too many keys for memory, it divides the slots into chunks, and lists again for each chunk.
 
 const (
-	// A pass holds the keys of portionSize records at a time, or of 1/maxPortions of all records if that is more. Each portion
+	// A pass holds the keys of chunkSize records at a time, or of 1/maxChunks of all records if that is more. Each chunk
 	// costs a listing of all records.
-	portionSize, maxPortions = 1 << 17, 16
+	chunkSize, maxChunks = 1 << 17, 16
 	// recordInterval is how often a pass records its progress in the ledger.
 	recordInterval = time.Second
 	// maxBatchDelay limits the delay after a batch.
@@ -33,22 +33,22 @@ const (
 
 // source lists and processes the records of a job.
 type source interface {
-	// shares returns the slots that this silo is currently responsible for.
-	shares() []share
-	// prepare makes sure that a list of a share has everything that any silo has stored or still could store.
-	prepare(ctx context.Context, sh share) error
-	// list calls each with the records of a share that may need work. Some may be listed twice.
-	list(ctx context.Context, sh share, each func(slot int, e state.Entry)) error
+	// assignments returns the slots that this silo is currently responsible for.
+	assignments() []assignment
+	// prepare makes sure that a list of an assignment has everything that any silo has stored or still could store.
+	prepare(ctx context.Context, sh assignment) error
+	// list calls each with the records of an assignment that may need work. Some may be listed twice.
+	list(ctx context.Context, sh assignment, each func(slot int, e state.Entry)) error
 	// isCheap reports whether a list is read from a ledger, and has only records that need work.
 	isCheap() bool
 	// batchSize returns how many records process takes at a time.
 	batchSize() int
 	// process does the work for the given records, and returns the outcome of each.
-	process(ctx context.Context, sh share, records []state.Entry) []outcome
+	process(ctx context.Context, sh assignment, records []state.Entry) []outcome
 }
 
-// share is a set of slots whose records are listed together.
-type share struct {
+// assignment is a set of slots whose records are listed together.
+type assignment struct {
 	ledger int // the ledger's number, for transactional state
 	slots  view.SlotSet
 	tokens map[int]uint64 // the fencing tokens by slot, for durable state
@@ -59,11 +59,11 @@ type outcome struct {
 	err     error
 }
 
-// pass goes through the records of a share once.
+// pass goes through the records of an assignment once.
 type pass struct {
 	*job
-	plan  plan
-	share share
+	plan       plan
+	assignment assignment
 	// save changes the job's progress record.
 	save func(context.Context, Goal, func(progress) progress) error
 
@@ -71,28 +71,28 @@ type pass struct {
 	lastRecorded time.Time
 }
 
-// portion holds the records of some slots, by slot.
-type portion map[int][]state.Entry
+// chunk holds the records of some slots, by slot.
+type chunk map[int][]state.Entry
 
-// run lists the share once, to count the records of each slot. If their keys fit into one portion, it keeps them from that
-// list. Otherwise it lists again for each portion.
+// run lists the assignment once, to count the records of each slot. If their keys fit into one chunk, it keeps them from that
+// list. Otherwise it lists again for each chunk.
 func (p *pass) run(ctx context.Context) error {
 	p.unrecorded = unrecorded{slots: map[int]int{}}
 	p.lastRecorded = time.Now()
 	bounded, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 
-	if err := p.plan.source.prepare(bounded, p.share); err != nil {
+	if err := p.plan.source.prepare(bounded, p.assignment); err != nil {
 		return err
 	}
 
 	var counts [view.Slots]int
-	all := portion{}
+	all := chunk{}
 	total := 0
-	err := p.plan.source.list(ctx, p.share, func(slot int, e state.Entry) {
+	err := p.plan.source.list(ctx, p.assignment, func(slot int, e state.Entry) {
 		counts[slot]++
 		total++
-		if total > portionSize {
+		if total > chunkSize {
 			all = nil
 		} else {
 			all[slot] = append(all[slot], e)
@@ -102,17 +102,17 @@ func (p *pass) run(ctx context.Context) error {
 		return fmt.Errorf("listing the stored values: %w", err)
 	}
 
-	for _, slots := range divide(p.share.slots, &counts, max(portionSize, total/maxPortions)) {
-		if total > portionSize {
-			part := p.share
+	for _, slots := range divide(p.assignment.slots, &counts, max(chunkSize, total/maxChunks)) {
+		if total > chunkSize {
+			part := p.assignment
 			part.slots = slots
-			all = portion{}
+			all = chunk{}
 			if err := p.plan.source.list(ctx, part, func(slot int, e state.Entry) { all[slot] = append(all[slot], e) }); err != nil {
 				return fmt.Errorf("listing the stored values: %w", err)
 			}
 		}
 
-		if err := p.processPortion(ctx, slots, all); err != nil {
+		if err := p.processChunk(ctx, slots, all); err != nil {
 			return err
 		}
 	}
@@ -142,8 +142,8 @@ type tally struct {
 	lost                    bool // another silo holds the slot now
 }
 
-// processPortion processes a portion, in the order of its slots.
-func (p *pass) processPortion(ctx context.Context, slots view.SlotSet, all portion) error {
+// processChunk processes a chunk, in the order of its slots.
+func (p *pass) processChunk(ctx context.Context, slots view.SlotSet, all chunk) error {
 	var batch []state.Entry
 	var tallies []*tally // the tally of each record in batch
 	for slot := range view.Slots {
@@ -188,7 +188,7 @@ func (p *pass) process(ctx context.Context, batch []state.Entry, tallies []*tall
 	}
 
 	start := time.Now()
-	outcomes := p.plan.source.process(ctx, p.share, batch)
+	outcomes := p.plan.source.process(ctx, p.assignment, batch)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -211,7 +211,7 @@ func (p *pass) process(ctx context.Context, batch []state.Entry, tallies []*tall
 // unless the slot has moved.
 func (p *pass) countOutcome(t *tally, e state.Entry, o outcome) {
 	switch {
-	// This silo no longer has the slot or the ledger's replica, and their next holder does the work. A provider's state.ErrFenced
+	// This silo no longer has the slot or the ledger's replica, and their next owner does the work. A provider's state.ErrFenced
 	// counts as a failure while this silo still holds the slot.
 	case errors.As(o.err, new(*view.Refusal)), errors.Is(o.err, state.ErrFenced) && !p.holds(t.slot), errors.Is(o.err, wire.ErrFenced):
 		t.lost = true

@@ -23,11 +23,11 @@ type numbered struct {
 	lists, most int // most records in a list after the first
 }
 
-func (s *numbered) prepare(context.Context, share) error { return nil }
+func (s *numbered) prepare(context.Context, assignment) error { return nil }
 
 func (s *numbered) batchSize() int { return 100 }
 
-func (s *numbered) list(_ context.Context, of share, each func(int, state.Entry)) error {
+func (s *numbered) list(_ context.Context, of assignment, each func(int, state.Entry)) error {
 	listed := 0
 	for i := range len(s.done) + 50 {
 		if n := i % len(s.done); of.slots.Has(n % view.Slots) {
@@ -44,7 +44,7 @@ func (s *numbered) list(_ context.Context, of share, each func(int, state.Entry)
 	return nil
 }
 
-func (s *numbered) process(_ context.Context, _ share, records []state.Entry) (all []outcome) {
+func (s *numbered) process(_ context.Context, _ assignment, records []state.Entry) (all []outcome) {
 	for _, e := range records {
 		n, _ := strconv.Atoi(e.Grain.Key())
 		s.done[n]++
@@ -56,7 +56,7 @@ func (s *numbered) process(_ context.Context, _ share, records []state.Entry) (a
 
 func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const records, failing, moved = 2*portionSize + 1000, 7, 9
+		const records, failing, moved = 2*chunkSize + 1000, 7, 9
 		s := &numbered{done: make([]int, records), errs: map[int]error{failing: errors.New("no"), moved: &view.Refusal{}}}
 		goal := Goal{Version: 2, Round: 1}
 		record := progress{Goal: goal}
@@ -65,7 +65,7 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 			finished := record.finished()
 			p := pass{
 				job: j, plan: plan{goal: goal, source: s},
-				share: share{slots: view.SlotsWhere(func(slot int) bool { return !finished.Has(slot) })},
+				assignment: assignment{slots: view.SlotsWhere(func(slot int) bool { return !finished.Has(slot) })},
 				save: func(_ context.Context, _ Goal, change func(progress) progress) error {
 					record = decodeProgress(change(record).encode())
 					return nil
@@ -82,7 +82,7 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 		}
 
 		require.Equal(t, 1+3, s.lists)
-		require.LessOrEqual(t, s.most, portionSize)
+		require.LessOrEqual(t, s.most, chunkSize)
 		require.EqualValues(t, records-2, record.Converted)
 		require.Equal(t, view.Slots-2, countSlots(record.finished()))
 		require.Equal(t, []failure{{failing, "7", "no"}}, j.failuresIn(record))
@@ -101,7 +101,7 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 
 func (*numbered) isCheap() bool { return true }
 
-func (*numbered) shares() []share { return []share{{}} }
+func (*numbered) assignments() []assignment { return []assignment{{}} }
 
 func TestAStartDoesNotReadAKindThatIsMigrated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -53,7 +53,7 @@ type Service struct {
 	jobs []*job // the jobs for Copies come first
 
 	mu       sync.Mutex
-	stranded []link.Migration // see findStranded
+	orphaned []link.Migration // see findOrphaned
 
 	hung    sync.Map     // the key of each record whose migration has not returned
 	running atomic.Int64 // the number of keys in hung
@@ -104,7 +104,7 @@ func New(c Config) *Service {
 
 // Run works until ctx ends. Call it when the silo serves.
 func (s *Service) Run(ctx context.Context) {
-	s.findStranded(ctx)
+	s.findOrphaned(ctx)
 	if len(s.jobs) == 0 {
 		return
 	}
@@ -139,9 +139,9 @@ func (s *Service) pollJobs(ctx context.Context, jobs []*job, do func(*job, conte
 	}
 }
 
-// findStranded records the stranded kinds. Their values stay at the old provider of a move, because this build no longer declares
+// findOrphaned records the orphaned kinds. Their values stay at the old provider of a move, because this build no longer declares
 // their durable state.
-func (s *Service) findStranded(ctx context.Context) {
+func (s *Service) findOrphaned(ctx context.Context) {
 	if !s.States.MovesAny() {
 		return
 	}
@@ -155,17 +155,17 @@ func (s *Service) findStranded(ctx context.Context) {
 
 	for _, kind := range kinds {
 		bounded, cancel := context.WithTimeout(ctx, stepTimeout)
-		stranded, err := s.States.Stranded(bounded, kind)
+		orphaned, err := s.States.Stranded(bounded, kind)
 		cancel()
 
-		if stranded || err != nil {
+		if orphaned || err != nil {
 			detail := "This build has no durable state of the kind, so it stays at the old provider. Keep that provider, or run a build that has it"
 			if err != nil {
 				detail += ". It may have moved before, which could not be found out: " + err.Error()
 			}
 
 			s.mu.Lock()
-			s.stranded = append(s.stranded, link.Migration{Kind: kind, Phase: link.MigrationOnUse, Detail: detail})
+			s.orphaned = append(s.orphaned, link.Migration{Kind: kind, Phase: link.MigrationOnUse, Detail: detail})
 			s.mu.Unlock()
 		}
 	}
@@ -194,7 +194,7 @@ func (s *Service) Report() []link.Migration {
 	defer s.mu.Unlock()
 
 	table := s.States.Host.Standing().Table()
-	for _, m := range s.stranded {
+	for _, m := range s.orphaned {
 		// A kind that only other silos host is left to their reports.
 		if _, hosted := table.OfSlot(m.Kind, 0); !hosted || s.States.Host.Kinds[m.Kind].Grain() != nil {
 			all = append(all, m)

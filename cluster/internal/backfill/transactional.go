@@ -36,25 +36,25 @@ const (
 	maxSingleAttempts = 3
 )
 
-// shares assigns each of several ledgers to its leader, or to its other replicas if the leader does not host the kind.
-func (t *transactionalSource) shares() (all []share) {
+// assignments assigns each of several ledgers to its leader, or to its other replicas if the leader does not host the kind.
+func (t *transactionalSource) assignments() (all []assignment) {
 	if t.Ledgers.Count == 0 {
-		return []share{t.heldShare(t.kind)}
+		return []assignment{t.ownAssignment(t.kind)}
 	}
 
 	table := t.States.Host.Standing().Table()
 	for number := 1; number <= t.Ledgers.Count; number++ {
 		r, ok := t.Replica(number)
 		if leader, known := table.Member(r.Leader); ok && known && (leader.ID == t.States.Self.ID || !leader.Hosts(t.kind)) {
-			all = append(all, share{ledger: number, slots: view.SlotsWhere(func(slot int) bool { return t.Ledgers.OfSlot(slot) == number })})
+			all = append(all, assignment{ledger: number, slots: view.SlotsWhere(func(slot int) bool { return t.Ledgers.OfSlot(slot) == number })})
 		}
 	}
 
 	return all
 }
 
-// replica returns the ledger replica that stores a share.
-func (t *transactionalSource) replica(sh share) (Replica, error) {
+// replica returns the ledger replica that stores an assignment.
+func (t *transactionalSource) replica(sh assignment) (Replica, error) {
 	if sh.ledger == 0 {
 		return Replica{Ledger: t.States.Ledger, Applied: t.States.Applied}, nil
 	}
@@ -68,7 +68,7 @@ func (t *transactionalSource) replica(sh share) (Replica, error) {
 }
 
 // prepare waits until the replica has applied everything that its ledger has committed.
-func (t *transactionalSource) prepare(ctx context.Context, sh share) error {
+func (t *transactionalSource) prepare(ctx context.Context, sh assignment) error {
 	r, err := t.replica(sh)
 	if err != nil {
 		return err
@@ -82,7 +82,7 @@ func (t *transactionalSource) prepare(ctx context.Context, sh share) error {
 	return r.Applied(ctx, pos)
 }
 
-func (t *transactionalSource) list(ctx context.Context, sh share, each func(int, state.Entry)) error {
+func (t *transactionalSource) list(ctx context.Context, sh assignment, each func(int, state.Entry)) error {
 	r, err := t.replica(sh)
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (t *transactionalSource) list(ctx context.Context, sh share, each func(int,
 // scan calls each with those records of a kind for which matches returns true, from one consistent snapshot. It holds no
 // lock, and uses half of a CPU.
 func scan(ctx context.Context, ledger *commit.Ledger, kind string, matches func(record uint32) bool, each func(state.Entry, []byte)) error {
-	const chunk = 4096
+	const recordsPerPause = 4096
 	scanned := 0
 	since := time.Now()
 	err := ledger.Scan(commit.OfKind(kind), func(w commit.Write) bool {
@@ -108,7 +108,7 @@ func scan(ctx context.Context, ledger *commit.Ledger, kind string, matches func(
 		}
 
 		scanned++
-		if scanned%chunk == 0 {
+		if scanned%recordsPerPause == 0 {
 			time.Sleep(min(time.Since(since), time.Millisecond))
 			since = time.Now()
 		}
@@ -130,7 +130,7 @@ type converted struct {
 	outcome *outcome
 }
 
-func (t *transactionalSource) process(ctx context.Context, sh share, records []state.Entry) []outcome {
+func (t *transactionalSource) process(ctx context.Context, sh assignment, records []state.Entry) []outcome {
 	outcomes := make([]outcome, len(records))
 	r, err := t.replica(sh)
 	var entry []converted
@@ -185,7 +185,7 @@ func (t *transactionalSource) convert(ctx context.Context, r Replica, c *convert
 // write writes records in one entry, on the condition that none has changed since convert. If one has (ErrStale), the ledger does
 // not say which. So write catches up, converts the changed records again, and retries each half. Only the attempts for a single
 // record count against the parameter attempts.
-func (t *transactionalSource) write(ctx context.Context, sh share, r Replica, entry []converted, attempts int) {
+func (t *transactionalSource) write(ctx context.Context, sh assignment, r Replica, entry []converted, attempts int) {
 	if len(entry) == 0 {
 		return
 	}

@@ -81,7 +81,7 @@ func TestABuildIsJudgedByAllThatHaveRun(t *testing.T) {
 	require.Empty(t, k.Judge(converted, nil).Refused)
 
 	k = k.Enter(view.Run{ID: "a", Incarnation: 3}, converted, stores2)
-	k.Converted = nil // as after a setback of another part
+	k.Converted = nil // as after a downgrade of another part
 	require.Empty(t, k.Judge(converted, nil).Refused)
 
 	k = k.Enter(view.Run{ID: "b", Incarnation: 1}, Build{ids: map[string]string{till: ""}}, stores2)

@@ -137,17 +137,17 @@ func (k Known) compare(id string, b Build, kind string) (refused, warned []schem
 
 // MayClash reports whether a build might be unable to run alongside a build that has run before.
 func (k Known) MayClash(b Build) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(b.Schemas)), k.mayClash)
+	return slices.ContainsFunc(slices.Collect(maps.Values(b.Schemas)), k.mayConflict)
 }
 
-func (k Known) mayClash(current schema.Kind) bool {
+func (k Known) mayConflict(current schema.Kind) bool {
 	return isVersioned(current) || slices.ContainsFunc(k.Ran(current.Name), current.HasMoreReplicas)
 }
 
 // Beside returns the reasons why a build cannot run alongside the last build of a store.
 func (k Known) Beside(store view.SiloID, t *view.Table, b Build, accepted []string) (diffs []schema.Difference) {
 	for _, kind := range slices.Sorted(maps.Keys(b.Schemas)) {
-		if current := b.Schemas[kind]; k.mayClash(current) && !slices.Contains(accepted, kind) {
+		if current := b.Schemas[kind]; k.mayConflict(current) && !slices.Contains(accepted, kind) {
 			if theirs, has := k.Of(store, current, t); has {
 				diffs = append(diffs, schema.Beside(theirs, current)...)
 			}

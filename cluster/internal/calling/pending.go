@@ -79,7 +79,7 @@ func (p *Pending) IsClosed() bool {
 // maxCancelledAttempts is how many consecutive attempts may lose a call because its context ended before the transaction fails.
 const maxCancelledAttempts = 3
 
-// Cancellations detects the attempts of one transaction that were doomed only because the application cancelled a call, as
+// Cancellations detects the attempts of one transaction that had to abort only because the application cancelled a call, as
 // errgroup does after an error, or gave it a timeout. Another attempt would probably fail in the same way. The zero value is
 // ready to use.
 type Cancellations struct{ consecutive uint8 }
@@ -111,9 +111,9 @@ func (c *Cancellations) FinalError(failure, lost error) error {
 	return failure
 }
 
-// AbortCause returns the error that dooms a transaction's attempt after a call was lost. iface is the called interface, and may
-// be nil. A timeout counts for [Cancellations] only if the interface has location transparency (wire.Interface.Transparent).
-// Programs with other interfaces rely on further attempts, for example during a failover.
+// AbortCause returns the error that forces a transaction's attempt to abort after a call was lost. iface is the called
+// interface, and may be nil. A timeout counts for [Cancellations] only if the interface has location transparency
+// (wire.Interface.Transparent). Programs with other interfaces rely on further attempts, for example during a failover.
 func AbortCause(lost error, iface *wire.Interface) error {
 	call, ok := lost.(*wire.CallError)
 	if !ok || call.Ended != context.DeadlineExceeded || iface != nil && iface.Transparent {

@@ -122,9 +122,9 @@ func (f *Filter) Batch(result []byte) []byte {
 
 // Runs is like Error, for the result of a call to a saga.
 func (f *Filter) Runs(result []byte) []byte {
-	const run, page, lastError, why, cause, problem = 1, 2, 17, 27, 28, 30
+	const run, page, lastError, reason, cause, problem = 1, 2, 17, 27, 28, 30
 	text := asBytes(f.Text)
-	record := fieldRewriters{lastError: text, why: text, cause: f.Error, problem: text}.rewrite
+	record := fieldRewriters{lastError: text, reason: text, cause: f.Error, problem: text}.rewrite
 	return fieldRewriters{run: record, page: record}.rewrite(result)
 }
 

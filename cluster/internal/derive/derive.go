@@ -56,7 +56,7 @@ type Node interface {
 	Overlay(id wire.ID, op []byte) error
 	// DropOverlay drops the layer that Overlay has created for a variable.
 	DropOverlay(id wire.ID)
-	// Settled reports whether the node is online and has no pending changes.
+	// Settled reports whether the node is synced: it is online and has no pending changes.
 	Settled() bool
 }
 
@@ -190,8 +190,8 @@ func (h *Host) Needs(id wire.ID) bool {
 	return isSource || h.scheduler.needs(id)
 }
 
-// VariableChanged notifies the host that a variable has changed, has become held or is gone. It is fast, and does not call the
-// node.
+// VariableChanged notifies the host that a variable has changed, has become held or is no longer held. It is fast, and does not
+// call the node.
 func (h *Host) VariableChanged(id wire.ID) {
 	h.mu.Lock()
 	for _, changed := range h.listeners[id.Kind()] {
@@ -252,7 +252,7 @@ func (h *Host) ViewChanged(node string) {
 }
 
 // SettledChanged notifies the host that Node.Settled may have changed. It is fast, and does not call the node.
-func (h *Host) SettledChanged() { h.scheduler.settledChanged() }
+func (h *Host) SettledChanged() { h.scheduler.syncedChanged() }
 
 // Close ends all watches of views that could be computed here, and waits for the run in progress. Do not call it under the node's
 // lock. Overlays are left unchanged.

@@ -16,21 +16,21 @@
 //
 // # Processes
 //
-// One goroutine runs all processes. While the node is settled, the silos' run of a process is authoritative, and the device only
+// One goroutine runs all processes. While the node is synced, the silos' run of a process is authoritative, and the device only
 // makes dry runs: their reads make the node hold what the process needs, and their writes are discarded. Otherwise the writes of
-// a run go to the node's overlays. The overlays are dropped shortly after the node has settled, when the silos' result has
+// a run go to the node's overlays. The overlays are dropped shortly after the node has become synced, when the silos' result has
 // arrived.
 //
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - The node is settled while it is online and none of its own changes is waiting for the silos.
+//   - The node is synced (Node.Settled) while it is online and none of its own changes is waiting for the silos.
 //   - A single variable is a variable that is not a member of a family.
 //   - To follow a view is to keep a copy of it that a silo computes and updates.
-//   - A job is one key of a process, and a run is one call of the process's function for that key. A turn is the wire.Engine that
-//     a run receives.
+//   - A job is one key of a process, and a run is one call of the process's function for that key. A runEngine is the wire.Engine
+//     behind the dataflow.Turn that a run receives.
 //   - An overlay is an in-memory layer over a variable. It is never pushed to the silos.
-//   - A round runs those jobs of one process whose views have changed. Rounds begin only while the node is not settled, and at
+//   - A round runs those jobs of one process whose views have changed. Rounds begin only while the node is not synced, and at
 //     most once per Round interval of the process.
 //   - A network is the operators of one view, with their state. A feed converts the deltas of a variable into batches for them.
 //   - Novelties are the deltas that a variable has received after a given position. A wire.Tail is both that position and the
@@ -51,12 +51,12 @@
 //   - In scheduler.queue, to run next.
 //   - In process.dirty, for the next round, after a view that it has read has changed.
 //   - In scheduler.optional, after a change of a variable that only matters to its writes. scheduler.next queues the job if the
-//     node is not settled, and otherwise only marks it stale.
+//     node is not synced, and otherwise only marks it stale.
 //   - In scheduler.paused, until job.retryAt, after a failure.
 //
 // A job is stale if its overlays may lack what it would write, for example after a dry run. The first round after the node
-// becomes unsettled runs the stale jobs. A job has missing input if its last run could not read something. That is not reported
-// as a failure. The job runs again when something that it tried to read changes, or when the node settles.
+// becomes unsynced runs the stale jobs. A job has missing input if its last run could not read something. That is not reported
+// as a failure. The job runs again when something that it tried to read changes, or when the node becomes synced.
 //
 // # Locks
 //

@@ -44,9 +44,9 @@ type job struct {
 	failures     int       // consecutive failures
 	retryAt      time.Time // no run begins before this time
 
-	reads       map[dependency]bool         // true if a change triggers a run even while the node is settled
+	reads       map[dependency]bool         // true if a change triggers a run even while the node is synced
 	writeHashes map[wire.ID]uint64          // for each variable, a hash of the last run's operations
-	output      map[wire.ID]map[string]bool // the job's additions to package record's family: true if written, false if uncertain (see turn.Outputs)
+	output      map[wire.ID]map[string]bool // the job's additions to package record's family: true if written, false if uncertain (see runEngine.Outputs)
 }
 
 // dependency is something that a run has read: a variable, a view, or the keys of a family. For the last two, id has only a kind.
@@ -161,7 +161,7 @@ func (s *scheduler) triggerReaders(id wire.ID, views []string, depth int) {
 
 	for _, d := range []dependency{{id, onVariable}, {wire.NewID(id.Kind(), ""), onKeys}} {
 		for j := range s.readers[d] {
-			// The job runs again even while the node is settled if the variable is an input, and does not only matter to the
+			// The job runs again even while the node is synced if the variable is an input, and does not only matter to the
 			// job's writes, if the job may have waited for it, or if the job is running and may have read the old state.
 			if j.reads[d] || j.missingInput || s.running != nil && s.running.job == j {
 				s.enqueue(j, depth)

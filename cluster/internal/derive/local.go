@@ -73,7 +73,7 @@ func (h *Host) localViewOf(node string) (*localView, error) {
 
 	p := planOf(h.config.Kinds, node, true)
 	if p == nil {
-		return nil, whyNotLocal(h.config.Kinds, node)
+		return nil, notLocalError(h.config.Kinds, node)
 	}
 
 	v := &localView{host: h, kind: kind, plan: p, all: kind.Materialize(), changed: map[wire.ID]struct{}{}, watchers: follow.Watchers{Of: kind}}
@@ -86,8 +86,8 @@ func (h *Host) localViewOf(node string) (*localView, error) {
 	return v, nil
 }
 
-// whyNotLocal returns an error that explains why a view has no plan.
-func whyNotLocal(kinds map[string]wire.Kind, node string) error {
+// notLocalError returns an error that explains why a view has no plan.
+func notLocalError(kinds map[string]wire.Kind, node string) error {
 	graph := follow.GraphOf(kinds, node)
 	if graph == nil {
 		return fmt.Errorf("view %s: %w: add the Shared() of all packages that it is computed from to Config.Grains", node, wire.ErrNoSuchKind)
@@ -191,7 +191,7 @@ func (v *localView) pull() (batches [][]byte, err error) {
 	var ids []wire.ID
 
 	// A new network pulls all held variables. So does a network whose variables may have expired, because the node does not
-	// report expiry. It also pulls the variables that it had before (s.tails), to find out which are gone.
+	// report expiry. It also pulls the variables that it had before (s.tails), to find out which are no longer held.
 	if ageVersion := node.Ages(); v.network == nil || ageVersion != v.ageVersion {
 		v.ageVersion = ageVersion
 		if v.network == nil {

@@ -70,7 +70,7 @@ func TestLocalViewShowsAGroupWhole(t *testing.T) {
 		todoID := wire.NewID(Favorites.Name, "todo")
 		doneID := wire.NewID(Favorites.Name, "done")
 		move := func() {
-			todo, done := n.kept(todoID), n.kept(doneID)
+			todo, done := n.variableState(todoID), n.variableState(doneID)
 			todo.shown, done.shown, todo.trail, done.trail = done.shown, todo.shown, 2, 2
 			n.host.VariableChanged(todoID)
 			n.host.VariableChanged(doneID)

@@ -34,7 +34,7 @@ type node struct {
 	host  *derive.Host
 
 	mu         sync.Mutex
-	variables  map[wire.ID]*kept
+	variables  map[wire.ID]*variableState
 	denied     map[wire.ID]bool
 	online     bool
 	waiting    bool // a change waits
@@ -47,8 +47,8 @@ type node struct {
 	afterPull  func() // changes the node once, as soon as the lock of a pull is free
 }
 
-// kept is one variable.
-type kept struct {
+// variableState is one variable.
+type variableState struct {
 	held        bool
 	base, shown wire.Object
 	overlaid    bool
@@ -62,7 +62,7 @@ func inNode(t *testing.T, kinds []wire.Kind, test func(n *node)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &node{
 			T: t, kinds: map[string]wire.Kind{record.Name: record.Kind()},
-			variables: map[wire.ID]*kept{}, denied: map[wire.ID]bool{}, followed: map[string]*followed{},
+			variables: map[wire.ID]*variableState{}, denied: map[wire.ID]bool{}, followed: map[string]*followed{},
 		}
 
 		for _, k := range kinds {
@@ -103,16 +103,16 @@ func (n *node) do(change func()) {
 
 func (n *node) place() variable.Place { return wire.NewPlace(n) }
 
-func (n *node) kept(id wire.ID) *kept {
+func (n *node) variableState(id wire.ID) *variableState {
 	if n.variables[id] == nil {
 		l := n.kinds[id.Kind()].Variable().Lattice
-		n.variables[id] = &kept{base: l.New(), shown: l.New(), trail: 1}
+		n.variables[id] = &variableState{base: l.New(), shown: l.New(), trail: 1}
 	}
 	return n.variables[id]
 }
 
 func (n *node) setHeld(id wire.ID, held bool) {
-	n.kept(id).held = held
+	n.variableState(id).held = held
 	n.host.VariableChanged(id)
 }
 
@@ -140,7 +140,7 @@ func (n *node) failed() (all []error) {
 }
 
 func (n *node) apply(id wire.ID, op []byte, overlay bool) error {
-	k := n.kept(id)
+	k := n.variableState(id)
 	from := k.base
 	if overlay {
 		from = k.shown
@@ -186,7 +186,7 @@ func (n *node) DropOverlay(id wire.ID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	k := n.kept(id)
+	k := n.variableState(id)
 	k.shown = n.kinds[id.Kind()].Variable().Lattice.New()
 	k.overlaid = false
 	k.trail = k.trail + 1
@@ -199,7 +199,7 @@ func (n *node) Read(_ context.Context, id wire.ID, use func(wire.Object)) error 
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	switch k := n.kept(id); {
+	switch k := n.variableState(id); {
 	case n.denied[id]:
 		n.host.VariableChanged(id) // it is gone, once more
 		return wire.ErrDenied
@@ -209,7 +209,7 @@ func (n *node) Read(_ context.Context, id wire.ID, use func(wire.Object)) error 
 		n.setHeld(id, true)
 	}
 
-	use(n.kept(id).shown)
+	use(n.variableState(id).shown)
 	return nil
 }
 
@@ -258,7 +258,7 @@ type stillNode struct{ *node }
 
 func (n stillNode) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 	n.pulls++
-	k := n.kept(id)
+	k := n.variableState(id)
 	if !k.held {
 		return nil, false
 	}
@@ -279,9 +279,9 @@ func (n stillNode) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 
 func (n *node) Ages() uint64 { return 0 }
 
-func (n *node) Settled() (settled bool) {
-	n.locked(func() { settled = n.online && !n.waiting })
-	return settled
+func (n *node) Settled() (synced bool) {
+	n.locked(func() { synced = n.online && !n.waiting })
+	return synced
 }
 
 func (n *node) Follow(ctx context.Context, node string) (wire.Followed, error) {

@@ -71,7 +71,7 @@ func (s *shop) silosWrite(wines ...string) {
 	s.add(s.recs, wines...)
 }
 
-// open leaves the node settled, with the silos' recommendations a and b.
+// open leaves the node synced, with the silos' recommendations a and b.
 func (s *shop) open() {
 	s.set(true, false)
 	s.arrives(Liked, "a", "b")
@@ -80,7 +80,7 @@ func (s *shop) open() {
 }
 
 func (s *shop) overlaid() (is bool) {
-	s.locked(func() { is = s.kept(recsID).overlaid })
+	s.locked(func() { is = s.variableState(recsID).overlaid })
 	return is
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // This file implements the goroutine that runs a device's processes (serve). It creates the jobs for each held key of a family,
-// picks the next job (next), runs it with a turn (turn.go), and handles the result (finishRun). While the node is settled, runs
+// picks the next job (next), runs it with a runEngine (turn.go), and handles the result (finishRun). While the node is synced, runs
 // are dry runs and overlays expire. While it is not, runs write to overlays, and rounds rerun the jobs whose views have changed.
 // job.go queues jobs after changes.
 
@@ -23,7 +23,7 @@ const (
 	// overlayGracePeriod is how long an overlay outlives the changes that it was computed from. The silos' result arrives
 	// meanwhile.
 	overlayGracePeriod = 2 * time.Second
-	// roundsDelay is how long a node must be unsettled before rounds begin. Online, each write unsettles it for a moment.
+	// roundsDelay is how long a node must be unsynced before rounds begin. Online, each write makes it unsynced for a moment.
 	roundsDelay = time.Second
 	// runTimeout is the timeout of a run's context.
 	runTimeout = time.Minute
@@ -43,24 +43,24 @@ type scheduler struct {
 
 	keys map[wire.ID]*wire.Tail // the keys that have jobs; used only by the serve goroutine
 
-	mu               sync.Mutex
-	settled          bool                 // Node.Settled, as the serve goroutine last saw it
-	settledChangedAt time.Time            // when setSettled was last called
-	staleScheduled   bool                 // the stale jobs have been added to a round since settledChangedAt
-	settledNotified  bool                 // SettledChanged was called
-	keysToCheck      map[wire.ID]struct{} // keys that may have become held or been released
-	queue            []*job
-	optional         map[*job]struct{} // jobs that run only if the node is not settled, because only their own output has changed
-	paused           map[*job]struct{} // jobs that run when their backoff has elapsed
-	running          *turn
-	readers          map[dependency]map[*job]struct{}
-	overlays         map[wire.ID]*overlay
+	mu              sync.Mutex
+	synced          bool                 // Node.Settled, as the serve goroutine last saw it
+	syncedChangedAt time.Time            // when setSynced was last called
+	staleScheduled  bool                 // the stale jobs have been added to a round since syncedChangedAt
+	syncedNotified  bool                 // SettledChanged was called
+	keysToCheck     map[wire.ID]struct{} // keys that may have become held or been released
+	queue           []*job
+	optional        map[*job]struct{} // jobs that run only if the node is not synced, because only their own output has changed
+	paused          map[*job]struct{} // jobs that run when their backoff has elapsed
+	running         *runEngine
+	readers         map[dependency]map[*job]struct{}
+	overlays        map[wire.ID]*overlay
 }
 
 // overlay tracks the in-memory layer over one variable that runs have written.
 type overlay struct {
 	writers   map[*job]struct{}
-	expiresAt time.Time // zero before the node has settled
+	expiresAt time.Time // zero before the node has become synced
 }
 
 func newScheduler(h *Host) *scheduler {
@@ -95,7 +95,7 @@ func (s *scheduler) start() {
 
 // RunProcesses implements wire.ProcessScheduler. A direct call would link the scheduler into programs without processes.
 func (s *scheduler) RunProcesses() {
-	s.settledChangedAt = time.Now()
+	s.syncedChangedAt = time.Now()
 	for _, p := range s.processes {
 		if p.kind.Of == "" {
 			s.addJob(p, "")
@@ -112,10 +112,10 @@ func (s *scheduler) wake() {
 	}
 }
 
-func (s *scheduler) settledChanged() {
+func (s *scheduler) syncedChanged() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.settledNotified = true
+	s.syncedNotified = true
 	s.wake()
 }
 
@@ -239,19 +239,19 @@ func (s *scheduler) enqueue(j *job, depth int) {
 
 // next returns the next run, and the overlays to drop before it. If there is no run, wakeAt is when to call next again, or zero
 // if no timer is needed.
-func (s *scheduler) next() (t *turn, expired []wire.ID, wakeAt time.Time) {
+func (s *scheduler) next() (t *runEngine, expired []wire.ID, wakeAt time.Time) {
 	s.mu.Lock()
-	notified := s.settledNotified
-	s.settledNotified = false
+	notified := s.syncedNotified
+	s.syncedNotified = false
 	s.mu.Unlock()
 
-	settled := s.node.Settled()
+	synced := s.node.Settled()
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if len(s.keysToCheck) > 0 { // a run for a key that was released would make the node hold it again
-		s.settledNotified = s.settledNotified || notified
+		s.syncedNotified = s.syncedNotified || notified
 		s.wake()
 		return nil, nil, wakeAt
 	}
@@ -264,20 +264,20 @@ func (s *scheduler) next() (t *turn, expired []wire.ID, wakeAt time.Time) {
 		return !at.After(now)
 	}
 
-	// If notified is set, the node may have become unsettled and settled again since the last check.
-	if settled != s.settled || settled && notified {
-		s.setSettled(settled, now)
+	// If notified is set, the node may have become unsynced and synced again since the last check.
+	if synced != s.synced || synced && notified {
+		s.setSynced(synced, now)
 	}
 
-	if settled {
+	if synced {
 		expired = s.expire(now, due)
-	} else if due(s.settledChangedAt.Add(roundsDelay)) {
+	} else if due(s.syncedChangedAt.Add(roundsDelay)) {
 		s.startRounds(now, due)
 	}
 
 	for j := range s.optional {
 		j.stale = true
-		if !settled {
+		if !synced {
 			s.enqueue(j, j.depth)
 		}
 	}
@@ -304,41 +304,41 @@ func (s *scheduler) next() (t *turn, expired []wire.ID, wakeAt time.Time) {
 			continue
 		}
 
-		t = s.begin(j, settled)
+		t = s.begin(j, synced)
 	}
 
 	return t, expired, wakeAt
 }
 
-// setSettled handles a change of Node.Settled.
-func (s *scheduler) setSettled(settled bool, now time.Time) {
-	wasLongUnsettled := !s.settled && now.Sub(s.settledChangedAt) >= roundsDelay
-	s.settled = settled
-	s.settledChangedAt = now
+// setSynced handles a change of Node.Settled.
+func (s *scheduler) setSynced(synced bool, now time.Time) {
+	wasLongUnsynced := !s.synced && now.Sub(s.syncedChangedAt) >= roundsDelay
+	s.synced = synced
+	s.syncedChangedAt = now
 	s.staleScheduled = false
 
 	for _, p := range s.processes {
-		if !settled && now.Sub(p.sharedDroppedAt) >= p.kind.Round {
+		if !synced && now.Sub(p.sharedDroppedAt) >= p.kind.Round {
 			p.dropStaleShared(now) // dry runs have used old values
 		}
 
 		for _, j := range p.jobs {
-			if settled && j.missingInput {
+			if synced && j.missingInput {
 				s.enqueue(j, 0)
 			}
 		}
 	}
 
-	// After the node was unsettled for a long time, each overlay gets its full grace period again. The brief unsettled periods
+	// After the node was unsynced for a long time, each overlay gets its full grace period again. The brief unsynced periods
 	// that online writes cause do not extend it.
-	if wasLongUnsettled {
+	if wasLongUnsynced {
 		for _, o := range s.overlays {
 			o.expiresAt = time.Time{}
 		}
 	}
 }
 
-// expire returns the overlays whose grace period is over. It is called only while the node is settled.
+// expire returns the overlays whose grace period is over. It is called only while the node is synced.
 func (s *scheduler) expire(now time.Time, due func(time.Time) bool) (expired []wire.ID) {
 	for id, o := range s.overlays {
 		if o.expiresAt.IsZero() {
@@ -355,7 +355,7 @@ func (s *scheduler) expire(now time.Time, due func(time.Time) bool) (expired []w
 }
 
 // startRounds queues the jobs whose views have changed, for each process whose next round is due. It is called only while the
-// node is not settled.
+// node is not synced.
 func (s *scheduler) startRounds(now time.Time, due func(time.Time) bool) {
 	for _, p := range s.processes {
 		if !s.staleScheduled { // the silos' result for the last dry run may never have arrived
@@ -383,12 +383,12 @@ func (s *scheduler) startRounds(now time.Time, due func(time.Time) bool) {
 	s.staleScheduled = true
 }
 
-// begin returns the turn of the next run of j.
-func (s *scheduler) begin(j *job, dry bool) *turn {
-	t := &turn{s: s, job: j, dry: dry, depth: j.depth, writeHashes: map[wire.ID]uint64{}, changedVariables: map[wire.ID][]string{}}
+// begin returns the engine of the next run of j.
+func (s *scheduler) begin(j *job, dry bool) *runEngine {
+	t := &runEngine{s: s, job: j, dry: dry, depth: j.depth, writeHashes: map[wire.ID]uint64{}, changedVariables: map[wire.ID][]string{}}
 	t.refusingEngine = refusingEngine{s.host.config.Kinds, "process " + j.p.name, "a process reads variables and views, and writes variables"}
 	delete(s.paused, j)
-	delete(j.p.dirty, j) // if the run uses an outdated shared value, turn.Shared marks the job dirty again
+	delete(j.p.dirty, j) // if the run uses an outdated shared value, runEngine.Shared marks the job dirty again
 	s.forgetReads(j)
 
 	if j.p.kind.Of != "" {
@@ -406,7 +406,7 @@ func (s *scheduler) begin(j *job, dry bool) *turn {
 	return t
 }
 
-func (s *scheduler) run(t *turn) {
+func (s *scheduler) run(t *runEngine) {
 	j := t.job
 	ctx, cancel := context.WithTimeout(s.host.lifetime, runTimeout)
 	err := catchPanic(func() error { return j.p.kind.Run(ctx, t, j.key) })
@@ -418,7 +418,7 @@ func (s *scheduler) run(t *turn) {
 }
 
 // finishRun handles the result of a run, and returns the error to report.
-func (s *scheduler) finishRun(t *turn, err error) error {
+func (s *scheduler) finishRun(t *runEngine, err error) error {
 	s.writing.Lock() // a goroutine of the run may still write
 	defer s.writing.Unlock()
 
@@ -468,7 +468,7 @@ func (s *scheduler) finishRun(t *turn, err error) error {
 // Adding an element again, or setting a register to its current value, also counts as a change, so processes could trigger each
 // other forever. To prevent that, a write triggers no run if this run was itself triggered by a process, and has made the same
 // operations on the variable as the job's previous run.
-func (s *scheduler) propagateWrites(t *turn) (ok bool) {
+func (s *scheduler) propagateWrites(t *runEngine) (ok bool) {
 	ok = true
 	for id, views := range t.changedVariables {
 		switch lastHash, wroteBefore := t.job.writeHashes[id]; {

@@ -14,9 +14,9 @@ import (
 
 // This file implements the wire.Engine that a process gets for one run on a device. Each read first records a dependency, so that
 // a later change runs the job again. Each write goes to an overlay, or nowhere in a dry run. Grain calls and transactions are
-// refused. A run may use its turn from several goroutines, but not after it has returned.
+// refused. A run may use its engine from several goroutines, but not after it has returned.
 
-// refusingEngine is an engine that refuses every operation. Turns embed it.
+// refusingEngine is an engine that refuses every operation. runEngine and sharedEngine embed it.
 type refusingEngine struct {
 	kinds       map[string]wire.Kind
 	subject     string
@@ -56,8 +56,8 @@ func (r refusingEngine) Hosted(name string) (wire.Kind, bool) {
 	return k, ok
 }
 
-// turn is the engine of one run. It is a wire.Recorder and a wire.Sharer.
-type turn struct {
+// runEngine is the engine of one run. It is a wire.Recorder and a wire.Sharer.
+type runEngine struct {
 	refusingEngine
 	s     *scheduler
 	job   *job
@@ -83,7 +83,7 @@ func catchPanic(f func() error) (err error) {
 }
 
 // locked calls do under the scheduler's lock, unless the run has ended.
-func (t *turn) locked(do func()) error {
+func (t *runEngine) locked(do func()) error {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
 
@@ -96,13 +96,13 @@ func (t *turn) locked(do func()) error {
 }
 
 // depend must be called before the read, so that no change is missed. If always is true, a change runs the job again even while
-// the node is settled. Otherwise a settled node may skip that run.
-func (t *turn) depend(d dependency, always bool) error {
+// the node is synced. Otherwise a synced node may skip that run.
+func (t *runEngine) depend(d dependency, always bool) error {
 	return t.locked(func() { t.s.depend(t.job, d, always) })
 }
 
 // Read implements wire.Engine.
-func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
+func (t *runEngine) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
 	// A read with a Tail waits for the next change, and would block all other jobs.
 	if wire.ConsistencyOf(ctx).Tail != nil {
 		return t.refuse("waits for variable " + variable.String())
@@ -120,7 +120,7 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 }
 
 // Keys implements wire.Engine.
-func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
+func (t *runEngine) Keys(ctx context.Context, family string) ([]string, error) {
 	if err := t.depend(dependency{wire.NewID(family, ""), onKeys}, true); err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
 }
 
 // Follow implements wire.Engine.
-func (t *turn) Follow(ctx context.Context, node string) (wire.Followed, error) {
+func (t *runEngine) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if wire.QueryOf(ctx) != nil {
 		return nil, t.refuse("reads a page of " + node)
 	}
@@ -140,7 +140,7 @@ func (t *turn) Follow(ctx context.Context, node string) (wire.Followed, error) {
 }
 
 // hold makes the node hold a variable that the run writes. If it cannot, the run depends on the variable.
-func (t *turn) hold(ctx context.Context, variable wire.ID) error {
+func (t *runEngine) hold(ctx context.Context, variable wire.ID) error {
 	read := func() error { return t.s.node.Read(ctx, variable, func(wire.Object) {}) }
 	if read() == nil {
 		return nil
@@ -153,7 +153,7 @@ func (t *turn) hold(ctx context.Context, variable wire.ID) error {
 }
 
 // Mutate implements wire.Engine.
-func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
+func (t *runEngine) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 	if err := t.hold(ctx, variable); err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 }
 
 // markOverlay records that the job writes a variable, and returns the job's additions to the record. The caller holds the lock.
-func (t *turn) markOverlay(variable wire.ID) map[string]bool {
+func (t *runEngine) markOverlay(variable wire.ID) map[string]bool {
 	o := t.s.overlays[variable]
 	if o == nil {
 		o = &overlay{writers: map[*job]struct{}{}}
@@ -196,7 +196,7 @@ func (t *turn) markOverlay(variable wire.ID) map[string]bool {
 // Outputs implements wire.Recorder. It returns the silos' record, updated with what the runs on this device have done since. A
 // set's Assign calls it in order to write only the difference from the last run. written holds the elements that the job has
 // added. uncertain holds the elements that may or may not be in the set, which Assign removes unless the run outputs them.
-func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, uncertain map[string]struct{}, err error) {
+func (t *runEngine) Outputs(ctx context.Context, variable wire.ID) (written, uncertain map[string]struct{}, err error) {
 	if err := t.hold(ctx, variable); err != nil {
 		return nil, nil, err
 	}
@@ -222,7 +222,7 @@ func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, uncertai
 // RecordOutputs implements wire.Recorder. Before Assign writes the set, it reports the elements that it will add (Begun) and
 // remove (Doubted), which become uncertain. Afterwards it reports the elements that it has added (Written). The device stores this
 // information only in job.output, which is discarded with the overlay.
-func (t *turn) RecordOutputs(_ context.Context, variable wire.ID, c wire.OutputChange) error {
+func (t *runEngine) RecordOutputs(_ context.Context, variable wire.ID, c wire.OutputChange) error {
 	return t.locked(func() {
 		if t.dry {
 			return
@@ -244,7 +244,7 @@ func (t *turn) RecordOutputs(_ context.Context, variable wire.ID, c wire.OutputC
 // Shared implements wire.Sharer. The first run that asks for a name computes the value. Each job that gets it depends on the
 // views that it was computed from. A value that is out of date is still returned, and the job runs again in the next round, which
 // recomputes the value. A failure is not cached.
-func (t *turn) Shared(ctx context.Context, name string, value func(context.Context, wire.Engine) (any, error)) (any, error) {
+func (t *runEngine) Shared(ctx context.Context, name string, value func(context.Context, wire.Engine) (any, error)) (any, error) {
 	p, subject := t.job.p, fmt.Sprintf("shared value %q of %s", name, t.subject)
 	var v *sharedValue
 	first := false
@@ -261,7 +261,7 @@ func (t *turn) Shared(ctx context.Context, name string, value func(context.Conte
 
 	if first {
 		v.err = catchPanic(func() (err error) {
-			v.value, err = value(ctx, &sharedTurn{refusingEngine{t.kinds, subject, "it may depend on views alone"}, t, v})
+			v.value, err = value(ctx, &sharedEngine{refusingEngine{t.kinds, subject, "it may depend on views alone"}, t, v})
 			return err
 		})
 		close(v.done)
@@ -296,17 +296,17 @@ func (t *turn) Shared(ctx context.Context, name string, value func(context.Conte
 	return v.value, nil
 }
 
-// sharedTurn is the engine of the function that computes a shared value. It may only read views.
-type sharedTurn struct {
+// sharedEngine is the engine of the function that computes a shared value. It may only read views.
+type sharedEngine struct {
 	refusingEngine
-	turn  *turn
-	value *sharedValue
+	runEngine *runEngine
+	value     *sharedValue
 }
 
 // Follow implements wire.Engine.
-func (t *sharedTurn) Follow(ctx context.Context, node string) (wire.Followed, error) {
-	if err := t.turn.locked(func() { t.value.views[node] = struct{}{} }); err != nil {
+func (t *sharedEngine) Follow(ctx context.Context, node string) (wire.Followed, error) {
+	if err := t.runEngine.locked(func() { t.value.views[node] = struct{}{} }); err != nil {
 		return nil, err
 	}
-	return t.turn.Follow(ctx, node)
+	return t.runEngine.Follow(ctx, node)
 }

@@ -201,7 +201,7 @@ func TestViewHasItsSourcesOfOneMoment(t *testing.T) {
 		require.Equal(n, "+[]-[]", seen())
 
 		swap := func() {
-			ads, paid := n.kept(adsID), n.kept(paidID)
+			ads, paid := n.variableState(adsID), n.variableState(paidID)
 			ads.shown, paid.shown, ads.trail, paid.trail = paid.shown, ads.shown, 2, 2
 			n.host.VariableChanged(adsID)
 		}

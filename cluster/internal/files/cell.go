@@ -17,17 +17,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file converts between the JSON of one field and the text of one CSV cell. Export calls cellOf, which guards any cell that
-// a spreadsheet would evaluate or reformat. Import calls Spelling.valueOf, which accepts numbers, booleans and times as
-// spreadsheets in several languages write them. It refuses an ambiguous cell.
+// This file converts between the JSON of one field and the text of one CSV cell. Export calls cellOf, which puts a quote prefix
+// before any cell that a spreadsheet would evaluate or reformat. Import calls Spelling.valueOf, which accepts numbers, booleans
+// and times as spreadsheets in several languages write them. It refuses an ambiguous cell.
 
-// guard is the prefix that keeps a cell as text. Without it, a spreadsheet evaluates a cell that looks like a formula, and
-// reformats a cell that looks like a number or a date. A text that CSV cannot hold is written as the guard followed by a JSON
+// quotePrefix is the apostrophe that keeps a cell as text. Without it, a spreadsheet evaluates a cell that looks like a formula, and
+// reformats a cell that looks like a number or a date. A text that CSV cannot hold is written as the quote prefix followed by a JSON
 // string.
-const guard = "'"
+const quotePrefix = "'"
 
 // emptyText is the cell for an empty string, in places where an empty cell means something else.
-const emptyText = guard + `""`
+const emptyText = quotePrefix + `""`
 
 // maxCellLength is the length, in UTF-16 code units, up to which Excel reads a cell intact. Its limit is 32,767, and users report
 // breaks from 32,759 on. Excel continues a longer cell in a new row, so any character of it may end up at the start of a cell.
@@ -64,22 +64,22 @@ var (
 	}
 )
 
-// needsGuard reports whether a text would not survive a round trip through a spreadsheet, or would be mistaken for a guarded
-// text.
-func needsGuard(text string) bool {
+// needsQuotePrefix reports whether a text would not survive a round trip through a spreadsheet, or would be mistaken for a text
+// with a quote prefix.
+func needsQuotePrefix(text string) bool {
 	first, _ := utf8.DecodeRuneInString(text)
 	_, isBoolean := spreadsheetBooleans[strings.ToLower(text)]
 	isValue := isBoolean || unicode.In(first, unicode.Nd, unicode.Sc) || namedMonth.MatchString(text)
-	return isValue || strings.ContainsRune(guard+"=+-@＝＋－＠.,(#%", first) || text != strings.TrimSpace(text)
+	return isValue || strings.ContainsRune(quotePrefix+"=+-@＝＋－＠.,(#%", first) || text != strings.TrimSpace(text)
 }
 
-// textCell returns the cell of a text, with a guard if it needs one.
+// textCell returns the cell of a text, with a quote prefix if it needs one.
 func textCell(text string) string {
 	switch {
 	case !utf8.ValidString(text) || strings.ContainsAny(text, "\r\x00") || innerFormula.MatchString(text) || isTooLong(text):
-		return guard + escapeFormulas(transcode.AppendText(nil, text))
-	case needsGuard(text):
-		return guard + text
+		return quotePrefix + escapeFormulas(transcode.AppendText(nil, text))
+	case needsQuotePrefix(text):
+		return quotePrefix + text
 	}
 
 	return text
@@ -96,10 +96,10 @@ func escapeFormulas(value []byte) string {
 }
 
 // textOf is the inverse of textCell. It refuses an apostrophe that textCell would not have written, except in an [elision].
-// In 'A17, for example, the apostrophe may be part of the text, or a guard that was left over when the text was edited.
+// In 'A17, for example, the apostrophe may be part of the text, or a quote prefix that was left over when the text was edited.
 func textOf(cell string) (string, error) {
-	rest, guarded := strings.CutPrefix(cell, guard)
-	if !guarded || needsGuard(rest) {
+	rest, hasQuotePrefix := strings.CutPrefix(cell, quotePrefix)
+	if !hasQuotePrefix || needsQuotePrefix(rest) {
 		return rest, nil
 	}
 	if elision.MatchString(rest) {
@@ -122,7 +122,7 @@ func cellOf(typ string, value []byte) string {
 	case isString:
 		return textCell(text)
 	case decimal.Match(value) && !safeNumber.Match(value):
-		return guard + string(value)
+		return quotePrefix + string(value)
 	}
 
 	return escapeFormulas(value)
@@ -207,14 +207,14 @@ func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 		return transcode.AppendText(nil, text), err
 	}
 
-	cell, guarded := strings.CutPrefix(strings.TrimSpace(cell), guard)
+	cell, hasQuotePrefix := strings.CutPrefix(strings.TrimSpace(cell), quotePrefix)
 	cell = strings.TrimSpace(cell)
 	if cell == "" {
 		return []byte(zeroValues[typ]), nil
 	}
 
 	// export wrote this cell with a decimal point, whichever cell separator the file has now
-	if guarded && typ != records.Integer && strings.Contains(cell, ".") {
+	if hasQuotePrefix && typ != records.Integer && strings.Contains(cell, ".") {
 		s.Decimal = "."
 	}
 

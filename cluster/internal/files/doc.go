@@ -13,5 +13,5 @@
 //   - A table is a CSV file. It has a row for each record, and a column for each field of the value.
 //   - A table of entries has a map or a set, with a row for each entry. The columns that identify an entry are those of a map's
 //     key, or all columns of a set.
-//   - The guard is an apostrophe at the start of a cell. It keeps a spreadsheet from evaluating or reformatting the cell.
+//   - The quote prefix is an apostrophe at the start of a cell. It keeps a spreadsheet from evaluating or reformatting the cell.
 package files

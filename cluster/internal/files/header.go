@@ -224,7 +224,7 @@ func (r *tableReader) missingKey() error {
 }
 
 func isSameName(a, b string) bool {
-	return normalizeName(strings.TrimPrefix(a, guard)) == normalizeName(strings.TrimPrefix(b, guard))
+	return normalizeName(strings.TrimPrefix(a, quotePrefix)) == normalizeName(strings.TrimPrefix(b, quotePrefix))
 }
 
 func (r *tableReader) isIgnored(name string) bool {
@@ -270,7 +270,7 @@ func (r *tableReader) indexPtrsOf(name string) []*int {
 // indexPtrOf returns a pointer to the field of r that holds the index of the export column with this name, or nil if there is no
 // such column.
 func (r *tableReader) indexPtrOf(name string) *int {
-	name = strings.TrimPrefix(name, guard)
+	name = strings.TrimPrefix(name, quotePrefix)
 	at := slices.IndexFunc(r.columns, func(c column) bool { return c.name == name })
 
 	name = normalizeName(name)

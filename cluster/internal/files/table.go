@@ -254,9 +254,9 @@ type Options struct {
 	Key string
 	// Ignore names columns that are not read.
 	Ignore []string
-	// Null is the text of a cell that counts as empty, such as NULL. With a guard before it, it is read literally.
+	// Null is the text of a cell that counts as empty, such as NULL. With a quote prefix before it, it is read literally.
 	Null string
-	// KeepApostrophes means that the table has no guards, so a leading apostrophe is part of a cell's text.
+	// KeepApostrophes means that the table has no quote prefixes, so a leading apostrophe is part of a cell's text.
 	KeepApostrophes bool
 	// Skipped, if set, is called for each line above the header that is not empty.
 	Skipped func(line int, text string)
@@ -409,9 +409,9 @@ func (o Options) asExported(cell string) string {
 	switch {
 	case o.isNull(cell):
 		return ""
-	case o.KeepApostrophes && strings.HasPrefix(cell, guard):
+	case o.KeepApostrophes && strings.HasPrefix(cell, quotePrefix):
 		return textCell(cell)
-	case o.Null != "" && cell == guard+o.Null:
+	case o.Null != "" && cell == quotePrefix+o.Null:
 		return textCell(o.Null)
 	}
 
@@ -419,7 +419,7 @@ func (o Options) asExported(cell string) string {
 }
 
 // fill sets the key, the tag and the value of a record from the cells of a row. It refuses a row that does not look like a
-// record, unless the row has a tag or a guard before its key.
+// record, unless the row has a tag or a quote prefix before its key.
 func (r *tableReader) fill(record *cluster.Record, cells []string, hasNull bool) (errs []error) {
 	if r.keyIndex >= 0 && isBlank(cells[r.keyIndex]) {
 		return []error{fmt.Errorf("the %s is empty", r.recordKeyColumn())}
@@ -433,9 +433,9 @@ func (r *tableReader) fill(record *cluster.Record, cells []string, hasNull bool)
 	if r.Entries != nil && (r.keyIndex < 0 || isFilled(cells[r.cellIndexes[0]])) {
 		label = r.cellIndexes[0]
 	}
-	text, guarded := strings.CutPrefix(cells[label], guard)
+	text, hasQuotePrefix := strings.CutPrefix(cells[label], quotePrefix)
 	resemblance := r.classifyNonRecord(text, label, cells, hasNull)
-	if resemblance != "" && !guarded && record.Tag == "" {
+	if resemblance != "" && !hasQuotePrefix && record.Tag == "" {
 		return []error{fmt.Errorf("%.50q looks like %s: remove the row. If it is a key, write an apostrophe before it", text, resemblance)}
 	}
 	if _, err := textOf(cells[label]); resemblance != "" && err != nil { // the apostrophe only marks the row as a record
@@ -453,16 +453,16 @@ func (r *tableReader) fill(record *cluster.Record, cells []string, hasNull bool)
 	return errs
 }
 
-// trimKey removes the spaces around a key, unless it has a guard.
+// trimKey removes the spaces around a key, unless it has a quote prefix.
 func trimKey(cell string) string {
-	if strings.HasPrefix(cell, guard) {
+	if strings.HasPrefix(cell, quotePrefix) {
 		return cell
 	}
-	if trimmed := strings.TrimSpace(cell); !strings.HasPrefix(trimmed, guard) {
+	if trimmed := strings.TrimSpace(cell); !strings.HasPrefix(trimmed, quotePrefix) {
 		return trimmed
 	}
 
-	return guard + strings.TrimSpace(cell) // an apostrophe after a space is not a guard
+	return quotePrefix + strings.TrimSpace(cell) // an apostrophe after a space is not a quote prefix
 }
 
 // value returns the JSON of the value in a row, or an error for each invalid cell.

@@ -267,7 +267,7 @@ func (w *write) draftStruct(t *transcode.Type) []byte {
 
 // withPart calls change with a nested write for a part of the body, and then copies that write's errors, content and effect to w.
 func (w *write) withPart(path string, t *transcode.Type, json []byte, change func(*write)) {
-	part := &write{variable: w.forPart(t), ctx: w.ctx, minter: w.minter, members: w.object(path, json)}
+	part := &write{variable: w.forPart(t), ctx: w.ctx, dotGenerator: w.dotGenerator, members: w.object(path, json)}
 	change(part)
 	w.fail(prefixErrorPath(path, part.check()))
 	w.addContent(string(part.content))
@@ -294,24 +294,24 @@ func prefixErrorPath(path string, err error) error {
 // composed variable the change must be a draft, which is computed here from the state that was read.
 func draftSet(w *write) []byte {
 	op, _ := w.setOp()
-	return encodeDraft(w, crdt.SetCodec(w.keyCodec()), func(s *crdt.Set[string], minter *crdt.Minter) *crdt.Set[string] {
+	return encodeDraft(w, crdt.SetCodec(w.keyCodec()), func(s *crdt.Set[string], dotGenerator *crdt.Minter) *crdt.Set[string] {
 		w.checkPartialAmong(s.All())
-		return s.Prepare(op).Effect(minter)
+		return s.Prepare(op).Effect(dotGenerator)
 	})
 }
 
 func draftRWSet(w *write) []byte {
 	op, _ := w.setOp()
-	return encodeDraft(w, crdt.RWSetCodec(w.keyCodec()), func(s *crdt.RWSet[string], minter *crdt.Minter) *crdt.RWSet[string] {
+	return encodeDraft(w, crdt.RWSetCodec(w.keyCodec()), func(s *crdt.RWSet[string], dotGenerator *crdt.Minter) *crdt.RWSet[string] {
 		w.checkPartialAmong(s.All())
-		return s.Prepare(crdt.RWSetOp[string](op)).Effect(minter)
+		return s.Prepare(crdt.RWSetOp[string](op)).Effect(dotGenerator)
 	})
 }
 
 func draftMap(w *write) []byte {
 	op := w.mapOp()
 	codec := crdt.RegisterMapCodec(w.keyCodec(), verbatim)
-	return encodeDraft(w, codec, func(m *crdt.RegisterMap[string, string], minter *crdt.Minter) *crdt.RegisterMap[string, string] {
+	return encodeDraft(w, codec, func(m *crdt.RegisterMap[string, string], dotGenerator *crdt.Minter) *crdt.RegisterMap[string, string] {
 		draft, last := crdt.EmptyState(codec), map[string]string{} // All writes of a draft have the same timestamp, so only the last write to each key is kept.
 		for _, set := range op.Set {
 			last[set.Key] = set.Value
@@ -319,12 +319,12 @@ func draftMap(w *write) []byte {
 
 		for _, removal := range op.Remove {
 			if _, setAgain := last[removal.Key]; !setAgain {
-				draft.Join(m.Remove(crdt.DraftTime, minter.Actor, removal.Key))
+				draft.Join(m.Remove(crdt.DraftTime, dotGenerator.Actor, removal.Key))
 			}
 		}
 
 		for key, value := range last {
-			draft.Join(m.Set(crdt.DraftTime, minter.Actor, key, value))
+			draft.Join(m.Set(crdt.DraftTime, dotGenerator.Actor, key, value))
 		}
 
 		return draft
@@ -333,15 +333,15 @@ func draftMap(w *write) []byte {
 
 func draftCounter(w *write) []byte {
 	w.effect = Counts
-	return new(crdt.Counter).Add(w.minter.Actor, w.integer("increment")).Append(nil)
+	return new(crdt.Counter).Add(w.dotGenerator.Actor, w.integer("increment")).Append(nil)
 }
 
 func draftGCounter(w *write) []byte {
 	w.effect = Counts
-	return new(crdt.GCounter).Add(w.minter.Actor, w.amount("increment")).Append(nil)
+	return new(crdt.GCounter).Add(w.dotGenerator.Actor, w.amount("increment")).Append(nil)
 }
 
 func draftRegister(w *write) []byte {
 	codec := crdt.RegisterCodec(verbatim)
-	return codec.Append(nil, crdt.EmptyState(codec).Set(crdt.DraftTime, w.minter.Actor, w.registerValue()))
+	return codec.Append(nil, crdt.EmptyState(codec).Set(crdt.DraftTime, w.dotGenerator.Actor, w.registerValue()))
 }

@@ -119,7 +119,7 @@ func (f *deltaFeed) difference(answer copies.Answer, editorSketch []byte) ([]byt
 		return nil, err
 	}
 
-	missing, sum, ok := sketch(editorSketch).missingFacts(text.Shape())
+	missing, sum, ok := sketch(editorSketch).missingItems(text.Shape())
 	if !ok {
 		return nil, nil
 	}

@@ -43,7 +43,7 @@
 // The type write (write.go) is the state of one request while a shape parses its body. Its methods consume members and encode
 // them. They return no errors: fail records the first error, and check returns it. A shape may set these fields:
 //
-//   - before is the variable's encoded state, if the operation depends on it. minter generates the dots of the draft.
+//   - before is the variable's encoded state, if the operation depends on it. dotGenerator generates the dots of the draft.
 //   - stateErr and ambiguityErr are refusals that depend on that state: either it could not be read or does not fit the edit, or
 //     a removal is ambiguous in it. Unlike an error in the body, they do not reject a repeated request with an idempotency key,
 //     because the first request may be what changed the state.
@@ -128,7 +128,7 @@
 //   - {"again":true} ends the watch. As the first update, it asks for a wider sketch. Later, it means that the silo has lost
 //     track of the changes, and asks for a new sketch.
 //
-// A sketch is an invertible Bloom lookup table of facts. A fact is one of these strings, for as many consecutive ids as
+// A sketch is an invertible Bloom lookup table. Each of its items is one of these strings, for as many consecutive ids as
 // possible:
 //
 //	p7.1,3,0.0,false  places
@@ -138,7 +138,7 @@
 // Numbers have 32 bits, and are big-endian. fmix32 is the finalizer of MurmurHash3.
 //
 //  1. The sketch is a random salt, and three rows of equally many cells. A cell is three numbers.
-//  2. A hash is high and low, which both begin as the salt. For each code point c of a fact, high = fmix32(high ^ c), and then
+//  2. A hash is high and low, which both begin as the salt. For each code point c of an item, high = fmix32(high ^ c), and then
 //     low = fmix32(low + high).
 //  3. derivedHash(n) is fmix32(high ^ fmix32(low + n)). In each row from 0 to 2, the cell derivedHash(row) % width takes
 //     the XOR with high, low and derivedHash(3).

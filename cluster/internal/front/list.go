@@ -51,13 +51,13 @@ func (arrayForm[L]) edits(w *write) (all []edit[L]) {
 	w.objects("splices", func(path string, part *write) {
 		span := part.span(path)
 		insert := part.elements("insert", true)
-		all = append(all, func(l L, minter *crdt.Minter) (delta L, _ error) {
+		all = append(all, func(l L, dotGenerator *crdt.Minter) (delta L, _ error) {
 			from, to, err := span.resolve(l.Len())
 			if err != nil {
 				return delta, err
 			}
 
-			delta, err = l.Splice(minter, from, to-from, insert...)
+			delta, err = l.Splice(dotGenerator, from, to-from, insert...)
 			return delta, editProblem(path, err)
 		})
 	})
@@ -96,8 +96,8 @@ func (f movableForm) edits(w *write) []edit[movableList] {
 			w.fail(Wrong(path, "a move requires from and to"))
 		}
 
-		all = append(all, func(l movableList, minter *crdt.Minter) (movableList, error) {
-			delta, err := l.Move(minter, from, to)
+		all = append(all, func(l movableList, dotGenerator *crdt.Minter) (movableList, error) {
+			delta, err := l.Move(dotGenerator, from, to)
 			return delta, editProblem(path, err)
 		})
 	})

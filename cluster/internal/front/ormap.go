@@ -192,16 +192,16 @@ func (w *write) changeStore(t *transcode.Type, s *dotStore) crdt.Change[*dotStor
 	case "SetStore":
 		op, _ := w.setOp()
 		w.checkPartialAmong(storeAs[setStore](s).All())
-		return untypedChange(storeAs[setStore](s).Apply(w.minter, op))
+		return untypedChange(storeAs[setStore](s).Apply(w.dotGenerator, op))
 	case "ValueStore":
 		values := storeAs[valueStore](s)
-		return untypedChange(values.Set(w.minter, w.inheritFromOneOf(w.encode(0, "set", w.setMember()), values.All())))
+		return untypedChange(values.Set(w.dotGenerator, w.inheritFromOneOf(w.encode(0, "set", w.setMember()), values.All())))
 	case "CounterStore":
 		w.effect = Counts
-		return untypedChange(storeAs[*crdt.CounterStore](s).Add(w.minter, w.integer("increment")))
+		return untypedChange(storeAs[*crdt.CounterStore](s).Add(w.dotGenerator, w.integer("increment")))
 	case "FlagStore":
 		if w.flagValue() {
-			return untypedChange(storeAs[*crdt.FlagStore](s).Enable(w.minter))
+			return untypedChange(storeAs[*crdt.FlagStore](s).Enable(w.dotGenerator))
 		}
 		return untypedChange(storeAs[*crdt.FlagStore](s).Disable())
 	}

@@ -107,7 +107,7 @@ func (w *write) checkPartialAmong(elements iter.Seq[string]) {
 		for _, p := range w.partial {
 			// inherit with "" reduces an element to the fields of a type. So this finds an element that equals a removed one in
 			// the specified fields, and differs from it in the other fields of this build.
-			if removed, alike := p.removed[inherit(p.specified, stored, "")]; alike && removed != inherit(w.types[0], stored, "") {
+			if removed, matches := p.removed[inherit(p.specified, stored, "")]; matches && removed != inherit(w.types[0], stored, "") {
 				w.ambiguityErr = p.refusal()
 				return
 			}

@@ -138,9 +138,9 @@ func (s sequence[L, F]) positionalOp(w *write) []byte {
 
 	return encodeDraft(w, codec, func(state L, _ *crdt.Minter) L {
 		draft := crdt.EmptyState(codec)
-		minter := handles.Draft(w.ctx, wire.NewPlace(w.Engine), w.id)
+		dotGenerator := handles.Draft(w.ctx, wire.NewPlace(w.Engine), w.id)
 		for _, edit := range edits {
-			delta, err := edit(state, minter)
+			delta, err := edit(state, dotGenerator)
 			if err != nil {
 				w.stateErr = err
 				return crdt.EmptyState(codec)

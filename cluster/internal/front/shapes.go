@@ -108,7 +108,7 @@ func encodeDraft[L crdt.Lattice[L]](w *write, codec crdt.Codec[L], change func(L
 		return nil
 	}
 
-	return codec.Append([]byte{}, change(state, w.minter))
+	return codec.Append([]byte{}, change(state, w.dotGenerator))
 }
 
 type set struct{}
@@ -338,8 +338,8 @@ func (v *variable) renderDistinct(elements iter.Seq[string]) []byte {
 
 func (mvRegister) operation(w *write) []byte {
 	value := w.encode(0, "set", w.setMember())
-	return encodeDraft(w, crdt.MVRegisterCodec(verbatim), func(r *crdt.MVRegister[string], minter *crdt.Minter) *crdt.MVRegister[string] {
-		return r.Set(minter, w.inheritFromOneOf(value, r.All()))
+	return encodeDraft(w, crdt.MVRegisterCodec(verbatim), func(r *crdt.MVRegister[string], dotGenerator *crdt.Minter) *crdt.MVRegister[string] {
+		return r.Set(dotGenerator, w.inheritFromOneOf(value, r.All()))
 	})
 }
 

@@ -12,9 +12,9 @@ import (
 )
 
 // This file implements the sequenceForm (sequence.go) of texts, and the sketch through which a reconnecting editor receives only
-// what it lacks. A sketch is an invertible Bloom lookup table. Its items, called facts, are strings that each describe a run of
-// consecutive ids: their places, their characters, or their deletion. The server XORs the hash of each of its own facts into the
-// editor's sketch. The facts that both sides have cancel out, and peel recovers the rest.
+// what it lacks. A sketch is an invertible Bloom lookup table. Its items are strings that each describe a run of
+// consecutive ids: their places, their characters, or their deletion. The server XORs the hash of each of its own items into the
+// editor's sketch. The items that both sides have cancel out, and peel recovers the rest.
 
 // textForm renders a text as a string. Positions are UTF-16 units.
 type textForm struct{}
@@ -63,7 +63,7 @@ func (f textForm) edits(w *write) (all []edit[*crdt.Text]) {
 	w.objects("splices", func(path string, part *write) {
 		span := part.span(path)
 		insert := f.parse(part, "insert", part.take("insert"))
-		all = append(all, func(t *crdt.Text, minter *crdt.Minter) (*crdt.Text, error) {
+		all = append(all, func(t *crdt.Text, dotGenerator *crdt.Minter) (*crdt.Text, error) {
 			from, to, rangeErr := span.resolve(t.LenUTF16())
 			from, fromErr := t.FromUTF16(from)
 			to, toErr := t.FromUTF16(to)
@@ -71,7 +71,7 @@ func (f textForm) edits(w *write) (all []edit[*crdt.Text]) {
 				return nil, err
 			}
 
-			delta, err := t.Splice(minter, from, to-from, insert)
+			delta, err := t.Splice(dotGenerator, from, to-from, insert)
 			return delta, editProblem(path, err)
 		})
 	})
@@ -81,7 +81,7 @@ func (f textForm) edits(w *write) (all []edit[*crdt.Text]) {
 
 // replaceTextEdit returns the edit that sets the whole text. It keeps the common prefix and suffix of the old and the new text.
 func replaceTextEdit(text string) edit[*crdt.Text] {
-	return func(t *crdt.Text, minter *crdt.Minter) (*crdt.Text, error) {
+	return func(t *crdt.Text, dotGenerator *crdt.Minter) (*crdt.Text, error) {
 		old := []rune(t.Value())
 		updated := []rune(text)
 		at := 0
@@ -94,30 +94,30 @@ func replaceTextEdit(text string) edit[*crdt.Text] {
 			updated = updated[:len(updated)-1]
 		}
 
-		delta, err := t.Splice(minter, at, len(old)-at, string(updated[at:]))
+		delta, err := t.Splice(dotGenerator, at, len(old)-at, string(updated[at:]))
 		return delta, editProblem("set", err)
 	}
 }
 
 // sketch summarizes what an editor has of a text, in a size that depends only on how much the editor expects to lack. It is an
 // invertible Bloom lookup table (Eppstein and others, "What's the Difference?", 2011), and consists of a salt and rows of cells.
-// Each fact about the text has a hash, which is stored in one cell of each row. doc.go describes the format, and
+// Each item of the text has a hash, which is stored in one cell of each row. doc.go describes the format, and
 // cluster/web/src/editing/sketch.ts implements the other side.
 type sketch []byte
 
 const (
 	saltBytes, cellBytes, sketchRows = 4, 12, 3
-	// factLength limits the characters of a fact, and so how much a silo resends because of one edit.
-	factLength = 64
+	// maxItemLength limits the characters of a sketch item, and so how much a silo resends because of one edit.
+	maxItemLength = 64
 )
 
-// missingFacts returns the facts of a text that are not in the sketch, and the XOR of all the text's hashes. It overwrites the
+// missingItems returns the items of a text that are not in the sketch, and the XOR of all the text's hashes. It overwrites the
 // sketch, and fails if the sketch has too few cells.
-func (s sketch) missingFacts(text crdt.Shape[string]) (missing crdt.Shape[string], sum uint64, ok bool) {
+func (s sketch) missingItems(text crdt.Shape[string]) (missing crdt.Shape[string], sum uint64, ok bool) {
 	text.Contents = splitRuns(text.Contents)
 	var hashes []uint64
-	add := func(fact string) {
-		hash := s.hash(fact)
+	add := func(sketchItem string) {
+		hash := s.hash(sketchItem)
 		hashes = append(hashes, hash)
 		sum = sum ^ hash
 		s.toggle(hash)
@@ -137,7 +137,7 @@ func (s sketch) missingFacts(text crdt.Shape[string]) (missing crdt.Shape[string
 	}
 
 	differing, ok := s.peel()
-	isShared := func() (shared bool) { // reports on the next fact at each call
+	isShared := func() (shared bool) { // reports on the next item at each call
 		shared = !differing[hashes[0]]
 		hashes = hashes[1:]
 		return shared
@@ -161,14 +161,14 @@ func filterOut[E any](all []E, drop func() bool) (rest []E) {
 	return rest
 }
 
-// splitRuns splits runs of characters before each counter that is a multiple of factLength.
-func splitRuns(contents []crdt.Content[string]) (facts []crdt.Content[string]) {
+// splitRuns splits runs of characters before each counter that is a multiple of maxItemLength.
+func splitRuns(contents []crdt.Content[string]) (sketchItems []crdt.Content[string]) {
 	for _, c := range contents {
 		from := 0
 		next := c.ID
 		for at := range c.Value {
-			if at > 0 && next.Counter%factLength == 0 {
-				facts = append(facts, crdt.Content[string]{ID: c.ID, Value: c.Value[from:at]})
+			if at > 0 && next.Counter%maxItemLength == 0 {
+				sketchItems = append(sketchItems, crdt.Content[string]{ID: c.ID, Value: c.Value[from:at]})
 				from = at
 				c.ID = next
 			}
@@ -176,16 +176,16 @@ func splitRuns(contents []crdt.Content[string]) (facts []crdt.Content[string]) {
 			next.Counter++
 		}
 
-		facts = append(facts, crdt.Content[string]{ID: c.ID, Value: c.Value[from:]})
+		sketchItems = append(sketchItems, crdt.Content[string]{ID: c.ID, Value: c.Value[from:]})
 	}
 
-	return facts
+	return sketchItems
 }
 
-func (s sketch) hash(fact string) uint64 {
+func (s sketch) hash(sketchItem string) uint64 {
 	high := binary.BigEndian.Uint32(s)
 	low := high
-	for _, c := range fact {
+	for _, c := range sketchItem {
 		high = fmix32(high ^ uint32(c))
 		low = fmix32(low + high)
 	}

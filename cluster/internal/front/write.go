@@ -26,7 +26,7 @@ type write struct {
 	partial    map[string]*partialRemovals // the removals that omit fields, by their masks
 
 	before       []byte       // the state, once it is read
-	minter       *crdt.Minter // generates the dots of the draft
+	dotGenerator *crdt.Minter // generates the dots of the draft
 	stateErr     error        // why the required state could not be read, or does not fit a splice or an update
 	ambiguityErr error        // why a removal is ambiguous in that state
 
@@ -43,7 +43,7 @@ func (v *variable) write(ctx context.Context, r *Request) error {
 		defer release()
 	}
 
-	w := &write{variable: v, ctx: ctx, minter: crdt.NewDraft()}
+	w := &write{variable: v, ctx: ctx, dotGenerator: crdt.NewDraft()}
 	w.members = w.object("", r.Body)
 	op := v.shape.operation(w)
 

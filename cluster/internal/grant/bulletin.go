@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// A certificate or a grant carries the serial number that the bulletin had when it was signed. A revocation gets the next serial
-// number, and so invalidates exactly what its subject was issued before. Silos sign the bulletin, and devices pass it on to their
-// friends. A Lineage lets a device determine offline whether two bulletins, or two signed states, come from the same history of
-// the cluster.
+// A certificate or a grant carries the serial number that the revocation list had when it was signed. A revocation gets the next
+// serial number, and so invalidates exactly what its subject was issued before. Silos sign the revocation list, and devices pass
+// it on to their friends. A Lineage lets a device determine offline whether two revocation lists, or two signed states, come from
+// the same history of the cluster.
 
-// MaxRevocations bounds the revocations that a bulletin lists.
+// MaxRevocations bounds the entries of a revocation list.
 const MaxRevocations = 2048
 
 // Bulletin is the revocation list of a cluster. The ledger stores it, without Lineage.
@@ -45,7 +45,7 @@ func (b Bulletin) Revokes(s Subject, serial int64) bool {
 	return serial < b.Floor
 }
 
-// Follows reports whether b has later revocations than other, and the cluster has not gone back in time between the two.
+// Follows reports whether b has later revocations than other, and the cluster was not rolled back between the two.
 func (b Bulletin) Follows(other Bulletin) bool {
 	return b.Serial > other.Serial && Lineage(b.Lineage).Agrees(other.Lineage)
 }
@@ -69,7 +69,7 @@ func (b Bulletin) Revoke(s Subject, now int64) Bulletin {
 }
 
 // Point permanently identifies one state of a ledger. Era is the restore epoch: a new epoch begins whenever the ledger may have
-// gone back in time. See package history.
+// been rolled back. See package history.
 //
 //pb:options append=Append decode=DecodePoint
 type Point struct {
@@ -81,7 +81,7 @@ type Point struct {
 const MaxLineage = 32
 
 // Lineage is a state of a ledger, followed by the last points of the earlier epochs. With it, a device can determine without a
-// silo whether a cluster has gone back in time between two states.
+// silo whether a cluster was rolled back between two states.
 type Lineage []Point
 
 // Head returns the newest point. It is zero for an empty lineage.

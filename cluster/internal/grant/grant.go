@@ -84,7 +84,7 @@ func Sealed(s Scheme, public []byte, p Purpose, signed []byte) bool {
 type Certificate struct {
 	Principal string `pb:"1"`
 	Key       []byte `pb:"2"`
-	// Serial is the bulletin's serial number when the certificate was issued. A revocation with a greater serial number
+	// Serial is the revocation list's serial number when the certificate was issued. A revocation with a greater serial number
 	// invalidates the certificate.
 	Serial int64 `pb:"3"`
 	Until  int64 `pb:"4"`
@@ -156,7 +156,7 @@ func (c *Credentials) Check(proof, binding []byte, now int64) (Certificate, erro
 	return cert, nil
 }
 
-// Subject is a hash that stands for a principal or a variable in the bulletin. All devices receive the bulletin, so it must not
+// Subject is a hash that stands for a principal or a variable in the revocation list. All devices receive that list, so it must not
 // contain names.
 type Subject uint64
 

@@ -27,9 +27,9 @@ func TestProofsOfConnections(t *testing.T) {
 	alice := signing.Credentials(silos, "alice", 10)
 	bob := signing.Credentials(silos, "bob", 10)
 	bob.Bulletin = bob.Bulletin.Revoke(grant.OfPrincipal(bob.Scheme, "carol"), 1)
-	who, err := bob.Check(alice.Prove(binding), binding, 5)
+	peerCert, err := bob.Check(alice.Prove(binding), binding, 5)
 	require.NoError(t, err)
-	require.Equal(t, alice.Principal(), who.Principal)
+	require.Equal(t, alice.Principal(), peerCert.Principal)
 
 	borrowed := *bob
 	borrowed.Certificate = alice.Certificate

@@ -1,12 +1,12 @@
 // Package history determines whether a ledger still contains everything that a client or another silo once saw in it.
 //
-// A ledger goes back in time when a backup is restored, or when silos start from copies of their directories. It then reuses the
-// same positions for different entries. So its past is divided into restore epochs with random ids (type [Era]), and an epoch
+// A ledger is rolled back when a backup is restored, or when silos start from copies of their directories. It then reuses the
+// same positions for different entries. So its history is divided into restore epochs with random ids (type [Era]), and an epoch
 // together with a position permanently identifies one state. An epoch begins at each restore, and before the first entry that an
 // incarnation of a silo appends as the leader.
 //
 // Anyone who has seen a state keeps its [Mark], and [History.Judge] later compares the mark with the ledger. Package
-// cluster/silo/internal/epochs begins the epochs, and requests those verdicts.
+// cluster/silo/internal/epochs begins the epochs, and requests those comparisons.
 package history
 
 import (
@@ -22,13 +22,13 @@ import (
 // Key is where ledger 0 keeps the History.
 var Key = commit.HistoryKey
 
-// History is the past of a ledger. The zero History belongs to a cluster that has only had leaders whose release predates restore
-// epochs.
+// History lists the restore epochs of a ledger. The zero History belongs to a cluster that has only had leaders whose release
+// predates restore epochs.
 type History struct {
 	Eras    []Era     `json:"eras,omitempty"`    // oldest first
 	Dropped bool      `json:"dropped,omitempty"` // older epochs were dropped
 	Origins []Restore `json:"restores,omitempty"`
-	// Resumed is true if the ledger may have gone back in time: it was restored, or a silo that had run before has begun an
+	// Resumed is true if the ledger may have been rolled back: it was restored, or a silo that had run before has begun an
 	// epoch.
 	Resumed bool `json:"resumed,omitempty"`
 }
@@ -102,7 +102,7 @@ func (h History) Founding() Restore {
 	return h.Origins[len(h.Origins)-1]
 }
 
-// Sequence returns the commit.ID.Seq after which the ids of a new client number begin. A ledger that has gone back in time
+// Sequence returns the commit.ID.Seq after which the ids of a new client number begin. A ledger that was rolled back
 // assigns the same client numbers again. In that case sequences start at the current time, in units that are shorter than the
 // duration of any call, so that no id repeats.
 func (h History) Sequence(now time.Time) uint64 {
@@ -112,8 +112,8 @@ func (h History) Sequence(now time.Time) uint64 {
 	return max(uint64(max(now.UnixNano(), 0)), h.Eras[len(h.Eras)-1].ID) / 32
 }
 
-// Suffix returns the suffix for the ID of a new crossing of an invariant's threshold. It contains the id of the epoch if the
-// ledger may have gone back in time, and is otherwise empty.
+// Suffix returns the suffix for the ID of an invariant's next firing, when its variable crosses the threshold. It contains the
+// id of the epoch if the ledger may have been rolled back, and is otherwise empty.
 func (h History) Suffix() string {
 	if !h.Resumed {
 		return ""
@@ -160,7 +160,7 @@ func (h History) Mark(position uint64) Mark {
 }
 
 // Judge compares the mark m, which comes from cluster, with the ledger of ownCluster, which is at position. On a replica that is
-// behind its leader, any verdict other than Same may be wrong.
+// behind its leader, any result other than Same may be wrong.
 func (h History) Judge(ownCluster string, position uint64, cluster string, m Mark) Verdict {
 	if cluster != ownCluster {
 		for _, r := range slices.Backward(h.Origins) {

@@ -231,8 +231,8 @@ func (a Answer) replacementError(reason string) []byte {
 
 type answerLost string
 
-func (why answerLost) Error() string { return "the request has run, but " + string(why) }
-func (answerLost) Unwrap() error     { return wire.ErrReplyLost }
+func (cause answerLost) Error() string { return "the request has run, but " + string(cause) }
+func (answerLost) Unwrap() error       { return wire.ErrReplyLost }
 
 // Release frees the key. Call it only if no attempt has had an effect, or can still have one.
 func (c *Claim) Release() error { return c.end(func(_ *bucket, e *entry) { *e = entry{} }) }

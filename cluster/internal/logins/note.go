@@ -1,4 +1,4 @@
-// Package logins connects an application's authentication function (the parameter who of Silo.API and similar handlers) with its
+// Package logins connects an application's authentication function (the first parameter of Silo.API and similar handlers) with its
 // silo. A [Note] carries claims from that function to the silo, although the function returns only a principal. A [Registry] lets
 // the silo reach package cluster/login, which it must not import. A [Directory] gives a person the same principal in all linked
 // regions.

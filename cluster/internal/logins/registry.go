@@ -29,9 +29,9 @@ type Cache interface {
 
 // Registry holds the sources of a silo, one for each issuer. The zero value and a nil Registry have no sources.
 type Registry struct {
-	mu          sync.Mutex
-	sources     []Source
-	claimsGiven atomic.Bool
+	mu                sync.Mutex
+	sources           []Source
+	hasSuppliedClaims atomic.Bool
 
 	// Directory is the directory of the silo's current incarnation. It is nil if the application has no global variable.
 	Directory atomic.Pointer[Directory]
@@ -73,10 +73,10 @@ func (r *Registry) Expire() {
 // NoteClaims permanently records that an authentication function has supplied claims.
 func (r *Registry) NoteClaims() {
 	if r != nil {
-		r.claimsGiven.Store(true)
+		r.hasSuppliedClaims.Store(true)
 	}
 }
 
 // GivesClaims reports whether NoteClaims was called since the silo started. Adding a source is not enough, because possibly no
 // endpoint uses it.
-func (r *Registry) GivesClaims() bool { return r != nil && r.claimsGiven.Load() }
+func (r *Registry) GivesClaims() bool { return r != nil && r.hasSuppliedClaims.Load() }

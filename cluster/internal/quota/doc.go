@@ -13,11 +13,11 @@
 // # Terms
 //
 //   - A principal's share of a resource is the amount that it may always use if it has no explicit limit (Book.Shares).
-//   - A principal is paced (throttled) while other principals compete with it: its work is delayed, but not refused.
+//   - A principal is throttled while other principals compete with it: its work is delayed, but not refused.
 //   - A debt is an amount that was spent and has not refilled yet, or work that was charged and is not done yet.
 //   - Work is measured in bytes transferred. A request counts as one [Unit].
 //   - A [Turn] says when some work may proceed. It is unrelated to the turn of a grain.
-//   - A [Place] is a permit to run one request. A paced principal has a limited number of permits (limiter.go).
+//   - A [Place] is a permit to run one request. A throttled principal has a limited number of permits (limiter.go).
 //   - A limit (Account.limits) is positive if it is strict, zero if the principal has its share, and negative if the resource is
 //     unlimited.
 //   - A spent resource, such as Rate, is a token [Bucket] that refills over the resource's period.
@@ -25,7 +25,7 @@
 //     principal requests (requested), and one for what the silo sends without a request (sent). charge adds work to a queue, and
 //     returns its Turn.
 //
-// # Pacing
+// # Throttling
 //
 // Each request of another principal counts as 20 ms of contention, so 50 requests per second mean constant contention. Under
 // contention, two things limit a principal.

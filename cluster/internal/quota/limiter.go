@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A limiter limits how many requests of one type (calls, transactions or reads) a rate-limited principal runs concurrently.
+// A limiter limits how many requests of one type (calls, transactions or reads) a throttled principal runs concurrently.
 // Account.Begin adds requests to it, and Book.mu guards it.
 //
 // Requests that only wait, for a disk or another service, do not get slower when there are more of them. Requests that queue do.

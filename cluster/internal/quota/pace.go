@@ -6,9 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// While other principals make requests, a principal is paced (rate-limited): its requests are delayed, but not refused. So the
+// While other principals make requests, a principal is throttled: its requests are delayed, but not refused. So the
 // silo's queues stay short, and refused requests cost the silo little, however many are sent. This file decides when a principal
-// is paced, and contains the methods that the gateway calls for each request: Begin, Request, Answered and End. They use the
+// is throttled, and contains the methods that the gateway calls for each request: Begin, Request, Answered and End. They use the
 // limits in quota.go, the permits in limiter.go and the speed in work.go.
 
 const (
@@ -23,8 +23,8 @@ const (
 	contentionPerRequest, maxContention = 20 * time.Millisecond, time.Second
 )
 
-// pacingState is the pacing (rate-limiting) state of an Account.
-type pacingState struct {
+// throttleState is the throttling state of an Account.
+type throttleState struct {
 	seenRequests   uint64      // Book.requests at the last check
 	checkedAt      time.Time   // the time of the last check
 	contendedUntil time.Time   // until when other principals compete
@@ -35,8 +35,8 @@ type pacingState struct {
 	requested, sent queue
 }
 
-// isPaced reports whether the principal is currently paced.
-func (a *Account) isPaced(now time.Time) bool {
+// isThrottled reports whether the principal is currently throttled.
+func (a *Account) isThrottled(now time.Time) bool {
 	// countRequest adds the principal's own requests to seenRequests, so the difference is the requests of others.
 	if others := a.book.requests - a.seenRequests; others > 0 {
 		a.contendedUntil = extendContention(a.contendedUntil, a.checkedAt, others, now)
@@ -82,7 +82,7 @@ func (a *Account) Begin(r Resource, bytes int64, now time.Time) (*Place, *wire.O
 	}
 
 	a.countRequest(now)
-	if !a.isPaced(now) {
+	if !a.isThrottled(now) {
 		a.charge(&a.requested, Unit, now)
 		return nil, nil
 	}

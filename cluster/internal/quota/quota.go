@@ -85,7 +85,7 @@ type Book struct {
 	// the result is positive. It is called under the book's lock.
 	Spare func(Resource) int64
 	// Under contention, a principal may still cause at least Pace Units of work per second, and run Places requests at a time. If
-	// Pace is zero, no principal is paced (rate-limited).
+	// Pace is zero, no principal is throttled.
 	Pace, Places int64
 	// Busy reports whether the CPUs have been overloaded since it was last called. It is called under the lock, and may be nil.
 	Busy func() bool
@@ -113,7 +113,7 @@ type Account struct {
 	idle           *list.Element
 	reportedAt     time.Time
 	tokens         chan struct{}
-	pacingState
+	throttleState
 }
 
 // Open acquires a session for a principal, and sets the principal's limits: zero for its share, negative for unlimited. Release
@@ -129,7 +129,7 @@ func (b *Book) Open(principal string, limits Amounts, now time.Time) (*Account, 
 		if b.accounts == nil {
 			b.accounts = map[key]*Account{}
 		}
-		a = &Account{book: b, key: k, pacingState: pacingState{seenRequests: b.requests, checkedAt: now, contendedUntil: b.contendedUntil}}
+		a = &Account{book: b, key: k, throttleState: throttleState{seenRequests: b.requests, checkedAt: now, contendedUntil: b.contendedUntil}}
 		b.accounts[k] = a
 	}
 

@@ -13,8 +13,8 @@ import (
 
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
-func book(shares, spare Amounts) *Book {
-	return &Book{Shares: shares, Spare: func(r Resource) int64 { return spare[r] }, Pace: 1000, Places: 10}
+func book(shares, spareCapacity Amounts) *Book {
+	return &Book{Shares: shares, Spare: func(r Resource) int64 { return spareCapacity[r] }, Pace: 1000, Places: 10}
 }
 
 func open(t *testing.T, b *Book, principal string, limits Amounts) *Account {
@@ -51,8 +51,8 @@ func TestSharesAreSafeFromBorrowers(t *testing.T) {
 
 func TestWhatIsSpentComesBack(t *testing.T) {
 	t.Parallel()
-	spare := Amounts{Written: 1}
-	b := &Book{Shares: Amounts{Entries: 60, Written: 10}, Spare: func(r Resource) int64 { return spare[r] }}
+	spareCapacity := Amounts{Written: 1}
+	b := &Book{Shares: Amounts{Entries: 60, Written: 10}, Spare: func(r Resource) int64 { return spareCapacity[r] }}
 	a := open(t, b, "bob", Amounts{})
 	for range 60 {
 		require.Nil(t, a.Spend(Entries, 1, noon))
@@ -66,7 +66,7 @@ func TestWhatIsSpentComesBack(t *testing.T) {
 
 	require.Nil(t, a.Spend(Written, 1000, noon), "more than the share, but the first")
 	require.Nil(t, a.Spend(Written, 1, noon), "borrowed")
-	spare[Written] = 0
+	spareCapacity[Written] = 0
 	require.NotNil(t, a.Spend(Written, 1, noon))
 }
 

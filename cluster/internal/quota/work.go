@@ -82,9 +82,9 @@ func (t Turn) Waits() bool { return t.account != nil }
 
 // charge adds work to a queue, and returns its turn.
 func (a *Account) charge(q *queue, work int64, now time.Time) Turn {
-	paced := a.advance(q, now)
+	throttled := a.advance(q, now)
 	a.addWork(q, work)
-	if !paced || q.charged <= q.done {
+	if !throttled || q.charged <= q.done {
 		return Turn{}
 	}
 
@@ -98,16 +98,16 @@ func (a *Account) addWork(q *queue, work int64) {
 	a.book.load.current.work += float64(work)
 }
 
-// advance marks as done the work that the elapsed time allows. It reports whether the principal is paced.
-func (a *Account) advance(q *queue, now time.Time) (paced bool) {
-	paced = a.isPaced(now)
+// advance marks as done the work that the elapsed time allows. It reports whether the principal is throttled.
+func (a *Account) advance(q *queue, now time.Time) (throttled bool) {
+	throttled = a.isThrottled(now)
 	if l := a.book.advanceRound(now); a.speed.round != l.round {
-		a.speed.adapt(l, a, paced, now)
+		a.speed.adapt(l, a, throttled, now)
 		l.current.principals++
 	}
 
 	maxDone := q.charged + a.speed.limit*workBurst.Seconds()
-	if elapsed := now.Sub(q.updatedAt); !paced {
+	if elapsed := now.Sub(q.updatedAt); !throttled {
 		q.done = maxDone
 		q.updatedAt = now
 	} else if elapsed >= 0 {
@@ -115,7 +115,7 @@ func (a *Account) advance(q *queue, now time.Time) (paced bool) {
 		q.updatedAt = now
 	}
 
-	return paced
+	return throttled
 }
 
 // advanceRound begins a new round if the current one is over.
@@ -130,10 +130,10 @@ func (b *Book) advanceRound(now time.Time) *load {
 }
 
 // adapt sets the limit for the round that has just begun, based on the previous round. used is the principal's own work per
-// second in that round. While the principal is not paced (rate-limited), the limit follows used, so pacing begins at its current
+// second in that round. While the principal is not throttled, the limit follows used, so throttling begins at its current
 // speed. On a busy silo the limit is halved, unless the principal has used little and has not waited. Otherwise the limit grows
 // if the principal has waited.
-func (s *speed) adapt(l *load, a *Account, paced bool, now time.Time) {
+func (s *speed) adapt(l *load, a *Account, throttled bool, now time.Time) {
 	others := l.last
 	minLimit := float64(max(a.book.Pace, a.limits[Rate])) * Unit
 	var used float64
@@ -148,7 +148,7 @@ func (s *speed) adapt(l *load, a *Account, paced bool, now time.Time) {
 
 	unthrottled := now.Sub(s.slowedAt) >= unthrottledTime
 	switch {
-	case !paced:
+	case !throttled:
 		s.limit = used
 	case l.busy && (used > minLimit || s.waited):
 		s.limit = min(s.limit, used) / 2

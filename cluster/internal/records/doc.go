@@ -16,8 +16,8 @@
 //   - A durable or saved state is a grains.State or a journal, which a provider may store instead of the ledger.
 //   - An erasure permanently removes keys from all silos and their files. Its purge is the steps Tables and Logs below.
 //   - A [Part] is what a kind stores under one name: a state, a journal, the arguments of a method, or the value of a variable.
-//   - A [Feed] gives a reader a copy of the states of grains and sagas, and then their changes (change data capture). The trail
-//     is the buffer of recent log entries that a replica keeps in memory for feeds.
+//   - A [Feed] gives a reader a copy of the states of grains and sagas, and then their changes (change data capture). A replica
+//     keeps a buffer of recent log entries in memory for feeds (see commit.TrailStep).
 //   - A cut is a consistent cut: a point in each ledger, such that each transaction is entirely before it or entirely after it.
 //   - A point (commit.Point) is a position in a ledger's log, with a hash of the log up to that position.
 //   - A ledger stores bytes under a commit.StateKey: a grain and a number. The number identifies a state or a journal segment, or

@@ -181,7 +181,7 @@ func (h *Hosted) JudgeEntries(rule Rule, entries []Record, state []byte) (all []
 
 	all = make([]Done, len(entries))
 	for i, r := range entries {
-		e, err := h.judgeEntry(rule, varType, r, stored, &all[i])
+		e, err := h.decideEntry(rule, varType, r, stored, &all[i])
 		if err != nil {
 			all[i] = Done{Refusal: err.Error()}
 		} else if all[i].Outcome == Created || all[i].Outcome == Replaced {
@@ -218,8 +218,8 @@ func (h *Hosted) JudgeRemoval(r Record, state []byte) (c Correction, err error) 
 	return Correction{Outcome: Replaced, Tag: r.Tag, changes: []change{{key: checked.Entry, removes: true, size: len(checked.Entry)}}}, nil
 }
 
-// judgeEntry sets done to the outcome of one entry, and to the tag that it will have.
-func (h *Hosted) judgeEntry(rule Rule, varType *transcode.Type, r Record, stored map[string]string, done *Done) (e entry, err error) {
+// decideEntry sets done to the outcome of one entry, and to the tag that it will have.
+func (h *Hosted) decideEntry(rule Rule, varType *transcode.Type, r Record, stored map[string]string, done *Done) (e entry, err error) {
 	checked, err := h.Encode(r)
 	if err != nil {
 		return e, err
@@ -248,7 +248,7 @@ func (h *Hosted) judgeEntry(rule Rule, varType *transcode.Type, r Record, stored
 		}
 	}
 
-	done.Outcome, err = rule.judge(checked, r.Tag, done.Tag, done.Tag == tag)
+	done.Outcome, err = rule.outcomeFor(checked, r.Tag, done.Tag, done.Tag == tag)
 	if done.Outcome != Created && done.Outcome != Replaced {
 		return e, err
 	}

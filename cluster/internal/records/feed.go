@@ -69,7 +69,7 @@ type Feed struct {
 
 	backlogs   []backlog // by ledger
 	begun      bool      // the backlogs have their starting points
-	dropReason string    // why the reader must drop all its rows; empty once the reader has been told
+	dropReason string    // why the reader must drop all its rows; empty once the reader has been notified
 	outdated   bool      // Catalog may be out of date
 
 	writes    []pendingWrite // from a cut or a page, and not delivered yet
@@ -305,13 +305,13 @@ func (f *Feed) planCopies() (drop []string, reason string) {
 
 	all := maps.Clone(current)
 	maps.Copy(all, f.kinds)
-	isKept := func(kind string) bool {
+	isRetained := func(kind string) bool {
 		return f.dropReason == "" && current[kind] != "" && current[kind] == f.kinds[kind]
 	}
-	f.pages = slices.DeleteFunc(f.pages, func(q FeedRequest) bool { return !isKept(q.From.Kind) })
-	f.writes = slices.DeleteFunc(f.writes, func(w pendingWrite) bool { return !isKept(w.Kind) }) // the new copy will include them
+	f.pages = slices.DeleteFunc(f.pages, func(q FeedRequest) bool { return !isRetained(q.From.Kind) })
+	f.writes = slices.DeleteFunc(f.writes, func(w pendingWrite) bool { return !isRetained(w.Kind) }) // the new copy will include them
 
-	drop = slices.DeleteFunc(slices.Sorted(maps.Keys(all)), isKept)
+	drop = slices.DeleteFunc(slices.Sorted(maps.Keys(all)), isRetained)
 	for _, kind := range drop {
 		for ledger := 0; current[kind] != "" && ledger < len(f.backlogs); ledger++ {
 			f.pages = append(f.pages, FeedRequest{Op: FeedCopy, Ledger: ledger, From: Stored{Kind: kind}})

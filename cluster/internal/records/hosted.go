@@ -100,7 +100,7 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 	}
 
 	c.Tag = variableTag(shown)
-	c.Outcome, err = rule.judge(e, r.Tag, c.Tag, maps.Equal(before.entries, after.entries))
+	c.Outcome, err = rule.outcomeFor(e, r.Tag, c.Tag, maps.Equal(before.entries, after.entries))
 	if c.Outcome != Created && c.Outcome != Replaced {
 		return c, err
 	}

@@ -107,16 +107,16 @@ func eachMissing(t *transcode.Type, value []byte, valuePath string, found func(p
 	}
 
 	t = derefType(t)
-	given := map[int]bool{}
+	present := map[int]bool{}
 	n := 0
 	hasParts := eachPart(t, value, func(name string, partType *transcode.Type, part []byte) {
-		given[t.FieldIndex(name)] = true
+		present[t.FieldIndex(name)] = true
 		eachMissing(partType, part, valuePath+"."+cmp.Or(name, strconv.Itoa(n)), found)
 		n++
 	})
 
 	for i, f := range t.Fields {
-		if hasParts && !given[i] {
+		if hasParts && !present[i] {
 			found(valuePath + "." + f.Name)
 		}
 	}

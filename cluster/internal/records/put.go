@@ -59,9 +59,9 @@ func (k *Kind) Encode(r Record) (e Encoded, err error) {
 	t := p.types[version]
 	e.version = version
 	if r.Is == IsEntry {
-		given, err := k.readEntry(t, t, r)
-		e.Entry = given.key
-		e.Lacks = given.missing
+		parsed, err := k.readEntry(t, t, r)
+		e.Entry = parsed.key
+		e.Lacks = parsed.missing
 		return e, err
 	}
 
@@ -70,12 +70,12 @@ func (k *Kind) Encode(r Record) (e Encoded, err error) {
 			return e, fmt.Errorf(`the record is incomplete, so storing it could lose data. To store it anyway, remove its "problem": %.400s`, r.Problem)
 		}
 
-		given, err := readContents(t, t, r.Value)
-		if err == nil && t.Lattice == "MVRegister" && len(given.entries) > 1 {
+		parsed, err := readContents(t, t, r.Value)
+		if err == nil && t.Lattice == "MVRegister" && len(parsed.entries) > 1 {
 			err = errOneValue
 		}
 
-		e.Lacks = given.missing
+		e.Lacks = parsed.missing
 		return e, err
 	}
 
@@ -128,7 +128,7 @@ func (r Rule) Judge(e Encoded, readTag string, stored []byte, found bool) (Outco
 		storedTag = TagOf(stored)
 	}
 
-	outcome, err := r.judge(e, readTag, storedTag, found && e.Part.equalValues(stored, e.Value))
+	outcome, err := r.outcomeFor(e, readTag, storedTag, found && e.Part.equalValues(stored, e.Value))
 	if outcome == Replaced && !r.DropUnknown {
 		if _, leftOut, _ := e.Part.checkedJSON(stored); leftOut { // a value that cannot be read at all may be overwritten, to repair it
 			return "", errDropsFields
@@ -138,8 +138,8 @@ func (r Rule) Judge(e Encoded, readTag string, stored []byte, found bool) (Outco
 	return outcome, err
 }
 
-// judge is like Judge, for a stored value with the tag storedTag. same reports whether that value equals the record's value.
-func (r Rule) judge(e Encoded, readTag, storedTag string, same bool) (Outcome, error) {
+// outcomeFor is like Judge, for a stored value with the tag storedTag. same reports whether that value equals the record's value.
+func (r Rule) outcomeFor(e Encoded, readTag, storedTag string, same bool) (Outcome, error) {
 	// A record without a tag matches an absent value.
 	tagMatches := readTag == storedTag || storedTag == Absent && readTag == ""
 	switch {

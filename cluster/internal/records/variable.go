@@ -206,7 +206,7 @@ func (c contents) difference(lattice string, target contents) (all []change, _ e
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(c.entries)) {
-		if _, stays := target.entries[key]; stays {
+		if _, inTarget := target.entries[key]; inTarget {
 			continue
 		}
 		if lattice == "GSet" {

@@ -9,23 +9,24 @@
 //   - An entry is the changes that one transaction has made to global variables. A vector (a version vector) records how many
 //     entries of each region a ledger has applied. A vector counts an entry if it includes that entry's number.
 //   - A stream is one request, and the frames that answer it. It is not a stream of events.
-//   - A transfer (a state transfer) sends the states of all global variables, in pieces, to a region that needs entries which
-//     have left the sender's log. The receiver's ledger stages the pieces (commit.Region.Stage) until it has all of them.
+//   - A state transfer, or transfer for short, sends the states of all global variables, in chunks (commit.Import.Piece), to a
+//     region that needs entries which have left the sender's log. The receiver's ledger stages the chunks (commit.Region.Stage)
+//     until it has all of them.
 //   - A refusal is a commit.LinkError. It pauses the link, and is reported as the reason why nothing arrives.
 //   - An origin is a region between two restores. It numbers its entries from 1. A vector has the last number of each origin.
 //   - A batch (commit.Import) is the content of a frame, and also the command that the receiver proposes. It has entries or one
-//     piece. Has is the sender's vector. After lists the entries that the batch depends on: the ledger refuses the batch without
+//     chunk. Has is the sender's vector. After lists the entries that the batch depends on: the ledger refuses the batch without
 //     them.
 //   - The log is the entries that a ledger keeps for other regions. It is trimmed when all regions have them, or when it is too
 //     large.
 //   - A tag is a hash of a variable's name. A transfer proceeds in the order of tags. commit.Transfer has the tag that the
 //     transfer has reached (Done), the vector that all its states include (Start), and the epoch of the sender's ledger (Era). A
-//     ledger that has gone back in time is in a different epoch.
+//     ledger that was rolled back is in a different epoch.
 //   - An erasure asks each region to remove deleted data from its files. Purged, a field of a batch, has the erasures that a
 //     region has carried out.
 //
 // commit.Region is what ledger 0 knows: its own vector (Has), and what each other region has last reported (Others). Its Stage is
-// the single transfer that the ledger is receiving. Stage.Sender is "" if there is none. Stage.Whole means that all pieces have
+// the single transfer that the ledger is receiving. Stage.Sender is "" if there is none. Stage.Whole means that all chunks have
 // arrived, and the ledger is joining (merging) them. Until the join is complete, Serves is false, and no stream is opened. A
 // joining region (joining.go) is something else: a new or restored region that has not caught up yet.
 //
@@ -69,11 +70,11 @@
 // # State transfers
 //
 // A sender whose log lacks entries that the receiver needs reports how many are missing. Another link may be delivering them, so
-// the receiver asks for states only when that number stops falling. Only one link at a time receives states. If its stream
-// breaks, any silo of the sending region resumes after the last complete variable that the receiver has stored. If the link makes
-// no progress, another link takes over. Each single variable, and the changes that end the transfer, must get through within one
-// stream: see [Status.Stuck]. The sender's log must retain everything that is written during the transfer, or the transfer starts
-// again.
+// the receiver requests a state transfer only when that number stops falling. Only one link at a time receives a state transfer.
+// If its stream breaks, any silo of the sending region resumes after the last complete variable that the receiver has stored. If
+// the link makes no progress, another link takes over. Each single variable, and the changes that end the transfer, must get
+// through within one stream: see [Status.Stuck]. The sender's log must retain everything that is written during the transfer, or
+// the transfer starts again.
 //
 // # What a region concludes about its own data
 //
@@ -83,6 +84,6 @@
 // # Pauses
 //
 // A link that cannot continue keeps the cause for [Links.Status], and retries every few seconds. So it resumes by itself when the
-// cause is gone. If an entry cannot be accepted, the entries before it are applied. No entry after it is applied, because later
-// entries may causally depend on it.
+// cause is resolved. If an entry cannot be accepted, the entries before it are applied. No entry after it is applied, because
+// later entries may causally depend on it.
 package region

@@ -12,7 +12,7 @@ import (
 // This file is the receiving end of the link from one region. Links.Step calls it: receive, handleClosed or handleApplied for an
 // input, and then always advance. A link opens a stream, reads frames into a queue, and proposes them to its ledger, one proposal
 // at a time. After an error it closes the stream, keeps the error in the field pause, and opens a new stream later. If the
-// sender's log has lost entries that the receiver needs, and their number stops falling, the next stream asks for states.
+// sender's log has lost entries that the receiver needs, and their number stops falling, the next stream requests a state transfer.
 
 const (
 	// silenceTimeout is how long a stream may go without a frame before it is closed. statesSilenceTimeout applies to state
@@ -24,7 +24,7 @@ const (
 	// A link reopens its stream after about gapDelay if only a message was lost, after retryDelay if a retry may help, and
 	// otherwise after pauseDelay.
 	gapDelay, retryDelay, pauseDelay = 50 * time.Millisecond, time.Second, 5 * time.Second
-	// reportInterval is how often the ledger is told another region's vector, while that region sends no entries.
+	// reportInterval is how often another region's vector is recorded in the ledger, while that region sends no entries.
 	reportInterval = time.Second
 	// proposalBytes bounds a proposal, unless one frame is larger. No frame is read while twice as many bytes are queued.
 	proposalBytes = 512 << 10
@@ -47,7 +47,7 @@ type link struct {
 
 	queue             []queuedBatch // frames that wait for the proposal in flight to end
 	queuedBytes       int           // their bytes, or their commit.CostOf if that is more
-	ticket            uint64        // the id of the proposal in flight; 0 if there is none
+	proposalID        uint64        // the id of the proposal in flight; 0 if there is none
 	proposedAt        time.Duration
 	proposalEndsPause bool // if the ledger accepts that proposal, the link works again
 
@@ -61,7 +61,7 @@ type link struct {
 	answered       bool // the other region has refused this one, or has announced or sent a frame
 	gotAnyFrame    bool // a frame has arrived from the other region
 	streamGotFrame bool // a frame has arrived in the latest stream
-	// interruptions counts the transfer streams that ended before the last piece, while the transfer was at the tag
+	// interruptions counts the transfer streams that ended before the last chunk, while the transfer was at the tag
 	// interruptedAt.
 	interruptions int
 	interruptedAt commit.Tag
@@ -73,7 +73,7 @@ type queuedBatch struct {
 }
 
 // isIdle reports whether the link has no open stream, no proposal in flight and no queued frame.
-func (l *link) isIdle() bool { return l.stream == 0 && l.ticket == 0 && len(l.queue) == 0 }
+func (l *link) isIdle() bool { return l.stream == 0 && l.proposalID == 0 && len(l.queue) == 0 }
 
 // advance does whatever is due.
 func (l *link) advance() {
@@ -98,9 +98,9 @@ func (l *link) advance() {
 		l.stop(commit.LinkUnreachable.Errorf("region %q has sent nothing for %v", l.name, timeout))
 	}
 	if !l.isTransfer && l.wantsRepair() && m.region.Serves() && m.mayGetStates(l) {
-		l.close() // the next stream asks for states
+		l.close() // the next stream requests a state transfer
 	}
-	if l.ticket == 0 {
+	if l.proposalID == 0 {
 		l.propose()
 	}
 	if l.isIdle() && m.now >= l.openAt && m.region.Serves() {
@@ -125,7 +125,7 @@ func (l *link) open() {
 		r.stream = l.stream
 	}
 
-	// A repair cannot continue an ordinary transfer, whose pieces lack the repair marker (missingEntry).
+	// A repair cannot continue an ordinary transfer, whose chunks lack the repair marker (missingEntry).
 	if stage := &m.region.Stage; l.isTransfer && stage.Sender == l.name && (!l.repair.requested || isRepair(stage.Transfer.Start)) {
 		r.staged = stage.Transfer
 	}
@@ -226,12 +226,12 @@ func (l *link) enqueue(f frame, size int) {
 	case unsupported != nil:
 		l.stop(unsupported)
 	case f.refusal != nil:
-		// The sender's log is trimmed. States are needed if it was also trimmed at the last attempt, and the number of missing
-		// entries has not fallen.
+		// The sender's log is trimmed. A state transfer is needed if it was also trimmed at the last attempt, and the number of
+		// missing entries has not fallen.
 		l.needsStates = l.missing != 0 && f.missing >= l.missing
 		l.missing = f.missing
 		l.stop(f.refusal)
-	case f.batch.Piece == nil: // the sender's log has what this region needs, so no states are needed
+	case f.batch.Piece == nil: // the sender's log has what this region needs, so no state transfer is needed
 		l.isTransfer = false
 		l.needsStates = false
 		l.missing = 0
@@ -300,7 +300,7 @@ func (l *link) propose() {
 			commands = append(commands, batch)
 			size = size + f.size
 
-			// A frame of a closed stream does not show that the link works. Nor does piece 0, which only indicates where a
+			// A frame of a closed stream does not show that the link works. Nor does chunk 0, which only indicates where a
 			// transfer begins.
 			l.proposalEndsPause = l.stream != 0 && (batch.Piece == nil || batch.Piece.Number > 0)
 			l.repair.proposed = l.parent.repair.repairedBy(batch)
@@ -309,7 +309,7 @@ func (l *link) propose() {
 
 	l.queue = slices.Delete(l.queue, 0, dequeued)
 	if len(commands) > 0 {
-		l.ticket = l.parent.propose(commands...)
+		l.proposalID = l.parent.propose(commands...)
 		l.proposedAt = l.parent.now
 	}
 }
@@ -367,7 +367,7 @@ func (l *link) isWorthProposing(batch commit.Import) bool {
 
 // handleApplied handles the result of the link's proposal.
 func (l *link) handleApplied(refusal *commit.LinkError) {
-	l.ticket = 0
+	l.proposalID = 0
 	if refusal == nil {
 		l.repair.done = max(l.repair.done, l.repair.proposed)
 	} else if l.repair.requested && refusal.Cause == commit.LinkTrimmed { // the transfer would begin again

@@ -98,8 +98,8 @@ type Links struct {
 
 	repair Repair // of the Record, as of the last tick
 
-	tidyTicket uint64        // the ticket of the Tidy in flight
-	tidyAt     time.Duration // no Tidy is proposed before this time
+	tidyProposalID uint64        // the proposal id of the Tidy in flight
+	tidyAt         time.Duration // no Tidy is proposed before this time
 	// staged is the tag that the ledger's state transfer had reached at stagedAt, when it last made progress.
 	staged   commit.Tag
 	stagedAt time.Duration
@@ -139,8 +139,8 @@ func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 
 	// A Tidy makes the ledger do a bounded part of its pending work. Pressed reports whether some of that work is urgent, such as
 	// joining a transfer or bounding the log. Region.Founded is false between a restore and the command that sets it up again.
-	if m.tidyTicket == 0 && now >= m.tidyAt && m.region.Founded && (m.region.Pressed() || m.isTimeToTrim(in)) {
-		m.tidyTicket = m.propose(commit.Tidy{})
+	if m.tidyProposalID == 0 && now >= m.tidyAt && m.region.Founded && (m.region.Pressed() || m.isTimeToTrim(in)) {
+		m.tidyProposalID = m.propose(commit.Tidy{})
 	}
 
 	out = m.out
@@ -196,12 +196,12 @@ func (m *Links) find(match func(*link) bool) *link {
 
 func (m *Links) handleApplied(a Applied) {
 	refusal := refusalOf(a)
-	if a.Ticket == m.tidyTicket {
-		m.tidyTicket = 0
+	if a.Ticket == m.tidyProposalID {
+		m.tidyProposalID = 0
 		if refusal != nil {
 			m.tidyAt = m.now + retryDelay
 		}
-	} else if l := m.find(func(l *link) bool { return l.ticket == a.Ticket }); l != nil {
+	} else if l := m.find(func(l *link) bool { return l.proposalID == a.Ticket }); l != nil {
 		l.handleApplied(refusal)
 	}
 }
@@ -226,9 +226,9 @@ func refusalOf(a Applied) *commit.LinkError {
 	return nil
 }
 
-// mayGetStates reports whether a link may ask for states now. The ledger stages the states of only one region at a time. So no
-// other link may be receiving states, and another region's unfinished transfer is replaced only after it has made no progress for
-// statesSilenceTimeout.
+// mayGetStates reports whether a link may request a state transfer now. The ledger stages the states of only one region at a
+// time. So no other link may be receiving a transfer, and another region's unfinished transfer is replaced only after it has made
+// no progress for statesSilenceTimeout.
 func (m *Links) mayGetStates(l *link) bool {
 	if m.find(func(other *link) bool { return other.isTransfer && !other.isIdle() }) != nil {
 		return false
@@ -244,8 +244,8 @@ func (m *Links) isDeletedOrDropped(variable wire.ID) bool {
 // newID returns an id for a stream or a proposal. It is random, because the ledger must tell the streams of two machines apart.
 func (m *Links) newID() uint64 { return m.config.Rand.Uint64() | 1 }
 
-func (m *Links) propose(commands ...commit.Command) (ticket uint64) {
-	ticket = m.newID()
-	m.out = append(m.out, Propose{ticket, commit.EncodeEntry(commands...)})
-	return ticket
+func (m *Links) propose(commands ...commit.Command) (proposalID uint64) {
+	proposalID = m.newID()
+	m.out = append(m.out, Propose{proposalID, commit.EncodeEntry(commands...)})
+	return proposalID
 }

@@ -104,8 +104,8 @@ func (c *cluster) checkLateWrites(r causal.Read) error {
 func (c *cluster) checkRemains(snapshot []byte) error {
 	region := c.leader.Region()
 	for _, id := range []wire.ID{setID(setNames[3]), untouched, notes} {
-		gone := c.leader.IsDeleted(id) || region.IsDropped(id.Kind())
-		if gone && (c.sets[id.Key()] != nil || bytes.Contains(snapshot, []byte(id.Key()))) {
+		isDeleted := c.leader.IsDeleted(id) || region.IsDropped(id.Kind())
+		if isDeleted && (c.sets[id.Key()] != nil || bytes.Contains(snapshot, []byte(id.Key()))) {
 			return fmt.Errorf("%s still has %v", c.name, id)
 		}
 	}

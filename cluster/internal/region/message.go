@@ -28,8 +28,8 @@ type request struct {
 	from commit.RegionID `pb:"1"`
 	to   string          `pb:"2,max=commit.MaxRegionName"` // the region that is expected at the address
 	has  commit.Vector   `pb:"3,limit=commit.MaxOrigins"`
-	// stream is the id of the stream. Unless it is 0, it allows the sender to send states instead of entries. The pieces of the
-	// transfer carry this id.
+	// stream is the id of the stream. Unless it is 0, it allows the sender to send a state transfer instead of entries. The
+	// chunks of the transfer carry this id.
 	stream uint64 `pb:"4"`
 	// staged is the progress that the state transfer has made in earlier streams.
 	staged commit.Transfer `pb:"5"`

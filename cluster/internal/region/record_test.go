@@ -19,8 +19,8 @@ import (
 )
 
 var (
-	errTooEarly = errors.New("a region serves without writes that it was told of")
-	errGivenUp  = errors.New("an entry that counted as lost has arrived")
+	errTooEarly  = errors.New("a region serves without writes that it was told of")
+	errAbandoned = errors.New("an entry that counted as lost has arrived")
 )
 
 func (c *cluster) record() Record {
@@ -57,42 +57,42 @@ func (c *cluster) review() {
 	}
 
 	for _, other := range linkedRegions(&r) {
-		// What arrived before a restart is not in told, and may have been less.
+		// What arrived before a restart is not in reportedByOthers, and may have been less.
 		isFirst := !slices.ContainsFunc(c.restartedAfter, func(a Answer) bool { return a.Region == other.ID.Name && a.Told })
-		if rec.Waits(&r) && !next.Waits(&r) && isFirst && !r.Has().Covers(c.told[other.ID.Name]) {
+		if rec.Waits(&r) && !next.Waits(&r) && isFirst && !r.Has().Covers(c.reportedByOthers[other.ID.Name]) {
 			c.wrong = cmp.Or(c.wrong, fmt.Errorf("%w: %s has %v", errTooEarly, c.name, r.Has()))
 		}
 	}
 
-	for _, s := range c.givenUp {
+	for _, s := range c.abandoned {
 		if r.Has().Of(s.Origin) >= s.Number {
-			c.wrong = cmp.Or(c.wrong, fmt.Errorf("%w: %v in %s", errGivenUp, s, c.name))
+			c.wrong = cmp.Or(c.wrong, fmt.Errorf("%w: %v in %s", errAbandoned, s, c.name))
 		}
 	}
 
 	for _, s := range c.nextEntries() {
 		if NeverGets(&r, commit.Vector{s}) {
-			c.givenUp = c.givenUp.With(s)
+			c.abandoned = c.abandoned.With(s)
 		}
 	}
 }
 
-func (c *cluster) noteTold(b []byte) {
+func (c *cluster) recordReported(b []byte) {
 	f, err := readFrame(b)
 	if err != nil || f.batch.From.Name == "" {
 		return
 	}
 
-	told, known := c.told[f.batch.From.Name]
+	vector, known := c.reportedByOthers[f.batch.From.Name]
 	if !known {
-		told = slices.Clone(f.batch.Has)
+		vector = slices.Clone(f.batch.Has)
 	}
 
-	for i, s := range told {
-		told[i].Number = min(s.Number, f.batch.Has.Of(s.Origin))
+	for i, s := range vector {
+		vector[i].Number = min(s.Number, f.batch.Has.Of(s.Origin))
 	}
 
-	c.told[f.batch.From.Name] = told
+	c.reportedByOthers[f.batch.From.Name] = vector
 }
 
 func originOf(cluster string) crdt.Actor { return commit.RegionID{Cluster: cluster}.Origin() }
@@ -585,7 +585,7 @@ func TestTwoLinksEachKeepWhatTheirStatesMayLack(t *testing.T) {
 	ofEU := commit.Vector{{Origin: 1, Number: 5}}
 	ofAsia := commit.Vector{{Origin: 2, Number: 7}}
 	p := Repair{}.reviewPossiblyMissing(&Facts{Links: []Status{{Region: "eu", Doubtful: ofEU}}})
-	// The last piece from eu is on its way to the ledger when that from asia arrives.
+	// The last chunk from eu is on its way to the ledger when that from asia arrives.
 	p = p.reviewPossiblyMissing(&Facts{Links: []Status{{Region: "eu"}, {Region: "asia", Doubtful: ofAsia}}})
 	require.Zero(t, p.Losses)
 

@@ -18,8 +18,8 @@ import (
 // repair begins when the bound reaches zero.
 //
 // A loss can spread. A region that awaits a repair may have to send its states first, and its vector then hides from the receiver
-// what those states lack. So each piece carries the sender's Repair.Lost. Those entries are possibly missing from the
-// received states. A receiver that lacks any of them lists them in its record (Repair.Doubtful) before it accepts the last piece,
+// what those states lack. So each chunk carries the sender's Repair.Lost. Those entries are possibly missing from the
+// received states. A receiver that lacks any of them lists them in its record (Repair.Doubtful) before it accepts the last chunk,
 // and then repairs itself too. It uses the sender's Lost vector instead of its own vector, so two regions cannot keep triggering
 // each other's repairs.
 
@@ -29,18 +29,18 @@ const repairDelay = time.Minute
 // missingEntry is an entry that no region ever has, because no origin is 0. It marks a transfer as a repair without a new field,
 // which earlier releases would refuse:
 //
-//   - As the vector of a request, it asks for states in any case. A sender of an earlier release sees a region without
-//     entries, and sends states unless its log is complete.
-//   - In the vectors of a piece, it keeps the receiver's ledger from discarding the transfer as needless.
+//   - As the vector of a request, it requests a state transfer in any case. A sender of an earlier release sees a region without
+//     entries, and sends a state transfer unless its log is complete.
+//   - In the vectors of a chunk, it keeps the receiver's ledger from discarding the transfer as needless.
 var missingEntry = commit.Serial{Number: 1}
 
 func isRepair(v commit.Vector) bool { return v.Of(missingEntry.Origin) > 0 }
 
-// A piece lists lost entries at the end of Import.Purged, like the reports of ended_origins.go. The field Era holds the number of the
+// A chunk lists lost entries at the end of Import.Purged, like the reports of ended_origins.go. The field Era holds the number of the
 // entry, shifted left by markBits, with markLost in the low bits.
 const markLost, markBits = 3, 2
 
-// withLost returns the Purged of a piece whose states may lack the entries of a vector.
+// withLost returns the Purged of a chunk whose states may lack the entries of a vector.
 func withLost(purged, lost commit.Vector) commit.Vector {
 	purged = slices.Clip(purged)
 	for _, s := range lost {
@@ -264,7 +264,7 @@ type repairState struct {
 	proposed, done uint64
 }
 
-// wantsRepair reports whether the link should ask for the states of its region now.
+// wantsRepair reports whether the link should request a state transfer from its region now.
 func (l *link) wantsRepair() bool {
 	m := l.parent
 	return slices.Contains(m.repair.From, l.name) && l.repair.done != m.repair.Losses && m.now >= l.repair.notBefore &&
@@ -289,7 +289,7 @@ func (l *link) possiblyMissing(batch commit.Import) commit.Vector {
 func (l *link) receiveRepair(batch *commit.Import) {
 	l.repair.notBefore = l.parent.now + repairDelay
 	p := batch.Piece
-	if p == nil { // the sender runs an earlier release and would send its whole log, or the piece cannot be stored
+	if p == nil { // the sender runs an earlier release and would send its whole log, or the chunk cannot be stored
 		l.close()
 		return
 	}

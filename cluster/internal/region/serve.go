@@ -13,11 +13,11 @@ import (
 // ends, and then sends the entries that the request's vector lacks, for as long as the stream lasts. If those entries have left
 // the log, it refuses, or sends a transfer if the request allows one (its stream is not 0):
 //
-//  1. An empty piece indicates where the transfer begins: at the point that the receiver has reached (request.staged), or at the
+//  1. An empty chunk indicates where the transfer begins: at the point that the receiver has reached (request.staged), or at the
 //     start.
-//  2. Pieces carry the states of all variables, in the order of their tags. Writes continue meanwhile, so the states are from
+//  2. Chunks carry the states of all variables, in the order of their tags. Writes continue meanwhile, so the states are from
 //     different moments. Each state includes at least the entries of Transfer.Start.
-//  3. Further pieces carry the changes of all entries after Start. Joining a change twice does no harm. So with the last piece,
+//  3. Further chunks carry the changes of all entries after Start. Joining a change twice does no harm. So with the last chunk,
 //     the receiver has the states of exactly one vector.
 
 const (
@@ -59,8 +59,8 @@ type Sender struct {
 	FrameBytes, Page int
 }
 
-// Serve answers one request with a stream of frames. It returns nil after the last piece of states, and otherwise only with an
-// error. If the error is a *commit.LinkError, the receiver has been told.
+// Serve answers one request with a stream of frames. It returns nil after the last chunk of a state transfer, and otherwise
+// only with an error. If the error is a *commit.LinkError, it has been sent to the receiver.
 func Serve(s Sender, requestBytes []byte) error {
 	s.FrameBytes, s.Page = min(cmp.Or(s.FrameBytes, defaultFrameBytes), commit.MaxGlobalBytes/2), cmp.Or(s.Page, defaultPage)
 	a := &outgoingStream{Sender: s}
@@ -82,10 +82,10 @@ type outgoingStream struct {
 
 	// These fields are for a state transfer.
 	transfer commit.Transfer
-	pieces   uint64
-	changes  []commit.GlobalChange // of the next piece
+	chunks   uint64
+	changes  []commit.GlobalChange // of the next chunk
 	size     int                   // the cost of changes
-	sentAt   time.Duration         // the time of the last piece
+	sentAt   time.Duration         // the time of the last chunk
 }
 
 func (a *outgoingStream) serve(b []byte) (err error) {
@@ -97,12 +97,12 @@ func (a *outgoingStream) serve(b []byte) (err error) {
 		return commit.LinkStranger.Errorf("region %q has the credentials of region %q. Correct them", a.from.Name, a.Caller)
 	}
 
-	switch here := a.Ledger.Region(); {
-	case !here.Founded: // not a refusal, because a refusal would make a new region wait
+	switch local := a.Ledger.Region(); {
+	case !local.Founded: // not a refusal, because a refusal would make a new region wait
 		return commit.LinkUnreachable.Errorf("the cluster at the address of region %q is not a region yet. "+
 			"It becomes one when all its silos have a global variable", a.to)
-	case here.ID.Name != a.to:
-		return commit.LinkStranger.Errorf("the address of region %q leads to region %q. Correct the address", a.to, here.ID.Name)
+	case local.ID.Name != a.to:
+		return commit.LinkStranger.Errorf("the address of region %q leads to region %q. Correct the address", a.to, local.ID.Name)
 	}
 
 	if err := a.catchUpForNewCaller(); err != nil {
@@ -162,8 +162,8 @@ func (a *outgoingStream) export(sentVector commit.Vector) (_ commit.Import, next
 // it has the writes that are first reported to it. A replica that knows the caller's cluster has at least the writes from before
 // that cluster was created.
 func (a *outgoingStream) catchUpForNewCaller() error {
-	here := a.Ledger.Region()
-	if known := here.Other(a.from.Name); known != nil && known.ID == a.from {
+	local := a.Ledger.Region()
+	if known := local.Other(a.from.Name); known != nil && known.ID == a.from {
 		return nil
 	}
 
@@ -279,7 +279,7 @@ func (a *outgoingStream) sendPage(page commit.GlobalPage, pos uint64) error {
 	return a.flush()
 }
 
-// add adds a change to the next piece. It first sends the pending changes if the piece would become too large, or if the receiver
+// add adds a change to the next chunk. It first sends the pending changes if the chunk would become too large, or if the receiver
 // has waited for a heartbeat interval.
 func (a *outgoingStream) add(c commit.GlobalChange) error {
 	if c.Size() > commit.MaxGlobalBytes {
@@ -308,13 +308,13 @@ func (a *outgoingStream) flush() error {
 	a.changes = nil
 	a.size = 0
 
-	return a.sendPiece(batch)
+	return a.sendChunk(batch)
 }
 
-func (a *outgoingStream) sendPiece(batch commit.Import) error {
-	batch.Piece.Stream, batch.Piece.Number, batch.Piece.Transfer = a.stream, a.pieces, a.transfer
+func (a *outgoingStream) sendChunk(batch commit.Import) error {
+	batch.Piece.Stream, batch.Piece.Number, batch.Piece.Transfer = a.stream, a.chunks, a.transfer
 	batch.Purged = withLost(batch.Purged, a.record.Repair.lostEntriesFor(a.from.Name))
-	a.pieces, a.sentAt = a.pieces+1, a.Host.Now()
+	a.chunks, a.sentAt = a.chunks+1, a.Host.Now()
 	return a.send(batch)
 }
 
@@ -336,7 +336,7 @@ func (a *outgoingStream) sendRest() error {
 		if !batch.Piece.Last && sentVector.Covers(next) && a.Host.Now()-a.sentAt < heartbeat { // the ledger is joining states itself
 			err = a.Host.Await(heartbeat)
 		} else {
-			err = a.sendPiece(batch)
+			err = a.sendChunk(batch)
 			if batch.Piece.Last {
 				return err
 			}

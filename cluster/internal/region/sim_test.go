@@ -33,15 +33,15 @@ func (w *world) storm() (happened map[string]int, _ error) {
 	}
 
 	w.three()
-	restored, doomed := w.all[random.IntN(3)], w.all[random.IntN(3)]
+	restored, victim := w.all[random.IntN(3)], w.all[random.IntN(3)]
 	if w.Seed()%3 == 0 {
-		doomed = &cluster{lost: true}
+		victim = &cluster{lost: true}
 	}
 
 	lose := func() {
-		if !doomed.lost && w.Now() < stormTime {
+		if !victim.lost && w.Now() < stormTime {
 			happened["losses"]++
-			doomed.lose()
+			victim.lose()
 		}
 	}
 
@@ -53,7 +53,7 @@ func (w *world) storm() (happened map[string]int, _ error) {
 			happened["transfers"]++
 		case p.Number == 0 && p.Transfer.Done != commit.Tag{}:
 			happened["resumed transfers"]++
-		case p.Number == 1 && batch.From.Name == doomed.name && !doomed.lost && w.Now() < stormTime && random.IntN(2) == 0:
+		case p.Number == 1 && batch.From.Name == victim.name && !victim.lost && w.Now() < stormTime && random.IntN(2) == 0:
 			happened["senders lost in a transfer"]++
 			w.After(0, lose)
 		}
@@ -112,8 +112,8 @@ func (w *world) storm() (happened map[string]int, _ error) {
 	w.doubt = 0
 
 	for _, c := range w.all {
-		if doomed.name != "" && doomed.lost && c != doomed {
-			c.do(commit.SetOther{Name: doomed.name, Removed: true})
+		if victim.name != "" && victim.lost && c != victim {
+			c.do(commit.SetOther{Name: victim.name, Removed: true})
 		}
 	}
 

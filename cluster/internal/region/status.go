@@ -25,12 +25,12 @@ type Status struct {
 	// Repaired is the last [Repair.Losses] for which the ledger has accepted all states of the region. It may still be joining
 	// them.
 	Repaired uint64
-	// Doubtful has the entries that the received states may lack. The last piece of the transfer waits until [Repair.Doubtful]
+	// Doubtful has the entries that the received states may lack. The last chunk of the transfer waits until [Repair.Doubtful]
 	// lists them.
 	Doubtful commit.Vector
-	// Stuck reports whether several streams in a row have ended at the same point of a transfer of states.
+	// Stuck reports whether several streams in a row have ended at the same point of a state transfer.
 	Stuck bool
-	// States reports whether the link is receiving states, or the ledger is joining them.
+	// States reports whether the link is receiving a state transfer, or the ledger is joining its states.
 	States bool
 	// Behind counts the entries that the other region has and this one lacks, and Ahead the reverse. Both are based on the other
 	// region's last frame.

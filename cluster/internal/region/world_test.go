@@ -113,14 +113,14 @@ type cluster struct {
 }
 
 type disk struct {
-	snapshot []byte
-	base     uint64   // its position
-	log      [][]byte // the entries after that
-	sets     map[string]*crdt.Set[string]
-	counter  *crdt.Counter
-	latest   *crdt.Register[string]
-	deleted  map[commit.Tag]bool
-	givenUp  commit.Vector // entries for which NeverGets has held
+	snapshot  []byte
+	base      uint64   // its position
+	log       [][]byte // the entries after that
+	sets      map[string]*crdt.Set[string]
+	counter   *crdt.Counter
+	latest    *crdt.Register[string]
+	deleted   map[commit.Tag]bool
+	abandoned commit.Vector // entries for which NeverGets has held
 }
 
 // run is what a region loses in a crash.
@@ -130,7 +130,7 @@ type run struct {
 	links            *Links
 	pulls            map[uint64]*pull
 	answers          map[uint64]*answerer
-	told             map[string]commit.Vector // by each other region: what it has had in all its frames
+	reportedByOthers map[string]commit.Vector // by each other region: what it has had in all its frames
 	restartedAfter   []Answer                 // those of the record at the start
 }
 
@@ -180,12 +180,12 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 	}
 
 	c.run = &run{
-		env:      env,
-		leader:   newLedger(),
-		follower: newLedger(),
-		pulls:    map[uint64]*pull{},
-		answers:  map[uint64]*answerer{},
-		told:     map[string]commit.Vector{},
+		env:              env,
+		leader:           newLedger(),
+		follower:         newLedger(),
+		pulls:            map[uint64]*pull{},
+		answers:          map[uint64]*answerer{},
+		reportedByOthers: map[string]commit.Vector{},
 	}
 
 	for _, l := range []*commit.Ledger{c.leader, c.follower} {
@@ -616,7 +616,7 @@ func (c *cluster) deliver(stream uint64) {
 			c.step(Closed{Stream: stream})
 		} else if ok {
 			in.wanted = false
-			c.noteTold(p.frame)
+			c.recordReported(p.frame)
 			c.step(Received{stream, p.frame})
 		}
 	}

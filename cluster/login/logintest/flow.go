@@ -103,7 +103,7 @@ func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 		return
 	case name == "":
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		_, _ = io.WriteString(w, form) // An error means that the client has gone.
+		_, _ = io.WriteString(w, form) // An error means that the client has disconnected.
 		return
 	}
 

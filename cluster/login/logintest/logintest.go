@@ -197,5 +197,5 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func writeJSON(w http.ResponseWriter, status int, value any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(value) // An error means that the client has gone.
+	_ = json.NewEncoder(w).Encode(value) // An error means that the client has disconnected.
 }

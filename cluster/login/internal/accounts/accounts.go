@@ -4,7 +4,7 @@
 //
 // An erasure deletes a person's principal and claims. In linked regions, the directory (logins.Directory) is the global data that
 // gives a person the same principal in all regions. An offer is the principal that the directory proposes for a person. An
-// erasure is unshared if the other regions could not be told of it.
+// erasure is unshared if the other regions could not be notified of it.
 package accounts
 
 import (
@@ -93,7 +93,7 @@ type Subject interface {
 	//
 	//grain:readonly
 	LastErasure(ctx context.Context) (int64, error)
-	// Unshared returns the erasures of which linked regions could not be told at first.
+	// Unshared returns the erasures of which linked regions could not be notified at first.
 	//
 	//grain:readonly
 	Unshared(ctx context.Context) (UnsharedErasures, error)
@@ -105,7 +105,7 @@ type subject struct {
 	// erased is when the last principal was deleted, in seconds since 1970. Without it, a client that still has a token would
 	// store the person again at once.
 	erased txn.State[int64] //grain:expire 720h
-	// unshared is the time of the last erasure of which linked regions could not be told. It stays, because the directory would
+	// unshared is the time of the last erasure of which linked regions could not be notified. It stays, because the directory would
 	// offer the erased principal again.
 	unshared txn.State[int64]
 	// estimated equals erased if another region's erasure became known before the time at which it happened was known. erased is

@@ -240,10 +240,10 @@ func SubjectOf(ctx context.Context, c grains.Caller, principal string) (string, 
 }
 
 // Drop implements wire.Lookup.Drop. It also ends the principal's sessions.
-func Drop(ctx context.Context, c grains.Caller, principal string, how wire.Dropping) error {
+func Drop(ctx context.Context, c grains.Caller, principal string, options wire.Dropping) error {
 	r, err := GetUser(c, principal).Record(ctx)
 	if err == nil && r.Subject != "" {
-		err = GetSubject(c, r.Subject).Drop(ctx, principal, how.At, how.Unshared)
+		err = GetSubject(c, r.Subject).Drop(ctx, principal, options.At, options.Unshared)
 	}
 
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// After an erasure of which the other regions could not be told, the directory may still offer the erased principal. The region
+// After an erasure of which the other regions could not be notified, the directory may still offer the erased principal. The region
 // therefore refuses offers for that person. Once the administrator has repeated the erasure, the region must accept offers again.
 // Otherwise the person would get a random principal here, and the offered one in the other regions.
 
