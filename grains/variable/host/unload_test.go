@@ -161,7 +161,12 @@ func TestWhatIsAtRestStaysRemoved(t *testing.T) {
 		w.close(2)
 		w.notify(2, false)
 		require.NoError(t, hosts[0].Mutate(t.Context(), id, remove("x", "block")))
+		w.synced()
 		w.rested(id.Kind(), 1, 0)
+
+		// A variable leaves the table before its log is deleted. Durable returns after the committer has done both.
+		require.NoError(t, hosts[0].Durable(t.Context()))
+		require.NoError(t, hosts[1].Durable(t.Context()))
 
 		hosts[2] = w.start(2)
 		require.NoError(t, hosts[0].Apply(txnDeltas))
