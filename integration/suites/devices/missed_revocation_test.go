@@ -117,3 +117,76 @@ func (m missedRevocation) run(t *testing.T) {
 	}, time.Minute, 10*time.Millisecond)
 	require.False(t, leaked.Load(), "a read has returned a later change")
 }
+
+// A silo ends the sessions of all principals when it may have missed a revocation. The others must get new ones.
+func TestSessionsResumeAfterASiloWasCutOff(t *testing.T) {
+	t.Parallel()
+
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: Grains()})
+		ctx := t.Context()
+		s := c.Silo(2)
+		ann := c.Device("ann") // at silo 0
+		require.NoError(t, ann.Hold(ctx, Notes.At(ann, "a")))
+
+		c.Partition(0)
+		require.Eventually(t, func() bool { return s.Revoke(ctx, "bob") == nil }, time.Minute, time.Second)
+		require.NoError(t, txn.Atomic(ctx, s, func(ctx context.Context) error { return Notes.At(s, "a").Add(ctx, "later") }))
+		c.Heal()
+
+		require.Eventually(t, func() bool {
+			hasChange, err := Notes.At(ann, "a").Contains(ctx, "later")
+			return err == nil && hasChange && ann.Status().Online()
+		}, time.Minute, 100*time.Millisecond)
+	})
+}
+
+// After an election the ledger may deliver changes before the leases are renewed. Each silo is killed once, so each leader is.
+func TestAnElectionEndsNoSession(t *testing.T) {
+	t.Parallel()
+
+	for victim := range 3 {
+		t.Run(fmt.Sprint("silo ", victim, " is killed"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { killBesideSessions(t, victim) })
+		})
+	}
+}
+
+// killBesideSessions kills one of three silos, while transactions change a variable that devices hold at the other two.
+func killBesideSessions(t *testing.T, victim int) {
+	c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: Grains(), Lag: 20 * time.Millisecond})
+	ctx := t.Context()
+	devices := []*graintest.Device{c.Device("ann"), c.Device("bob"), c.Device("eve")} // at silos 0, 1 and 2
+	devices = slices.Delete(devices, victim, victim+1)
+
+	var wasOffline atomic.Bool
+	for _, d := range devices {
+		require.NoError(t, d.Hold(ctx, Notes.At(d, "a")))
+		go func() {
+			for status := range d.Watch(ctx) {
+				if !status.Online() {
+					wasOffline.Store(true)
+				}
+			}
+		}()
+	}
+
+	s := c.Silo((victim + 1) % 3)
+	go func() {
+		for i := 0; backoff.Sleep(ctx, 100*time.Millisecond); i++ {
+			// A transaction may fail while there is no leader.
+			_ = txn.Atomic(ctx, s, func(ctx context.Context) error { return Notes.At(s, "a").Add(ctx, fmt.Sprint(i)) })
+		}
+	}()
+
+	c.Kill(victim)
+	time.Sleep(10 * time.Second)
+
+	for _, d := range devices {
+		before := must(Notes.At(d, "a").Len(ctx))
+		time.Sleep(time.Second)
+		require.Greater(t, must(Notes.At(d, "a").Len(ctx)), before)
+	}
+
+	require.False(t, wasOffline.Load(), "a session has ended")
+}
