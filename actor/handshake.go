@@ -313,7 +313,7 @@ func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, peerID identity,
 
 	var hello [len(protocolMagic) + 2 + nonceSize]byte
 	if _, err := io.ReadFull(conn, hello[:]); err != nil {
-		return nil, 0, peerID, fmt.Errorf("no greeting from %s: %w", addr, err)
+		return nil, 0, peerID, fmt.Errorf("no handshake from %s: %w", addr, err)
 	}
 
 	var answer [2 + nonceSize]byte

@@ -67,13 +67,13 @@ func (s identityMessage) encode() ([]byte, error) {
 	b := make([]byte, 2)
 	for _, text := range []string{s.Cluster, s.Store, string(s.Run), s.addr, s.destination.store, s.remote} {
 		if len(text) > maxIdentityMessage {
-			return nil, errors.New("this node's handshake statement is too long")
+			return nil, errors.New("this node's identity message is too long")
 		}
 		b = append(binary.BigEndian.AppendUint16(b, uint16(len(text))), text...)
 	}
 
 	if len(b)-2 > maxIdentityMessage {
-		return nil, errors.New("this node's handshake statement is too long")
+		return nil, errors.New("this node's identity message is too long")
 	}
 
 	binary.BigEndian.PutUint16(b, uint16(len(b)-2))
@@ -85,7 +85,7 @@ func decodeIdentityMessage(b []byte) (s identityMessage, err error) {
 	b = b[2:]
 	for _, text := range []*string{&s.Cluster, &s.Store, &run, &s.addr, &s.destination.store, &s.remote} {
 		if len(b) < 2 || len(b)-2 < int(binary.BigEndian.Uint16(b)) {
-			return s, errors.New("truncated handshake statement")
+			return s, errors.New("truncated identity message")
 		}
 
 		n := 2 + int(binary.BigEndian.Uint16(b))
@@ -209,7 +209,7 @@ func (g *Guard) receiveIdentity(conn net.Conn, local, remote string, peerID iden
 	bothSilos := peerID.silo && g.role == roleSilo
 	b, err := readLengthPrefixed(conn)
 	if err != nil {
-		return peerID, fmt.Errorf("no statement from %s: %w", remote, err)
+		return peerID, fmt.Errorf("no identity message from %s: %w", remote, err)
 	}
 
 	proof := make([]byte, sha256.Size)

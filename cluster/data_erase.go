@@ -291,7 +291,7 @@ func (e *eraseRun) survey(ctx context.Context) (map[string]*surveyResult, error)
 		cancel()
 
 		if err == nil && result.Store != store {
-			err = fmt.Errorf("its former store %s is still a member. Remove that, and destroy its directory", store)
+			err = fmt.Errorf("its previous store %s is still a member. Remove that, and destroy its directory", store)
 		}
 
 		stores[store] = &surveyResult{addr, result.Stamp, err}

@@ -25,7 +25,7 @@ import (
 // watchViews (membership.go) runs this check with checkForRollback. A WebSocket client runs it when it connects, and then in
 // history.follow.
 
-var errRolledBack = fmt.Errorf("the silos have gone back in time, and lack what this client has seen: %w", ErrOtherCluster)
+var errRolledBack = fmt.Errorf("the silos have been rolled back, and lack what this client has seen: %w", ErrOtherCluster)
 
 // history has the marks that the client has seen, and the result of the silos' last check of them. Its methods may be called from
 // any goroutine.

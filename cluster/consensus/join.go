@@ -60,10 +60,10 @@ func EncodeApplication(a Application) ([]byte, error) { return json.Marshal(a) }
 func DecodeApplication(data []byte) (Application, error) {
 	var a Application
 	if err := decodeMessage(data, &a); err != nil {
-		return Application{}, fmt.Errorf("consensus: application of a store: %w", err)
+		return Application{}, fmt.Errorf("consensus: join request: %w", err)
 	}
 	if a.ID == "" || len(a.ID) > maxStoreID || a.Addr == "" {
-		return Application{}, fmt.Errorf("consensus: application of a store: no id of at most %d bytes, or no address", maxStoreID)
+		return Application{}, fmt.Errorf("consensus: join request: no id of at most %d bytes, or no address", maxStoreID)
 	}
 
 	return a, nil
@@ -79,7 +79,7 @@ func DecodeAdmission(data []byte) (Admission, error) {
 		return Admission{}, fmt.Errorf("consensus: admission of a store: %w", err)
 	}
 	if a.ClusterID == "" || len(a.ClusterID) > maxClusterID || a.Standing > Removed {
-		return Admission{}, errors.New("consensus: admission of a store: no cluster id, or an unknown standing")
+		return Admission{}, errors.New("consensus: admission of a store: no cluster id, or an unknown membership status")
 	}
 
 	return a, nil

@@ -57,7 +57,7 @@ type Mismatch struct {
 
 func (e *Mismatch) Error() string {
 	if e.Earlier {
-		return fmt.Sprintf("cluster %q has gone back in time, and may lack changes that this device has seen: call HandBack or StartOver", e.Stored)
+		return fmt.Sprintf("cluster %q has been rolled back, and may lack changes that this device has seen: call HandBack or StartOver", e.Stored)
 	}
 	return fmt.Sprintf("the database of this device belongs to %s %q, and the silo names %q: use a database for each %[1]s, or call StartOver",
 		e.What, e.Stored, e.Found)

@@ -110,7 +110,7 @@ func newHandler(name string, loginFunc func(*http.Request) (string, error), host
 
 func (h *Handler) check(configCount int) error {
 	if h.loginFunc == nil {
-		return fmt.Errorf("the function who of %s is nil. Pass one that returns the principal of a request", h.name)
+		return fmt.Errorf("the authentication function of %s is nil. Pass one that returns the principal of a request", h.name)
 	}
 	if configCount > 1 {
 		return fmt.Errorf("%d configurations were passed to Silo.Edges. Pass one", configCount)
@@ -255,8 +255,8 @@ func (l *login) identify(ctx context.Context, token string) (principal string, c
 func (h *Handler) identify(r *http.Request) (principal string, claims *wire.Claims, refused *session.Refused) {
 	defer func() {
 		if v := recover(); v != nil {
-			h.logger.Error("the function who of "+h.name+" panicked", "panic", v, "stack", string(debug.Stack()))
-			refused = &session.Refused{Reason: session.Misconfigured, Detail: "the function who of " + h.name + " panicked"}
+			h.logger.Error("the authentication function of "+h.name+" panicked", "panic", v, "stack", string(debug.Stack()))
+			refused = &session.Refused{Reason: session.Misconfigured, Detail: "the authentication function of " + h.name + " panicked"}
 		}
 	}()
 

@@ -139,7 +139,7 @@ func (v *sharedView) source(ctx context.Context, engine wire.Engine) (follow.Tap
 		if tapped, ok := followed.(follow.Tapped); ok && err == nil {
 			return tapped, nil
 		} else if err == nil {
-			return nil, fmt.Errorf("a %T cannot be passed on to guests: %w", followed, wire.ErrUnsupported)
+			return nil, fmt.Errorf("a %T cannot be forwarded to sessions: %w", followed, wire.ErrUnsupported)
 		} else if !panicked {
 			return nil, err
 		}

@@ -118,7 +118,7 @@ func (f Figures) Encode(limit int) ([]byte, error) {
 func DecodeFigures(b []byte) (*Figures, error) {
 	f := new(Figures)
 	if err := json.Unmarshal(b, f); err != nil {
-		return nil, fmt.Errorf("the figures of a silo: %w", err)
+		return nil, fmt.Errorf("the metrics of a silo: %w", err)
 	}
 	return f, nil
 }

@@ -51,7 +51,7 @@ func Dashboard(g Guard, getSnapshot func() *Snapshot, values Values, api http.Ha
 	mux.HandleFunc("GET /live/state.json", func(w http.ResponseWriter, _ *http.Request) {
 		b, err := json.Marshal(getSnapshot())
 		if err != nil {
-			http.Error(w, "the figures of a silo are out of range: "+err.Error(), http.StatusInternalServerError)
+			http.Error(w, "the metrics of a silo are out of range: "+err.Error(), http.StatusInternalServerError)
 			return
 		}
 

@@ -150,7 +150,7 @@ func TestProblems(t *testing.T) {
 			m.hung[7] = true
 			m.members[7].State = "joining"
 		}, nil},
-		"an older build": {func(m *model) { m.older[2], m.older[3] = true, true }, []string{"Silos s2 and s3 run an older build, which sends no figures."}},
+		"an older build": {func(m *model) { m.older[2], m.older[3] = true, true }, []string{"Silos s2 and s3 run an older build, which sends no metrics."}},
 		"not in":         {func(m *model) { m.outside = errors.New("it joins") }, []string{"This silo cannot show the cluster: it joins."}},
 		"one-way": {
 			func(m *model) { m.lost[[2]int{9, 3}] = true },
@@ -165,7 +165,7 @@ func TestProblems(t *testing.T) {
 			m.lost[[2]int{9, 3}] = true
 			m.older[9] = true
 		}, []string{
-			"Broken link: s3 gets no answers from s9.", "Silo s9 runs an older build, which sends no figures."}},
+			"Broken link: s3 gets no answers from s9.", "Silo s9 runs an older build, which sends no metrics."}},
 		"a deaf silo": {func(m *model) {
 			for i := range 11 {
 				m.lost[[2]int{i, 11}] = i != 6

@@ -69,7 +69,7 @@ func (s *Snapshot) findProblems() {
 	s.checkLoad()
 
 	if old := s.addrsWhere(func(x *Silo) bool { return x.Condition == OlderBuild }); len(old) > 0 {
-		s.addProblem(Note, old, "The totals exclude those silos.", "%s an older build, which sends no figures.", formatSubject(old, "runs", "run"))
+		s.addProblem(Note, old, "The totals exclude those silos.", "%s an older build, which sends no metrics.", formatSubject(old, "runs", "run"))
 	}
 
 	order := []Severity{Critical, Warning, Note}

@@ -64,7 +64,7 @@ func TestAClientsEntryNeedsAFormatThatAllSilosKnow(t *testing.T) {
 		inside[atomic.Int64](s.membership, "format", "newest").Store(versions.FormatOfChecks - 1)
 		reply := propose(checked)
 		require.Equal(t, link.LeaderRefused, reply.Status, "the client may try again")
-		require.Contains(t, reply.Detail, "does not know entries of form 5. Upgrade or remove it")
+		require.Contains(t, reply.Detail, "does not know entries of format 5. Upgrade or remove it")
 
 		if s.ledgers.Layout.Count == 0 {
 			reply = askAs(t, client, s, &link.LeaderRequest{Op: link.OpProposeAll, Proposals: []link.Proposed{

@@ -51,7 +51,7 @@ func (a *activation) handOver(e stopOptions) {
 	}
 
 	if err != nil {
-		h.Logger.Warn("a grain's memory was not handed over: it starts without at its next silo",
+		h.Logger.Warn("a grain's in-memory state was not handed over, so it starts without it at its next silo",
 			slog.String("grain", a.id().String()), slog.String("to", string(e.dest)), slog.Any("error", err))
 	}
 }
@@ -73,7 +73,7 @@ func decodeHandover(b []byte) (m handover, err error) {
 	err = takeHandover(b, &m)
 	m.id = wire.NewID(m.grant.Kind, m.id.Key())
 	if err == nil && (m.memory == nil || m.grant.Kind == "") {
-		err = errors.New("no grant, or no memory")
+		err = errors.New("no grant, or no in-memory state")
 	}
 
 	return m, err
@@ -88,13 +88,13 @@ func (h *Host) ServeHandover(_ context.Context, payload []byte) ([]byte, error) 
 
 	m, err := decodeHandover(payload)
 	if err != nil {
-		return nil, fmt.Errorf("the memory of a grain: %w", err)
+		return nil, fmt.Errorf("the in-memory state of a grain: %w", err)
 	}
 	if kind, ok := h.Kinds[m.id.Kind()]; !ok || kind.Grain() == nil {
-		return nil, fmt.Errorf("the memory of %s: silo %s does not host it", m.id, h.Addr)
+		return nil, fmt.Errorf("the in-memory state of %s: silo %s does not host it", m.id, h.Addr)
 	}
 	if h.Slot(m.id) != m.grant.Slot {
-		return nil, fmt.Errorf("the memory of %s has the grant of another grain", m.id)
+		return nil, fmt.Errorf("the in-memory state of %s has the grant of another grain", m.id)
 	}
 	return nil, h.handovers.put(m)
 }
@@ -138,7 +138,7 @@ func (s *handovers) put(m handover) error {
 
 	row, ok := t.OfSlot(m.grant.Kind, m.grant.Slot)
 	if !ok || row.Token > m.grant.Token {
-		return fmt.Errorf("the memory of %s comes too late: its slot has been acquired since", m.id)
+		return fmt.Errorf("the in-memory state of %s comes too late: its slot has been acquired since", m.id)
 	}
 
 	if m.seal == (sealID{}) {
@@ -146,10 +146,10 @@ func (s *handovers) put(m handover) error {
 	}
 
 	if !m.seal.isValidIn(t, row) {
-		return fmt.Errorf("the memory of %s comes too late: its slot may have been served since", m.id)
+		return fmt.Errorf("the in-memory state of %s comes too late: its slot may have been served since", m.id)
 	}
 	if s.draining.Load() {
-		return fmt.Errorf("the memory of %s: silo %s is stopping", m.id, s.config.Addr)
+		return fmt.Errorf("the in-memory state of %s: silo %s is stopping", m.id, s.config.Addr)
 	}
 	if existing := s.byGrain[m.id]; existing != nil && (existing.senderToken > m.grant.Token ||
 		existing.senderToken == m.grant.Token && existing.seal.membership > m.seal.membership) {
@@ -158,7 +158,7 @@ func (s *handovers) put(m handover) error {
 
 	s.drop(m.id)
 	if s.bytes+len(m.memory) > s.config.HandoverRoom {
-		return fmt.Errorf("the memory of %s: %d bytes, and the remaining capacity is %d", m.id, len(m.memory), s.config.HandoverRoom-s.bytes)
+		return fmt.Errorf("the in-memory state of %s: %d bytes, and the remaining capacity is %d", m.id, len(m.memory), s.config.HandoverRoom-s.bytes)
 	}
 
 	entry := &storedHandover{slot: m.grant.Slot, senderToken: m.grant.Token, seal: m.seal, memory: m.memory}

@@ -227,7 +227,7 @@ func (a *activation) startInstance(ctx context.Context, impl any, saved []wire.S
 	if err == nil || ctx.Err() != nil {
 		return impl, err
 	}
-	a.host.Logger.Warn("a grain did not take over the memory of its former activation, and starts without",
+	a.host.Logger.Warn("a grain did not take over the in-memory state of its previous activation, and starts without it",
 		slog.String("grain", a.id().String()), slog.Any("error", err))
 
 	impl, saved, err = a.construct()

@@ -35,7 +35,7 @@ type deliveryRequest struct {
 	// for a newer silo.
 	Large  bool
 	Origin wire.Origin `pb:"6,omitempty,enc=.Append,dec=wire.DecodeOrigin,type=wire.Origin"`
-	// Values are set only in a series, for wire.WithSeriesValues. For an event that is sent alone, the call itself carries them.
+	// Values are set only in a batch, for wire.WithSeriesValues. For an event that is sent alone, the call itself carries them.
 	Values *wire.Values `pb:"15,put=.Append,get=wire.DecodeValues,type=wire.Values"`
 }
 

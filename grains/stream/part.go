@@ -531,7 +531,7 @@ func (f *partitionDelivery) holds() bool {
 	return held && token == f.token
 }
 
-var errTakenOver = errors.New("another silo delivers the part")
+var errTakenOver = errors.New("another silo delivers the partition")
 
 // write replaces a record by compare-and-swap. If another silo has written the record meanwhile, write replaces it only
 // while this silo holds the partition: the other write was then the last one of the partition's previous silo. Otherwise it

@@ -114,7 +114,7 @@ func TestAHandleOfAnotherElementTypeReadsNothing(t *testing.T) {
 	require.NoError(t, tags.On(at).Add(t.Context(), "a"))
 	all, err := variable.Set[int64](tags.Name).On(at).All(t.Context())
 	require.ErrorIs(t, err, wire.ErrNoSuchKind)
-	require.ErrorContains(t, err, "used as *crdt.Set[int64], and this node was given it as *crdt.Set[string]")
+	require.ErrorContains(t, err, "used as *crdt.Set[int64], and this node declares it as *crdt.Set[string]")
 	require.Empty(t, slices.Collect(all))
 
 	_, err = variable.RWSet[string](tags.Name).On(at).Contains(t.Context(), "a")

@@ -456,7 +456,7 @@ func TestMutateThatChangesNothing(t *testing.T) {
 	_, err = other.Value(ctx)
 	require.ErrorIs(t, err, wire.ErrNoSuchKind)
 
-	const clash = `variable test.lights is used as *crdt.GFlag, and this node was given it as *crdt.EWFlag: two declarations share the name "test.lights": give one another name`
+	const clash = `variable test.lights is used as *crdt.GFlag, and this node declares it as *crdt.EWFlag: two declarations share the name "test.lights": give one another name`
 	require.EqualError(t, err, clash)
 	require.EqualError(t, other.Join(ctx, new(crdt.GFlag).Enable()), clash)
 	require.ErrorIs(t, variable.RWSet[string]("test.lights").On(p.a.place()).Add(ctx, "x"), wire.ErrNoSuchKind)

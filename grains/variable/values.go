@@ -155,7 +155,7 @@ func sendOperation(ctx context.Context, h base, values *wire.VariableValues, op 
 }
 
 var (
-	errLaterVersion   = fmt.Errorf("the change has a value of a later version than this build can judge. Upgrade the silos: %w", wire.ErrNotExecuted)
+	errLaterVersion   = fmt.Errorf("the change has a value of a later version than this build can check. Upgrade the silos: %w", wire.ErrNotExecuted)
 	errVersionsDiffer = errors.New("the versions of a value disagree. Its writer must have the same //grain:migrate back function as the silos")
 )
 

@@ -263,7 +263,7 @@ type typeMismatchError struct {
 
 // Error names both types and explains what to do.
 func (e *typeMismatchError) Error() string {
-	return fmt.Sprintf("variable %s is used as %s, and this node was given it as %s: two declarations share the name %q: give one another name",
+	return fmt.Sprintf("variable %s is used as %s, and this node declares it as %s: two declarations share the name %q: give one another name",
 		e.variable, e.wanted, e.actual, e.variable.Kind())
 }
 

@@ -36,7 +36,7 @@ func TestDeclarationsThatTheNodeDoesNotShare(t *testing.T) {
 	for _, err := range []error{hidden.Add(ctx, 1), counter.Add(ctx, 1), readOther, readCounter} {
 		require.ErrorIs(t, err, grains.ErrNoSuchKind)
 		require.ErrorContains(t, err, "variable test.tags is used as *crdt.")
-		require.ErrorContains(t, err, "and this node was given it as *crdt.Set[string]: two declarations share the name")
+		require.ErrorContains(t, err, "and this node declares it as *crdt.Set[string]: two declarations share the name")
 	}
 }
 

@@ -65,10 +65,10 @@ type Result struct {
 	// After, for Conflict, is the position that a replica must have applied before it prepares the decision's operations again.
 	// It is 0 if the conflict had another cause.
 	After uint64 `pb:"7"`
-	// Decided, for a Conclude or an Abort, is set if the home has committed the attempt with that Sum, and has not settled it.
+	// Decided, for a Conclude or an Abort, is set if the coordinator has committed the attempt with that Sum, and has not settled it.
 	// Nothing else allows a prepare to commit.
 	Decided bool `pb:"8"`
-	// Counted, together with Decided, is set if the home has counted the commit in its [Tally].
+	// Counted, together with Decided, is set if the coordinator has counted the commit in its [Tally].
 	Counted bool `pb:"9"`
 	// Hashed, together with Counted, is set if the commit is also included in the hash of that tally.
 	Hashed bool `pb:"10"`

@@ -51,7 +51,7 @@ func causeOf(f wire.Field) (Cause, error) {
 // dots from To+1 on.
 type Fold struct{ After, Last, To uint64 }
 
-// Refusal records that the changes of a sequence from First to Last were counted but had no effect.
+// Refusal records that the changes of a sequence from First to Last were processed but had no effect.
 //
 //pb:options check=.check 1=First 2=Last 3=Cause,get=causeOf 4=Reason
 type Refusal struct {
@@ -66,8 +66,8 @@ type Refusal struct {
 //pb:options append=*Append decode=DecodeReceipt before=.preallocate 5=folds,type=bytes,write=.appendFolds,read=.decodeFolds
 type Receipt struct {
 	Count uint64 `pb:"1"`              // the number of changes that were applied or refused
-	Sum   uint32 `pb:"2,get=uint32Of"` // the Sum of the last counted change
-	Dots  uint64 `pb:"3"`              // the last dot of the counted changes
+	Sum   uint32 `pb:"2,get=uint32Of"` // the Sum of the last processed change
+	Dots  uint64 `pb:"3"`              // the last dot of the processed changes
 
 	// Folds are in order, and Newest comes after them. The folds of the dots up to Lost were dropped. A later dot that is in
 	// no fold belongs to a refused change.

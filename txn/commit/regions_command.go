@@ -142,13 +142,13 @@ func CostOf(changes ...GlobalChange) (cost int) {
 
 // Piece is one part of a transfer of the states of all global variables, for a region that cannot catch up from the log.
 type Piece struct {
-	// Stream identifies the response to one request, and Number counts its pieces. Piece 0 only states where the stream begins.
+	// Stream identifies the response to one request, and Number counts its chunks. Chunk 0 only states where the stream begins.
 	Stream uint64 `pb:"1"`
 	Number uint64 `pb:"2"`
-	// Transfer is the progress of the transfer, including this piece.
+	// Transfer is the progress of the transfer, including this chunk.
 	Transfer Transfer       `pb:"3"`
 	Changes  []GlobalChange `pb:"4,meter"`
-	// Last marks the final piece. All pieces together are the states after exactly the entries of Origins.
+	// Last marks the final chunk. All chunks together are the states after exactly the entries of Origins.
 	Last    bool     `pb:"5"`
 	Origins []Origin `pb:"6,meter,limit=MaxOrigins"`
 }

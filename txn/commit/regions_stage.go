@@ -25,17 +25,17 @@ type Staged struct {
 	// Sender is the name of the region, or "" if there is no transfer.
 	Sender   string   `pb:"1"`
 	Transfer Transfer `pb:"2"`
-	// Whole is set once all pieces have arrived and are being joined.
+	// Whole is set once all chunks have arrived and are being joined.
 	Whole bool `pb:"3"`
 
 	stream  uint64   `pb:"4"`
-	next    uint64   `pb:"5"` // the number of the next expected piece of the stream
-	origins []Origin `pb:"6"` // from the last piece
-	// The rows hold the pieces from removed+1 to last. The pieces up to stale belong to abandoned transfers.
+	next    uint64   `pb:"5"` // the number of the next expected chunk of the stream
+	origins []Origin `pb:"6"` // from the last chunk
+	// The rows hold the chunks from removed+1 to last. The chunks up to stale belong to abandoned transfers.
 	removed uint64 `pb:"7"`
 	stale   uint64 `pb:"8"`
 	last    uint64 `pb:"9"`
-	// unfinished counts the pieces that have arrived since Transfer.Done last advanced. A new stream sends their changes again.
+	// unfinished counts the chunks that have arrived since Transfer.Done last advanced. A new stream sends their changes again.
 	unfinished uint64 `pb:"10"`
 }
 

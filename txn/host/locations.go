@@ -397,7 +397,7 @@ func (p *Providers) providerID(ctx context.Context, kind string, provider state.
 		}
 
 		if err != nil {
-			return "", fmt.Errorf("loading the mark of a provider: %w", err)
+			return "", fmt.Errorf("loading the id of a provider: %w", err)
 		}
 		if found[0].Version != "" || !create {
 			return string(found[0].Value), nil
@@ -406,7 +406,7 @@ func (p *Providers) providerID(ctx context.Context, kind string, provider state.
 		_, err = provider.Save(ctx, owner, f, state.Record{Value: []byte(rand.Text())})
 		err = cmp.Or(ctx.Err(), err)
 		if err != nil && !errors.Is(err, state.ErrChanged) {
-			return "", fmt.Errorf("saving the mark of a provider: %w", err)
+			return "", fmt.Errorf("saving the id of a provider: %w", err)
 		}
 	}
 }

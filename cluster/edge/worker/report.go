@@ -142,7 +142,7 @@ func offlineJSON(err error) []byte {
 		return problemJSON("OtherUser", fmt.Sprintf("the option user is %q, and the silo knows this login as %q. If that is the same person, "+
 			"put the Prefix of EdgeConfig before user. Otherwise sign in as the first, or create a client for the second", m.Stored, m.Found))
 	case mismatch && m.Earlier:
-		return problemJSON("WentBack", "the silos have gone back in time, and may lack changes that this browser has seen. Call handBack or startOver")
+		return problemJSON("WentBack", "the silos have been rolled back, and may lack changes that this browser has seen. Call handBack or startOver")
 	case mismatch:
 		return problemJSON("OtherCluster", "the database belongs to another cluster, or the silo was started without its data. Call startOver")
 	case errors.Is(err, wire.ErrDenied):

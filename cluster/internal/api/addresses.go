@@ -61,8 +61,8 @@ type Secrets interface {
 	Key(ctx context.Context) ([]byte, error)
 	// Epoch changes when the principal is revoked. It requires a majority.
 	Epoch(ctx context.Context, principal string) ([]byte, error)
-	// OnRevoke calls end before a Revoke of the principal returns, until stop is called. isCertain is false if the silo only may
-	// have missed a revocation.
+	// OnRevoke calls end before a Revoke of the principal returns, until stop is called. isCertain is false if the silo cannot
+	// tell whether it has missed a revocation.
 	OnRevoke(principal string, end func(isCertain bool)) (stop func())
 }
 

@@ -320,7 +320,7 @@ func (f *Feed) planCopies() (drop []string, reason string) {
 
 	reason = f.dropReason
 	if reason == "" && len(drop) > 0 {
-		reason = "these kinds are new, changed or gone"
+		reason = "these kinds are new, changed or removed"
 	}
 
 	f.kinds = current

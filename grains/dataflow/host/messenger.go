@@ -91,7 +91,7 @@ func (p *messenger) isRemovedSilo(addr string) bool {
 	}
 
 	member, found := v.At(addr)
-	return found && !member.Alive() && p.views.WasRemoved(member.ID)
+	return found && p.views.WasRemoved(member.ID)
 }
 
 // call sends a request to the instance at a location. It returns errOtherBuild if the silo's build turns out to lack the instance.

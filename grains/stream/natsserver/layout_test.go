@@ -95,7 +95,7 @@ func TestACopyThatLacksEventsDoesNotCount(t *testing.T) {
 		said = append(said, warning.Name+": "+warning.Cause)
 	}
 
-	require.Equal(t, []string{"x: it has 1 of 2 complete copies of s", "y: it has 1 of 2 complete copies of s"}, said)
+	require.Equal(t, []string{"x: it has 1 of 2 complete replicas of s", "y: it has 1 of 2 complete replicas of s"}, said)
 }
 
 // Server r leaves. While events keep coming, one follower may never be current, and must not delay a restart or a scale-down.

@@ -286,7 +286,7 @@ func (s *node) Ping(ctx context.Context) error {
 func (s *node) Examine(f *wire.Findings) {
 	s.adaptFailure.Report(f, wire.Trouble{
 		Area: wire.AreaProvider, Name: "streams", What: "the servers of streams have not adapted to the silos",
-		Next: "Start the silos that are away, or remove those that are gone permanently",
+		Next: "Start the silos that are down, or remove those that are gone permanently",
 	})
 
 	if e := s.dataLoss.Load(); e != nil && time.Since(e.at) < time.Hour {

@@ -308,7 +308,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 
 	s.local.serverSet = g
 	if len(g.Servers) > 1 && !s.hasLeader() {
-		s.setReason("the servers of %d silos have no leader yet. If this lasts, start those that are away, or remove those that are gone permanently",
+		s.setReason("the servers of %d silos have no leader yet. If this lasts, start those that are down, or remove those that are gone permanently",
 			len(g.Servers))
 		return false, s.seekLeader(g, replace, removed)
 	}
@@ -323,7 +323,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	}
 
 	if g.From != "" {
-		s.setReason("events move from the silo at %s to the servers of %d silos. If that silo is away, start it again: only it has them",
+		s.setReason("events move from the silo at %s to the servers of %d silos. If that silo is down, start it again: only it has them",
 			members[g.From], len(g.Servers))
 		return false, nil
 	}

@@ -174,7 +174,7 @@ func (s *node) limitMarkers(ctx context.Context, js jetstream.JetStream) {
 		switch {
 		case config.SubjectDeleteMarkerTTL != 0:
 		case config.Replicas != replicasFor(len(*s.servers.Load())):
-			err = errors.New("its number of copies is about to change")
+			err = errors.New("its number of replicas is about to change")
 		default:
 			config.AllowMsgTTL = true
 			config.SubjectDeleteMarkerTTL = markerTTL

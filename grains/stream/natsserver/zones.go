@@ -282,13 +282,13 @@ func (l layout) zoneRisks() (risks []wire.Trouble) {
 
 		if i := slices.IndexFunc(l.streams, dependsOn); i >= 0 {
 			p := l.streams[i]
-			causes = append(causes, fmt.Sprintf("it has %d of %d complete copies of %s", len(l.zones.in(zone, p.complete())), len(p.complete()), p.stream))
+			causes = append(causes, fmt.Sprintf("it has %d of %d complete replicas of %s", len(l.zones.in(zone, p.complete())), len(p.complete()), p.stream))
 		}
 
 		if causes != nil && len(l.zones.in(zone, l.servers)) < len(l.servers) { // a cluster in a single zone needs no warning
 			risks = append(risks, wire.Trouble{
 				Area: "zone", Name: zone, What: "its loss would stop streams", Cause: strings.Join(causes, ", and "),
-				Next: "Run silos in three zones, and start those that are away. Copies then move by themselves",
+				Next: "Run silos in three zones, and start those that are down. Replicas then move automatically",
 			})
 		}
 	}
@@ -358,7 +358,7 @@ func (s *node) moveReplica(stream, from, to string) error {
 	var resp server.JSApiStreamUpdateResponse
 	subject := fmt.Sprintf(server.JSApiServerStreamMoveT, server.DEFAULT_GLOBAL_ACCOUNT, stream)
 	if err := s.callAPI(c, subject, server.JSApiMetaServerStreamMoveRequest{Server: from, Tags: []string{tagOf(to)}}, &resp, &resp.ApiResponse); err != nil {
-		return fmt.Errorf("move a copy of stream %s from silo %s to silo %s: %w", stream, from, to, err)
+		return fmt.Errorf("move a replica of stream %s from silo %s to silo %s: %w", stream, from, to, err)
 	}
 
 	return nil

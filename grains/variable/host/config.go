@@ -217,7 +217,7 @@ type StoreError struct {
 	Err       error
 }
 
-const adviceOtherType = "another build has written it with another type. The data is whole: go back to the previous build"
+const adviceOtherType = "another build has written it with another type. The data is intact: roll back to the previous build"
 
 func (e *StoreError) Error() string {
 	subject := ""

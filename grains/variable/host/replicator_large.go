@@ -79,10 +79,10 @@ func (rep *replicator) sendAllInChunks(p *peer) {
 
 		switch {
 		case errors.Is(err, errPermanent):
-			rep.cfg.Logger.Error("variable: it is too large for a message, and its pieces were refused",
+			rep.cfg.Logger.Error("variable: it is too large for a message, and its chunks were refused",
 				"variable", v.id.String(), "by", string(p.silo), "error", err)
 		case err != nil:
-			rep.cfg.Logger.Debug("variable: sending it in pieces", "variable", v.id.String(), "to", string(p.silo), "error", err)
+			rep.cfg.Logger.Debug("variable: sending it in chunks", "variable", v.id.String(), "to", string(p.silo), "error", err)
 			if !backoff.Sleep(rep.lifetime.ctx, handoverRetryDelay) {
 				return
 			}
@@ -124,5 +124,5 @@ func (rep *replicator) serveSince(from view.SiloID, id wire.ID, digest []byte) (
 		rep.mu.Unlock()
 	}
 
-	return reply{}, fmt.Errorf("variable %v: it is too large for a message and on its way in pieces: %w", id, wire.ErrNotExecuted)
+	return reply{}, fmt.Errorf("variable %v: it is too large for a message and is being sent in chunks: %w", id, wire.ErrNotExecuted)
 }

@@ -175,7 +175,7 @@ func (ss *sessions) runConfirmations(silo view.SiloID, u *unconfirmedStamps) {
 			continue
 		}
 
-		ss.cfg.Logger.Debug("variable: vouching for sessions", "to", string(silo), "error", err)
+		ss.cfg.Logger.Debug("variable: cannot confirm session tokens", "to", string(silo), "error", err)
 		ss.mu.Lock()
 		delay = handoverRetryDelay
 		failures = failures + 1

@@ -376,7 +376,7 @@ func TestAFeedCopiesAKindAgainWhoseSchemaChanges(t *testing.T) {
 		}
 
 		time.Sleep(time.Minute) // the value is migrated
-		require.Equal(t, "these kinds are new, changed or gone", why+f.catchUp().Why)
+		require.Equal(t, "these kinds are new, changed or removed", why+f.catchUp().Why)
 		f.isCurrent()
 	})
 }

@@ -31,8 +31,8 @@ func (a Addresses) Epoch(ctx context.Context, principal string) ([]byte, error) 
 	return a.ticketEpoch(ctx, principal)
 }
 
-// OnRevoke calls end when the sessions or the epoch of a principal end, until stop is called. isCertain is false if the silo only
-// may have missed such a revocation.
+// OnRevoke calls end when the sessions or the epoch of a principal end, until stop is called. isCertain is false if the silo
+// cannot tell whether it has missed such a revocation.
 func (a Addresses) OnRevoke(principal string, end func(isCertain bool)) (stop func()) {
 	t := &transfer{gateway.HashOf(principal), end}
 	a.transfers.running.Store(t, nil)

@@ -109,7 +109,7 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	case OrderRecheck:
 		host.Recheck(r.About)
 	default:
-		return nil, fmt.Errorf("order %d about sessions: %w: upgrade this silo", r.Order, wire.ErrUnsupported)
+		return nil, fmt.Errorf("session command %d: %w: upgrade this silo", r.Order, wire.ErrUnsupported)
 	}
 
 	return nil, nil

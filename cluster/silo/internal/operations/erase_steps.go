@@ -25,7 +25,7 @@ func (s *Admin) stepAtAll(ctx context.Context, r records.Request) (map[string]re
 		case err != nil:
 			return nil, fmt.Errorf("silo %s: %w", addr, err)
 		case done.Store != store:
-			return nil, fmt.Errorf("silo %s: its former store %s is still a member", addr, store)
+			return nil, fmt.Errorf("silo %s: its previous store %s is still a member", addr, store)
 		case len(done.Remains) > 0:
 			return nil, errors.New(strings.Join(done.Remains, "; "))
 		}

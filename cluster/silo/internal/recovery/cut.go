@@ -69,7 +69,7 @@ func (r *recovery) rollBack(ctx context.Context, number int, others map[int]comm
 		return false, err
 	}
 
-	r.Log.Warn("recovery: a ledger goes back, because another lacks its part of a transaction", "ledger", number, "from", end, "to", last)
+	r.Log.Warn("recovery: a ledger is rolled back, because another lacks its part of a transaction", "ledger", number, "from", end, "to", last)
 
 	return true, r.replay(ctx, number, last, func(l *commit.Ledger) bool { return l.Pos() >= last })
 }

@@ -94,7 +94,7 @@ func (s *Server) admitEntry(ctx context.Context, from actor.Peer, entry []byte) 
 		return nil, err
 	}
 	if minFormat := commit.Form(entry); minFormat >= versions.FormatOfChecks && minFormat > s.Membership.Format() {
-		return nil, fmt.Errorf("a silo with a copy of the ledger does not know entries of form %d. Upgrade or remove it: %w", minFormat, wire.ErrNotExecuted)
+		return nil, fmt.Errorf("a silo with a copy of the ledger does not know entries of format %d. Upgrade or remove it: %w", minFormat, wire.ErrNotExecuted)
 	}
 
 	hasRegister := false

@@ -37,8 +37,8 @@ type Revocations interface {
 	RevokedAt(ctx context.Context, principal string) (time.Time, error)
 	// LastKnownRevocation reads this silo's replica of the ledger, which may be behind.
 	LastKnownRevocation(principal string) time.Time
-	// OnRevoke calls end when the principal is revoked, until stop is called. isCertain is false if the silo only may have
-	// missed a revocation.
+	// OnRevoke calls end when the principal is revoked, until stop is called. isCertain is false if the silo cannot tell
+	// whether it has missed a revocation.
 	OnRevoke(principal string, end func(isCertain bool)) (stop func())
 }
 

@@ -181,7 +181,7 @@ func (s *Offers) offer(ctx context.Context, dest view.SiloID, batch []backup.Rec
 		return err
 	}
 	if len(wanted) != len(batch) {
-		return fmt.Errorf("its answer is about %d pieces of %d", len(wanted), len(batch))
+		return fmt.Errorf("its answer covers %d fragments of %d", len(wanted), len(batch))
 	}
 
 	request = []byte{storeFragments}
@@ -218,7 +218,7 @@ func (s *Offers) Serve(ctx context.Context, request []byte) (wanted []byte, err 
 		case request[0] == storeFragments:
 			err = s.Variables.Load(r.ID, r.State)
 		case len(r.State) != 8:
-			err = fmt.Errorf("the hash of a piece has %d bytes", len(r.State))
+			err = fmt.Errorf("the hash of a fragment has %d bytes", len(r.State))
 		default:
 			if r.ID != last {
 				last = r.ID

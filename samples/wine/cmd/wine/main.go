@@ -122,11 +122,11 @@ func parseEdge(args []string, stderr io.Writer) (*edgeOptions, int) {
 	var o edgeOptions
 	f := newFlags("wine edge", "wine edge [flags]", stderr)
 	f.StringVar(&o.data, "data", "", dataUsage)
-	f.StringVar(&o.shots, "screenshots", filepath.Join("bin", "demo-edge"), "`directory` for a screenshot of each stage")
+	f.StringVar(&o.shots, "screenshots", filepath.Join("bin", "demo-edge"), "`directory` for a screenshot of each step")
 	f.Uint64Var(&o.seed, "seed", 1, "which of the photographs the silos know follows from this `number`")
 	f.IntVar(&o.users, "users", 1000, "take the ratings of only so many users; 0 takes all")
 
-	f.Func("story", "play only the story of this `name`: friends or devices", func(name string) error {
+	f.Func("story", "run only the scenario with this `name`: friends or devices", func(name string) error {
 		o.scenario = name
 		if name != "friends" && name != "devices" {
 			return errors.New("give friends or devices")

@@ -171,7 +171,7 @@ func (r *report) print(out io.Writer, asJSON bool) error {
 		{"answered unknown", fmt.Sprintf("%d/%d", r.Photos.Unknown, r.Photos.Others), "of the rest, noise, a gradient and text"},
 		{"purchases", r.Purchases.Done, fmt.Sprintf("refused: %d no money, %d no bottle", r.Purchases.NoMoney, r.Purchases.NoBottle)},
 		{
-			"fate unknown, cleared up",
+			"in doubt, then resolved",
 			r.InDoubt.ByOutcome + r.InDoubt.ByRetry,
 			fmt.Sprintf("%d by asking, %d by trying again", r.InDoubt.ByOutcome, r.InDoubt.ByRetry),
 		},
