@@ -123,7 +123,7 @@ type LeaderReply struct {
 	Version commit.Attempt `pb:"3"`                                      // for OpLoad
 	Value   []byte         `pb:"4,if=v.Value!=nil,always,copy"`          // for OpLoad; nil if absent
 	Stale   []commit.Read  `pb:"5"`                                      // for OpValidate; for OpLoad with Cut, the current version if it is known
-	// for OpValidate; for OpLoad with Cut, the position of the snapshot if the snapshot has the state
+	// for OpValidate; for OpLoad with Cut, the position of the snapshot read, if its snapshot has the state
 	Since  commit.Since `pb:"16=Pos 17=Changed 18=Missed 19=Deltas"`
 	Leader view.SiloID  `pb:"6"` // for LeaderElsewhere; "" if not known
 	Addr   string       `pb:"8"` // the address of Leader, which may not be in the membership yet

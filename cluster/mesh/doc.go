@@ -132,7 +132,7 @@ package mesh
 //   - A dormant variable is in the store, but outside the interest or unknown to this build.
 //   - A receipt confirms a delivery.
 //   - A barrier is a sequence number that the machine passes when the node has caught up with its neighbours.
-//   - A node holds a kind completely if its interest covers all keys of the kind.
+//   - A node holds a kind completely if its interest covers all keys of the kind. Such a kind is complete on that node.
 //   - The journal tracks the records in the store, and buffers the unwritten ones. It is not the journal of a grain.
 //   - A change log has the recent novelties of one variable, for watches and views (trail.go).
 //   - A job is a process for one key. A run is one call of the process's function for that key.

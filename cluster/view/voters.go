@@ -141,7 +141,7 @@ func (e Electorate) serverStates() serverStates {
 		switch {
 		case v.Voting && !e.Table.MayVote(v.ID) && !e.isPermanentlyDown(v.ID):
 			s.leaving = append(s.leaving, v)
-		case v.Voting && (known && !m.Alive() || !known && e.isPermanentlyDown(v.ID)): // or it is permanently down, and the view no longer lists it
+		case v.Voting && (known && !m.Alive() || !known && e.isPermanentlyDown(v.ID)): // in the second case, the view no longer lists the store
 			s.dead = append(s.dead, v)
 		case v.Voting && m.State == Leaving:
 			s.leaving = append(s.leaving, v)

@@ -64,7 +64,7 @@
 //
 // # Terms
 //
-//   - A kind is a declared variable or family. A node holds it completely if it holds all its keys.
+//   - A kind is a declared variable or family. It is complete on a node that holds it completely, with all keys.
 //   - A scope is a set of variables, made of regions: keys or prefixes of keys (scope.go). A node's interest is the scope that it
 //     wants for itself.
 //   - A novelty is the new part of a delta. A digest summarizes a state, so that another node can send what the state lacks.

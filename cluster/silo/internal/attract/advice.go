@@ -11,8 +11,8 @@ import (
 
 // This file writes the advice of the health warning about contention.
 
-// spreadReason is a reason why a kind stays spread instead of being co-located. Only the leader of the membership log can
-// determine it. Its numeric values are sent to other silos.
+// spreadReason is a reason why a kind stays spread instead of being co-located. It covers the reasons that only the leader of
+// the membership log can determine. Its numeric values are sent to other silos.
 type spreadReason int
 
 const (

@@ -25,8 +25,8 @@
 //   - The archive is the events of streams in a backup.
 //   - Unconfirmed changes (Owed in the API) are changes of variables that the ledger still keeps, because a silo has not
 //     confirmed them as durable.
-//   - An outline (link.BackupReply.Outline) lists the keys, sizes and hashes of a chunk's sections. It is sent first, so that
-//     siloctl asks only for the sections that it lacks: see backup.Sender.
+//   - An outline (link.BackupReply.Outline) lists the keys, sizes and hashes of the next sections of a part. It is sent
+//     first, so that siloctl asks only for the sections that it lacks: see backup.Sender.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package backups

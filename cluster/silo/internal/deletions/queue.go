@@ -28,7 +28,7 @@ type account struct {
 	LoginEnded bool `json:"loginEnded,omitempty"`
 	// Urgent reports whether an administrator waits for the next attempt, which then begins without delay.
 	Urgent bool `json:"urgent,omitempty"`
-	// Obstacle is the text of the error for which the last attempt has left this account out.
+	// Obstacle is the text of the error because of which the last attempt has left this account out.
 	Obstacle string `json:"obstacle,omitempty"`
 }
 

@@ -9,7 +9,7 @@
 // starting from the current time. So a session token that names a lower version of the membership comes from the old cluster.
 //
 // A start from copies of the directories is indistinguishable from a restart. So ids change once a silo that has run before
-// begins an epoch: the sequences of new client numbers then begin with the leader's time, and the ids of new threshold events of
+// begins an epoch: the sequences of new client numbers then begin with the leader's time, and the ids of new threshold crossings of
 // invariants (see Terms) end with the epoch. Sequences stay small while a member runs an earlier release. Client numbers are not
 // skipped here, because replicas of earlier releases could not apply a skip, and each other ledger would have to admit the
 // numbers in between.
@@ -37,7 +37,7 @@
 //   - The ids of epochs grow with time. Era.After is the last position before an epoch. The history is Resumed once the ledger
 //     may have been rolled back; only then do new ids change.
 //   - A client number is assigned by the ledger. The id of a transaction is such a number and a sequence.
-//   - A threshold event (Crossing in the API) occurs when an invariant's variable passes its threshold.
+//   - A threshold crossing occurs when an invariant's variable passes its threshold.
 //   - After a restart, variables are unverified (OnTrial in the API) until they have been compared with the cluster. Then they
 //     are trusted.
 //

@@ -126,8 +126,8 @@ func (s *Eras) HearOfEra(reply *link.LeaderReply) {
 	}
 }
 
-// CrossingSuffix returns the suffix of the ids of new threshold events of invariants. It is empty while a silo of an earlier
-// release may take such an event over, because that silo would repeat it without the suffix.
+// CrossingSuffix returns the suffix of the ids of new threshold crossings of invariants. It is empty while a silo of an earlier
+// release may take a crossing over, because that silo would repeat it without the suffix.
 func (s *Eras) CrossingSuffix() string {
 	if !s.Membership.IsServing() || versions.HasEarlierRelease(s.Self.Views.Current()) { // before the silo serves, its view may be stale
 		return ""

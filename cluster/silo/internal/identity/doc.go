@@ -8,8 +8,8 @@
 //
 // The [glossary] defines the common terms. This package also uses these:
 //   - The previous release is 0.5, the oldest release whose silos may run alongside this build.
-//   - A progress marker (consensus.Run) records an incarnation's progress. The silo writes a marker into its store every two
-//     seconds, and sends it to the voters. A directory that lacks a marker known to other silos is an old copy.
+//   - A progress marker (consensus.Run.Mark) records an incarnation's progress. The silo writes a marker into its store every
+//     two seconds, and sends it to the voters. A directory that lacks a marker known to other silos is an old copy.
 //   - A store is excluded (Dismissed in the API) when it can never be a member again: the cluster has removed it, or it is an old
 //     copy.
 //   - An incarnation has outlived its predecessor if it can prove that the predecessor's process is dead.

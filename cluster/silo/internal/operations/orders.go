@@ -18,7 +18,7 @@ type OrdersConfig struct {
 	Admin          func() *Admin // returns nil until the silo is a member of a cluster
 }
 
-// Orders receives the commands of administrators. It passes requests that bootstrap a cluster to the Joiner, and all others to
+// Orders receives the requests of administrators. It passes requests that bootstrap a cluster to the Joiner, and all others to
 // the Admin.
 type Orders struct {
 	OrdersConfig

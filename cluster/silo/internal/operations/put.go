@@ -149,10 +149,10 @@ func (p putRequest) put(ctx context.Context, dest *target, r records.Record) (do
 			done.Tag = records.TagOf(stored)
 		}
 
-		var conflictErr error
-		done.Outcome, conflictErr = p.Judge(e, r.Tag, stored, found)
-		if conflictErr != nil {
-			return nil, refusal{conflictErr}
+		var ruleErr error
+		done.Outcome, ruleErr = p.Judge(e, r.Tag, stored, found)
+		if ruleErr != nil {
+			return nil, refusal{ruleErr}
 		}
 		if p.checkOnly || done.Outcome == records.Unchanged || done.Outcome == records.Kept {
 			return nil, nil

@@ -116,9 +116,9 @@ func (r *recovery) isAhead(number int, own commit.Tallies, others map[int]commit
 		}
 
 		otherCounts := other.With(number)
-		asCoordinator, _ := commit.Ahead(ownCounts, otherCounts)
+		asCoordinating, _ := commit.Ahead(ownCounts, otherCounts)
 		_, asParticipant := commit.Ahead(otherCounts, ownCounts)
-		if asCoordinator || asParticipant {
+		if asCoordinating || asParticipant {
 			return true
 		}
 	}

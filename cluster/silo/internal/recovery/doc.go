@@ -20,7 +20,7 @@
 //
 //   - A survivor is a silo whose data directory siloctl recover has copied. The plan (survivors.Plan) describes those copies, and
 //     the silos and ledgers that are lost. A ledger is missing if no survivor has its log.
-//   - A transaction that spans ledgers commits in two phases. One of the ledgers is its coordinator, and the others are
+//   - A transaction that spans ledgers commits in two phases. One of them is its coordinating ledger, and the others are
 //     participants. A prepare is a participant's part of the transaction while it waits for the outcome.
 //   - The transaction counts of a ledger (commit.Tallies) count the transactions that it shares with each other ledger. From
 //     format 8 on, they also have hashes of those transactions.

@@ -17,17 +17,17 @@ import (
 
 // part is what one ledger has committed of a transaction that it shares with another.
 type part struct {
-	position      uint64
-	attempt       commit.Attempt
-	other         int  // the number of the other ledger
-	isCoordinator bool // this ledger is the coordinator, and the other is a participant
+	position       uint64
+	attempt        commit.Attempt
+	other          int  // the number of the other ledger
+	isCoordinating bool // this is the coordinating ledger, and the other is a participant
 }
 
 // isMissingIn reports whether the other ledger certainly lacks its part of the transaction. As a result of commit.Recall, Done
 // means that the ledger has never seen the attempt.
 func (p part) isMissingIn(other *commit.Ledger) bool {
 	outcome := commit.Recall(other, p.attempt)
-	if p.isCoordinator {
+	if p.isCoordinating {
 		return outcome == commit.Done
 	}
 
@@ -49,7 +49,7 @@ func (r *recovery) firstUnmatched(number int) uint64 {
 // applyAndRecord applies an entry, and records the parts that it commits and the prepared transactions that it aborts.
 func (p *replayer) applyAndRecord(position uint64, entry []byte) {
 	commands, _ := commit.DecodeEntry(entry) // Apply handles an invalid entry
-	coordinators := coordinatorsOfPrepares(p.ledger, commands)
+	coordinatingLedgers := coordinatingLedgersOf(p.ledger, commands)
 	results, _ := commit.DecodeResults(p.ledger.Apply(position, entry))
 	if len(results) != len(commands) { // the entry is invalid, or the ledger has halted
 		return
@@ -63,8 +63,8 @@ func (p *replayer) applyAndRecord(position uint64, entry []byte) {
 			}
 		case commit.Finish:
 			// Without a prepare, the command is a late duplicate, and carries no information.
-			if coordinator, isPrepared := coordinators[sumPrefix(c.Sum)]; isPrepared {
-				p.recordFinish(position, c, coordinator)
+			if coordinatingLedger, isPrepared := coordinatingLedgers[sumPrefix(c.Sum)]; isPrepared {
+				p.recordFinish(position, c, coordinatingLedger)
 			}
 		}
 	}
@@ -72,21 +72,21 @@ func (p *replayer) applyAndRecord(position uint64, entry []byte) {
 
 func (p *replayer) recordCommit(position uint64, c commit.Conclude) {
 	for _, participant := range c.Participants {
-		p.parts[p.number] = append(p.parts[p.number], part{position: position, attempt: c.Share.Attempt, other: participant, isCoordinator: true})
+		p.parts[p.number] = append(p.parts[p.number], part{position: position, attempt: c.Share.Attempt, other: participant, isCoordinating: true})
 	}
 }
 
-func (p *replayer) recordFinish(position uint64, c commit.Finish, coordinator int) {
+func (p *replayer) recordFinish(position uint64, c commit.Finish, coordinatingLedger int) {
 	if c.Commit {
-		p.parts[p.number] = append(p.parts[p.number], part{position: position, attempt: c.Attempt, other: coordinator})
+		p.parts[p.number] = append(p.parts[p.number], part{position: position, attempt: c.Attempt, other: coordinatingLedger})
 	} else {
 		p.aborted[sumPrefix(c.Sum)] = true
 	}
 }
 
-// coordinatorsOfPrepares returns the coordinating ledger of each prepare that a ledger holds, keyed by the prepare's checksum. It
+// coordinatingLedgersOf returns the coordinating ledger of each prepare that a ledger holds, keyed by the prepare's checksum. It
 // returns nil if no command finishes a prepare.
-func coordinatorsOfPrepares(ledger *commit.Ledger, commands []commit.Command) map[uint64]int {
+func coordinatingLedgersOf(ledger *commit.Ledger, commands []commit.Command) map[uint64]int {
 	finishes := func(c commit.Command) bool {
 		_, ok := c.(commit.Finish)
 		return ok
@@ -95,14 +95,14 @@ func coordinatorsOfPrepares(ledger *commit.Ledger, commands []commit.Command) ma
 		return nil
 	}
 
-	coordinators := map[uint64]int{}
+	coordinatingLedgers := map[uint64]int{}
 	for _, counts := range ledger.Tallies().All {
 		for _, sum := range counts.Prepared {
-			coordinators[sum] = counts.Other
+			coordinatingLedgers[sum] = counts.Other
 		}
 	}
 
-	return coordinators
+	return coordinatingLedgers
 }
 
 // sumPrefix returns the first eight bytes of a checksum, which is the form that a commit.Tally stores.

@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file records failed handovers. After a failed handover, a silo has stopped with writes to variables that may exist nowhere
-// else. Exported names call its store stranded. The record stays until a later handover of the store succeeds. Only an
+// This file records failed handovers. A handover has failed if a silo has stopped with writes to variables that may exist
+// nowhere else. Exported names call its store stranded. The record stays until a later handover of the store succeeds. Only an
 // administrator removes such a store.
 
 // NoteStranded records in the ledger that the handover of this incarnation has failed, and retries until ctx ends.
