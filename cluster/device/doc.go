@@ -103,7 +103,7 @@
 //	hidden   the change is not shown, because it or its group is known to be refused
 //	removed  the entry has been removed from its log
 //
-// In a receipt, Count is the last number that the ledger has counted, and Dots is the last dot of the processed changes. Became
+// In a receipt, Count is the last number that the ledger has counted, and Dots is the last dot of the counted changes. Became
 // yields the ledger dots that were assigned to the applied dots of a run. It returns an error if some dots have no ledger dot,
 // which most callers expect. [commit.Actor] is the actor of the ledger's dots.
 //

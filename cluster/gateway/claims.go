@@ -65,7 +65,7 @@ var errClaimsChanged = &session.Refused{Reason: session.Unavailable, Detail: "th
 
 // renewClaims gives the node the claims that a later check of its login has found. It returns an error if the client has to
 // reconnect instead. That is the case if the node has lost a role, because everything that it has open must be authorized again.
-// It is also the case if the claims differ and other requests share the node.
+// It is also the case if the claims differ and other requests share the API session.
 func (g *Guest) renewClaims(current *wire.Claims, shared bool) error {
 	previous := g.claims.Load()
 	if claimsKey(previous) == claimsKey(current) {

@@ -25,12 +25,12 @@
 //
 // The [glossary] defines the common terms. This package also uses these:
 //   - A node is a client or a device that has a session. An API session has no connection: the handler of Silo.API calls its
-//     methods. It has a [Guest] too, so the code that serves nodes also serves it. A [Reception] checks logins and creates API
-//     sessions.
+//     methods. It has a [Guest] too, so the code that serves nodes also serves it, and calls it a node. A [Reception] checks
+//     logins and creates API sessions.
 //   - The login function is the first parameter of Silo.Edges and Silo.API. The application supplies it, and it returns the
-//     principal of an HTTP request.
+//     principal of an HTTP request. Error messages call it the authentication function.
 //   - The hooks are Authorize and AuthorizeRead. Here they include the rules: package guard combines both. A hook allows,
-//     refuses, or is undecided because it failed or ran out of time. Only a refusal is final.
+//     refuses, or is undecided because it failed or ran out of time. Its answer is a decision. Only a refusal is final.
 //   - A recheck (Silo.Recheck) makes the silo ask the hooks again about one variable or view.
 //   - A request's decoded size is the memory that it will decode to. Functions named Weigh compute it. A small request has at
 //     most 1 KiB.

@@ -44,10 +44,10 @@ func (o *friendRequest) Vet(p *friend.Opened) error {
 	}
 
 	past.Cluster = o.config.Cluster
-	switch decision, err := o.holds.checkMarks(o.ctx, &past); {
+	switch result, err := o.holds.checkMarks(o.ctx, &past); {
 	case err != nil:
 		return err
-	case decision > device.Same: // the dots that the unit removes may now belong to other elements
+	case result > device.Same: // the dots that the unit removes may now belong to other elements
 		return friend.Refusal{Why: errors.New("its author has seen changes that the cluster has lost")}
 	}
 

@@ -239,7 +239,7 @@ type login struct {
 	handler *Handler
 	request *http.Request
 	byToken bool // the hello had a token
-	shared  bool // the node serves other requests too, each with a login of its own
+	shared  bool // the API session serves other requests too, each with a login of its own
 }
 
 // identify calls the login function with the stored request. A token, if there is one, becomes the request's bearer token.

@@ -40,23 +40,23 @@ const (
 )
 
 // authorizeEach asks whether the device may hold each variable, and returns when all hooks have returned. It asks in order, but
-// moves on to the next variable after hookDelay: a slow hook must not delay the revocation of other variables. So decision may be
+// moves on to the next variable after hookDelay: a slow hook must not delay the revocation of other variables. So onDecision may be
 // called from several goroutines. It is not called for a hook that panics.
-func (d *deviceSession) authorizeEach(ids []wire.ID, decision func(i int, err error)) {
+func (d *deviceSession) authorizeEach(ids []wire.ID, onDecision func(i int, err error)) {
 	ctx := d.node.Session.Context()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 
 	for i, id := range ids {
 		if d.node.AuthorizeRead == nil {
-			decision(i, d.mayHold(ctx, id))
+			onDecision(i, d.mayHold(ctx, id))
 			continue
 		}
 
 		done := make(chan struct{})
 		wg.Go(func() {
 			defer close(done)
-			d.runRecovering(func() { decision(i, d.mayHold(ctx, id)) })
+			d.runRecovering(func() { onDecision(i, d.mayHold(ctx, id)) })
 		})
 
 		select {

@@ -41,12 +41,12 @@ func (h *Holds) welcome(ctx context.Context, g *Guest, hello string) (string, er
 		return "", err
 	}
 
-	decision, err := h.checkMarks(ctx, &past)
+	result, err := h.checkMarks(ctx, &past)
 	mark := h.config.Mark(0)
 	g.keepsMarks = true
 	g.restoreEpoch = mark.Era
 
-	return string((&device.Past{Marks: []device.Mark{mark}, Verdict: decision, Can: device.Can}).Append(nil)), err
+	return string((&device.Past{Marks: []device.Mark{mark}, Verdict: result, Can: device.Can}).Append(nil)), err
 }
 
 // servePast is the handler of ServicePast. It returns the cluster's current marks, which the client sends in its next hello.
@@ -71,12 +71,12 @@ func (h *Holds) checkMarks(ctx context.Context, past *device.Past) (device.Verdi
 	ctx, cancel := context.WithTimeout(ctx, checkMarksTimeout)
 	defer cancel()
 
-	decision, err := h.config.Judge(ctx, past)
+	result, err := h.config.Judge(ctx, past)
 	if err != nil {
 		return 0, fmt.Errorf("the silo cannot tell yet whether it has all that this device has seen: %w", err)
 	}
 
-	return decision, nil
+	return result, nil
 }
 
 // checkPeerMarks checks marks that a device has received from a peer during its session. An error ends the session, and the next
@@ -86,8 +86,8 @@ func (d *deviceSession) checkPeerMarks(past *device.Past) error {
 		return nil
 	}
 
-	decision, err := d.holds.checkMarks(d.node.Session.Context(), past)
-	if decision > device.Same {
+	result, err := d.holds.checkMarks(d.node.Session.Context(), past)
+	if result > device.Same {
 		return errLostChanges
 	}
 

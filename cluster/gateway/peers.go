@@ -111,11 +111,11 @@ func (p *Peers) dropTicketHolder(g *Guest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	deviceSessions := p.ticketHolders[g.Principal]
-	_, hasTicket := deviceSessions[g]
-	delete(deviceSessions, g)
+	holders := p.ticketHolders[g.Principal]
+	_, hasTicket := holders[g]
+	delete(holders, g)
 
-	if len(deviceSessions) == 0 {
+	if len(holders) == 0 {
 		delete(p.ticketHolders, g.Principal)
 	}
 

@@ -218,7 +218,7 @@ type viewSession struct {
 // Attach implements Part.
 func (p *Views) Attach(g *Guest) (detach func()) {
 	nodeCtx, cancel := context.WithCancel(g.Session.Context())
-	node := &viewSession{Guest: g, part: p, ctx: nodeCtx, subscriptions: map[string]*viewSubscription{}}
+	subscriber := &viewSession{Guest: g, part: p, ctx: nodeCtx, subscriptions: map[string]*viewSubscription{}}
 	g.Session.Handle(session.ServiceViews, func(ctx context.Context, b []byte) ([]byte, error) {
 		m, err := exchange.Decode(b)
 		// The answer may have many elements. So wait for the largest reservation that the session allows.
@@ -226,14 +226,14 @@ func (p *Views) Attach(g *Guest) (detach func()) {
 			err = session.Reserve(ctx, math.MaxInt)
 		}
 		if err == nil {
-			m, err = node.serve(ctx, m)
+			m, err = subscriber.serve(ctx, m)
 		}
 
 		if err != nil {
 			return nil, err
 		}
 
-		return node.encodeRedacted(m), nil
+		return subscriber.encodeRedacted(m), nil
 	})
 
 	return cancel
@@ -367,7 +367,7 @@ func (g *viewSession) subscribe(view viewKey, id uint64) (_ *viewSubscription, e
 		return nil, err
 	}
 
-	s := &viewSubscription{node: g, id: id, allowed: make(chan struct{}, 1)}
+	s := &viewSubscription{subscriber: g, id: id, allowed: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancel(g.ctx)
 	context.AfterFunc(s.ctx, func() { g.sessionQuota.release(quota.Readers) })
 	s.view, err = g.part.acquire(s.ctx, view)

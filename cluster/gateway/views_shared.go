@@ -18,8 +18,8 @@ import (
 // For each view that nodes follow, the silo keeps one shared copy with encoded elements, called "the copy" in this file. One
 // goroutine (run) applies the changes of its source to it, which is the decoded copy that the silo's engine follows. Each change
 // gets a version, and goes into a bounded log. Nodes read it under its lock in three ways: the changes since a version (since),
-// the difference from their own copy (compare), or a snapshot in chunks (chunk). An element's name is its hash, and the table is
-// an invertible Bloom lookup table of those names, by which two sets find their difference. It consists of cells: see package
+// the difference from their own copy (compare), or a snapshot in chunks (chunk). An element's id is its hash, and the table is
+// an invertible Bloom lookup table of those ids, by which two sets find their difference. It consists of cells: see package
 // exchange.
 //
 // A batch is a list of encoded elements with weights: +1 adds one, and -1 removes one. An exchange.State has the version, the
@@ -64,7 +64,7 @@ type sharedView struct {
 	failure    *wire.OperatorError
 	endErr     error
 	state      exchange.State
-	elements   map[uint64]string   // by name
+	elements   map[uint64]string   // by id
 	collisions map[string]struct{} // elements whose hash collides with that of another element; comparisons may miss them, and then fall back to a snapshot
 	bytes      int
 	table      exchange.Table // the first cells for comparisons; it grows when a node needs more
@@ -221,21 +221,21 @@ func (v *sharedView) apply(items []flow.Weighted[string], batch []byte, reset bo
 
 // put adds an element that the copy lacks, or removes one that it has.
 func (v *sharedView) put(elem string, weight int64) {
-	name, part := v.seed.Hash(elem)
-	switch first, taken := v.elements[name]; {
+	id, part := v.seed.Hash(elem)
+	switch first, taken := v.elements[id]; {
 	case weight > 0 && taken:
 		v.collisions[elem] = struct{}{}
 	case weight > 0:
-		v.elements[name] = elem
+		v.elements[id] = elem
 	case taken && first == elem:
-		delete(v.elements, name)
+		delete(v.elements, id)
 	default:
 		delete(v.collisions, elem)
 	}
 
 	v.state.Whole.Add(part, weight)
 	v.bytes += int(weight) * (len(elem) + exchange.ItemOverhead)
-	v.table.Flip(name)
+	v.table.Flip(id)
 }
 
 // appendLog adds a change to the log, and drops the oldest beyond its bounds. A change that fits no message empties the log.
@@ -334,7 +334,7 @@ func (v *sharedView) compare(cells exchange.Table) *exchange.Message {
 		return &exchange.Message{Behind: true}
 	}
 
-	names, ok := cells.Differing(v.table)
+	ids, ok := cells.Differing(v.table)
 	if !ok {
 		if uint64(len(cells)) >= v.maxCells() {
 			return &exchange.Message{Behind: true}
@@ -342,16 +342,16 @@ func (v *sharedView) compare(cells exchange.Table) *exchange.Message {
 		return &exchange.Message{Want: uint64(min(2*len(cells), exchange.MaxCells))}
 	}
 
-	// Only one side has each of the names. The node gets the elements that are here, and drops the others.
+	// Only one side has each of the ids. The node gets the elements that are here, and drops the others.
 	answer := &exchange.Message{State: v.state, Failure: v.failure}
 	var added []flow.Weighted[string]
 	size := 0
-	for _, name := range names {
-		if elem, ours := v.elements[name]; ours {
+	for _, id := range ids {
+		if elem, ours := v.elements[id]; ours {
 			added = append(added, flow.Weighted[string]{Elem: elem, Weight: 1})
 			size = size + len(elem) + exchange.ItemOverhead
 		} else {
-			answer.Drop = append(answer.Drop, name)
+			answer.Drop = append(answer.Drop, id)
 			size = size + 8
 		}
 	}
@@ -374,13 +374,13 @@ func (v *sharedView) extendTable(n int) {
 	}
 
 	v.table = make(exchange.Table, min(max(8*n, 2048), exchange.MaxCells))
-	for name := range v.elements {
-		v.table.Flip(name)
+	for id := range v.elements {
+		v.table.Flip(id)
 	}
 
 	for elem := range v.collisions {
-		name, _ := v.seed.Hash(elem)
-		v.table.Flip(name)
+		id, _ := v.seed.Hash(elem)
+		v.table.Flip(id)
 	}
 }
 

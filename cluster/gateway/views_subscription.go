@@ -30,12 +30,12 @@ const (
 
 // viewSubscription is one node's subscription to one view. Its goroutines end with ctx.
 type viewSubscription struct {
-	node    *viewSession
-	view    *sharedView
-	id      uint64
-	ctx     context.Context
-	cancel  context.CancelFunc
-	allowed chan struct{} // capacity one: the hook has allowed the view again, and the node has not been notified
+	subscriber *viewSession
+	view       *sharedView
+	id         uint64
+	ctx        context.Context
+	cancel     context.CancelFunc
+	allowed    chan struct{} // capacity one: the hook has allowed the view again, and the node has not been notified
 
 	mu        sync.Mutex
 	cells     exchange.Table // what the node has sent of its table
@@ -71,7 +71,7 @@ func (s *viewSubscription) compare(more []exchange.Cell) (*exchange.Message, err
 
 // reauthorize periodically checks whether the node may still read the view. It does so even while the node reads no messages.
 func (s *viewSubscription) reauthorize() {
-	every := s.node.Every
+	every := s.subscriber.Every
 	if every <= 0 {
 		every = defaultViewAuthInterval
 	}
@@ -79,13 +79,13 @@ func (s *viewSubscription) reauthorize() {
 	view, group := wire.SplitGroup(s.view.name)
 	for delay := every; backoff.Sleep(s.ctx, delay); {
 		ctx, cancel := context.WithTimeout(s.ctx, every)
-		err := s.node.mayFollow(ctx, view, group)
+		err := s.subscriber.mayFollow(ctx, view, group)
 		cancel()
 
 		switch {
 		case errors.Is(err, wire.ErrDenied):
-			s.node.leave(s)
-			_ = s.notify(s.node.ctx, &exchange.Message{Denied: err.Error()}) // Without a session there is nobody to tell.
+			s.subscriber.leave(s)
+			_ = s.notify(s.subscriber.ctx, &exchange.Message{Denied: err.Error()}) // Without a session there is nobody to tell.
 			return
 		case err != nil:
 			delay = min(every, viewAuthRetryDelay)
@@ -105,15 +105,15 @@ func (s *viewSubscription) endAtRecheck(recheck <-chan struct{}) {
 	select {
 	case <-s.ctx.Done():
 	case <-recheck:
-		s.node.leave(s)
-		_ = s.notify(s.node.ctx, &exchange.Message{Behind: true}) // Without a session there is nobody to tell.
+		s.subscriber.leave(s)
+		_ = s.notify(s.subscriber.ctx, &exchange.Message{Behind: true}) // Without a session there is nobody to tell.
 	}
 }
 
 func (s *viewSubscription) notify(ctx context.Context, m *exchange.Message) error {
 	m.View = s.view.name
 	m.Subscription = s.id
-	return s.node.Session.Notify(ctx, session.ServiceViewChanges, session.Changes, s.node.encodeRedacted(m))
+	return s.subscriber.Session.Notify(ctx, session.ServiceViewChanges, session.Changes, s.subscriber.encodeRedacted(m))
 }
 
 // listen starts sending the changes after a version.

@@ -68,8 +68,8 @@ type pendingAnnouncement struct {
 	covered    bool // the root has the same replica set hash as this node, so it sends directly to all of this node's replica peers
 }
 
-// isRedundant reports whether all replica peers are known to have the broadcast, or its variable was evicted.
-func (h *pendingAnnouncement) isRedundant() bool {
+// isObsolete reports whether all replica peers are known to have the broadcast, or its variable was evicted.
+func (h *pendingAnnouncement) isObsolete() bool {
 	return h.covered && h.broadcast.settled || h.broadcast.entry.evicted
 }
 
@@ -183,7 +183,7 @@ func (m *Machine) queueAnnouncement(pending pendingAnnouncement) {
 // busy node sends its announcements in a few batches per second.
 func (m *Machine) releaseDue() {
 	for wait := m.cfg.Retry / holdDivisor; m.announcements.len() > 0; m.releaseAnnouncement() {
-		if pending := m.announcements.at(0); !pending.isRedundant() {
+		if pending := m.announcements.at(0); !pending.isObsolete() {
 			if m.now-pending.since < wait {
 				return
 			}
@@ -198,7 +198,7 @@ func (m *Machine) releaseAnnouncement() {
 	pending.broadcast.entry.queuedAnnouncements--
 	m.announcements.bytes -= pending.size()
 
-	if !pending.isRedundant() {
+	if !pending.isObsolete() {
 		for _, p := range pending.recipients {
 			// Otherwise announceAll has put it into p's stream already.
 			if p.announced <= m.announcements.first {
@@ -213,7 +213,7 @@ func (m *Machine) releaseAnnouncement() {
 // announceAll puts all pending announcements for one neighbour into its stream. A repair can then leave them out.
 func (m *Machine) announceAll(p *peer) {
 	for i := int(max(p.announced, m.announcements.first) - m.announcements.first); i < m.announcements.len(); i++ {
-		if pending := m.announcements.at(i); !pending.isRedundant() && slices.Contains(pending.recipients, p) {
+		if pending := m.announcements.at(i); !pending.isObsolete() && slices.Contains(pending.recipients, p) {
 			m.announce(p, pending.frame)
 		}
 	}

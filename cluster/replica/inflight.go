@@ -14,7 +14,7 @@ import (
 // them out of a delta. For that, peer.recentAcked holds the last frames that the neighbour has acknowledged, and
 // peer.recentJoined the last frames that it has sent.
 //
-// isPendingDuplicate and clearRedundantFrames likewise avoid sending a neighbour a delta that it has itself sent to this node. Two
+// isPendingDuplicate and clearDuplicateFrames likewise avoid sending a neighbour a delta that it has itself sent to this node. Two
 // frames with the same delta that travel in opposite directions have crossed. All searches are bounded. A frame that they miss
 // costs only a duplicate. Without Config.Empty, which creates empty objects, only isPendingDuplicate works.
 
@@ -151,9 +151,9 @@ func (m *Machine) isPendingDuplicate(p *peer, e *entry, delta []byte) bool {
 	return false
 }
 
-// clearRedundantFrames empties those of the frames first to end-1 whose deltas the neighbour has itself sent to this node. An
+// clearDuplicateFrames empties those of the frames first to end-1 whose deltas the neighbour has itself sent to this node. An
 // emptied frame carries an empty state, and keeps its number. onAck calls it before it sends these frames again.
-func (m *Machine) clearRedundantFrames(p *peer, first, end uint64) {
+func (m *Machine) clearDuplicateFrames(p *peer, first, end uint64) {
 	for n := first; m.cfg.Empty != nil && n < min(end, first+maxInFlightScan); n++ {
 		f := p.window.at(int(n - p.base))
 		if f.broadcast != nil {

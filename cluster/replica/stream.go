@@ -328,7 +328,7 @@ func (m *Machine) onAck(p *peer, a *ack) {
 	// Send the frames that the neighbour lacks, but not again for each acknowledgement that names the same gap.
 	if n := a.missing; n >= p.base && n < min(a.until, p.sent) && n != p.lastResent {
 		p.lastResent = n
-		m.clearRedundantFrames(p, n, min(a.until, p.sent))
+		m.clearDuplicateFrames(p, n, min(a.until, p.sent))
 		m.sendFrames(p, n, min(a.until, p.sent))
 	}
 }

@@ -249,8 +249,8 @@ func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) 
 		return err
 	}
 
-	// The epoch record's key is a number, and IndexedDB sorts numbers before binary keys. So this range includes all records, but
-	// not the epoch record.
+	// The epoch record's key is a number, and IndexedDB sorts numbers before binary keys. So this range includes all records
+	// except the epoch record.
 	records, err := s.read(ctx, js.Global().Get("IDBKeyRange").Call("lowerBound", epochRecordKey, true))
 	if err != nil {
 		return err

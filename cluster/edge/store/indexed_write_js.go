@@ -18,7 +18,7 @@ import (
 // of the journal, and only when the database is full. So a full store can still be emptied.
 
 // While a journal is in use, the database has a record with its epoch. The key of that epoch record is a number, unlike the key of
-// any record. Its value is a frame that an earlier release, which has no journal, reads as the record with the store's format
+// any other record. Its value is a frame that an earlier release, which has no journal, reads as the record with the store's format
 // number, here 2. That release does not know format 2. So it refuses the store, instead of overlooking the journal's records.
 const (
 	epochRecordKey   = 1

@@ -24,7 +24,7 @@ package worker
 //   - A problem is an error as JSON. Its field "fate" reports whether the request has had an effect.
 //   - A local view is one that the node computes from the variables that it holds. It is partial while the node lacks an input
 //     that it has requested (partial.go).
-//   - A pairing (edge.Meeting) is one side of an invitation, by which two browsers connect without a silo.
+//   - A pairing connects two browsers by an invitation, without a silo. An edge.Meeting is one side of it.
 //   - A refusal (edge.Refusal) is a change that the silos have not applied, and that the node has rolled back.
 //
 // # Requests

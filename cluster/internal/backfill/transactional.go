@@ -53,7 +53,7 @@ func (t *transactionalSource) assignments() (all []assignment) {
 	return all
 }
 
-// replica returns the ledger replica that stores an assignment.
+// replica returns the ledger replica that stores the records of an assignment.
 func (t *transactionalSource) replica(sh assignment) (Replica, error) {
 	if sh.ledger == 0 {
 		return Replica{Ledger: t.States.Ledger, Applied: t.States.Applied}, nil

@@ -24,7 +24,7 @@
 //   - A [Statement] is a silo's signature over a state of a variable and the receipts of the changes in that state. Its Ties
 //     field lists the other variables that groups have changed together with this one.
 //   - An [Alias] is a hash that stands for an opening, and a tag is a hash that stands for a variable.
-//   - A blinded grant ([Veil]) lets a device present a grant without revealing the name of its scope.
+//   - A blinded grant does not reveal the name of its scope. A [Veil] holds the hashes that let a device present such a grant.
 //   - A restore epoch is a period in which the ledger has not been rolled back.
 //   - The marks of some data (device.Past) identify the states of a cluster from which that data is derived.
 //   - A [Share] is a scope that a device exchanges with its friends. Its locator (Veil.Locator) identifies the scope without
