@@ -212,8 +212,8 @@ func (t *tcp) enter(in *incoming) bool {
 }
 
 // leave is called when an incoming connection has ended. It cancels the requests that came over it, and fails this node's
-// requests whose replies would have come over it. After an idle close it does neither. The end of a connection with a spoofed
-// address, a client that names an address which is not its own, fails no request of this node.
+// requests whose replies would have come over it. After an idle close it does neither. If a client has spoofed its address (it
+// named one that is not its own), the end of its connection fails no request of this node.
 func (t *tcp) leave(in *incoming) {
 	n := t.node
 	ch := in.from.channel

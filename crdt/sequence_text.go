@@ -13,8 +13,9 @@ import (
 // sequence_index.go finds positions. This file adds what is specific to characters: UTF-8 in the encoding, and positions in
 // UTF-16.
 
-// Text is a string that several writers edit at once. Every insertion and deletion survives. Passages that are typed at
-// one position at the same time do not interleave, forwards or backwards. The zero Text is empty and ready for use.
+// Text is a string that several writers edit at once. Every insertion and deletion survives. Passages (consecutive characters
+// of one writer) that are typed at one position at the same time do not interleave, forwards or backwards. The zero Text is empty
+// and ready for use.
 //
 // Positions count code points. Each character has an id, a [Dot] of its writer. A deleted character leaves the state. Its id and
 // its place stay, which takes a few bytes for each passage. A character that arrives before the one at which it was typed is

@@ -8,8 +8,8 @@ import (
 
 // This pass of Optimize makes calls compress better. Before each call, Go stores the return address as a constant: the number of
 // the function, and in the low bits the number of the basic block to resume at (see jumps.go). So no two functions have the same
-// bytes there. After the pass, a function keeps its own address in a new local 1, and adds the block number to it. Its other
-// locals move up by one. Browsers fold the sum into a constant again.
+// bytes there. After the pass, a function keeps its own address in a new local 1, and adds the number of the basic block to
+// it. Its other locals move up by one. Browsers fold the sum into a constant again.
 
 const (
 	// firstFunction is the number that Go's linker gives the first function of the code section.

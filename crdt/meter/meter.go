@@ -1,7 +1,7 @@
 // Package meter, which is internal, limits the memory that decoding untrusted bytes may allocate. An element of a list takes the
 // size of its type, however few bytes it has on the wire. Stored values must always decode, so no decoder has a limit of its own.
-// Instead, the code that receives untrusted bytes first decodes a copy of them in a dry run, with [Scale.Weigh]. It is an engine,
-// and not for applications: see docs/stability.md.
+// Instead, the code that receives untrusted bytes first decodes a copy of them in a dry run, with [Scale.Weigh]. This package is an
+// engine, and not for applications: see docs/stability.md.
 //
 // Before a decoder allocates, it reports the size and the bytes that it is reading. If those bytes lie inside the copy of a
 // dry run, the size counts towards that dry run's limit. So the accounting works across nested codecs, and across code that any

@@ -47,8 +47,8 @@ func (c Code) String() string {
 	return fmt.Sprintf("code %d", uint8(c))
 }
 
-// In the comments on Result, the home is the coordinating ledger of a two-phase commit (Prepare.Home), and a Sum is the hash of
-// the transaction's commit record.
+// In the comments on Result, the coordinating ledger is the one that decides a two-phase commit (Prepare.Home), and a Sum is the
+// hash of the transaction's commit record.
 
 // AllAttempts is the N of a Result.Attempt when every attempt of an ID is aborted, including future ones.
 const AllAttempts = ^uint32(0)
@@ -65,10 +65,10 @@ type Result struct {
 	// After, for Conflict, is the position that a replica must have applied before it prepares the decision's operations again.
 	// It is 0 if the conflict had another cause.
 	After uint64 `pb:"7"`
-	// Decided, for a Conclude or an Abort, is set if the coordinator has committed the attempt with that Sum, and has not settled it.
-	// Nothing else allows a prepare to commit.
+	// Decided, for a Conclude or an Abort, is set if the coordinating ledger has committed the attempt with that Sum, and has not
+	// settled it. Nothing else allows a prepare to commit.
 	Decided bool `pb:"8"`
-	// Counted, together with Decided, is set if the coordinator has counted the commit in its [Tally].
+	// Counted, together with Decided, is set if the coordinating ledger has counted the commit in its [Tally].
 	Counted bool `pb:"9"`
 	// Hashed, together with Counted, is set if the commit is also included in the hash of that tally.
 	Hashed bool `pb:"10"`

@@ -61,7 +61,7 @@ type receiptKey struct {
 
 // device is what the ledger remembers about a device. It is copied before it is changed, because a snapshot may be reading it.
 type device struct {
-	// horizon is the latest Opening.Born among the forgotten openings. An unknown opening that began after it is new.
+	// horizon is the latest Opening.Born among the forgotten incarnations. An unknown incarnation that began after it is new.
 	horizon  int64
 	openings []opening // sorted by createdAt
 }

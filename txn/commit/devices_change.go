@@ -30,7 +30,7 @@ type Sequence struct {
 	Variable wire.ID
 }
 
-// Change is a prepared operation that a device has made. It is immutable. In a list, its encoding omits the opening and the
+// Change is a prepared operation that a device has made. It is immutable. In a list, its encoding omits the incarnation and the
 // variable if they are the same as in the previous change.
 //
 //pb:options with=*Change 1=Opening.Name,if=v.Opening!=c.Opening,read=.readOpening 2=Opening.Device,if=v.Opening!=c.Opening
@@ -42,7 +42,7 @@ type Change struct {
 	Opening  Opening
 	Variable wire.ID
 	Number   uint64 // position in its sequence, starting at 1
-	// The change's dots have the opening's name as their actor, and counters from After+1 to Last.
+	// The change's dots have the incarnation's name as their actor, and counters from After+1 to Last.
 	After, Last uint64
 	// Previous is the Sum of the previous change, and Sum is a hash of Previous and Op. They distinguish two different changes
 	// with the same number, which a machine produces if it is cloned while running.
@@ -137,7 +137,7 @@ type HandIn struct {
 	Owner Owner `pb:"1,omitzero,get=decodeOwner"`
 	// Now is the silo's clock, in nanoseconds since 1970.
 	Now int64 `pb:"2"`
-	// Device is the pushing device. It has received the answers to all changes of its openings that began before the time Open.
+	// Device is the pushing device. It has received the answers to all changes of its incarnations that began before the time Open.
 	Device uint64 `pb:"3"`
 	Open   int64  `pb:"4"`
 	// Shared indicates that peers may have seen these changes, and may have made other changes that refer to them.

@@ -11,8 +11,8 @@ import "github.com/zeebo/xxh3"
 const MaxTies = 256
 
 // Ties lists the dependencies of one variable: the other variables that recent groups have changed together with it. If a device
-// accepted a friend's state of this variable while its own state of a listed variable is older than the Tie's Position, it would
-// show only part of that group. So the device does not apply such a state yet.
+// accepted a state of this variable from another principal's device while its own state of a listed variable is older than the
+// Tie's Position, it would show only part of that group. So the device does not apply such a state yet.
 //
 //pb:options append=*Append decode=DecodeTies
 type Ties struct {

@@ -199,7 +199,7 @@ func (r Receipt) since(c *Change) Receipt {
 	return r
 }
 
-// Merge adds another receipt of the same sequence, or a part of one, if the other receipt has processed more changes than r.
+// Merge adds another receipt of the same sequence, or a part of one, if the other receipt records more processed changes than r.
 func (r *Receipt) Merge(other Receipt) {
 	if other.Count <= r.Count {
 		return
@@ -304,8 +304,8 @@ type Handed struct {
 	Sequences []Answered `pb:"2"`
 	// Deltas are the effects of the changes that this push has applied, one for each variable.
 	Deltas []Delta `pb:"3,enc=appendWithoutPos,dec=decodeWithoutPos"`
-	// Newest is the start time of the device's newest opening that the ledger knows. If the device has had no such opening, its
-	// database is a copy of one that has been used elsewhere.
+	// Newest is the start time of the device's newest incarnation that the ledger knows. If the device has had no such
+	// incarnation, its database is a copy of one that has been used elsewhere.
 	Newest int64 `pb:"4"`
 }
 

@@ -25,12 +25,12 @@ import (
 // records, which those releases preserve, and the results of entries do not depend on them. Each replica works out by itself for
 // which incarnations it may lack counts.
 
-// Tombstone is what a replica of the ledger knows about the forgotten openings of one device. What it states about an opening
-// remains true.
+// Tombstone is what a replica of the ledger knows about the forgotten incarnations of one device. What it states about an
+// incarnation remains true.
 //
 //pb:options append=*Append decode=DecodeTombstone unknown=off 1=Horizon 2=Unsure 3=counts
 type Tombstone struct {
-	// The openings that began up to Horizon are forgotten. Nothing is known about those that began up to Unsure.
+	// The incarnations that began up to Horizon are forgotten. Nothing is known about those that began up to Unsure.
 	Horizon, Unsure int64
 	counts          []byte // for each sequence, its hash in 8 bytes and its count as a varint
 }

@@ -21,8 +21,8 @@ type Lister struct {
 	// Version identifies the behavior of Of. A ledger rebuilds the lists of a checkpoint if they were built under a different
 	// Version.
 	Version string
-	// Of returns the function that computes the entries of a state, or nil if no value of that state is in a list. The entries
-	// must depend only on the value, and must not alias it.
+	// Of returns the function that computes the list entries of a state, or nil if no value of that state is in a list. The
+	// entries must depend only on the value, and must not alias it.
 	Of func(StateKey) (entries func(value []byte) []Mark)
 }
 
@@ -123,7 +123,7 @@ func (ls *lists) addAll(store Store) {
 	})
 }
 
-// entriesFuncOf returns the function that computes the entries of a state, or nil if no value of that state is in a list.
+// entriesFuncOf returns the function that computes the list entries of a state, or nil if no value of that state is in a list.
 func (ls *lists) entriesFuncOf(k StateKey) func(value []byte) []Mark {
 	if ls.rows == nil || !OfApplication(k.State) {
 		return nil
@@ -147,7 +147,7 @@ func (ls *lists) lengthsOf(family string) map[string]int {
 	return ls.lengths[family]
 }
 
-// replaceEntries replaces the entries of a state.
+// replaceEntries replaces the list entries of a state.
 func (ls *lists) replaceEntries(k StateKey, oldEntries, newEntries []Mark) {
 	family := familyOf(k.Grain.Kind(), k.State)
 	key := func(m Mark) string {

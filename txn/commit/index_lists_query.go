@@ -31,7 +31,7 @@ type ListPage struct {
 	More    bool         `pb:"3"`
 }
 
-// ListLength is the number of marks in a list.
+// ListLength is the number of entries in a list.
 type ListLength struct {
 	List   string `pb:"1"`
 	Length int64  `pb:"2,zigzag"`

@@ -140,7 +140,7 @@ func CostOf(changes ...GlobalChange) (cost int) {
 	return cost
 }
 
-// Piece is one part of a transfer of the states of all global variables, for a region that cannot catch up from the log.
+// Piece is one chunk of a transfer of the states of all global variables, for a region that cannot catch up from the log.
 type Piece struct {
 	// Stream identifies the response to one request, and Number counts its chunks. Chunk 0 only states where the stream begins.
 	Stream uint64 `pb:"1"`

@@ -32,7 +32,7 @@ func (d *devices) release() { d.all.release() }
 type deviceRecord struct {
 	deviceKey
 	device
-	gone bool // the device is expired; only checkpoints contain this flag and the byte counts of openings
+	gone bool // the device is expired; only checkpoints contain this flag and the byte counts of incarnations
 }
 
 //pb:options decode=decodeReceiptRecord 1=Variable.Kind 2=Variable.Key 3=owner,omitzero,get=decodeOwner 4=Opening

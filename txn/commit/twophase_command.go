@@ -41,26 +41,26 @@ type Prepare struct {
 //
 //pb:options append=body given=decoding
 type Conclude struct {
-	Share        Decision `pb:"1,omitempty,dec=c.decision"` // the coordinator's reads and writes, and the rest of the decision
+	Share        Decision `pb:"1,omitempty,dec=c.decision"` // the coordinating ledger's reads and writes, and the rest of the decision
 	Participants []int    `pb:"2,add=addLedger"`
 	Sum          Sum      `pb:"3,omitzero,get=decodeSum"`
 	Counted      bool     `pb:"4,known=c.format>=formatV7&&isOne(f)"` // a commit counts in the [Tally] of each participant
 	Hashed       bool     `pb:"5,known=c.format>=formatV8&&isOne(f)"` // with Counted: it is also included in the hashes of those tallies
 }
 
-// Finish tells a participant the coordinator's result. It changes nothing if the attempt is not prepared with that sum.
+// Finish tells a participant the coordinating ledger's result. It changes nothing if the attempt is not prepared with that sum.
 //
 //pb:options append=body decode=decodeFinish
 type Finish struct {
 	Attempt Attempt `pb:"1,omitzero"`
 	Commit  bool    `pb:"2"`
 	Sum     Sum     `pb:"3,omitzero"`
-	Counted bool    `pb:"4"` // copied from the coordinator's result
-	Hashed  bool    `pb:"5"` // copied from the coordinator's result
+	Counted bool    `pb:"4"` // copied from the coordinating ledger's result
+	Hashed  bool    `pb:"5"` // copied from the coordinating ledger's result
 }
 
 // Abort records that no attempt up to the given one will commit in this ledger, unless one already has. Its result is Committed,
-// Aborted or Forgotten. Forgotten at the coordinator means that no participant is waiting for the attempt to commit.
+// Aborted or Forgotten. Forgotten at the coordinating ledger means that no participant is waiting for the attempt to commit.
 //
 //pb:options append=body decode=decodeAbort
 type Abort struct {

@@ -30,15 +30,15 @@ const TallyHashFormat = formatV8
 //pb:options append=body decode=decodeTally
 type Tally struct {
 	Other     int    `pb:"1,max=maxLedger"`
-	Committed uint64 `pb:"2"` // transactions committed here as the coordinator, with the other ledger as a participant
+	Committed uint64 `pb:"2"` // transactions committed here as the coordinating ledger, with the other ledger as a participant
 	Finished  uint64 `pb:"3"` // transactions finished here as a participant, after the other ledger committed them
 	// Decided lists the transactions in Committed that are not settled, and Prepared lists the prepares that wait for the other
 	// ledger. Each element is the 64-bit prefix of a Sum.
 	Decided  []uint64 `pb:"4"`
 	Prepared []uint64 `pb:"5"`
 
-	// The hashes cover the transactions in Committed and Finished that their coordinator has hashed. DecidedHashed lists the hashed
-	// transactions in Decided.
+	// The hashes cover the transactions in Committed and Finished that their coordinating ledger has hashed. DecidedHashed lists
+	// the hashed transactions in Decided.
 	CommittedHash uint64   `pb:"6"`
 	FinishedHash  uint64   `pb:"7"`
 	DecidedHashed []uint64 `pb:"8"`

@@ -36,8 +36,8 @@ import (
 // Config.States never mistakes stored grains for new ones. A provider that takes part in a move gets an id: a random name, stored
 // in a record of its own. From then on silos can distinguish it from other providers.
 //
-// A location is "ledger", "provider", "provider MARK", or "moving MARK MARK". Earlier releases interpret all but the first as
-// their own provider. The ledger's id is "ledger".
+// A location is "ledger", "provider", "provider ID", or "moving ID ID". Earlier releases interpret all but the first as
+// their own provider. As a provider, the ledger has the id "ledger".
 const (
 	locationsKind                = "martinelli.states"
 	inLedger, atProvider, moving = "ledger", "provider", "moving"
@@ -215,7 +215,7 @@ func (m *Move) enrol(location *string, r *enrolment, table *view.Table) {
 
 	r.Movers[m.providers.Self.ID] = migratingSilo{m.providers.Self.Incarnation, m.plan}
 	switch {
-	case r.Round > 0: // only the first migrating silo writes its ids: the location has none so far, or the ids from a backup
+	case r.Round > 0: // only the first migrating silo writes its providers' ids: the location has none so far, or those from a backup
 	case strings.HasPrefix(*location, moving):
 		*location = m.plan.movingLocation()
 	default:

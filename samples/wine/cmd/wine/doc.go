@@ -19,5 +19,5 @@
 //   - held out: favourites that are loaded late, to measure how many of them are recommended (the hit rate).
 //   - album: the photographs that the demonstration uploads.
 //   - purchase: an order that purchaseDriver pays from a wallet. Guests order by card instead, through a saga.
-//   - scenario: a sequence of steps in browsers, which the flag --story selects.
+//   - scenario: a sequence of steps in browsers. The flag --story selects one scenario.
 package main
