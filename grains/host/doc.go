@@ -38,6 +38,8 @@
 //     briefly interrupts the current one.
 //   - To seal a slot is to stop new turns from beginning there, before the slot moves to another silo. Before it is sealed, a
 //     slot drains its long-running work (WindDown in exported names): it still serves calls, but begins no background work.
+//     Comments call that a draining slot. In identifiers the word has other meanings: a sealed slot is drained when it has no
+//     activation left, a gate is drained when it has no turn left, and Host.draining means that the host is stopping.
 //   - A handover sends a grain's in-memory state to its next silo (handover.go).
 //   - The primary activation is a grain's ordinary one. A secondary activation is an additional one, which serves only the calls
 //     that list or change the grain's reminders and durable calls while the primary is busy (secondary.go).

@@ -49,8 +49,8 @@ func (s sealID) isValidIn(t *view.Table, row view.Row) bool {
 // one that began before is seen here.
 func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) { h.SealWithin(rows, nil, drained) }
 
-// SealWithin is Seal for rows that have been draining their long-running work (see [Host.WindDown]). The work that the drain was
-// waiting for is cancelled when graceOver is closed.
+// SealWithin is Seal for rows that were passed to [Host.WindDown]. The long-running work that the silo has been waiting for since
+// then is cancelled when graceOver is closed.
 func (h *Host) SealWithin(rows []view.Row, graceOver <-chan struct{}, drained func([]view.Row)) {
 	h.sealTasks.TryGo(func() { h.seal(rows, graceOver, drained) })
 }

@@ -108,6 +108,7 @@ package stream
 //   - topic: the events of one key of a stream.
 //   - partition: one of the 16 sets into which a hash divides the keys of a stream. The API calls it a [Part].
 //   - mark: an element of a read that is not an event. See above, and wire.EventMark.
+//   - ID of an event: the string by which the log deduplicates a repeated publish. PublishOnce calls it the name.
 //   - window: the most recently read events of a partition, from the oldest one whose delivery the reader still waits for.
 //   - queue: the undelivered events of one key, a keyQueue.
 //   - behind: describes a queue or key that the window no longer waits for, because it fails or is slow.

@@ -39,7 +39,7 @@ type progressRecord struct {
 	deliveredAhead []uint64 `pb:"2,omitempty"` // delivered positions, as offsets from upTo
 	behind         []row    `pb:"3,omitempty"` // key, after, last
 	attemptCounts  []row    `pb:"4,omitempty"` // position, count
-	// These two fields have highBit set, because release 0.2 treats every unknown field as an element of the field had. The time
+	// These two fields have highBit set, because release 0.2 treats every unknown field as an element of deliveredAhead. The time
 	// is in Unix nanoseconds.
 	newestAt   uint64 `pb:"5"`
 	newestTime uint64 `pb:"6"`

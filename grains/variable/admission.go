@@ -157,7 +157,7 @@ func (t *typedLattice[L, O]) AdmitBlock(ops [][]byte) (err error) {
 
 	var names wire.ChangeNames
 	var own []byte
-	lastDots := map[uint64]uint64{} // the last dot of each operation, by the operation's name
+	lastDots := map[uint64]uint64{} // the last dot of each operation, by the operation's id (wire.ChangeNames)
 	for i, op := range ops {
 		for run := range observed[i].Runs() {
 			if lastDot, exists := lastDots[(run.From-1)/crdt.BlockDots*crdt.BlockDots]; exists && run.To > lastDot {

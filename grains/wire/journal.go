@@ -357,7 +357,7 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 	}
 
 	// A deletion that was interrupted must be finished or revoked first. Otherwise its tombstone would hide these events.
-	if err := l.finishDeletion(ctx, activation); err != nil {
+	if err := l.resolveDeletion(ctx, activation); err != nil {
 		return err
 	}
 

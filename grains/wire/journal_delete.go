@@ -14,7 +14,7 @@ import (
 //  3. It removes the tombstone.
 //
 // Nothing is appended while the tombstone may be there: the next activation would not see those events. So each append calls
-// finishDeletion, which finishes steps 2 and 3, or overwrites a tombstone that is in doubt, which means that the response to its
+// resolveDeletion, which finishes steps 2 and 3, or overwrites a tombstone that is in doubt, which means that the response to its
 // save was lost.
 //
 // The tombstone is a zero byte, with which no snapshot begins, and the number of segments in 4 bytes, big-endian.
@@ -95,13 +95,13 @@ func DeleteJournal[S, E any](ctx context.Context, field interface{ log() *Log[S,
 		l.reset()
 	}
 
-	return l.finishDeletion(ctx, activation)
+	return l.resolveDeletion(ctx, activation)
 }
 
-// finishDeletion runs before an append, and at the end of a deletion. If the tombstone is stored, it removes the segments and the
+// resolveDeletion runs before an append, and at the end of a deletion. If the tombstone is stored, it removes the segments and the
 // tombstone. If the save of the tombstone is only in doubt, it overwrites the tombstone with the snapshot. After it has returned
 // nil, no tombstone is stored.
-func (l *journal[S, E]) finishDeletion(ctx context.Context, activation Activation) error {
+func (l *journal[S, E]) resolveDeletion(ctx context.Context, activation Activation) error {
 	if !l.tombstoned && !l.tombstoneInDoubt {
 		return nil
 	}

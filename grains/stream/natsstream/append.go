@@ -243,7 +243,7 @@ func (a *appendOp) publish(ctx context.Context, h nats.Header) (sequence uint64,
 	switch code := codeOf(err); {
 	case code == codeTooLarge:
 		return 0, fmt.Errorf("%w: %w", err, wire.ErrTooLarge)
-		// The event may be stored: the server is still storing an event of this message ID, or has not answered. With any other
+		// The event may be stored: the server is still storing an event with this message ID, or has not answered. With any other
 		// code the server has refused it, and with ErrNoStreamResponse no stream has received it.
 	case code == codeMsgIDInProcess, code == 0 && !errors.Is(err, jetstream.ErrNoStreamResponse):
 		a.inDoubt = true

@@ -34,14 +34,14 @@ const (
 	scanTTL = 5 * time.Minute
 	// switchDelay is how much later than this silo another silo may learn that plain message IDs are no longer used.
 	switchDelay = 5 * time.Second
-	// keyedHeader carries the keyed message ID when the plain message ID is ambiguous, because another ID may have the same
-	// encoding.
+	// keyedHeader carries the keyed message ID when the plain message ID is ambiguous, because another event ID may have the
+	// same encoding.
 	keyedHeader = "Martinelli-Name"
 	// fewEvents is how many events a scan fetches one by one, before it creates a consumer.
 	fewEvents = 4
 )
 
-// plainMsgID is the ID as releases before 0.3 write it in a header. "a b" and "a%20b" have the same plain message ID.
+// plainMsgID is the event's ID as releases before 0.3 write it in a header. "a b" and "a%20b" have the same plain message ID.
 func plainMsgID(e wire.Event) string {
 	if strings.ContainsFunc(e.ID, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return stream.KeyToken(e.ID)
@@ -49,7 +49,7 @@ func plainMsgID(e wire.Event) string {
 	return e.ID
 }
 
-// keyedMsgID returns a message ID that is unique for each ID and key. It contains a space, which no plain message ID does.
+// keyedMsgID returns a message ID that is unique for each event ID and key. It contains a space, which no plain message ID does.
 func keyedMsgID(e wire.Event) string { return stream.KeyToken(e.ID) + " " + stream.KeyToken(e.Key) }
 
 func plainHeader(e wire.Event) nats.Header {

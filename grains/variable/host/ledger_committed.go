@@ -65,7 +65,7 @@ func (t target) hasCommits(pulledFrom []view.SiloID, completeBefore uint64, stor
 		return false
 	}
 
-	if h.coversUnlistedEpochs(completeBefore) || t.hasUnlistedWrites() {
+	if h.coversUnlistedEpochs(completeBefore) || t.hasAllUnlistedWrites() {
 		return true
 	}
 	// Some epochs are unknown. If the cluster had data before those epochs, the stores that were not pulled from must be too few to

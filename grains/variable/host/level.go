@@ -210,7 +210,9 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 		return err
 	})
 	if err == nil {
-		err = x.fetchEarlierWrites(ctx, t, pulledFrom, func(silos []view.SiloID, number uint64) bool { return t.hasEarlierWrites(level, silos, number) })
+		err = x.fetchEarlierWrites(ctx, t, pulledFrom, func(silos []view.SiloID, completeBefore uint64) bool {
+			return t.hasEarlierWrites(level, silos, completeBefore)
+		})
 	}
 
 	if err != nil || x.table.hash(t.id) != hash {

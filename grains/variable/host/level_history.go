@@ -66,9 +66,9 @@ func (h *history) with(v *view.Table) *history {
 	return &next
 }
 
-// hasUnlistedWrites reports whether this silo has the variable's writes at Majority from the epochs that the history does not
+// hasAllUnlistedWrites reports whether this silo has the variable's writes at Majority from the epochs that the history does not
 // list.
-func (t target) hasUnlistedWrites() bool {
+func (t target) hasAllUnlistedWrites() bool {
 	h := t.at.history
 	first := h.epochs[0]
 	return h.complete && (first.first == 0 || isReplica(first.last, t.kind, t.id, t.at.self))
@@ -76,12 +76,12 @@ func (t target) hasUnlistedWrites() bool {
 
 // isSettled reports whether earlier replicas can be ignored, because they have no writes to the variable that a level or a
 // transaction needs.
-func (t target) isSettled() bool { return t.at.history.isSettled() && t.hasUnlistedWrites() }
+func (t target) isSettled() bool { return t.at.history.isSettled() && t.hasAllUnlistedWrites() }
 
 // completeBefore returns a view number such that this silo has all writes to the variable at Majority from before that view's
 // epoch. It is 0 if there is no such view, and in the replies of earlier releases.
 func (t target) completeBefore() uint64 {
-	if !t.hasUnlistedWrites() {
+	if !t.hasAllUnlistedWrites() {
 		return 0
 	}
 	return t.at.history.epochs[0].last.Number
@@ -124,7 +124,7 @@ func (t target) hasEarlierWrites(level wire.Level, pulledFrom []view.SiloID, com
 		}
 	}
 
-	if t.at.history.coversUnlistedEpochs(completeBefore) || t.hasUnlistedWrites() {
+	if t.at.history.coversUnlistedEpochs(completeBefore) || t.hasAllUnlistedWrites() {
 		return true
 	}
 

@@ -182,7 +182,7 @@ func (rm *rightsManager) borrowFrom(ctx context.Context, t target, l wire.Lendin
 	wg.Wait()
 }
 
-// lend answers opBorrow with the state after the transfer.
+// lend answers opBorrow with the state after the transfer of rights.
 func (rm *rightsManager) lend(ctx context.Context, from view.SiloID, t target, r request) (reply, error) {
 	l, ok := t.kind.Lattice.(wire.LendingLattice)
 	if !ok || r.actor == 0 {
@@ -220,8 +220,8 @@ func (rm *rightsManager) lend(ctx context.Context, from view.SiloID, t target, r
 	return reply{}, nil
 }
 
-// receive logs a borrower's state if the local rights are insufficient, and that state may contain a transfer that has not arrived
-// here.
+// receive logs a borrower's state if the local rights are insufficient, and that state may contain a transfer of rights that has
+// not arrived here.
 func (rm *rightsManager) receive(ctx context.Context, from view.SiloID, t target, l wire.LendingLattice, r request) error {
 	own, _ := rm.rights(l, t.id)
 	if own >= r.amount || len(r.body) == 0 {

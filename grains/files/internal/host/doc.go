@@ -15,8 +15,8 @@
 //
 //   - Before the bytes of an upload are removed, a transaction flags its marker as abandoned. The upload's own transaction reads
 //     that marker, so only one of the two commits.
-//   - A name with a marker is kept while any live silo uses it. An upload marks its name as in use before the marker exists. A
-//     download marks a name before the ledger confirms that the record is still current. A backup uses all names.
+//   - A name with a marker is kept while any live silo uses it. An upload registers its name as in use before the marker
+//     exists. A download registers a name before the ledger confirms that the record is still current. A backup uses all names.
 //
 // The silo that creates a marker for old bytes removes them immediately if it can. One silo sweeps all markers once a minute.
 //
