@@ -13,7 +13,7 @@ import (
 // This file serves the dashboard to staff who sign in. It has a host name of its own, so that it shares no origin with the
 // application's pages, their service worker, or the files that users upload.
 
-// staffSite says where staff reach the dashboard. The zero value means that they have no access.
+// staffSite describes where staff reach the dashboard. The zero value means that they have no access.
 type staffSite struct {
 	host string
 	// audience and clientSecret belong to the dashboard's own OAuth client at the OpenID Connect provider, if it has one.

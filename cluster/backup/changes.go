@@ -10,7 +10,7 @@ import (
 )
 
 // How an incremental backup stores a file. Writer.Write passes the new file through a differ, which looks each chunk up in the
-// base (pieces.go). Chain.File reads the file back through a patchReader. Both go through the base once, forward only.
+// base (chunks.go). Chain.File reads the file back through a patchReader. Both go through the base once, forward only.
 
 // A changes file is a delta that reconstructs a file from the base's file. It is a list of steps. Each step is a varint: four
 // times a byte count, plus the operation.

@@ -14,14 +14,14 @@
 // backup. [Prepare] copies one into a new data directory, whose silo restores it when it starts.
 //
 // An incremental backup saves space in two places. On the network, a silo's [Sender] and the administrator's [Receiver] leave out
-// what the base has (outline.go). On disk, the Writer stores only the differences from the base (changes.go). Both find what is
-// unchanged by the keys of chunks (pieces.go).
+// what the base has (hash_list.go). On disk, the Writer stores only the differences from the base (changes.go). Both find what is
+// unchanged by the keys of chunks (chunks.go).
 //
 // # What several files share
 //
-//   - A splitter (pieces.go) splits a file into chunks. Its method cutAll passes on each chunk of some bytes, with splitter.key
+//   - A splitter (chunks.go) splits a file into chunks. Its method cutAll passes on each chunk of some bytes, with splitter.key
 //     set to the chunk's key, and returns the bytes that it cannot split yet. No chunk is longer than window.
-//   - A cursor (pieces.go) reads the base, forward only. Its method find advances to the first chunk whose key is not less than
+//   - A cursor (chunks.go) reads the base, forward only. Its method find advances to the first chunk whose key is not less than
 //     the given key, and returns bytes from there. Those bytes may belong to another key, so callers compare them. cursor.offset
 //     is their offset in the file.
 //   - A [Chain] is a manifest with its directory and its base. For an incremental backup, Manifest.Files describes the files as a

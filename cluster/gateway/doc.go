@@ -15,7 +15,7 @@
 //
 //	admission     handler.go, host.go, admission.go, claims.go, revoke.go; for API sessions reception.go
 //	[Clients]     clients.go, calls*.go, transactions*.go, variables.go, observers.go
-//	[Holds]       holds*.go (to devices), push*.go (from devices), friends*.go, marks.go, unknown_variables.go
+//	[Holds]       holds*.go (to devices), push*.go (from devices), friends*.go, history_markers.go, unknown_variables.go
 //	[Views]       views*.go
 //	[Peers]       peers*.go
 //	[Visitor]     visitor*.go
@@ -34,7 +34,7 @@
 //   - A recheck (Silo.Recheck) makes the silo ask the hooks again about one variable or view.
 //   - A request's decoded size is the memory that it will decode to. Functions named Weigh compute it. A small request has at
 //     most 1 KiB.
-//   - A request's execution status (Fate, as in wire.WithoutFate) has three values: run, not run, and unknown.
+//   - A request's execution status (called Fate in the code) has three values: run, not run, and unknown.
 //   - An attempt is one execution of a transaction's function. A transaction that loses a conflict makes another attempt.
 //   - An id identifies a call or a transaction, so that its outcome can be queried. It begins with a number from the ledger.
 //   - A device session is the silo's state for one connected device. It has a hold for each variable that the device has fetched.
@@ -47,13 +47,13 @@
 //     no-op change (device.Void) has no operation, and only keeps the numbers consecutive.
 //   - A cut (device.Cut) is a position of the ledger up to which a device was sent every group completely. A grouped kind is a
 //     kind of variable that some group has changed.
-//   - A mark (device.Mark) names a state of the ledger, or of one silo's variables. A device remembers the marks that it has seen
-//     (device.Past). A new restore epoch (Mark.Era) begins whenever the cluster may have been rolled back.
+//   - A history marker (device.Mark) names a state of the ledger, or of one silo's variables. A device remembers the markers that
+//     it has seen (device.Past). A new restore epoch (Mark.Era) begins whenever the cluster may have been rolled back.
 //   - In views*.go, a group is the rows of one key of a view, as in dataflow.Group.
 //   - A ticket is the secret by which peers trust each other. A signal is a message by which they set up a connection.
 //   - A dot names one addition to a variable, by an actor and a counter. A run (crdt.Run) is consecutive dots of one actor.
-//   - An opening (commit.Opening) is the time from one opening of a device's database to the next. The device creates its dots
-//     under the opening's name. The ledger gives them names of its own when it applies the change.
+//   - An incarnation of a device (commit.Opening) lasts from one opening of its database to the next. The device creates its dots
+//     under the incarnation's name. The ledger gives them names of its own when it applies the change.
 //   - A stale variable is one of which a device may have missed a delta. The device fetches it again.
 //   - A session opens with the node's hello, its first message. The silo answers with a welcome, or refuses the session.
 //   - A range is all keys of a family that begin with one prefix. A device may hold a range as a whole.
@@ -63,7 +63,7 @@
 //     common: see [Quota]. Its account (quota.Account) counts what it uses.
 //   - A client with a listening port connects to the silos' own port and needs no session. Comments also call it a client at the
 //     silos' port.
-//   - A plain request is an HTTP request to Silo.API that is not a WebSocket.
+//   - A plain HTTP request is a request to Silo.API that is not a WebSocket.
 //   - A record of a process (package record) is the hidden variable that stores what a dataflow process has written for one key.
 //   - Throttling delays the work of a principal while other principals need the silo. It never refuses a request.
 //
@@ -148,7 +148,7 @@
 // # Quotas
 //
 // [Quota] has the limits that can be set. All sessions without a principal count as one principal. Clients at the silos' port
-// have no quota. Of Silo.API, each WebSocket counts as a session, and all plain requests of a principal as one more.
+// have no quota. Of Silo.API, each WebSocket counts as a session, and all plain HTTP requests of a principal as one more.
 //
 // An OverQuota names the quota and the time to wait. Clients and devices wait that long and ask again. They return the error only
 // if their context would end first, or the wait is longer than 30 seconds. A device resends a change every second. The log names
@@ -194,7 +194,7 @@
 // # Devices
 //
 // The silo keeps no copy of what devices hold. One replica of each variable answers the device's digest, and then passes
-// on the new part of every delta. A device that lags by 256 KiB is told to compare again.
+// on the new part of every delta. A device that lags by 256 KiB is told to fetch the affected variables again.
 //
 // For a range, the device's silo asks each silo once for the keys with the prefix. Keys are sorted there, so the cost
 // grows with the range and not with the family. From then on, each replica sends the name of a key that changes. The silo

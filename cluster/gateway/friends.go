@@ -21,13 +21,13 @@ import (
 )
 
 // Friends are devices of different principals that exchange variables without a silo. They ask a silo for grants (signed rights),
-// for statements (signed states), and to push each other's changes. friend.Notary implements the silo's side of that protocol.
-// For each request, serveFriends gives the Notary a friendRequest, through which it reaches the hooks, the replicas and the
-// ledger. The methods for pushes are in friends_push.go.
+// for signed states of variables (friend.Statement), and to push each other's changes. friend.Notary implements the silo's side
+// of that protocol. For each request, serveFriends gives the Notary a friendRequest, through which it reaches the hooks, the
+// replicas and the ledger. The methods for pushes are in friends_push.go.
 //
-// A request has Scopes, Wants and Units. A scope is a variable or a prefix for which the device wants a grant. A want is a
-// variable of which it wants a statement. A unit is a friend's signed change or group. A friend.Refusal is final. After any other
-// error the device asks again.
+// A request has Scopes, Wants and Units. A scope is a variable or a prefix for which the device wants a grant. Wants lists the
+// variables whose signed states it asks for. A unit is a friend's signed change or group. A friend.Refusal is final. After any
+// other error the device asks again.
 
 // Friends lets devices of different principals exchange variables, and push each other's changes. The zero value works.
 type Friends struct {
@@ -84,7 +84,7 @@ func (d *deviceSession) serveFriends(ctx context.Context, b []byte) ([]byte, err
 		return nil, &wire.DecodeFailure{Err: err}
 	}
 
-	// Count the memory of the largest state once, if any statement is wanted.
+	// Count the memory of the largest state once, if any signed state is requested.
 	release, err := d.node.Session.Hold(min(len(r.Wants), 1) * friend.MaxState)
 	if err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func (d *deviceSession) serveFriends(ctx context.Context, b []byte) ([]byte, err
 	}
 
 	if grouped, _ := d.holds.advanceCut(); grouped != "" && len(r.Wants) > 0 {
-		d.sendCut() // the device accepts no statement that is ahead of its cut
+		d.sendCut() // the device accepts no signed state that is ahead of its cut (holds_cut.go)
 	}
 
 	return answer.Append(nil), err
@@ -152,9 +152,9 @@ func (h *Holds) announceRevocations() {
 // methods.
 type friendRequest struct {
 	*deviceSession
-	config        *FriendsConfig
-	ctx           context.Context
-	acceptedMarks []byte // the last encoded device.Past that Vet has accepted
+	config          *FriendsConfig
+	ctx             context.Context
+	acceptedMarkers []byte // the last encoded device.Past that Vet has accepted
 }
 
 func (o *friendRequest) Now() int64     { return time.Now().UnixNano() }
@@ -252,7 +252,7 @@ func (o *friendRequest) rights(ctx context.Context, s grant.Scope) (write bool, 
 }
 
 // State returns a variable that the device may read, as of a position of the ledger or later. The result past holds the encoded
-// marks of that state: first the ledger's mark, then the marks of the silos whose replicas supplied the state.
+// history markers (device.Mark) of that state: first the ledger's, then those of the silos whose replicas supplied the state.
 func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, err error) {
 	ctx, cancel := context.WithTimeout(o.ctx, hookTimeout)
 	defer cancel()
@@ -284,24 +284,24 @@ func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, 
 	}
 
 	sources, err := h.interests.Progress(ctx, slices.Values([]wire.ID{id}))
-	marks := device.Past{Marks: []device.Mark{h.config.Mark(0)}}
+	markers := device.Past{Marks: []device.Mark{h.config.Mark(0)}}
 	for _, p := range sources {
-		marks.Marks = append(marks.Marks, MarkOf(p))
+		markers.Marks = append(markers.Marks, MarkOf(p))
 	}
 
-	return state, marks.Append(nil), err
+	return state, markers.Append(nil), err
 }
 
-// Advance joins deltas that the ledger has just produced into a result of State, and renews the ledger's mark.
+// Advance joins deltas that the ledger has just produced into a result of State, and renews the ledger's history marker.
 func (o *friendRequest) Advance(id wire.ID, state, past []byte, deltas [][]byte) (newState, newPast []byte, err error) {
-	marks, err := device.DecodePast(past)
+	markers, err := device.DecodePast(past)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	marks.Marks[0] = o.holds.config.Mark(0)
+	markers.Marks[0] = o.holds.config.Mark(0)
 	state, err = o.joinChunks(id, append([][]byte{state}, deltas...))
-	return state, marks.Append(nil), err
+	return state, markers.Append(nil), err
 }
 
 // readState reads the full state of a variable at the replica whose changes the device receives.

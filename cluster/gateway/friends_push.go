@@ -33,8 +33,8 @@ func (o *friendRequest) Vet(p *friend.Opened) error {
 		}
 	}
 
-	// Past is the marks that the author had seen. Units with the same marks need only one check.
-	if bytes.Equal(p.Past, o.acceptedMarks) {
+	// Past has the history markers (history_markers.go) that the author had seen. Units with the same markers need only one check.
+	if bytes.Equal(p.Past, o.acceptedMarkers) {
 		return nil
 	}
 
@@ -44,14 +44,14 @@ func (o *friendRequest) Vet(p *friend.Opened) error {
 	}
 
 	past.Cluster = o.config.Cluster
-	switch result, err := o.holds.checkMarks(o.ctx, &past); {
+	switch result, err := o.holds.checkMarkers(o.ctx, &past); {
 	case err != nil:
 		return err
 	case result > device.Same: // the dots that the unit removes may now belong to other elements
 		return friend.Refusal{Why: errors.New("its author has seen changes that the cluster has lost")}
 	}
 
-	o.acceptedMarks = p.Past
+	o.acceptedMarkers = p.Past
 	return nil
 }
 

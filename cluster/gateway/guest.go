@@ -41,7 +41,7 @@ type Guest struct {
 	sessionQuota *sessionQuota    // nil: it has no quota
 	written      recentVariables  // the variables that the node changed recently
 	rechecked    *recentVariables // Host.rechecked; it may be nil
-	keepsMarks   bool             // the node is a device that has sent marks in its hello, and gets new ones (marks.go)
+	keepsMarkers bool             // the node is a device that sent history markers in its hello, and gets new ones
 	restoreEpoch uint64           // the ledger's restore epoch that was sent in the welcome
 }
 

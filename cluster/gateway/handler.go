@@ -150,14 +150,14 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // Pipe returns an in-memory connection, which the handler serves as if an empty request had opened it. It does not count towards
 // Config.MaxSessions.
 func (h *Handler) Pipe() session.Conn {
-	near, far := session.Pipe()
+	clientEnd, siloEnd := session.Pipe()
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), helloTimeout)
 		defer cancel()
-		_, _ = h.admit(ctx, far, &http.Request{Header: http.Header{}}, nil) // The near end learns of an error.
+		_, _ = h.admit(ctx, siloEnd, &http.Request{Header: http.Header{}}, nil) // The client learns of an error.
 	}()
 
-	return near
+	return clientEnd
 }
 
 // admit starts a session on c, or closes c. If pending is nil, the session does not count towards MaxSessions.
@@ -294,7 +294,7 @@ func isInconclusive(err error) bool {
 func (l *login) reconfirmPeriodically(g *Guest) {
 	sessionCtx := g.Session.Context()
 
-	// Each round registers a callback with the session's context that stops the round's timer. Calling stop unregisters the
+	// Each check registers a callback with the session's context that stops the timer of that check. Calling stop unregisters the
 	// callback, so that a long session does not accumulate callbacks.
 	var stop atomic.Pointer[func() bool]
 	timer := time.AfterFunc(g.Every, func() {

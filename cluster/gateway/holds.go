@@ -60,11 +60,12 @@ type HoldsConfig struct {
 	Became func(commit.Owner, wire.ID, crdt.Run, func(crdt.Run)) error
 	// Propose appends an entry to the ledger, and returns its result.
 	Propose func(ctx context.Context, entry []byte) ([]byte, error)
-	// Tombstone returns what the ledger still knows about the openings of a device that it has forgotten, as of a position of the
+	// Tombstone returns what the ledger still knows about the forgotten incarnations of a device, as of a position of the
 	// ledger or later.
 	Tombstone func(ctx context.Context, owner commit.Owner, device, pos uint64) (commit.Tombstone, error)
-	// Mark returns the mark of the position of a push, or of the silo's replica of the ledger if pos is 0. Judge compares the
-	// cluster's state with the marks that a device has seen. Without both functions, devices know a cluster only by its id.
+	// Mark returns the history marker of the position of a push, or of the silo's replica of the ledger if pos is 0. Judge
+	// compares the cluster's state with the markers that a device has seen. Without both functions, devices know a cluster only
+	// by its id.
 	Mark  func(pos uint64) device.Mark
 	Judge func(ctx context.Context, past *device.Past) (device.Verdict, error)
 	Cuts  CutsConfig
@@ -96,19 +97,19 @@ type deviceSession struct {
 	timer   *time.Timer // repeats the authorization periodically
 	largeMu sync.Mutex  // held while the device is sent a large variable, so that it gets one at a time
 
-	held         keymap.Map[wire.ID, *hold]
-	quotaErr     error // the reason why the last requested variable is not held; nil if it is held
-	detached     bool
-	fetches      int                          // the number of fetches in progress
-	pushing      bool                         // a push is in progress
-	notAsked     wire.ID                      // the first variable that the last push had no time for; only the current push uses it
-	slowChecks   map[wire.ID]*backgroundCheck // the variables for which Authorize has timed out; only the current push uses it
-	postponed    postponed                    // only the current push uses it
-	backlog      device.Message               // what the next flush sends
-	backlogBytes int                          // of the deltas in backlog
-	flushing     bool                         // a goroutine runs flush
-	flushedMarks []device.Mark                // the marks of silos' variables that were sent last; only flush uses it
-	records      map[wire.ID][]wire.ID        // for each record of a process that the device holds, the variables that it names
+	held           keymap.Map[wire.ID, *hold]
+	quotaErr       error // the reason why the last requested variable is not held; nil if it is held
+	detached       bool
+	fetches        int                          // the number of fetches in progress
+	pushing        bool                         // a push is in progress
+	notAsked       wire.ID                      // the first variable that the last push had no time for; only the current push uses it
+	slowChecks     map[wire.ID]*backgroundCheck // the variables for which Authorize has timed out; only the current push uses it
+	postponed      postponed                    // only the current push uses it
+	backlog        device.Message               // what the next flush sends
+	backlogBytes   int                          // of the deltas in backlog
+	flushing       bool                         // a goroutine runs flush
+	flushedMarkers []device.Mark                // the history markers of silos' variables that were sent last; only flush uses it
+	records        map[wire.ID][]wire.ID        // for each record of a process that the device holds, the variables that it names
 
 	// See holds_cut.go.
 	grouped      device.Kinds             // the grouped kinds that were last sent to the device
@@ -116,7 +117,7 @@ type deviceSession struct {
 	flushWaiters []chan struct{}          // closed when the next flush has been sent
 
 	prefixes map[wire.ID]*heldPrefix // the ranges that the device holds, by prefix; see holds_prefix.go
-	listing  bool                    // a goroutine runs listRounds
+	listing  bool                    // a goroutine runs listLoop
 
 	pushStart     time.Time         // when the current push began; only that push uses it
 	leftOut       map[wire.ID]error // why the current push accepts no more changes of a variable; only that push uses it
@@ -186,7 +187,7 @@ var errOverLimit = errors.New("the device asks for more at a time than the proto
 func (d *deviceSession) handleMessage(b []byte) error {
 	m, err := device.DecodeOfDevice(b)
 	if err == nil {
-		err = d.checkPeerMarks(m.Past) // the next message waits for it
+		err = d.checkPeerMarkers(m.Past) // the next message waits for it
 	}
 
 	if err != nil {
@@ -334,7 +335,7 @@ var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 func (d *deviceSession) send(class session.Class, m *device.Message) {
 	s := d.node.Session
-	if err := d.addMarks(class, m); err != nil {
+	if err := d.addMarkers(class, m); err != nil {
 		s.Close(errors.New(d.node.errors.Text(err.Error())))
 		return
 	}
@@ -428,10 +429,10 @@ func (d *deviceSession) serveVariable(f *device.Fetch, w device.Want, decision e
 		h.dropUnheld(id)
 	}()
 
-	// The silo also forwards the ledger's deltas to devices itself (holds_cut.go), so far up to the position fedPos. This hold
+	// The silo also forwards the ledger's deltas to devices itself (holds_cut.go), so far up to the position forwardedPos. This hold
 	// may have missed them, so the replica must have applied them.
-	_, fedPos := h.advanceCut()
-	c := variablehost.Comparison{Variable: id, Hash: w.Hash, Digest: w.Digest, After: max(f.After, fedPos)}
+	_, forwardedPos := h.advanceCut()
+	c := variablehost.Comparison{Variable: id, Hash: w.Hash, Digest: w.Digest, After: max(f.After, forwardedPos)}
 	if w.Summarise {
 		c.Summary = summary
 	}

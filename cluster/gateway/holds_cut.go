@@ -29,8 +29,8 @@ const (
 	catchUpTimeout = 2 * time.Second
 	// maxDeferredBytes bounds the bytes of the novelties that wait for the ledger. Beyond it, their variables become stale.
 	maxDeferredBytes = 8 << 20
-	// maxFed limits the size of cuts.fed.
-	maxFed = 1 << 14
+	// maxForwarded limits the size of cuts.forwarded.
+	maxForwarded = 1 << 14
 )
 
 // CutsConfig is what sending whole groups requires of a silo.
@@ -57,9 +57,9 @@ type cuts struct {
 	entries   []commit.Fed // applied by the ledger, and not queued yet
 
 	// Holds.mu guards the rest.
-	current device.Cut      // the cut that the next flush sends to its device
-	pos     uint64          // position of the last queued entry; a new hold needs a replica that has reached it
-	fed     map[uint64]bool // hashes of the recently fed deltas, which replicas will send again as novelties
+	current   device.Cut      // the cut that the next flush sends to its device
+	pos       uint64          // position of the last queued entry; a new hold needs a replica that has reached it
+	forwarded map[uint64]bool // hashes of the recently forwarded deltas, which replicas will send again as novelties
 
 	deferred      []commit.Delta // novelties that wait for the ledger
 	deferredBytes int
@@ -115,14 +115,14 @@ func (h *Holds) advanceCutLocked() {
 		}
 
 		for _, d := range entry.Deltas {
-			h.feedDelta(d)
+			h.forwardDelta(d)
 		}
 	}
 }
 
-// feedDelta queues a delta of the ledger for the devices that hold its variable. Devices that hold only its prefix get the
+// forwardDelta queues a delta of the ledger for the devices that hold its variable. Devices that hold only its prefix get the
 // key's name. The caller holds the lock.
-func (h *Holds) feedDelta(delta commit.Delta) {
+func (h *Holds) forwardDelta(delta commit.Delta) {
 	c := &h.cuts
 	id := delta.Variable
 	if len(delta.Bytes) == 0 { // the variable is deleted, which its replica reports
@@ -130,10 +130,10 @@ func (h *Holds) feedDelta(delta commit.Delta) {
 	}
 
 	if h.byVariable.first.Get(id) != nil {
-		if c.fed == nil || len(c.fed) >= maxFed {
-			c.fed = map[uint64]bool{}
+		if c.forwarded == nil || len(c.forwarded) >= maxForwarded {
+			c.forwarded = map[uint64]bool{}
 		}
-		c.fed[fingerprint(id, delta.Bytes)] = true
+		c.forwarded[fingerprint(id, delta.Bytes)] = true
 		h.enqueue(id, delta.Bytes)
 	}
 
@@ -152,9 +152,9 @@ func fingerprint(id wire.ID, delta []byte) uint64 {
 	return maphash.Comparable(fingerprintSeed, id) ^ maphash.Bytes(fingerprintSeed, delta)
 }
 
-// wasFed reports whether the same delta was queued from the ledger already, so that a replica's copy of it can be dropped.
-func (c *cuts) wasFed(id wire.ID, novelty []byte) bool {
-	return len(c.fed) > 0 && c.fed[fingerprint(id, novelty)]
+// wasForwarded reports whether the same delta was queued from the ledger already, so that a replica's copy of it can be dropped.
+func (c *cuts) wasForwarded(id wire.ID, novelty []byte) bool {
+	return len(c.forwarded) > 0 && c.forwarded[fingerprint(id, novelty)]
 }
 
 // handleFeedGap makes all devices fetch everything that they hold again, after a gap in the ledger's feed. The caller holds the
@@ -178,10 +178,10 @@ func (h *Holds) onNovelty(id wire.ID, novelty []byte) {
 
 	h.advanceCutLocked()
 
-	// A novelty is dropped if the ledger has fed the same delta. It is queued at once unless its kind is grouped, in which case
-	// it waits for releaseDeferred.
+	// A novelty is dropped if the same delta was forwarded from the ledger. It is queued at once unless its kind is grouped, in
+	// which case it waits for releaseDeferred.
 	switch c := &h.cuts; {
-	case c.wasFed(id, novelty):
+	case c.wasForwarded(id, novelty):
 	case novelty == nil || !c.current.Grouped.Has(id):
 		h.enqueue(id, novelty)
 	case c.deferredBytes > maxDeferredBytes:
@@ -212,7 +212,7 @@ func (h *Holds) releaseDeferred() {
 		h.mu.Lock()
 		for _, d := range batch {
 			switch {
-			case c.wasFed(d.Variable, d.Bytes):
+			case c.wasForwarded(d.Variable, d.Bytes):
 			case err != nil:
 				h.enqueue(d.Variable, nil)
 			default:

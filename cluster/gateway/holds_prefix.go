@@ -18,14 +18,14 @@ import (
 // A device may hold a range: all keys of a family that begin with a prefix. The silo sends only the names of keys, and the device
 // fetches each like any variable (holds.go). The silo first lists all keys of the prefix. After that it announces (sends the name
 // of) each key that changes, if the device may read it and does not hold it yet. Whenever names may have been missed, it lists
-// the prefix again. One goroutine per device does this work in rounds, each of which serves all prefixes that have something to
-// send (listRounds). "The lock" is Holds.mu.
+// the prefix again. One goroutine per device does this work in passes, each of which serves all prefixes that have something to
+// send (listLoop). "The lock" is Holds.mu.
 
 const (
 	// maxChangedKeys is how many changed keys may wait for one prefix of one device. Beyond that, the prefix is listed again.
 	maxChangedKeys = 256
-	// listInterval is the minimum time between two rounds for one device. A key that the device may not read costs a hook call in
-	// each round in which the key has changed.
+	// listInterval is the minimum time between two passes for one device. A key that the device may not read costs a hook call in
+	// each pass in which the key has changed.
 	listInterval = 20 * time.Millisecond
 	// A failed listing is retried with exponential backoff, from minRetryDelay to maxRetryDelay.
 	minRetryDelay, maxRetryDelay = time.Second, 16 * time.Second
@@ -176,12 +176,12 @@ func (d *deviceSession) relist(id wire.ID) {
 func (d *deviceSession) listSoon() {
 	if !d.listing {
 		d.listing = true
-		go d.runRecovering(d.listRounds)
+		go d.runRecovering(d.listLoop)
 	}
 }
 
-// listRounds serves the prefixes of a device until none has anything new to send.
-func (d *deviceSession) listRounds() {
+// listLoop serves the prefixes of a device until none has anything new to send.
+func (d *deviceSession) listLoop() {
 	ctx := d.node.Session.Context()
 	for ctx.Err() == nil {
 		d.holds.mu.Lock()
@@ -201,7 +201,7 @@ func (d *deviceSession) listRounds() {
 	}
 }
 
-// serve does one round for a prefix. It announces all keys if the prefix is stale, and otherwise the keys that have changed.
+// serve does one pass for a prefix. It announces all keys if the prefix is stale, and otherwise the keys that have changed.
 func (f *heldPrefix) serve(ctx context.Context) {
 	d := f.deviceSession
 	h := f.deviceSession.holds
@@ -221,8 +221,8 @@ func (f *heldPrefix) serve(ctx context.Context) {
 		err = f.announceKeys(ctx, keys)
 	}
 
-	// Only a full list ends with a final message, which tells the device that it knows all keys, or why it does not. A failed
-	// round of either sort leads to a new list, unless the prefix is denied.
+	// Only a full list ends with a final message, which tells the device that it knows all keys, or why it does not. After any
+	// failed pass all keys are listed again, unless the prefix is denied.
 	end := &device.Listed{Prefix: f.Prefix, Number: f.Number, Ends: true}
 	if err != nil {
 		end.Reason, end.Denied = reasonOf(err), isRefusal(err)
@@ -284,11 +284,11 @@ func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 
-	// The silo has forwarded the ledger's deltas up to the position fedPos (holds_cut.go), perhaps before resume. So only silos
+	// The silo has forwarded the ledger's deltas up to the position forwardedPos (holds_cut.go), perhaps before resume. So only silos
 	// that have applied them may answer. For a type whose state remembers removals, such as RWSet, the list has the emptied keys
 	// too.
-	_, fedPos := d.holds.advanceCut()
-	keys, err := d.holds.interests.KeysUnder(ctx, f.Prefix, maxHeld, fedPos, device.KeepsRemovals(k.Lattice.New()))
+	_, forwardedPos := d.holds.advanceCut()
+	keys, err := d.holds.interests.KeysUnder(ctx, f.Prefix, maxHeld, forwardedPos, device.KeepsRemovals(k.Lattice.New()))
 	if err == nil {
 		_, err = d.completeGroups(f.Prefix) // a group may have emptied a key
 	}

@@ -80,7 +80,7 @@ type checkedLogin struct {
 	principal      string
 	claims         *wire.Claims
 	config         Config
-	seen           string // the encoded marks from the node's hello (session.Hello.Seen)
+	seen           string // the encoded history markers from the node's hello (session.Hello.Seen)
 	revocations    uint64 // Host.revocationCount before the check
 	sessionLimiter *sessionLimiter
 }

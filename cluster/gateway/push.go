@@ -62,8 +62,8 @@ func (d *deviceSession) servePush(push *commit.HandIn, withTombstone bool) {
 	d.send(session.Changes, &answer)
 }
 
-// tombstone returns what the ledger still knows of the device's openings whose receipts it has dropped, as of the position pos or
-// later: how many changes of each sequence it had counted.
+// tombstone returns what the ledger still knows of the device's incarnations whose receipts it has dropped, as of the position
+// pos or later: how many changes of each sequence it had counted.
 func (d *deviceSession) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 	if d.holds.config.Tombstone == nil {
 		return nil, nil

@@ -241,8 +241,8 @@ func (o *orderedPush) extendPreview(p preview, c commit.Change, earlier []commit
 		return
 	}
 
-	// Compute approximately the delta that the ledger will compute. The change's dots begin after c.After, and Latest bounds the
-	// time of its writes.
+	// Compute approximately the delta that the ledger will compute. The change's dots begin after c.After, and naming.Latest
+	// bounds the time of its writes.
 	naming := &crdt.Naming{After: c.After, Writer: commit.Actor, Latest: o.entry.Now + int64(crdt.DefaultMaxDrift) + int64(len(earlier))}
 	naming.Became = func(run crdt.Run, each func(crdt.Run)) error {
 		_ = o.translateDots(c.Variable, earlier, run, each) // this silo's ledger may lag, and the change must be visible anyway
@@ -258,8 +258,8 @@ func (o *orderedPush) extendPreview(p preview, c commit.Change, earlier []commit
 // earlier changes of the same group created keep their names.
 func (d *deviceSession) translateDots(id wire.ID, earlier []commit.Change, run crdt.Run, each func(crdt.Run)) error {
 	i := slices.IndexFunc(earlier, func(c commit.Change) bool { return c.Variable == id && c.Opening.Name == run.Actor })
-	// The group's own dots of this opening are the dots after earlier[i].After. The ledger translates the part of the run before
-	// them.
+	// The group's own dots of this incarnation of the device are the dots after earlier[i].After. The ledger translates the part
+	// of the run before them.
 	if i >= 0 && run.To > earlier[i].After {
 		each(crdt.Run{Actor: run.Actor, From: max(run.From, earlier[i].After+1), To: run.To})
 		run.To = earlier[i].After

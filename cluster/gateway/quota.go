@@ -52,7 +52,7 @@ type Quota struct {
 	// Held bounds the variables that its devices hold. Share: 65,536. Spare: 2,097,152.
 	Held int
 	// Entries bounds how often per minute it gets a client number, with which the ids of its calls and transactions begin, or
-	// asks for the outcome of such an id. Each is an entry of the ledger. Share: 12,000. Spare: none.
+	// asks for the outcome of one of those calls or transactions. Each is an entry of the ledger. Share: 12,000. Spare: none.
 	//
 	// One session gets 10 numbers per second.
 	Entries int
@@ -117,7 +117,7 @@ func NewQuotas(c QuotasConfig) *Quotas {
 
 	processors := int64(runtime.GOMAXPROCS(0))
 
-	// While it is throttled, a principal still gets Pace requests per second, and runs up to Places requests at a time.
+	// While it is throttled, a principal still gets Book.Pace requests per second, and runs up to Book.Places requests at a time.
 	q.accounts.Spare = q.spareCapacity
 	q.accounts.Pace = 100 * processors
 	q.accounts.Places = 4 * processors

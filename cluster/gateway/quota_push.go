@@ -32,8 +32,8 @@ func (s *sessionQuota) filterPush(push commit.HandIn) (fit []commit.Change, post
 	usage, totalBytes := ledger.Usage(owner)
 	devices, sequences := map[uint64]bool{}, map[commit.Sequence]bool{} // the new devices and sequences that usage already counts
 
-	// A principal at its limit must be able to make the push that frees space. When a change of the device's newest opening
-	// (incarnation) gets a receipt, the ledger forgets receipts of older openings. frees returns that opening, and the size of
+	// A principal at its limit must be able to make the push that frees space. When a change of the device's newest incarnation
+	// gets a receipt, the ledger forgets receipts of older incarnations. frees returns the newest incarnation, and the size of
 	// those receipts.
 	push.Owner, push.Now = owner, time.Now().UnixNano()
 	frees := sync.OnceValues(func() (commit.Opening, int64) { return ledger.Frees(push) })

@@ -11,12 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// Package api asks a Reception for the Visitor that serves a request. A WebSocket gets an API session of its own (Greet). A plain
-// request is any other HTTP request. Its login is checked each time, but all plain requests of one principal with equal claims
-// share one API session (Visit), which counts as one session and ends when it is idle. Stay checks the login of a long request
-// periodically.
+// Package api asks a Reception for the Visitor that serves a request. A WebSocket gets an API session of its own (Greet). The
+// login of any other request, a plain HTTP request, is checked each time, but all plain HTTP requests of one principal with equal
+// claims share one API session (Visit), which counts as one session and ends when it is idle. Stay checks the login of a long
+// request periodically.
 
-// apiSessionIdleTime is the minimum time for which a shared API session outlives its last plain request.
+// apiSessionIdleTime is the minimum time for which a shared API session outlives its last plain HTTP request.
 const apiSessionIdleTime = time.Minute
 
 // Reception turns the requests of Silo.API into API sessions. It checks logins and origins as a [Handler] does. Its refusals
@@ -32,7 +32,7 @@ type Reception struct {
 // authorized by its own claims.
 type apiSessionKey struct{ principal, claims string }
 
-// sharedAPISession is the API session that all plain requests of a principal with the same claims share.
+// sharedAPISession is the API session that all plain HTTP requests of a principal with the same claims share.
 type sharedAPISession struct {
 	ready      chan struct{} // closed when apiSession or err is set
 	apiSession *Visitor
@@ -58,7 +58,7 @@ func (rc *Reception) Allows(r *http.Request) bool { return rc.handler.allowsOrig
 // Shown returns the part of an error text that a caller may see.
 func (rc *Reception) Shown(text string) string { return rc.handler.redactText(text) }
 
-// Visit returns the API session of a plain request, for use until done is called.
+// Visit returns the API session of a plain HTTP request, for use until done is called.
 func (rc *Reception) Visit(r *http.Request) (_ *Visitor, done func(), _ error) {
 	host := rc.handler.host()
 	checked := checkedLogin{config: rc.handler.config, revocations: host.revocationCount()}
@@ -187,7 +187,7 @@ func (rc *Reception) Greet(r *http.Request, hello func(context.Context) (token s
 }
 
 // Stay returns the context of a long-lived request. The context ends with the request, with the API session, and when the login is no
-// longer valid. The function token asks the client for its current token; it is nil for a plain request.
+// longer valid. The function token asks the client for its current token; it is nil for a plain HTTP request.
 func (rc *Reception) Stay(r *http.Request, v *Visitor, token func(context.Context) (string, error)) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(v.Context()) // Derived from the API session's context, so that it has ended when Revoke returns.
 	unlink := context.AfterFunc(r.Context(), func() { end(nil) })

@@ -32,9 +32,9 @@ type attempt struct {
 	requests int             // requests of any kind in flight; client.mu guards it
 	answered bool            // a request has returned, so the attempt may hold locks; client.mu guards it
 
-	abort   context.CancelCauseFunc // takes an *abortCause
-	hookMu  sync.Mutex              // held while the hook is asked
-	allowed map[wire.ID]allowance   // by grain; hookMu guards it
+	abort   context.CancelCauseFunc    // takes an *abortCause
+	hookMu  sync.Mutex                 // held while the hook is asked
+	allowed map[wire.ID]allowedChanges // by grain; hookMu guards it
 }
 
 // abortCause is the reason why the silo ended an attempt while its function was running.
@@ -82,7 +82,7 @@ func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply
 // win conflicts, and a transaction keeps its age across attempts, so a later attempt gets the same locks again. The limit does
 // not apply to the commit, so a timeout leaves no transaction in doubt.
 func (c *client) runAttempt(ctx context.Context, id wire.BlockID, timer *txnTimer) error {
-	a := &attempt{allowed: map[wire.ID]allowance{}}
+	a := &attempt{allowed: map[wire.ID]allowedChanges{}}
 	a.ctx, a.abort = context.WithCancelCause(ctx) // It ends with the attempt.
 	c.mu.Lock()
 	if timer.finished {

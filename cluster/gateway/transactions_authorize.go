@@ -68,8 +68,8 @@ func (t *deniedWrites) add(key deniedWrite) {
 	t.all[key] = struct{}{}
 }
 
-// allowance records which of one grain's changes in an attempt the hook has allowed so far.
-type allowance struct {
+// allowedChanges records which of one grain's changes in an attempt the hook has allowed so far.
+type allowedChanges struct {
 	state bool // the grain may write its state
 	ops   int  // the number of its operations on variables that are allowed
 }

@@ -16,7 +16,7 @@ import (
 // them is always slightly older than the transaction of another session, and uses up all of that transaction's time.
 //
 // So slow transactions put their principal into debt, which is a duration. The principal's next transactions count as younger by
-// the debt, and other transactions take their locks. A transaction whose principal has little debt is late only because it had to
+// the debt, and other transactions take their locks. A transaction whose principal has little debt is slow only because it had to
 // wait, so it gets more time than the transactions that it waited for.
 
 // defaultTxnTimeout is the default of Config.BlockTime. A call that waits for the transaction's locks has a timeout three times

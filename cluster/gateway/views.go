@@ -56,14 +56,14 @@ type Views struct {
 
 // viewKey identifies a view as one build defines it, or a group of such a view.
 type viewKey struct {
-	name    string
-	foreign bool       // this silo's build lacks the view or defines it differently, so other silos compute it
-	build   wire.Build // the node's build of the view; set only if foreign is
+	name       string
+	otherBuild bool       // this silo's build lacks the view or defines it differently, so other silos compute it
+	build      wire.Build // the node's build of the view; set only if otherBuild is
 }
 
 // followContext returns the context in which the silo's engine follows the view.
 func (k viewKey) followContext(ctx context.Context) context.Context {
-	if k.foreign {
+	if k.otherBuild {
 		return wire.WithBuild(ctx, k.build)
 	}
 	return ctx
@@ -114,7 +114,7 @@ func (p *Views) acquire(ctx context.Context, key viewKey) (*sharedView, error) {
 	if v == nil {
 		runCtx, drop := context.WithCancel(p.ctx)
 		kind := p.kinds[key.name].Node()
-		if key.foreign {
+		if key.otherBuild {
 			kind = follow.OpaqueKind(key.name)
 		}
 
@@ -146,7 +146,7 @@ func (p *Views) run(ctx context.Context, v *sharedView) error {
 		return v.run(ctx, p.engine)
 	}
 
-	parent, err := p.acquire(ctx, viewKey{view, v.foreign, v.build})
+	parent, err := p.acquire(ctx, viewKey{view, v.otherBuild, v.build})
 	if err != nil {
 		return err
 	}

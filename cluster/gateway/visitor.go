@@ -290,7 +290,7 @@ func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	err := v.serveWithQuota(ctx, session.ServiceVariables, r, handle).Error
 
 	// A bounded counter cannot be decremented that far, and the API session may read it. So the error may reveal how much is left:
-	// Shown keeps package api from hiding that.
+	// Problem.Shown keeps package api from hiding that.
 	if v.maySeeCounter(ctx, r, err) {
 		p := front.Explain(err)
 		p.Shown = true

@@ -108,7 +108,7 @@ func (x *exchange) convert(in *request) (_ []byte, err error) {
 	if err == nil && in.isJSON {
 		message, err = c.fromJSON(message)
 	}
-	if err == nil && x.own != nil {
+	if err == nil && x.custom != nil {
 		message, err = c.arguments(message)
 	}
 

@@ -65,10 +65,10 @@ package grpcapi
 //	grpcapi.go   compiles the .proto files, and registers a handler for each method
 //	service.go   does the same for the application's own services; message.go converts their messages
 //	key.go       finds the grain's key
-//	method.go    the handler of a method; it builds the inner request for the API
+//	method.go    the handler of a method; it builds the in-process request for the API
 //	exchange.go  one call, for which the API and Connect run concurrently
 //	codec.go     the request, from protobuf to the API's JSON
-//	answer.go    the API's result, events or problem, for Connect
+//	response.go  the API's result, events or problem, for Connect
 //
 // A problem is an error of the API in JSON. Its field "fate" states whether the method has run. A front.Inner in the context tells the
 // API that a request comes from this package, and lets the two share limits and the deadline. Before it reads its body, the API

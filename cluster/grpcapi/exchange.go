@@ -22,9 +22,9 @@ import (
 // body, and so after the login and the rules.
 type exchange struct {
 	*method
-	inner  front.Inner
-	answer answer
-	cancel context.CancelFunc
+	inner       front.Inner
+	apiResponse apiResponse
+	cancel      context.CancelFunc
 
 	bodyRequested chan struct{} // closed when the API first reads its body
 	message       chan *request // capacity one
@@ -41,11 +41,12 @@ func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{})
 
 func (m *method) serve(handler http.Handler, w http.ResponseWriter, r *http.Request) {
 	x := &exchange{
-		method: m, answer: answer{outer: w, header: http.Header{}}, inner: front.Inner{MaxBody: m.MaxMessage, Reserve: func(int) error { return nil }},
+		method: m, apiResponse: apiResponse{outer: w, header: http.Header{}},
+		inner:         front.Inner{MaxBody: m.MaxMessage, Reserve: func(int) error { return nil }},
 		bodyRequested: make(chan struct{}), message: make(chan *request, 1), done: make(chan struct{}),
 	}
 
-	x.answer.passesStatus = m.own != nil
+	x.apiResponse.passesStatus = m.custom != nil
 	ctx, cancel := context.WithCancel(r.Context())
 	inner := m.request(ctx, r, &x.inner)
 	x.cancel, inner.Body = cancel, io.NopCloser(x)
@@ -53,7 +54,7 @@ func (m *method) serve(handler http.Handler, w http.ResponseWriter, r *http.Requ
 	go func() {
 		defer close(x.done)
 		defer func() { x.panic = recover() }()
-		m.api.ServeHTTP(&x.answer, inner)
+		m.api.ServeHTTP(&x.apiResponse, inner)
 	}()
 
 	defer func() {
@@ -86,7 +87,7 @@ func (m *method) serve(handler http.Handler, w http.ResponseWriter, r *http.Requ
 // Read is called by the API for its body. The first call lets Connect receive the message, and waits for the message.
 func (x *exchange) Read(b []byte) (int, error) {
 	if x.json == nil && x.err == nil {
-		x.answer.forwardHeaders() // Connect may refuse the message, and a web page needs the CORS headers to see that refusal.
+		x.apiResponse.forwardHeaders() // Connect may refuse the message, and a web page needs the CORS headers to see that refusal.
 		close(x.bodyRequested)
 		var json []byte
 		if in := <-x.message; in == nil {
@@ -116,7 +117,7 @@ func (x *exchange) call(ctx context.Context, in *request, yield func([]byte) err
 	defer context.AfterFunc(ctx, x.cancel)()
 
 	x.inner.Deadline, _ = ctx.Deadline()
-	x.answer.yield = yield
+	x.apiResponse.yield = yield
 	x.message <- in
 	<-x.done
 
@@ -131,7 +132,7 @@ func (x *exchange) result(ctx context.Context) ([]byte, error) {
 	if x.panic != nil {
 		return nil, connect.NewError(connect.CodeInternal, errors.New("the server has panicked"))
 	}
-	return x.answer.result(ctx)
+	return x.apiResponse.result(ctx)
 }
 
 // meteredBody counts the memory of a message while Connect receives it.

@@ -56,7 +56,7 @@ func NewWithServices(api http.Handler, c Config, services ...Service) (http.Hand
 	}
 
 	for _, service := range services {
-		if err := s.addOwnService(service); err != nil {
+		if err := s.addCustomService(service); err != nil {
 			return nil, fmt.Errorf("grpcapi: service %s: %w", service.Name, err)
 		}
 	}

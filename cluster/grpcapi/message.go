@@ -13,8 +13,8 @@ import (
 // This file converts between the messages of the application's own services and the encoding of grains, which wraps such a
 // message as field 1.
 
-// ownMethod holds the additional data of a method of a [Service], which methods from grainc's files do not need.
-type ownMethod struct {
+// customMethod holds the additional data of a method of a custom [Service], which methods from grainc's files do not need.
+type customMethod struct {
 	request     protoreflect.MessageType
 	keyField    keyField // zero if the key is in the metadata
 	keyMetadata string
@@ -25,7 +25,7 @@ type ownMethod struct {
 // It encodes the message again, as the grain's own codec would. Clients write the entries of a map in any order, so a retry would
 // otherwise look like a different request under the same idempotency key.
 func (c *conversion) arguments(encoded []byte) ([]byte, error) {
-	decodedSize := 2*len(encoded) + estimateMemory(encoded, c.own.request.Descriptor(), maxDepth)
+	decodedSize := 2*len(encoded) + estimateMemory(encoded, c.custom.request.Descriptor(), maxDepth)
 	if decodedSize > meter.PerByte*len(encoded)+meter.For(c.MaxMessage).Spare {
 		return nil, front.Refuse(front.TooLarge, "the message takes too much memory for its size. Send fewer elements at a time")
 	}
@@ -33,13 +33,13 @@ func (c *conversion) arguments(encoded []byte) ([]byte, error) {
 		return nil, err
 	}
 
-	message := c.own.request.New()
+	message := c.custom.request.New()
 	if err := (proto.UnmarshalOptions{RecursionLimit: maxDepth}).Unmarshal(encoded, message.Interface()); err != nil {
 		return nil, err
 	}
 
 	if c.inner.KeyInBody {
-		key, err := c.own.keyField.text(message)
+		key, err := c.custom.keyField.text(message)
 		if err != nil {
 			return nil, err
 		}

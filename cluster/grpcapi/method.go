@@ -27,8 +27,8 @@ type method struct {
 	*transcode.Method
 	rpc protoreflect.MethodDescriptor
 	// lossy means that the .proto file has a field that would be lost in JSON.
-	lossy bool
-	own   *ownMethod // nil unless the method belongs to a Service
+	lossy  bool
+	custom *customMethod // nil unless the method belongs to a Service
 }
 
 func (s *server) newMethod(kind string, m *transcode.Method, rpc protoreflect.MethodDescriptor) *method {
@@ -115,7 +115,7 @@ func (m *method) stream(ctx context.Context, in *request, out *connect.ServerStr
 
 func (m *method) response(json []byte) (*response, error) {
 	encoded, err := m.Result.FromJSON(nil, json, transcode.Options{MaxSize: math.MaxInt, MaxDepth: math.MaxInt})
-	if err == nil && m.own != nil {
+	if err == nil && m.custom != nil {
 		encoded, err = unwrapResult(encoded)
 	}
 
@@ -132,10 +132,10 @@ func (m *method) request(ctx context.Context, outer *http.Request, inner *front.
 	var key string
 	var err error
 	switch {
-	case m.own == nil:
+	case m.custom == nil:
 		key, err = keyOf(outer.Header, defaultKeyMetadata)
-	case m.own.keyField.path == nil:
-		key, err = keyOf(outer.Header, m.own.keyMetadata)
+	case m.custom.keyField.path == nil:
+		key, err = keyOf(outer.Header, m.custom.keyMetadata)
 	default:
 		inner.KeyInBody = true
 	}

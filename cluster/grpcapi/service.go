@@ -40,7 +40,7 @@ type Service struct {
 	_ struct{} // Forces keyed fields in literals, because more fields may be added.
 }
 
-func (s *server) addOwnService(service Service) error {
+func (s *server) addCustomService(service Service) error {
 	found, _ := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service.Name))
 	descriptor, ok := found.(protoreflect.ServiceDescriptor)
 	if !ok {
@@ -57,7 +57,7 @@ func (s *server) addOwnService(service Service) error {
 			service.Kind)
 	}
 
-	methods, err := s.addOwnMethods(service, descriptor, kind, s.Grains[index].Grain())
+	methods, err := s.addCustomMethods(service, descriptor, kind, s.Grains[index].Grain())
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (s *server) addOwnService(service Service) error {
 
 	// A misspelled field would silently make the key come from the metadata.
 	for _, name := range service.KeyFields {
-		if !slices.ContainsFunc(methods, func(m *method) bool { return m.own.keyField.name == name }) {
+		if !slices.ContainsFunc(methods, func(m *method) bool { return m.custom.keyField.name == name }) {
 			return fmt.Errorf("no method takes its key from the field %q. Check the name in the .proto file", name)
 		}
 	}
@@ -76,8 +76,8 @@ func (s *server) addOwnService(service Service) error {
 	return s.registerOnce(descriptor.ParentFile())
 }
 
-// addOwnMethods registers a handler for each rpc of a service, and returns the methods that the grain serves.
-func (s *server) addOwnMethods(service Service, descriptor protoreflect.ServiceDescriptor, kind *transcode.Kind, grain *wire.GrainKind) ([]*method, error) {
+// addCustomMethods registers a handler for each rpc of a service, and returns the methods that the grain serves.
+func (s *server) addCustomMethods(service Service, descriptor protoreflect.ServiceDescriptor, kind *transcode.Kind, grain *wire.GrainKind) ([]*method, error) {
 	var served []*method
 	for n := range descriptor.Methods().Len() {
 		rpc := descriptor.Methods().Get(n)
@@ -89,12 +89,12 @@ func (s *server) addOwnMethods(service Service, descriptor protoreflect.ServiceD
 		case target == nil:
 			s.addUnimplemented(rpc, "is not a method of "+kind.Name)
 		default:
-			own, err := newOwnMethod(service, rpc, target, grain.Method(target.Number))
+			custom, err := newCustomMethod(service, rpc, target, grain.Method(target.Number))
 			if err != nil {
 				return nil, fmt.Errorf("method %s: %w", rpc.Name(), err)
 			}
 
-			m := &method{server: s, kind: kind.Name, Method: target, rpc: rpc, own: own}
+			m := &method{server: s, kind: kind.Name, Method: target, rpc: rpc, custom: custom}
 			s.mux.Handle(m.handler())
 			served = append(served, m)
 		}
@@ -111,8 +111,8 @@ func (s *server) addUnimplemented(rpc protoreflect.MethodDescriptor, reason stri
 	})
 }
 
-// newOwnMethod checks that a grain's method takes and returns the messages of an rpc.
-func newOwnMethod(service Service, rpc protoreflect.MethodDescriptor, target *transcode.Method, handler wire.Handler) (*ownMethod, error) {
+// newCustomMethod checks that a grain's method takes and returns the messages of an rpc.
+func newCustomMethod(service Service, rpc protoreflect.MethodDescriptor, target *transcode.Method, handler wire.Handler) (*customMethod, error) {
 	if handler == nil || !handler.ErrorTable().KeepsStatus() {
 		return nil, errors.New("its errors would lose their gRPC status. Write //grain:grpc above the grain's interface, and run go generate")
 	}
@@ -137,7 +137,7 @@ func newOwnMethod(service Service, rpc protoreflect.MethodDescriptor, target *tr
 	}
 
 	key, err := findKeyField(request.Descriptor(), service.KeyFields)
-	return &ownMethod{request: request, keyField: key, keyMetadata: cmp.Or(service.KeyMetadata, defaultKeyMetadata)}, err
+	return &customMethod{request: request, keyField: key, keyMetadata: cmp.Or(service.KeyMetadata, defaultKeyMetadata)}, err
 }
 
 // messageOf returns the type of message that a codec of a wire.Method or a wire.StreamMethod decodes, or nil if the codec decodes

@@ -28,7 +28,7 @@ type Figures struct {
 
 	Calls     uint64 `json:"calls"`
 	Refused   uint64 `json:"refused"`   // calls that were refused because of overload
-	Committed uint64 `json:"committed"` // transactions, like the next three
+	Committed uint64 `json:"committed"` // counts transactions, as do Aborted, Unknown and Retries
 	Aborted   uint64 `json:"aborted"`
 	Unknown   uint64 `json:"unknown"` // in doubt
 	Retries   uint64 `json:"retries"`
@@ -72,7 +72,7 @@ type HotGrain struct {
 	Silo  string  `json:"silo,omitempty"` // in a Snapshot
 }
 
-// Peer is what a silo knows of another. While a page is open, silos probe each other once per second.
+// Peer is what a silo knows of another. While a dashboard is open, silos probe each other once per second.
 type Peer struct {
 	// Messages and Bytes have arrived from the peer. The counts are reset when all connections with it have ended.
 	Messages uint64 `json:"messages,omitempty"`
@@ -87,14 +87,14 @@ type Peer struct {
 	Differing      int     `json:"differing,omitempty"`      // variables that differ from the peer's, or may differ
 }
 
-// Output is a source or an operator of a dataflow graph, as one silo sees it: the silo runs it, follows it, or both.
+// Output is a source or an operator of a dataflow graph, as one silo sees it: the silo runs it, subscribes to it, or both.
 type Output struct {
 	Name     string  `json:"name"`
 	Operator string  `json:"operator,omitempty"` // its kind; empty unless it runs on this silo
-	Elements uint64  `json:"elements,omitempty"` // that its followers on this silo have received
-	Lag      float64 `json:"lag,omitempty"`      // since those followers were last known to be up to date
-	Delay    float64 `json:"delay,omitempty"`    // the age of the changes that are queued for those followers
-	Cut      bool    `json:"cut,omitempty"`      // the followers cannot reach it
+	Elements uint64  `json:"elements,omitempty"` // that its subscribers on this silo have received
+	Lag      float64 `json:"lag,omitempty"`      // since those subscribers were last known to be up to date
+	Delay    float64 `json:"delay,omitempty"`    // the age of the changes that are queued for those subscribers
+	Cut      bool    `json:"cut,omitempty"`      // the subscribers cannot reach it
 	Failed   bool    `json:"failed,omitempty"`
 	Failure  string  `json:"failure,omitempty"` // why it failed; it may quote an element, so it is hidden like keys
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Guard decides who may see the page. The zero value admits nobody.
+// Guard decides who may see the dashboard. The zero value admits nobody.
 type Guard struct {
 	// Loopback admits browsers on this machine.
 	Loopback bool

@@ -10,14 +10,14 @@ import (
 //go:embed page
 var page embed.FS
 
-// contentSecurityPolicy keeps the page from loading or sending anything elsewhere, and from running any script but its own.
+// contentSecurityPolicy keeps the dashboard from loading or sending anything elsewhere, and from running any script but its own.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data: blob:; base-uri 'none'; " +
 	"form-action 'none'; frame-ancestors 'none'"
 
 var contentTypes = map[string]string{".html": "text/html", ".css": "text/css", ".js": "text/javascript"}
 
-// Handler serves the page at /live/, and the snapshots that getSnapshot returns at /live/state.json. The page refers to its
-// parts by relative addresses, so it also works behind http.StripPrefix.
+// Handler serves the dashboard at /live/, and the snapshots that getSnapshot returns at /live/state.json. The dashboard refers to
+// its parts by relative addresses, so it also works behind http.StripPrefix.
 func Handler(g Guard, getSnapshot func() *Snapshot) http.Handler {
 	return HandlerWith(g, getSnapshot, nil)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
 )
 
-// This file turns a snapshot into the problems at the top of the page. snapshotOf calls findProblems last, when silos, links
+// This file turns a snapshot into the problems at the top of the dashboard. snapshotOf calls findProblems last, when silos, links
 // and flows are filled in. Each check adds sentences with advice, and names only a few silos or flows, so that one fault in
 // a large cluster stays readable.
 
@@ -21,7 +21,7 @@ type Severity string
 const (
 	Critical Severity = "critical" // calls fail, or will with one more fault
 	Warning  Severity = "warning"  // something is late or near a limit
-	Note     Severity = "note"     // the page lacks some information
+	Note     Severity = "note"     // the dashboard lacks some information
 )
 
 // Problem is one thing that is wrong.
@@ -30,7 +30,7 @@ type Problem struct {
 	Text     string   `json:"text"`
 	Advice   string   `json:"advice"`
 	Silos    []string `json:"silos,omitempty"` // addresses
-	// Area and Name are those of a health warning, as in wire.Trouble. The page links to the work that they name.
+	// Area and Name are those of a health warning, as in wire.Trouble. The dashboard links to the work that they name.
 	Area string `json:"area,omitempty"`
 	Name string `json:"name,omitempty"`
 }
@@ -229,7 +229,7 @@ func (s *Snapshot) checkWarnings() (flowWarnings map[string]trouble.Trouble) {
 		switch {
 		case failed && !taken:
 			flowWarnings[t.Name] = t
-		case t.Area == trouble.AreaNetwork: // the page's own probes have usually found the fault already
+		case t.Area == trouble.AreaNetwork: // the dashboard's own probes have usually found the fault already
 			named := func(p Problem) bool { return slices.Contains(p.Silos, t.Unreached()) }
 			if !slices.ContainsFunc(s.Problems, named) {
 				s.addProblem(Critical, append([]string{t.Unreached()}, t.Silos...), t.Advice(), "Health warning for %s.", t.Headline())

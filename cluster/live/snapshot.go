@@ -10,11 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
 )
 
-// This file has the Snapshot, which the page gets as state.json. At the end of each round, Watcher.Look calls snapshotOf under
-// the watcher's lock. snapshotOf derives the condition and the rates of each silo from its samples, pairs what two silos report
-// about each other into links, and merges the outputs of all silos into flows. problems.go then adds the problems.
+// This file has the Snapshot, which the dashboard gets as state.json. At the end of each poll of the members, Watcher.Look calls
+// snapshotOf under the watcher's lock. snapshotOf derives the condition and the rates of each silo from its samples, pairs what
+// two silos report about each other into links, and merges the outputs of all silos into flows. problems.go then adds the
+// problems.
 
-// Snapshot is what the page shows at one moment. Rates cover the last five seconds.
+// Snapshot is what the dashboard shows at one moment. Rates cover the last five seconds.
 type Snapshot struct {
 	At time.Time `json:"at"`
 	// Settled is false in the first seconds of watching, when a problem may not have appeared yet.
@@ -127,8 +128,8 @@ type Flow struct {
 	Name     string    `json:"name"`
 	Operator string    `json:"operator"`
 	RunsOn   []string  `json:"runs_on"`
-	Elements float64   `json:"elements_per_s"` // that all its followers receive
-	Lag      float64   `json:"lag_s"`          // of the slowest follower
+	Elements float64   `json:"elements_per_s"` // that all its subscribers receive
+	Lag      float64   `json:"lag_s"`          // of the slowest subscriber
 	State    FlowState `json:"state"`
 	Where    []string  `json:"where,omitempty"` // the silos on which it has that state, unless it is Running
 	Failure  string    `json:"failure,omitempty"`
@@ -266,9 +267,9 @@ func (s *Silo) trafficFrom(from *Silo) Traffic {
 	}
 }
 
-// addLinks adds the links between silos that answer. A silo that does not answer gets no links: its condition says enough. A
-// link is faulty if a probe has been unanswered for the timeout Patience. It is one-way if one side hears nothing and the other
-// still hears.
+// addLinks adds the links between silos that answer. A silo that does not answer gets no links: its condition already shows the
+// fault. A link is faulty if a probe has been unanswered for the timeout Patience. It is one-way if one side receives nothing
+// while the other still receives messages.
 func (s *Snapshot) addLinks() {
 	for i := range s.Silos {
 		for j := i + 1; j < len(s.Silos); j++ {

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// staffMetaTag marks the page that is served to staff, who sign in with an identity provider. It makes the page sign in before it
-// requests any data. ui/staff.tsx looks for it.
+// staffMetaTag identifies the HTML page that is served to staff, who sign in with an identity provider. It makes the dashboard
+// sign in before it requests any data. ui/staff.tsx looks for it.
 const staffMetaTag = `<meta name="martinelli-staff" />`
 
-// providerSources lets the page reach the identity provider, whose endpoints may be on several hosts.
+// providerSources lets the dashboard reach the identity provider, whose endpoints may be on several hosts.
 const providerSources = "https: http://localhost:* http://127.0.0.1:*"
 
 // StaffFiles returns what a browser needs before it can sign in, by the patterns of an http.ServeMux. These files contain no data.

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Values gives the page access to the values that the cluster stores.
+// Values gives the dashboard access to the values that the cluster stores.
 type Values interface {
 	Kinds(ctx context.Context) ([]Kind, error)
 	Keys(ctx context.Context, kind, prefix, from string) (KeyPage, error)

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// The Watcher runs on the silo that serves the page, and has no loop of its own. A request for state.json calls Look, which
-// runs a round unless the last one is recent. A round asks each member on a goroutine of its own, waits for roundWait at
+// The Watcher runs on the silo that serves the dashboard, and has no loop of its own. A request for state.json calls Look, which
+// runs a poll unless the last one is recent. A poll asks each member on a goroutine of its own, waits for pollWait at
 // most, and builds a snapshot from all that is known by then. Late answers are kept for the next snapshot.
 
 // Cluster is how a Watcher reaches the silos. Its methods are called from many goroutines.
@@ -39,21 +39,21 @@ type Member struct {
 // joined.
 const StateAbsent = "absent"
 
-// The other states that the page tells apart.
+// The other states that the dashboard tells apart.
 const (
 	stateJoining = "joining"
 	stateDead    = "dead"
 )
 
 const (
-	// Patience is how long a silo may take to answer before the page reports it as not answering.
+	// Patience is how long a silo may take to answer before the dashboard reports it as not answering.
 	Patience = 2 * time.Second
-	// Unwatched is the idle time after which the watcher drops what it knows, because nobody has looked at the page.
+	// Unwatched is the idle time after which the watcher drops what it knows, because nobody has looked at the dashboard.
 	Unwatched = 10 * time.Second
 
-	minRoundInterval = 800 * time.Millisecond // however many pages are open
-	roundWait        = 500 * time.Millisecond // later answers count for the next snapshot
-	rateWindow       = 5.0                    // seconds
+	minPollInterval = 800 * time.Millisecond // however many dashboards are open
+	pollWait        = 500 * time.Millisecond // later answers count for the next snapshot
+	rateWindow      = 5.0                    // seconds
 )
 
 // Watcher gathers the metrics of all silos. It does nothing while nobody calls Look.
@@ -61,9 +61,9 @@ type Watcher struct {
 	lifetime context.Context
 	cluster  Cluster
 
-	roundMu sync.Mutex // held for a round; taken before mu
-	last    *Snapshot
-	rounds  int
+	pollMu sync.Mutex // held for a poll; taken before mu
+	last   *Snapshot
+	polls  int
 
 	mu    sync.Mutex
 	silos map[string]*watchedSilo
@@ -88,11 +88,11 @@ func NewWatcher(lifetime context.Context, c Cluster) *Watcher {
 // Look returns the state of the cluster. It takes half a second at most, even if silos do not answer. Callers share the
 // result, and must not change it.
 func (w *Watcher) Look() *Snapshot {
-	w.roundMu.Lock()
-	defer w.roundMu.Unlock()
+	w.pollMu.Lock()
+	defer w.pollMu.Unlock()
 
 	start := time.Now()
-	if w.last != nil && start.Sub(w.last.At) < minRoundInterval {
+	if w.last != nil && start.Sub(w.last.At) < minPollInterval {
 		return w.last
 	}
 
@@ -109,7 +109,7 @@ func (w *Watcher) Look() *Snapshot {
 	}
 
 	answers, pending := w.askAll(members, start)
-	timeout := time.After(roundWait)
+	timeout := time.After(pollWait)
 	for ; pending > 0; pending-- {
 		select {
 		case <-answers:
@@ -126,7 +126,7 @@ func (w *Watcher) Look() *Snapshot {
 	return w.last
 }
 
-// askAll begins a round. A silo that did not answer in the last round is also asked through another silo, because only the link
+// askAll begins a poll. A silo that did not answer in the last poll is also asked through another silo, because only the link
 // to it may be broken.
 func (w *Watcher) askAll(members []Member, now time.Time) (ended <-chan struct{}, requests int) {
 	w.mu.Lock()
@@ -134,7 +134,7 @@ func (w *Watcher) askAll(members []Member, now time.Time) (ended <-chan struct{}
 
 	previous := w.silos
 	w.silos = make(map[string]*watchedSilo, len(members))
-	w.rounds = w.rounds + 1
+	w.polls = w.polls + 1
 
 	var intermediaries []*watchedSilo
 	for _, m := range members {
@@ -175,16 +175,16 @@ func (w *Watcher) askAll(members []Member, now time.Time) (ended <-chan struct{}
 }
 
 // chooseIntermediary chooses the silo through which the member id is asked. It prefers a silo whose probes of that member are
-// answered. Otherwise it rotates through the candidates, round by round.
+// answered. Otherwise it rotates through the candidates, from one poll to the next.
 func (w *Watcher) chooseIntermediary(id string, candidates []*watchedSilo) string {
 	for i := range candidates {
-		h := candidates[(w.rounds+i)%len(candidates)]
+		h := candidates[(w.polls+i)%len(candidates)]
 		if p := h.newest().Peers[id]; p.RoundTrip > 0 && p.Unanswered == 0 {
 			return h.ID
 		}
 	}
 
-	return candidates[w.rounds%len(candidates)].ID
+	return candidates[w.polls%len(candidates)].ID
 }
 
 func (w *Watcher) ask(s *watchedSilo, id, via string) {

@@ -200,7 +200,7 @@ func (l *Login) Identify(r *http.Request) (silo.Identity, error) {
 
 	claims := &grains.Claims{Name: token.Name, Email: token.Email, Roles: token.Roles}
 	if token.Name == "" && found.name != "" {
-		// If the name would exceed the limit of claims, the user gets in without it.
+		// If the name would exceed the limit of claims, the user is admitted without it.
 		named, _ := logins.Checked(grains.Claims{Name: found.name, Email: token.Email, Roles: token.Roles})
 		claims = cmp.Or(named, claims)
 	}

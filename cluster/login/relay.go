@@ -44,13 +44,13 @@ type tokenResponse struct {
 }
 
 type relay struct {
-	provider *provider
-	slots    chan struct{} // has an element for each request to the provider
-	failing  wire.Failing
+	provider  *provider
+	semaphore chan struct{} // has an element for each request to the provider
+	failing   wire.Failing
 }
 
 func newRelay(p *provider) *relay {
-	return &relay{provider: p, slots: make(chan struct{}, maxRelayed)}
+	return &relay{provider: p, semaphore: make(chan struct{}, maxRelayed)}
 }
 
 func (rl *relay) serveToken(w http.ResponseWriter, r *http.Request) {
@@ -127,8 +127,8 @@ func refusesClient(status int, response tokenResponse) bool {
 // fields of the form. Providers register one method per client, and their metadata does not say which.
 func (rl *relay) postWithSecret(ctx context.Context, address string, form url.Values) (int, tokenResponse, error) {
 	select {
-	case rl.slots <- struct{}{}:
-		defer func() { <-rl.slots }()
+	case rl.semaphore <- struct{}{}:
+		defer func() { <-rl.semaphore }()
 	case <-ctx.Done():
 		return 0, tokenResponse{}, fmt.Errorf("%d requests to the provider are under way", maxRelayed)
 	}

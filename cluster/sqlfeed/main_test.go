@@ -84,7 +84,7 @@ func testCommand(t *testing.T, r reporter) {
 	for range 500 {
 		long += rand.Text()
 	}
-	texts := []string{"", "\x00", escapeMark + "00", escapeMark, "\xff", `\u0000`, `'; -- "\`, "007", "a\r\n\t\x01😀", long + "a", long + "b"}
+	texts := []string{"", "\x00", escapePrefix + "00", escapePrefix, "\xff", `\u0000`, `'; -- "\`, "007", "a\r\n\t\x01😀", long + "a", long + "b"}
 	for _, text := range texts {
 		move(text, text)
 	}
@@ -94,8 +94,8 @@ func testCommand(t *testing.T, r reporter) {
 		"|",
 		"007|007",
 		`\u0000|\u0000`,
-		escapeMark + "ff|" + escapeMark + "ff",
-		escapeMark + "|" + escapeMark,
+		escapePrefix + "ff|" + escapePrefix + "ff",
+		escapePrefix + "|" + escapePrefix,
 	})
 
 	before := r.ask(cities)

@@ -119,13 +119,15 @@ func (t *tables) clear(ctx context.Context) error {
 	return t.exec(ctx, "DELETE FROM "+t.name("records"))
 }
 
-// deletePlacesSQL deletes the rows of some places. It is written so that PostgreSQL finds each place through the index,
-// regardless of the statistics, which know nothing about an uncommitted copy.
+// deletePlacesSQL deletes the rows that some changes replace, by their columns kind, key and place (cluster.Change.Place). It is
+// written so that PostgreSQL finds them through the index, regardless of the statistics, which know nothing about an uncommitted
+// copy.
 const deletePlacesSQL = `DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
 	SELECT found.ctid FROM unnest($1::text[], $2::text[], $3::bigint[]) AS c (kind, key, place),
 	LATERAL (SELECT ctid FROM %[1]s r WHERE (r.kind, r.key, r.place) = (c.kind, c.key, c.place) OFFSET 0) found))`
 
-// apply deletes the kinds that a batch drops. Then it replaces the rows of each changed place with those of its last change.
+// apply deletes the kinds that a batch drops. Then it replaces the rows of each changed state, journal segment or set of
+// reminders with those of its last change.
 func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
 	for _, kind := range b.Drop {
 		if err := t.exec(ctx, "DELETE FROM "+t.name("records")+" WHERE kind = $1", shortKey(kind)); err != nil {

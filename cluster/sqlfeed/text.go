@@ -16,18 +16,19 @@ import (
 // This file makes keys, values and names fit PostgreSQL, which refuses zero bytes and invalid UTF-8, and limits the sizes of
 // names and index entries. Different inputs stay different, through escapes or a hash. doc.go has the rules for users.
 
-// escapeMark starts the escape sequence for one byte.
-const escapeMark = "\uFFFD"
+// escapePrefix starts the escape sequence for one byte.
+const escapePrefix = "\uFFFD"
 
 var (
 	looksEscaped = regexp.MustCompile(`^[0-9a-f]{2}`)
 	jsonString   = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 )
 
-// storable replaces each byte that PostgreSQL's text type cannot hold with escapeMark and two hex digits. If the text itself
-// contains escapeMark followed by two hex digits, the bytes of that mark are escaped too, so that different texts stay different.
+// storable replaces each byte that PostgreSQL's text type cannot hold with escapePrefix and two hex digits. If the text itself
+// contains escapePrefix followed by two hex digits, the bytes of that prefix are escaped too, so that different texts stay
+// different.
 func storable(text string) string {
-	if !strings.ContainsAny(text, "\x00"+escapeMark) { // the mark also matches bytes that are not UTF-8
+	if !strings.ContainsAny(text, "\x00"+escapePrefix) { // the prefix also matches bytes that are not UTF-8
 		return text
 	}
 
@@ -35,7 +36,7 @@ func storable(text string) string {
 	for len(text) > 0 {
 		r, size := utf8.DecodeRuneInString(text)
 		if r == 0 || r == utf8.RuneError && (size == 1 || looksEscaped.MatchString(text[size:])) {
-			b = fmt.Appendf(b, escapeMark+"%02x", text[0])
+			b = fmt.Appendf(b, escapePrefix+"%02x", text[0])
 			size = 1
 		} else {
 			b = append(b, text[:size]...)
@@ -49,7 +50,7 @@ func storable(text string) string {
 
 // storableJSON makes the strings of valid JSON storable.
 func storableJSON(value []byte) string {
-	if !bytes.Contains(value, []byte(`\u`)) && !bytes.Contains(value, []byte(escapeMark)) {
+	if !bytes.Contains(value, []byte(`\u`)) && !bytes.Contains(value, []byte(escapePrefix)) {
 		return string(value)
 	}
 

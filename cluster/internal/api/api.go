@@ -53,7 +53,7 @@ type Config struct {
 	// KeepKeys is how long an Idempotency-Key is retained. Every silo has the keys and their answers in memory. Default 24 hours.
 	KeepKeys time.Duration
 
-	// AddressTime is how long the signed address of a file is valid. Default 10 minutes.
+	// AddressTime is how long the signed URL of a file is valid. Default 10 minutes.
 	AddressTime time.Duration
 	// Public names the stores of files that callers without a login may read, although the login function refuses them. Rules see
 	// them as the empty principal, so allow that with rules.Anybody.
@@ -79,9 +79,9 @@ type handler struct {
 	Config
 	Silo
 	authenticator *gateway.Reception
-	withoutLogin  *gateway.Reception // for requests with a signed address, and for requests that read a public store
+	withoutLogin  *gateway.Reception // for requests with a signed URL, and for requests that read a public store
 	table         *transcode.Table
-	innerTable    func() *transcode.Table // for the requests of package grpcapi
+	grpcTable     func() *transcode.Table // for the requests of package grpcapi
 	shapes        front.Shapes
 	served        map[servedName]bool
 	public        map[string]bool // by the kind of a store
@@ -97,9 +97,9 @@ type servedName struct{ kind, method string }
 // New returns the handler. The parameter authenticate is the login function, as for Silo.API.
 func New(authenticate func(*http.Request) (string, error), c Config, s Silo) http.Handler {
 	c.MaxBody, c.Timeout, c.KeepKeys = cmp.Or(c.MaxBody, s.MaxMessage), cmp.Or(c.Timeout, calling.DefaultTimeout), cmp.Or(c.KeepKeys, 24*time.Hour)
-	c.AddressTime = cmp.Or(c.AddressTime, defaultAddressTime)
+	c.AddressTime = cmp.Or(c.AddressTime, defaultURLLifetime)
 	h := &handler{Config: c, Silo: s, table: transcode.Of(s.Kinds), shapes: front.AllShapes(), served: map[servedName]bool{}, public: map[string]bool{}}
-	h.innerTable = sync.OnceValue(func() *transcode.Table { return transcode.Base64Of(s.Kinds) })
+	h.grpcTable = sync.OnceValue(func() *transcode.Table { return transcode.Base64Of(s.Kinds) })
 	h.withoutLogin, _ = gateway.NewReception(knownLogin, s.Host, s.Logger, gateway.Config{}) // These arguments are always valid.
 	h.authenticator, h.configErr = gateway.NewReception(authenticate, s.Host, s.Logger, gateway.Config{
 		Origins: c.Origins, MaxSessions: c.MaxSockets, Every: c.Every, RefuseAnonymous: c.RefuseAnonymous, Prefix: c.Prefix, Reserved: c.Reserved,

@@ -24,10 +24,10 @@ import (
 // caller serves the requests of one principal, whichever transport delivered them.
 type caller struct {
 	*handler
-	apiSession *gateway.Visitor
-	data       front.Data
-	observers  *sync.Map // observer by the text of its request's id; nil without a socket
-	isInner    bool      // it serves a request of package grpcapi
+	apiSession  *gateway.Visitor
+	data        front.Data
+	observers   *sync.Map // observer by the text of its request's id; nil without a socket
+	isInProcess bool      // it serves a request of package grpcapi
 }
 
 func (h *handler) newCaller(v *gateway.Visitor) *caller {
@@ -40,7 +40,7 @@ func (h *handler) newCaller(v *gateway.Visitor) *caller {
 	return c
 }
 
-// sharedCaller returns the caller that all plain requests of an API session share. It must not be changed.
+// sharedCaller returns the caller that all plain HTTP requests of an API session share. It must not be changed.
 func (h *handler) sharedCaller(v *gateway.Visitor) *caller {
 	c, ok := v.Speaker.Load().(*caller)
 	if !ok {

@@ -3,8 +3,8 @@
 // and this package has the operations that require a silo. docs/http.md lists the routes, and package front describes the
 // protocol of the socket.
 //
-// A plain request goes from http.go through routes.go and body.go to caller.do in calls.go. A message of a socket gets there from
-// socket.go. Watches, events and iterators answer through sse.go.
+// A plain HTTP request goes from http.go through routes.go and body.go to caller.do in calls.go. A message of a socket gets there
+// from socket.go. Watches, events and iterators answer through sse.go.
 //
 // # Terms
 //
@@ -20,7 +20,7 @@
 //   - The group of a view is the key by which its rows are selected. A store is a named collection of files.
 //   - A kind is a named declaration of the application: a grain type, a variable, a view, a stream, a saga or a store. A kind is
 //     served if Config.Serve names it.
-//   - A plain request is an HTTP request that is not a WebSocket. A socket is a WebSocket, and its hello is the client's first
+//   - A plain HTTP request is one that is not a WebSocket. A socket is a WebSocket, and its hello is the client's first
 //     message.
 //   - A front.Request is any request, whichever transport delivered it. Op is the operation, such as "call" or "watch". Name and
 //     Key are the kind and the key of its target, and Body is JSON. Once is the idempotency key.
@@ -40,8 +40,8 @@
 // All silos ask the same replica of a variable while that replica is up, so a caller reads its own writes. An increment or a
 // splice with an idempotency key runs as a transaction. A watch of a view combines the changes of up to 200 ms.
 //
-// Requests about files are routed and counted here, and served by the host of package grains/files. A signed address (URL)
-// replaces the login of a download: see addresses.go.
+// Requests about files are routed and counted here, and served by the host of package grains/files. A signed URL replaces the
+// login of a download: see signed_urls.go.
 //
 // Revoke ends sockets and server-sent events with Unavailable. The client may connect again, unless the login or a rule now
 // refuses it. Recheck covers watches.

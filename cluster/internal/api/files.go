@@ -16,7 +16,7 @@ import (
 
 // This file serves /files/{store}/{key}, where a store is a named collection of files. It routes the request, lets the API session
 // ask the rules and count the quotas, and then passes it to the silo's host of files. That host transfers the bytes, and is
-// reached through package seam, which declares the host's interface. addresses.go handles requests without a login.
+// reached through package seam, which declares the host's interface. signed_urls.go handles requests without a login.
 
 const (
 	fileMethods = "GET, HEAD, PUT, DELETE"
@@ -63,7 +63,7 @@ func (h *handler) addPublicStores() error {
 	return nil
 }
 
-// splitFilePath splits the path of a request for a file or its address after the first segment.
+// splitFilePath splits the path of a request for a file or its signed URL after the first segment.
 func splitFilePath(r *http.Request) (root, rest string, isFile bool) {
 	root, rest, found := strings.Cut(strings.TrimPrefix(r.URL.EscapedPath(), "/"), "/")
 	return root, rest, found && (root == "files" || root == "addresses")
@@ -134,7 +134,7 @@ func (c *caller) handleFile(w http.ResponseWriter, r *http.Request, rt *route) e
 }
 
 // serveFile is handleFile for a request that is already routed. Neither MaxBody nor Timeout limits a transfer, and its login is
-// not checked again: a token or an address may expire during a long transfer.
+// not checked again: a token or a signed URL may expire during a long transfer.
 func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, rt *route) error {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
@@ -163,7 +163,7 @@ func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, rt *route) er
 	}
 
 	if rt.Op == "address" {
-		err = c.serveAddress(ctx, w, host, id, r.Header.Get(nameHeader))
+		err = c.serveSignedURL(ctx, w, host, id, r.Header.Get(nameHeader))
 		if err == nil {
 			c.Metrics.count(&rt.Request, nil)
 		}

@@ -13,8 +13,8 @@ import (
 
 // This is the path of every request except a WebSocket, on the request's goroutine. ServeHTTP checks the origin, and handles
 // CORS. respond gets the principal's API session, routes, waits for the session token, reads the body, and calls caller.do or
-// caller.stream. An error from any step becomes a problem in JSON. A front.Inner in the context marks a request from package
-// grpcapi.
+// caller.stream. An error from any step becomes a problem in JSON. A front.Inner in the context identifies an in-process request
+// from package grpcapi.
 
 // smallBody is the size up to which a body or an answer is not counted against the quotas: the request itself already counts that
 // much.
@@ -59,7 +59,7 @@ const minLegacyKey = 28
 // status (Problem.Fate) of the current attempt, because after an unknown status it retries only for a limited time. Clients after
 // release 0.4 need no exception.
 //
-// Nothing marks such a key, so this function matches everything that is known about it: four 32-bit numbers without leading
+// Nothing identifies such a key, so this function matches everything that is known about it: four 32-bit numbers without leading
 // zeros, sent by fetch. Browsers send Origin with each POST, and Node.js sends Sec-Fetch-Mode.
 func hasLegacyKey(r *http.Request) bool {
 	key := r.Header.Get("Idempotency-Key")
@@ -155,8 +155,8 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, rt *route) err
 		}
 
 		c = h.newCaller(v)
-		c.isInner = true
-		c.data.Table = h.innerTable()
+		c.isInProcess = true
+		c.data.Table = h.grpcTable()
 		rt.keyInBody = inner.KeyInBody
 	}
 

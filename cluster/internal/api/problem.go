@@ -110,7 +110,7 @@ func withErrorName(p *front.Problem, err error, k *transcode.Kind, table *wire.E
 
 // withStatus gives the problem of a gRPC call the status of the method's error, if that has one.
 func (c *caller) withStatus(p *front.Problem, err error, table *wire.ErrorTable) *front.Problem {
-	if p.Fate == front.Run && c.isInner {
+	if p.Fate == front.Run && c.isInProcess {
 		p.GRPCStatus = table.StatusOf(err)
 	}
 	return p

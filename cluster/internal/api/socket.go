@@ -51,7 +51,7 @@ func (h *handler) serveSocket(w http.ResponseWriter, r *http.Request) {
 	}
 	defer ws.CloseNow()
 
-	r = r.WithContext(context.WithoutCancel(r.Context())) // The timeouts of middleware are for plain requests.
+	r = r.WithContext(context.WithoutCancel(r.Context())) // The timeouts of middleware are for plain HTTP requests.
 	s := &socket{handler: h, ws: ws}
 	hello := &front.Request{Op: "hello"}
 	v, err := h.authenticator.Greet(r, func(ctx context.Context) (string, error) { return s.readHello(ctx, r) })

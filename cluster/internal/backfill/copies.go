@@ -24,8 +24,8 @@ import (
 type Copying struct {
 	Kind  string
 	Field state.Field
-	// Round returns the Goal.Round to work towards, or else the silos that may still save a value without a copy.
-	Round func(context.Context) (round uint64, others []string, err error)
+	// Round returns the generation (Goal.Round) to work towards, or else the silos that may still save a value without a copy.
+	Round func(context.Context) (generation uint64, others []string, err error)
 	// Doubt marks a grain's copy of the field as possibly out of date. The owner of the grain's slot then keeps trying to repair
 	// the copy, and reports it. It needs no turn of the grain.
 	Doubt func(context.Context, state.Owner) error
@@ -37,7 +37,7 @@ func copiesKey(kind string, field uint32) commit.StateKey {
 	return commit.StateKey{Grain: wire.NewID(RecordsKind, fmt.Sprint(kind, " copies ", field)), State: commit.SlotState}
 }
 
-// Copied returns the last round in which all values of a field have been copied, or 0.
+// Copied returns the last generation (Goal.Round) in which all values of a field have been copied, or 0.
 func Copied(ledger *commit.Ledger, kind string, field uint32) uint64 {
 	_, record, _ := ledger.Get(copiesKey(kind, field))
 	return decodeProgress(record).Reached.Round
@@ -46,8 +46,8 @@ func Copied(ledger *commit.Ledger, kind string, field uint32) uint64 {
 func (s *Service) newCopying(c Copying) *job {
 	j := &job{
 		Service: s, key: copiesKey(c.Kind, c.Field.Number), currentPlan: waitFor("the silo to start"),
-		title:  link.Migration{Kind: c.Kind, Part: c.Field.Name},
-		advice: "The index has the values of the provider. siloctl status shows any that it cannot load",
+		baseReport: link.Migration{Kind: c.Kind, Part: c.Field.Name},
+		advice:     "The index has the values of the provider. siloctl status shows any that it cannot load",
 	}
 
 	records := func(provider state.Provider, number uint32) *durableSource {
@@ -61,7 +61,7 @@ func (s *Service) newCopying(c Copying) *job {
 		}
 	}
 	j.plan = func(ctx context.Context) (plan, error) {
-		round, others, err := c.Round(ctx)
+		generation, others, err := c.Round(ctx)
 		if err != nil || len(others) > 0 {
 			return waitFor("the silos without this index or without its provider: %s. Upgrade or remove them", strings.Join(others, ", ")), err
 		}
@@ -82,17 +82,17 @@ func (s *Service) newCopying(c Copying) *job {
 
 		primary := records(provider, c.Field.Number)
 
-		// Copies have no versions, so only the round counts.
-		goal := Goal{1, round}
+		// Copies have no versions, so only the generation counts.
+		goal := Goal{1, generation}
 		return plan{goal: goal, source: copySource{primary, append(all, primary), c, func() progress { return j.progress().forGoal(goal) }}}, nil
 	}
 
 	return j
 }
 
-// copySource is the source of a copying job. Its lists (all) yield the grains that have a value at the provider, a value at the
-// old provider of a move, or a copy. The embedded durableSource does the work. It has nothing to convert, so it only loads each
-// record.
+// copySource is the source of a copying job. Its listings (the field all) yield the grains that have a value at the provider, a
+// value at the old provider of a move, or a copy. The embedded durableSource does the work. It has nothing to convert, so it only
+// loads each record.
 type copySource struct {
 	*durableSource
 	all      []*durableSource
@@ -100,11 +100,11 @@ type copySource struct {
 	progress func() progress
 }
 
-func (c copySource) isCheap() bool { return false }
+func (c copySource) isCheapToList() bool { return false }
 
-func (c copySource) prepare(ctx context.Context, sh assignment) error {
+func (c copySource) prepare(ctx context.Context, assigned assignment) error {
 	for _, d := range c.all {
-		if err := d.prepare(ctx, sh); err != nil {
+		if err := d.prepare(ctx, assigned); err != nil {
 			return err
 		}
 	}
@@ -112,9 +112,9 @@ func (c copySource) prepare(ctx context.Context, sh assignment) error {
 	return nil
 }
 
-func (c copySource) list(ctx context.Context, sh assignment, each func(int, state.Entry)) error {
+func (c copySource) list(ctx context.Context, assigned assignment, each func(int, state.Entry)) error {
 	for _, d := range c.all {
-		if err := d.list(ctx, sh, func(slot int, e state.Entry) { each(slot, state.Entry{Grain: e.Grain, Field: c.copying.Field.Number}) }); err != nil {
+		if err := d.list(ctx, assigned, func(slot int, e state.Entry) { each(slot, state.Entry{Grain: e.Grain, Field: c.copying.Field.Number}) }); err != nil {
 			return err
 		}
 	}
@@ -124,9 +124,9 @@ func (c copySource) list(ctx context.Context, sh assignment, each func(int, stat
 
 // process loads the records. If a grain fails in a slot that has failed before, process passes it to Copying.Doubt, so that the
 // index does not wait for it. It does not do so while a provider is down.
-func (c copySource) process(ctx context.Context, sh assignment, records []state.Entry) []outcome {
+func (c copySource) process(ctx context.Context, assigned assignment, records []state.Entry) []outcome {
 	loadCtx, cancel := context.WithTimeout(ctx, stepTimeout)
-	outcomes := c.durableSource.process(loadCtx, sh, records)
+	outcomes := c.durableSource.process(loadCtx, assigned, records)
 	cancel()
 	ctx, cancel = context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -147,7 +147,7 @@ func (c copySource) process(ctx context.Context, sh assignment, records []state.
 
 		grain := records[i].Grain
 		if slot := c.States.Host.Slot(grain); before().Failed[slot] > 0 && isUp() {
-			outcomes[i] = outcome{err: c.copying.Doubt(ctx, state.Owner{Grain: grain, Slot: slot, Token: sh.tokens[slot]})}
+			outcomes[i] = outcome{err: c.copying.Doubt(ctx, state.Owner{Grain: grain, Slot: slot, Token: assigned.tokens[slot]})}
 		}
 	}
 

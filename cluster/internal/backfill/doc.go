@@ -12,8 +12,8 @@
 //
 // A silo lists the old values from its replica of a ledger, or from the provider. With several ledgers, each leader lists the
 // txn.State of its own ledger, and sends the owners of slots the saved states (grains.State) of those slots, in pages. One entry
-// replaces up to 256 values. The record names the round in which the backfill began, and the start of an older build begins a new
-// round.
+// replaces up to 256 values. The record names the generation in which the backfill began, and the start of an older build begins
+// a new generation.
 //
 // Each silo has one [Service], which cluster/silo/internal/hosts starts. The same steps also copy indexed fields from providers
 // to the ledger (copies.go), and give values that expire their reminders (expiry.go).
@@ -21,7 +21,7 @@
 // # Terms
 //
 //   - A job is one migration, move, copy or check of expiries. Its plan describes what it has to do now, or what it waits for.
-//   - A [Goal] is a version and a round. The progress is the job's record in ledger 0: the slots that have reached the goal.
+//   - A [Goal] is a version and a generation. The progress is the job's record in ledger 0: the slots that have reached the goal.
 //   - A source lists and converts the records of a job. It is transactional for txn.State, and durable for a provider.
 //   - An assignment is a set of slots that this silo works on together, and a pass goes through one assignment once.
 //   - The owner of a slot is the silo that serves it.
@@ -31,8 +31,8 @@
 //   - An entry is one entry of a ledger's log, unless state.Entry is named.
 //   - A record (state.Entry) is the value that one grain stores under one number: a state, or a segment of a journal.
 //   - A provider stores grains.State and journals. It is a database, or the ledger itself. During a move (txnhost.Move) a kind has
-//     an old and a new provider, and loading a record carries it to the new one.
-//   - A round ([Goal].Round) ends when a silo starts that may undo the job's work, such as one with an older build.
+//     an old and a new provider, and loading a record moves it to the new one.
+//   - A generation ([Goal].Round) ends when a silo starts that may undo the job's work, such as one with an older build.
 //
 // Most files work through Config.States. Its Host is the silo's host of grains, whose Standing reports which slots the silo
 // holds, and under which fencing tokens. Its Ledger is the silo's replica of ledger 0, and Change replaces records of that ledger
@@ -44,7 +44,7 @@
 //  2. Before it lists, a pass fences the earlier owners of its slots, or catches up with the ledger (source.prepare). So the
 //     list has everything that those silos have stored.
 //  3. A slot is finished only if each listed record was processed without an error.
-//  4. Progress counts for one goal. A new round begins with no slot finished.
+//  4. Progress counts for one goal. A new generation begins with no slot finished.
 //
 // An old silo that was stalled may still commit a transaction afterwards. job.recheck looks for such values in the ledgers.
 //

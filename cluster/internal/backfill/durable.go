@@ -51,13 +51,13 @@ func (d *durableSource) assignments() []assignment { return []assignment{d.ownAs
 
 // prepare fences the earlier owners of the slots, so that none of them saves a value that the list would miss. A provider that
 // is not a state.Fencer cannot do so.
-func (d *durableSource) prepare(ctx context.Context, sh assignment) error {
+func (d *durableSource) prepare(ctx context.Context, assigned assignment) error {
 	if inLedger(d.provider) {
-		return d.States.Fence(ctx, d.kind, sh.tokens)
+		return d.States.Fence(ctx, d.kind, assigned.tokens)
 	}
 
 	if f, ok := d.provider.(state.Fencer); ok {
-		if err := f.Fence(ctx, d.kind, sh.tokens); err != nil {
+		if err := f.Fence(ctx, d.kind, assigned.tokens); err != nil {
 			return err
 		}
 	}
@@ -67,15 +67,15 @@ func (d *durableSource) prepare(ctx context.Context, sh assignment) error {
 
 // list yields only the old values if the records are in the ledger, where it can see their values. A provider lists only names,
 // so all its records are yielded, and rewrite tests each.
-func (d *durableSource) list(ctx context.Context, sh assignment, each func(int, state.Entry)) error {
+func (d *durableSource) list(ctx context.Context, assigned assignment, each func(int, state.Entry)) error {
 	found := func(e state.Entry) {
-		if slot := d.States.Host.Slot(e.Grain); sh.slots.Has(slot) {
+		if slot := d.States.Host.Slot(e.Grain); assigned.slots.Has(slot) {
 			each(slot, e)
 		}
 	}
 
 	if inLedger(d.provider) {
-		return d.scan(ctx, sh, func(e state.Entry, record []byte) {
+		return d.scan(ctx, assigned, func(e state.Entry, record []byte) {
 			if value, held := txnhost.Held(record); held && (d.isOld == nil || d.isOld(value)) {
 				found(e)
 			}
@@ -103,14 +103,14 @@ func (d *durableSource) list(ctx context.Context, sh assignment, each func(int, 
 }
 
 // scan calls each with the records of an assignment in the ledgers, and with some other records.
-func (d *durableSource) scan(ctx context.Context, sh assignment, each func(state.Entry, []byte)) error {
+func (d *durableSource) scan(ctx context.Context, assigned assignment, each func(state.Entry, []byte)) error {
 	// Unless view.Ledgers.Whole is set, ledger 0 has the saved states (grains.State) of all grains, and this silo has a replica
 	// of it.
 	if !d.Ledgers.Whole {
 		return scan(ctx, d.States.Ledger, d.kind, d.matches, each)
 	}
 
-	return d.States.Blocks.ScanSaved(ctx, d.kind, d.field, sh.slots, func(key commit.StateKey, record []byte) {
+	return d.States.Blocks.ScanSaved(ctx, d.kind, d.field, assigned.slots, func(key commit.StateKey, record []byte) {
 		if d.matches(key.State) {
 			each(state.Entry{Grain: key.Grain, Field: key.State}, record)
 		}
@@ -122,7 +122,7 @@ const listIdleTimeout = time.Minute
 
 var errListIdle = fmt.Errorf("the provider has listed nothing for %v", listIdleTimeout)
 
-func (d *durableSource) isCheap() bool { return inLedger(d.provider) }
+func (d *durableSource) isCheapToList() bool { return inLedger(d.provider) }
 
 // batchSize is larger for the ledger, which writes concurrent saves as one entry. A database has few connections, which calls
 // need too.

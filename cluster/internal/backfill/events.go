@@ -11,7 +11,7 @@ import (
 )
 
 // The stored events of a stream are never converted. So for their migration, the job only reads the stream periodically, and
-// records that it is done when no old event is left. job.work calls watch instead of a pass.
+// records that it is done when no old event is left. job.work calls pollEvents instead of a pass.
 
 // eventScan searches a stream whose events have a migration for events in an old version. The events stay as they are, so the
 // migration is done when no old one is left.
@@ -23,16 +23,16 @@ type eventScan struct {
 	checkedUpTo [wire.EventParts]uint64
 }
 
-// watch periodically looks for old events, on a single silo, and records when there are none.
-func (j *job) watch(ctx context.Context, p plan) {
+// pollEvents periodically looks for old events, on a single silo, and records when there are none.
+func (j *job) pollEvents(ctx context.Context, p plan) {
 	if j.goal != p.goal {
 		j.goal = p.goal
 		j.nextCheck = time.Time{}
 		j.checkInterval = 0
 	}
 
-	// The silo that checks is the owner of the kind's empty key.
-	if _, holds := j.States.Host.Standing().Holds(wire.NewID(j.title.Kind, "")); !holds || j.progress().Reached == p.goal {
+	// The silo that checks is the one that serves the slot of the kind's empty key.
+	if _, holds := j.States.Host.Standing().Holds(wire.NewID(j.baseReport.Kind, "")); !holds || j.progress().Reached == p.goal {
 		j.passFailure.Note(nil)
 		return
 	}
@@ -57,11 +57,12 @@ func (j *job) watch(ctx context.Context, p plan) {
 
 // hasOld reads up to the first old event. That event is the only one that it reads twice. The keys of a stream are divided into
 // partitions (wire.EventParts), which are read one by one. A read does not end by itself, so each stops at the position that was
-// the last at the start. A read also yields marks, which are not events: a mark only indicates how far the read has come.
+// the last at the start. A read also yields progress markers, which are not events: a marker only indicates how far the read has
+// come.
 func (s *eventScan) hasOld(ctx context.Context) (found bool, err error) {
 	var last uint64
 
-	// A read after NoEvent begins with a mark of the last position.
+	// A read after NoEvent begins with a progress marker for the last position.
 	err = s.read(ctx, wire.EventQuery{After: wire.NoEvent, Part: 1}, func(e wire.Event) bool {
 		last = e.Position
 		return false
@@ -84,7 +85,7 @@ func (s *eventScan) hasOld(ctx context.Context) (found bool, err error) {
 	return found, err
 }
 
-// read calls each with events and marks until it returns false.
+// read calls each with events and progress markers until it returns false.
 func (s *eventScan) read(ctx context.Context, q wire.EventQuery, each func(wire.Event) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -15,7 +15,7 @@ import (
 // out, so the job runs again after a restore.
 func (s *Service) newExpiring(kind string, store wire.Store) *job {
 	j := &job{
-		Service: s, currentPlan: waitFor("the silo to start"), title: link.Migration{Kind: kind, Part: "expiry of " + store.Name}, unlisted: true,
+		Service: s, currentPlan: waitFor("the silo to start"), baseReport: link.Migration{Kind: kind, Part: "expiry of " + store.Name}, unlisted: true,
 		key: commit.StateKey{Grain: wire.NewID(RecordsKind, fmt.Sprint(kind, " expiry ", store.Number)), State: commit.SlotState},
 	}
 
@@ -49,7 +49,7 @@ func (s *Service) newExpiring(kind string, store wire.Store) *job {
 // expirySource is a source that is read once: its list has all values, not only the values that need work.
 type expirySource struct{ *durableSource }
 
-func (expirySource) isCheap() bool { return false }
+func (expirySource) isCheapToList() bool { return false }
 
 // CheckExpiries makes the jobs compare the values at providers with their reminders again.
 func (s *Service) CheckExpiries(ctx context.Context) error {

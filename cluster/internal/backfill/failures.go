@@ -47,7 +47,7 @@ func (s *Service) Forget(grains []wire.ID) {
 	for _, j := range s.jobs {
 		j.mu.Lock()
 		j.failures = slices.DeleteFunc(j.failures, func(f failure) bool {
-			return slices.ContainsFunc(grains, func(id wire.ID) bool { return id.Kind() == j.title.Kind && truncate(id.Key()) == f.key })
+			return slices.ContainsFunc(grains, func(id wire.ID) bool { return id.Kind() == j.baseReport.Kind && truncate(id.Key()) == f.key })
 		})
 		j.mu.Unlock()
 	}

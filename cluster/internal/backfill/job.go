@@ -41,8 +41,8 @@ const (
 // expiries (expiry.go).
 type job struct {
 	*Service
-	title link.Migration  // the fields of its report that never change
-	key   commit.StateKey // the key of its progress record
+	baseReport link.Migration  // the fields of its report that never change
+	key        commit.StateKey // the key of its progress record
 	// plan returns what the job has to do now.
 	plan func(context.Context) (plan, error)
 	// advice is shown to administrators when the job is done.
@@ -63,7 +63,7 @@ type job struct {
 	attempted     view.SlotSet // the slots that are not retried before retryAt
 	retryAt       time.Time
 	retryDelay    time.Duration
-	nextCheck     time.Time     // when recheck or watch checks next
+	nextCheck     time.Time     // when recheck or pollEvents checks next
 	checkInterval time.Duration // the interval from the last check to the next
 }
 
@@ -89,8 +89,8 @@ func (s *Service) newMigration(kind wire.Kind, part wire.PartSchema) *job {
 	version := part.Version()
 	j := &job{
 		Service: s, key: Key(name, part), currentPlan: waitFor("the silo to start"),
-		title:  link.Migration{Kind: name, Part: cmp.Or(part.Name, string(part.Is)), Version: version},
-		advice: fmt.Sprintf("No value is older than version %d: the migration may be removed", version),
+		baseReport: link.Migration{Kind: name, Part: cmp.Or(part.Name, string(part.Is)), Version: version},
+		advice:     fmt.Sprintf("No value is older than version %d: the migration may be removed", version),
 	}
 
 	store, ok := storeOf(kind, part)
@@ -104,17 +104,17 @@ func (s *Service) newMigration(kind wire.Kind, part wire.PartSchema) *job {
 			return plan{phase: link.MigrationOnUse, detail: "Old values are converted when they are read. Keep the migration for as long as any is kept"}, nil
 		}
 
-		round, older, err := s.Builds(name, part)
+		generation, older, err := s.Builds(name, part)
 		if err != nil || len(older) > 0 {
 			return waitFor("the silos with an older build: %s. Upgrade or remove them", strings.Join(older, ", ")), err
 		}
 
 		if stream != nil {
 			const detail = "Old events are converted when they are read. It is done when the last has expired, or is deleted"
-			return plan{phase: link.MigrationOnUse, detail: detail, goal: Goal{version, round}, events: stream}, nil
+			return plan{phase: link.MigrationOnUse, detail: detail, goal: Goal{version, generation}, events: stream}, nil
 		}
 
-		p := plan{goal: Goal{version, round}, source: &transactionalSource{s, name, store, version}}
+		p := plan{goal: Goal{version, generation}, source: &transactionalSource{s, name, store, version}}
 		if !store.Durable() {
 			return p, nil
 		}
@@ -164,7 +164,7 @@ func storeOf(kind wire.Kind, part wire.PartSchema) (_ wire.Store, ok bool) {
 
 func (s *Service) newMove(kind string) *job {
 	j := &job{
-		Service: s, title: link.Migration{Kind: kind}, currentPlan: waitFor("the silo to start"),
+		Service: s, baseReport: link.Migration{Kind: kind}, currentPlan: waitFor("the silo to start"),
 		// Backups omit this progress record, so a restored cluster checks the old provider again.
 		key:    commit.StateKey{Grain: wire.NewID(RecordsKind, kind), State: commit.SlotState},
 		advice: "The old provider is no longer needed for this kind",
@@ -260,7 +260,7 @@ func (j *job) progress() progress {
 var errOtherGoal = errors.New("the backfill has begun again")
 
 // updateProgress changes the progress towards a goal. It fails with errOtherGoal if this silo's plan has another goal by now, or
-// another silo has begun a later round. So a slow pass cannot restore an old goal.
+// another silo has begun a later generation (Goal.Round). So a slow pass cannot restore an old goal.
 func (j *job) updateProgress(ctx context.Context, g Goal, change func(progress) progress) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -283,7 +283,7 @@ func (j *job) updateProgress(ctx context.Context, g Goal, change func(progress) 
 func (j *job) work(ctx context.Context) {
 	p, _ := j.current()
 	if p.events != nil {
-		j.watch(ctx, p)
+		j.pollEvents(ctx, p)
 		return
 	}
 
@@ -352,17 +352,17 @@ func (j *job) work(ctx context.Context) {
 	j.retryAt = time.Now().Add(j.retryDelay)
 	if passErr != nil {
 		j.Logger.Warn("a backfill was interrupted, and continues after a delay", "kind",
-			j.title.Kind, "part", j.title.Part, "error", passErr, "pause", j.retryDelay)
+			j.baseReport.Kind, "part", j.baseReport.Part, "error", passErr, "pause", j.retryDelay)
 	}
 
 	j.passFailure.Note(passErr)
 }
 
 // recheck reopens the slots of a finished migration in which a ledger has an old value. It skips moves, which end permanently,
-// and sources for which isCheap is false, because their lists do not distinguish old values from new ones. Each interval is four
-// times the previous one, up to maxCheckInterval.
+// and sources for which isCheapToList is false, because their lists do not distinguish old values from new ones. Each interval is
+// four times the previous one, up to maxCheckInterval.
 func (j *job) recheck(ctx context.Context, p plan, finishedAt time.Time) {
-	if p.finish != nil || !p.source.isCheap() {
+	if p.finish != nil || !p.source.isCheapToList() {
 		j.passFailure.Note(nil)
 		return
 	}
@@ -403,7 +403,7 @@ func (j *job) recheck(ctx context.Context, p plan, finishedAt time.Time) {
 }
 
 func (j *job) report() link.Migration {
-	m := j.title
+	m := j.baseReport
 	p, passErr := j.current()
 	record := j.progress()
 	if p.source != nil {
@@ -446,7 +446,7 @@ func (j *job) report() link.Migration {
 // examine reports the job's own errors, and the values that have failed in the slots of this silo.
 func (j *job) examine(f *wire.Findings) {
 	warning := wire.Trouble{
-		Area: wire.AreaMigration, Name: strings.TrimSuffix(j.title.Kind+"."+j.title.Part, "."),
+		Area: wire.AreaMigration, Name: strings.TrimSuffix(j.baseReport.Kind+"."+j.baseReport.Part, "."),
 		What: "the backfill fails, and is tried again", Next: "See siloctl migrations, and fix what the cause names",
 	}
 
@@ -460,7 +460,7 @@ func (j *job) examine(f *wire.Findings) {
 	record := j.progress().forGoal(p.goal)
 	ownership := j.States.Host.Standing()
 	holds := func(slot int) bool {
-		_, holds := ownership.HoldsSlot(j.title.Kind, slot)
+		_, holds := ownership.HoldsSlot(j.baseReport.Kind, slot)
 		return holds
 	}
 

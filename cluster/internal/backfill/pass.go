@@ -36,15 +36,15 @@ type source interface {
 	// assignments returns the slots that this silo is currently responsible for.
 	assignments() []assignment
 	// prepare makes sure that a list of an assignment has everything that any silo has stored or still could store.
-	prepare(ctx context.Context, sh assignment) error
+	prepare(ctx context.Context, assigned assignment) error
 	// list calls each with the records of an assignment that may need work. Some may be listed twice.
-	list(ctx context.Context, sh assignment, each func(slot int, e state.Entry)) error
-	// isCheap reports whether a list is read from a ledger, and has only records that need work.
-	isCheap() bool
+	list(ctx context.Context, assigned assignment, each func(slot int, e state.Entry)) error
+	// isCheapToList reports whether a list is read from a ledger, and has only records that need work.
+	isCheapToList() bool
 	// batchSize returns how many records process takes at a time.
 	batchSize() int
 	// process does the work for the given records, and returns the outcome of each.
-	process(ctx context.Context, sh assignment, records []state.Entry) []outcome
+	process(ctx context.Context, assigned assignment, records []state.Entry) []outcome
 }
 
 // assignment is a set of slots whose records are listed together.
@@ -232,7 +232,7 @@ func (p *pass) countOutcome(t *tally, e state.Entry, o outcome) {
 }
 
 func (p *pass) holds(slot int) bool {
-	_, holds := p.States.Host.Standing().HoldsSlot(p.title.Kind, slot)
+	_, holds := p.States.Host.Standing().HoldsSlot(p.baseReport.Kind, slot)
 	return holds
 }
 
@@ -248,7 +248,7 @@ func (p *pass) recordProgress(ctx context.Context) error {
 	if len(p.unrecorded.failures) > 0 {
 		f := p.unrecorded.failures[0]
 		p.Logger.Warn("a backfill has failed for a grain, and tries again later. siloctl migrations shows all",
-			"grain", wire.NewID(p.title.Kind, f.key).String(), "part", p.title.Part, "error", f.error)
+			"grain", wire.NewID(p.baseReport.Kind, f.key).String(), "part", p.baseReport.Part, "error", f.error)
 	}
 
 	p.keepFailures(p.unrecorded)

@@ -99,7 +99,7 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 	})
 }
 
-func (*numbered) isCheap() bool { return true }
+func (*numbered) isCheapToList() bool { return true }
 
 func (*numbered) assignments() []assignment { return []assignment{{}} }
 

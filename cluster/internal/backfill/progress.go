@@ -17,7 +17,8 @@ const RecordsKind = "martinelli.backfill"
 type Goal struct {
 	// Version is the oldest version that values may have afterwards.
 	Version uint32 `json:"version"`
-	// Round grows whenever a silo starts that may store older values. What was done in an earlier round does not count.
+	// Round is a generation number. It grows whenever a silo starts that may store older values. What was done in an earlier
+	// generation does not count.
 	Round uint64 `json:"round"`
 }
 

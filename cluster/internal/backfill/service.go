@@ -26,8 +26,8 @@ type Config struct {
 	// Ledgers describes whether there are several ledgers. Replica returns the silo's replica of one of them.
 	Ledgers view.Ledgers
 	Replica func(ledger int) (Replica, bool)
-	// Builds returns the round of a Goal for a part of a kind, and the silos that may store an older version of it.
-	Builds func(kind string, part wire.PartSchema) (round uint64, older []string, err error)
+	// Builds returns the generation (Goal.Round) for a part of a kind, and the silos that may store an older version of it.
+	Builds func(kind string, part wire.PartSchema) (generation uint64, older []string, err error)
 	// Copies are the indexed fields at providers.
 	Copies []Copying
 	// IsOutside reports whether the Config has a provider for a kind, other than the ledger.

@@ -54,27 +54,27 @@ func (t *transactionalSource) assignments() (all []assignment) {
 }
 
 // replica returns the ledger replica that stores the records of an assignment.
-func (t *transactionalSource) replica(sh assignment) (Replica, error) {
-	if sh.ledger == 0 {
+func (t *transactionalSource) replica(assigned assignment) (Replica, error) {
+	if assigned.ledger == 0 {
 		return Replica{Ledger: t.States.Ledger, Applied: t.States.Applied}, nil
 	}
 
-	r, ok := t.Replica(sh.ledger)
+	r, ok := t.Replica(assigned.ledger)
 	if !ok {
-		return r, fmt.Errorf("the replica of ledger %d has left this silo: %w", sh.ledger, wire.ErrFenced)
+		return r, fmt.Errorf("the replica of ledger %d has left this silo: %w", assigned.ledger, wire.ErrFenced)
 	}
 
 	return r, nil
 }
 
 // prepare waits until the replica has applied everything that its ledger has committed.
-func (t *transactionalSource) prepare(ctx context.Context, sh assignment) error {
-	r, err := t.replica(sh)
+func (t *transactionalSource) prepare(ctx context.Context, assigned assignment) error {
+	r, err := t.replica(assigned)
 	if err != nil {
 		return err
 	}
 
-	pos, err := t.States.Blocks.Position(ctx, sh.ledger)
+	pos, err := t.States.Blocks.Position(ctx, assigned.ledger)
 	if err != nil {
 		return err
 	}
@@ -82,15 +82,15 @@ func (t *transactionalSource) prepare(ctx context.Context, sh assignment) error 
 	return r.Applied(ctx, pos)
 }
 
-func (t *transactionalSource) list(ctx context.Context, sh assignment, each func(int, state.Entry)) error {
-	r, err := t.replica(sh)
+func (t *transactionalSource) list(ctx context.Context, assigned assignment, each func(int, state.Entry)) error {
+	r, err := t.replica(assigned)
 	if err != nil {
 		return err
 	}
 
 	grouping := t.States.Host.Kinds[t.kind].Grouping()
 	return scan(ctx, r.Ledger, t.kind, t.store.Has, func(e state.Entry, record []byte) {
-		if slot := view.SlotIn(e.Grain, grouping); sh.slots.Has(slot) && t.store.Older(record, t.version) {
+		if slot := view.SlotIn(e.Grain, grouping); assigned.slots.Has(slot) && t.store.Older(record, t.version) {
 			each(slot, e)
 		}
 	})
@@ -119,7 +119,7 @@ func scan(ctx context.Context, ledger *commit.Ledger, kind string, matches func(
 	return errors.Join(err, ctx.Err())
 }
 
-func (t *transactionalSource) isCheap() bool { return true }
+func (t *transactionalSource) isCheapToList() bool { return true }
 
 func (t *transactionalSource) batchSize() int { return 256 }
 
@@ -130,9 +130,9 @@ type converted struct {
 	outcome *outcome
 }
 
-func (t *transactionalSource) process(ctx context.Context, sh assignment, records []state.Entry) []outcome {
+func (t *transactionalSource) process(ctx context.Context, assigned assignment, records []state.Entry) []outcome {
 	outcomes := make([]outcome, len(records))
-	r, err := t.replica(sh)
+	r, err := t.replica(assigned)
 	var entry []converted
 	bytes := 0
 	for i, e := range records {
@@ -149,7 +149,7 @@ func (t *transactionalSource) process(ctx context.Context, sh assignment, record
 		size := recordOverhead + 2*len(t.kind) + 2*len(e.Grain.Key()) + len(c.value)
 		bytes += size
 		if bytes > entryBytes {
-			t.write(ctx, sh, r, entry, maxSingleAttempts)
+			t.write(ctx, assigned, r, entry, maxSingleAttempts)
 			entry = nil
 			bytes = size
 		}
@@ -157,7 +157,7 @@ func (t *transactionalSource) process(ctx context.Context, sh assignment, record
 		entry = append(entry, c)
 	}
 
-	t.write(ctx, sh, r, entry, maxSingleAttempts)
+	t.write(ctx, assigned, r, entry, maxSingleAttempts)
 	return outcomes
 }
 
@@ -185,7 +185,7 @@ func (t *transactionalSource) convert(ctx context.Context, r Replica, c *convert
 // write writes records in one entry, on the condition that none has changed since convert. If one has (ErrStale), the ledger does
 // not say which. So write catches up, converts the changed records again, and retries each half. Only the attempts for a single
 // record count against the parameter attempts.
-func (t *transactionalSource) write(ctx context.Context, sh assignment, r Replica, entry []converted, attempts int) {
+func (t *transactionalSource) write(ctx context.Context, assigned assignment, r Replica, entry []converted, attempts int) {
 	if len(entry) == 0 {
 		return
 	}
@@ -206,7 +206,7 @@ func (t *transactionalSource) write(ctx context.Context, sh assignment, r Replic
 	}
 
 	if errors.Is(err, txnhost.ErrStale) && attempts > 0 {
-		err = t.prepare(bounded, sh)
+		err = t.prepare(bounded, assigned)
 		if err == nil {
 			var remaining []converted
 			for _, c := range entry {
@@ -215,8 +215,8 @@ func (t *transactionalSource) write(ctx context.Context, sh assignment, r Replic
 				}
 			}
 
-			t.write(ctx, sh, r, remaining[:len(remaining)/2], attempts)
-			t.write(ctx, sh, r, remaining[len(remaining)/2:], attempts)
+			t.write(ctx, assigned, r, remaining[:len(remaining)/2], attempts)
+			t.write(ctx, assigned, r, remaining[len(remaining)/2:], attempts)
 			return
 		}
 	}

@@ -7,13 +7,13 @@ import (
 )
 
 // This file finds the next tick of a schedule. Next iterates over the time spans in which the zone's UTC offset is constant. In
-// each span it looks for the first clock reading that matches the fields, and returns it if it falls within that span.
+// each span it looks for the first wall-clock time that matches the fields, and returns it if it falls within that span.
 //
 // parse.go builds the Schedule. Each of its fields, from seconds to weekdays, is a bit set of the values that match. In days, the
 // bit lastDay stands for the last day of the month. fixedTimes is true if neither the minute nor the hour is an open range such
 // as *. eitherDay is true if a day is due when it matches the days or the weekdays, instead of both.
 
-// Times in this file are seconds since 1970. A reading is the zone's wall-clock time, counted in the same way.
+// Times in this file are seconds since 1970. The zone's wall-clock time is counted in the same way.
 const (
 	oneDay = 24 * 60 * 60
 	// horizon is longer than the longest gap between two leap days.
@@ -29,23 +29,23 @@ const (
 // shows one of its times.
 func (s *Schedule) Next(t time.Time) time.Time {
 	earliest := t.Unix() + 1
-	firstUnreached := int64(math.MinInt64) // the first reading that the clock had not reached before spanStart
+	firstUnreached := int64(math.MinInt64) // the first wall-clock time that the clock had not reached before spanStart
 	for spanStart := earliest - lookBack; spanStart < earliest+horizon; {
 		offset, spanEnd := s.offsetAt(spanStart)
 		if now := max(spanStart, earliest); now < spanEnd {
 			from := now + offset
-			// A fixed schedule continues from the first reading that the clock has not reached. After a jump forward, that
-			// reading is earlier than the variable from, so the skipped times are found, and are due now. After a jump back, it
-			// is later, so no time is due twice.
+			// A fixed schedule continues from the first wall-clock time that the clock has not reached. After a jump forward, that
+			// wall-clock time is earlier than the variable from, so the skipped times are found, and are due now. After a jump
+			// back, it is later, so no time is due twice.
 			if s.fixedTimes && (now == spanStart || firstUnreached > from) {
 				from = firstUnreached
 			}
 
-			reading, ok := s.firstReading(from)
+			wallTime, ok := s.firstWallTime(from)
 			if !ok {
 				break
 			}
-			if due := max(reading-offset, now); due < spanEnd {
+			if due := max(wallTime-offset, now); due < spanEnd {
 				return time.Unix(due, 0).UTC()
 			}
 		}
@@ -75,8 +75,8 @@ func (s *Schedule) offsetAt(at int64) (offset, end int64) {
 	return int64(seconds), end
 }
 
-// firstReading returns the first reading at or after from that matches all fields.
-func (s *Schedule) firstReading(from int64) (reading int64, ok bool) {
+// firstWallTime returns the first wall-clock time at or after from that matches all fields.
+func (s *Schedule) firstWallTime(from int64) (wallTime int64, ok bool) {
 	start := time.Unix(from, 0).UTC()
 	year, month, day := start.Date()
 	h, m, sec := start.Clock()

@@ -180,8 +180,8 @@ var (
 	weekday = field{"day of the week", 0, 6, strings.Fields("sunday monday tuesday wednesday thursday friday saturday")}
 )
 
-// lateSunday is the alternative number of Sunday, which follows Saturday.
-const lateSunday = 7
+// sundayAs7 is the alternative number of Sunday, which follows Saturday.
+const sundayAs7 = 7
 
 // fieldValues is the union of the comma-separated items of one field.
 type fieldValues struct {
@@ -234,7 +234,7 @@ func (s *Schedule) readItem(f *field, item string, dest *fieldValues) (err error
 	}
 
 	for n := low; err == nil && n <= high; n += step {
-		dest.set |= 1 << (n % (f.last + 1)) // lateSunday wraps around to 0
+		dest.set |= 1 << (n % (f.last + 1)) // sundayAs7 wraps around to 0
 	}
 
 	return err
@@ -252,11 +252,11 @@ func (s *Schedule) readRange(f *field, from, until string) (low, high int, err e
 	}
 
 	switch {
-	case f == &weekday && low == lateSunday:
+	case f == &weekday && low == sundayAs7:
 		return 0, high, nil
 	case f == &weekday && high == 0:
 		s.Recent = "Sunday at the end of a range"
-		return low, lateSunday, nil
+		return low, sundayAs7, nil
 	}
 
 	return 0, 0, fmt.Errorf("runs backwards: write %d-%d,%d-%d", low, f.last, f.first, high)
@@ -273,7 +273,7 @@ func (s *Schedule) readValue(f *field, text string) (int, error) {
 
 	last := f.last
 	if f == &weekday {
-		last = lateSunday
+		last = sundayAs7
 	}
 
 	n, err := strconv.Atoi(text)

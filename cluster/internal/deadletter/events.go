@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// DropEvents removes the letters for the events of a topic (one key of a stream) up to a position, and for its events that could
-// not be published. It is called when a topic's events are deleted, after [Store.Settle] has returned on all live silos.
+// DropEvents removes the dead letters for the events of a topic (one key of a stream) up to a position, and for its events that
+// could not be published. It is called when a topic's events are deleted, after [Store.Settle] has returned on all live silos.
 func (s *Store) DropEvents(ctx context.Context, topic wire.ID, upTo uint64) error {
 	if err := s.Fence(ctx); err != nil {
 		return err
@@ -35,7 +35,7 @@ func (s *Store) DropEvents(ctx context.Context, topic wire.ID, upTo uint64) erro
 }
 
 // isEventOf reports whether l is an event of the topic.
-func (l *letter) isEventOf(topic wire.ID) (matches bool) {
+func (l *deadLetter) isEventOf(topic wire.ID) (matches bool) {
 	switch {
 	case l.Source != wire.FromStream || l.Stream != topic.Kind():
 		return false

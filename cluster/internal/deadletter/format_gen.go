@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func putLetter(b []byte, v *letter) []byte {
+func putDeadLetter(b []byte, v *deadLetter) []byte {
 	b = wire.AppendString(b, 1, string(v.id))
 	b = wire.AppendString(b, 2, string(v.Source))
 	b = wire.AppendString(b, 3, string(v.Grain.Kind()))
@@ -27,7 +27,7 @@ func putLetter(b []byte, v *letter) []byte {
 	return b
 }
 
-func takeLetter(b []byte, v *letter) (err error) {
+func takeDeadLetter(b []byte, v *deadLetter) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -12,11 +12,11 @@ import (
 )
 
 // This file performs the retries that an administrator has requested with Store.Retry. One goroutine (run) wakes after each
-// change of the letters or of the membership, and starts the requested retries for the grains that this silo serves. A successful
-// retry vacates the record. A failed retry clears the request, and stores its error.
+// change of the dead letters or of the membership, and starts the requested retries for the grains that this silo serves. A
+// successful retry vacates the record. A failed retry clears the request, and stores its error.
 
 const (
-	// maxConcurrentGrains is the number of grains whose letters a silo retries at the same time.
+	// maxConcurrentGrains is the number of grains whose dead letters a silo retries at the same time.
 	maxConcurrentGrains = 1024
 	// retryDelay is the delay after a call that no grain has accepted, and after a failed write.
 	retryDelay = time.Second
@@ -35,13 +35,13 @@ func (s *Store) run() {
 	}
 }
 
-// startRetries starts the retries for which this silo is responsible. The letters of one grain are retried one at a time, oldest
-// first.
+// startRetries starts the retries for which this silo is responsible. The dead letters of one grain are retried one at a time,
+// oldest first.
 func (s *Store) startRetries() {
 	s.lockAndRefresh()
 	defer s.mu.Unlock()
 
-	oldest := map[wire.ID]*letter{}
+	oldest := map[wire.ID]*deadLetter{}
 	for l := range s.toRetry {
 		if s.retrying[l.Grain] {
 			continue
@@ -68,9 +68,9 @@ func (s *Store) startRetries() {
 	}
 }
 
-// retry makes one attempt to deliver a letter, and stores the result. It leaves the request in place if the method was not
+// retry makes one attempt to deliver a dead letter, and stores the result. It leaves the request in place if the method was not
 // reached.
-func (s *Store) retry(l *letter) {
+func (s *Store) retry(l *deadLetter) {
 	failure := s.deliver(l)
 	// The request stays if the grain has moved, this silo is stopping, or the call itself has failed before the grain accepted it
 	// (wire.Untaken). The exception is a grain that fails to activate, which counts as a failed attempt.
@@ -85,7 +85,7 @@ func (s *Store) retry(l *letter) {
 	}
 
 	for {
-		err := s.change(s.lifetime, l.id, func(current letter) []byte {
+		err := s.change(s.lifetime, l.id, func(current deadLetter) []byte {
 			switch {
 			case current.retry != l.retry: // the request was no longer current, so the method may not have run
 				return nil
@@ -104,10 +104,10 @@ func (s *Store) retry(l *letter) {
 	}
 }
 
-// deliver calls the letter's method. The attempt's Keeper, which names where its work is stored, is the letter's record, and its
-// ID is the retry id. When the turn begins, the grain's silo uses both to check that the retry is still requested: see Wants. So
-// a dropped letter does not run.
-func (s *Store) deliver(l *letter) error {
+// deliver calls the dead letter's method. The attempt's Keeper, which names where its work is stored, is the dead letter's
+// record, and its ID is the retry id. When the turn begins, the grain's silo uses both to check that the retry is still
+// requested: see Wants. So a dropped dead letter does not run.
+func (s *Store) deliver(l *deadLetter) error {
 	var h wire.Handler
 	if k := s.Kinds[l.Grain.Kind()].Grain(); k != nil {
 		h = k.Method(l.Number)

@@ -20,10 +20,10 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file keeps an in-memory index of all letters, and changes their records. The ledger reports each write (onWrites), and
-// lockAndRefresh applies those writes to the index before any use. All changes of letters go through swap, which is a
+// This file keeps an in-memory index of all dead letters, and changes their records. The ledger reports each write (onWrites), and
+// lockAndRefresh applies those writes to the index before any use. All changes of dead letters go through swap, which is a
 // compare-and-swap that runs one at a time on each silo. Settle and Fence ensure that no write is still in flight, so that no
-// letter arrives after a deletion.
+// dead letter arrives after a deletion.
 
 // Config holds the dependencies and limits of a Store.
 type Config struct {
@@ -31,17 +31,17 @@ type Config struct {
 	Blocks Writer
 	Views  *view.Holder
 	Kinds  map[string]wire.Kind
-	Engine wire.Engine // makes the calls that retry letters
+	Engine wire.Engine // makes the calls that retry dead letters
 	// CatchUp waits until Ledger has applied everything that was committed before the call.
 	CatchUp func(ctx context.Context) error
 	// Holds reports whether this silo serves a grain.
 	Holds func(id wire.ID) bool
 	// Leased reports whether this silo has a lease now, and so has not been removed.
 	Leased func() bool
-	// Reports returns true on the one silo that reports the letters of the whole cluster.
+	// Reports returns true on the one silo that reports the dead letters of the whole cluster.
 	Reports func() bool
 	Logger  *slog.Logger
-	// Room is the cluster's capacity for letters. The default is 16,384 letters and 64 MiB.
+	// Room is the cluster's capacity for dead letters. The default is 16,384 dead letters and 64 MiB.
 	Room Amount
 }
 
@@ -51,19 +51,19 @@ type Writer interface {
 	Swap(ctx context.Context, key commit.StateKey, change func(stored []byte) ([]byte, error)) error
 }
 
-// Amount is a number of letters and their total size.
+// Amount is a number of dead letters and their total size.
 type Amount struct{ Letters, Bytes int }
 
-func (a *Amount) add(l *letter, sign int) {
+func (a *Amount) add(l *deadLetter, sign int) {
 	a.Letters = a.Letters + sign
 	a.Bytes = a.Bytes + sign*l.size
 }
 
 const (
-	// ticksPerGrain limits the letters of one reminder. A reminder that fails every second would otherwise use up the capacity
-	// that the others need.
+	// ticksPerGrain limits the dead letters of one reminder. A reminder that fails every second would otherwise use up the capacity
+	// that other failed work needs.
 	ticksPerGrain = 100
-	// The default and the maximum number of letters in a page of List.
+	// The default and the maximum number of dead letters in a page of List.
 	defaultPageSize, maxPageSize = 100, 1000
 )
 
@@ -86,18 +86,18 @@ type Store struct {
 
 	mu           sync.Mutex
 	records      []record // indexed by record number
-	byID         map[string]*letter
+	byID         map[string]*deadLetter
 	total        Amount
 	methods      map[method]*Amount
 	ticks        map[reminder]int
-	toRetry      map[*letter]struct{} // the letters with a requested retry
-	retrying     map[wire.ID]bool     // the grains for which this silo is currently retrying a letter
-	resultWrites wire.Failing         // tracks failures to store the results of retries
+	toRetry      map[*deadLetter]struct{} // the dead letters with a requested retry
+	retrying     map[wire.ID]bool         // the grains for which this silo is currently retrying a dead letter
+	resultWrites wire.Failing             // tracks failures to store the results of retries
 }
 
 type record struct {
-	version commit.Attempt
-	letter  *letter // nil if the record is vacant
+	version    commit.Attempt
+	deadLetter *deadLetter // nil if the record is vacant
 }
 
 type method struct{ source, kind, name string }
@@ -107,7 +107,7 @@ type reminder struct {
 	method string
 }
 
-func (l *letter) method() method { return method{l.Source, l.Grain.Kind(), l.Method} }
+func (l *deadLetter) method() method { return method{l.Source, l.Grain.Kind(), l.Method} }
 
 // Open starts a store.
 func Open(c Config) *Store {
@@ -117,7 +117,8 @@ func Open(c Config) *Store {
 
 	s := &Store{
 		Config: c, changed: make(chan struct{}, 1), writing: make(chan struct{}, 1), dirty: map[int]struct{}{}, inDoubt: map[int]struct{}{}, reloadAll: true,
-		byID: map[string]*letter{}, methods: map[method]*Amount{}, ticks: map[reminder]int{}, toRetry: map[*letter]struct{}{}, retrying: map[wire.ID]bool{},
+		byID: map[string]*deadLetter{}, methods: map[method]*Amount{}, ticks: map[reminder]int{}, toRetry: map[*deadLetter]struct{}{},
+		retrying: map[wire.ID]bool{},
 	}
 
 	s.lifetime, s.cancel = context.WithCancel(context.Background())
@@ -196,7 +197,7 @@ func (s *Store) index(n int, version commit.Attempt, value []byte) {
 		s.records = append(s.records, record{})
 	}
 
-	if old := s.records[n].letter; old != nil {
+	if old := s.records[n].deadLetter; old != nil {
 		s.count(old, -1)
 		delete(s.toRetry, old)
 		if s.byID[old.id] == old {
@@ -211,7 +212,7 @@ func (s *Store) index(n int, version commit.Attempt, value []byte) {
 	}
 
 	l.record = n
-	if err != nil { // an unreadable letter stays in the index, so that it can be dropped
+	if err != nil { // an unreadable dead letter stays in the index, so that it can be dropped
 		l.id, l.retry, l.Error = "record-"+strconv.Itoa(n), 0, "this build cannot read the letter: "+err.Error()
 	}
 
@@ -222,7 +223,7 @@ func (s *Store) index(n int, version commit.Attempt, value []byte) {
 	}
 }
 
-func (s *Store) count(l *letter, sign int) {
+func (s *Store) count(l *deadLetter, sign int) {
 	m := l.method()
 	r := reminder{l.Grain, l.Method}
 	if s.methods[m] == nil {
@@ -239,8 +240,8 @@ func (s *Store) count(l *letter, sign int) {
 	}
 }
 
-// hasCapacity reports whether a method may have another letter. A method may use at most as much capacity as is still free, which
-// is half of the total if no other method has letters. The caller holds s.mu.
+// hasCapacity reports whether a method may have another dead letter. A method may use at most as much capacity as is still free,
+// which is half of the total if no other method has dead letters. The caller holds s.mu.
 func (s *Store) hasCapacity(m method) bool {
 	var used Amount
 	if a := s.methods[m]; a != nil {
@@ -336,8 +337,8 @@ func (s *Store) Settle(ctx context.Context) error {
 	return nil
 }
 
-// Fence returns once each letter written by a silo that was removed before the call has either committed or can no longer commit.
-// That includes the earlier incarnations of a silo. Removed silos cannot be asked to call Settle.
+// Fence returns once each dead letter written by a silo that was removed before the call has either committed or can no longer
+// commit. That includes the earlier incarnations of a silo. Removed silos cannot be asked to call Settle.
 //
 // Such a silo has lost its lease before the first record gets its new version. So either it has read the old version, and the
 // ledger refuses its write, or it finds in Keep that it has no lease.
@@ -367,10 +368,10 @@ func (s *Store) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// Keep stores a letter, and returns once it is durable. It does nothing if the letter already exists. After an error, such as
-// wire.ErrNoRoom, the caller is still responsible for the work.
+// Keep stores a dead letter, and returns once it is durable. It does nothing if the dead letter already exists. After an error,
+// such as wire.ErrNoRoom, the caller is still responsible for the work.
 func (s *Store) Keep(ctx context.Context, work wire.Letter) error {
-	l := &letter{Letter: work, id: idOf(&work), givenUp: time.Now()}
+	l := &deadLetter{Letter: work, id: idOf(&work), givenUp: time.Now()}
 	return s.swap(ctx, func() (int, []byte, error) {
 		switch {
 		case s.byID[l.id] != nil:
@@ -381,7 +382,7 @@ func (s *Store) Keep(ctx context.Context, work wire.Letter) error {
 			return 0, nil, wire.ErrNoRoom
 		}
 
-		n := slices.IndexFunc(s.records, func(r record) bool { return r.letter == nil })
+		n := slices.IndexFunc(s.records, func(r record) bool { return r.deadLetter == nil })
 		if n < 0 {
 			n = len(s.records)
 		}
@@ -390,15 +391,15 @@ func (s *Store) Keep(ctx context.Context, work wire.Letter) error {
 	})
 }
 
-// Has reports whether this silo's replica has the letter that Keep would store.
+// Has reports whether this silo's replica has the dead letter that Keep would store.
 func (s *Store) Has(l wire.Letter) bool {
 	s.lockAndRefresh()
 	defer s.mu.Unlock()
 	return len(s.byID) > 0 && s.byID[idOf(&l)] != nil
 }
 
-// Of returns the ids of the letters in this silo's replica that involve the given grains. calls are the durable calls from or to
-// those grains, and others are their ticks and events.
+// Of returns the ids of the dead letters in this silo's replica that involve the given grains. calls are the durable calls from
+// or to those grains, and others are their ticks and events.
 func (s *Store) Of(grains []wire.ID) (calls, others []string) {
 	s.lockAndRefresh()
 	all := maps.Clone(s.byID)
@@ -422,28 +423,28 @@ func (s *Store) Of(grains []wire.ID) (calls, others []string) {
 	return calls, others
 }
 
-// TakeBack removes the letter that Keep would store for l.
+// TakeBack removes the dead letter that Keep would store for l.
 func (s *Store) TakeBack(ctx context.Context, l wire.Letter) error {
-	return s.change(ctx, idOf(&l), func(letter) []byte { return []byte(vacant) })
+	return s.change(ctx, idOf(&l), func(deadLetter) []byte { return []byte(vacant) })
 }
 
-// List returns the letters that a query selects.
+// List returns the dead letters that a query selects.
 func (s *Store) List(ctx context.Context, q cluster.DeadLetterQuery) (cluster.DeadLetterPage, error) {
 	page := cluster.DeadLetterPage{Letters: []cluster.DeadLetter{}}
 	if err := s.catchUp(ctx); err != nil {
 		return page, err
 	}
 
-	selected := map[string]*letter{}
+	selected := map[string]*deadLetter{}
 	s.lockAndRefresh()
 
 	for _, r := range s.records {
-		if r.letter == nil || !r.letter.matches(&q) {
+		if r.deadLetter == nil || !r.deadLetter.matches(&q) {
 			continue
 		}
 
-		if cursor := r.letter.cursor(); cursor > q.After {
-			selected[cursor] = r.letter
+		if cursor := r.deadLetter.cursor(); cursor > q.After {
+			selected[cursor] = r.deadLetter
 		}
 
 		page.Total++
@@ -470,9 +471,9 @@ func (s *Store) List(ctx context.Context, q cluster.DeadLetterQuery) (cluster.De
 	return page, nil
 }
 
-// Retry requests one more attempt for each letter, and returns the ids that match no letter.
+// Retry requests one more attempt for each dead letter, and returns the ids that match no dead letter.
 func (s *Store) Retry(ctx context.Context, ids []string) (missing []string, err error) {
-	return s.changeEach(ctx, ids, func(l letter) []byte {
+	return s.changeEach(ctx, ids, func(l deadLetter) []byte {
 		if l.retry != 0 {
 			return nil
 		}
@@ -481,13 +482,13 @@ func (s *Store) Retry(ctx context.Context, ids []string) (missing []string, err 
 	})
 }
 
-// Drop removes letters, and returns the ids that match no letter.
+// Drop removes dead letters, and returns the ids that match no dead letter.
 func (s *Store) Drop(ctx context.Context, ids []string) (missing []string, err error) {
-	return s.changeEach(ctx, ids, func(letter) []byte { return []byte(vacant) })
+	return s.changeEach(ctx, ids, func(deadLetter) []byte { return []byte(vacant) })
 }
 
-// changeEach replaces each letter by the result of change, unless that result is nil. It begins with the oldest letter.
-func (s *Store) changeEach(ctx context.Context, ids []string, change func(letter) []byte) (missing []string, err error) {
+// changeEach replaces each dead letter by the result of change, unless that result is nil. It begins with the oldest dead letter.
+func (s *Store) changeEach(ctx context.Context, ids []string, change func(deadLetter) []byte) (missing []string, err error) {
 	if err := s.catchUp(ctx); err != nil {
 		return nil, err
 	}
@@ -513,7 +514,7 @@ func (s *Store) changeEach(ctx context.Context, ids []string, change func(letter
 	return missing, nil
 }
 
-func (s *Store) change(ctx context.Context, id string, change func(letter) []byte) error {
+func (s *Store) change(ctx context.Context, id string, change func(deadLetter) []byte) error {
 	return s.swap(ctx, func() (int, []byte, error) {
 		if l := s.byID[id]; l != nil {
 			return l.record, change(*l), nil
@@ -522,7 +523,7 @@ func (s *Store) change(ctx context.Context, id string, change func(letter) []byt
 	})
 }
 
-// Examine reports health warnings and metrics about the letters.
+// Examine reports health warnings and metrics about the dead letters.
 func (s *Store) Examine(f *wire.Findings) {
 	s.resultWrites.Report(f, wire.Trouble{
 		Area: wire.AreaDeadLetter,
@@ -538,9 +539,9 @@ func (s *Store) Examine(f *wire.Findings) {
 	s.lockAndRefresh()
 	defer s.mu.Unlock()
 
-	oldest := map[method]*letter{}
+	oldest := map[method]*deadLetter{}
 	for _, r := range s.records {
-		if l := r.letter; l != nil && (oldest[l.method()] == nil || l.givenUp.Before(oldest[l.method()].givenUp)) {
+		if l := r.deadLetter; l != nil && (oldest[l.method()] == nil || l.givenUp.Before(oldest[l.method()].givenUp)) {
 			oldest[l.method()] = l
 		}
 	}

@@ -55,8 +55,8 @@ func TestALetterInDoubtIsSettled(t *testing.T) {
 	for _, arrivesBefore := range []bool{false, true} {
 		ledger := &delaying{Ledger: commit.NewLedger(commit.Config{})}
 		s := Open(Config{Ledger: ledger.Ledger, Blocks: ledger, Views: &view.Holder{}, Leased: func() bool { return true }})
-		letter := wire.Letter{Source: wire.FromStream, Grain: wire.NewID("kind", "key"), Method: "Take"}
-		require.Error(t, s.Keep(t.Context(), letter))
+		work := wire.Letter{Source: wire.FromStream, Grain: wire.NewID("kind", "key"), Method: "Take"}
+		require.Error(t, s.Keep(t.Context(), work))
 
 		if arrivesBefore {
 			require.NoError(t, ledger.decide(ledger.first))
@@ -67,12 +67,12 @@ func TestALetterInDoubtIsSettled(t *testing.T) {
 			require.ErrorIs(t, ledger.decide(ledger.first), txnhost.ErrStale)
 		}
 
-		require.Equal(t, arrivesBefore, s.Has(letter))
+		require.Equal(t, arrivesBefore, s.Has(work))
 		require.NoError(t, s.Stop(t.Context()))
 	}
 }
 
-// The removed silo has a replica that still follows the ledger. Its letter is for the first record, or for a later one.
+// The removed silo has a replica that still follows the ledger. Its dead letter is for the first record, or for a later one.
 func TestARemovedSiloKeepsNoLetterAfterADeletion(t *testing.T) {
 	t.Parallel()
 	for earlier := range 3 {
@@ -82,7 +82,7 @@ func TestARemovedSiloKeepsNoLetterAfterADeletion(t *testing.T) {
 		for n := range earlier {
 			attempt := commit.Attempt{ID: commit.ID{Client: 1, Seq: uint64(10 + n)}, N: 1}
 			key := keyOf(n)
-			value := (&letter{id: strconv.Itoa(n)}).encode()
+			value := (&deadLetter{id: strconv.Itoa(n)}).encode()
 			require.NoError(t, ledger.decide(commit.Decision{
 				Attempt: attempt,
 				Reads:   []commit.Read{{Key: key}},

@@ -66,7 +66,7 @@ type Config struct {
 	// Kinds must contain record.Kind() if it contains a process.
 	Kinds map[string]wire.Kind
 	// Follow is the Follow method of the node's mirror.Copies, whose Changed callback calls Host.ViewChanged.
-	Follow func(ctx context.Context, node string) (wire.Followed, error)
+	Follow func(ctx context.Context, viewName string) (wire.Followed, error)
 	// NotHeld is the error of reading what the node does not hold while it is offline.
 	NotHeld error
 	// Failed is called for each run that has failed or panicked, unless the run was only missing an input. It must not call
@@ -125,27 +125,27 @@ func NewViews(families Families, kinds map[string]wire.Kind, errorFor func(view 
 
 // Follow implements wire.Engine.Follow: it returns the node's copy of a view. A view that is computed here reflects all writes
 // that have returned on this device.
-func (h *Host) Follow(ctx context.Context, node string) (wire.Followed, error) {
+func (h *Host) Follow(ctx context.Context, viewName string) (wire.Followed, error) {
 	if h.lifetime.Err() != nil {
 		return nil, ErrClosed
 	}
-	if _, group := wire.SplitGroup(wire.Following(ctx, node)); group != nil && h.families == nil { // the device may not have the view's other groups
-		return h.config.Follow(ctx, node)
+	if _, group := wire.SplitGroup(wire.Following(ctx, viewName)); group != nil && h.families == nil { // the device may not have the view's other groups
+		return h.config.Follow(ctx, viewName)
 	}
 
-	v, err := h.viewOf(node)
+	v, err := h.viewOf(viewName)
 	if err != nil {
 		return nil, err
 	}
 	if v == nil {
-		return h.config.Follow(ctx, node)
+		return h.config.Follow(ctx, viewName)
 	}
 
 	if q := wire.QueryOf(ctx); q != nil {
 		if answered, err := v.page(q); answered {
 			return nil, err
 		}
-		return h.config.Follow(ctx, node)
+		return h.config.Follow(ctx, viewName)
 	}
 
 	if err := v.refresh(ctx); err != nil {
@@ -156,28 +156,28 @@ func (h *Host) Follow(ctx context.Context, node string) (wire.Followed, error) {
 }
 
 // viewOf returns the view with the given name, or nil if this node could not compute it regardless of which variables it held.
-func (h *Host) viewOf(node string) (*view, error) {
+func (h *Host) viewOf(viewName string) (*view, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	if v, known := h.views[node]; known {
+	if v, known := h.views[viewName]; known {
 		return v, nil
 	}
 
-	kind, err := follow.KindOf(h.config.Kinds, node)
+	kind, err := follow.KindOf(h.config.Kinds, viewName)
 	if err != nil {
 		return nil, err
 	}
 
 	var v *view
-	if p := planOf(h.config.Kinds, node, h.families != nil); p != nil {
+	if p := planOf(h.config.Kinds, viewName, h.families != nil); p != nil {
 		v = newView(h, kind, p)
 		for _, source := range p.sources {
 			h.bySource[source] = append(h.bySource[source], v)
 		}
 	}
 
-	h.views[node] = v
+	h.views[viewName] = v
 	return v, nil
 }
 
@@ -230,14 +230,14 @@ func (h *Host) HoldingChanged() {
 
 // ViewChanged notifies the host that the copy of a followed view has arrived, changed, failed or been dropped. It is fast, and
 // does not call the node.
-func (h *Host) ViewChanged(node string) {
-	if view, group := wire.SplitGroup(node); group != nil {
+func (h *Host) ViewChanged(viewName string) {
+	if view, group := wire.SplitGroup(viewName); group != nil {
 		h.scheduler.viewChanged(view)
 		return
 	}
 
 	h.mu.Lock()
-	v := h.views[node]
+	v := h.views[viewName]
 	h.mu.Unlock()
 
 	if v != nil {
@@ -248,7 +248,7 @@ func (h *Host) ViewChanged(node string) {
 		v.watchers.Wake()
 	}
 
-	h.scheduler.viewChanged(node)
+	h.scheduler.viewChanged(viewName)
 }
 
 // SettledChanged notifies the host that Node.Settled may have changed. It is fast, and does not call the node.

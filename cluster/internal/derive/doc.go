@@ -2,8 +2,7 @@
 // the keys that it holds.
 //
 // Package edge creates a [Host] for each edge node, and notifies it of each change. Package mesh creates a Host that only
-// computes views. "The node" is that edge node or mesh node. A parameter called node, however, is the name of a view, which is a
-// node of a dataflow graph.
+// computes views. "The node" is that edge node or mesh node.
 //
 // # Views
 //
@@ -30,8 +29,8 @@
 //   - A job is one key of a process, and a run is one call of the process's function for that key. A runEngine is the wire.Engine
 //     behind the dataflow.Turn that a run receives.
 //   - An overlay is an in-memory layer over a variable. It is never pushed to the silos.
-//   - A round runs those jobs of one process whose views have changed. Rounds begin only while the node is not synced, and at
-//     most once per Round interval of the process.
+//   - A round (see dataflow.Round) is one batch of reruns: those jobs of one process whose views have changed. Rounds begin only
+//     while the node is not synced, and at most once per Round interval of the process.
 //   - A network is the operators of one view, with their state. A feed converts the deltas of a variable into batches for them.
 //   - Novelties are the deltas that a variable has received after a given position. A wire.Tail is both that position and the
 //     output of Pull, which sets its Novelties or its Reset.
@@ -50,9 +49,9 @@
 //
 //   - In scheduler.queue, to run next.
 //   - In process.dirty, for the next round, after a view that it has read has changed.
-//   - In scheduler.optional, after a change of a variable that only matters to its writes. scheduler.next queues the job if the
+//   - In scheduler.runIfUnsynced, after a change of a variable that only matters to its writes. scheduler.next queues the job if the
 //     node is not synced, and otherwise only marks it stale.
-//   - In scheduler.paused, until job.retryAt, after a failure.
+//   - In scheduler.backingOff, until job.retryAt, after a failure.
 //
 // A job is stale if its overlays may lack what it would write, for example after a dry run. The first round after the node
 // becomes unsynced runs the stale jobs. A job has missing input if its last run could not read something. That is not reported

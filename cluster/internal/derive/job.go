@@ -7,9 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file records what each job has read, and turns a change of a variable or a view into runs of the jobs that depend on it. A
-// changed variable queues its readers. A changed view marks its readers dirty, and they run in the next round. The Host's
-// callbacks call this code from any goroutine, and scheduler.mu guards all its state. scheduler.go executes the runs.
+// A job is the instance of a process for one key. This file records what each job has read, and turns a change of a variable or a
+// view into runs of the jobs that depend on it. A changed variable queues its readers. A changed view marks its readers dirty,
+// and they run in the next round, the rate-limited batch of reruns that dataflow.Round configures. The Host's callbacks call this
+// code from any goroutine, and scheduler.mu guards all its state. scheduler.go executes the runs.
 
 // ErrRestless is passed to Config.Failed when the writes of processes keep triggering more runs. The process then waits for a
 // change that was not made by a process.
@@ -61,7 +62,7 @@ const (
 	onView
 )
 
-func viewDependency(node string) dependency { return dependency{wire.NewID(node, ""), onView} }
+func viewDependency(viewName string) dependency { return dependency{wire.NewID(viewName, ""), onView} }
 
 // sharedValue is a value that the runs of a process share.
 type sharedValue struct {
@@ -166,28 +167,28 @@ func (s *scheduler) triggerReaders(id wire.ID, views []string, depth int) {
 			if j.reads[d] || j.missingInput || s.running != nil && s.running.job == j {
 				s.enqueue(j, depth)
 			} else {
-				j.addTo(s.optional, depth)
+				j.addTo(s.runIfUnsynced, depth)
 				s.wake()
 			}
 		}
 	}
 
-	for _, node := range views {
-		s.triggerViewReaders(node, depth)
+	for _, viewName := range views {
+		s.triggerViewReaders(viewName, depth)
 	}
 }
 
-func (s *scheduler) viewChanged(node string) {
+func (s *scheduler) viewChanged(viewName string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.triggerViewReaders(node, 0)
+	s.triggerViewReaders(viewName, 0)
 }
 
 // triggerViewReaders schedules the readers of a view for the next round. A job with missing input is queued immediately, because
 // it may have been waiting for this view.
-func (s *scheduler) triggerViewReaders(node string, depth int) {
-	s.invalidateShared([]string{node})
-	for j := range s.readers[viewDependency(node)] {
+func (s *scheduler) triggerViewReaders(viewName string, depth int) {
+	s.invalidateShared([]string{viewName})
+	for j := range s.readers[viewDependency(viewName)] {
 		if j.missingInput {
 			s.enqueue(j, depth)
 			continue
@@ -203,10 +204,10 @@ func (s *scheduler) triggerViewReaders(node string, depth int) {
 
 // invalidateShared marks the shared values that were computed from these views as out of date.
 func (s *scheduler) invalidateShared(views []string) {
-	for _, node := range views {
+	for _, viewName := range views {
 		for _, p := range s.processes {
 			for _, v := range p.shared {
-				if _, read := v.views[node]; read {
+				if _, read := v.views[viewName]; read {
 					v.changed = true
 				}
 			}

@@ -20,8 +20,8 @@ import (
 
 // FollowLocal is like wire.Engine.Follow, but computes the view from the variables that the device currently holds. All other
 // variables count as empty. It never waits, and does not contact a silo.
-func (h *Host) FollowLocal(ctx context.Context, node string) (wire.Followed, error) {
-	name, key := wire.SplitGroup(wire.Following(ctx, node))
+func (h *Host) FollowLocal(ctx context.Context, viewName string) (wire.Followed, error) {
+	name, key := wire.SplitGroup(wire.Following(ctx, viewName))
 	v, err := h.localViewOf(name)
 	if err != nil {
 		return nil, err
@@ -48,8 +48,8 @@ func (h *Host) FollowLocal(ctx context.Context, node string) (wire.Followed, err
 }
 
 // LocalInputs returns the kinds of variables that a local view is computed from, and none if the device cannot compute it.
-func (h *Host) LocalInputs(node string) (kinds []string) {
-	if v, err := h.localViewOf(node); err == nil {
+func (h *Host) LocalInputs(viewName string) (kinds []string) {
+	if v, err := h.localViewOf(viewName); err == nil {
 		for _, source := range v.plan.sources {
 			kinds = append(kinds, source.Kind())
 		}
@@ -58,26 +58,26 @@ func (h *Host) LocalInputs(node string) (kinds []string) {
 	return kinds
 }
 
-func (h *Host) localViewOf(node string) (*localView, error) {
+func (h *Host) localViewOf(viewName string) (*localView, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	if v := h.locals[node]; v != nil {
+	if v := h.locals[viewName]; v != nil {
 		return v, nil
 	}
 
-	kind, err := follow.KindOf(h.config.Kinds, node)
+	kind, err := follow.KindOf(h.config.Kinds, viewName)
 	if err != nil {
 		return nil, err
 	}
 
-	p := planOf(h.config.Kinds, node, true)
+	p := planOf(h.config.Kinds, viewName, true)
 	if p == nil {
-		return nil, notLocalError(h.config.Kinds, node)
+		return nil, notLocalError(h.config.Kinds, viewName)
 	}
 
 	v := &localView{host: h, kind: kind, plan: p, all: kind.Materialize(), changed: map[wire.ID]struct{}{}, watchers: follow.Watchers{Of: kind}}
-	h.locals[node] = v
+	h.locals[viewName] = v
 
 	for _, source := range p.sources {
 		h.listeners[source.Kind()] = append(h.listeners[source.Kind()], v.variableChanged)
@@ -87,10 +87,10 @@ func (h *Host) localViewOf(node string) (*localView, error) {
 }
 
 // notLocalError returns an error that explains why a view has no plan.
-func notLocalError(kinds map[string]wire.Kind, node string) error {
-	graph := follow.GraphOf(kinds, node)
+func notLocalError(kinds map[string]wire.Kind, viewName string) error {
+	graph := follow.GraphOf(kinds, viewName)
 	if graph == nil {
-		return fmt.Errorf("view %s: %w: add the Shared() of all packages that it is computed from to Config.Grains", node, wire.ErrNoSuchKind)
+		return fmt.Errorf("view %s: %w: add the Shared() of all packages that it is computed from to Config.Grains", viewName, wire.ErrNoSuchKind)
 	}
 
 	unsupportedSource := "a source that is not a variable"
@@ -100,7 +100,7 @@ func notLocalError(kinds map[string]wire.Kind, node string) error {
 		}
 	}
 
-	return fmt.Errorf("view %s reads %s, so a device cannot compute it. Read it from the silos: %w", node, unsupportedSource, wire.ErrUnsupported)
+	return fmt.Errorf("view %s reads %s, so a device cannot compute it. Read it from the silos: %w", viewName, unsupportedSource, wire.ErrUnsupported)
 }
 
 // catchUpTime is how long a local view without readers may lag. Catching up also frees the view's memory for the variables that

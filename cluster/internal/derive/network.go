@@ -26,8 +26,8 @@ type plan struct {
 // planOf returns nil if the view cannot be computed here: a source is an index, or is a family while families is false, or kinds
 // lacks a part of the graph. Each source also needs a flow.ReplacingFeed, because a pull may replace a state and not only add to
 // it.
-func planOf(kinds map[string]wire.Kind, node string, families bool) *plan {
-	p := &plan{graph: follow.GraphOf(kinds, node)}
+func planOf(kinds map[string]wire.Kind, viewName string, families bool) *plan {
+	p := &plan{graph: follow.GraphOf(kinds, viewName)}
 	if p.graph == nil {
 		return nil
 	}

@@ -16,8 +16,8 @@ import (
 
 // This file implements the goroutine that runs a device's processes (serve). It creates the jobs for each held key of a family,
 // picks the next job (next), runs it with a runEngine (turn.go), and handles the result (finishRun). While the node is synced, runs
-// are dry runs and overlays expire. While it is not, runs write to overlays, and rounds rerun the jobs whose views have changed.
-// job.go queues jobs after changes.
+// are dry runs and overlays expire. While it is not, runs write to overlays, and the jobs whose views have changed are rerun in
+// rate-limited batches, the rounds of dataflow.Round. job.go queues jobs after changes.
 
 const (
 	// overlayGracePeriod is how long an overlay outlives the changes that it was computed from. The silos' result arrives
@@ -50,8 +50,8 @@ type scheduler struct {
 	syncedNotified  bool                 // SettledChanged was called
 	keysToCheck     map[wire.ID]struct{} // keys that may have become held or been released
 	queue           []*job
-	optional        map[*job]struct{} // jobs that run only if the node is not synced, because only their own output has changed
-	paused          map[*job]struct{} // jobs that run when their backoff has elapsed
+	runIfUnsynced   map[*job]struct{} // jobs that run only if the node is not synced, because only their own output has changed
+	backingOff      map[*job]struct{} // jobs that run when their backoff has elapsed
 	running         *runEngine
 	readers         map[dependency]map[*job]struct{}
 	overlays        map[wire.ID]*overlay
@@ -66,7 +66,7 @@ type overlay struct {
 func newScheduler(h *Host) *scheduler {
 	s := &scheduler{
 		host: h, node: h.config.Node, byFamily: map[string][]*process{}, woken: make(chan struct{}, 1), keys: map[wire.ID]*wire.Tail{},
-		keysToCheck: map[wire.ID]struct{}{}, optional: map[*job]struct{}{}, paused: map[*job]struct{}{},
+		keysToCheck: map[wire.ID]struct{}{}, runIfUnsynced: map[*job]struct{}{}, backingOff: map[*job]struct{}{},
 		readers: map[dependency]map[*job]struct{}{}, overlays: map[wire.ID]*overlay{},
 	}
 
@@ -203,7 +203,7 @@ func (s *scheduler) addJob(p *process, key string) {
 func (s *scheduler) remove(j *job) (drop []wire.ID) {
 	for id := range j.output {
 		for writer := range s.overlays[id].writers {
-			writer.addTo(s.optional, 0)
+			writer.addTo(s.runIfUnsynced, 0)
 		}
 		s.forgetOverlay(id)
 		drop = append(drop, id)
@@ -212,8 +212,8 @@ func (s *scheduler) remove(j *job) (drop []wire.ID) {
 	s.forgetReads(j)
 	delete(j.p.jobs, j.key)
 	delete(j.p.dirty, j)
-	delete(s.optional, j)
-	delete(s.paused, j)
+	delete(s.runIfUnsynced, j)
+	delete(s.backingOff, j)
 
 	return drop
 }
@@ -275,17 +275,17 @@ func (s *scheduler) next() (t *runEngine, expired []wire.ID, wakeAt time.Time) {
 		s.startRounds(now, due)
 	}
 
-	for j := range s.optional {
+	for j := range s.runIfUnsynced {
 		j.stale = true
 		if !synced {
 			s.enqueue(j, j.depth)
 		}
 	}
 
-	clear(s.optional)
-	for j := range s.paused {
+	clear(s.runIfUnsynced)
+	for j := range s.backingOff {
 		if due(j.retryAt) {
-			delete(s.paused, j)
+			delete(s.backingOff, j)
 			s.enqueue(j, j.depth)
 		}
 	}
@@ -300,7 +300,7 @@ func (s *scheduler) next() (t *runEngine, expired []wire.ID, wakeAt time.Time) {
 		}
 
 		if j.missingInput && !due(j.retryAt) {
-			s.paused[j] = struct{}{}
+			s.backingOff[j] = struct{}{}
 			continue
 		}
 
@@ -387,7 +387,7 @@ func (s *scheduler) startRounds(now time.Time, due func(time.Time) bool) {
 func (s *scheduler) begin(j *job, dry bool) *runEngine {
 	t := &runEngine{s: s, job: j, dry: dry, depth: j.depth, writeHashes: map[wire.ID]uint64{}, changedVariables: map[wire.ID][]string{}}
 	t.refusingEngine = refusingEngine{s.host.config.Kinds, "process " + j.p.name, "a process reads variables and views, and writes variables"}
-	delete(s.paused, j)
+	delete(s.backingOff, j)
 	delete(j.p.dirty, j) // if the run uses an outdated shared value, runEngine.Shared marks the job dirty again
 	s.forgetReads(j)
 
@@ -452,7 +452,7 @@ func (s *scheduler) finishRun(t *runEngine, err error) error {
 			s.enqueue(j, j.depth)
 		}
 	} else if err != nil {
-		s.paused[j] = struct{}{}
+		s.backingOff[j] = struct{}{}
 	}
 
 	if !s.propagateWrites(t) && err == nil {

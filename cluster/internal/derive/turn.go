@@ -128,15 +128,15 @@ func (t *runEngine) Keys(ctx context.Context, family string) ([]string, error) {
 }
 
 // Follow implements wire.Engine.
-func (t *runEngine) Follow(ctx context.Context, node string) (wire.Followed, error) {
+func (t *runEngine) Follow(ctx context.Context, viewName string) (wire.Followed, error) {
 	if wire.QueryOf(ctx) != nil {
-		return nil, t.refuse("reads a page of " + node)
+		return nil, t.refuse("reads a page of " + viewName)
 	}
-	if err := t.depend(viewDependency(node), false); err != nil {
+	if err := t.depend(viewDependency(viewName), false); err != nil {
 		return nil, err
 	}
 
-	return t.s.host.Follow(ctx, node)
+	return t.s.host.Follow(ctx, viewName)
 }
 
 // hold makes the node hold a variable that the run writes. If it cannot, the run depends on the variable.
@@ -242,8 +242,8 @@ func (t *runEngine) RecordOutputs(_ context.Context, variable wire.ID, c wire.Ou
 }
 
 // Shared implements wire.Sharer. The first run that asks for a name computes the value. Each job that gets it depends on the
-// views that it was computed from. A value that is out of date is still returned, and the job runs again in the next round, which
-// recomputes the value. A failure is not cached.
+// views that it was computed from. A value that is out of date is still returned, and the job runs again in the next round (see
+// dataflow.Round), which recomputes the value. A failure is not cached.
 func (t *runEngine) Shared(ctx context.Context, name string, value func(context.Context, wire.Engine) (any, error)) (any, error) {
 	p, subject := t.job.p, fmt.Sprintf("shared value %q of %s", name, t.subject)
 	var v *sharedValue
@@ -284,8 +284,8 @@ func (t *runEngine) Shared(ctx context.Context, name string, value func(context.
 	}
 
 	if t.s.running == t {
-		for node := range v.views {
-			t.s.depend(t.job, viewDependency(node), false)
+		for viewName := range v.views {
+			t.s.depend(t.job, viewDependency(viewName), false)
 		}
 
 		if v.changed {
@@ -304,9 +304,9 @@ type sharedEngine struct {
 }
 
 // Follow implements wire.Engine.
-func (t *sharedEngine) Follow(ctx context.Context, node string) (wire.Followed, error) {
-	if err := t.runEngine.locked(func() { t.value.views[node] = struct{}{} }); err != nil {
+func (t *sharedEngine) Follow(ctx context.Context, viewName string) (wire.Followed, error) {
+	if err := t.runEngine.locked(func() { t.value.views[viewName] = struct{}{} }); err != nil {
 		return nil, err
 	}
-	return t.runEngine.Follow(ctx, node)
+	return t.runEngine.Follow(ctx, viewName)
 }

@@ -12,12 +12,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file implements the shape of variables that are composed of other lattices: an ORMap, or a struct of lattices. It walks
-// the schema of the type, and uses the shapes of the plain types for the parts. To render a variable as JSON, it joins and
-// renders each part. To write a variable, it reads the state, creates a draft for each part that the body names, and sends the
-// drafts as one operation. ormap.go handles the values of ORMaps, and marshal.go handles the lattices that have no JSON form.
+// This file implements the Shape (the JSON adapter) of variables that are composed of other lattices: an ORMap, or a struct of
+// lattices. It walks the schema of the type, and uses the Shapes of the basic types for the parts. To render a variable as JSON,
+// it joins and renders each part. To write a variable, it reads the state, creates a draft (a change whose dots a replica assigns
+// later) for each part that the body names, and sends the drafts as one operation. ormap.go handles the values of ORMaps, and
+// marshal.go handles the lattices that have no JSON form.
 
-// composed is the shape of the variables that ORMap and Of declare. Each part looks like a variable of its type. A write reads
+// composed is the Shape of the variables that ORMap and Of declare. Each part looks like a variable of its type. A write reads
 // the state, and creates one draft of all its changes, as Handle.Mutate does.
 type composed struct{ class string }
 
@@ -34,9 +35,9 @@ func (s composed) root(v *variable) *transcode.Type {
 	return &transcode.Type{Lattice: s.class, Of: v.types}
 }
 
-// plainPart returns the shape of a lattice that has no parts, and the function that creates the draft of a write to it. Both are
+// leafPart returns the Shape of a lattice that has no parts, and the function that creates the draft of a write to it. Both are
 // nil if the lattice has no JSON form.
-func plainPart(class string) (Shape, func(*write) []byte) {
+func leafPart(class string) (Shape, func(*write) []byte) {
 	switch class {
 	case "Set":
 		return Set, draftSet
@@ -64,7 +65,7 @@ func visibleFields(t *transcode.Type) []transcode.Field {
 
 // typeWithoutJSON returns the name of a type within a lattice that has no JSON form, or "" if there is none.
 func typeWithoutJSON(t *transcode.Type) (name string) {
-	if shape, _ := plainPart(t.Lattice); shape == nil && t.Lattice != structOfLattices && t.Lattice != "ORMap" {
+	if shape, _ := leafPart(t.Lattice); shape == nil && t.Lattice != structOfLattices && t.Lattice != "ORMap" {
 		return t.Name
 	}
 
@@ -144,7 +145,7 @@ func (v *variable) render(t *transcode.Type, states ...[]byte) ([]byte, error) {
 	}
 
 	c := newContents()
-	shape, _ := plainPart(t.Lattice)
+	shape, _ := leafPart(t.Lattice)
 	join := shape.open(v, &c)
 	for _, state := range states {
 		if err := join(state); err != nil {
@@ -234,7 +235,7 @@ func (w *write) draft(t *transcode.Type, before []byte) []byte {
 		return w.draftORMap()
 	}
 
-	_, draft := plainPart(t.Lattice)
+	_, draft := leafPart(t.Lattice)
 	return draft(w)
 }
 
@@ -254,7 +255,7 @@ func (w *write) draftStruct(t *transcode.Type) []byte {
 			continue
 		}
 
-		w.content = wire.AppendUint(w.content, 3, f.Number) // Field numbers ensure that a build with more fields computes the same content.
+		w.canonical = wire.AppendUint(w.canonical, 3, f.Number) // Field numbers ensure that a build with more fields computes the same bytes.
 		w.withPart(f.Name, f.Type, json, func(part *write) {
 			if change := part.draft(f.Type, states.stateOf(f)); len(change) > len(emptyState()) {
 				draft = wire.AppendBytes(draft, protowire.Number(f.Number), change)
@@ -265,12 +266,13 @@ func (w *write) draftStruct(t *transcode.Type) []byte {
 	return draft
 }
 
-// withPart calls change with a nested write for a part of the body, and then copies that write's errors, content and effect to w.
+// withPart calls change with a nested write for a part of the body, and then copies that write's errors, canonical form and
+// effect to w.
 func (w *write) withPart(path string, t *transcode.Type, json []byte, change func(*write)) {
 	part := &write{variable: w.forPart(t), ctx: w.ctx, dotGenerator: w.dotGenerator, members: w.object(path, json)}
 	change(part)
 	w.fail(prefixErrorPath(path, part.check()))
-	w.addContent(string(part.content))
+	w.appendCanonical(string(part.canonical))
 	w.effect, w.stateErr, w.ambiguityErr = max(w.effect, part.effect), cmp.Or(w.stateErr,
 		part.stateErr), cmp.Or(w.ambiguityErr, prefixErrorPath(path, part.ambiguityErr))
 }
@@ -290,7 +292,7 @@ func prefixErrorPath(path string, err error) error {
 	return p
 }
 
-// The following functions create the drafts for parts whose own shapes send an operation that a replica completes. Inside a
+// The following functions create the drafts for parts whose own Shapes send an operation that a replica completes. Inside a
 // composed variable the change must be a draft, which is computed here from the state that was read.
 func draftSet(w *write) []byte {
 	op, _ := w.setOp()

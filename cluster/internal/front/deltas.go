@@ -36,13 +36,13 @@ type deltaFeed struct {
 }
 
 func (s sequence[L, F]) deltas(v *variable, after string) source {
-	codec := s.form.codec(v)
+	codec := s.adapter.codec(v)
 	return &deltaFeed{v, after, func(b []byte) (string, error) {
 		delta, err := codec.Decode(b)
 		if err != nil {
 			return "", err
 		}
-		return shapeJSON(delta.Shape(), func(content string) string { return s.form.render(v, content) }), nil
+		return shapeJSON(delta.Shape(), func(content string) string { return s.adapter.render(v, content) }), nil
 	}}
 }
 
@@ -68,7 +68,7 @@ func (f *deltaFeed) read(context.Context) ([]byte, error) {
 
 func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
 	encoded, canSketch := strings.CutPrefix(f.after, sketchPrefix)
-	if _, isText := f.shape.(sequence[*crdt.Text, textForm]); !isText || !canSketch {
+	if _, isText := f.shape.(sequence[*crdt.Text, textAdapter]); !isText || !canSketch {
 		encoded, canSketch = "", false // The JSON of a list's elements depends on the build, so no hash can stand for it.
 	}
 
@@ -124,7 +124,7 @@ func (f *deltaFeed) difference(answer copies.Answer, editorSketch []byte) ([]byt
 		return nil, nil
 	}
 
-	delta := shapeJSON(missing, func(content string) string { return textForm{}.render(f.variable, content) })
+	delta := shapeJSON(missing, func(content string) string { return textAdapter{}.render(f.variable, content) })
 	return Object{}.Text("at", positionOf(answer)).Text("sum", decimal(sum)).Raw("deltas", array([]string{delta})).End(), nil
 }
 
@@ -240,21 +240,21 @@ func shapeJSON(s crdt.Shape[string], render func(content string) string) string 
 // signedDelta returns the operation of an editor's write. It reads no state.
 func (s sequence[L, F]) signedDelta(w *write) []byte {
 	var shape crdt.Shape[string]
-	w.withPart("delta", &transcode.Type{Of: w.types}, w.take("delta"), func(part *write) { shape = part.deltaShape(s.form.parse) })
+	w.withPart("delta", &transcode.Type{Of: w.types}, w.take("delta"), func(part *write) { shape = part.deltaShape(s.adapter.parse) })
 	signature := w.signature()
 
 	if w.check() != nil {
 		return nil
 	}
 
-	delta, err := s.form.build(shape)
+	delta, err := s.adapter.build(shape)
 	w.fail(editProblem("delta", err))
 	if err != nil || delta.IsEmpty() {
 		return nil
 	}
 
-	op := s.form.codec(w.variable).Append(nil, delta.Signed(signature))
-	w.addContent(string(op))
+	op := s.adapter.codec(w.variable).Append(nil, delta.Signed(signature))
+	w.appendCanonical(string(op))
 	return op
 }
 

@@ -8,12 +8,12 @@
 // A read or a watch first resolves its source: a variable, a view, a page or a query (front.go). The readers of a variable share
 // a copy of it (package copies), either as JSON (variable.go) or as rows (query.go). A follower checks each reader's permissions
 // (follower.go). A write converts its body into one encoded operation for the engine (write.go). The code that depends on a
-// variable's type is in the shapes (shapes.go, sequence.go, composed.go, update.go).
+// variable's type is in the Shapes (shapes.go, sequence.go, composed.go, update.go).
 //
 // # Terms
 //
-//   - A [Shape] is the JSON form of one type of variable. It is unrelated to crdt.Shape, which is the structure of a text or a
-//     list.
+//   - A [Shape] is the adapter that converts one type of variable to and from JSON. It is unrelated to crdt.Shape, which is the
+//     structure of a text or a list.
 //   - A draft is a change that is computed here, on a copy, without a replica's id (crdt.NewDraft). A replica later assigns its
 //     dots.
 //   - Novelties (wire.Tail) are the new parts of the deltas that a replica has received after a given position.
@@ -33,22 +33,22 @@
 //
 // # Shared types
 //
-// The type variable (variable.go) is a named variable with its shape and its types. types[0] is the type of the elements or keys,
+// The type variable (variable.go) is a named variable with its Shape and its types. types[0] is the type of the elements or keys,
 // and types[1] is the type of a map's values. Its methods element and entry return JSON, or "" for data that this build cannot
 // decode.
 //
-// The type contents (contents.go) holds the JSON of a variable: one value, a sequence, or elements with counts. A shape's open
+// The type contents (contents.go) holds the JSON of a variable: one value, a sequence, or elements with counts. A Shape's open
 // method returns a joiner, which keeps the contents up to date. Each flush of the contents returns the update for watchers.
 //
-// The type write (write.go) is the state of one request while a shape parses its body. Its methods consume members and encode
-// them. They return no errors: fail records the first error, and check returns it. A shape may set these fields:
+// The type write (write.go) is the state of one request while a Shape parses its body. Its methods consume members and encode
+// them. They return no errors: fail records the first error, and check returns it. A Shape may set these fields:
 //
 //   - before is the variable's encoded state, if the operation depends on it. dotGenerator generates the dots of the draft.
 //   - stateErr and ambiguityErr are refusals that depend on that state: either it could not be read or does not fit the edit, or
 //     a removal is ambiguous in it. Unlike an error in the body, they do not reject a repeated request with an idempotency key,
 //     because the first request may be what changed the state.
-//   - content is the body in a canonical form, to which addContent appends. Two requests with the same idempotency key must have
-//     the same content.
+//   - canonical is the body in a canonical form, to which appendCanonical appends. Two requests with the same idempotency key
+//     must have the same canonical form.
 //   - effect describes what applying the write twice would do: see [Effect].
 //
 // # The WebSocket

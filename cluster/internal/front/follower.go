@@ -17,7 +17,7 @@ import (
 const (
 	// recheckInterval is how often the permission to read is checked while a watch has nothing to send.
 	recheckInterval = 5 * time.Second
-	// smallReadBytes is the size up to which a plain read decodes a state itself, which is cheaper than starting a shared copy.
+	// smallReadBytes is the size up to which a single read decodes a state itself, which is cheaper than starting a shared copy.
 	smallReadBytes = 64 << 10
 )
 
@@ -64,7 +64,7 @@ func (v *variable) confirmRead(ctx context.Context) error {
 	return v.Guard.MayRead(ctx, v.id)
 }
 
-// readOnce calls one of two functions: viaCopy with a reader of the shared copy, or direct with a privately decoded form. It uses
+// readOnce calls one of two functions: viaCopy with a reader of the shared copy, or direct with a decoded copy of its own. It uses
 // direct if the node shares no copies, for a deleted variable, and for a state of at most maxDirectBytes that has no copy yet.
 func (v *variable) readOnce(ctx context.Context, req copies.Request, maxDirectBytes int,
 	viaCopy func(*copies.Reader) error, direct func(copies.Form) error) error {
@@ -104,13 +104,13 @@ func (v *variable) readOnce(ctx context.Context, req copies.Request, maxDirectBy
 		defer r.Close()
 		err = viaCopy(r)
 	} else {
-		form, release, refusal := req.Decode(state)
+		decoded, release, refusal := req.Decode(state)
 		if refusal != nil {
 			return refusal
 		}
 		defer release()
 
-		err = direct(form)
+		err = direct(decoded)
 	}
 
 	if err != nil {

@@ -113,7 +113,7 @@ func (d *Data) deltas(r *Request) (source, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s, ok := v.shape.(sequential); ok {
+	if s, ok := v.shape.(sequenceShape); ok {
 		return s.deltas(v, r.After), nil
 	}
 
@@ -147,7 +147,7 @@ func (d *Data) Wrote(ctx context.Context, r *Request) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s, ok := v.shape.(sequential); ok {
+	if s, ok := v.shape.(sequenceShape); ok {
 		return s.readInserted(ctx, v)
 	}
 

@@ -2,7 +2,7 @@ package front
 
 import "github.com/martinelli-go/martinelli/crdt"
 
-// This file implements the sequenceForm (sequence.go) of List and MovableList. Their JSON is an array. A write contains splices
+// This file implements the sequenceAdapter (sequence.go) of List and MovableList. Their JSON is an array. A write contains splices
 // and, for a MovableList, also moves. Elements stay encoded, as strings.
 
 // listState is the state of a List or a MovableList.
@@ -14,8 +14,8 @@ type listState[L any] interface {
 	JoinTrace(L, func(crdt.ListChange[string])) L
 }
 
-// arrayForm renders a list as an array.
-type arrayForm[L listState[L]] struct{}
+// arrayAdapter renders a list as an array.
+type arrayAdapter[L listState[L]] struct{}
 
 // readableCodec returns the codec of elements that stay encoded. Elements that only another build can decode have no position in
 // the list, as in Go.
@@ -34,20 +34,22 @@ func (v *variable) renderList(elements []string) []byte {
 	return array(texts)
 }
 
-func (arrayForm[L]) value(v *variable, l L) []byte             { return v.renderList(l.Values()) }
-func (arrayForm[L]) inserted(v *variable, l L) []byte          { return v.renderList(l.Inserted()) }
-func (arrayForm[L]) render(v *variable, content string) string { return v.element(content) }
+func (arrayAdapter[L]) value(v *variable, l L) []byte             { return v.renderList(l.Values()) }
+func (arrayAdapter[L]) inserted(v *variable, l L) []byte          { return v.renderList(l.Inserted()) }
+func (arrayAdapter[L]) render(v *variable, content string) string { return v.element(content) }
 
-func (arrayForm[L]) parse(w *write, path string, json []byte) string { return w.encode(0, path, json) }
+func (arrayAdapter[L]) parse(w *write, path string, json []byte) string {
+	return w.encode(0, path, json)
+}
 
-func (arrayForm[L]) trace(v *variable, state, delta L) (splices []string) {
+func (arrayAdapter[L]) joinAndDiff(v *variable, state, delta L) (splices []string) {
 	state.JoinTrace(delta, func(c crdt.ListChange[string]) {
 		splices = append(splices, spliceJSON(c.Pos, len(c.Removed), v.renderList(c.Insert)))
 	})
 	return splices
 }
 
-func (arrayForm[L]) edits(w *write) (all []edit[L]) {
+func (arrayAdapter[L]) edits(w *write) (all []edit[L]) {
 	w.objects("splices", func(path string, part *write) {
 		span := part.span(path)
 		insert := part.elements("insert", true)
@@ -70,26 +72,26 @@ type (
 	movableList = *crdt.MovableList[string]
 )
 
-type listForm struct{ arrayForm[plainList] }
+type listAdapter struct{ arrayAdapter[plainList] }
 
-func (listForm) codec(v *variable) crdt.Codec[plainList] { return crdt.ListCodec(v.readableCodec()) }
+func (listAdapter) codec(v *variable) crdt.Codec[plainList] { return crdt.ListCodec(v.readableCodec()) }
 
-func (listForm) build(s crdt.Shape[string]) (plainList, error) {
+func (listAdapter) build(s crdt.Shape[string]) (plainList, error) {
 	return crdt.ListOf(s, verbatim)
 }
 
-type movableForm struct{ arrayForm[movableList] }
+type movableAdapter struct{ arrayAdapter[movableList] }
 
-func (movableForm) codec(v *variable) crdt.Codec[movableList] {
+func (movableAdapter) codec(v *variable) crdt.Codec[movableList] {
 	return crdt.MovableListCodec(v.readableCodec())
 }
 
-func (movableForm) build(s crdt.Shape[string]) (movableList, error) {
+func (movableAdapter) build(s crdt.Shape[string]) (movableList, error) {
 	return crdt.MovableListOf(s, verbatim)
 }
 
-func (f movableForm) edits(w *write) []edit[movableList] {
-	all := f.arrayForm.edits(w)
+func (f movableAdapter) edits(w *write) []edit[movableList] {
+	all := f.arrayAdapter.edits(w)
 	w.objects("moves", func(path string, part *write) {
 		from, to := part.position("from"), part.position("to")
 		if part.check() == nil && min(from, to) < 0 {

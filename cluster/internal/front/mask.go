@@ -10,7 +10,7 @@ import (
 )
 
 // A caller may remove an element without seeing all its fields, because another build has written more fields. So a removal
-// carries a mask, which tells a replica which fields the caller sees. A mask is a message with the numbers of those fields. An
+// carries a field mask, which tells a replica which fields the caller sees. A mask is a message with the numbers of those fields. An
 // operation has no field for the mask, so the list of removals repeats its first element at the end, with the mask in the field
 // maskField. The lattice's Mark method returns that element with the mask of this build. The replica's side is in
 // grains/variable/mask.go.

@@ -116,7 +116,7 @@ func (w *write) checkPartialAmong(elements iter.Seq[string]) {
 }
 
 // failUnlessNoAccess records the error of a read before a write, unless the caller may not read the variable or the device does
-// not hold it. Such a caller has read nothing from another build, so its write is applied as it is.
+// not hold it. In both cases the caller has read nothing from another build, so its write is applied as it is.
 func (w *write) failUnlessNoAccess(err error) {
 	denied := errors.Is(err, wire.ErrDenied) && !errors.Is(err, wire.ErrNotExecuted)
 	if !denied && !errors.Is(err, device.ErrNotHeld) {

@@ -12,7 +12,8 @@ import (
 //
 // As a result, no update is sent during a write, and the update after a write has the write's id as its ack. A client that shows
 // its writes optimistically can drop each local copy in the same step as it applies that update, so a counter never shows a write
-// twice or not at all. The watchers share one follower. The goroutine ends when it has neither jobs nor watchers.
+// twice or not at all. The watchers share one reader of the variable (follower.go). The goroutine ends when it has neither jobs
+// nor watchers.
 type variableQueue struct {
 	conn     *Conn
 	variable *variable

@@ -10,11 +10,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file contains the code that texts and lists share. The rest is in their forms (text.go, list.go). A watcher gets the value
-// once, and then splices. A write by positions reads the state, applies its edits to that copy, and sends the resulting draft.
+// This file contains the code that texts and lists share. The rest is in their adapters (text.go, list.go). A watcher gets the value
+// once, and then splices. A write by positions reads the state, applies its edits to that copy, and sends the resulting draft: a
+// change whose ids a replica assigns later.
 
-// sequence is the shape of texts and lists. Plain callers see a value and splices. Editors exchange deltas: see deltas.go.
-type sequence[L sequenceState[L], F sequenceForm[L]] struct{ form F }
+// sequence is the Shape (the JSON adapter) of texts and lists. Most callers see a value and splices. Editors, which have their
+// own replica, exchange deltas: see deltas.go.
+type sequence[L sequenceState[L], F sequenceAdapter[L]] struct{ adapter F }
 
 // sequenceState is a text, or a list whose elements stay encoded.
 type sequenceState[L any] interface {
@@ -23,8 +25,8 @@ type sequenceState[L any] interface {
 	Signed(crdt.Signature) L
 }
 
-// sequenceForm holds the behaviour that differs between texts and lists.
-type sequenceForm[L any] interface {
+// sequenceAdapter holds the behaviour that differs between texts and lists.
+type sequenceAdapter[L any] interface {
 	codec(*variable) crdt.Codec[L]
 	build(crdt.Shape[string]) (L, error)
 	// value returns a state as JSON, and inserted returns what a delta inserts.
@@ -33,8 +35,8 @@ type sequenceForm[L any] interface {
 	// render returns characters or an element as JSON, and parse is its inverse.
 	render(v *variable, content string) string
 	parse(w *write, path string, json []byte) string
-	// trace joins a delta, and returns the splices that it causes.
-	trace(v *variable, state, delta L) []string
+	// joinAndDiff joins a delta, and returns the splices that it causes.
+	joinAndDiff(v *variable, state, delta L) []string
 	// edits reads the members of a write.
 	edits(*write) []edit[L]
 }
@@ -42,8 +44,8 @@ type sequenceForm[L any] interface {
 // edit changes a state, and returns the delta.
 type edit[L any] func(L, *crdt.Minter) (L, error)
 
-// sequential is implemented only by the shapes of sequences. A web page without a sequence links none of this code.
-type sequential interface {
+// sequenceShape is implemented only by the Shapes of sequences. A web page without a sequence links none of this code.
+type sequenceShape interface {
 	deltas(v *variable, after string) source
 	readInserted(context.Context, *variable) ([]byte, error)
 }
@@ -59,7 +61,7 @@ type sequenceContents interface {
 // each delta.
 type sequenceCopy[L sequenceState[L]] struct {
 	variable *variable
-	form     sequenceForm[L]
+	adapter  sequenceAdapter[L]
 	state    L
 	splices  []string
 	watched  bool
@@ -69,9 +71,9 @@ type sequenceCopy[L sequenceState[L]] struct {
 const memoryPerEncodedByte = 16
 
 func (s sequence[L, F]) open(v *variable, c *contents) joiner {
-	codec := s.form.codec(v)
+	codec := s.adapter.codec(v)
 	measured := 0
-	seq := &sequenceCopy[L]{variable: v, form: s.form, state: crdt.EmptyState(codec)}
+	seq := &sequenceCopy[L]{variable: v, adapter: s.adapter, state: crdt.EmptyState(codec)}
 
 	// A copy is reopened after a reset. Watchers then get the whole value, because no splices lead to it.
 	c.sequence, c.replaced, c.bytes = seq, c.sequence != nil, 0
@@ -81,7 +83,7 @@ func (s sequence[L, F]) open(v *variable, c *contents) joiner {
 		case err != nil:
 			return err
 		case seq.watched:
-			seq.splices = append(seq.splices, s.form.trace(v, seq.state, delta)...)
+			seq.splices = append(seq.splices, s.adapter.joinAndDiff(v, seq.state, delta)...)
 		default:
 			seq.state.Join(delta)
 		}
@@ -96,7 +98,7 @@ func (s sequence[L, F]) open(v *variable, c *contents) joiner {
 	}
 }
 
-func (c *sequenceCopy[L]) all() []byte { return c.form.value(c.variable, c.state) }
+func (c *sequenceCopy[L]) all() []byte { return c.adapter.value(c.variable, c.state) }
 
 func (c *sequenceCopy[L]) flush() (splices []string, _ digest) {
 	splices = c.splices
@@ -115,12 +117,12 @@ func (s sequence[L, F]) readInserted(ctx context.Context, v *variable) ([]byte, 
 		return nil, err
 	}
 
-	delta, err := s.form.codec(v).Decode(b)
+	delta, err := s.adapter.codec(v).Decode(b)
 	if err != nil {
 		return nil, err
 	}
 
-	return s.form.inserted(v, delta), nil
+	return s.adapter.inserted(v, delta), nil
 }
 
 func (s sequence[L, F]) operation(w *write) []byte {
@@ -132,8 +134,8 @@ func (s sequence[L, F]) operation(w *write) []byte {
 
 // positionalOp reads the state, applies the edits of a write to it one after another, and returns the resulting draft.
 func (s sequence[L, F]) positionalOp(w *write) []byte {
-	codec := s.form.codec(w.variable)
-	edits := s.form.edits(w)
+	codec := s.adapter.codec(w.variable)
+	edits := s.adapter.edits(w)
 	w.effect = Counts
 
 	return encodeDraft(w, codec, func(state L, _ *crdt.Minter) L {
@@ -169,7 +171,7 @@ func (w *write) position(name string) int {
 	}
 
 	if missing {
-		w.addContent("missing")
+		w.appendCanonical("missing")
 		return -1
 	}
 

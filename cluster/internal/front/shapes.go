@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file implements the shapes of the plain types of variables: sets, maps, counters, registers and flags. Each has two
-// methods. open serves reads and watches: it joins deltas into a state, and keeps the JSON in a contents value (contents.go) in
-// sync with that state. operation serves writes: it takes the members of the body from a write (write.go), and encodes the
-// operation for the engine.
+// This file implements the Shapes (the JSON adapters) of the basic types of variables: sets, maps, counters, registers and flags.
+// Each has two methods. open serves reads and watches: it joins deltas into a state, and keeps the JSON in a contents value
+// (contents.go) in sync with that state. operation serves writes: it takes the members of the body from a write (write.go), and
+// encodes the operation for the engine.
 
 // Shape converts the variables of one type to and from JSON. It works on states whose elements stay encoded, so that a web page
 // needs only one copy of the code for all element types.
@@ -27,10 +27,10 @@ type Shape interface {
 
 type joiner = func(delta []byte) error
 
-// Shapes maps the names of types to their shapes. A web page links only the shapes that it lists.
+// Shapes maps the names of types to their Shapes. A web page links only the Shapes that it lists.
 type Shapes map[string]Shape
 
-// The shapes.
+// The Shapes.
 var (
 	Set            set
 	RWSet          rwSet
@@ -44,12 +44,12 @@ var (
 	MVRegister     mvRegister
 	EWFlag         ewFlag
 	DWFlag         dwFlag
-	Text           sequence[*crdt.Text, textForm]
-	List           sequence[plainList, listForm]
-	MovableList    sequence[movableList, movableForm]
+	Text           sequence[*crdt.Text, textAdapter]
+	List           sequence[plainList, listAdapter]
+	MovableList    sequence[movableList, movableAdapter]
 )
 
-// AllShapes returns a shape for every type.
+// AllShapes returns a Shape for every type.
 func AllShapes() Shapes {
 	return Shapes{
 		"Set": Set, "RWSet": RWSet, "GSet": GSet, "Map": Map, "Counter": Counter, "GCounter": GCounter, "BoundedCounter": BoundedCounter,

@@ -11,36 +11,38 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file implements the sequenceForm (sequence.go) of texts, and the sketch through which a reconnecting editor receives only
+// This file implements the sequenceAdapter (sequence.go) of texts, and the sketch through which a reconnecting editor receives only
 // what it lacks. A sketch is an invertible Bloom lookup table. Its items are strings that each describe a run of
 // consecutive ids: their places, their characters, or their deletion. The server XORs the hash of each of its own items into the
 // editor's sketch. The items that both sides have cancel out, and peel recovers the rest.
 
-// textForm renders a text as a string. Positions are UTF-16 units.
-type textForm struct{}
+// textAdapter renders a text as a string. Positions are UTF-16 units.
+type textAdapter struct{}
 
-func (textForm) codec(*variable) crdt.Codec[*crdt.Text] { return crdt.CodecOf(crdt.DecodeText) }
+func (textAdapter) codec(*variable) crdt.Codec[*crdt.Text] { return crdt.CodecOf(crdt.DecodeText) }
 
-func (textForm) build(s crdt.Shape[string]) (*crdt.Text, error) { return crdt.TextOf(s) }
+func (textAdapter) build(s crdt.Shape[string]) (*crdt.Text, error) { return crdt.TextOf(s) }
 
-func (textForm) value(_ *variable, t *crdt.Text) []byte { return transcode.AppendText(nil, t.Value()) }
+func (textAdapter) value(_ *variable, t *crdt.Text) []byte {
+	return transcode.AppendText(nil, t.Value())
+}
 
-func (textForm) inserted(_ *variable, t *crdt.Text) []byte {
+func (textAdapter) inserted(_ *variable, t *crdt.Text) []byte {
 	return transcode.AppendText(nil, t.Inserted())
 }
 
-func (textForm) render(_ *variable, content string) string {
+func (textAdapter) render(_ *variable, content string) string {
 	return string(transcode.AppendText(nil, content))
 }
 
-func (textForm) parse(w *write, path string, json []byte) (text string) {
+func (textAdapter) parse(w *write, path string, json []byte) (text string) {
 	if json != nil && string(json) != null {
 		var err error
 		text, err = transcode.Text(json)
 		w.fail(editProblem(path, err))
 	}
 
-	w.addContent(text)
+	w.appendCanonical(text)
 	if !utf8.ValidString(text) {
 		w.fail(Wrong(path, "the text has half of a surrogate pair. Send whole characters"))
 	}
@@ -48,14 +50,14 @@ func (textForm) parse(w *write, path string, json []byte) (text string) {
 	return text
 }
 
-func (textForm) trace(_ *variable, state, delta *crdt.Text) (splices []string) {
+func (textAdapter) joinAndDiff(_ *variable, state, delta *crdt.Text) (splices []string) {
 	state.JoinTrace(delta, func(c crdt.TextChange) {
 		splices = append(splices, spliceJSON(c.PosUTF16, c.DeleteUTF16, transcode.AppendText(nil, c.Insert)))
 	})
 	return splices
 }
 
-func (f textForm) edits(w *write) (all []edit[*crdt.Text]) {
+func (f textAdapter) edits(w *write) (all []edit[*crdt.Text]) {
 	if json := w.take("set"); json != nil && string(json) != null {
 		all = append(all, replaceTextEdit(f.parse(w, "set", json)))
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file implements the shape of a map that merges by field. Its writes may have the member "update", which writes exactly the
-// fields that its JSON names. An update also identifies the record that it applies to, so that record is read first, with the
-// caller's permissions.
+// This file implements the Shape (the JSON adapter) of a map that merges by field. Its writes may have the member "update", which
+// writes exactly the fields that its JSON names. An update also identifies the record that it applies to, so that record is read
+// first, with the caller's permissions.
 
 var noRecordClass = Class{"NoRecord", 404}
 
@@ -35,10 +35,10 @@ func MapCodec(mergesFields bool, keys crdt.Codec[string]) crdt.Codec[*crdt.Regis
 	return crdt.RegisterMapCodec(keys, verbatim)
 }
 
-// mergingMap is a separate shape, so that a web page without such a map does not link this file.
+// mergingMap is a separate Shape, so that a web page without such a map does not link this file.
 type mergingMap struct{ registerMap }
 
-// mergingShape is implemented by the shape of every variable that has mergesFields set.
+// mergingShape is implemented by the Shape of every variable that has mergesFields set.
 type mergingShape interface {
 	stateCodec(keys crdt.Codec[string]) crdt.Codec[*crdt.RegisterMap[string, string]]
 }
@@ -47,7 +47,7 @@ func (mergingMap) stateCodec(keys crdt.Codec[string]) crdt.Codec[*crdt.RegisterM
 	return crdt.MergingMapCodec(keys, verbatim)
 }
 
-// mapCodec is like MapCodec, for a variable that is a map. It links the codec of merging maps only if their shape is linked.
+// mapCodec is like MapCodec, for a variable that is a map. It links the codec of merging maps only if their Shape is linked.
 func (v *variable) mapCodec(keys crdt.Codec[string]) crdt.Codec[*crdt.RegisterMap[string, string]] {
 	if v.mergesFields {
 		return v.shape.(mergingShape).stateCodec(keys)
@@ -93,7 +93,7 @@ func (w *write) updates() (all []fieldUpdate) {
 		// The encoding omits zero values, so only the field numbers distinguish a zero field from an absent one.
 		slices.Sort(u.fields)
 		for _, number := range u.fields {
-			w.content = wire.AppendUint(w.content, 3, number)
+			w.canonical = wire.AppendUint(w.canonical, 3, number)
 		}
 
 		all = append(all, u)

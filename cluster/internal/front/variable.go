@@ -9,8 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file reads and watches one variable. The node's copy of it is a jsonCopy: the variable's shape joins each delta into a
-// contents value (contents.go), which holds the variable as JSON. A change is encoded once, and all watchers send the same bytes.
+// This file reads and watches one variable. The node's copy of it is a jsonCopy: the variable's Shape (its JSON adapter) joins
+// each delta into a contents value (contents.go), which holds the variable as JSON. A change is encoded once, and all watchers
+// send the same bytes.
 
 // variable is one variable that a request has named.
 type variable struct {
@@ -143,7 +144,7 @@ func (w *watcher) next(ctx context.Context, whole *Update) (update Update, chang
 	return update, changed, err
 }
 
-// jsonCopy is the copies.Form of plain reads and watches. Its changes are of type *change.
+// jsonCopy is the copies.Form of reads and watches without a query. Its changes are of type *change.
 type jsonCopy struct {
 	contents
 	variable   *variable
@@ -162,7 +163,7 @@ func (v *variable) jsonCopy() copies.Request {
 
 // Weigh implements copies.Form. It estimates the memory that a state decodes to.
 func (c *jsonCopy) Weigh(size int, state []byte) (int, error) {
-	if _, isSequence := c.variable.shape.(sequential); isSequence {
+	if _, isSequence := c.variable.shape.(sequenceShape); isSequence {
 		return memoryPerEncodedByte * size, nil
 	}
 	live, removed := copies.Count(c.variable.class, state)

@@ -12,16 +12,16 @@ import (
 )
 
 // This file converts the JSON body of a write into one call of the engine's Mutate. variable.write splits the body into its
-// members. The variable's shape consumes the members that it knows, through the methods of write, and returns the encoded
-// operation. A member that is left over is an error. Along the way, the write builds its content, a canonical form that
-// distinguishes a repeated request from a different request with the same idempotency key.
+// members. The variable's Shape (its JSON adapter) consumes the members that it knows, through the methods of write, and returns
+// the encoded operation. A member that is left over is an error. Along the way, the write builds a canonical form of its body,
+// which distinguishes a repeated request from a different request with the same idempotency key.
 
-// write is the state of one write while a shape parses its body. It records the first error.
+// write is the state of one write while a Shape parses its body. It records the first error.
 type write struct {
 	*variable
 	ctx        context.Context
-	members    map[string][]byte // the members that the shape has not consumed yet
-	knownNames []string          // the names of the members that the shape has asked for
+	members    map[string][]byte // the members that the Shape has not consumed yet
+	knownNames []string          // the names of the members that the Shape has asked for
 	err        error
 	partial    map[string]*partialRemovals // the removals that omit fields, by their masks
 
@@ -30,8 +30,8 @@ type write struct {
 	stateErr     error        // why the required state could not be read, or does not fit a splice or an update
 	ambiguityErr error        // why a removal is ambiguous in that state
 
-	content []byte // see Once.Content
-	effect  Effect
+	canonical []byte // see Once.Content
+	effect    Effect
 }
 
 func (v *variable) write(ctx context.Context, r *Request) error {
@@ -63,12 +63,12 @@ func (v *variable) write(ctx context.Context, r *Request) error {
 		return nil
 	}
 
-	return v.Engine.Mutate(WithOnce(ctx, Once{r.Once, w.content, w.effect, refusal}), v.id, op)
+	return v.Engine.Mutate(WithOnce(ctx, Once{r.Once, w.canonical, w.effect, refusal}), v.id, op)
 }
 
 func (w *write) fail(err error) { w.err = cmp.Or(w.err, err) }
 
-// check returns the first error in the body. Call it once the shape has consumed its members.
+// check returns the first error in the body. Call it once the Shape has consumed its members.
 func (w *write) check() error {
 	for name := range w.members {
 		w.fail(Wrong(name, "a write of %s has no such field. Use %s", w.id.Kind(), strings.Join(w.knownNames, " or ")))
@@ -93,9 +93,9 @@ func (w *write) object(path string, json []byte) map[string][]byte {
 	return members
 }
 
-// take removes a member from the body and returns it. Unlike the method member, it also adds the name to w.content.
+// take removes a member from the body and returns it. Unlike the method member, it also adds the name to w.canonical.
 func (w *write) take(name string) []byte {
-	w.content = wire.AppendString(w.content, 1, name)
+	w.canonical = wire.AppendString(w.canonical, 1, name)
 	return w.member(name)
 }
 
@@ -106,8 +106,10 @@ func (w *write) member(name string) []byte {
 	return json
 }
 
-// addContent appends a value to w.content.
-func (w *write) addContent(value string) { w.content = wire.AppendString(w.content, 2, "="+value) }
+// appendCanonical appends a value to w.canonical.
+func (w *write) appendCanonical(value string) {
+	w.canonical = wire.AppendString(w.canonical, 2, "="+value)
+}
 
 // encode converts JSON to the encoding of an element or a key (typeIndex 0), or of a map's value (typeIndex 1).
 func (w *write) encode(typeIndex int, path string, json []byte) string {
@@ -117,7 +119,7 @@ func (w *write) encode(typeIndex int, path string, json []byte) string {
 	}
 
 	w.fail(err)
-	w.addContent(string(b))
+	w.appendCanonical(string(b))
 	return string(b)
 }
 
@@ -132,7 +134,7 @@ func (w *write) each(name string, visit func(path string, json []byte)) {
 	err := transcode.Elements(list, func(json []byte) error {
 		visit(name+"["+strconv.Itoa(i)+"]", json)
 		i++
-		if w.MaxSize > 0 && len(w.content) > 2*w.MaxSize { // Short JSON may stand for a large element.
+		if w.MaxSize > 0 && len(w.canonical) > 2*w.MaxSize { // Short JSON may stand for a large element.
 			w.fail(Refuse(TooLarge, "the write is too large. Send fewer elements at a time"))
 		}
 
@@ -181,7 +183,7 @@ func (w *write) integer(name string) (n int64) {
 		}
 	}
 
-	w.addContent(strconv.FormatInt(n, 10))
+	w.appendCanonical(strconv.FormatInt(n, 10))
 	return n
 }
 
@@ -204,7 +206,7 @@ func (w *write) setMember() []byte {
 
 func (w *write) flagValue() bool {
 	json := string(w.setMember())
-	w.addContent(json)
+	w.appendCanonical(json)
 	if json != "true" && json != "false" {
 		w.fail(Wrong("set", "write true or false"))
 	}

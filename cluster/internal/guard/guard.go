@@ -41,42 +41,42 @@ type Guard struct {
 	// Activity records each denial. It may be nil.
 	Activity *activity.Log
 
-	mu            sync.Mutex
-	nextRound     *round // a round that has waiters, and has not begun
-	runningRounds bool   // a goroutine is in runRounds
+	mu             sync.Mutex
+	nextBatch      *catchUpBatch // a batch that has waiters, and has not begun
+	runningBatches bool          // a goroutine is in runBatches
 }
 
-// round is one call of CatchUp, shared by all callers that arrived before it began. So even a flood of refusals costs the
+// catchUpBatch is one call of CatchUp, shared by all callers that arrived before it began. So even a flood of refusals costs the
 // ledger's leader only one request at a time from each silo.
-type round struct {
+type catchUpBatch struct {
 	done chan struct{}
 	pos  uint64
 	err  error
 }
 
-// joinRound returns the next round that will begin, and ensures that a goroutine runs it.
-func (g *Guard) joinRound() *round {
+// joinBatch returns the next batch that will begin, and ensures that a goroutine runs it.
+func (g *Guard) joinBatch() *catchUpBatch {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	if g.nextRound == nil {
-		g.nextRound = &round{done: make(chan struct{})}
+	if g.nextBatch == nil {
+		g.nextBatch = &catchUpBatch{done: make(chan struct{})}
 	}
 
-	if !g.runningRounds {
-		g.runningRounds = true
-		go g.runRounds()
+	if !g.runningBatches {
+		g.runningBatches = true
+		go g.runBatches()
 	}
 
-	return g.nextRound
+	return g.nextBatch
 }
 
-func (g *Guard) runRounds() {
+func (g *Guard) runBatches() {
 	for {
 		g.mu.Lock()
-		r := g.nextRound
-		g.nextRound = nil
-		g.runningRounds = r != nil
+		r := g.nextBatch
+		g.nextBatch = nil
+		g.runningBatches = r != nil
 		g.mu.Unlock()
 
 		if r == nil {
@@ -255,7 +255,7 @@ type hookEngine struct {
 
 func (p *hookEngine) catchUp(ctx context.Context) {
 	p.caughtUp.Do(func() {
-		r := p.guard.joinRound()
+		r := p.guard.joinBatch()
 		select {
 		case <-r.done:
 			if r.err == nil {

@@ -5,8 +5,8 @@
 // together with a position permanently identifies one state. An epoch begins at each restore, and before the first entry that an
 // incarnation of a silo appends as the leader.
 //
-// Anyone who has seen a state keeps its [Mark], and [History.Judge] later compares the mark with the ledger. Package
-// cluster/silo/internal/epochs begins the epochs, and requests those comparisons.
+// Anyone who has seen a state keeps its history marker ([Mark]), and [History.Judge] later compares the marker with the ledger.
+// Package cluster/silo/internal/epochs begins the epochs, and requests those comparisons.
 package history
 
 import (
@@ -60,9 +60,9 @@ type Relation uint8
 
 // The relations.
 const (
-	Same     Relation = iota // the ledger has everything that the mark stands for, or the mark is too old to tell
-	WentBack                 // the ledger belongs to the mark's cluster, but lacks the marked state
-	Restored                 // the ledger descends from a backup of the mark's cluster
+	Same     Relation = iota // the ledger has everything that the marker stands for, or the marker is too old to tell
+	WentBack                 // the ledger belongs to the marker's cluster, but lacks the marker's state
+	Restored                 // the ledger descends from a backup of the marker's cluster
 	Stranger                 // the ledger belongs to an unrelated cluster
 )
 
@@ -148,7 +148,7 @@ func (h History) Entry(version commit.Attempt, client uint64) []byte {
 	}, commit.End{Client: client})
 }
 
-// Mark returns the mark of the state at a position. The history must have been read at that position or later.
+// Mark returns the marker of the state at a position. The history must have been read at that position or later.
 func (h History) Mark(position uint64) Mark {
 	for _, e := range slices.Backward(h.Eras) {
 		if e.After < position {
@@ -159,7 +159,7 @@ func (h History) Mark(position uint64) Mark {
 	return Mark{Position: position}
 }
 
-// Judge compares the mark m, which comes from cluster, with the ledger of ownCluster, which is at position. On a replica that is
+// Judge compares the marker m, which comes from cluster, with the ledger of ownCluster, which is at position. On a replica that is
 // behind its leader, any result other than Same may be wrong.
 func (h History) Judge(ownCluster string, position uint64, cluster string, m Mark) Verdict {
 	if cluster != ownCluster {
@@ -172,8 +172,8 @@ func (h History) Judge(ownCluster string, position uint64, cluster string, m Mar
 		return Verdict{Relation: Stranger}
 	}
 
-	// The ledger has the mark if it knows the mark's epoch, and that epoch reaches the mark's position in this ledger. An epoch
-	// ends where the next one begins, and the last epoch ends at the current position. The zero Verdict is Same.
+	// The ledger has the marker if it knows the marker's epoch, and that epoch reaches the marker's position in this ledger. An
+	// epoch ends where the next one begins, and the last epoch ends at the current position. The zero Verdict is Same.
 	next := slices.IndexFunc(h.Eras, func(e Era) bool { return e.ID > m.Era })
 	if next == 0 && h.Dropped {
 		return Verdict{}

@@ -19,9 +19,9 @@ import (
 // the claim. Each attempt has a random number, so an attempt whose claim was taken over can no longer change the entry.
 //
 // An entry (entry.go) has a hash of its request, and is valid until it expires. While it has no answer, it holds the transaction
-// id that all attempts share (client, seq), and describes the last attempt: its number (try), its silo, and the time until which
-// it may deliver an answer (until). bucket.expire drops an entry when both times have passed. That includes a zero entry, which
-// is how Release removes an entry.
+// id that all attempts share (client, seq), and describes the last attempt: its number (attemptNumber), its silo, and the time
+// until which it may deliver an answer (until). bucket.expire drops an entry when both times have passed. That includes a zero
+// entry, which is how Release removes an entry.
 
 // ErrReused means that the principal has used the key for another request.
 var ErrReused = errors.New("the idempotency key belongs to another request. Use a new key for each request")

@@ -15,8 +15,8 @@
 //
 // # Terms
 //
-//   - An entry is the stored state of one key. An entry of the ledger's log is always called a ledger entry. Its name is a hash
-//     of the principal and the key, and its owner is a hash of the principal.
+//   - An entry is the stored state of one key. Its name is a hash of the principal and the key, and its owner is a hash of the
+//     principal. An entry of the ledger's log is always called a ledger entry.
 //   - A bucket is the entries in one record of the ledger.
 //   - An attempt is one execution of a request. A claim is the right to make the next attempt.
 //   - The ledger of a [Store] is a Directory of package txn/host. It reads from this silo's replica of ledger 0, which may lag

@@ -49,7 +49,7 @@ type entry struct {
 	expires int64  `pb:"4,zigzag"` // in milliseconds since 1970
 
 	// Set until there is an answer: the transaction id that all attempts share (client, seq), and the last attempt's random
-	// number (try), silo and deadline (until).
+	// number (attemptNumber), silo and deadline (until).
 	client        uint64 `pb:"5"`
 	seq           uint64 `pb:"6"`
 	attemptNumber uint64 `pb:"7"`

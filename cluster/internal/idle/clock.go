@@ -26,7 +26,7 @@ import (
 
 // How long a cluster stays awake.
 const (
-	// Moment is enough for one round of each loop.
+	// Moment is enough for one iteration of each loop.
 	Moment = time.Millisecond
 	// AfterWrite is longer than the period of any loop that follows up on a write.
 	AfterWrite = 1100 * time.Millisecond
@@ -38,8 +38,8 @@ const (
 
 const (
 	// Longest is the longest idle period. The first period after the cluster was woken lasts AfterWrite, and each further period
-	// lasts four times as long as the previous one. Between two periods the loops get a Moment, in which they notice what has
-	// expired.
+	// lasts four times as long as the previous one. Between two periods the loops run for a short time (Moment), in which they
+	// notice what has expired.
 	Longest = 6 * time.Hour
 	// heartbeatLead is how much earlier than the other loops Raft's heartbeats resume. The other loops then find all replicas in
 	// contact.

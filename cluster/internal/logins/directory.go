@@ -73,25 +73,25 @@ type Directory struct {
 	adoptions adoptions
 }
 
-// Each element of a variable begins with one of these tags.
+// Each element of a variable begins with one of these prefixes.
 const (
-	// The variable with the empty key uses these two tags.
-	keyTag       = "key "       // followed by an HMAC key; the smallest key wins
-	publishedTag = "published " // followed by a region, one of its ledgers, and the number of its last ledger
-	// The variable of a derived principal uses these two tags.
-	aliasTag           = "alias " // followed by a principal of the person; the derived principal is listed only if another one is
-	previousErasureTag = "after " // followed by the time at which the previous principal was erased, in seconds since 1970
-	// The variable of an alias uses this tag, followed by the derived principal.
-	derivedTag = "derived "
+	// The variable with the empty key uses these two prefixes.
+	keyPrefix       = "key "       // followed by an HMAC key; the smallest key wins
+	publishedPrefix = "published " // followed by a region, one of its ledgers, and the number of its last ledger
+	// The variable of a derived principal uses these two prefixes.
+	aliasPrefix           = "alias " // followed by a principal of the person; the derived principal is listed only if another one is
+	previousErasurePrefix = "after " // followed by the time at which the previous principal was erased, in seconds since 1970
+	// The variable of an alias uses this prefix, followed by the derived principal.
+	derivedPrefix = "derived "
 )
 
 // entry is the elements of one variable, sorted.
 type entry []string
 
-// valuesOf returns the rest of each element that begins with tag.
-func (e entry) valuesOf(tag string) (values []string) {
+// valuesOf returns the rest of each element that begins with prefix.
+func (e entry) valuesOf(prefix string) (values []string) {
 	for _, element := range e {
-		if value, ok := strings.CutPrefix(element, tag); ok {
+		if value, ok := strings.CutPrefix(element, prefix); ok {
 			values = append(values, value)
 		}
 	}
@@ -101,7 +101,7 @@ func (e entry) valuesOf(tag string) (values []string) {
 
 // previousErasure returns the latest time at which the previous principal was erased, or 0.
 func (e entry) previousErasure() (latest int64) {
-	for _, text := range e.valuesOf(previousErasureTag) {
+	for _, text := range e.valuesOf(previousErasurePrefix) {
 		at, _ := strconv.ParseInt(text, 10, 64) // only this file writes it
 		latest = max(latest, at)
 	}
@@ -155,7 +155,7 @@ func (d *Directory) Open(ctx context.Context) (s Shared, err error) {
 
 	s.Directory = d
 	s.header, err = d.read(ctx, "")
-	if keys := s.header.valuesOf(keyTag); len(keys) > 0 {
+	if keys := s.header.valuesOf(keyPrefix); len(keys) > 0 {
 		s.key = keys[0]
 	} else if len(d.Secrets) > 0 {
 		s.key = hex.EncodeToString(sign(slices.Min(d.Secrets), builtin.Logins))
@@ -185,7 +185,9 @@ func (s Shared) current(ctx context.Context, subject string) (string, entry, err
 }
 
 // aliases returns the aliases in an entry that are not erased.
-func (s Shared) aliases(e entry) []string { return slices.DeleteFunc(e.valuesOf(aliasTag), s.IsErased) }
+func (s Shared) aliases(e entry) []string {
+	return slices.DeleteFunc(e.valuesOf(aliasPrefix), s.IsErased)
+}
 
 var errErasureArriving = fmt.Errorf("the erasure of this person's last principal is still arriving from another region. Try again: %w", wire.ErrNotExecuted)
 
@@ -239,9 +241,9 @@ func (s Shared) Publish(ctx context.Context, subject, principal string) (others 
 		aliasEntry, err = s.read(ctx, principal)
 		if err == nil {
 			stale := slices.DeleteFunc(aliasEntry, func(element string) bool {
-				return !strings.HasPrefix(element, derivedTag) || element == derivedTag+derived
+				return !strings.HasPrefix(element, derivedPrefix) || element == derivedPrefix+derived
 			})
-			err = s.add(ctx, principal, derivedTag+derived, stale...)
+			err = s.add(ctx, principal, derivedPrefix+derived, stale...)
 		}
 	}
 
@@ -249,13 +251,13 @@ func (s Shared) Publish(ctx context.Context, subject, principal string) (others 
 		return nil, err
 	}
 
-	return aliases, s.add(ctx, derived, aliasTag+principal)
+	return aliases, s.add(ctx, derived, aliasPrefix+principal)
 }
 
 // derivedOf returns the derived principal of which a principal is an alias, or else the principal itself.
 func (s Shared) derivedOf(ctx context.Context, principal string) (string, error) {
 	e, err := s.read(ctx, principal)
-	if derived := e.valuesOf(derivedTag); len(derived) > 0 {
+	if derived := e.valuesOf(derivedPrefix); len(derived) > 0 {
 		return derived[0], err
 	}
 	return principal, err
@@ -292,7 +294,7 @@ func (s Shared) HasEnded(ctx context.Context, principal string) (bool, error) {
 func (s Shared) Erase(ctx context.Context, principal string, now int64) (at int64, _ error) {
 	derived, err := s.derivedOf(ctx, principal)
 	if err == nil && !s.IsErased(derived) {
-		err = s.add(ctx, s.nextDerived(derived), previousErasureTag+strconv.FormatInt(now, 10))
+		err = s.add(ctx, s.nextDerived(derived), previousErasurePrefix+strconv.FormatInt(now, 10))
 		if err == nil {
 			err = s.Delete(ctx, idOf(derived))
 		}
@@ -311,14 +313,14 @@ func (s Shared) Erase(ctx context.Context, principal string, now int64) (at int6
 }
 
 // HasKey reports whether any region has stored the key, and therefore has logins.
-func (s Shared) HasKey() bool { return len(s.header.valuesOf(keyTag)) > 0 }
+func (s Shared) HasKey() bool { return len(s.header.valuesOf(keyPrefix)) > 0 }
 
 // StoreKey stores the key, if the silo has one.
 func (s Shared) StoreKey(ctx context.Context) error {
 	if s.key == "" {
 		return nil
 	}
-	return s.add(ctx, "", keyTag+s.key)
+	return s.add(ctx, "", keyPrefix+s.key)
 }
 
 // Version returns a string that changes with the key, and whenever a region has published the principals of a ledger for the
@@ -327,22 +329,22 @@ func (s Shared) Version() string { return strings.Join(s.header, "\n") }
 
 // NotePublished records that a region has published the principals in one of its ledgers, which are numbered from 0 to last.
 func (s Shared) NotePublished(ctx context.Context, region string, ledger, last int) error {
-	if element := publishedMark(region, ledger, last); !slices.Contains(s.header, element) {
+	if element := publishedElement(region, ledger, last); !slices.Contains(s.header, element) {
 		return s.add(ctx, "", element)
 	}
 	return nil
 }
 
-func publishedMark(region string, ledger, last int) string {
-	return fmt.Sprintf("%s%s %d %d", publishedTag, region, ledger, last)
+func publishedElement(region string, ledger, last int) string {
+	return fmt.Sprintf("%s%s %d %d", publishedPrefix, region, ledger, last)
 }
 
 // HasPublished reports whether a region has published the principals in all its ledgers.
 func (s Shared) HasPublished(region string) bool {
-	return slices.ContainsFunc(s.header.valuesOf(publishedTag+region+" 0 "), func(text string) bool {
+	return slices.ContainsFunc(s.header.valuesOf(publishedPrefix+region+" 0 "), func(text string) bool {
 		last, _ := strconv.Atoi(text) // only this file writes it
 		for ledger := range last + 1 {
-			if !slices.Contains(s.header, publishedMark(region, ledger, last)) {
+			if !slices.Contains(s.header, publishedElement(region, ledger, last)) {
 				return false
 			}
 		}

@@ -54,7 +54,7 @@ func TestAnOfferHasTheTimeOfAnErasureThatHasJustArrived(t *testing.T) {
 	s := Shared{Directory: &Directory{Region: keeping{has: true}}, key: "key"}
 	erased := s.nextDerived("ada")
 	s.IsDeleted = func(id wire.ID) bool { return id == idOf(erased) }
-	s.Place = wire.NewPlace(lagging{wire.Of(wire.AtPlace{}), idOf(s.nextDerived(erased)), previousErasureTag + "17"})
+	s.Place = wire.NewPlace(lagging{wire.Of(wire.AtPlace{}), idOf(s.nextDerived(erased)), previousErasurePrefix + "17"})
 	principal, at, err := s.Offer(t.Context(), "ada")
 	require.NoError(t, err)
 	require.Equal(t, s.nextDerived(erased), principal)

@@ -41,7 +41,7 @@ func (s Shared) PrepareDrop(ctx context.Context, subject, principal string, at i
 		return dropping, err
 	}
 
-	err = s.add(ctx, derived, unsharedTag+strconv.FormatInt(at, 10), aliasTag+principal)
+	err = s.add(ctx, derived, unsharedPrefix+strconv.FormatInt(at, 10), aliasPrefix+principal)
 	if err != nil {
 		return dropping, err
 	}

@@ -14,14 +14,14 @@ import (
 // therefore publishes the time of such an erasure for the subject. That invalidates no principal, because another region may have
 // issued one for a later sign-in.
 
-// unsharedTag begins an element in the variable of a derived principal. It is followed by the time of an unshared erasure, in
+// unsharedPrefix begins an element in the variable of a derived principal. It is followed by the time of an unshared erasure, in
 // seconds since 1970.
-const unsharedTag = "unshared "
+const unsharedPrefix = "unshared "
 
 // lastErasure returns the time of the last erasure that an entry knows of, shared or not, or 0.
 func (e entry) lastErasure() int64 {
 	latest := e.previousErasure()
-	for _, text := range e.valuesOf(unsharedTag) {
+	for _, text := range e.valuesOf(unsharedPrefix) {
 		at, _ := strconv.ParseInt(text, 10, 64) // only this file writes it
 		latest = max(latest, at)
 	}
@@ -36,7 +36,7 @@ func (s Shared) PublishErasure(ctx context.Context, subject string, at int64) er
 		return err
 	}
 
-	return s.add(ctx, derived, unsharedTag+strconv.FormatInt(at, 10))
+	return s.add(ctx, derived, unsharedPrefix+strconv.FormatInt(at, 10))
 }
 
 // LastErasure returns the time up to which sign-ins get no principal, or 0. Unlike the time of an Offer, it includes the

@@ -10,10 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A process holds a name by locking a file in the kernel's memory (tmpfs). The kernel releases that lock when all threads of the
-// process have ended, but not while the process is paused. The holder writes a stamp into the file once it has the lock, and
-// erases the stamp before it releases the lock. So a free lock on a stamped file proves that its holder has died. The stamp
-// identifies the file itself, and is not valid for a copy.
+// A named lock is a lock on a file in the kernel's memory (tmpfs). The kernel releases that lock when all threads
+// of the process have ended, but not while the process is paused. The holder writes a fingerprint into the file once it has the
+// lock, and erases the fingerprint before it releases the lock. So a free lock on a file with a fingerprint proves that its
+// holder has died. The fingerprint identifies the file itself, and is not valid for a copy.
 //
 // The descriptor is not wrapped in an os.File, because the garbage collector might close that.
 
@@ -21,11 +21,11 @@ const heldPrefix = "/dev/shm/martinelli-"
 
 var keepsHolds atomic.Bool
 
-// KeepHolds makes this process hold each name until it ends, even if it is released.
+// KeepHolds makes this process hold each named lock until it ends, even if it is released.
 func KeepHolds() { keepsHolds.Store(true) }
 
-// Hold holds a name until release is called or the process ends. release must be called at most once. The name must never have
-// been held before.
+// Hold holds the lock with the given name until release is called or the process ends. release must be called at most once. The
+// name must never have been held before.
 func Hold(name string) (release func(), err error) {
 	path := heldPrefix + name
 	fd, err := unix.Open(path, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
@@ -39,14 +39,14 @@ func Hold(name string) (release func(), err error) {
 		}
 
 		_ = unix.Unlink(path)
-		if unix.Ftruncate(fd, 0) == nil { // otherwise keep the lock, because another process may already have opened the stamped file
+		if unix.Ftruncate(fd, 0) == nil { // otherwise keep the lock, because another process may already have opened the file with the fingerprint
 			_ = unix.Close(fd)
 		}
 	}
 
-	stamp, err := lockForStamp(fd, name)
+	fingerprint, err := lockAndFingerprint(fd, name)
 	if err == nil {
-		_, err = unix.Write(fd, []byte(stamp))
+		_, err = unix.Write(fd, []byte(fingerprint))
 	}
 
 	if err != nil {
@@ -57,8 +57,8 @@ func Hold(name string) (release func(), err error) {
 	return release, nil
 }
 
-// DiedHolding reports whether a process on this machine, and of this account, has ended while it held the name. It returns true
-// only once, because it removes the file that the process has left behind. A result of false proves nothing.
+// DiedHolding reports whether a process on this machine, and of this account, has ended while it held the named lock. It returns
+// true only once, because it removes the file that the process has left behind. A result of false proves nothing.
 func DiedHolding(name string) bool {
 	path := heldPrefix + name
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
@@ -67,20 +67,20 @@ func DiedHolding(name string) bool {
 	}
 	defer unix.Close(fd)
 
-	stamp, err := lockForStamp(fd, name)
+	fingerprint, err := lockAndFingerprint(fd, name)
 	if err != nil {
 		return false
 	}
 
 	_ = unix.Unlink(path)
-	found := make([]byte, len(stamp)+1)
+	found := make([]byte, len(fingerprint)+1)
 	n, err := unix.Read(fd, found)
 
-	return err == nil && string(found[:n]) == stamp
+	return err == nil && string(found[:n]) == fingerprint
 }
 
-// lockForStamp locks a file, and returns a stamp that distinguishes it from all other files on all machines.
-func lockForStamp(fd int, name string) (string, error) {
+// lockAndFingerprint locks a file, and returns a fingerprint that distinguishes it from all other files on all machines.
+func lockAndFingerprint(fd int, name string) (string, error) {
 	var file unix.Stat_t
 	var system unix.Statfs_t
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")

@@ -73,10 +73,10 @@ func TestNothingProvesALivingHolderDead(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, DiedHolding(name), "it is in this process")
 
-	stamp, err := os.ReadFile(path)
+	fingerprint, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.NoError(t, os.Rename(path, path+".aside"))
-	require.NoError(t, os.WriteFile(path, stamp, 0o600))
+	require.NoError(t, os.WriteFile(path, fingerprint, 0o600))
 	require.False(t, DiedHolding(name), "the file is a copy")
 
 	require.NoError(t, os.Link(path+".aside", path))

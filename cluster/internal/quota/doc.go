@@ -20,7 +20,7 @@
 //   - A [Place] is a permit to run one request. A throttled principal has a limited number of permits (limiter.go).
 //   - A limit (Account.limits) is positive if it is strict, zero if the principal has its share, and negative if the resource is
 //     unlimited.
-//   - A spent resource, such as Rate, is a token [Bucket] that refills over the resource's period.
+//   - A resource that is spent and not released, such as Rate, is a token [Bucket] that refills over the resource's period.
 //   - A queue (work.go) counts the work that was charged and the work that is done. An account has one queue for what its
 //     principal requests (requested), and one for what the silo sends without a request (sent). charge adds work to a queue, and
 //     returns its Turn.
@@ -30,9 +30,9 @@
 // Each request of another principal counts as 20 ms of contention, so 50 requests per second mean constant contention. Under
 // contention, two things limit a principal.
 //
-// Its speed limits its work: requests, frames, notifications and answers. The session's reader pauses to enforce it, so even a
-// flood of refused requests costs little. The speed grows in rounds of 100 ms. It is halved after a round in which goroutines
-// have waited half a millisecond for a CPU, on average (work.go).
+// A work rate limits its requests, frames, notifications and answers. The session's reader pauses to enforce it, so even a
+// flood of refused requests costs little. The work rate grows in intervals of 100 ms. It is halved after an interval in which
+// goroutines have waited half a millisecond for a CPU, on average (work.go).
 //
 // A number of permits, four per CPU, limits what it has queued at other silos and disks. A request takes one permit, and keeps it
 // for at most 10 ms; a read keeps it for 250 ms. A principal gets up to 16 times as many permits if that does not make its

@@ -13,10 +13,10 @@ import (
 // So the limit grows while their latency stays the same, and shrinks when their latency grows, as in TCP Vegas (Brakmo and
 // Peterson, 1995).
 type limiter struct {
-	basePermits int // the number of permits without the boost
+	basePermits int // the minimum number of permits
 	inUse       int
 	waiting     list.List // of *Place
-	boost       float64   // basePermits is multiplied by 1+boost
+	extraRatio  float64   // the permits beyond basePermits, as a multiple of basePermits
 
 	// Latencies are stored as logarithms, so that a few outliers have little weight.
 	baseline    float64 // the latency of a request while nothing queues
@@ -29,7 +29,7 @@ type limiter struct {
 const (
 	// A window lasts at least windowTime, and contains at least windowRequests requests.
 	windowTime, windowRequests = 100 * time.Millisecond, 16
-	maxBoost                   = 16
+	maxPermitFactor            = 16
 )
 
 // Place is a request's permit to run, or its position in the queue for a permit.
@@ -45,7 +45,9 @@ type Place struct {
 	released bool
 }
 
-func (l *limiter) hasCapacity() bool { return float64(l.inUse+1) <= float64(l.basePermits)*(1+l.boost) }
+func (l *limiter) hasCapacity() bool {
+	return float64(l.inUse+1) <= float64(l.basePermits)*(1+l.extraRatio)
+}
 
 func (l *limiter) enter(p *Place) {
 	if l.waiting.Len() == 0 && l.hasCapacity() {
@@ -96,7 +98,7 @@ func (p *Place) Served(latency time.Duration, waited bool, now time.Time) {
 	p.leave()
 }
 
-// recordLatency records the logarithm of a request's latency. At the end of a window it adjusts the boost, by comparing the mean
+// recordLatency records the logarithm of a request's latency. At the end of a window it adjusts extraRatio, by comparing the mean
 // with the baseline.
 func (l *limiter) recordLatency(logLatency float64, now time.Time) {
 	if l.samples == 0 {
@@ -109,12 +111,13 @@ func (l *limiter) recordLatency(logLatency float64, now time.Time) {
 		return
 	}
 
-	mean, factor := l.sum/float64(l.samples), 1+l.boost
+	mean, factor := l.sum/float64(l.samples), 1+l.extraRatio
 
-	// Without a boost, the mean becomes the baseline, and the boost begins if a request has waited for a permit. With a boost,
-	// the factor is halved if requests take a quarter longer than the baseline, and otherwise grows while requests wait.
+	// Without extra permits, the mean becomes the baseline, and the factor rises above 1 if a request has waited for a permit.
+	// With extra permits, the factor is halved if requests take a quarter longer than the baseline, and otherwise grows while
+	// requests wait.
 	switch growth := math.Exp(mean - l.baseline); {
-	case l.boost == 0:
+	case l.extraRatio == 0:
 		l.baseline = mean
 		if l.hadWaiters {
 			factor = 1.5
@@ -128,6 +131,6 @@ func (l *limiter) recordLatency(logLatency float64, now time.Time) {
 	}
 
 	l.baseline = min(l.baseline, mean)
-	l.boost = min(max(factor, 1), maxBoost) - 1
+	l.extraRatio = min(max(factor, 1), maxPermitFactor) - 1
 	l.sum, l.samples, l.hadWaiters = 0, 0, l.waiting.Len() > 0
 }

@@ -9,12 +9,12 @@ import (
 // While other principals make requests, a principal is throttled: its requests are delayed, but not refused. So the
 // silo's queues stay short, and refused requests cost the silo little, however many are sent. This file decides when a principal
 // is throttled, and contains the methods that the gateway calls for each request: Begin, Request, Answered and End. They use the
-// limits in quota.go, the permits in limiter.go and the speed in work.go.
+// limits in quota.go, the permits in limiter.go and the work rate in work.go.
 
 const (
 	// maxPermitTime is the longest that a request keeps a permit. So slow requests still reach the principal's Rate, and fast
-	// requests exceed it. Readers all come back together after each change, and then wait, so they keep a permit only for
-	// readerPermitTime.
+	// requests exceed it. Watchers (the resource Readers) all send their next request at once after each change, and then only
+	// wait, so they keep a permit only for readerPermitTime.
 	maxPermitTime, readerPermitTime = 10 * time.Millisecond, time.Millisecond
 	// maxDebtPerSession is how far a principal can overdraw its Rate for each of its sessions.
 	maxDebtPerSession = 2 * time.Second
@@ -29,7 +29,7 @@ type throttleState struct {
 	checkedAt      time.Time   // the time of the last check
 	contendedUntil time.Time   // until when other principals compete
 	limiters       [3]*limiter // for Calls, Blocks and Readers; separate, because a transaction waits for its calls
-	speed          speed
+	workRate       workRate
 	answerEstimate int64 // a decaying maximum of the work of recent answers
 	// What the silo sends without a request has a separate queue, because other principals cause much of it.
 	requested, sent queue

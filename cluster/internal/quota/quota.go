@@ -82,7 +82,7 @@ type Book struct {
 	// Shares is what a principal without a limit may always take. Zero means any amount.
 	Shares Amounts
 	// Spare returns how much all principals together may borrow. For a resource that is spent, they may borrow any amount while
-	// the result is positive. It is called under the book's lock.
+	// the result is positive. It is called under Book.mu.
 	Spare func(Resource) int64
 	// Under contention, a principal may still cause at least Pace Units of work per second, and run Places requests at a time. If
 	// Pace is zero, no principal is throttled.

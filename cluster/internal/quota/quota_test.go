@@ -161,7 +161,7 @@ func TestPacingLastsWhileOthersCompete(t *testing.T) {
 }
 
 // flood has bob request as much as he can get for five seconds, while each rival requests the given number of units per second.
-// It returns his units in the last second. The silo is busy in each round in which all together have done more than its capacity.
+// It returns his units in the last second. The silo is busy in each interval in which all together have done more than its capacity.
 func flood(t *testing.T, capacity, rivals, each int) (units int) {
 	b := book(Amounts{}, Amounts{})
 	done := 0
@@ -257,6 +257,6 @@ func TestALaneWidensOnlyForRequestsThatDoNotQueue(t *testing.T) {
 		require.Zero(t, l.inUse+l.waiting.Len())
 		return most
 	}
-	require.Equal(t, 10*maxBoost, widest(func(int) time.Duration { return 5 * time.Millisecond }))
+	require.Equal(t, 10*maxPermitFactor, widest(func(int) time.Duration { return 5 * time.Millisecond }))
 	require.Equal(t, 15, widest(func(running int) time.Duration { return time.Duration(running) * time.Millisecond }))
 }

@@ -2,30 +2,30 @@ package quota
 
 import "time"
 
-// Neither the cost of a request nor the machine's spare capacity is known in advance. So a principal's speed adapts to the silo's
-// load: it grows while the CPUs keep up, and is halved while they do not. It never falls below twice the mean of the other
-// principals, so that a crowd of honest users is not slowed down, nor below Book.Pace requests per second.
+// Neither the cost of a request nor the machine's spare capacity is known in advance. So a principal's work rate adapts to the
+// silo's load: it grows while the CPUs keep up, and is halved while they do not. It never falls below twice the mean of the other
+// principals, so that a large number of ordinary users is not slowed down, nor below Book.Pace requests per second.
 //
-// The queues in this file hold no requests, only two sums: the work that was charged (charged), and the work that the speed has
+// The queues in this file hold no requests, only two sums: the work that was charged (charged), and the work that the work rate has
 // allowed so far (done). A Turn is due when done reaches the value that charged had when the turn was issued. No timer runs: each
-// charge and each Wait updates the sums, the round and the speed, under Book.mu.
+// charge and each Wait updates the sums, the interval and the work rate, under Book.mu.
 
 const (
 	// Unit is the work of one request, in bytes transferred.
 	Unit = 16 << 10
 	// workBurst is how long a principal may save up unused work for a burst.
 	workBurst = 250 * time.Millisecond
-	// A principal that has not been slowed down for unthrottledTime starts at unthrottledFactor times Book.Pace, and gains speed
-	// faster.
+	// A principal that has not been slowed down for unthrottledTime starts at unthrottledFactor times Book.Pace, and its work
+	// rate grows faster.
 	unthrottledTime, unthrottledFactor = 10 * time.Second, 8
 )
 
-// load is the part of a Book that measures the work of all principals, in rounds of at least windowTime.
+// load is the part of a Book that measures the work of all principals, in intervals of at least windowTime.
 type load struct {
-	round         uint64
+	interval      uint64
 	start         time.Time
 	current, last tally
-	busy          bool // the CPUs were overloaded in the last round
+	busy          bool // the CPUs were overloaded in the last interval
 	lastDuration  time.Duration
 }
 
@@ -34,12 +34,12 @@ type tally struct {
 	principals int
 }
 
-// speed is how much work a principal may cause per second.
-type speed struct {
+// workRate is how much work a principal may cause per second.
+type workRate struct {
 	limit    float64
-	round    uint64  // the round in which the speed was last updated
-	work     float64 // the principal's work in that round
-	waited   bool    // the principal had to wait in that round
+	interval uint64  // the interval in which the work rate was last updated
+	work     float64 // the principal's work in that interval
+	waited   bool    // the principal had to wait in that interval
 	slowedAt time.Time
 }
 
@@ -57,7 +57,7 @@ type Turn struct {
 	earliest  time.Time
 }
 
-// Wait returns the estimated time until the turn is due, or zero if it is due. Call it again while waiting, because speeds
+// Wait returns the estimated time until the turn is due, or zero if it is due. Call it again while waiting, because work rates
 // change.
 func (t Turn) Wait(now time.Time) time.Duration {
 	a := t.account
@@ -70,8 +70,8 @@ func (t Turn) Wait(now time.Time) time.Duration {
 	defer a.book.mu.Unlock()
 
 	if q := t.queue; q != nil && a.advance(q, now) && q.done < t.threshold {
-		a.speed.waited = true
-		wait = max(wait, time.Duration((t.threshold-q.done)/a.speed.limit*float64(time.Second))+time.Microsecond)
+		a.workRate.waited = true
+		wait = max(wait, time.Duration((t.threshold-q.done)/a.workRate.limit*float64(time.Second))+time.Microsecond)
 	}
 
 	return wait
@@ -88,56 +88,56 @@ func (a *Account) charge(q *queue, work int64, now time.Time) Turn {
 		return Turn{}
 	}
 
-	a.speed.waited = true
+	a.workRate.waited = true
 	return Turn{account: a, queue: q, threshold: q.charged}
 }
 
 func (a *Account) addWork(q *queue, work int64) {
 	q.charged += float64(work)
-	a.speed.work += float64(work)
+	a.workRate.work += float64(work)
 	a.book.load.current.work += float64(work)
 }
 
 // advance marks as done the work that the elapsed time allows. It reports whether the principal is throttled.
 func (a *Account) advance(q *queue, now time.Time) (throttled bool) {
 	throttled = a.isThrottled(now)
-	if l := a.book.advanceRound(now); a.speed.round != l.round {
-		a.speed.adapt(l, a, throttled, now)
+	if l := a.book.advanceInterval(now); a.workRate.interval != l.interval {
+		a.workRate.adapt(l, a, throttled, now)
 		l.current.principals++
 	}
 
-	maxDone := q.charged + a.speed.limit*workBurst.Seconds()
+	maxDone := q.charged + a.workRate.limit*workBurst.Seconds()
 	if elapsed := now.Sub(q.updatedAt); !throttled {
 		q.done = maxDone
 		q.updatedAt = now
 	} else if elapsed >= 0 {
-		q.done = min(q.done+a.speed.limit*elapsed.Seconds(), maxDone)
+		q.done = min(q.done+a.workRate.limit*elapsed.Seconds(), maxDone)
 		q.updatedAt = now
 	}
 
 	return throttled
 }
 
-// advanceRound begins a new round if the current one is over.
-func (b *Book) advanceRound(now time.Time) *load {
+// advanceInterval begins a new interval if the current one is over.
+func (b *Book) advanceInterval(now time.Time) *load {
 	l := &b.load
 	if elapsed := now.Sub(l.start); elapsed >= windowTime {
-		l.round, l.start, l.lastDuration, l.last, l.current = l.round+1, now, elapsed, l.current, tally{}
+		l.interval, l.start, l.lastDuration, l.last, l.current = l.interval+1, now, elapsed, l.current, tally{}
 		l.busy = b.Busy != nil && b.Busy()
 	}
 
 	return l
 }
 
-// adapt sets the limit for the round that has just begun, based on the previous round. used is the principal's own work per
-// second in that round. While the principal is not throttled, the limit follows used, so throttling begins at its current
-// speed. On a busy silo the limit is halved, unless the principal has used little and has not waited. Otherwise the limit grows
+// adapt sets the limit for the interval that has just begun, based on the previous interval. used is the principal's own work per
+// second in that interval. While the principal is not throttled, the limit follows used, so throttling begins at its current
+// work rate. On a busy silo the limit is halved, unless the principal has used little and has not waited. Otherwise the limit grows
 // if the principal has waited.
-func (s *speed) adapt(l *load, a *Account, throttled bool, now time.Time) {
+func (s *workRate) adapt(l *load, a *Account, throttled bool, now time.Time) {
 	others := l.last
 	minLimit := float64(max(a.book.Pace, a.limits[Rate])) * Unit
 	var used float64
-	if s.round == l.round-1 {
+	if s.interval == l.interval-1 {
 		used = s.work / l.lastDuration.Seconds()
 		others = tally{others.work - s.work, others.principals - 1}
 	}
@@ -164,10 +164,10 @@ func (s *speed) adapt(l *load, a *Account, throttled bool, now time.Time) {
 		minLimit = max(minLimit, unthrottledFactor*float64(a.book.Pace*Unit))
 	}
 
-	*s = speed{limit: max(s.limit, minLimit), round: l.round, slowedAt: s.slowedAt}
+	*s = workRate{limit: max(s.limit, minLimit), interval: l.interval, slowedAt: s.slowedAt}
 }
 
 // hasWorkDebt reports whether a new account would get work done sooner than this one.
 func (a *Account) hasWorkDebt(now time.Time) bool {
-	return now.Sub(a.speed.slowedAt) < unthrottledTime || a.requested.charged-a.requested.done > a.speed.limit*now.Sub(a.requested.updatedAt).Seconds()
+	return now.Sub(a.workRate.slowedAt) < unthrottledTime || a.requested.charged-a.requested.done > a.workRate.limit*now.Sub(a.requested.updatedAt).Seconds()
 }

@@ -121,12 +121,12 @@ func (b *Backup) eachState(visit func(commit.Write) bool) error {
 }
 
 // eachVariable calls visit once for each variable, with all its states. The file contains the variables in order, followed by the
-// few changes that only the ledger had. So the file is read twice. The first pass collects those late changes in memory.
+// few changes that only the ledger had. So the file is read twice. The first pass collects those trailing changes in memory.
 func (b *Backup) eachVariable(wanted func(kind string) bool, visit func(wire.ID, [][]byte) bool) error {
-	late := map[wire.ID][][]byte{}
+	trailing := map[wire.ID][][]byte{}
 	err := b.eachVariableRecord(func(r *backup.Record, inOrder bool) bool {
 		if !inOrder && wanted(r.ID.Kind()) {
-			late[r.ID] = append(late[r.ID], r.State)
+			trailing[r.ID] = append(trailing[r.ID], r.State)
 		}
 		return true
 	})
@@ -138,12 +138,12 @@ func (b *Backup) eachVariable(wanted func(kind string) bool, visit func(wire.ID,
 	var states [][]byte
 	more := true
 	flush := func() {
-		states = append(states, late[id]...)
+		states = append(states, trailing[id]...)
 		if more && len(states) > 0 {
 			more = visit(id, states)
 		}
 
-		delete(late, id)
+		delete(trailing, id)
 		states = nil
 	}
 
@@ -164,7 +164,7 @@ func (b *Backup) eachVariable(wanted func(kind string) bool, visit func(wire.ID,
 	}
 
 	flush()
-	for _, id = range slices.SortedFunc(maps.Keys(late), func(a, b wire.ID) int { return strings.Compare(a.String(), b.String()) }) {
+	for _, id = range slices.SortedFunc(maps.Keys(trailing), func(a, b wire.ID) int { return strings.Compare(a.String(), b.String()) }) {
 		flush()
 	}
 

@@ -174,8 +174,8 @@ func (h *Hosted) JudgeEntries(rule Rule, entries []Record, state []byte) (all []
 
 	stored := map[string]string{} // encoded values by the JSON of their keys; that JSON omits the fields of other builds
 	for key, value := range encodedEntries {
-		if shown, err := varType.Of[0].ToJSON(nil, []byte(key)); err == nil {
-			stored[string(shown)] = value
+		if rendered, err := varType.Of[0].ToJSON(nil, []byte(key)); err == nil {
+			stored[string(rendered)] = value
 		}
 	}
 
@@ -238,10 +238,10 @@ func (h *Hosted) decideEntry(rule Rule, varType *transcode.Type, r Record, store
 	case varType.Lattice != "Map":
 		done.Tag = tag
 	default:
-		if shown, err := varType.Of[1].ToJSON(nil, []byte(value)); err == nil {
-			done.Tag = entryTag(varType, string(shown))
+		if rendered, err := varType.Of[1].ToJSON(nil, []byte(value)); err == nil {
+			done.Tag = entryTag(varType, string(rendered))
 			if rule.updatesFields(varType) {
-				e.narrowToChangedFields(string(shown))
+				e.narrowToChangedFields(string(rendered))
 			}
 		} else { // no export has shown this value, so no record has its tag
 			done.Tag = TagOf([]byte(value))

@@ -99,8 +99,8 @@ func OpenFeed(ctx context.Context, ask Ask, kinds []string, after string) (*Feed
 		return nil, ErrPosition
 	}
 
-	for i, mark := range p.Marks {
-		f.backlogs[i] = backlog{delivered: mark, read: mark}
+	for i, point := range p.Marks {
+		f.backlogs[i] = backlog{delivered: point, read: point}
 	}
 
 	for _, name := range kinds {

@@ -7,18 +7,18 @@ import (
 )
 
 // This file finds a consistent cut of several ledgers for Feed.advance. An Entry of a ledger has steps. A transaction within one
-// ledger is a single step (StageAlone). A transaction that spans ledgers uses two-phase commit. It has a prepare in each of them,
-// then a commit record (StageConcluded), and then a finish for each prepare, which applies its writes. All its steps have the
-// same Step.Block.
+// ledger is a single step (StageAlone). A transaction that spans ledgers uses two-phase commit. It has a prepare step in each of
+// them, then a commit record (StageConcluded), and then an apply step for each prepare, which applies its writes. All its steps
+// have the same Step.Block.
 //
 // Ledgers have no common order, and are read at different times. So a feed reads all of them twice. The first round determines
 // the minimum extent of the cut. The second round includes all causal dependencies of the first, and the end of every prepare
-// among them. The cut then grows until it is causally closed: it includes the commit record of each finish, and the prepares of
+// among them. The cut then grows until it is causally closed: it includes the commit record of each apply step, and the prepares of
 // each commit record.
 //
-// A transaction belongs to the cut that includes its commit record. Its finishes may lie beyond that cut. They are delivered
-// early, which preserves the order of writes to each state, because nothing else writes a state between a prepare and its finish.
-// A later cut reads such a finish again, and skips it, because that cut does not include the commit record.
+// A transaction belongs to the cut that includes its commit record. Its apply steps may lie beyond that cut. They are delivered
+// early, which preserves the order of writes to each state, because nothing else writes a state between a prepare and its apply
+// step. A later cut reads such an apply step again, and skips it, because that cut does not include the commit record.
 
 // backlog holds the entries of one ledger that a feed has read but not yet delivered.
 type backlog struct {

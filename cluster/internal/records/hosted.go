@@ -55,7 +55,7 @@ func (h *Hosted) Version() uint32 { return h.findPart(isValue).Version() }
 func (h *Hosted) typeOf(version uint32) *transcode.Type { return h.findPart(isValue).types[version] }
 
 // Convert returns the join of the given states of the variable as JSON. problem is not empty if the JSON omits a value.
-func (h *Hosted) Convert(states ...[]byte) (shown []byte, problem string, err error) {
+func (h *Hosted) Convert(states ...[]byte) (rendered []byte, problem string, err error) {
 	t := h.typeOf(h.Version())
 	if h.values != nil {
 		recorder := *h.values
@@ -70,8 +70,8 @@ func (h *Hosted) Convert(states ...[]byte) (shown []byte, problem string, err er
 		t = t.Through(&recorder)
 	}
 
-	shown, err = front.Show(t, states...)
-	return shown, problem, err
+	rendered, err = front.Show(t, states...)
+	return rendered, problem, err
 }
 
 // Judge compares a record with the state of its variable. It parses both into the type contents (variable.go) in the current
@@ -83,13 +83,13 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 		return c, err
 	}
 
-	shown, _, err := h.Convert(state)
+	rendered, _, err := h.Convert(state)
 	if err != nil {
 		return c, err
 	}
 
 	varType := h.typeOf(h.Version()).Through(h.values)
-	before, err := readContents(varType, varType, shown)
+	before, err := readContents(varType, varType, rendered)
 	if err != nil {
 		return c, err
 	}
@@ -99,7 +99,7 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 		return c, err
 	}
 
-	c.Tag = variableTag(shown)
+	c.Tag = variableTag(rendered)
 	c.Outcome, err = rule.outcomeFor(e, r.Tag, c.Tag, maps.Equal(before.entries, after.entries))
 	if c.Outcome != Created && c.Outcome != Replaced {
 		return c, err
@@ -163,8 +163,8 @@ func (h *Hosted) omitsDataOfValue(stored []byte) bool {
 
 // Tag returns the tag of a state of the variable.
 func (h *Hosted) Tag(state []byte) (string, error) {
-	shown, _, err := h.Convert(state)
-	return variableTag(shown), err
+	rendered, _, err := h.Convert(state)
+	return variableTag(rendered), err
 }
 
 // Query returns the page of a query of the variable.

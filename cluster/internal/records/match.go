@@ -93,8 +93,8 @@ func (m *Matcher) hasPhrase(text string) bool {
 // excerpt shortens a long text to a window that contains a phrase. If no window contains one, it returns the first window.
 func (m *Matcher) excerpt(text string) string {
 	for start := 0; start < len(text); start += maxExcerptBytes / 2 {
-		if shown := window(text, start); m.hasPhrase(shown) {
-			return shown
+		if rendered := window(text, start); m.hasPhrase(rendered) {
+			return rendered
 		}
 	}
 
@@ -112,15 +112,15 @@ func window(text string, start int) string {
 	}
 
 	end := boundary(start + maxExcerptBytes)
-	shown := text[boundary(start):end]
+	rendered := text[boundary(start):end]
 	if start > 0 {
-		shown = "…" + shown
+		rendered = "…" + rendered
 	}
 	if end < len(text) {
-		shown += "…"
+		rendered += "…"
 	}
 
-	return shown
+	return rendered
 }
 
 // eachText calls visit with each text in value, which must be valid JSON. The path is valid only during the call.

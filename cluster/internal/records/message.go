@@ -115,7 +115,7 @@ type Grains struct {
 type Failure struct {
 	Key []byte `json:"key"` // of the grain that stores it
 	ID  uint64 `json:"id"`  // as in wire.Reminder
-	// Attempts counts the attempts in which the method has failed. The field What has the same meaning as wire.Trouble.What.
+	// Attempts counts the attempts in which the method has failed. The field What describes the failure, as in wire.Trouble.
 	Attempts int64     `json:"attempts"`
 	What     string    `json:"what"`
 	Error    string    `json:"error,omitempty"`

@@ -160,7 +160,7 @@ func (r Rule) outcomeFor(e Encoded, readTag, storedTag string, same bool) (Outco
 
 // equalValues reports whether two encodings represent the same value.
 func (p *Part) equalValues(a, b []byte) bool {
-	shownA, errA := p.toJSON(a)
-	shownB, errB := p.toJSON(b)
-	return errA == nil && errB == nil && wire.VersionOf(p.asRead(a)) == wire.VersionOf(p.asRead(b)) && bytes.Equal(shownA, shownB)
+	renderedA, errA := p.toJSON(a)
+	renderedB, errB := p.toJSON(b)
+	return errA == nil && errB == nil && wire.VersionOf(p.asRead(a)) == wire.VersionOf(p.asRead(b)) && bytes.Equal(renderedA, renderedB)
 }

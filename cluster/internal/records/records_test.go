@@ -32,9 +32,9 @@ func TestMapsAreShownInOneOrder(t *testing.T) {
 	const mixed, ordered = `{"y":[{"key":true,"value":1},{"key":false,"value":2}],"x":[]}`, `{"x":[],"y":[{"key":false,"value":2},{"key":true,"value":1}]}`
 	e, err := k.Encode(Record{Value: []byte(`{"z":[` + mixed + `,{}],"a":[` + mixed + `]}`)})
 	require.NoError(t, err)
-	shown, err := e.Part.toJSON(e.Value)
+	rendered, err := e.Part.toJSON(e.Value)
 	require.NoError(t, err)
-	require.Equal(t, `{"z":[`+ordered+`,{}],"a":[`+ordered+`]}`, string(shown))
+	require.Equal(t, `{"z":[`+ordered+`,{}],"a":[`+ordered+`]}`, string(rendered))
 }
 
 func TestAValueWithoutASchemaKeepsItsBytes(t *testing.T) {
@@ -120,9 +120,9 @@ func TestFieldsOfAnotherBuildAreNotLostUnasked(t *testing.T) {
 	require.NoError(t, err)
 	e, err := orders(1).Encode(Record{Value: []byte(`{"lines":[{"item":"b"}],"gifts":{}}`)})
 	require.NoError(t, err)
-	shown := e.Part.show(Record{}, stored.Value)
-	require.JSONEq(t, `{"lines":[{"item":"a"}],"gifts":{}}`, string(shown.Value))
-	require.Equal(t, stored.Value, shown.Encoded)
+	rendered := e.Part.show(Record{}, stored.Value)
+	require.JSONEq(t, `{"lines":[{"item":"a"}],"gifts":{}}`, string(rendered.Value))
+	require.Equal(t, stored.Value, rendered.Encoded)
 
 	_, err = Rule{Overwrite: true}.Judge(e, TagOf(stored.Value), stored.Value, true)
 	require.ErrorIs(t, err, errDropsFields)

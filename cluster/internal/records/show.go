@@ -112,34 +112,34 @@ func (p *Part) asRead(value []byte) []byte {
 // show sets the record's value, in the version that the current build reads.
 func (p *Part) show(r Record, value []byte) Record {
 	r.Version = wire.VersionOf(p.asRead(value))
-	shown, leftOut, err := p.checkedJSON(value)
+	rendered, leftOut, err := p.checkedJSON(value)
 	if leftOut {
 		r.Problem = "the JSON leaves out stored fields that the schema lacks"
 		r.Encoded = value
 	}
 
-	return r.withValue(shown, err, value)
+	return r.withValue(rendered, err, value)
 }
 
 func (p *Part) toJSON(value []byte) ([]byte, error) {
-	shown, _, err := p.checkedJSON(value)
-	return shown, err
+	rendered, _, err := p.checkedJSON(value)
+	return rendered, err
 }
 
 // checkedJSON is like toJSON, but also reports whether the value has fields that the schema lacks.
-func (p *Part) checkedJSON(value []byte) (shown []byte, leftOut bool, err error) {
+func (p *Part) checkedJSON(value []byte) (rendered []byte, leftOut bool, err error) {
 	value = p.asRead(value)
 	version := wire.VersionOf(value)
 	if p == nil || p.types[version] == nil {
 		return nil, false, errNoSchema
 	}
 
-	shown, leftOut, err = p.types[version].ToJSONChecked(value)
+	rendered, leftOut, err = p.types[version].ToJSONChecked(value)
 	if err == nil && p.hasMaps {
-		shown = sorted(p.types[version], shown)
+		rendered = sorted(p.types[version], rendered)
 	}
 
-	return shown, leftOut, err
+	return rendered, leftOut, err
 }
 
 func (p *Part) showEvents(r Record, segment []byte) (all []Record) {
@@ -207,12 +207,12 @@ func (c *Catalog) showReminders(r Record, stored []byte) (all []Record) {
 			}).toJSON(reminder.Args)
 		}
 
-		var shown []byte
+		var rendered []byte
 		if err == nil {
-			shown, err = marshal(v)
+			rendered, err = marshal(v)
 		}
 
-		all = append(all, r.withValue(shown, err, reminder.Args))
+		all = append(all, r.withValue(rendered, err, reminder.Args))
 	}
 
 	return all
@@ -354,13 +354,13 @@ func (k *Kind) showRun(r Record, stored []byte) []Record {
 		run.Data, err = part.toJSON(data)
 	}
 
-	var shown []byte
+	var rendered []byte
 	if err == nil {
 		run.Started, run.Ended, run.Due = run.Started.UTC(), run.Ended.UTC(), run.Due.UTC()
-		shown, err = marshal(run)
+		rendered, err = marshal(run)
 	}
 
-	return []Record{r.withValue(shown, err, stored)}
+	return []Record{r.withValue(rendered, err, stored)}
 }
 
 // showSignal reads the message SagaRequest. A finished run keeps only the names of its signals.

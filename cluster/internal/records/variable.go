@@ -22,9 +22,9 @@ import (
 func (c *Catalog) ShowVariable(id wire.ID, states ...[]byte) []Record {
 	r := Record{Kind: id.Kind(), Key: id.Key(), Is: IsVariable}
 	p := c.partOf(id.Kind(), isValue)
-	shown, version, err := p.showVariable(states)
+	rendered, version, err := p.showVariable(states)
 	if err == nil {
-		r = p.withVariable(r, shown, version)
+		r = p.withVariable(r, rendered, version)
 		if version < p.Version() {
 			r.Problem = fmt.Sprintf("only a silo converts values, so all are shown in version %d: "+
 				"export from a cluster that has the variable, or has restored the backup", version)
@@ -63,7 +63,7 @@ func isValue(p *Part) bool { return p.Is == wire.IsValue }
 
 // showVariable shows all values in the oldest of their versions. It tries the current version first, records the version of each
 // value along the way, and starts again if a value is older.
-func (p *Part) showVariable(states [][]byte) (shown []byte, version uint32, err error) {
+func (p *Part) showVariable(states [][]byte) (rendered []byte, version uint32, err error) {
 	if p == nil {
 		return nil, 0, errNoSchema
 	}
@@ -76,16 +76,16 @@ func (p *Part) showVariable(states [][]byte) (shown []byte, version uint32, err 
 
 	for version != oldest {
 		version = oldest
-		shown, err = front.Show(p.types[version].Through(recorder), states...)
+		rendered, err = front.Show(p.types[version].Through(recorder), states...)
 	}
 
-	return shown, version, err
+	return rendered, version, err
 }
 
-func (p *Part) withVariable(r Record, shown []byte, version uint32) Record {
-	r.Value = shown
+func (p *Part) withVariable(r Record, rendered []byte, version uint32) Record {
+	r.Value = rendered
 	if p.isCorrectable() {
-		r.Tag = variableTag(shown)
+		r.Tag = variableTag(rendered)
 	}
 	if r.Tag != "" || p.Version() > 1 {
 		r.Version = version
@@ -95,11 +95,11 @@ func (p *Part) withVariable(r Record, shown []byte, version uint32) Record {
 }
 
 // variableTag hashes the JSON, because replicas with the same JSON may have different states.
-func variableTag(shown []byte) string {
-	if string(shown) == "[]" || string(shown) == "null" {
+func variableTag(rendered []byte) string {
+	if string(rendered) == "[]" || string(rendered) == "null" {
 		return Absent
 	}
-	return TagOf(shown)
+	return TagOf(rendered)
 }
 
 // isCorrectable reports whether the part is a variable that can be put.
@@ -163,8 +163,8 @@ func (c *contents) rewrite(inputType, varType *transcode.Type, path string, json
 	}
 
 	c.missing = cmp.Or(c.missing, missingPaths(inputType, json))
-	shown, err := varType.ToJSON(nil, encoded)
-	return string(shown), err
+	rendered, err := varType.ToJSON(nil, encoded)
+	return string(rendered), err
 }
 
 func splitEntry(path string, json []byte) (key, value []byte, err error) {

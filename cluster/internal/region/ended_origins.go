@@ -20,9 +20,9 @@ import (
 // region has had no contact with never count as lost. A region of an earlier release reports nothing, and so keeps tokens waiting.
 
 // A report travels at the end of Import.Purged, as serials (commit.Serial, the id of an entry) with the number 0. Their field Era
-// has one of these marks, for a source or for an ended origin. Such a serial covers no entry, so all releases store it in
+// has one of these type codes, for a source or for an ended origin. Such a serial covers no entry, so all releases store it in
 // commit.LinkedRegion, with the vector, and are not affected by it.
-const markSource, markEnded = 1, 2
+const codeSource, codeEnded = 1, 2
 
 // sourcesOf returns the sources of a region. For a linked region that it has had no contact with, it returns a placeholder origin.
 func sourcesOf(r *commit.Region) []crdt.Actor {
@@ -33,10 +33,10 @@ func sourcesOf(r *commit.Region) []crdt.Actor {
 	return all
 }
 
-// markedOrigins returns the origins that a region has reported with a mark.
-func markedOrigins(other commit.LinkedRegion, mark uint64) (all []crdt.Actor) {
+// reportedOrigins returns the origins that a region has reported with the given type code.
+func reportedOrigins(other commit.LinkedRegion, code uint64) (all []crdt.Actor) {
 	for _, s := range other.Purged {
-		if s.Number == 0 && s.Era == mark {
+		if s.Number == 0 && s.Era == code {
 			all = append(all, s.Origin)
 		}
 	}
@@ -54,7 +54,7 @@ func (rec Record) reportEnded(r *commit.Region, batch *commit.Import) {
 	}
 
 	for _, other := range r.Others {
-		ended = append(ended, markedOrigins(other, markEnded)...)
+		ended = append(ended, reportedOrigins(other, codeEnded)...)
 	}
 
 	ended = slices.DeleteFunc(ended, func(origin crdt.Actor) bool { return slices.Contains(sources, origin) })
@@ -67,11 +67,11 @@ func (rec Record) reportEnded(r *commit.Region, batch *commit.Import) {
 
 	batch.Has, batch.Purged = r.Has(), slices.Clone(r.Purged)
 	for _, origin := range sources {
-		batch.Purged = append(batch.Purged, commit.Serial{Origin: origin, Era: markSource})
+		batch.Purged = append(batch.Purged, commit.Serial{Origin: origin, Era: codeSource})
 	}
 
 	for _, origin := range ended[:min(capacity, len(ended))] {
-		batch.Purged = append(batch.Purged, commit.Serial{Origin: origin, Era: markEnded})
+		batch.Purged = append(batch.Purged, commit.Serial{Origin: origin, Era: codeEnded})
 	}
 }
 
@@ -87,8 +87,8 @@ func NeverGets(r *commit.Region, wanted commit.Vector) bool {
 	isUnknown := func(origin crdt.Actor) bool { return !slices.Contains(sources, origin) }
 	return slices.ContainsFunc(wanted, func(s commit.Serial) bool {
 		maySend := func(other commit.LinkedRegion) bool {
-			return other.Has.Of(s.Origin) >= s.Number || !slices.Contains(markedOrigins(other, markEnded), s.Origin) ||
-				slices.ContainsFunc(markedOrigins(other, markSource), isUnknown)
+			return other.Has.Of(s.Origin) >= s.Number || !slices.Contains(reportedOrigins(other, codeEnded), s.Origin) ||
+				slices.ContainsFunc(reportedOrigins(other, codeSource), isUnknown)
 		}
 		return applied.Of(s.Origin) < s.Number && isUnknown(s.Origin) && !slices.ContainsFunc(others, maySend)
 	})

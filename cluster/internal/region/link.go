@@ -15,9 +15,9 @@ import (
 // sender's log has lost entries that the receiver needs, and their number stops falling, the next stream requests a state transfer.
 
 const (
-	// silenceTimeout is how long a stream may go without a frame before it is closed. statesSilenceTimeout applies to state
+	// silenceTimeout is how long a stream may go without a frame before it is closed. transferSilenceTimeout applies to state
 	// transfers, because reading states may take longer.
-	silenceTimeout, statesSilenceTimeout = 5 * heartbeat, 30 * heartbeat
+	silenceTimeout, transferSilenceTimeout = 5 * heartbeat, 30 * heartbeat
 	// minBytesPerSecond is the minimum speed of a link, in bytes per second. The timeout for an announced frame is extended
 	// accordingly.
 	minBytesPerSecond = 16 << 10
@@ -51,12 +51,12 @@ type link struct {
 	proposedAt        time.Duration
 	proposalEndsPause bool // if the ledger accepts that proposal, the link works again
 
-	missing     uint64 // the entries that this region lacks and that have left the sender's log, as last reported
-	needsStates bool
-	pause       *commit.LinkError
-	workedAt    time.Duration // when the link was last not paused
-	lag         lag
-	repair      repairState
+	missing       uint64 // the entries that this region lacks and that have left the sender's log, as last reported
+	needsTransfer bool
+	pause         *commit.LinkError
+	workedAt      time.Duration // when the link was last not paused
+	lag           lag
+	repair        repairState
 
 	answered       bool // the other region has refused this one, or has announced or sent a frame
 	gotAnyFrame    bool // a frame has arrived from the other region
@@ -90,14 +90,14 @@ func (l *link) advance() {
 
 	timeout := silenceTimeout
 	if l.isTransfer {
-		timeout = statesSilenceTimeout
+		timeout = transferSilenceTimeout
 	}
 
 	timeout += TimeFor(l.announcedBytes)
 	if l.reading && m.now-l.readAt >= timeout {
 		l.stop(commit.LinkUnreachable.Errorf("region %q has sent nothing for %v", l.name, timeout))
 	}
-	if !l.isTransfer && l.wantsRepair() && m.region.Serves() && m.mayGetStates(l) {
+	if !l.isTransfer && l.wantsRepair() && m.region.Serves() && m.mayRequestTransfer(l) {
 		l.close() // the next stream requests a state transfer
 	}
 	if l.proposalID == 0 {
@@ -116,7 +116,7 @@ func (l *link) advance() {
 
 func (l *link) open() {
 	m := l.parent
-	l.isTransfer = (l.needsStates || l.wantsRepair()) && m.mayGetStates(l)
+	l.isTransfer = (l.needsTransfer || l.wantsRepair()) && m.mayRequestTransfer(l)
 	l.repair.requested = l.isTransfer && l.wantsRepair()
 	l.stream = m.newID()
 	l.streamGotFrame = false
@@ -125,12 +125,12 @@ func (l *link) open() {
 		r.stream = l.stream
 	}
 
-	// A repair cannot continue an ordinary transfer, whose chunks lack the repair marker (missingEntry).
+	// A repair cannot continue an ordinary transfer, whose chunks lack repairMarker.
 	if stage := &m.region.Stage; l.isTransfer && stage.Sender == l.name && (!l.repair.requested || isRepair(stage.Transfer.Start)) {
 		r.staged = stage.Transfer
 	}
 	if l.repair.requested {
-		r.has, l.repair.startTag = commit.Vector{missingEntry}, r.staged.Done
+		r.has, l.repair.startTag = commit.Vector{repairMarker}, r.staged.Done
 	}
 
 	m.out = append(m.out, Open{l.stream, l.name, r.body(nil)})
@@ -228,12 +228,12 @@ func (l *link) enqueue(f frame, size int) {
 	case f.refusal != nil:
 		// The sender's log is trimmed. A state transfer is needed if it was also trimmed at the last attempt, and the number of
 		// missing entries has not fallen.
-		l.needsStates = l.missing != 0 && f.missing >= l.missing
+		l.needsTransfer = l.missing != 0 && f.missing >= l.missing
 		l.missing = f.missing
 		l.stop(f.refusal)
 	case f.batch.Piece == nil: // the sender's log has what this region needs, so no state transfer is needed
 		l.isTransfer = false
-		l.needsStates = false
+		l.needsTransfer = false
 		l.missing = 0
 	case f.batch.Piece.Last:
 		l.close()
@@ -381,7 +381,7 @@ func (l *link) handleApplied(refusal *commit.LinkError) {
 		l.queuedBytes = 0
 		l.stop(refusal)
 	case l.isTransfer && l.parent.region.Stage.Whole:
-		l.needsStates = false
+		l.needsTransfer = false
 		l.missing = 0
 		l.pause = nil
 	case l.proposalEndsPause:

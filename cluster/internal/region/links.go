@@ -226,15 +226,15 @@ func refusalOf(a Applied) *commit.LinkError {
 	return nil
 }
 
-// mayGetStates reports whether a link may request a state transfer now. The ledger stages the states of only one region at a
+// mayRequestTransfer reports whether a link may request a state transfer now. The ledger stages the states of only one region at a
 // time. So no other link may be receiving a transfer, and another region's unfinished transfer is replaced only after it has made
-// no progress for statesSilenceTimeout.
-func (m *Links) mayGetStates(l *link) bool {
+// no progress for transferSilenceTimeout.
+func (m *Links) mayRequestTransfer(l *link) bool {
 	if m.find(func(other *link) bool { return other.isTransfer && !other.isIdle() }) != nil {
 		return false
 	}
 	sender := m.region.Stage.Sender
-	return sender == "" || sender == l.name || m.now-m.stagedAt >= statesSilenceTimeout
+	return sender == "" || sender == l.name || m.now-m.stagedAt >= transferSilenceTimeout
 }
 
 func (m *Links) isDeletedOrDropped(variable wire.ID) bool {

@@ -12,7 +12,7 @@ import (
 // again. The region therefore asks every other region for a state transfer, as soon as that region has all the writes that this
 // region had at the time of the loss. Joining states twice is harmless. While such a transfer runs, its link delivers no entries.
 //
-// A repair is reviewed against [Facts], the current state of the links, the stores and the ledger.
+// Record.Review advances a repair, based on [Facts]: the current state of the links, the stores and the ledger.
 //
 // Nobody can tell which variables were lost. So the record keeps a lower bound on the number of copies of each variable, and a
 // repair begins when the bound reaches zero.
@@ -26,25 +26,25 @@ import (
 // repairDelay is how long a link goes back to carrying entries after a repair has made no progress.
 const repairDelay = time.Minute
 
-// missingEntry is an entry that no region ever has, because no origin is 0. It marks a transfer as a repair without a new field,
+// repairMarker is an entry that no region ever has, because no origin is 0. It marks a transfer as a repair without a new field,
 // which earlier releases would refuse:
 //
 //   - As the vector of a request, it requests a state transfer in any case. A sender of an earlier release sees a region without
 //     entries, and sends a state transfer unless its log is complete.
 //   - In the vectors of a chunk, it keeps the receiver's ledger from discarding the transfer as needless.
-var missingEntry = commit.Serial{Number: 1}
+var repairMarker = commit.Serial{Number: 1}
 
-func isRepair(v commit.Vector) bool { return v.Of(missingEntry.Origin) > 0 }
+func isRepair(v commit.Vector) bool { return v.Of(repairMarker.Origin) > 0 }
 
 // A chunk lists lost entries at the end of Import.Purged, like the reports of ended_origins.go. The field Era holds the number of the
-// entry, shifted left by markBits, with markLost in the low bits.
-const markLost, markBits = 3, 2
+// entry, shifted left by codeBits, with the type code codeLost in the low bits.
+const codeLost, codeBits = 3, 2
 
 // withLost returns the Purged of a chunk whose states may lack the entries of a vector.
 func withLost(purged, lost commit.Vector) commit.Vector {
 	purged = slices.Clip(purged)
 	for _, s := range lost {
-		purged = append(purged, commit.Serial{Origin: s.Origin, Era: s.Number<<markBits | markLost})
+		purged = append(purged, commit.Serial{Origin: s.Origin, Era: s.Number<<codeBits | codeLost})
 	}
 	return purged
 }
@@ -52,8 +52,8 @@ func withLost(purged, lost commit.Vector) commit.Vector {
 // lostOf returns the entries that the states of a transfer may lack.
 func lostOf(batch commit.Import) (lost commit.Vector) {
 	for _, s := range batch.Purged {
-		if s.Number == 0 && s.Era&(1<<markBits-1) == markLost {
-			lost = append(lost, commit.Serial{Origin: s.Origin, Number: s.Era >> markBits})
+		if s.Number == 0 && s.Era&(1<<codeBits-1) == codeLost {
+			lost = append(lost, commit.Serial{Origin: s.Origin, Number: s.Era >> codeBits})
 		}
 	}
 
@@ -298,7 +298,7 @@ func (l *link) receiveRepair(batch *commit.Import) {
 		l.repair.notBefore = 0
 	}
 
-	batch.Has, p.Transfer.Start = batch.Has.With(missingEntry), p.Transfer.Start.With(missingEntry)
+	batch.Has, p.Transfer.Start = batch.Has.With(repairMarker), p.Transfer.Start.With(repairMarker)
 }
 
 // repairedBy returns the value of Losses that a batch repairs, or 0. The batch must end a transfer that includes everything that

@@ -20,12 +20,12 @@ const (
 	MaxFrame = maxSegment + 7*binary.MaxVarintLen64
 
 	maxSegment = 32 << 10
-	window     = 64 // segments in flight: one for each bit of frame.early
+	window     = 64 // segments in flight: one for each bit of frame.outOfOrder
 	// resendTicks is the number of ticks after which a segment counts as lost. The peer acknowledges at its own tick, up to a
 	// period later.
 	resendTicks = 2
 	stuckTicks  = 16
-	maxBacklog  = 3 * MaxRecord // a digest, a first batch, and what accumulates behind them
+	maxBacklog  = 3 * MaxRecord // enough for a digest, the first batch of changes, and the records that are queued behind them
 )
 
 // epoch identifies one end of a channel until its next reset. Each new epoch of a node is greater than its previous one. The zero
@@ -39,18 +39,18 @@ func (e epoch) compare(o epoch) int {
 	return cmp.Or(cmp.Compare(e.incarnation, o.incarnation), cmp.Compare(e.number, o.number))
 }
 
-// frame is what crosses a link: varints in this order, then the segment. A frame without a segment ends after early.
+// frame is what crosses a link: varints in this order, then the segment. A frame without a segment ends after outOfOrder.
 type frame struct {
-	from, to epoch
-	received uint64 // segments that have arrived without a gap
-	early    uint64 // bit i: the segment received+i has arrived too
-	number   uint64 // of the segment, from 0
-	segment  []byte
+	from, to   epoch
+	received   uint64 // segments that have arrived without a gap
+	outOfOrder uint64 // bit i: the segment received+i has arrived too
+	number     uint64 // of the segment, from 0
+	segment    []byte
 }
 
 func (f frame) encode() []byte {
 	b := make([]byte, 0, len(f.segment)+16)
-	for _, n := range [...]uint64{uint64(f.from.incarnation), f.from.number, uint64(f.to.incarnation), f.to.number, f.received, f.early} {
+	for _, n := range [...]uint64{uint64(f.from.incarnation), f.from.number, uint64(f.to.incarnation), f.to.number, f.received, f.outOfOrder} {
 		b = binary.AppendUvarint(b, n)
 	}
 
@@ -66,7 +66,7 @@ func decodeFrame(b []byte) (f frame, err error) {
 	f.from = epoch{machine.Incarnation(r.uint()), r.uint()}
 	f.to = epoch{machine.Incarnation(r.uint()), r.uint()}
 	f.received = r.uint()
-	f.early = r.uint()
+	f.outOfOrder = r.uint()
 
 	if len(r.b) > 0 {
 		f.number = r.uint()
@@ -120,7 +120,7 @@ type channel struct {
 	progressAt uint64 // the last tick at which the queue was empty or became shorter
 
 	received   uint64
-	early      map[uint64][]byte
+	outOfOrder map[uint64][]byte
 	partial    []byte // the start of a record
 	ackPending bool   // an acknowledgement has yet to be sent to the peer
 	ackUrgent  bool   // that acknowledgement must not wait for the next tick
@@ -191,8 +191,8 @@ func (c *channel) isStuck(now uint64) bool {
 // send emits a frame for each segment that may be sent now, or one for an urgent acknowledgement.
 func (c *channel) send(now uint64, emit func(frame []byte, entries int)) {
 	f := frame{from: c.localEpoch, to: c.peerEpoch, received: c.received}
-	for number := range c.early {
-		f.early |= 1 << (number - c.received)
+	for number := range c.outOfOrder {
+		f.outOfOrder |= 1 << (number - c.received)
 	}
 
 	for i := range c.queue[:min(window, len(c.queue))] {
@@ -216,7 +216,7 @@ func (c *channel) send(now uint64, emit func(frame []byte, entries int)) {
 }
 
 // receive reads a frame of the peer's current epoch, and returns the records that it completes. No record is empty. Segments
-// before c.received are duplicates, and later segments wait in c.early. Each segment is acknowledged, even a duplicate, because
+// before c.received are duplicates, and later segments wait in c.outOfOrder. Each segment is acknowledged, even a duplicate, because
 // the last acknowledgement may have been lost.
 func (c *channel) receive(f frame, now uint64) (records [][]byte, err error) {
 	if f.to != c.localEpoch { // the next frame tells the peer of this epoch
@@ -235,15 +235,15 @@ func (c *channel) receive(f frame, now uint64) (records [][]byte, err error) {
 	}
 
 	if f.number > c.received {
-		if c.early == nil {
-			c.early = map[uint64][]byte{}
+		if c.outOfOrder == nil {
+			c.outOfOrder = map[uint64][]byte{}
 		}
-		c.early[f.number] = f.segment
+		c.outOfOrder[f.number] = f.segment
 		return nil, nil
 	}
 
-	for next := f.segment; next != nil; next = c.early[c.received] {
-		delete(c.early, c.received)
+	for next := f.segment; next != nil; next = c.outOfOrder[c.received] {
+		delete(c.outOfOrder, c.received)
 		c.partial = append(c.partial, next...)
 		c.received++
 	}
@@ -270,7 +270,7 @@ func (c *channel) acknowledge(f frame, now uint64) error {
 	c.first = f.received
 
 	for i := range c.queue[:min(window, len(c.queue))] {
-		if s := &c.queue[i]; s.sealed && f.early>>i&1 == 1 {
+		if s := &c.queue[i]; s.sealed && f.outOfOrder>>i&1 == 1 {
 			s.arrived = true
 		}
 	}

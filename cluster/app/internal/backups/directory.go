@@ -98,7 +98,7 @@ func (d Directory) withLock(work func() error) error {
 
 func (d Directory) unfinished() string { return filepath.Join(d.Path, unfinished) }
 
-// finishedBackup is a finished backup: it was verified, and has its final name.
+// finishedBackup is a backup that was verified, and has its final name.
 type finishedBackup struct {
 	path  string
 	taken time.Time

@@ -21,7 +21,7 @@ import (
 // this silo is the one that backs up, and whether a backup is due. It then takes one, and deletes old ones. The silo calls
 // Examine from other goroutines, to report health warnings in its status and metrics.
 
-// Label marks the silos that have a schedule. It is also the name of their service, and of its health warnings.
+// Label is the label of the silos that have a schedule. It is also the name of their service, and of its health warnings.
 const Label = "backups"
 
 const (

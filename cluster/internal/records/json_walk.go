@@ -11,11 +11,12 @@ import (
 )
 
 // This file walks the JSON of a value along its type, for two purposes: to sort the entries of maps, so that equal values
-// have equal JSON, and to find the fields that a put leaves out. A part is here a member or an element, and not a Part.
+// have equal JSON, and to find the fields that a put leaves out. A child of a value is a member of an object, or an element of an
+// array.
 
-// eachPart calls visit with each member or element of value, which must be valid JSON. An element has no name. eachPart returns
+// eachChild calls visit with each member or element of value, which must be valid JSON. An element has no name. eachChild returns
 // false if the value has neither members nor elements.
-func eachPart(t *transcode.Type, value []byte, visit func(name string, partType *transcode.Type, part []byte)) bool {
+func eachChild(t *transcode.Type, value []byte, visit func(name string, childType *transcode.Type, child []byte)) bool {
 	switch isObject := value[0] == '{'; {
 	case !isObject && (value[0] != '[' || len(t.Of) == 0), t.Class == transcode.ErrorValue, t.Class == transcode.Reference:
 		return false
@@ -55,29 +56,29 @@ func derefType(t *transcode.Type) *transcode.Type {
 // sorted returns the JSON of a value with the entries of each map sorted by their JSON text. Go encodes them in any order, so
 // only this form is the same for equal values.
 func sorted(t *transcode.Type, value []byte) []byte {
-	var parts [][]byte
+	var children [][]byte
 	t = derefType(t)
-	if !eachPart(t, value, func(name string, partType *transcode.Type, part []byte) {
+	if !eachChild(t, value, func(name string, childType *transcode.Type, child []byte) {
 		var prefix []byte
 		if value[0] == '{' {
 			prefix = append(transcode.AppendText(nil, name), ':')
 		}
-		parts = append(parts, append(prefix, sorted(partType, part)...))
+		children = append(children, append(prefix, sorted(childType, child)...))
 	}) {
 		return value
 	}
 
 	if t.Class == transcode.Map {
-		slices.SortFunc(parts, bytes.Compare)
+		slices.SortFunc(children, bytes.Compare)
 	}
 
-	return slices.Concat(value[:1], bytes.Join(parts, []byte(",")), value[len(value)-1:])
+	return slices.Concat(value[:1], bytes.Join(children, []byte(",")), value[len(value)-1:])
 }
 
-// maxMissingPaths is the maximum number of missing parts that missingPaths lists.
+// maxMissingPaths is the maximum number of missing fields and elements that missingPaths lists.
 const maxMissingPaths = 20
 
-// missingPaths lists the parts that valid JSON omits, or sets to null although they cannot be nil.
+// missingPaths lists the fields and elements that valid JSON omits, or sets to null although they cannot be nil.
 func missingPaths(t *transcode.Type, value []byte) string {
 	var paths []string
 	more := 0
@@ -96,7 +97,7 @@ func missingPaths(t *transcode.Type, value []byte) string {
 	return strings.Join(paths, ", ")
 }
 
-// eachMissing calls found with the path of each missing part. valuePath is the path of the value itself.
+// eachMissing calls found with the path of each missing field or element. valuePath is the path of the value itself.
 func eachMissing(t *transcode.Type, value []byte, valuePath string, found func(path string)) {
 	value = bytes.TrimSpace(value)
 	if string(value) == "null" {
@@ -109,14 +110,14 @@ func eachMissing(t *transcode.Type, value []byte, valuePath string, found func(p
 	t = derefType(t)
 	present := map[int]bool{}
 	n := 0
-	hasParts := eachPart(t, value, func(name string, partType *transcode.Type, part []byte) {
+	hasChildren := eachChild(t, value, func(name string, childType *transcode.Type, child []byte) {
 		present[t.FieldIndex(name)] = true
-		eachMissing(partType, part, valuePath+"."+cmp.Or(name, strconv.Itoa(n)), found)
+		eachMissing(childType, child, valuePath+"."+cmp.Or(name, strconv.Itoa(n)), found)
 		n++
 	})
 
 	for i, f := range t.Fields {
-		if hasParts && !present[i] {
+		if hasChildren && !present[i] {
 			found(valuePath + "." + f.Name)
 		}
 	}

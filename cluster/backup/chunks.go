@@ -18,10 +18,11 @@ import (
 // Each file of a backup has sorted records, so one pass over two files finds what they share. For that, the files are split into
 // chunks: records, and parts of long records. The keys of the chunks ascend in byte order.
 //
-// A splitter splits the new file, for a Sender (outline.go) or a differ (changes.go). A cursor splits the base, and finds a key
+// A splitter splits the new file, for a Sender (hash_list.go) or a differ (changes.go). A cursor splits the base, and finds a key
 // there.
 //
-// Keys only say where to look, and nothing stored depends on them. If they are wrong, a backup is larger, but has the same contents.
+// Keys only indicate where to look, and nothing stored depends on them. If they are wrong, a backup is larger, but has the same
+// contents.
 
 const (
 	// window is how many bytes are examined to cut one chunk. No chunk is longer.
@@ -80,7 +81,7 @@ func (c *splitter) cutAll(b []byte, end bool, each func(chunk []byte)) (rest []b
 	return b
 }
 
-// ledgerOrder says how txn/commit sorts the records of a snapshot. For each type of record, it lists the fields of the sort
+// ledgerOrder describes how txn/commit sorts the records of a snapshot. For each type of record, it lists the fields of the sort
 // key, each as a path of protobuf field numbers. Records of other types are few.
 var ledgerOrder = map[uint64][][]int{
 	2:  {{1}},                // clients

@@ -25,9 +25,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An element such as <video> cannot send a token. So GET /addresses/{store}/{key} returns the path of a file with a signature,
-// which replaces the caller's login in a GET or a HEAD of that file, and nowhere else. Rules and quotas then apply as to any
-// request.
+// An element such as <video> cannot send a token. So GET /addresses/{store}/{key} returns a signed URL: the path of a file with a
+// signature. The signature replaces the caller's login in a GET or a HEAD of that file, and nowhere else. Rules and quotas then
+// apply as to any request.
 //
 // The signature is a signedLogin, encrypted and authenticated together with the file's store and key. Silos store nothing for it,
 // and it reveals nothing of the user to logs and proxies. It becomes invalid at its expiry, and when Revoke changes the epoch of
@@ -35,13 +35,13 @@ import (
 
 const (
 	signatureParameter = "martinelli-signature"
-	defaultAddressTime = 10 * time.Minute
-	// maxSignature keeps an address within the 8 KiB that proxies commonly allow for a request's first line, even with the
+	defaultURLLifetime = 10 * time.Minute
+	// maxSignature keeps a signed URL within the 8 KiB that proxies commonly allow for a request's first line, even with the
 	// longest key.
 	maxSignature = 4 << 10
 	// saltBytes is the length of the random prefix of a signature, from which the signature's key is derived.
 	saltBytes = 16
-	// nameHeader holds the percent-encoded file name of downloads. An address stores the name, and passes it to package
+	// nameHeader holds the percent-encoded file name of downloads. A signed URL stores the name, and passes it to package
 	// files/internal/host. It is a header because release 0.5 ignores unknown headers, but refuses unknown query parameters.
 	nameHeader = "Martinelli-File-Name"
 	// maxFileName is the maximum length of that name, in characters.
@@ -49,14 +49,14 @@ const (
 )
 
 var (
-	addressEnded = front.Class{Name: "AddressEnded", Status: http.StatusForbidden}
+	invalidURLClass = front.Class{Name: "AddressEnded", Status: http.StatusForbidden}
 
-	errWrongAddress   = front.Refuse(addressEnded, "the signature is not of this file or this cluster. Ask for a new address")
-	errExpiredAddress = front.Refuse(addressEnded, "the address has expired. Ask for a new one")
-	errRevokedAddress = front.Refuse(addressEnded, "the address was revoked. Ask for a new one")
+	errWrongURL   = front.Refuse(invalidURLClass, "the signature is not of this file or this cluster. Ask for a new address")
+	errExpiredURL = front.Refuse(invalidURLClass, "the address has expired. Ask for a new one")
+	errRevokedURL = front.Refuse(invalidURLClass, "the address was revoked. Ask for a new one")
 )
 
-// Secrets is what addresses need from a silo: see cluster/silo/internal/edges. All silos of a cluster give the same answers.
+// Secrets is what signed URLs need from a silo: see cluster/silo/internal/edges. All silos of a cluster give the same answers.
 type Secrets interface {
 	Key(ctx context.Context) ([]byte, error)
 	// Epoch changes when the principal is revoked. It requires a majority.
@@ -66,7 +66,7 @@ type Secrets interface {
 	OnRevoke(principal string, end func(isCertain bool)) (stop func())
 }
 
-// signedLogin is the login that a signed address represents. Silos of different releases read each other's signatures, so do not
+// signedLogin is the login that a signed URL represents. Silos of different releases read each other's signatures, so do not
 // change the JSON field names.
 type signedLogin struct {
 	Principal []byte    `json:"p"` // Bytes, because the principal and the claims need not be UTF-8.
@@ -133,7 +133,7 @@ func (s signedLogin) seal(key []byte, file wire.ID) (string, error) {
 func unseal(key []byte, signature string, file wire.ID) (login signedLogin, _ error) {
 	sealed, err := base64.RawURLEncoding.DecodeString(signature)
 	if err != nil || len(sealed) < saltBytes || len(signature) > maxSignature {
-		return login, errWrongAddress
+		return login, errWrongURL
 	}
 
 	aead, err := cipherOf(key, sealed[:saltBytes])
@@ -143,7 +143,7 @@ func unseal(key []byte, signature string, file wire.ID) (login signedLogin, _ er
 
 	plain, err := aead.Open(nil, nil, sealed[saltBytes:], signedPart(file))
 	if err != nil || json.Unmarshal(plain, &login) != nil {
-		return login, errWrongAddress
+		return login, errWrongURL
 	}
 
 	return login, nil
@@ -153,8 +153,8 @@ func secretsError(err error) error {
 	return tryAgain("the addresses of files require a majority of the silos: " + wire.WithoutFate(err.Error()))
 }
 
-// serveAddress answers a request for the address of a file that the rules let the caller read.
-func (c *caller) serveAddress(ctx context.Context, w http.ResponseWriter, host seam.Host, file wire.ID, escapedName string) error {
+// serveSignedURL answers a request for the signed URL of a file that the rules let the caller read.
+func (c *caller) serveSignedURL(ctx context.Context, w http.ResponseWriter, host seam.Host, file wire.ID, escapedName string) error {
 	name, err := url.PathUnescape(escapedName)
 	if err != nil || utf8.RuneCountInString(name) > maxFileName {
 		return front.Wrong(nameHeader, "the file name must be percent-encoded, and have at most %d characters", maxFileName)
@@ -239,14 +239,14 @@ func (h *handler) serveSignedFile(w http.ResponseWriter, r *http.Request, rt *ro
 		return err
 	}
 	if !time.Now().Before(signed.Expires) {
-		return errExpiredAddress
+		return errExpiredURL
 	}
 
 	// Subscribe before the epoch is read, so that no Revoke falls between the two steps.
 	principal := string(signed.Principal)
 	stop := secrets.OnRevoke(principal, func(isCertain bool) {
 		if isCertain {
-			end(errRevokedAddress)
+			end(errRevokedURL)
 		} else {
 			end(tryAgain("the silo may have missed a revocation"))
 		}
@@ -257,7 +257,7 @@ func (h *handler) serveSignedFile(w http.ResponseWriter, r *http.Request, rt *ro
 	case err != nil:
 		return secretsError(err)
 	case !bytes.Equal(epoch, signed.Epoch):
-		return errRevokedAddress
+		return errRevokedURL
 	}
 
 	v, done, err := h.apiSessionAs(r, logins.Note{Principal: principal, Claims: signed.claims()})

@@ -16,12 +16,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 )
 
-// The handler of Silo.API ("the API") writes its HTTP response into an answer, on the goroutine that method.serve starts. A
+// The handler of Silo.API ("the API") writes its HTTP response into an apiResponse, on the goroutine that method.serve starts. A
 // result is kept for Connect. The elements of an iterator arrive as server-sent events, and go to the gRPC stream one by one. A
 // problem, the API's error in JSON, becomes a gRPC status with details.
 
-// answer is the http.ResponseWriter for the API. It keeps a result or a problem, and forwards events as they arrive.
-type answer struct {
+// apiResponse is the http.ResponseWriter for the API. It keeps a result or a problem, and forwards events as they arrive.
+type apiResponse struct {
 	outer  http.ResponseWriter
 	header http.Header
 	yield  func(element []byte) error // nil unless the method is an iterator
@@ -34,15 +34,15 @@ type answer struct {
 	err    error // why the iterator has ended early
 }
 
-func (a *answer) Header() http.Header { return a.header }
+func (a *apiResponse) Header() http.Header { return a.header }
 
 // Unwrap lets the API set the deadlines of the connection.
-func (a *answer) Unwrap() http.ResponseWriter { return a.outer }
+func (a *apiResponse) Unwrap() http.ResponseWriter { return a.outer }
 
 // Flush does nothing: Connect flushes each message.
-func (a *answer) Flush() {}
+func (a *apiResponse) Flush() {}
 
-func (a *answer) WriteHeader(status int) {
+func (a *apiResponse) WriteHeader(status int) {
 	if a.status == 0 {
 		a.status = status
 		a.forwardHeaders()
@@ -50,7 +50,7 @@ func (a *answer) WriteHeader(status int) {
 }
 
 // forwardHeaders moves the headers that the API has set so far to the real response, except those that describe the body.
-func (a *answer) forwardHeaders() {
+func (a *apiResponse) forwardHeaders() {
 	header := a.outer.Header()
 	for name, values := range a.header {
 		if !strings.HasPrefix(name, "Content-") {
@@ -65,7 +65,7 @@ func (a *answer) forwardHeaders() {
 	clear(a.header)
 }
 
-func (a *answer) Write(b []byte) (int, error) {
+func (a *apiResponse) Write(b []byte) (int, error) {
 	a.WriteHeader(http.StatusOK)
 	a.body = append(a.body, b...)
 
@@ -82,7 +82,7 @@ func (a *answer) Write(b []byte) (int, error) {
 }
 
 // handleEvent handles one server-sent event. The API writes its name first, and its data on the last line.
-func (a *answer) handleEvent(event []byte) error {
+func (a *apiResponse) handleEvent(event []byte) error {
 	switch _, data, hasData := bytes.Cut(event, []byte("data: ")); {
 	case bytes.HasPrefix(event, []byte("event: problem\n")):
 		return a.errorOf(data)
@@ -100,7 +100,7 @@ func (a *answer) handleEvent(event []byte) error {
 }
 
 // result returns the body or the error of the call. Call it after the API has returned.
-func (a *answer) result(ctx context.Context) ([]byte, error) {
+func (a *apiResponse) result(ctx context.Context) ([]byte, error) {
 	failed := a.status >= http.StatusMultipleChoices
 	truncated := a.yield != nil && !a.ended
 	switch {
@@ -116,7 +116,7 @@ func (a *answer) result(ctx context.Context) ([]byte, error) {
 }
 
 // errorOf returns the error for a problem that the API has written.
-func (a *answer) errorOf(body []byte) error {
+func (a *apiResponse) errorOf(body []byte) error {
 	var p struct{ GRPCStatus []byte }
 	if a.passesStatus && json.Unmarshal(body, &p) == nil {
 		if statusErr := statusError(p.GRPCStatus); statusErr != nil {

@@ -11,19 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// leftBehind makes the file of a holder that has died, and returns its name and stamp.
-func leftBehind(t *testing.T) (name, stamp string) {
+// leftBehind makes the file of a holder that has died, and returns its name and fingerprint.
+func leftBehind(t *testing.T) (name, fingerprint string) {
 	name = rand.Text()
 	f, err := os.Create(heldPrefix + name)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.Remove(f.Name()) })
-	stamp, err = lockForStamp(int(f.Fd()), name)
+	fingerprint, err = lockAndFingerprint(int(f.Fd()), name)
 	require.NoError(t, err)
 
-	_, err = f.WriteString(stamp)
+	_, err = f.WriteString(fingerprint)
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
-	return name, stamp
+	return name, fingerprint
 }
 
 func TestAStampFitsOnlyItsBootMountAndName(t *testing.T) {
@@ -35,8 +35,8 @@ func TestAStampFitsOnlyItsBootMountAndName(t *testing.T) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	require.NoError(t, err)
 	for what, part := range map[string]string{"boot": string(boot), "mount": fmt.Sprintf(" %d ", file.Dev)} {
-		name, stamp := leftBehind(t)
-		require.NoError(t, os.WriteFile(heldPrefix+name, []byte(strings.Replace(stamp, part, " other ", 1)), 0o600))
+		name, fingerprint := leftBehind(t)
+		require.NoError(t, os.WriteFile(heldPrefix+name, []byte(strings.Replace(fingerprint, part, " other ", 1)), 0o600))
 		require.False(t, DiedHolding(name), "it is of another %s", what)
 	}
 
@@ -57,6 +57,6 @@ func TestAFileOutsideOfTmpfsGetsNoStamp(t *testing.T) {
 	f, err := os.Open("/proc/self/status") // it belongs to this account
 	require.NoError(t, err)
 	defer f.Close()
-	_, err = lockForStamp(int(f.Fd()), "held")
+	_, err = lockAndFingerprint(int(f.Fd()), "held")
 	require.ErrorContains(t, err, "tmpfs")
 }

@@ -12,9 +12,9 @@ import (
 
 // How an incremental backup avoids sending what its base has. A silo knows nothing of earlier backups. So its Sender sends a hash
 // list for the next bytes of a file, and then those bytes that the administrator's Receiver has not found in the base. Each
-// request by which cluster.Operator.Backup fetches data is one such round.
+// request by which cluster.Operator.Backup fetches data is one such exchange.
 //
-// A hash list describes sections, which are runs of consecutive chunks (pieces.go). For each it has the key of the first chunk,
+// A hash list describes sections, which are runs of consecutive chunks (chunks.go). For each it has the key of the first chunk,
 // the size and the SHA-256. The size is a varint, and the other two have length prefixes. The Receiver answers with a byte for
 // each section, which is 1 if it wants that section.
 
