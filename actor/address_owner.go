@@ -10,7 +10,8 @@ import (
 // and the reader of a connection (incoming.go) refuses all others.
 
 // owner is the principal that a client's address belongs to. The first principal that names the address owns it while its
-// connections last. A principal that this node has reached by dialling the address replaces the first owner, and has reached set.
+// connections last. A principal that this node has reached by dialling the address replaces the first owner, and its field
+// reached is set.
 type owner struct {
 	principal string
 	reached   bool

@@ -33,7 +33,8 @@ func TestClientsUseNoAddressOfOthers(t *testing.T) {
 		t.Cleanup(func() { _ = conn.Close() })
 		secure, _, err := eve.dial(conn, byte(ch), destination{}, time.Now().Add(5*time.Second))
 		require.NoError(t, err)
-		_, err = secure.Write(asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_HELLO, Service: uint32(ch) << channelShift, Sender: as, SenderIncarnation: 5}))
+		_, err = secure.Write(asFrame(&Envelope{Codec: envelopeVersion, Kind: Kind_KIND_HELLO, Service: uint32(ch) << channelShift,
+			Sender: as, SenderIncarnation: 5}))
 		require.NoError(t, err)
 
 		return secure
@@ -64,7 +65,8 @@ func TestClientsUseNoAddressOfOthers(t *testing.T) {
 		return err == nil
 	}, 10*time.Second, 10*time.Millisecond)
 
-	_, err = squats.Write(asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_NOTIFY, Service: uint32(ordered), Sender: l.Addr().String(), SenderIncarnation: 5}))
+	_, err = squats.Write(asFrame(&Envelope{Codec: envelopeVersion, Kind: Kind_KIND_NOTIFY, Service: uint32(ordered),
+		Sender: l.Addr().String(), SenderIncarnation: 5}))
 	require.NoError(t, err)
 	ended(t, squats)
 }

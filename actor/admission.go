@@ -5,13 +5,12 @@ import (
 	"sync"
 )
 
-// This file has two limits on the resources that other nodes can make this node hold. The type work counts the admitted requests
-// from Node.admit until their handlers return, and Stop waits for it to reach zero. bulkByteCounter counts the Bulk transfers
-// that are still being received (incoming.go). Neither blocks: anything over a limit is refused.
+// This file has two limits on the resources that other nodes can make this node hold. admissionControl counts the admitted
+// requests from Node.admit until their handlers return, and Stop waits for it to reach zero. bulkByteCounter counts the Bulk
+// transfers that are still being received (incoming.go). Neither blocks: anything over a limit is refused.
 
-// work counts the requests being served, so that they can be bounded and
-// waited for.
-type work struct {
+// admissionControl counts the requests being served, so that they can be bounded and waited for.
+type admissionControl struct {
 	mu       sync.Mutex
 	requests [channels]int
 	bytes    [channels]int
@@ -20,7 +19,7 @@ type work struct {
 	idle     chan struct{} // closed when the node is stopping and total is 0
 }
 
-func (w *work) init() { w.idle = make(chan struct{}) }
+func (w *admissionControl) init() { w.idle = make(chan struct{}) }
 
 // admissionRefusal is the reason why a request was not admitted. Its limit is 0 if the reason is not a limit.
 type admissionRefusal struct {
@@ -29,7 +28,7 @@ type admissionRefusal struct {
 }
 
 // begin admits a request of size bytes from p, or returns the reason for refusing it.
-func (w *work) begin(cfg *Config, p *peer, ch Channel, size int) *admissionRefusal {
+func (w *admissionControl) begin(cfg *Config, p *peer, ch Channel, size int) *admissionRefusal {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -40,11 +39,11 @@ func (w *work) begin(cfg *Config, p *peer, ch Channel, size int) *admissionRefus
 		return &admissionRefusal{fmt.Sprintf("requests being served on %v", ch), cfg.InFlight}
 	case w.bytes[ch]+size > cfg.servedBytes(ch):
 		return &admissionRefusal{fmt.Sprintf("bytes of the requests being served on %v", ch), cfg.servedBytes(ch)}
-	case p.on[ch].serving.Load() >= int64(cfg.PeerServing):
+	case p.perChannel[ch].serving.Load() >= int64(cfg.PeerServing):
 		return &admissionRefusal{fmt.Sprintf("requests of one peer being served on %v", ch), cfg.PeerServing}
 	}
 
-	p.on[ch].serving.Add(1)
+	p.perChannel[ch].serving.Add(1)
 	w.requests[ch]++
 	w.bytes[ch] += size
 	w.total++
@@ -52,11 +51,11 @@ func (w *work) begin(cfg *Config, p *peer, ch Channel, size int) *admissionRefus
 	return nil
 }
 
-func (w *work) end(p *peer, ch Channel, size int) {
+func (w *admissionControl) end(p *peer, ch Channel, size int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	p.on[ch].serving.Add(-1)
+	p.perChannel[ch].serving.Add(-1)
 	w.requests[ch]--
 	w.bytes[ch] -= size
 	w.total--
@@ -66,7 +65,7 @@ func (w *work) end(p *peer, ch Channel, size int) {
 }
 
 // stop makes begin refuse all requests. It returns false if it was called before.
-func (w *work) stop() bool {
+func (w *admissionControl) stop() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 

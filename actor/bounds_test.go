@@ -45,7 +45,7 @@ func TestOverloadIsRefused(t *testing.T) {
 		}
 
 		synctest.Wait()
-		p := &a.peer("b").on[Calls]
+		p := &a.peer("b").perChannel[Calls]
 		require.Zero(t, p.calls.Load())
 		require.Zero(t, p.bytes.Load())
 	})

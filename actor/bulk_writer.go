@@ -24,8 +24,8 @@ const (
 	chunkBytes = 64 << 10
 	// maxActiveTransfers is how many transfers are interleaved on a connection.
 	maxActiveTransfers = 4
-	// maxHead bounds the size of an envelope without its payload.
-	maxHead = envelopeOverhead + maxAddr
+	// maxHeader bounds the size of an envelope without its payload.
+	maxHeader = envelopeOverhead + maxAddr
 )
 
 // transfer is an envelope that is being written.
@@ -183,10 +183,10 @@ func (w *bulkWriter) step(t *transfer) (more bool, err error) {
 
 func (w *bulkWriter) writeFrame(kind byte, number uint32, head, data []byte) error {
 	if w.buf == nil {
-		w.buf = make([]byte, 0, frameHead+chunkBytes+maxHead)
+		w.buf = make([]byte, 0, frameHeader+chunkBytes+maxHeader)
 	}
 
-	b := appendHead(w.buf[:0], kind, number, uint32(len(head)+len(data)))
+	b := appendHeader(w.buf[:0], kind, number, uint32(len(head)+len(data)))
 	b = append(append(b, head...), data...)
 	_, err := w.conn.Write(b)
 

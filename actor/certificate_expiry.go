@@ -50,7 +50,7 @@ const (
 
 // Certificates reads the files of Config.TLS again if they have changed, and describes them. It returns nil without TLS.
 func (n *Node) Certificates() *Certificates {
-	k := n.guard.keys
+	k := n.guard.certificates
 	if k == nil {
 		return nil
 	}
@@ -63,10 +63,10 @@ func (n *Node) Certificates() *Certificates {
 }
 
 // firstDue returns the expiry of the certificate whose renewal is due first.
-func firstDue(certs []*x509.Certificate, notice time.Duration) Expiry {
+func firstDue(certs []*x509.Certificate, warnPeriod time.Duration) Expiry {
 	var first Expiry
 	for i, c := range certs {
-		warnFrom := c.NotAfter.Add(-min(notice, c.NotAfter.Sub(c.NotBefore)/10))
+		warnFrom := c.NotAfter.Add(-min(warnPeriod, c.NotAfter.Sub(c.NotBefore)/10))
 		if i == 0 || warnFrom.Before(first.WarnFrom) {
 			first = Expiry{Subject: principalOf(c), At: c.NotAfter, WarnFrom: warnFrom}
 		}
@@ -95,7 +95,7 @@ func splitChain(chain, trusted []*x509.Certificate) (needed, issuers []*x509.Cer
 
 // useAuthority records that a certificate needs one of the issuers. Several may fit if a CA was renewed with the same key, and
 // then the one that expires last counts. k.mu is held.
-func (k *keys) useAuthority(issuers []*x509.Certificate) {
+func (k *certificateStore) useAuthority(issuers []*x509.Certificate) {
 	if len(issuers) == 0 {
 		return
 	}

@@ -348,7 +348,7 @@ func TestHostileBulkFrames(t *testing.T) {
 	}
 
 	begin := func(id uint32, payload uint64, first ...byte) []byte {
-		head, err := proto.Marshal(&Envelope{Codec: codec, Kind: Kind_KIND_NOTIFY, Service: uint32(on(Bulk, ordered)), Sender: "stranger"})
+		head, err := proto.Marshal(&Envelope{Codec: envelopeVersion, Kind: Kind_KIND_NOTIFY, Service: uint32(on(Bulk, ordered)), Sender: "stranger"})
 		require.NoError(t, err)
 		b := binary.AppendUvarint(nil, payload)
 		b = binary.AppendUvarint(b, uint64(len(head)))

@@ -71,7 +71,7 @@
 //
 //  1. [Node.RequestPeer] puts a call into the table of unanswered calls, and gives its envelope to the transport (request.go).
 //  2. The transport queues the envelope on a link (tcp.go, link.go). The link's goroutine dials (connect.go), performs the
-//     handshake (handshake.go, handshake_statement.go) and writes (stream_writer.go, or bulk_writer.go).
+//     handshake (handshake.go, handshake_identity.go) and writes (stream_writer.go, or bulk_writer.go).
 //  3. At the other node, the connection's reader decodes the envelope (incoming.go). Node.receive checks it (serve.go), and
 //     admits it within the limits (admission.go).
 //  4. A worker runs the handler (worker_pool.go, served.go), and sends the reply over a link of its own node.
@@ -79,16 +79,16 @@
 //
 // # Shared state
 //
-//   - peer (node.go) is a node's state for one remote address, with counters for each channel in peer.on. peer.silo is set when
-//     this node has dialled the address and found a silo. Each connection holds a reference to its peer, which is removed when
-//     the last connection ends.
+//   - peer (node.go) is a node's state for one remote address, with counters for each channel in peer.perChannel. peer.silo is
+//     set when this node has dialled the address and found a silo. Each connection holds a reference to its peer, which is
+//     removed when the last connection ends.
 //   - identity (handshake.go; not the interface [Identity]) is what a handshake has established about the other end. Variables of
 //     this type are called peerID. An origin, usually called from, is the identity of an incoming envelope's sender, together
 //     with the channel and the peer.
 //   - outgoing (node.go) is an envelope with its destination. outgoing.checkDestination refuses the envelope if the node that was
 //     reached is not the silo or the store that the sender intended.
-//   - A call has begun (call.begun, set by outgoing.begin) once its request may leave this process. A call that has not begun can
-//     still end as [ErrNotExecuted], or be sent over the next connection.
+//   - A call has begun (call.begun, set by outgoing.begin) once the transport has started to send it, so that it may leave this
+//     process. A call that has not begun can still end as [ErrNotExecuted], or be sent over the next connection.
 //   - Node.stopped is set near the end of [Node.Stop]. From then on the node accepts no messages.
 //   - tuning.Get returns process-wide settings, which tests vary.
 //

@@ -39,7 +39,7 @@ func TestWhoIsGoneIsForgotten(t *testing.T) {
 
 		b.peers.Range(note)
 		b.transport.(*tcp).links.Range(note)
-		b.transport.(*tcp).inputs.Range(note)
+		b.transport.(*tcp).latestIncoming.Range(note)
 		b.transport.(*tcp).incomingConns.Range(note)
 
 		return all

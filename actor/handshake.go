@@ -30,7 +30,7 @@ import (
 //	dialler:  identity message, proof (32)
 //	acceptor: result code (1), identity message, proof (32)
 //
-// An identity message holds the sender's identity and its intended destination: see handshake_statement.go. A proof is an
+// An identity message holds the sender's identity and its intended destination: see handshake_identity.go. A proof is an
 // HMAC-SHA256 under the cluster's secret. It covers the side that gives the proof, the channel, both roles, both nonces, the
 // identity messages so far (which include the dialled address), and a key of the TLS session, so a relayed proof is worthless.
 // Proofs are checked only between two silos. A client has no secret, so on a connection with a client both ends send random bytes
@@ -97,10 +97,10 @@ func (e *Foreign) Unwrap() error { return e.Cause }
 
 // Guard performs the handshakes of connections, at both ends. Each node has one. Other connections of its process may use it too.
 type Guard struct {
-	keys   *keys // nil without TLS
-	secret []byte
-	role   byte
-	logger *slog.Logger
+	certificates *certificateStore // nil without TLS
+	secret       []byte
+	role         byte
+	logger       *slog.Logger
 
 	self         Identity               // Config.Identity; if nil, the node does not identify itself
 	cluster      atomic.Pointer[string] // a client's cluster id, once it is known
@@ -129,7 +129,7 @@ func newGuard(cfg Config) (*Guard, error) {
 
 	if !cfg.TLS.IsZero() {
 		var err error
-		g.keys, err = newKeys(cfg.TLS, cfg.Logger)
+		g.certificates, err = newCertificateStore(cfg.TLS, cfg.Logger)
 		if err != nil {
 			return nil, fmt.Errorf("actor: Config.TLS: %w", err)
 		}
@@ -194,8 +194,8 @@ func (g *Guard) dial(conn net.Conn, channel byte, dest destination, deadline tim
 	_ = conn.SetDeadline(deadline)
 	remote := conn.RemoteAddr().String()
 
-	if g.keys != nil {
-		secure := tls.Client(conn, g.keys.config())
+	if g.certificates != nil {
+		secure := tls.Client(conn, g.certificates.config())
 		ctx, cancel := context.WithDeadline(context.Background(), deadline)
 		defer cancel()
 
@@ -299,8 +299,8 @@ func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, peerID identity,
 
 	conn := newSocket(raw)
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
-	if g.keys != nil {
-		secure := tls.Server(conn, g.keys.config())
+	if g.certificates != nil {
+		secure := tls.Server(conn, g.certificates.config())
 		if err := secure.Handshake(); err != nil {
 			if errors.As(err, new(tls.RecordHeaderError)) { // the dialler does not use TLS, so send the refusal in plaintext
 				_, _ = raw.Write(append([]byte{codeWrongProtocol}, make([]byte, 1+nonceSize)...))
@@ -391,7 +391,7 @@ func (g *Guard) acceptLegacy(conn net.Conn, addr string, peerID identity, exchan
 		return peerID, wrongSecretError(addr)
 	}
 
-	if bothSilos && exchange.channel == logChannel { // on other channels it may be an administrator's command
+	if bothSilos && exchange.channel == logChannel { // on other channels the dialler may be an administrator's tool
 		if err := g.checkFirstRelease(addr); err != nil {
 			last[0] = codeWrongProtocol
 			_, _ = conn.Write(last[:])
@@ -418,9 +418,10 @@ func (g *Guard) identify(conn net.Conn, addr string, role byte) (identity, error
 
 	cert := secure.ConnectionState().PeerCertificates[0]
 	peerID.principal = principalOf(cert)
-	if peerID.silo && !g.keys.isSilo(cert) {
+	if peerID.silo && !g.certificates.isSilo(cert) {
 		return identity{}, &Foreign{Addr: addr, Reason: fmt.Sprintf(
-			"it says that it is a silo, and its certificate, of %q, does not bear the name %s that those of silos do", peerID.principal, g.keys.siloName)}
+			"it says that it is a silo, and its certificate, of %q, does not bear the name %s that those of silos do",
+			peerID.principal, g.certificates.siloName)}
 	}
 
 	return peerID, nil

@@ -152,10 +152,10 @@ func TestProofsAreNotPassedOn(t *testing.T) {
 
 // unwrap ends the TLS of both connections, where there is any.
 func (g *Guard) unwrap(near, far net.Conn) (net.Conn, net.Conn) {
-	if g.keys == nil {
+	if g.certificates == nil {
 		return near, far
 	}
-	return tls.Server(near, g.keys.config()), tls.Client(far, g.keys.config())
+	return tls.Server(near, g.certificates.config()), tls.Client(far, g.certificates.config())
 }
 
 // A silo that is dialled by another name than its own says which that is, and is reached there.
@@ -336,7 +336,7 @@ func TestOperatorsOfTheFirstReleaseAreAnswered(t *testing.T) {
 	_, ok := old.dial(conn)
 	require.True(t, ok)
 
-	_, err = conn.Write(asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_REQUEST, Id: 1, Service: uint32(echo), Sender: back.Addr().String()}))
+	_, err = conn.Write(asFrame(&Envelope{Codec: envelopeVersion, Kind: Kind_KIND_REQUEST, Id: 1, Service: uint32(echo), Sender: back.Addr().String()}))
 	require.NoError(t, err)
 	answer, err := back.Accept()
 	require.NoError(t, err)

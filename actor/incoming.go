@@ -76,7 +76,7 @@ func (t *tcp) serve(conn net.Conn, ch Channel, peerID identity, order uint64) {
 
 	if ch == Bulk {
 		in.reader = bufio.NewReaderSize(in, bulkReadBytes)
-		in.maxFrameBytes = chunkBytes + maxHead
+		in.maxFrameBytes = chunkBytes + maxHeader
 		in.open = map[uint32]*incomingTransfer{}
 		in.buf = make([]byte, in.maxFrameBytes)
 	} else {
@@ -123,13 +123,13 @@ func (in *incoming) read() error {
 			in.reader = bufio.NewReaderSize(in, readBytes)
 		}
 
-		head, err := in.reader.Peek(frameHead)
+		head, err := in.reader.Peek(frameHeader)
 		if err != nil {
 			return err
 		}
 
 		kind, number, size := head[0], binary.BigEndian.Uint32(head[1:]), int64(binary.BigEndian.Uint32(head[5:]))
-		_, _ = in.reader.Discard(frameHead)
+		_, _ = in.reader.Discard(frameHeader)
 		if size > int64(in.maxFrameBytes) {
 			return fmt.Errorf("a frame of %d bytes, more than %d", size, in.maxFrameBytes)
 		}
@@ -195,7 +195,7 @@ func (in *incoming) Read(b []byte) (int, error) {
 func (in *incoming) pong() error {
 	in.lastPong = time.Now()
 	_ = in.conn.SetWriteDeadline(in.lastPong.Add(silenceLimit))
-	_, err := in.conn.Write(appendHead(nil, framePong, in.ping, 0))
+	_, err := in.conn.Write(appendHeader(nil, framePong, in.ping, 0))
 	return err
 }
 

@@ -4,7 +4,7 @@ package actor
 func (n *Node) Knows(addr string) bool {
 	p := n.knownPeer(addr)
 	for ch := range channels {
-		if p != nil && p.on[ch].incarnation.Load() != 0 {
+		if p != nil && p.perChannel[ch].incarnation.Load() != 0 {
 			return true
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 // This is the sending side of the TCP transport. Any goroutine queues envelopes with link.send. The link's own goroutine dials,
 // and writes through a streamWriter (stream_writer.go) or a bulkWriter (bulk_writer.go). If the connection is lost, the requests
-// that have begun on it (see call.begun) fail, and those still queued go to the next connection.
+// whose sending has begun on it (see call.begun) fail, and those still queued go to the next connection.
 //
 // A connection carries frames: kind (1 byte), number (4), length (4), and data. On channels other than Bulk, each envelope is one
 // frame; bulk_writer.go describes how envelopes on Bulk are split. A ping is answered by a pong, the only frame that travels in the
@@ -29,7 +29,7 @@ const (
 	frameWhole
 	frameIdleClose
 
-	frameHead = 9
+	frameHeader = 9
 
 	pingInterval = 2 * time.Second // the interval between pings
 	silenceLimit = 5 * time.Second // a connection is considered lost after this long without data from the other end
@@ -45,7 +45,7 @@ const (
 	envelopeOverhead = maxText + maxAddr + 512
 )
 
-func appendHead(b []byte, kind byte, number, length uint32) []byte {
+func appendHeader(b []byte, kind byte, number, length uint32) []byte {
 	b = binary.BigEndian.AppendUint32(append(b, kind), number)
 	return binary.BigEndian.AppendUint32(b, length)
 }
@@ -276,7 +276,7 @@ func (l *link) write(conn *watchedConn, w writer, mayCloseIdle bool) (closedIdle
 	idleTime := time.Duration(0)
 	for {
 		// The ping that a flush waits for must follow all that was sent before the flush. So l.pings is read before the
-		// writer looks at the queue. A flush that comes later waits for the next round.
+		// writer looks at the queue. A flush that comes later waits for the next iteration.
 		l.mu.Lock()
 		wanted := l.pings
 		closed := l.closed
@@ -330,7 +330,7 @@ func (l *link) isIdle() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if l.closed || l.bytes > 0 || l.pings != l.pinged || n.peer(l.addr).on[l.channel].serving.Load() > 0 || n.calls.hasCallTo(l.addr, l.channel) {
+	if l.closed || l.bytes > 0 || l.pings != l.pinged || n.peer(l.addr).perChannel[l.channel].serving.Load() > 0 || n.calls.hasCallTo(l.addr, l.channel) {
 		return false
 	}
 
@@ -342,7 +342,7 @@ func (l *link) isIdle() bool {
 // closeIdle asks the other end to close the connection, and waits for that. This ensures that the other end reads everything that
 // was written.
 func (l *link) closeIdle(conn *watchedConn) {
-	if _, err := conn.Write(appendHead(nil, frameIdleClose, 0, 0)); err != nil {
+	if _, err := conn.Write(appendHeader(nil, frameIdleClose, 0, 0)); err != nil {
 		return
 	}
 
@@ -357,14 +357,14 @@ func (l *link) closeIdle(conn *watchedConn) {
 }
 
 func (l *link) ping(conn net.Conn) error {
-	_, err := conn.Write(appendHead(nil, framePing, l.pinged, 0))
+	_, err := conn.Write(appendHeader(nil, framePing, l.pinged, 0))
 	return err
 }
 
 // readPongs runs on a goroutine of its own. It ends the connection if no pong arrives within silenceLimit, or if anything other
 // than a pong arrives.
 func (l *link) readPongs(conn *watchedConn) {
-	var head [frameHead]byte
+	var head [frameHeader]byte
 	for {
 		_ = conn.SetReadDeadline(time.Now().Add(silenceLimit))
 		if _, err := io.ReadFull(conn, head[:]); err != nil || head[0] != framePong || binary.BigEndian.Uint32(head[5:]) != 0 {

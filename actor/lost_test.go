@@ -22,17 +22,17 @@ import (
 // taken it in.
 func says(t *testing.T, conn net.Conn, env *Envelope) {
 	t.Helper()
-	env.Codec = codec
+	env.Codec = envelopeVersion
 	writeAndPing(t, conn, asFrame(env))
 }
 
 func writeAndPing(t *testing.T, conn net.Conn, frames []byte) {
 	t.Helper()
 
-	_, err := conn.Write(appendHead(frames, framePing, 9, 0))
+	_, err := conn.Write(appendHeader(frames, framePing, 9, 0))
 	require.NoError(t, err)
 	_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))
-	_, err = io.ReadFull(conn, make([]byte, frameHead))
+	_, err = io.ReadFull(conn, make([]byte, frameHeader))
 	require.NoError(t, err)
 }
 
@@ -152,7 +152,7 @@ func TestClientsAnswerNothingForSilos(t *testing.T) {
 		for _, incarnation := range []uint64{0, 3} {
 			for _, sender := range []string{"client", addr} {
 				env := putEnvelope(nil, &Envelope{
-					Codec:             codec,
+					Codec:             envelopeVersion,
 					Kind:              Kind_KIND_REPLY,
 					Id:                id,
 					Service:           uint32(OnBulk | 1),
@@ -162,7 +162,7 @@ func TestClientsAnswerNothingForSilos(t *testing.T) {
 
 				body := binary.AppendUvarint(binary.AppendUvarint(nil, 1<<40), uint64(len(env)))
 				body = append(body, env...)
-				writeAndPing(t, stranger(t, b.Addr(), Bulk), append(appendHead(nil, frameBegin, 1, uint32(len(body))), body...))
+				writeAndPing(t, stranger(t, b.Addr(), Bulk), append(appendHeader(nil, frameBegin, 1, uint32(len(body))), body...))
 			}
 		}
 	}
@@ -270,7 +270,7 @@ func TestAnswersThatFindNobody(t *testing.T) {
 	b := overTCP(t, Config{})
 	testServices(b)
 	conn := stranger(t, b.Addr(), Calls)
-	ask := &Envelope{Codec: codec, Kind: Kind_KIND_REQUEST, Id: 1, Service: uint32(echo), Sender: l.Addr().String(), SenderIncarnation: 1}
+	ask := &Envelope{Codec: envelopeVersion, Kind: Kind_KIND_REQUEST, Id: 1, Service: uint32(echo), Sender: l.Addr().String(), SenderIncarnation: 1}
 	_, err = conn.Write(asFrame(ask))
 	require.NoError(t, err)
 
@@ -290,7 +290,7 @@ func TestAnswersThatFindNoRoom(t *testing.T) {
 	conn := stranger(t, b.Addr(), Calls)
 	for id := range uint64(30) {
 		ask := &Envelope{
-			Codec:             codec,
+			Codec:             envelopeVersion,
 			Kind:              Kind_KIND_REQUEST,
 			Id:                id + 1,
 			Service:           uint32(big),
@@ -349,7 +349,7 @@ func TestPacedTransfersPing(t *testing.T) {
 		got := 0
 		for got < 3*chunkBytes {
 			_ = far.SetReadDeadline(time.Now().Add(silenceLimit))
-			var head [frameHead]byte
+			var head [frameHeader]byte
 			_, err := io.ReadFull(far, head[:])
 			require.NoError(t, err, "not a word")
 			n, err := io.CopyN(io.Discard, far, int64(binary.BigEndian.Uint32(head[5:])))
@@ -413,7 +413,7 @@ func TestFlushWaitsForWhatWasSentBefore(t *testing.T) {
 	go l.write(conn, w, false)
 	var kinds []byte
 	for range 3 {
-		head := make([]byte, frameHead)
+		head := make([]byte, frameHeader)
 		_, err := io.ReadFull(far, head)
 		require.NoError(t, err)
 		_, err = io.CopyN(io.Discard, far, int64(binary.BigEndian.Uint32(head[5:])))

@@ -223,7 +223,7 @@ func (n *Node) leave(w *Network) {
 		p.silo.Store(false)
 
 		for ch := range channels {
-			p.on[ch].incarnation.Store(0)
+			p.perChannel[ch].incarnation.Store(0)
 			o.callerLost(n.addr, ch)
 		}
 	}

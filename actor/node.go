@@ -47,7 +47,7 @@ type Node struct {
 	guard                *Guard
 	dialer               dial.Dialer
 	store                string // the id of the silo's data directory, from Config.Identity
-	work                 work
+	admission            admissionControl
 	workerPool           workerPool
 	bulkReservations     bulkByteCounter
 	stopped              atomic.Bool // Stop has finished draining the node
@@ -107,8 +107,8 @@ type peer struct {
 	owner          atomic.Pointer[owner] // the owner of a client's address; nil until a principal claims it
 	clientRequests atomic.Uint64         // the number of requests on Calls from the address, if it is a client
 	// cluster is the cluster id of the silo that was dialled at the address.
-	cluster atomic.Pointer[string]
-	on      [channels]struct {
+	cluster    atomic.Pointer[string]
+	perChannel [channels]struct {
 		calls, bytes atomic.Int64  // this node's requests that are unanswered
 		serving      atomic.Int64  // the peer's requests that are being served here
 		incarnation  atomic.Uint64 // the last incarnation seen; 0 if none
@@ -143,7 +143,7 @@ func Start(cfg Config) (*Node, error) {
 
 	n := &Node{cfg: cfg.withDefaults()}
 	n.inboxes.init(n)
-	n.work.init()
+	n.admission.init()
 	var err error
 	n.guard, err = newGuard(n.cfg)
 	if err != nil {
@@ -278,7 +278,7 @@ const statusAbandoned Status = 100
 // the peer's address, and there may be no connection whose loss would end that process's wait.
 func (n *Node) abandon(addr string, p *peer, ch Channel) {
 	var requests []*Envelope
-	n.served.cancelIf(func(k callKey, s *served) bool {
+	n.served.cancelIf(func(k callKey, s *servedRequest) bool {
 		if k.peer != p || k.channel != ch {
 			return false
 		}
@@ -344,12 +344,12 @@ func (n *Node) reached(addr string, ch Channel, peerID identity) {
 	p.silo.Store(peerID.silo)
 	p.claim(peerID.principal, true)
 	p.cluster.Store(&peerID.cluster)
-	p.on[ch].incarnation.Store(0)
+	p.perChannel[ch].incarnation.Store(0)
 }
 
 // hello returns the first envelope for a connection on the channel of s.
 func (n *Node) hello(s Service) *Envelope {
-	return &Envelope{Codec: codec, Kind: Kind_KIND_HELLO, Service: uint32(s), Sender: n.addr, SenderIncarnation: n.cfg.Incarnation}
+	return &Envelope{Codec: envelopeVersion, Kind: Kind_KIND_HELLO, Service: uint32(s), Sender: n.addr, SenderIncarnation: n.cfg.Incarnation}
 }
 
 func (n *Node) peer(addr string) *peer {
@@ -405,13 +405,13 @@ func (n *Node) forget(addr string) {
 // [ErrUnknown]. Afterwards the port is free, unless ctx ended first. Stopping twice is harmless. Stop returns ctx's error if
 // handlers had to be cancelled.
 func (n *Node) Stop(ctx context.Context) error {
-	if !n.work.stop() {
+	if !n.admission.stop() {
 		return nil
 	}
 
 	var err error
 	select {
-	case <-n.work.idle:
+	case <-n.admission.idle:
 		n.flushReplies(ctx)
 	case <-ctx.Done():
 		err = ctx.Err()

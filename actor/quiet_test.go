@@ -11,7 +11,7 @@ import (
 
 // from lists the channels on which other has a connection to n.
 func from(n *Node, other string) (open []Channel) {
-	n.transport.(*tcp).inputs.Range(func(key, _ any) bool {
+	n.transport.(*tcp).latestIncoming.Range(func(key, _ any) bool {
 		if k := key.(channelKey); k.addr == other {
 			open = append(open, k.channel)
 		}
@@ -93,11 +93,11 @@ func TestNothingIsLostWithAQuietConnection(t *testing.T) {
 	}()
 
 	asked := accept()
-	_, err := io.ReadFull(asked, make([]byte, frameHead)) // it has begun
+	_, err := io.ReadFull(asked, make([]byte, frameHeader)) // it has begun
 	require.NoError(t, err)
 	go func() { _, _ = io.Copy(io.Discard, asked) }()
 
-	_, err = first.Write(appendHead(nil, frameIdleClose, 0, 0))
+	_, err = first.Write(appendHeader(nil, frameIdleClose, 0, 0))
 	require.NoError(t, err)
 	ended(t, first)
 	require.Eventually(t, func() bool { return left(b) == 0 }, 10*time.Second, time.Millisecond)

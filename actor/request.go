@@ -11,8 +11,8 @@ import (
 // waits on the caller's goroutine. The reply, a lost connection and the caller's deadline race to end the call: the one that
 // takes it out of the table wins. call.begun then decides between ErrNotExecuted and ErrUnknown.
 
-// codec is the version of the protocol that envelopes follow.
-const codec = 1
+// envelopeVersion is the version of the protocol that envelopes follow. It is sent in Envelope.Codec.
+const envelopeVersion = 1
 
 // call is a request that waits for its result. The goroutine that removes it from the table answers it, exactly once, and does
 // not touch it again.
@@ -102,7 +102,7 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	}
 
 	known := n.peer(to.Addr)
-	p := &known.on[ch]
+	p := &known.perChannel[ch]
 	calls, bytes := p.calls.Add(1), p.bytes.Add(int64(c.size))
 	defer p.calls.Add(-1)
 	defer p.bytes.Add(int64(-c.size))
@@ -128,7 +128,7 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 
 	id := n.lastRequestID.Add(1)
 	env := &c.env
-	env.Codec = codec
+	env.Codec = envelopeVersion
 	env.Kind = Kind_KIND_REQUEST
 	env.Id = id
 	env.Service = uint32(s)
@@ -182,7 +182,7 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	}
 
 	_ = n.transport.send(outgoing{to: to.Addr, env: &Envelope{
-		Codec: codec, Kind: Kind_KIND_CANCEL, Id: id, Service: uint32(s),
+		Codec: envelopeVersion, Kind: Kind_KIND_CANCEL, Id: id, Service: uint32(s),
 		Sender: n.addr, SenderIncarnation: n.cfg.Incarnation, TargetIncarnation: to.Incarnation,
 	}}) // best effort: the handler has the deadline too
 
@@ -220,7 +220,7 @@ func (n *Node) notify(peer Peer, s Service, env *Envelope, payload []byte) error
 		return &CallError{To: to, Service: s, Fate: ErrNotExecuted, Reason: "this node has stopped"}
 	}
 
-	env.Codec = codec
+	env.Codec = envelopeVersion
 	env.Kind = Kind_KIND_NOTIFY
 	env.Service = uint32(s)
 	env.Sender = n.addr
@@ -282,7 +282,7 @@ func (n *Node) reply(env *Envelope, from origin) {
 	case Status_STATUS_NOT_EXECUTED:
 		if env.Limit > 0 {
 			reached := LimitReached{What: env.Text, Limit: int(min(env.Limit, 1<<62))}
-			p := &n.peer(c.to.Addr).on[from.channel]
+			p := &n.peer(c.to.Addr).perChannel[from.channel]
 			p.bound.record(reached, p.calls.Load())
 			a.err = c.error(ErrNotExecuted, "refused there", &reached)
 		} else {

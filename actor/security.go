@@ -13,9 +13,9 @@ import (
 	"time"
 )
 
-// The certificates of a node. The Guard (handshake.go) gets a tls.Config from keys.config for each connection. TLS checks only
-// that the other end's certificate derives from the CA. Whether the certificate belongs to a silo is checked afterwards, by
-// keys.isSilo.
+// The certificates of a node. The Guard (handshake.go) gets a tls.Config from certificateStore.config for each connection. TLS
+// checks only that the other end's certificate derives from the CA. Whether the certificate belongs to a silo is checked
+// afterwards, by certificateStore.isSilo.
 
 // TLS names the files with which a node authenticates itself and verifies other nodes. All nodes of a cluster trust the same CA.
 // The zero value disables TLS; otherwise all three files are required. The files are checked for changes on every new connection,
@@ -45,14 +45,14 @@ func (t TLS) Check() error {
 	if t.IsZero() {
 		return nil
 	}
-	_, err := newKeys(t, slog.Default())
+	_, err := newCertificateStore(t, slog.Default())
 	return err
 }
 
 // BetweenSilos returns a TLS configuration for connections between silos in another protocol. It works at both ends, and refuses
 // any peer that does not present a silo's certificate.
 func (t TLS) BetweenSilos(logger *slog.Logger) (*tls.Config, error) {
-	k, err := newKeys(t, logger)
+	k, err := newCertificateStore(t, logger)
 	if err != nil {
 		return nil, err
 	}
@@ -76,8 +76,8 @@ func (t TLS) BetweenSilos(logger *slog.Logger) (*tls.Config, error) {
 	return c, nil
 }
 
-// keys are the certificates in use, read again when their files change.
-type keys struct {
+// certificateStore holds the certificates in use, and reads them again when their files change.
+type certificateStore struct {
 	files    TLS
 	siloName string
 	logger   *slog.Logger
@@ -98,14 +98,14 @@ type fileStamp struct {
 	modTime time.Time
 }
 
-func newKeys(files TLS, logger *slog.Logger) (*keys, error) {
+func newCertificateStore(files TLS, logger *slog.Logger) (*certificateStore, error) {
 	for _, f := range []struct{ field, path string }{{"Cert", files.Cert}, {"Key", files.Key}, {"CA", files.CA}} {
 		if f.path == "" {
 			return nil, fmt.Errorf("TLS.%s is empty: certificate, key and CA belong together", f.field)
 		}
 	}
 
-	k := &keys{files: files, siloName: files.SiloName, logger: logger}
+	k := &certificateStore{files: files, siloName: files.SiloName, logger: logger}
 	if k.siloName == "" {
 		k.siloName = DefaultSiloName
 	}
@@ -118,7 +118,7 @@ func newKeys(files TLS, logger *slog.Logger) (*keys, error) {
 	return k, nil
 }
 
-func (k *keys) stamps() (s [3]fileStamp) {
+func (k *certificateStore) stamps() (s [3]fileStamp) {
 	for i, path := range []string{k.files.Cert, k.files.Key, k.files.CA} {
 		if info, err := os.Stat(path); err == nil {
 			s[i] = fileStamp{info.Size(), info.ModTime()}
@@ -128,7 +128,7 @@ func (k *keys) stamps() (s [3]fileStamp) {
 	return s
 }
 
-func (k *keys) load() error {
+func (k *certificateStore) load() error {
 	cert, err := tls.LoadX509KeyPair(k.files.Cert, k.files.Key)
 	if err != nil {
 		return fmt.Errorf("certificate %s with key %s: %w", k.files.Cert, k.files.Key, err)
@@ -186,7 +186,7 @@ func readAuthorities(path string) ([]*x509.Certificate, error) {
 }
 
 // reload reads the files again if they have changed. k.mu is held.
-func (k *keys) reload() {
+func (k *certificateStore) reload() {
 	now := k.stamps()
 	if now == k.loadedStamps {
 		return
@@ -201,7 +201,7 @@ func (k *keys) reload() {
 
 // config returns the TLS configuration for one connection, at either end. It uses custom verification, because the name that a
 // certificate must contain depends on the role that its owner claims.
-func (k *keys) config() *tls.Config {
+func (k *certificateStore) config() *tls.Config {
 	k.mu.Lock()
 	k.reload()
 	cert := k.cert
@@ -220,7 +220,7 @@ func (k *keys) config() *tls.Config {
 var errNoCertificate = errors.New("no certificate was shown")
 
 // verify checks a peer's chain against pool, and records which CA it needs.
-func (k *keys) verify(chain []*x509.Certificate, pool *x509.CertPool) error {
+func (k *certificateStore) verify(chain []*x509.Certificate, pool *x509.CertPool) error {
 	if len(chain) == 0 {
 		return errNoCertificate
 	}
@@ -251,7 +251,9 @@ func (k *keys) verify(chain []*x509.Certificate, pool *x509.CertPool) error {
 }
 
 // isSilo reports whether a verified certificate belongs to a silo.
-func (k *keys) isSilo(c *x509.Certificate) bool { return c.VerifyHostname(k.siloName) == nil }
+func (k *certificateStore) isSilo(c *x509.Certificate) bool {
+	return c.VerifyHostname(k.siloName) == nil
+}
 
 // principalOf names the owner of a certificate: its common name, or else the
 // first of its alternative names.

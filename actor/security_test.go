@@ -346,7 +346,8 @@ func TestNobodySpeaksForASilo(t *testing.T) {
 	c := &call{to: Peer{Addr: "b"}, service: echo, answer: make(chan answer, 1)}
 	c.begun.Store(true)
 	a.calls.add(77, c)
-	arrived := &incomingMessage{env: Envelope{Codec: codec, Kind: Kind_KIND_REPLY, Id: 77, Service: uint32(echo), Sender: "eve", SenderIncarnation: 1}}
+	arrived := &incomingMessage{env: Envelope{Codec: envelopeVersion, Kind: Kind_KIND_REPLY, Id: 77, Service: uint32(echo),
+		Sender: "eve", SenderIncarnation: 1}}
 	reply := &arrived.env
 	a.receive(arrived, origin{identity: identity{principal: "eve"}, channel: Calls})
 	require.Empty(t, c.answer)

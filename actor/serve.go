@@ -13,10 +13,10 @@ import (
 // the connection. receive checks the envelope, and passes it on by its kind: a request to admit, a reply to the waiting call
 // (request.go), a notification to the inboxes (notify.go).
 //
-// An admitted request counts against the limits of Node.work, and is stored in the table Node.served as a value of type served,
-// which combines the request with its handler's context. A worker (worker_pool.go) runs it with Node.do. A cancellation or a lost
-// connection removes it from that table, and then no reply is sent. accepts and admit refuse a request before its handler has
-// run, so the caller may safely retry.
+// An admitted request counts against the limits of Node.admission, and is stored in the table Node.served as a servedRequest,
+// which combines the request with its handler's context. A worker (worker_pool.go) runs it with Node.execute. A cancellation or a
+// lost connection removes it from that table, and then no reply is sent. accepts and admit refuse a request before its handler
+// has run, so the caller may safely retry.
 
 // Waits is part of the error text that a node returns for a service that has no handler, or none yet.
 const Waits = "it is still starting or waits for its cluster, or its build is older"
@@ -29,7 +29,7 @@ const (
 // incomingMessage holds the memory for one incoming message.
 type incomingMessage struct {
 	env    Envelope
-	served served // used only for a request
+	served servedRequest // used only for a request
 }
 
 // receive handles an envelope from the transport. It never blocks, and trusts nothing in the envelope. Unless retained is true, the
@@ -82,12 +82,13 @@ func (n *Node) recordArrival(env *Envelope, from origin) bool {
 // accepts reports whether env is well formed, is meant for this incarnation, and is not from a client that uses a silo's address.
 // A request that is malformed or for another incarnation gets a refusal.
 func (n *Node) accepts(env *Envelope, from origin) bool {
-	if env.Codec != codec || len(env.Sender) > maxAddr || env.Sender == "" || env.Service > 1<<16-1 || Service(env.Service).Channel() != from.channel {
+	if env.Codec != envelopeVersion || len(env.Sender) > maxAddr || env.Sender == "" ||
+		env.Service > 1<<16-1 || Service(env.Service).Channel() != from.channel {
 		n.countDropped("an envelope that breaks the rules", env)
 		if env.Kind == Kind_KIND_REQUEST && env.Sender != "" && len(env.Sender) <= maxAddr {
 			n.answer(env, &Envelope{Status: Status_STATUS_NOT_EXECUTED,
 				Text: fmt.Sprintf("codec %d, service %d: this node speaks codec %d and services below 65536, each on its channel",
-					env.Codec, env.Service, codec)})
+					env.Codec, env.Service, envelopeVersion)})
 		}
 
 		return false
@@ -112,7 +113,7 @@ func (n *Node) accepts(env *Envelope, from origin) bool {
 // detectRestart detects that a new incarnation is sending from a known address, which means that requests to the earlier
 // incarnation will not be answered. Each channel detects this separately, because their connections end at different times.
 func (n *Node) detectRestart(env *Envelope, from origin) {
-	p := &from.peer.on[from.channel]
+	p := &from.peer.perChannel[from.channel]
 	before := p.incarnation.Load()
 	if before == env.SenderIncarnation {
 		return
@@ -156,7 +157,7 @@ func (n *Node) admit(a *incomingMessage, from origin) (retained bool) {
 	}
 
 	size := len(env.Payload)
-	if rejected := n.work.begin(&n.cfg, from.peer, from.channel, size); rejected != nil {
+	if rejected := n.admission.begin(&n.cfg, from.peer, from.channel, size); rejected != nil {
 		if rejected.limit > 0 { // overload; without a limit, the node is stopping
 			n.refused.Add(1)
 		} else {
@@ -175,7 +176,7 @@ func (n *Node) admit(a *incomingMessage, from origin) (retained bool) {
 	s := &a.served
 	s.env, s.from, s.handler, s.size, s.deadline = env, from, h, size, time.Now().Add(remaining)
 	if !n.served.add(s) { // a request delivered twice is served once
-		n.work.end(from.peer, from.channel, size)
+		n.admission.end(from.peer, from.channel, size)
 		n.countDropped("a request that is being served already", env)
 		return false
 	}
@@ -184,9 +185,9 @@ func (n *Node) admit(a *incomingMessage, from origin) (retained bool) {
 	return true
 }
 
-// do serves a request that was admitted.
-func (n *Node) do(s *served) {
-	defer n.work.end(s.from.peer, s.from.channel, s.size)
+// execute serves a request that was admitted.
+func (n *Node) execute(s *servedRequest) {
+	defer n.admission.end(s.from.peer, s.from.channel, s.size)
 	defer s.end()
 
 	n.serve(s)
@@ -201,7 +202,7 @@ func (o origin) sender(env *Envelope) Peer {
 }
 
 // serve runs the handler, and turns the request's envelope into the reply, in place.
-func (n *Node) serve(s *served) {
+func (n *Node) serve(s *servedRequest) {
 	env := s.env
 	defer func() {
 		if r := recover(); r != nil {
@@ -245,7 +246,7 @@ func (n *Node) answer(env, reply *Envelope) { n.answerPeer(nil, env, reply) }
 // answerPeer is like answer, for a caller that already has p, the peer that sent env.
 func (n *Node) answerPeer(p *peer, env, reply *Envelope) {
 	to := env.Sender
-	reply.Codec = codec
+	reply.Codec = envelopeVersion
 	reply.Kind = Kind_KIND_REPLY
 	reply.Id = env.Id
 	reply.Service = env.Service

@@ -7,19 +7,19 @@ import (
 	"time"
 )
 
-// Node.admit (serve.go) creates a value of type served for each request, and keeps it in Node.served until the handler returns. A
+// Node.admit (serve.go) creates a servedRequest for each request, and keeps it in Node.served until the handler returns. A
 // cancellation, a lost connection or Stop finds it there and ends its context. No reply is sent then. Most handlers never call
-// Done, so served creates a real context only for handlers that do.
+// Done, so servedRequest creates a real context only for handlers that do.
 
-// served is a request that is being served, and the context of its handler. It costs no timer and no channel unless a goroutine
-// waits for it to end.
-type served struct {
+// servedRequest is a request that is being served, and the context of its handler. It costs no timer and no channel unless a
+// goroutine waits for it to end.
+type servedRequest struct {
 	env      *Envelope
 	from     origin
 	handler  Handler
 	size     int // the payload's size, as counted against the limits
 	deadline time.Time
-	next     *served // the next request in the same requestQueue
+	next     *servedRequest // the next request in the same requestQueue
 	table    *servedTable
 
 	mu      sync.Mutex
@@ -39,15 +39,15 @@ type stdContext struct {
 }
 
 // key identifies the request among all requests that a node serves.
-func (s *served) key() callKey {
+func (s *servedRequest) key() callKey {
 	return callKey{s.from.peer, s.env.SenderIncarnation, s.env.Id, s.from.channel}
 }
 
 // Deadline implements context.Context.
-func (s *served) Deadline() (time.Time, bool) { return s.deadline, true }
+func (s *servedRequest) Deadline() (time.Time, bool) { return s.deadline, true }
 
 // Done implements context.Context.
-func (s *served) Done() <-chan struct{} {
+func (s *servedRequest) Done() <-chan struct{} {
 	if w := s.waiting.Load(); w != nil {
 		return w.Done()
 	}
@@ -74,7 +74,7 @@ func (s *served) Done() <-chan struct{} {
 }
 
 // Err implements context.Context.
-func (s *served) Err() error {
+func (s *servedRequest) Err() error {
 	if w := s.waiting.Load(); w != nil {
 		return w.Err()
 	}
@@ -89,9 +89,9 @@ func (s *served) Err() error {
 	return s.err
 }
 
-// Value implements context.Context. served has no values of its own. But package context uses Value, after it has called
+// Value implements context.Context. A servedRequest has no values of its own. But package context uses Value, after it has called
 // Done, to find the context that cancels its children.
-func (s *served) Value(key any) any {
+func (s *servedRequest) Value(key any) any {
 	if w := s.waiting.Load(); w != nil {
 		return w.Value(key)
 	}
@@ -99,7 +99,7 @@ func (s *served) Value(key any) any {
 }
 
 // end cancels the request's context, unless its deadline has already ended it.
-func (s *served) end() {
+func (s *servedRequest) end() {
 	s.mu.Lock()
 	if s.err == nil {
 		s.err = context.Canceled
@@ -125,12 +125,12 @@ type callKey struct {
 
 // servedTable holds the requests that are being served and whose callers still wait for a reply.
 type servedTable struct {
-	table[callKey, served]
+	table[callKey, servedRequest]
 	timerScheduled atomic.Bool // a call of startDeadlineTimers is scheduled
 }
 
 // add reports false when the request is being served already.
-func (t *servedTable) add(r *served) bool {
+func (t *servedTable) add(r *servedRequest) bool {
 	k := r.key()
 	s := t.lock(k.id)
 	defer s.Unlock()
@@ -147,7 +147,7 @@ func (t *servedTable) add(r *served) bool {
 // remove reports whether the request had not been cancelled.
 func (t *servedTable) remove(k callKey) bool { return t.take(k) != nil }
 
-func (t *servedTable) take(k callKey) *served {
+func (t *servedTable) take(k callKey) *servedRequest {
 	s := t.lock(k.id)
 	defer s.Unlock()
 
@@ -166,21 +166,21 @@ func (t *servedTable) cancel(k callKey) {
 }
 
 func (t *servedTable) cancelFrom(p *peer, ch Channel) {
-	t.cancelIf(func(k callKey, _ *served) bool { return k.peer == p && k.channel == ch })
+	t.cancelIf(func(k callKey, _ *servedRequest) bool { return k.peer == p && k.channel == ch })
 }
 
 // cancelConnection cancels the requests that arrived over the connection whose queue is r.
 func (t *servedTable) cancelConnection(r *requestQueue) {
-	t.cancelIf(func(_ callKey, s *served) bool { return s.from.requestQueue == r })
+	t.cancelIf(func(_ callKey, s *servedRequest) bool { return s.from.requestQueue == r })
 }
 
 func (t *servedTable) cancelAll() {
-	t.cancelIf(func(callKey, *served) bool { return true })
+	t.cancelIf(func(callKey, *servedRequest) bool { return true })
 }
 
-func (t *servedTable) cancelIf(match func(callKey, *served) bool) {
-	var ended []*served
-	t.deleteIf(func(k callKey, r *served) bool {
+func (t *servedTable) cancelIf(match func(callKey, *servedRequest) bool) {
+	var ended []*servedRequest
+	t.deleteIf(func(k callKey, r *servedRequest) bool {
 		if !match(k, r) {
 			return false
 		}

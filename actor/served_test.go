@@ -31,16 +31,16 @@ func TestServedIsAContext(t *testing.T) { // not in parallel: it counts goroutin
 	for name, derive := range derive {
 		for _, asked := range []bool{false, true} {
 			ends := map[string]struct {
-				end func(*served)
+				end func(*servedRequest)
 				err error
 			}{
-				"deadline":  {func(*served) { time.Sleep(time.Minute + 1) }, context.DeadlineExceeded},
-				"cancelled": {func(s *served) { s.end() }, context.Canceled},
-				"cancelled, and the deadline": {func(s *served) {
+				"deadline":  {func(*servedRequest) { time.Sleep(time.Minute + 1) }, context.DeadlineExceeded},
+				"cancelled": {func(s *servedRequest) { s.end() }, context.Canceled},
+				"cancelled, and the deadline": {func(s *servedRequest) {
 					s.end()
 					time.Sleep(time.Hour)
 				}, context.Canceled},
-				"deadline, and cancelled": {func(s *served) {
+				"deadline, and cancelled": {func(s *servedRequest) {
 					time.Sleep(time.Minute + 1)
 					_ = s.Err()
 					s.end()
@@ -49,7 +49,7 @@ func TestServedIsAContext(t *testing.T) { // not in parallel: it counts goroutin
 
 			for what, how := range ends {
 				synctest.Test(t, func(t *testing.T) {
-					s := &served{deadline: time.Now().Add(time.Minute)}
+					s := &servedRequest{deadline: time.Now().Add(time.Minute)}
 					before := runtime.NumGoroutine()
 					ctx, cancel := derive(s)
 					defer cancel()
@@ -137,7 +137,9 @@ func TestConnectionsTakeTurns(t *testing.T) {
 
 	c := &workerPool{maxIdle: 1, standby: true} // somebody is about to take the first
 	flood, other := new(requestQueue), new(requestQueue)
-	add := func(r *requestQueue, number int) { c.run(nil, &served{from: origin{requestQueue: r}, size: number}) }
+	add := func(r *requestQueue, number int) {
+		c.run(nil, &servedRequest{from: origin{requestQueue: r}, size: number})
+	}
 	for i := range 3 {
 		add(flood, i)
 	}
@@ -190,7 +192,7 @@ func TestIdleWorkersEnd(t *testing.T) {
 		last := park()
 		for range 10 {
 			time.Sleep(workerIdleTime / 2)
-			c.run(nil, &served{from: origin{requestQueue: new(requestQueue)}})
+			c.run(nil, &servedRequest{from: origin{requestQueue: new(requestQueue)}})
 			_, ok := <-last
 			require.True(t, ok)
 			require.NotNil(t, c.take(nil, true))

@@ -123,8 +123,8 @@ func (w *streamWriter) releaseBuffers() {
 
 func (w *streamWriter) append(env *Envelope) {
 	start := len(w.buf)
-	w.buf = putEnvelope(appendHead(w.buf, frameWhole, 0, 0), env)
-	binary.BigEndian.PutUint32(w.buf[start+5:], uint32(len(w.buf)-start-frameHead))
+	w.buf = putEnvelope(appendHeader(w.buf, frameWhole, 0, 0), env)
+	binary.BigEndian.PutUint32(w.buf[start+5:], uint32(len(w.buf)-start-frameHeader))
 }
 
 // pending puts the envelopes that have not begun back into the queue, for the next connection. It returns how many of the link's

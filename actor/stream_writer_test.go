@@ -54,8 +54,8 @@ func stranger(t testing.TB, addr string, ch Channel) net.Conn {
 
 // asFrame is env as it travels on channels other than Bulk.
 func asFrame(env *Envelope) []byte {
-	b := putEnvelope(appendHead(nil, frameWhole, 0, 0), env)
-	binary.BigEndian.PutUint32(b[5:], uint32(len(b)-frameHead))
+	b := putEnvelope(appendHeader(nil, frameWhole, 0, 0), env)
+	binary.BigEndian.PutUint32(b[5:], uint32(len(b)-frameHeader))
 	return b
 }
 
@@ -66,25 +66,26 @@ func TestHostileFrames(t *testing.T) {
 	b := overTCP(t, Config{Limit: 100_000})
 	testServices(b)
 
-	good := asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_NOTIFY, Service: uint32(ordered), Sender: "stranger", Payload: number(0)})
+	good := asFrame(&Envelope{Codec: envelopeVersion, Kind: Kind_KIND_NOTIFY, Service: uint32(ordered), Sender: "stranger", Payload: number(0)})
 	for name, bytes := range map[string][]byte{
-		"kind":        appendHead(nil, 77, 0, 0),
-		"kind zero":   make([]byte, frameHead),
-		"size":        appendHead(nil, frameWhole, 0, 1<<32-1),
-		"just beyond": appendHead(nil, frameWhole, 0, 100_000+envelopeOverhead+1),
-		"bulk's":      appendHead(nil, frameBegin, 0, 0),
-		"data":        appendHead(nil, frameData, 0, 0),
-		"pong":        appendHead(nil, framePong, 0, 0),
-		"long ping":   append(appendHead(nil, framePing, 0, 1), 0),
-		"no envelope": append(appendHead(nil, frameWhole, 0, 2), 0xff, 0xff),
-		"long text":   asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_NOTIFY, Service: 1, Sender: "stranger", Text: string(make([]byte, envelopeOverhead))}),
+		"kind":        appendHeader(nil, 77, 0, 0),
+		"kind zero":   make([]byte, frameHeader),
+		"size":        appendHeader(nil, frameWhole, 0, 1<<32-1),
+		"just beyond": appendHeader(nil, frameWhole, 0, 100_000+envelopeOverhead+1),
+		"bulk's":      appendHeader(nil, frameBegin, 0, 0),
+		"data":        appendHeader(nil, frameData, 0, 0),
+		"pong":        appendHeader(nil, framePong, 0, 0),
+		"long ping":   append(appendHeader(nil, framePing, 0, 1), 0),
+		"no envelope": append(appendHeader(nil, frameWhole, 0, 2), 0xff, 0xff),
+		"long text": asFrame(&Envelope{Codec: envelopeVersion, Kind: Kind_KIND_NOTIFY, Service: 1, Sender: "stranger",
+			Text: string(make([]byte, envelopeOverhead))}),
 		"much that is unknown": func() []byte {
-			b := asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_NOTIFY, Service: 1, Sender: "stranger"})
+			b := asFrame(&Envelope{Codec: envelopeVersion, Kind: Kind_KIND_NOTIFY, Service: 1, Sender: "stranger"})
 			b = protowire.AppendBytes(protowire.AppendTag(b, 1000, protowire.BytesType), make([]byte, 50_000))
-			binary.BigEndian.PutUint32(b[5:], uint32(len(b)-frameHead))
+			binary.BigEndian.PutUint32(b[5:], uint32(len(b)-frameHeader))
 			return b
 		}(),
-		"after good": append(append([]byte{}, good...), append(appendHead(nil, frameWhole, 0, 2), 0xff, 0xff)...),
+		"after good": append(append([]byte{}, good...), append(appendHeader(nil, frameWhole, 0, 2), 0xff, 0xff)...),
 	} {
 		for _, ch := range []Channel{Calls, Control, Dissemination} {
 			conn := stranger(t, b.Addr(), ch)
@@ -99,12 +100,12 @@ func TestHostileFrames(t *testing.T) {
 	}
 
 	conn := stranger(t, b.Addr(), Calls)
-	_, err := conn.Write(append(appendHead(nil, framePing, 5, 0), good...))
+	_, err := conn.Write(append(appendHeader(nil, framePing, 5, 0), good...))
 	require.NoError(t, err)
-	pong := make([]byte, frameHead)
+	pong := make([]byte, frameHeader)
 	_, err = io.ReadFull(conn, pong)
 	require.NoError(t, err)
-	require.Equal(t, appendHead(nil, framePong, 5, 0), pong)
+	require.Equal(t, appendHeader(nil, framePong, 5, 0), pong)
 
 	_, err = n.Request(t.Context(), b.Addr(), ordered, number(1))
 	require.NoError(t, err)
@@ -119,7 +120,7 @@ func TestNoFrameIsLostWhenTheBufferGrows(t *testing.T) {
 	got := make(chan []byte, frames) // all of one connection
 	n.HandleNotify(service, func(_ Peer, payload []byte) { got <- payload })
 	frame := func(payload []byte) []byte {
-		return asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_NOTIFY, Service: service, Sender: "stranger", Payload: payload})
+		return asFrame(&Envelope{Codec: envelopeVersion, Kind: Kind_KIND_NOTIFY, Service: service, Sender: "stranger", Payload: payload})
 	}
 	for shift := range len(frame(number(1))) {
 		all := frame(make([]byte, 1+shift))
@@ -152,7 +153,7 @@ func TestNobodySpeaksInAnothersName(t *testing.T) {
 	testServices(b)
 	conn := stranger(t, b.Addr(), Calls)
 	frame := func(sender string, i int) []byte {
-		return asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_NOTIFY, Service: uint32(ordered), Sender: sender, Payload: number(i)})
+		return asFrame(&Envelope{Codec: envelopeVersion, Kind: Kind_KIND_NOTIFY, Service: uint32(ordered), Sender: sender, Payload: number(i)})
 	}
 	for i, sender := range []string{"one", "other", ""} {
 		_, err := conn.Write(frame(sender, i))
@@ -231,7 +232,7 @@ func TestAnswersThatAreNotReadEndTheConnection(t *testing.T) {
 	testServices(b)
 	conn := stranger(t, b.Addr(), Calls)
 	ask := func(id uint64, size int) error {
-		_, err := conn.Write(asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_REQUEST, Id: id, Service: uint32(big),
+		_, err := conn.Write(asFrame(&Envelope{Codec: envelopeVersion, Kind: Kind_KIND_REQUEST, Id: id, Service: uint32(big),
 			Sender: l.Addr().String(), SenderIncarnation: 1, Payload: number(size)}))
 		return err
 	}
@@ -490,7 +491,7 @@ func TestRequestsAreServedOnce(t *testing.T) {
 
 	b.Handle(2, func(context.Context, Peer, []byte) ([]byte, error) { return nil, nil })
 	conn := stranger(t, b.Addr(), Calls)
-	ask := asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_REQUEST, Id: 7, Service: 1, Sender: "stranger", SenderIncarnation: 1})
+	ask := asFrame(&Envelope{Codec: envelopeVersion, Kind: Kind_KIND_REQUEST, Id: 7, Service: 1, Sender: "stranger", SenderIncarnation: 1})
 	_, err := conn.Write(append(ask, ask...))
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return b.Dropped() == 1 && begun.Load() == 1 }, patience, time.Millisecond)

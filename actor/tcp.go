@@ -19,23 +19,23 @@ import (
 // The loss of either must fail the request: see enter, leave and closeIncoming.
 //
 // A sender may reconnect before this node has seen its old connection end. The end of the old connection must then not fail the
-// requests whose replies will come over the new one. So accept numbers the connections (incoming.order), and tcp.inputs holds the
-// latest connection for each sender and channel. When a connection is superseded, incoming.lastRequestID gets the id of this
-// node's newest request. Ids increase, so the end of that connection fails only the requests up to that id.
+// requests whose replies will come over the new one. So accept numbers the connections (incoming.order), and tcp.latestIncoming
+// holds the latest connection for each sender and channel. When a connection is superseded, incoming.lastRequestID gets the id of
+// this node's newest request. Ids increase, so the end of that connection fails only the requests up to that id.
 
 // tcp is a node's transport between processes. It has one link per channel for each address that it sends to, and one goroutine
 // for each connection that another node has opened. All incoming connections use one port.
 type tcp struct {
-	node          *Node
-	listener      net.Listener
-	acceptDone    chan struct{} // closed when nothing is accepted any more
-	links         sync.Map      // channelKey → *link
-	incomingConns sync.Map      // the set of open incoming connections: *incoming → nil
-	inputs        sync.Map      // channelKey → *incoming, the latest connection from that sender
-	inputsMu      sync.Mutex    // guards changes of inputs, and incoming.lastRequestID
-	bulkLimiter   rateLimiter   // shared by all bulk transfers
-	idleTimeout   time.Duration // the idle time after which connections to and from clients are closed
-	closed        atomic.Bool
+	node             *Node
+	listener         net.Listener
+	acceptDone       chan struct{} // closed when nothing is accepted any more
+	links            sync.Map      // channelKey → *link
+	incomingConns    sync.Map      // the set of open incoming connections: *incoming → nil
+	latestIncoming   sync.Map      // channelKey → *incoming, the latest connection from that sender
+	latestIncomingMu sync.Mutex    // guards changes of latestIncoming, and incoming.lastRequestID
+	bulkLimiter      rateLimiter   // shared by all bulk transfers
+	idleTimeout      time.Duration // the idle time after which connections to and from clients are closed
+	closed           atomic.Bool
 }
 
 // startTCP opens a node over TCP and sets its address and transport before other nodes can find it.
@@ -146,7 +146,7 @@ func (t *tcp) send(o outgoing) error {
 
 	ch := o.channel()
 	if o.peer != nil {
-		if l := o.peer.on[ch].link.Load(); l != nil {
+		if l := o.peer.perChannel[ch].link.Load(); l != nil {
 			if err := l.send(o); err != errLinkRetired {
 				return err
 			}
@@ -156,7 +156,7 @@ func (t *tcp) send(o outgoing) error {
 	for {
 		l := t.link(o.to, ch)
 		if o.peer != nil {
-			o.peer.on[ch].link.Store(l)
+			o.peer.perChannel[ch].link.Store(l)
 		}
 
 		if err := l.send(o); err != errLinkRetired {
@@ -191,11 +191,11 @@ func (t *tcp) link(addr string, ch Channel) *link {
 // connection that was accepted later means that the sender has lost the earlier one, so the earlier one records in lastRequestID
 // which requests may lose their replies with it. enter reports false if a client names the address of a silo.
 func (t *tcp) enter(in *incoming) bool {
-	t.inputsMu.Lock()
-	defer t.inputsMu.Unlock()
+	t.latestIncomingMu.Lock()
+	defer t.latestIncomingMu.Unlock()
 
 	key, last := channelKey{in.sender, in.from.channel}, t.node.lastRequestID.Load()
-	if known, ok := t.inputs.Load(key); ok {
+	if known, ok := t.latestIncoming.Load(key); ok {
 		switch other := known.(*incoming); {
 		case other.from.silo && !in.from.silo:
 			return false
@@ -207,7 +207,7 @@ func (t *tcp) enter(in *incoming) bool {
 		}
 	}
 
-	t.inputs.Store(key, in)
+	t.latestIncoming.Store(key, in)
 	return true
 }
 
@@ -217,10 +217,10 @@ func (t *tcp) enter(in *incoming) bool {
 func (t *tcp) leave(in *incoming) {
 	n := t.node
 	ch := in.from.channel
-	t.inputsMu.Lock()
-	latest := t.inputs.CompareAndDelete(channelKey{in.sender, ch}, in)
+	t.latestIncomingMu.Lock()
+	latest := t.latestIncoming.CompareAndDelete(channelKey{in.sender, ch}, in)
 	last := in.lastRequestID
-	t.inputsMu.Unlock()
+	t.latestIncomingMu.Unlock()
 
 	switch {
 	case in.closedIdle:
@@ -238,7 +238,7 @@ func (t *tcp) leave(in *incoming) {
 // closeIncoming closes the connection from addr, because replies to addr cannot be sent. The peer then fails its requests, and
 // does not wait for their deadlines.
 func (t *tcp) closeIncoming(addr string, ch Channel, cause error) {
-	if in, ok := t.inputs.Load(channelKey{addr, ch}); ok && !t.closed.Load() {
+	if in, ok := t.latestIncoming.Load(channelKey{addr, ch}); ok && !t.closed.Load() {
 		t.node.warn("answers cannot be sent to "+addr+" (is this what it should advertise?)", cause)
 		go in.(*incoming).conn.Close() // closing a TLS connection may block
 	}

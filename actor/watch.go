@@ -6,19 +6,19 @@ import (
 )
 
 // A cheap way to learn that a served request has ended. Package grains/host uses it for turns. A cancellation calls the watcher's
-// function directly (served.end). Only a deadline needs a timer, and startDeadlineTimers starts one for the few requests that are
-// still running after up to watchTimerDelay.
+// function directly (servedRequest.end). Only a deadline needs a timer, and startDeadlineTimers starts one for the few requests
+// that are still running after up to watchTimerDelay.
 
 // watchTimerDelay is the longest time for which a watched request has no timer for its deadline. Nearly all requests end before
 // they get one.
 const watchTimerDelay = time.Second
 
 // Watcher signals the end of a request. It costs less than the channel of its context, which requires a timer.
-type Watcher served
+type Watcher servedRequest
 
 // Watch returns the watcher of a handler's context. It is nil for other contexts, and for one that has ended or ends soon.
 func Watch(ctx context.Context) *Watcher {
-	s, ok := ctx.(*served)
+	s, ok := ctx.(*servedRequest)
 	if !ok || s.endsSoon() {
 		return nil
 	}
@@ -35,11 +35,11 @@ func Watch(ctx context.Context) *Watcher {
 
 // AfterFunc is [context.AfterFunc], but f must not block: it may run on the goroutine that ends the request.
 func (w *Watcher) AfterFunc(f func()) (stop func() bool) {
-	s := (*served)(w)
+	s := (*servedRequest)(w)
 	s.mu.Lock()
 
-	// A request can hold one watcher (served.watcher). A second watcher, and a request that has ended, ends soon or has a timer
-	// already, use package context.
+	// A request can hold one watcher (servedRequest.watcher). A second watcher, and a request that has ended, ends soon or has a
+	// timer already, use package context.
 	if s.err != nil || s.watcher != nil || s.hasTimer || s.endsSoon() {
 		s.mu.Unlock()
 		return context.AfterFunc(s, f)
@@ -68,16 +68,16 @@ func (w *Watcher) AfterFunc(f func()) (stop func() bool) {
 }
 
 // endsSoon reports whether startDeadlineTimers might run after the deadline.
-func (s *served) endsSoon() bool { return time.Until(s.deadline) <= 2*watchTimerDelay }
+func (s *servedRequest) endsSoon() bool { return time.Until(s.deadline) <= 2*watchTimerDelay }
 
 // startDeadlineTimers starts a deadline timer for each watched request that has none, so that its watcher is notified at the
 // deadline.
 func (t *servedTable) startDeadlineTimers() {
 	t.timerScheduled.Store(false) // clear this first, so that a request that is missed below sets it again
-	var all []*served
+	var all []*servedRequest
 
 	// This deletes nothing. It only lists the requests.
-	t.deleteIf(func(_ callKey, s *served) bool {
+	t.deleteIf(func(_ callKey, s *servedRequest) bool {
 		all = append(all, s)
 		return false
 	})
@@ -95,7 +95,7 @@ func (t *servedTable) startDeadlineTimers() {
 }
 
 // notifyWatcher calls the watcher's function, once.
-func (s *served) notifyWatcher() {
+func (s *servedRequest) notifyWatcher() {
 	s.mu.Lock()
 	f := s.watcher
 	s.watcher = nil

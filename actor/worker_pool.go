@@ -10,7 +10,7 @@ import (
 )
 
 // Node.admit (serve.go) gives each admitted request to the node's workerPool, on the goroutine that reads the connection. The
-// request waits in the queue of its connection. Workers take one request from each queue in turn, and run it with Node.do.
+// request waits in the queue of its connection. Workers take one request from each queue in turn, and run it with Node.execute.
 // In-memory nodes keep no workers: each request gets a new goroutine there.
 
 const (
@@ -47,16 +47,16 @@ type workerPool struct {
 // requestQueue holds the requests of one connection that wait for a worker. They count as being served, so Config.InFlight
 // bounds it.
 type requestQueue struct {
-	first, last *served
+	first, last *servedRequest
 	next        *requestQueue
 }
 
 // run queues s for a worker, and returns at once.
-func (c *workerPool) run(n *Node, s *served) {
+func (c *workerPool) run(n *Node, s *servedRequest) {
 	if c.maxIdle == 0 || !tuning.Get().KeepWorkers {
 		go func() {
 			DeepStack()
-			n.do(s)
+			n.execute(s)
 		}()
 		return
 	}
@@ -110,7 +110,7 @@ func (c *workerPool) ensureStandby(n *Node) {
 }
 
 // take returns the next request, or nil. wasStandby reports whether the calling worker was the standby.
-func (c *workerPool) take(n *Node, wasStandby bool) *served {
+func (c *workerPool) take(n *Node, wasStandby bool) *servedRequest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -147,7 +147,7 @@ func (c *workerPool) work(n *Node) {
 	for {
 		s := c.take(n, true)
 		for served := 1; s != nil; served++ {
-			n.do(s)
+			n.execute(s)
 			if served%requestsPerYield == 0 {
 				runtime.Gosched()
 			}

@@ -212,7 +212,8 @@
 // ledger refuses that attempt.
 //
 // A run keeps no history. A loop resets its steps and counts their rounds. A parent keeps only the numbers of the children
-// that are running. A run that waits for a child, for a limit or for a repair does not poll, but is woken by a call.
+// that are running. A run that waits for a child, for a rate or concurrency limit, or for a repair does not poll, but is woken by
+// a call.
 //
 // The ledgers keep ordered lists of runs (saga_list_ledger.go). Finished runs are listed by their end time, with their status.
 // Unfinished ones are listed by their start time, in one list for each class. A class consists of the properties that decide
@@ -240,7 +241,7 @@ package txn
 //	saga_limits.go   how a Call gets a permit
 //	saga_limiter.go  the grain that grants permits; internal/limiter has the rules
 //	saga_batch.go    how a grain serves many calls with one transaction
-//	saga_peers.go    the calls between the grains of runs and limiters
+//	saga_internal_calls.go  the calls between the grains of runs and limiters
 //	saga_dependencies.go  how the values of Dependency reach the steps
 //	saga_list.go     List, and the summary of a run
 //	saga_list_ledger.go   how silos list runs in the ledger, and answer List
@@ -254,17 +255,16 @@ package txn
 //   - position: the step that a run executes or compensates next, and whether the run has begun that step. A position of ledger 0
 //     is something else: an index in that ledger's log.
 //   - label: the type and the name of a step, such as "call pay". Records refer to steps by their labels.
-//   - plan, in the saga files: the steps of one version, a sagaPlan. It is unrelated to [Plan].
+//   - definition: the steps of one version of a saga, a sagaDefinition.
 //   - current version: the version that this build declares with Version.
-//   - move: to migrate a run from an earlier version to the current one, as declared with Moves. A grain moves in another sense:
-//     it leaves its silo for another one.
+//   - migrate: to convert a run from an earlier version to the current one, as declared with Moves.
 //   - attempt: one execution of a step or compensation, called Try in the API and in the record. The transaction of one such
 //     attempt may itself be retried, so it has attempts of its own.
 //   - pivot: a step after which a run is never compensated.
 //   - turn: one execution of a grain's method. Other turns run while it waits in grains.Receive.
 //   - driver: the turn of the reminder that executes the steps, a sagaDriver.
 //   - build: the program that a silo runs. Silos of different builds may serve one run, one after the other.
-//   - stuck: five consecutive attempts have failed, or this build cannot continue the run (sagaProgram.planOf).
+//   - stuck: five consecutive attempts have failed, or this build cannot continue the run (sagaProgram.definitionFor).
 //   - summary: a record without its data, in the form that callers and lists receive.
 //   - round: one iteration of a loop (see [StepOf.BackTo]), counted from 1 for each step.
 //   - child: a run that a [Children] step of another run, its parent, has started. A finished child reports to its parent. The
@@ -287,7 +287,7 @@ package txn
 //	Firm, Past     Firm: a pivot may have taken effect, so Cancel is refused. Past: a pivot has succeeded, so the run cannot fail
 //	Version, Plan  the version whose steps the run follows, and the hash of their labels
 //	Tries, Spent   the number of failed attempts at this position, and how many of them count towards the limit of Retry
-//	Due, Again     Due: the end of the sleep, or of a finished run's Keep. Again: the end of the delay after a failed attempt
+//	Due, Again     Due: the end of the sleep, or of a finished run's retention. Again: the end of the delay after a failed attempt
 //	Until          the end of the wait for a signal; Deadline is the end of the saga's Timeout
 //	Nonce, Change  a unique id of the run (see nonceOf), and a counter of its positions and attempts: isAt compares both
 //

@@ -16,14 +16,14 @@ const MaxPlan = wire.MaxPlan
 type Plan []interface{ GrainID() grains.ID }
 
 // Planned is [Atomic] for a transaction that knows its calls in advance. Planned transactions access all grains in the same
-// order, and each one passes a grain on to the next transaction when its calls to that grain have returned. So transactions that
+// order, and each one releases a grain to the next transaction when its calls to that grain have returned. So transactions that
 // share several busy grains do not abort each other. A plan costs one more request to each silo that it involves.
 //
 // The transaction releases its grain's turn while it waits to begin, and while it commits. Other calls may run on that grain
 // meanwhile, so the method must expect its grain's fields to have changed when f begins and when Planned returns. Planned returns
 // only after it has reacquired the turn, so a slow call to its grain can delay it beyond the end of ctx.
 //
-// If the calling grain has only State fields, it is passed on to the next transaction too, at the first call after f has changed
+// If the calling grain has only State fields, it is released to the next transaction too, at the first call after f has changed
 // it. If f uses one of these states after that, f runs again. List the grain itself in the plan to keep it until f returns.
 //
 // A wrong plan does not change any result, but can be much slower than no plan. A plan is ignored outside of a grain's method,

@@ -26,7 +26,7 @@ type sagaDeclaration struct {
 	version       uint32
 	steps         []stepDeclaration
 	earlier       []finishesDeclaration
-	moves         []movesDeclaration
+	migrations    []movesDeclaration
 	keep, timeout time.Duration
 }
 
@@ -111,8 +111,8 @@ func (s SagaOf[T]) Timeout(d time.Duration) SagaOf[T] {
 // [SagaOf.Finishes] or [SagaOf.Moves] what happens to the unfinished runs. A build leaves runs of other versions untouched, and
 // reports them as stuck. If you rename the function of a step, use [StepOf.Named] instead.
 //
-// A run starts with the version of the silo that hosts its grain. If a new run moves to an old silo during a rolling upgrade, it
-// waits there, untouched, until a new silo hosts it.
+// A run starts with the version of the silo that hosts its grain. If the grain of a new run moves to an old silo during a rolling
+// upgrade, it waits there, untouched, until a new silo hosts it.
 //
 // The code inside a step, and the options of steps and of the saga, may change without a new version. A run uses the options of
 // its silo's build, even during a rolling upgrade:
@@ -135,9 +135,9 @@ func (s SagaOf[T]) Finishes(version uint32, steps ...StepOf[T]) SagaOf[T] {
 	return s
 }
 
-// Moves migrates the runs of an earlier version to the current steps. A run moves when it next wakes: convert, which may be nil,
-// changes its data. The run then executes, in order, each current step that it has not executed yet. Steps are matched by name.
-// The time that the run has slept before a step, or waited for its signal, counts when the run comes back to that step.
+// Moves migrates the runs of an earlier version to the current steps. A run is migrated when it next wakes: convert, which may be
+// nil, changes its data. The run then executes, in order, each current step that it has not executed yet. Steps are matched by
+// name. The time that the run has slept before a step, or waited for its signal, counts when the run comes back to that step.
 //
 // A run that is inside a loop stays in it. If the loop now ends with a step that the run has executed in this round, the run
 // evaluates that step's BackTo as soon as it has executed the steps before it. A run that has left a loop evaluates BackTo again
@@ -145,13 +145,13 @@ func (s SagaOf[T]) Finishes(version uint32, steps ...StepOf[T]) SagaOf[T] {
 // run that was last stored by that release, the loops are inferred from the rounds, which can be wrong if the run's step was
 // removed or is no longer in the loop. If you also declare Finishes, the loops are determined exactly from the old steps.
 //
-// A run cannot move while the current version lacks a [Call] that the run has begun, a compensation that it may need, or the
-// pivot that it has executed. Declare Finishes too for such runs.
+// A run cannot be migrated while the current version lacks a [Call] that the run has begun, a compensation that it may need, or
+// the pivot that it has executed. Declare Finishes too for such runs.
 //
 // A run also executes a step that now precedes its position. Release 0.3 did not store which step was the pivot. So runs of that
-// release that are past the pivot can move only if the current version has every step that they have executed.
+// release that are past the pivot can be migrated only if the current version has every step that they have executed.
 func (s SagaOf[T]) Moves(version uint32, convert func(*T) error) SagaOf[T] {
-	s.moves = append(slices.Clip(s.moves), movesDeclaration{version, eraseDataType(convert)})
+	s.migrations = append(slices.Clip(s.migrations), movesDeclaration{version, eraseDataType(convert)})
 	return s
 }
 

@@ -112,24 +112,24 @@ func (d *sagaDriver) runningChildren() (all []runRef) {
 }
 
 // runChildrenStep executes the next part of a Children step, or of its compensation.
-func (d *sagaDriver) runChildrenStep(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
+func (d *sagaDriver) runChildrenStep(ctx context.Context, def *sagaDefinition, s *sagaStep) error {
 	c := &d.seen.Children
 	switch compensating := d.seen.Phase == Compensating; {
 	case compensating && len(c.Running) == 0:
-		return d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error { return r.endChildren(plan, s, now) })
+		return d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error { return r.endChildren(def, s, now) })
 	case compensating && !c.Cancelled:
-		return d.cancelChildren(ctx, plan, s)
+		return d.cancelChildren(ctx, def, s)
 	case c.Saga != s.childSaga:
 		err := fmt.Errorf("the step has started runs of saga %s, and this build names %s: %w", c.Saga, s.childSaga, errOtherChildSaga)
-		return d.handleChildrenFailure(ctx, plan, s, err, false)
+		return d.handleChildrenFailure(ctx, def, s, err, false)
 	case c.Check:
-		return d.checkChildren(ctx, plan, s)
+		return d.checkChildren(ctx, def, s)
 	case compensating:
 		s = s.withDoubledTimeout(d.seen.Tries)
 	}
 
 	var next sagaRecord
-	return d.attemptInTransaction(ctx, plan, s, func(ctx context.Context) (err error) {
+	return d.attemptInTransaction(ctx, def, s, func(ctx context.Context) (err error) {
 		next, err = d.run.Read(ctx)
 		if err != nil {
 			return err
@@ -139,14 +139,14 @@ func (d *sagaDriver) runChildrenStep(ctx context.Context, plan *sagaPlan, s *sag
 		r.Data = next.Data
 		r.Children = next.Children
 		r.Why = next.Why
-		return r.finishBatch(plan, s, now)
+		return r.finishBatch(def, s, now)
 	})
 }
 
 // finishBatch is called after advanceChildren. It ends the step if no child is left.
-func (r *sagaRecord) finishBatch(plan *sagaPlan, s *sagaStep, now time.Time) error {
+func (r *sagaRecord) finishBatch(def *sagaDefinition, s *sagaStep, now time.Time) error {
 	if r.Children.Waiting && len(r.Children.Running) == 0 {
-		return r.endChildren(plan, s, now)
+		return r.endChildren(def, s, now)
 	}
 
 	r.Change++
@@ -159,13 +159,13 @@ func (r *sagaRecord) finishBatch(plan *sagaPlan, s *sagaStep, now time.Time) err
 }
 
 // endChildren ends a Children step, or its compensation.
-func (r *sagaRecord) endChildren(plan *sagaPlan, s *sagaStep, now time.Time) error {
+func (r *sagaRecord) endChildren(def *sagaDefinition, s *sagaStep, now time.Time) error {
 	r.Children = sagaChildren{}
 	if r.Phase == Running { // The step's compensation only cancels running children, so it is no longer needed.
 		r.Undo = slices.DeleteFunc(r.Undo, func(label string) bool { return label == s.label })
 	}
 
-	return r.succeed(plan, s, r.Data, now)
+	return r.succeed(def, s, r.Data, now)
 }
 
 // childBudget counts the bytes of the children that one transaction starts and collects.
@@ -283,14 +283,14 @@ func (d *sagaDriver) startChildren(ctx context.Context, s *sagaStep, program *sa
 }
 
 // checkChildren finds the children that have finished or are lost, as after the restore of a partial backup.
-func (d *sagaDriver) checkChildren(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
+func (d *sagaDriver) checkChildren(ctx context.Context, def *sagaDefinition, s *sagaStep) error {
 	children := d.runningChildren()
 	replies, errs, ok := callOutsideTurn(ctx, children, opStatus, sagaRequest{})
 	if !ok {
 		return errLeaving
 	}
 	if i := slices.IndexFunc(errs, isChildSagaMissing); i >= 0 {
-		return d.handleChildrenFailure(ctx, plan, s, fmt.Errorf("checking the status of a child: %w", errs[i]), false)
+		return d.handleChildrenFailure(ctx, def, s, fmt.Errorf("checking the status of a child: %w", errs[i]), false)
 	}
 
 	return d.updateRecord(ctx, nil, func(r *sagaRecord, _ time.Time) error {

@@ -44,7 +44,7 @@ func (s sagaStep) withDoubledTimeout(attempts int) *sagaStep {
 }
 
 // handleChildrenFailure is recordFailure for a Children step. It first tries to work around the error.
-func (d *sagaDriver) handleChildrenFailure(ctx context.Context, plan *sagaPlan, s *sagaStep, cause error, countsTowardsLimit bool) error {
+func (d *sagaDriver) handleChildrenFailure(ctx context.Context, def *sagaDefinition, s *sagaStep, cause error, countsTowardsLimit bool) error {
 	compensating := d.seen.Phase == Compensating
 	tooLarge := errors.Is(cause, wire.ErrTooLarge) // for example, if Config.MaxMessage is below the default
 
@@ -56,15 +56,15 @@ func (d *sagaDriver) handleChildrenFailure(ctx context.Context, plan *sagaPlan, 
 		d.dropResultAtChange = d.seen.Change
 		return nil
 	case compensating && isChildSagaMissing(cause):
-		return d.handleMissingChildSaga(ctx, plan, s, cause)
+		return d.handleMissingChildSaga(ctx, def, s, cause)
 	}
 
-	return d.recordFailure(ctx, plan, s, cause, countsTowardsLimit)
+	return d.recordFailure(ctx, def, s, cause, countsTowardsLimit)
 }
 
 // handleMissingChildSaga records a failed attempt of the compensation. After parentCheckInterval, the cause is assumed to be
 // permanent rather than a deployment or an outage, and the run continues without its children.
-func (d *sagaDriver) handleMissingChildSaga(ctx context.Context, plan *sagaPlan, s *sagaStep, cause error) error {
+func (d *sagaDriver) handleMissingChildSaga(ctx context.Context, def *sagaDefinition, s *sagaStep, cause error) error {
 	since := d.seen.Children.Missing
 	switch {
 	case since.IsZero():
@@ -73,19 +73,19 @@ func (d *sagaDriver) handleMissingChildSaga(ctx context.Context, plan *sagaPlan,
 			return nil
 		})
 	case time.Since(since) < parentCheckInterval:
-		return d.recordFailure(ctx, plan, s, cause, false)
+		return d.recordFailure(ctx, def, s, cause, false)
 	}
 
 	return d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error {
 		for _, number := range r.Children.Running {
 			r.recordDroppedResult(number, cause)
 		}
-		return r.endChildren(plan, s, now)
+		return r.endChildren(def, s, now)
 	})
 }
 
 // cancelChildren cancels all children that are running. A child that has passed its pivot continues.
-func (d *sagaDriver) cancelChildren(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
+func (d *sagaDriver) cancelChildren(ctx context.Context, def *sagaDefinition, s *sagaStep) error {
 	children := d.runningChildren()
 	_, errs, ok := callOutsideTurn(ctx, children, opCancel, sagaRequest{})
 	if !ok {
@@ -93,7 +93,7 @@ func (d *sagaDriver) cancelChildren(ctx context.Context, plan *sagaPlan, s *saga
 	}
 	for _, err := range errs {
 		if err != nil && !errors.Is(err, ErrTooLate) && !errors.Is(err, ErrNoRun) {
-			return d.handleChildrenFailure(ctx, plan, s, fmt.Errorf("cancelling a child: %w", err), false)
+			return d.handleChildrenFailure(ctx, def, s, fmt.Errorf("cancelling a child: %w", err), false)
 		}
 	}
 

@@ -21,13 +21,13 @@ import (
 
 // collectTimeout bounds the transaction that collects children during their report. It leaves time to fall back to only recording
 // the reports.
-const collectTimeout = peerTimeout / 2
+const collectTimeout = internalCallTimeout / 2
 
 // errNotCollected means that the reports must be left to the driver.
 const errNotCollected = sagaError("the children cannot be collected during their report")
 
 // reportToParent notifies the parent that the run has finished. If the parent no longer waits for it, the run is detached, and is
-// deleted after its Keep like a run without a parent.
+// deleted after its retention period (Keep), like a run without a parent.
 func (d *sagaDriver) reportToParent(ctx context.Context) error {
 	parent := d.seen.Parent
 	targets := []runRef{{d.sagaGrain, parent.Saga, parent.Run}}
@@ -61,7 +61,7 @@ func (d *sagaDriver) reportToParent(ctx context.Context) error {
 	})
 }
 
-// detachFromParent lets a finished child be deleted when its Keep is over.
+// detachFromParent lets a finished child be deleted when its retention period is over.
 func (r *sagaRecord) detachFromParent() {
 	r.Change++
 	r.Parent = sagaParent{}
@@ -144,11 +144,11 @@ func (g *sagaGrain) advanceChildrenWithoutDriver(ctx context.Context, r *sagaRec
 		return errNotCollected
 	}
 
-	plan, err := g.program.planOf(r)
-	if err != nil || plan.version != r.Version {
+	def, err := g.program.definitionFor(r)
+	if err != nil || def.version != r.Version {
 		return errNotCollected
 	}
-	s := plan.stepByLabel(r.Step)
+	s := def.stepByLabel(r.Step)
 	if s.childSaga != r.Children.Saga || r.applyOptions(g.program, s) {
 		return errNotCollected
 	}
@@ -164,7 +164,7 @@ func (g *sagaGrain) advanceChildrenWithoutDriver(ctx context.Context, r *sagaRec
 		return errNotCollected
 	}
 
-	return r.finishBatch(plan, s, time.Now())
+	return r.finishBatch(def, s, time.Now())
 }
 
 // serveCollect is the child's side of collectChildren. The reply has no phase if the run is lost.

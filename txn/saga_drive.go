@@ -14,10 +14,10 @@ import (
 )
 
 // This file executes the steps of a run. The run's reminder calls advance in a turn of the run's grain. advance loops over
-// sagaDriver.runNextAction, which picks one action based on the record: move to a new version, time out, begin a step, or attempt
-// a step or a compensation. Each change is one transaction (updateRecord), which does nothing if another call, such as Cancel,
-// has changed the position meanwhile. The loop ends when the run has to wait, and its last transaction has then set the next
-// reminder. The transitions themselves are in saga_record.go.
+// sagaDriver.runNextAction, which picks one action based on the record: migrate to a new version, time out, begin a step, or
+// attempt a step or a compensation. Each change is one transaction (updateRecord), which does nothing if another call, such as
+// Cancel, has changed the position meanwhile. The loop ends when the run has to wait, and its last transaction has then set the
+// next reminder. The transitions themselves are in saga_record.go.
 
 // runningCall is an attempt of a Call step, or of its compensation, that is running on a goroutine of its own.
 type runningCall struct {
@@ -138,16 +138,16 @@ type sagaDriver struct {
 	dropResultAtChange uint64
 	// isLeaving reports that the grain began to leave its silo during the last Call.
 	isLeaving bool
-	// hasAttemptedMove reports that this turn has tried to move the run to the current version.
-	hasAttemptedMove bool
-	lead             time.Duration // the minimum time until the start of the next permit: see limiter.Request.Lead
-	refusals         int           // how often an overloaded limiter has refused this turn
+	// hasAttemptedMigration reports that this turn has tried to migrate the run to the current version.
+	hasAttemptedMigration bool
+	leadTime              time.Duration // the minimum time until the start of the next permit: see limiter.Request.Lead
+	overloadCount         int           // how often an overloaded limiter has refused a request of this turn
 	// These errors are returned for the silo's log: the first panic, and the last failed attempt of a stuck run.
 	panicErr, stuckErr error
 }
 
-// runNextAction performs the one action that d.seen calls for. A finished run is deleted when its Keep is over. If nothing is
-// due, it calls updateRecord without functions, which only sets the reminder.
+// runNextAction performs the one action that d.seen calls for. A finished run is deleted when its retention period (Keep) is
+// over. If nothing is due, it calls updateRecord without functions, which only sets the reminder.
 func (d *sagaDriver) runNextAction(ctx context.Context) error {
 	r := d.seen
 	now := time.Now()
@@ -168,18 +168,19 @@ func (d *sagaDriver) runNextAction(ctx context.Context) error {
 		})
 	}
 
-	plan, err := d.program.planOf(&r)
+	def, err := d.program.definitionFor(&r)
 	if err != nil {
 		return fmt.Errorf("the run is left untouched: %w", err)
 	}
 
-	// The run moves to the current version, and adopts this build's options, before it may time out: the new options may give it
-	// more time.
-	s := plan.stepByLabel(r.Step)
+	// The run migrates to the current version, and adopts this build's options, before it may time out: the new options may give
+	// it more time.
+	s := def.stepByLabel(r.Step)
 
-	// After a move has failed, the next attempt waits for r.Again. A run that is about to time out gets one immediate attempt.
-	if plan.version != r.Version && !r.Paused && (!r.Again.After(now) || r.isOverdue(now) && !d.hasAttemptedMove) {
-		return d.move(ctx, plan)
+	// After a migration has failed, the next attempt waits for r.Again. A run that is about to time out gets one immediate
+	// attempt.
+	if def.version != r.Version && !r.Paused && (!r.Again.After(now) || r.isOverdue(now) && !d.hasAttemptedMigration) {
+		return d.migrate(ctx, def)
 	}
 	if r.applyOptions(d.program, s) {
 		return d.applyOptions(ctx, s)
@@ -188,7 +189,7 @@ func (d *sagaDriver) runNextAction(ctx context.Context) error {
 	if r.isOverdue(now) {
 		return d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error {
 			if r.isOverdue(now) { // unless the signal has just arrived
-				r.timeOut(plan, s, now)
+				r.timeOut(def, s, now)
 			}
 			return nil
 		})
@@ -198,19 +199,19 @@ func (d *sagaDriver) runNextAction(ctx context.Context) error {
 	case !r.isDue(now):
 		return d.updateRecord(ctx, nil, nil)
 	case s.hasLimit:
-		return d.attemptLimitedCall(ctx, plan, s)
+		return d.attemptLimitedCall(ctx, def, s)
 	case !r.Begun:
 		return d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error {
 			r.beginStep(s, now)
 			return nil
 		})
 	case s.typ == callStep:
-		return d.attemptCall(ctx, plan, s, heldPermit{})
+		return d.attemptCall(ctx, def, s, heldPermit{})
 	case s.typ == childrenStep:
-		return d.runChildrenStep(ctx, plan, s)
+		return d.runChildrenStep(ctx, def, s)
 	}
 
-	return d.attemptAtomicStep(ctx, plan, s)
+	return d.attemptAtomicStep(ctx, def, s)
 }
 
 // updateRecord runs one transaction. If the run is still at the position of d.seen, the transaction calls work, which runs the
@@ -230,7 +231,7 @@ func (d *sagaDriver) updateRecord(ctx context.Context, work func(context.Context
 				return r, err
 			}
 		}
-		// A new round begins in a new turn, or a loop of Steps would starve Cancel and Status forever.
+		// Each round of a loop begins in a new turn, or a loop of Steps would starve Cancel and Status forever.
 		now := time.Now()
 		idle = !r.isDue(now) || !slices.Equal(r.Rounds, d.seen.Rounds)
 		if at, ok := r.reminderTime(now); ok && idle {
@@ -298,16 +299,16 @@ func (d *sagaDriver) applyOptions(ctx context.Context, s *sagaStep) error {
 	})
 }
 
-// move converts the run's data, and gives the run the current version. A failure is recorded as a failed attempt that cannot fail
+// migrate converts the run's data, and gives the run the current version. A failure is recorded as a failed attempt that cannot fail
 // the run.
-func (d *sagaDriver) move(ctx context.Context, target *sagaPlan) error {
-	d.hasAttemptedMove = true
+func (d *sagaDriver) migrate(ctx context.Context, target *sagaDefinition) error {
+	d.hasAttemptedMigration = true
 	err := d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error {
-		data, err := d.program.moves[r.Version](r.Data)
+		data, err := d.program.migrations[r.Version](r.Data)
 		if err != nil {
 			return fmt.Errorf("moving from version %d: %w", r.Version, err)
 		}
-		if err := r.move(d.program, data, now); err != nil {
+		if err := r.migrate(d.program, data, now); err != nil {
 			return err
 		}
 
@@ -323,18 +324,18 @@ func (d *sagaDriver) move(ctx context.Context, target *sagaPlan) error {
 }
 
 // attemptAtomicStep attempts a Step or an Await, or its compensation, in the transaction that also advances the position.
-func (d *sagaDriver) attemptAtomicStep(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
+func (d *sagaDriver) attemptAtomicStep(ctx context.Context, def *sagaDefinition, s *sagaStep) error {
 	var result callResult
-	return d.attemptInTransaction(ctx, plan, s, func(ctx context.Context) error {
+	return d.attemptInTransaction(ctx, def, s, func(ctx context.Context) error {
 		result.data, result.err = d.action(s)(ctx, d.sagaGrain, d.seen.Data, d.seen.Signals[s.name])
 		return result.failure()
-	}, func(r *sagaRecord, now time.Time) error { return result.applyTo(r, plan, s, now) })
+	}, func(r *sagaRecord, now time.Time) error { return result.applyTo(r, def, s, now) })
 }
 
 // attemptInTransaction runs updateRecord as one attempt of a step. After an error it calls recordFailure, whose last argument
 // reports whether the attempt counts towards the step's limit. The application's errors and timeouts count, even if a timeout is
 // caused by a lost message. Failures of the cluster or the build do not: see isSystemFailure.
-func (d *sagaDriver) attemptInTransaction(ctx context.Context, plan *sagaPlan, s *sagaStep,
+func (d *sagaDriver) attemptInTransaction(ctx context.Context, def *sagaDefinition, s *sagaStep,
 	work func(context.Context) error, apply func(*sagaRecord, time.Time) error) error {
 	attemptCtx := d.attemptContext(ctx, s)
 	if s.typ != awaitStep {
@@ -356,16 +357,16 @@ func (d *sagaDriver) attemptInTransaction(ctx context.Context, plan *sagaPlan, s
 	case err == nil:
 		return nil
 	case timedOutInWork: // the transaction's error only reports that its context has ended
-		return d.recordFailure(ctx, plan, s.withTimeoutAttempts(), stepTimeoutError(workErr), isFinal(workErr) || !isSystemFailure(workErr))
+		return d.recordFailure(ctx, def, s.withTimeoutAttempts(), stepTimeoutError(workErr), isFinal(workErr) || !isSystemFailure(workErr))
 	case workErr != nil && (isFinal(err) || isOwnContextError(err)):
-		return d.recordFailure(ctx, plan, s.withTimeoutAttempts(), err, true)
+		return d.recordFailure(ctx, def, s.withTimeoutAttempts(), err, true)
 	case s.typ == childrenStep:
-		return d.handleChildrenFailure(ctx, plan, s, err, isApplicationError(err))
+		return d.handleChildrenFailure(ctx, def, s, err, isApplicationError(err))
 	}
 
 	// If this transaction is in doubt, the transaction of recordFailure either finds that it has committed, or keeps it from
 	// committing.
-	return d.recordFailure(ctx, plan, s, err, isApplicationError(err))
+	return d.recordFailure(ctx, def, s, err, isApplicationError(err))
 }
 
 // withTimeoutAttempts returns a copy of the step with the attempt limit that applies to timeouts. A timeout may be caused by
@@ -427,7 +428,7 @@ const callGrace = time.Second
 // attemptCall attempts a Call, or its compensation, and records the outcome in a transaction. The function runs on a goroutine of
 // its own, outside any transaction. While attemptCall waits for it, other turns of the grain run, such as Status and Cancel. If
 // the attempt cannot begin at the start time of its permit, attemptCall returns errMissedPermit.
-func (d *sagaDriver) attemptCall(ctx context.Context, plan *sagaPlan, s *sagaStep, permit heldPermit) error {
+func (d *sagaDriver) attemptCall(ctx context.Context, def *sagaDefinition, s *sagaStep, permit heldPermit) error {
 	seen, g, action, permitStart := d.seen, d.sagaGrain, d.action(s), permit.start
 	attemptStart := laterTime(time.Now(), permitStart)
 	deadline := attemptStart.Add(s.timeout)
@@ -473,12 +474,12 @@ func (d *sagaDriver) attemptCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 	if result.failure() != nil {
 		// While the grain is leaving its silo, the Call may have waited for another grain that is moving too. Such a failure is
 		// not the Call's own.
-		return d.recordFailure(ctx, plan, s, result.err, !leaving || isFinal(result.err) ||
+		return d.recordFailure(ctx, def, s, result.err, !leaving || isFinal(result.err) ||
 			!isUnanswered(result.err) && !errors.As(result.err, new(*grains.CallError)))
 	}
 
 	faults.Pause("sagas/call-succeeded")
-	err := d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error { return result.applyTo(r, plan, s, now) })
+	err := d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error { return result.applyTo(r, def, s, now) })
 	if err == nil {
 		return nil
 	}
@@ -486,7 +487,7 @@ func (d *sagaDriver) attemptCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 	// The Call has succeeded, and only recording its result has failed. So the attempt does not count, and the Call is executed
 	// again.
 	faults.Probe("sagas/call-not-recorded")
-	return d.recordFailure(ctx, plan, s, err, false)
+	return d.recordFailure(ctx, def, s, err, false)
 }
 
 // callResult is what the function of a step has returned.
@@ -504,12 +505,12 @@ func (c callResult) failure() error {
 }
 
 // applyTo stores a result that is not a failure in the record.
-func (c callResult) applyTo(r *sagaRecord, plan *sagaPlan, s *sagaStep, now time.Time) error {
+func (c callResult) applyTo(r *sagaRecord, def *sagaDefinition, s *sagaStep, now time.Time) error {
 	if postponed, ok := c.err.(laterError); ok {
 		r.postpone(s, c.data, postponed.at, now)
 		return nil
 	}
-	return r.succeed(plan, s, c.data, now)
+	return r.succeed(def, s, c.data, now)
 }
 
 // awaitCall runs f on a goroutine, and releases the turn until f returns (ok) or ctx ends. leaving reports that the grain is
@@ -593,7 +594,7 @@ func withCallKey(ctx context.Context, values *wire.Values, key string) context.C
 // to compensate. countsTowardsLimit reports whether the attempt counts towards the step's limit. Only such an attempt can fail
 // the run, and never during compensation or after a pivot. A step with Else or PauseOnFailure applies that option instead of
 // failing the run, even after a pivot.
-func (d *sagaDriver) recordFailure(ctx context.Context, plan *sagaPlan, s *sagaStep, cause error, countsTowardsLimit bool) error {
+func (d *sagaDriver) recordFailure(ctx context.Context, def *sagaDefinition, s *sagaStep, cause error, countsTowardsLimit bool) error {
 	isFinalErr := isFinal(cause)
 	_, isTooLarge := errors.AsType[dataTooLargeError](cause)
 	err := d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error {
@@ -608,7 +609,7 @@ func (d *sagaDriver) recordFailure(ctx context.Context, plan *sagaPlan, s *sagaS
 		case mayFail && r.isPastDeadline(now): // The deadline may have interrupted the attempt, and no Else catches it.
 			r.fail(timedOut, ErrTimeout.Error(), now)
 		case mayFail && s.catchesFailure() && (isFinalErr || isExhausted || isTooLarge):
-			r.catchFailure(plan, s, cause, now)
+			r.catchFailure(def, s, cause, now)
 		case mayFail && !r.Past && (isFinalErr || undoable && (isExhausted || isTooLarge)):
 			r.Cause = wire.AppendError(nil, cause, d.program.causes())
 			r.fail(stepFailed, truncatedError(cause), now)

@@ -115,13 +115,13 @@ func (m startMethod) Codec(signal string) any {
 
 // Steps returns the names of the steps of a version, or nil if this build lacks that version.
 func (m startMethod) Steps(version uint32) (names []string) {
-	plan := m.program.earlier[version]
+	def := m.program.earlier[version]
 	if version == m.program.current.version {
-		plan = m.program.current
+		def = m.program.current
 	}
 
-	for i := 0; plan != nil && i < len(plan.steps); i++ {
-		names = append(names, plan.steps[i].name)
+	for i := 0; def != nil && i < len(def.steps); i++ {
+		names = append(names, def.steps[i].name)
 	}
 
 	return names
@@ -438,9 +438,9 @@ func (g *sagaGrain) receiveSignal(r *sagaRecord, request sagaRequest) (changed b
 	var step *sagaStep
 	inLoop := false
 	if r.isUnfinished() {
-		plan, err := g.program.planOf(r)
+		def, err := g.program.definitionFor(r)
 		if err == nil {
-			step = plan.stepByName(request.Name)
+			step = def.stepByName(request.Name)
 		}
 		inLoop = step != nil && step.inLoop || err != nil && r.roundOf(request.Name).Number > 1
 	}

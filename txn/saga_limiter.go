@@ -52,13 +52,13 @@ type limiterMemory struct {
 // limits returns the limits that this build declares for the limiter's step. A step that was removed has none.
 func (g *sagaGrain) limits() limiter.Limits {
 	name, _, _ := strings.Cut(strings.TrimPrefix(g.GrainID().Key(), limiterPrefix), "/")
-	plans := []*sagaPlan{g.program.current}
+	definitions := []*sagaDefinition{g.program.current}
 	for _, version := range slices.Backward(slices.Sorted(maps.Keys(g.program.earlier))) {
-		plans = append(plans, g.program.earlier[version])
+		definitions = append(definitions, g.program.earlier[version])
 	}
 
-	for _, plan := range plans {
-		if s := plan.stepByName(name); s != nil && s.hasLimit {
+	for _, def := range definitions {
+		if s := def.stepByName(name); s != nil && s.hasLimit {
 			return s.limits()
 		}
 	}
@@ -197,7 +197,7 @@ func (g *sagaGrain) serveSwapPage(ctx context.Context, request sagaRequest) (sag
 }
 
 // wakeRuns wakes the runs that have received a reservation, and withdraws the reservation of each run that no longer waits. It
-// runs outside of any turn, because a run may be waiting for the reply to its own request. It ends within twice peerTimeout.
+// runs outside of any turn, because a run may be waiting for the reply to its own request. It ends within twice internalCallTimeout.
 //
 // It ignores errors: the reservation then expires, and the run joins the queue again.
 func (g *sagaGrain) wakeRuns(ids []string, admittedAt time.Time) {

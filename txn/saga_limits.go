@@ -33,9 +33,9 @@ const (
 	// leaseTolerance replaces minTolerance for a step without a rate limit. A late start does no harm there, provided that the
 	// permit's lease, the time for which it counts towards the concurrency limit, includes the tolerance.
 	leaseTolerance = 5 * time.Second
-	// maxLead bounds limiter.Request.Lead, the minimum time until the start of a permit, which a run raises after it has missed
+	// maxLeadTime bounds limiter.Request.Lead, the minimum time until the start of a permit, which a run raises after it has missed
 	// one.
-	maxLead = 30 * time.Second
+	maxLeadTime = 30 * time.Second
 	// queuedReminderDelay is how far ahead a queued run sets its reminder. The reminder lets the run continue if the silos were
 	// rolled back to release 0.4, which has no limiters. Without a new reminder, the silo would also activate the run again, only
 	// to clear the old reminder.
@@ -64,9 +64,9 @@ type permitUse struct {
 
 // hasLimits reports whether any version of the saga has a limit.
 func (p *sagaProgram) hasLimits() bool {
-	for _, plan := range append(slices.Collect(maps.Values(p.earlier)), p.current) {
-		for i := range plan.steps {
-			if plan.steps[i].hasLimit {
+	for _, def := range append(slices.Collect(maps.Values(p.earlier)), p.current) {
+		for i := range def.steps {
+			if def.steps[i].hasLimit {
 				return true
 			}
 		}
@@ -93,10 +93,10 @@ func (s *sagaStep) tolerance() time.Duration {
 
 // attemptLimitedCall is attemptCall for a step that needs a permit. If no permit is available, the run sleeps until the limiter
 // wakes it. A Call begins only with its first permit, so a run that is cancelled in the queue has nothing to compensate.
-func (d *sagaDriver) attemptLimitedCall(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
+func (d *sagaDriver) attemptLimitedCall(ctx context.Context, def *sagaDefinition, s *sagaStep) error {
 	key, err := s.limitKey(d.seen.Data)
 	if err != nil {
-		return d.recordFailure(ctx, plan, s, fmt.Errorf("the LimitBy of %s: %w", s.name, err), false)
+		return d.recordFailure(ctx, def, s, fmt.Errorf("the LimitBy of %s: %w", s.name, err), false)
 	}
 
 	hash := sha256.Sum256([]byte(key))
@@ -107,10 +107,10 @@ func (d *sagaDriver) attemptLimitedCall(ctx context.Context, plan *sagaPlan, s *
 	d.permit = permitUse{limiterKey: limiterRef.id}
 	defer func() { d.permit = permitUse{} }()
 
-	reply, err := limiterRef.call(ctx, opAcquire, sagaRequest{Name: id, Limit: limiter.Request{Lead: d.lead, Lease: lease}})
+	reply, err := limiterRef.call(ctx, opAcquire, sagaRequest{Name: id, Limit: limiter.Request{Lead: d.leadTime, Lease: lease}})
 	if errors.Is(err, wire.ErrOverloaded) { // Cancel and Status may run during the delay, so the record is read again.
-		d.refusals++
-		if _, ok := grains.Receive(ctx, time.After(refusalDelay(d.refusals))); !ok {
+		d.overloadCount++
+		if _, ok := grains.Receive(ctx, time.After(overloadBackoff(d.overloadCount))); !ok {
 			return errLeaving
 		}
 		return d.updateRecord(ctx, nil, nil)
@@ -150,14 +150,14 @@ func (d *sagaDriver) attemptLimitedCall(ctx context.Context, plan *sagaPlan, s *
 		}
 	}
 
-	err = d.attemptCall(ctx, plan, s, heldPermit{permit.Start, release})
+	err = d.attemptCall(ctx, def, s, heldPermit{permit.Start, release})
 	if err != errMissedPermit {
-		d.lead = 0
+		d.leadTime = 0
 		return err
 	}
 
 	// The limiter or the ledger is slow, or the clocks differ. So the next start time must be further ahead.
-	d.lead = min(2*(d.lead+max(time.Since(permit.Start), 0)), maxLead)
+	d.leadTime = min(2*(d.leadTime+max(time.Since(permit.Start), 0)), maxLeadTime)
 	return d.updateRecord(ctx, nil, nil)
 }
 
@@ -197,14 +197,14 @@ func (g *sagaGrain) serveWake(ctx context.Context, request sagaRequest) (sagaRep
 	})
 }
 
-// needsPermit reports whether a queued run will ask for a permit when it wakes. It will not if it moves to a version that lacks the
-// step or its limits. Its reservation would then hold up the queue until it expires.
+// needsPermit reports whether a queued run will ask for a permit when it wakes. It will not if it migrates to a version that
+// lacks the step or its limits. Its reservation would then hold up the queue until it expires.
 func (p *sagaProgram) needsPermit(r *sagaRecord) bool {
-	plan, err := p.planOf(r)
+	def, err := p.definitionFor(r)
 	if err != nil {
 		return true // Another build may be able to continue the run.
 	}
 
-	s := plan.stepByLabel(r.Step)
+	s := def.stepByLabel(r.Step)
 	return s != nil && s.hasLimit
 }

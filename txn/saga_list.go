@@ -72,9 +72,9 @@ func (q sagaRequest) checkPage() error {
 // without the fields that a Status does not need.
 func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 	if r.isUnfinished() {
-		if plan, err := p.planOf(&r); err != nil {
+		if def, err := p.definitionFor(&r); err != nil {
 			r.Problem = err.Error()
-		} else if s := plan.stepByLabel(r.Step); s != nil {
+		} else if s := def.stepByLabel(r.Step); s != nil {
 			r.Round = s.roundIn(&r)
 		}
 
@@ -88,8 +88,8 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 }
 
 // trimmed returns the record without the fields that no summary needs. It keeps only the names of signals. Done stays only if a
-// silo of release 0.3 has stored the run without the names of its pivots, because planOf then uses Done to decide whether the run
-// can move.
+// silo of release 0.3 has stored the run without the names of its pivots, because definitionFor then uses Done to decide whether the run
+// can be migrated.
 func (r sagaRecord) trimmed() sagaRecord {
 	names := r.Signals
 	r.Nonce = ""

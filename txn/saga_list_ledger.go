@@ -27,7 +27,7 @@ func ListOfRun(record []byte) (list string, order int64, trimmedRecord string) {
 }
 
 // class returns a record with only the fields that decide whether a run is finished, unfinished or stuck, in any build. These are
-// the fields that planOf reads, and whether the failed attempts have reached stuckAfterAttempts. All finished runs have one
+// the fields that definitionFor reads, and whether the failed attempts have reached stuckAfterAttempts. All finished runs have one
 // class. So a new build finds its stuck runs without reading the record of any run.
 func (r *sagaRecord) class() sagaRecord {
 	if !r.isUnfinished() {

@@ -49,7 +49,7 @@ func (l sagaLoop) endsWith(s *sagaStep) bool {
 // findEndIn returns the step that ends the loop in another version, or nil if the loop is gone. Among the loops of target, it
 // chooses the first one that shares the most steps with l. A loop that was nested inside l counts only if it now contains the
 // first step of l that target still has.
-func (l sagaLoop) findEndIn(target *sagaPlan) (best *sagaStep) {
+func (l sagaLoop) findEndIn(target *sagaDefinition) (best *sagaStep) {
 	remaining := slices.DeleteFunc(slices.Clone(l.Steps), func(name string) bool { return target.stepByName(name) == nil })
 
 	maxShared := 0
@@ -126,7 +126,7 @@ func (r *sagaRecord) openLoop(end *sagaStep) {
 
 // enterLoops records the loops that contain the run's step. A step that a new version adds to a loop which the run has left does
 // not reopen that loop.
-func (r *sagaRecord) enterLoops(p *sagaPlan) {
+func (r *sagaRecord) enterLoops(p *sagaDefinition) {
 	current := p.stepByLabel(r.Step)
 	for _, end := range p.steps {
 		if slices.Contains(end.loop, current) && !r.hasPassed(end) {
@@ -161,10 +161,10 @@ func (r *sagaRecord) decideLoop(s *sagaStep) error {
 	return nil
 }
 
-// moveLoops replaces each of OpenLoops by its counterpart in the current version. The run must still have its old Version.
-func (r *sagaRecord) moveLoops(p *sagaProgram) {
-	if ownPlan := p.earlier[r.Version]; !r.KnowsLoops && ownPlan != nil && ownPlan.hash == r.Plan {
-		r.enterLoops(ownPlan)
+// migrateLoops replaces each of OpenLoops by its counterpart in the current version. The run must still have its old Version.
+func (r *sagaRecord) migrateLoops(p *sagaProgram) {
+	if ownDefinition := p.earlier[r.Version]; !r.KnowsLoops && ownDefinition != nil && ownDefinition.hash == r.Plan {
+		r.enterLoops(ownDefinition)
 	}
 
 	old := r.OpenLoops
@@ -182,7 +182,7 @@ func (r *sagaRecord) moveLoops(p *sagaProgram) {
 
 // inferOpenLoop is for runs that release 0.5 has stored, without OpenLoops. Such a run counts as inside a loop of the new version
 // if the last step that it has passed ends that loop, and its current step is in the same round and does not follow the loop.
-func (r *sagaRecord) inferOpenLoop(target *sagaPlan) {
+func (r *sagaRecord) inferOpenLoop(target *sagaDefinition) {
 	current := stepNameOf(r.Step)
 
 	for _, s := range slices.Backward(target.steps) {
@@ -233,8 +233,8 @@ func (r *sagaRecord) checkRound(name string, signalledRound uint64, inLoop bool)
 	}
 }
 
-// closeLoop checks the BackTo of the plan's last step so far, and marks the steps of its loop.
-func (p *sagaPlan) closeLoop() error {
+// closeLoop checks the BackTo of the definition's last step so far, and marks the steps of its loop.
+func (p *sagaDefinition) closeLoop() error {
 	last := p.steps[len(p.steps)-1]
 	first := slices.IndexFunc(p.steps, func(s *sagaStep) bool { return s.name == last.backTo })
 	if first < 0 {

@@ -87,9 +87,9 @@ func TestAMoveKeepsARunInsideOrOutsideOfItsLoop(t *testing.T) {
 					old := p.current
 					p = loopProgram(t, 2, c.after)
 					if stored == "release 0.5, with Finishes" {
-						p.earlier = map[uint32]*sagaPlan{1: old}
+						p.earlier = map[uint32]*sagaDefinition{1: old}
 					}
-					require.NoError(t, r.move(p, r.Data, now))
+					require.NoError(t, r.migrate(p, r.Data, now))
 					made += "|"
 					continue
 				}

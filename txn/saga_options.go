@@ -125,8 +125,8 @@ type childrenDeclaration struct {
 // The id of a child is that of its parent, a slash, i and a hash. A long id of the parent is truncated to fit. The id and the
 // child's idempotency keys are derived from the parent's key and from i. So a child that is started again after a restore has the
 // same ones, unless a silo of release 0.5 has started it either time. Make next return the same child for the same i, in whatever
-// order children finish. Children get the context values of the parent, and are kept for their own saga's Keep. Use [Ref] for a
-// saga that is its own child.
+// order children finish. Children get the context values of the parent, and are kept for their own saga's retention period
+// ([SagaOf.Keep]). Use [Ref] for a saga that is its own child.
 func Children[T, C any](child SagaOf[C], atOnce int, next func(data *T, i int) (C, bool), ended func(data *T, i int, child C, err error)) StepOf[T] {
 	s := newStep[T](stepConfig{
 		typ:         childrenStep,

@@ -24,7 +24,7 @@ func (r *sagaRecord) postpone(s *sagaStep, data []byte, until, now time.Time) {
 
 // catchFailure handles the failure of a step that has Else or PauseOnFailure. The run also pauses if it cannot continue through
 // the Else.
-func (r *sagaRecord) catchFailure(p *sagaPlan, s *sagaStep, cause error, now time.Time) {
+func (r *sagaRecord) catchFailure(p *sagaDefinition, s *sagaStep, cause error, now time.Time) {
 	wasPivot := r.Firm && !r.Past // the step was a pivot when it began, regardless of what this build declares
 	if s.fallback != nil && !wasPivot && p.version == r.Version {
 		next := cloneSagaRecord(*r)
@@ -43,7 +43,7 @@ func (r *sagaRecord) catchFailure(p *sagaPlan, s *sagaStep, cause error, now tim
 }
 
 // fallBack calls the step's Else function, and continues with the next step.
-func (r *sagaRecord) fallBack(p *sagaPlan, s *sagaStep, cause error, now time.Time) (err error) {
+func (r *sagaRecord) fallBack(p *sagaDefinition, s *sagaStep, cause error, now time.Time) (err error) {
 	r.Data, err = s.fallback(r.Data, cause)
 	if err != nil {
 		return err
@@ -56,7 +56,7 @@ func (r *sagaRecord) fallBack(p *sagaPlan, s *sagaStep, cause error, now time.Ti
 }
 
 // timeOut handles a run whose saga Timeout or wait for a signal has expired. s is the run's step, or nil if p lacks it.
-func (r *sagaRecord) timeOut(p *sagaPlan, s *sagaStep, now time.Time) {
+func (r *sagaRecord) timeOut(p *sagaDefinition, s *sagaStep, now time.Time) {
 	switch {
 	case !r.isPastDeadline(now) && s != nil && s.catchesFailure():
 		r.catchFailure(p, s, ErrTimeout, now)

@@ -19,7 +19,7 @@ import (
 
 // This file compiles the declaration of a saga (saga.go) into a sagaProgram. Generated code calls SagaKinds when a node gets its
 // kinds. Compiling checks the declaration, names the steps, and wraps each function of the application so that it takes and
-// returns encoded data. The grains of all runs share the program, and never change it. At run time, planOf decides which
+// returns encoded data. The grains of all runs share the program, and never change it. At run time, definitionFor decides which
 // version's steps this build uses to continue a run, or why it cannot continue the run.
 
 // SagaPrefix precedes a saga's name in the kind of its runs' grains.
@@ -36,9 +36,9 @@ const compensationHeadroom = 64 << 10
 type sagaProgram struct {
 	name          string
 	keep, timeout time.Duration
-	current       *sagaPlan                                    // the steps of the declared Version
-	earlier       map[uint32]*sagaPlan                         // from Finishes, by version
-	moves         map[uint32]func(data []byte) ([]byte, error) // from Moves, by version: converts the data
+	current       *sagaDefinition                              // the steps of the declared Version
+	earlier       map[uint32]*sagaDefinition                   // from Finishes, by version
+	migrations    map[uint32]func(data []byte) ([]byte, error) // from Moves, by version: converts the data
 	signals       map[string]SignalCodec                       // the signals that some version awaits
 	// allSignals holds all signals of the saga's package, as its schema lists them. A run may still store a signal that no
 	// version awaits any more.
@@ -59,8 +59,8 @@ type persistentFailure interface {
 	Report(findings *wire.Findings, t wire.Trouble)
 }
 
-// sagaPlan holds the steps of one version.
-type sagaPlan struct {
+// sagaDefinition holds the steps of one version.
+type sagaDefinition struct {
 	version uint32
 	hash    uint64 // the hash of the labels. A run stores it, to detect steps that have changed without a new Version
 	steps   []*sagaStep
@@ -69,9 +69,9 @@ type sagaPlan struct {
 // maxTurnDuration returns an upper bound on how long a run's grain may be unable to answer calls, because Steps and their
 // compensations hold its turn. Wait allows for that time.
 func (p *sagaProgram) maxTurnDuration() (longest time.Duration) {
-	for _, plan := range append(slices.Collect(maps.Values(p.earlier)), p.current) {
+	for _, def := range append(slices.Collect(maps.Values(p.earlier)), p.current) {
 		var sum time.Duration
-		for _, s := range plan.steps {
+		for _, s := range def.steps {
 			if s.typ == atomicStep || s.typ == childrenStep {
 				sum += 2 * min(s.timeout, 24*time.Hour) // so the sum does not overflow
 			}
@@ -190,7 +190,7 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 
 	p = &sagaProgram{
 		name: s.name, keep: s.keep, timeout: s.timeout, codec: codec.typed, data: codec, errors: errs,
-		earlier: map[uint32]*sagaPlan{}, moves: map[uint32]func([]byte) ([]byte, error){}, signals: map[string]SignalCodec{}, allSignals: signals,
+		earlier: map[uint32]*sagaDefinition{}, migrations: map[uint32]func([]byte) ([]byte, error){}, signals: map[string]SignalCodec{}, allSignals: signals,
 	}
 
 	p.recode = func(data []byte) ([]byte, error) { return withData(codec, data, func(any) error { return nil }) }
@@ -200,7 +200,7 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 	}
 
 	p.unconfirmed = new(wire.Failing)
-	p.current, err = compilePlan(p, s.version, s.steps, codec, signals)
+	p.current, err = compileDefinition(p, s.version, s.steps, codec, signals)
 	if err != nil {
 		return nil, err
 	}
@@ -210,18 +210,18 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 			return nil, fmt.Errorf("Finishes(%d) names no other version, or one twice: the saga has Version(%d)", e.version, s.version)
 		}
 
-		p.earlier[e.version], err = compilePlan(p, e.version, e.steps, codec, signals)
+		p.earlier[e.version], err = compileDefinition(p, e.version, e.steps, codec, signals)
 		if err != nil {
 			return nil, err
 		}
 	}
 
-	for _, m := range s.moves {
-		if m.version == 0 || m.version >= s.version || p.moves[m.version] != nil { // two builds must not move a run back and forth
+	for _, m := range s.migrations {
+		if m.version == 0 || m.version >= s.version || p.migrations[m.version] != nil { // two builds must not migrate a run back and forth
 			return nil, fmt.Errorf("Moves(%d) names no earlier version, or one twice: the saga has Version(%d)", m.version, s.version)
 		}
 
-		p.moves[m.version] = func(data []byte) ([]byte, error) {
+		p.migrations[m.version] = func(data []byte) ([]byte, error) {
 			if m.convert == nil {
 				return data, nil
 			}
@@ -235,17 +235,17 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 // compileForBrowser is for programs in a browser, whose steps have no functions. It gives p only what a caller needs: the
 // codecs of signals, and the timeouts of steps. The silos check the declaration.
 func (p *sagaProgram) compileForBrowser(s sagaDeclaration) {
-	plan := func(version uint32, steps []stepDeclaration) *sagaPlan {
-		plan := &sagaPlan{version: version}
+	def := func(version uint32, steps []stepDeclaration) *sagaDefinition {
+		def := &sagaDefinition{version: version}
 		for _, d := range steps {
-			plan.steps = append(plan.steps, &sagaStep{stepConfig: d.stepConfig})
+			def.steps = append(def.steps, &sagaStep{stepConfig: d.stepConfig})
 		}
-		return plan
+		return def
 	}
 
-	p.current = plan(s.version, s.steps)
+	p.current = def(s.version, s.steps)
 	for _, e := range s.earlier {
-		p.earlier[e.version] = plan(e.version, e.steps)
+		p.earlier[e.version] = def(e.version, e.steps)
 	}
 
 	for _, signal := range p.allSignals {
@@ -253,22 +253,22 @@ func (p *sagaProgram) compileForBrowser(s sagaDeclaration) {
 	}
 }
 
-func compilePlan(p *sagaProgram, version uint32, steps []stepDeclaration, codec dataCodec, signals []SignalCodec) (*sagaPlan, error) {
+func compileDefinition(p *sagaProgram, version uint32, steps []stepDeclaration, codec dataCodec, signals []SignalCodec) (*sagaDefinition, error) {
 	if len(steps) == 0 {
 		return nil, fmt.Errorf("version %d of the saga has no step", version)
 	}
 
-	plan := &sagaPlan{version: version}
+	def := &sagaDefinition{version: version}
 	hash := fnv.New64a()
 	for i, declared := range steps {
 		s, err := compileStep(p, declared, codec, signals)
-		if err == nil && slices.ContainsFunc(plan.steps, func(o *sagaStep) bool { return o.name == s.name }) {
+		if err == nil && slices.ContainsFunc(def.steps, func(o *sagaStep) bool { return o.name == s.name }) {
 			err = fmt.Errorf("another step is called %s too: give one of them another name with Named", s.name)
 		}
 
-		plan.steps = append(plan.steps, s)
+		def.steps = append(def.steps, s)
 		if err == nil && s.shouldRepeat != nil {
-			err = plan.closeLoop()
+			err = def.closeLoop()
 		}
 
 		if err != nil {
@@ -281,8 +281,8 @@ func compilePlan(p *sagaProgram, version uint32, steps []stepDeclaration, codec 
 		}
 	}
 
-	plan.hash = hash.Sum64()
-	return plan, nil
+	def.hash = hash.Sum64()
+	return def, nil
 }
 
 // compileStep checks and compiles one step. For an Await it also adds the signal to p.signals.
@@ -506,7 +506,7 @@ func laterTime(a, b time.Time) time.Time {
 	return a
 }
 
-func (p *sagaPlan) stepByLabel(label string) *sagaStep {
+func (p *sagaDefinition) stepByLabel(label string) *sagaStep {
 	for _, s := range p.steps {
 		if s.label == label {
 			return s
@@ -516,7 +516,7 @@ func (p *sagaPlan) stepByLabel(label string) *sagaStep {
 	return nil
 }
 
-func (p *sagaPlan) stepByName(name string) *sagaStep {
+func (p *sagaDefinition) stepByName(name string) *sagaStep {
 	for _, s := range p.steps {
 		if s.name == name {
 			return s
@@ -526,9 +526,9 @@ func (p *sagaPlan) stepByName(name string) *sagaStep {
 	return nil
 }
 
-// findMissing describes something that an unfinished run needs and the plan does not have: the Call that the run has begun, or a
-// compensation that it may need. It returns "" if nothing is missing.
-func (p *sagaPlan) findMissing(r *sagaRecord) string {
+// findMissing describes something that an unfinished run needs and the definition does not have: the Call that the run has begun,
+// or a compensation that it may need. It returns "" if nothing is missing.
+func (p *sagaDefinition) findMissing(r *sagaRecord) string {
 	if r.hasStepInFlight() && p.stepByLabel(r.Step) == nil {
 		return "the " + r.Step
 	}
@@ -542,9 +542,9 @@ func (p *sagaPlan) findMissing(r *sagaRecord) string {
 	return ""
 }
 
-// findMissingForMove is findMissing for a run that is about to move to this plan. The plan must also have the pivots that the run
-// has executed. If a pivot were renamed, the run would execute it again.
-func (p *sagaPlan) findMissingForMove(r *sagaRecord) string {
+// findMissingForMigration is findMissing for a run that is about to migrate to this definition. The definition must also have the
+// pivots that the run has executed. If a pivot were renamed, the run would execute it again.
+func (p *sagaDefinition) findMissingForMigration(r *sagaRecord) string {
 	if missing := p.findMissing(r); missing != "" {
 		return missing
 	}
@@ -567,36 +567,37 @@ func (p *sagaPlan) findMissingForMove(r *sagaRecord) string {
 	return ""
 }
 
-// planOf returns the plan with which this build continues an unfinished run: the current plan if the run can move to it, and
-// otherwise the plan of the run's own version. An error explains why this build cannot continue the run, which is then stuck.
-func (p *sagaProgram) planOf(r *sagaRecord) (*sagaPlan, error) {
-	if p.moves[r.Version] != nil && p.current.findMissingForMove(r) == "" {
+// definitionFor returns the definition with which this build continues an unfinished run: the current definition if the run can
+// migrate to it, and otherwise the definition of the run's own version. An error explains why this build cannot continue the run,
+// which is then stuck.
+func (p *sagaProgram) definitionFor(r *sagaRecord) (*sagaDefinition, error) {
+	if p.migrations[r.Version] != nil && p.current.findMissingForMigration(r) == "" {
 		return p.current, nil
 	}
 
-	ownPlan := p.earlier[r.Version]
+	ownDefinition := p.earlier[r.Version]
 	if r.Version == p.current.version {
-		ownPlan = p.current
+		ownDefinition = p.current
 	}
 
 	switch {
-	case ownPlan == nil && r.Version > p.current.version:
+	case ownDefinition == nil && r.Version > p.current.version:
 		return nil, fmt.Errorf("the run has version %d, and this silo's build has version %d: it waits for a silo with the newer build",
 			r.Version, p.current.version)
-	case ownPlan == nil && p.moves[r.Version] != nil:
+	case ownDefinition == nil && p.migrations[r.Version] != nil:
 		return nil, fmt.Errorf("the run cannot move from version %d, because version %d lacks %s: declare Finishes(%[1]d, …) too",
-			r.Version, p.current.version, p.current.findMissingForMove(r))
-	case ownPlan == nil:
+			r.Version, p.current.version, p.current.findMissingForMigration(r))
+	case ownDefinition == nil:
 		return nil, fmt.Errorf("the run has version %d, and this silo's build has version %d: declare Finishes(%[1]d, …) or Moves(%[1]d, …)",
 			r.Version, p.current.version)
-	case ownPlan.hash != r.Plan:
+	case ownDefinition.hash != r.Plan:
 		return nil, fmt.Errorf("version %d has other steps in this silo's build than when the run began: restore them, and give the new steps a new Version",
 			r.Version)
-	case ownPlan.findMissing(r) != "":
-		return nil, fmt.Errorf("version %d lacks %s in this silo's build: restore it", r.Version, ownPlan.findMissing(r))
+	case ownDefinition.findMissing(r) != "":
+		return nil, fmt.Errorf("version %d lacks %s in this silo's build: restore it", r.Version, ownDefinition.findMissing(r))
 	}
 
-	return ownPlan, nil
+	return ownDefinition, nil
 }
 
 // stepTypeOf and stepNameOf split the label of a step.

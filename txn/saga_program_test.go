@@ -17,9 +17,9 @@ func TestARunWithoutTheNameOfItsPivotNeedsAllItsSteps(t *testing.T) {
 	}
 
 	r := &sagaRecord{Phase: Running, Past: true, Done: []string{"step check", "step pay"}}
-	renamed := &sagaPlan{steps: []*sagaStep{step("check", true), step("charge", false)}}
-	require.Contains(t, renamed.findMissingForMove(r), `.Named("pay")`)
+	renamed := &sagaDefinition{steps: []*sagaStep{step("check", true), step("charge", false)}}
+	require.Contains(t, renamed.findMissingForMigration(r), `.Named("pay")`)
 
-	kept := &sagaPlan{steps: []*sagaStep{step("check", false), step("pay", true), step("ship", false)}}
-	require.Empty(t, kept.findMissingForMove(r))
+	kept := &sagaDefinition{steps: []*sagaStep{step("check", false), step("pay", true), step("ship", false)}}
+	require.Empty(t, kept.findMissingForMigration(r))
 }

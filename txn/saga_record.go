@@ -25,7 +25,7 @@ type sagaRecord struct {
 	Nonce   string `pb:"2"` // distinguishes the run from others with the same id, and prefixes its idempotency keys
 	Change  uint64 `pb:"3"` // grows with each change of the position and each failed attempt: see isAt
 	Version uint32 `pb:"4"`
-	Plan    uint64 `pb:"5"` // the hash of that version's steps
+	Plan    uint64 `pb:"5"` // the hash of the step labels of that version
 
 	Step  string   `pb:"6"`           // the label of the step that is executed or compensated next
 	Begun bool     `pb:"7"`           // the sleep before that step is over
@@ -55,9 +55,9 @@ type sagaRecord struct {
 	Why    string        `pb:"27"` // the text of the cause, shortened
 	Cause  []byte        `pb:"28"` // the step's error, encoded
 
-	// Waits holds the steps that the run has reached but not executed: the current step, and the steps that a move to a new
-	// version has put off by inserting other steps before them. A step that neither sleeps nor awaits has an entry only after
-	// such a move. Runs stored by release 0.3 have no entries.
+	// Waits holds the steps that the run has reached but not executed: the current step, and the steps that a migration to a new
+	// version has postponed by inserting other steps before them. A step that neither sleeps nor awaits has an entry only after
+	// such a migration. Runs stored by release 0.3 have no entries.
 	Waits []sagaWait `pb:"31"`
 	// Pivots names the pivots that were executed. A silo of release 0.3 drops Waits and Pivots when it stores the run.
 	Pivots []string `pb:"32,omitempty"`
@@ -70,7 +70,7 @@ type sagaRecord struct {
 	Children sagaChildren `pb:"37,omitempty"`
 
 	// OpenLoops holds the loops that the run is inside, and KnowsLoops reports whether that list is complete. Release 0.5 drops
-	// both: see moveLoops.
+	// both: see migrateLoops.
 	OpenLoops  []sagaLoop `pb:"50"`
 	KnowsLoops bool       `pb:"51"`
 
@@ -142,7 +142,7 @@ func (r *sagaRecord) hasPassed(s *sagaStep) bool {
 
 // firstPending returns the first step of p that the run has not passed, or whose BackTo it has yet to evaluate. It returns nil if
 // there is none.
-func (r *sagaRecord) firstPending(p *sagaPlan) *sagaStep {
+func (r *sagaRecord) firstPending(p *sagaDefinition) *sagaStep {
 	for _, s := range p.steps {
 		if !r.hasPassed(s) || r.hasPendingLoopDecision(s) {
 			return s
@@ -160,7 +160,7 @@ func (r *sagaRecord) hasStepInFlight() bool {
 
 // goToNextStep goes to the first step of p that the run has not passed, and that its If does not skip. It begins that step unless
 // the run must first sleep, or get a permit. If no step remains, the run is completed.
-func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
+func (r *sagaRecord) goToNextStep(p *sagaDefinition, now time.Time) error {
 	r.clearPosition()
 	for s := r.firstPending(p); s != nil; s = r.firstPending(p) {
 		if r.hasPendingLoopDecision(s) {
@@ -182,8 +182,8 @@ func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
 			continue
 		}
 
-		// A step that sleeps or awaits gets an entry in Waits (saga_wait.go). If it already has an entry, a move has deferred the
-		// step, and the time that the run has waited there still counts.
+		// A step that sleeps or awaits gets an entry in Waits (saga_wait.go). If it already has an entry, a migration has
+		// postponed the step, and the time that the run has waited there still counts.
 		switch w := r.findWait(s.name); {
 		case w == nil && (s.after > 0 || at.After(now) || s.typ == awaitStep):
 			r.Waits = append(r.Waits, sagaWait{Step: s.name, Reached: now, At: at})
@@ -246,7 +246,7 @@ func (r *sagaRecord) recordEffect(s *sagaStep) {
 
 // succeed records that the step, or its compensation, has returned nil with the given data. The run continues with the next step
 // or compensation.
-func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Time) error {
+func (r *sagaRecord) succeed(p *sagaDefinition, s *sagaStep, data []byte, now time.Time) error {
 	r.Data = data
 	if r.Phase == Compensating {
 		r.Undo = r.Undo[:len(r.Undo)-1]
@@ -325,11 +325,11 @@ func (r *sagaRecord) finish(p Phase, now time.Time) {
 	}
 }
 
-// move gives the run the current version, and its converted data. planOf has checked that this version has all that the run
+// migrate gives the run the current version, and its converted data. definitionFor has checked that this version has all that the run
 // needs. The run stays at its step if it is compensating, has begun a Call or Children, or that step is also the next one in the
 // new version.
-func (r *sagaRecord) move(p *sagaProgram, data []byte, now time.Time) error {
-	r.moveLoops(p)
+func (r *sagaRecord) migrate(p *sagaProgram, data []byte, now time.Time) error {
+	r.migrateLoops(p)
 
 	target := p.current
 	r.Change++

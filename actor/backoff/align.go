@@ -2,8 +2,8 @@ package backoff
 
 import "time"
 
-// grid is the period of the fastest loops of a silo.
-const grid = 50 * time.Millisecond
+// tickAlignment is the period of the fastest loops of a silo.
+const tickAlignment = 50 * time.Millisecond
 
 // Align moves the next tick of a ticker to a multiple of 50 ms on the wall clock, so that a process wakes once for all its loops.
 // Call it right after each tick, with the ticker's period. The next tick comes up to 50 ms early, or a millisecond late. A ticker
@@ -14,11 +14,11 @@ const grid = 50 * time.Millisecond
 func Align(t *time.Ticker, period time.Duration) {
 	now := time.Now()
 	simulated := now == now.Round(0) // a simulated time has no monotonic reading to strip
-	if period%grid == 0 && !simulated {
+	if period%tickAlignment == 0 && !simulated {
 		t.Reset(untilAligned(now, period))
 	}
 }
 
 func untilAligned(now time.Time, period time.Duration) time.Duration {
-	return now.Add(period + time.Millisecond).Truncate(grid).Sub(now) // the last tick may be slightly early by the wall clock
+	return now.Add(period + time.Millisecond).Truncate(tickAlignment).Sub(now) // the last tick may be slightly early by the wall clock
 }

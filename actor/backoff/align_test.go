@@ -25,12 +25,12 @@ func TestAlignCostsNothingWhileSimulatedYearsPass(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(17 * ms)
-		tick := time.NewTicker(grid)
+		tick := time.NewTicker(tickAlignment)
 		defer tick.Stop()
 
 		last := <-tick.C
-		Align(tick, grid)
+		Align(tick, tickAlignment)
 		time.Sleep(10 * 365 * 24 * time.Hour)
-		require.Equal(t, grid, (<-tick.C).Sub(last))
+		require.Equal(t, tickAlignment, (<-tick.C).Sub(last))
 	})
 }

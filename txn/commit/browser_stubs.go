@@ -12,7 +12,7 @@ func (*eraser) apply(Erase) Result              { return Result{} }
 func (*eraser) deleteVariable(wire.ID)          {}
 func (*eraser) deleteUnnamed(string, Tag)       {}
 func (deletedVariables) at(wire.ID) uint64      { return 0 }
-func hiddenName(wire.ID) wire.ID                { return wire.ID{} }
+func hashedName(wire.ID) wire.ID                { return wire.ID{} }
 
 // TagOf is a stub. Only silos use it.
 func TagOf(wire.ID) Tag { return Tag{} }

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// clients is a compact map from client number to client, used by outcomes. Most clients have stopped without an [End] and remain
-// for a long time, so each is packed into about ten bytes. The zero value is ready for use.
+// clients is a compact map from client number to client, used by outcomes. Most client processes stop without sending an [End],
+// and their entries remain for a long time, so each is packed into about ten bytes. The zero value is ready for use.
 type clients struct {
 	pages map[uint64]clientPage // keyed by number / clientsPerPage; no page is empty
 	n     int

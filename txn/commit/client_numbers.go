@@ -7,19 +7,19 @@ import (
 
 // This file contains the methods of outcomes that assign and end client numbers.
 //
-// Only ledger 0 assigns numbers. Another ledger admits a number when it first sees that number or a higher one, and treats it as
-// live until its own leader ends it. So that ledger can distinguish a client that it has forgotten from one that it has never
-// seen, without an entry in ledger 0.
+// Only ledger 0 assigns numbers. Any other ledger registers (admits) a number when it first sees that number or a higher one, and
+// treats it as live until its own leader ends it. That way it can distinguish a client that it has forgotten from one that it has
+// never seen, without an entry in ledger 0.
 
-// client is what the ledger knows of one client number. A sequence is the ID.Seq of one of its transactions, and a record is the
-// stored outcome of that transaction.
+// client is what the ledger knows of one client number. Each of the client's transactions has a sequence number (ID.Seq), and may
+// have a record, which is its stored outcome.
 type client struct {
-	horizon       uint64 // sequences up to here are forgotten
-	highest       uint64 // the highest sequence with a record; at most horizon + Window
-	lowest        uint64 // no lower sequence has a record
+	horizon       uint64 // sequence numbers up to here are forgotten
+	highest       uint64 // the highest sequence number with a record; at most horizon + Window
+	lowest        uint64 // no lower sequence number has a record
 	records       int    // how many outcomes are kept
 	bytes         int    // the size of the stored replies
-	firstReplySeq uint64 // no lower sequence has a non-empty reply; maintained from the first entry of format 3 on
+	firstReplySeq uint64 // no lower sequence number has a non-empty reply; maintained from the first entry of format 3 on
 	touched       uint64 // position of the last entry that the client took part in
 	owner         Owner
 }
@@ -150,14 +150,14 @@ func (l *Ledger) Knows(number uint64) (live, isCertain bool) {
 	return live, number < l.outcomes.nextClient
 }
 
-// Follow compares this ledger's clients with those of zero, a replica of ledger 0, and returns commands for both logs. The
-// commands in forSelf bring this ledger up to date. The commands in forZero name the clients that have taken part in an entry of
-// this ledger after the position since, so that ledger 0 does not consider them idle.
-func (l *Ledger) Follow(zero *Ledger, since uint64) (forSelf, forZero []Command) {
-	zero.mu.RLock()
-	live := zero.outcomes.clients.clone()
-	next := zero.outcomes.nextClient
-	zero.mu.RUnlock()
+// Follow compares this ledger's clients with those of ledgerZero, a replica of ledger 0, and returns commands for both logs. The
+// commands in forSelf bring this ledger up to date. The commands in forLedgerZero name the clients that have taken part in an
+// entry of this ledger after the position since, so that ledger 0 does not consider them idle.
+func (l *Ledger) Follow(ledgerZero *Ledger, since uint64) (forSelf, forLedgerZero []Command) {
+	ledgerZero.mu.RLock()
+	live := ledgerZero.outcomes.clients.clone()
+	next := ledgerZero.outcomes.nextClient
+	ledgerZero.mu.RUnlock()
 
 	l.mu.RLock()
 	local := l.outcomes.clients.clone()
@@ -170,12 +170,12 @@ func (l *Ledger) Follow(zero *Ledger, since uint64) (forSelf, forZero []Command)
 
 	for n := range local.numbers() {
 		c, _ := local.get(n)
-		if _, ok := live.get(n); !ok && n < next { // zero may lag, so a number from next on has not ended
+		if _, ok := live.get(n); !ok && n < next { // ledgerZero may lag, so a number from next on has not ended
 			forSelf = append(forSelf, End{Client: n})
 		} else if c.touched > since {
-			forZero = append(forZero, Confirm{Client: n})
+			forLedgerZero = append(forLedgerZero, Confirm{Client: n})
 		}
 	}
 
-	return forSelf, forZero
+	return forSelf, forLedgerZero
 }

@@ -9,9 +9,10 @@ import "crypto/sha256"
 var (
 	// Silos owns the client numbers under which silos make calls.
 	Silos = ownerOf("silos", "")
-	// Blocks owns the client numbers under which silos begin their own transactions and those of grains. A client may be told
-	// such an id, so any client may ask for its outcome. No replies are stored for these ids. A transaction that is asked about
-	// before it has ended must continue under another id, so silos keep such premature inquiries from clients out of the log.
+	// Blocks owns the client numbers under which silos begin their own transactions and those of grains. The id of one of these
+	// transactions may reach a client process, so any client may ask for its outcome. No replies are stored for these ids. A
+	// transaction that is asked about before it has ended must continue under another id, so silos keep such premature inquiries
+	// from clients out of the log.
 	Blocks = ownerOf("blocks", "")
 )
 

@@ -3,7 +3,7 @@ package commit
 import "slices"
 
 // This file and client_quota_principal.go implement the quotas of clients. They only read the ledger, and the results of entries do not depend on
-// them. A silo asks its replica, and then appends the returned commands, or keeps a command out of the log.
+// them. A silo calls them on its replica, and then appends the returned commands, or keeps a command out of the log.
 
 // Surplus returns commands that make the ledger forget the outcomes of idle clients, which have taken part in no entry after the
 // log position since. It returns commands only if more than maxClients idle clients have outcomes, or if the idle clients use

@@ -20,8 +20,9 @@ const (
 
 // Excess returns commands that make the ledger forget the longest-idle clients of principals that exceed their quota, so that the
 // clients of other principals are not evicted. A principal's outcomes may use limit bytes. Once three quarters of Config.Clients
-// are in use, each principal keeps a 64th of Config.Clients. zero is a replica of ledger 0, which knows the owners.
-func (l *Ledger) Excess(zero *Ledger, limit int) (forget []Command) {
+// are in use, a principal may lose the client numbers that it has beyond Config.Clients/64. ledgerZero is a replica of ledger 0,
+// which knows the owners.
+func (l *Ledger) Excess(ledgerZero *Ledger, limit int) (forget []Command) {
 	l.mu.RLock()
 	tooMany := l.outcomes.clients.len() - l.config.Clients*3/4
 	if l.config.Number > 0 { // only ledger 0 ends client numbers
@@ -40,7 +41,7 @@ func (l *Ledger) Excess(zero *Ledger, limit int) (forget []Command) {
 		c, _ := clients.get(n)
 
 		// This quota applies only to principals. Numbers without an owner, and the numbers of silos (Silos, Blocks), are exempt.
-		c.owner, _ = zero.Owner(n)
+		c.owner, _ = ledgerZero.Owner(n)
 		if c.owner != (Owner{}) && c.owner != Silos && c.owner != Blocks {
 			all = append(all, numberedClient{n, c})
 			numbers[c.owner]++

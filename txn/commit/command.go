@@ -24,10 +24,10 @@ type Command interface {
 }
 
 // An entry of a ledger's log is one byte, its format from 1 to 8, followed by this message. The commands are applied in the order
-// in which they are encoded. Format 2 adds late decisions, format 3 owners and calls, format 4 pushes, and format 5 checks,
-// patches and the commands from 10 on. Format 6 adds groups of changes, deletions and erasures. It also refuses an amount that a
-// counter variable cannot hold. Format 7 adds the commands 17 to 21, and format 8 the commands 22 and 23, and the hashes of
-// tallies. An entry with a field that its format lacks is Invalid.
+// in which they are encoded. Format 2 adds Decision.Late, format 3 owners and Decision.Call, format 4 pushes, and format 5
+// checks, patches and the commands from 10 on. Format 6 adds groups of changes, deletions and erasures. It also refuses an amount
+// that a counter variable cannot hold. Format 7 adds the commands 17 to 21, and format 8 the commands 22 and 23, and the hashes
+// of tallies. An entry with a field that its format lacks is Invalid.
 //
 //pb:message Entry - 1=register,type=[]Register 2=decision,type=[]Decision 3=inquire,type=[]Inquire 4=confirm,type=[]Confirm
 //pb:fields 5=end,type=[]End 6=logged,type=[]Logged 7=left,type=[]Left 8=handIn,type=[]HandIn 10=prepare,type=[]Prepare
@@ -59,7 +59,8 @@ type Inquire struct {
 	Past uint32 `pb:"4,get=uint32Of"`
 }
 
-// Confirm declares that the client no longer needs the results of its sequences up to UpTo. They are Forgotten from then on.
+// Confirm declares that the client no longer needs the results of its sequence numbers up to UpTo. They are Forgotten from then
+// on.
 //
 //pb:options append=body decode=decodeConfirm
 type Confirm struct {
@@ -93,13 +94,13 @@ type Left struct{ Silo string }
 const (
 	// The first byte of every entry is its format, which determines which builds can apply it. Results always have formatV1.
 	formatV1 = 1
-	formatV2 = 2 // decisions may be Late
+	formatV2 = 2 // decisions may have Late set
 	formatV3 = 3 // client numbers have owners, and decisions name the call that they are a part of
 	formatV4 = 4 // devices push changes
 	formatV5 = 5 // decisions have checks and patches, and span ledgers
 	formatV6 = 6 // changes of devices have groups, and writes may delete
-	formatV7 = 7 // ledgers count the transactions that span them, an erasure drops reasons, and regions are linked
-	formatV8 = 8 // ledger 0 has view marks, and may keep its outbox in its store; tallies have hashes
+	formatV7 = 7 // ledgers count the transactions that span them, an erasure drops the reasons of refusals, and regions are linked
+	formatV8 = 8 // ledger 0 records membership views (MarkView), and may keep its outbox in its store; tallies have hashes
 
 	newestFormat = formatV8
 
@@ -217,7 +218,7 @@ func (d Decision) format() byte {
 	return formatV1
 }
 
-// Form returns the format of an entry. Builds that do not support the format must not apply the entry.
+// Form returns the format version of an entry. Builds that do not support the format must not apply the entry.
 func Form(entry []byte) int {
 	if len(entry) == 0 {
 		return formatV1
@@ -344,7 +345,7 @@ func (d Decision) sizeHint() int {
 	return n
 }
 
-// appendOperation encodes an operation. It omits the position unless the decision is late.
+// appendOperation encodes an operation. It omits the position unless Decision.Late is set.
 func (d *Decision) appendOperation(b []byte, o Operation) []byte {
 	if !d.Late {
 		o.At = 0

@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file lets the leader of ledger 0 predict what an entry will do to global variables, before it appends the entry. Its user
-// is cluster/silo/internal/stamps.
+// This file lets the leader of ledger 0 predict what an entry will do to global variables, before it appends the entry. It is
+// used by cluster/silo/internal/stamps.
 
 // Preview describes what can be learned about an entry without fully decoding it.
 type Preview struct {
@@ -60,8 +60,8 @@ func eachValue(message []byte, number protowire.Number, visit func([]byte)) {
 	})
 }
 
-// Recent calls use with each state of a variable that the operation of a late decision would observe now. use must not modify or
-// retain a state, or call the ledger.
+// Recent calls use with each state of a variable that the operation of a decision with Decision.Late set would observe now: the
+// recent deltas, joined per segment. use must not modify or retain a state, or call the ledger.
 func (l *Ledger) Recent(variable wire.ID, use func(wire.Object) error) error {
 	l.mu.Lock() // joining changes the states that the segments cache
 	defer l.mu.Unlock()

@@ -31,8 +31,8 @@ const (
 	Invalid
 	// Aborted means, for an Inquire, that no attempt up to Result.Attempt has committed or ever will.
 	Aborted
-	// Done means that a Register (with Result.Client), Confirm, End, Logged, Left or HandIn (with a Handed as Result.Reply) was
-	// applied.
+	// Done means that a Register (with Result.Client), Confirm, End, Logged, Left or HandIn was applied. For a HandIn,
+	// Result.Reply is the encoded answer to the push ([Handed]).
 	Done
 	// Held means that a prepare blocks a Decision or another Prepare. Nothing was recorded, so send the command again.
 	Held

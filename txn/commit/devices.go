@@ -36,9 +36,9 @@ func newDevices(rows Rows, records ownRecords, usage *usages) *devices {
 }
 
 const (
-	// minOpenings is how many incarnations of a device are remembered even if the device has received the answers to their
-	// changes, because a copy of its database may lack the answers. maxOpenings is the hard limit.
-	minOpenings, maxOpenings = 8, 1024
+	// minIncarnations is how many incarnations of a device are remembered even if the device has received the answers to their
+	// changes, because a copy of its database may lack the answers. maxIncarnations is the hard limit.
+	minIncarnations, maxIncarnations = 8, 1024
 	// sharedRetention is how long the ledger remembers an incarnation that changes of peers may refer to.
 	sharedRetention = int64(30 * 24 * time.Hour)
 	// DeviceTime is how long a device is remembered after its last change.
@@ -62,12 +62,12 @@ type receiptKey struct {
 // device is what the ledger remembers about a device. It is copied before it is changed, because a snapshot may be reading it.
 type device struct {
 	// horizon is the latest Opening.Born among the forgotten incarnations. An unknown incarnation that began after it is new.
-	horizon  int64
-	openings []opening // sorted by createdAt
+	horizon      int64
+	incarnations []incarnation // sorted by createdAt
 }
 
-// opening is what the ledger remembers of a device's incarnation ([Opening]).
-type opening struct {
+// incarnation is what the ledger remembers of a device's incarnation ([Opening]).
+type incarnation struct {
 	name               crdt.Actor
 	createdAt, touched int64 // createdAt is Opening.Born, the start time; touched is the time of the last push, from deviceTimes.adjusted
 	shared             bool
@@ -75,7 +75,7 @@ type opening struct {
 }
 
 func (d *device) find(name crdt.Actor) int {
-	return slices.IndexFunc(d.openings, func(o opening) bool { return o.name == name })
+	return slices.IndexFunc(d.incarnations, func(o incarnation) bool { return o.name == name })
 }
 
 // put stores a device.
@@ -91,7 +91,7 @@ func (d *devices) put(k deviceKey, dev device) {
 func (d *devices) copyOf(k deviceKey) *device {
 	d.purge(k) // an expired device first gets its tombstone, and is then treated as unknown
 	dev, known := d.all.get(k)
-	dev.openings = slices.Clone(dev.openings)
+	dev.incarnations = slices.Clone(dev.incarnations)
 
 	if !known {
 		dev.horizon = d.times.horizon
@@ -105,28 +105,28 @@ func (d *devices) update(push *HandIn, id uint64, dev *device) {
 	k := deviceKey{push.Owner, id}
 	d.noteFirstHorizon(k, dev.horizon)
 
-	for len(dev.openings) > 0 && d.shouldPrune(push, id, dev.openings[0], len(dev.openings)) {
-		o := dev.openings[0]
+	for len(dev.incarnations) > 0 && d.shouldPrune(push, id, dev.incarnations[0], len(dev.incarnations)) {
+		o := dev.incarnations[0]
 		d.usage.charge(push.Owner, -o.bytes, -o.denied)
 		d.removeReceipts(k, o)
 		dev.horizon = max(dev.horizon, o.createdAt)
-		dev.openings = dev.openings[1:]
+		dev.incarnations = dev.incarnations[1:]
 	}
 
 	d.put(k, *dev)
 }
 
-// shouldPrune reports whether a push makes the ledger forget o, the oldest of the numOpenings incarnations of device id. The
+// shouldPrune reports whether a push makes the ledger forget o, the oldest of the numIncarnations incarnations of device id. The
 // incarnation is still needed if another device is pushing, if the device lacks the incarnation's answers (it has those of the
 // incarnations that began before push.Open), or if changes of peers may refer to the incarnation.
-func (d *devices) shouldPrune(push *HandIn, id uint64, o opening, numOpenings int) bool {
+func (d *devices) shouldPrune(push *HandIn, id uint64, o incarnation, numIncarnations int) bool {
 	needed := id != push.Device || o.createdAt >= push.Open || o.shared && d.times.adjusted(push.Now)-o.touched < sharedRetention
-	return numOpenings > minOpenings && (!needed || numOpenings > maxOpenings)
+	return numIncarnations > minIncarnations && (!needed || numIncarnations > maxIncarnations)
 }
 
 // chargeReceipt charges a new receipt to its incarnation and its owner's quota. refused is true if the receipt's first change was
 // refused.
-func (d *devices) chargeReceipt(owner Owner, o *opening, v wire.ID, refused bool) {
+func (d *devices) chargeReceipt(owner Owner, o *incarnation, v wire.ID, refused bool) {
 	var denied int64
 	if refused {
 		denied = int64(deniedSize(v))
@@ -177,7 +177,7 @@ func (l *Ledger) Counted(owner Owner, s Sequence) bool {
 	defer l.mu.RUnlock()
 
 	if l.deleted.at(s.Variable) != 0 {
-		s.Variable = hiddenName(s.Variable)
+		s.Variable = hashedName(s.Variable)
 	}
 
 	_, found := l.devices.liveReceipt(receiptKey{owner, s})

@@ -33,7 +33,7 @@ type Sequence struct {
 // Change is a prepared operation that a device has made. It is immutable. In a list, its encoding omits the incarnation and the
 // variable if they are the same as in the previous change.
 //
-//pb:options with=*Change 1=Opening.Name,if=v.Opening!=c.Opening,read=.readOpening 2=Opening.Device,if=v.Opening!=c.Opening
+//pb:options with=*Change 1=Opening.Name,if=v.Opening!=c.Opening,read=.readIncarnation 2=Opening.Device,if=v.Opening!=c.Opening
 //pb:fields 3=Opening.Born,if=v.Opening!=c.Opening 4=Variable.Kind,if=v.Variable!=c.Variable,read=.readKind
 //pb:fields 5=Variable.Key,if=v.Variable!=c.Variable 6=Number 7=After 8=Last,name=dots,write=.appendDots
 //pb:fields 9=Previous,get=uint32Of 10=Sum,get=uint32Of 11=Op 12=Refusal,get=causeOf 13=Reason
@@ -86,9 +86,9 @@ func (c *Change) appendDots(b []byte, n protowire.Number) []byte {
 	return wire.AppendUint(b, n, c.Last-c.After)
 }
 
-// readOpening reads the name of a new incarnation, and clears the fields that c has inherited from the previous change's
+// readIncarnation reads the name of a new incarnation, and clears the fields that c has inherited from the previous change's
 // incarnation. readKind does the same for the variable.
-func (c *Change) readOpening(f wire.Field) error {
+func (c *Change) readIncarnation(f wire.Field) error {
 	name, _ := f.Raw()
 	c.Opening = Opening{Name: crdt.Actor(name)}
 	return nil

@@ -4,7 +4,7 @@ import "github.com/zeebo/xxh3"
 
 // The changes of a group must become visible together, even on a device that receives its variables one by one from a device of
 // another principal. So the ledger remembers which variables each recent group has changed, and sends these dependencies with a
-// variable as its Ties. This file defines the types, and devices_dependencies_records.go contains the rules.
+// variable (Ties). This file defines the types, and devices_dependencies_records.go contains the rules.
 
 // MaxTies bounds the number of dependencies of a variable. A group contributes one dependency for each other variable that it has
 // changed.

@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file contains the methods of groups, which maintain the data for [Ties]. Pushes call add for each group and expire once a
-// day, and Ledger.Tap calls groups.dependencies. A variable set is a set of variables that a group has changed together. The
-// memberships of a variable list the variable sets that it has recently belonged to. The queue of a principal links its variable
-// sets, oldest first, to bound their total size and their age.
+// This file contains the methods of groups, which maintain the dependencies between variables that devices have changed
+// atomically ([Ties]). Pushes call add for each group and expire once a day, and Ledger.Tap calls groups.dependencies. A variable
+// set is a set of variables that a group has changed together. The memberships of a variable list the variable sets that it has
+// recently belonged to. The queue of a principal links its variable sets, oldest first, to bound their total size and their age.
 //
 // All three are ownRecords of the kinds below, so they are included in snapshots and backups. Only this file writes them, so
 // decoding cannot fail.

@@ -55,14 +55,14 @@ func (d *devices) expireInactive(now int64) {
 	cutoff := now - int64(DeviceTime)
 	var expired expiredDevices
 	view[deviceKey, device]{d.all.base, d.all.overlay}.all(func(k deviceKey, dev device) bool {
-		if !slices.ContainsFunc(dev.openings, func(o opening) bool { return max(o.touched+d.times.skipped, o.createdAt) > cutoff }) {
+		if !slices.ContainsFunc(dev.incarnations, func(o incarnation) bool { return max(o.touched+d.times.skipped, o.createdAt) > cutoff }) {
 			expired = append(expired, deviceRecord{k, dev, true})
 		}
 		return true
 	})
 
 	for _, r := range expired {
-		for _, o := range r.openings {
+		for _, o := range r.incarnations {
 			d.usage.charge(r.owner, -o.bytes, -o.denied)
 			d.times.horizon = max(d.times.horizon, o.createdAt)
 		}
@@ -79,7 +79,7 @@ func (d *devices) expireInactive(now int64) {
 func (d *devices) purgeSome() {
 	for budget := int64(purgeBatchBytes); budget > 0 && len(d.expired) > 0; {
 		first := d.expired[0]
-		for _, o := range first.openings {
+		for _, o := range first.incarnations {
 			budget -= o.bytes
 		}
 		d.purge(first.deviceKey)
@@ -94,7 +94,7 @@ func (d *devices) purge(k deviceKey) (wasExpired bool) {
 	}
 
 	d.putTombstone(k.stateKey(), d.tombstoneOf(k))
-	for _, o := range d.expired[index].openings {
+	for _, o := range d.expired[index].incarnations {
 		d.removeReceipts(k, o)
 	}
 

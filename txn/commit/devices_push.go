@@ -20,8 +20,8 @@ import (
 //     change of the sequence is applied or refused. Any other change stops the sequence. Groups are handled in
 //     devices_push_group.go.
 //  3. effectOf calls the variable's type to create the delta under the ledger's Actor. The device dots that the change has
-//     observed are translated using the folds in receipts (translateDots). A Fold maps a range of a device's dots to the
-//     ledger's dots. The change's own dots get a new fold.
+//     observed are translated using the dot mappings in receipts (translateDots). Each mapping (Fold) maps a range of a device's
+//     dots to the ledger's dots. The change's own dots get a new mapping.
 //  4. finish publishes one delta for each variable, and stores the receipts and the devices.
 //
 // A change is processed when its receipt records that it was applied or refused. So a refusal is final, and later changes of the
@@ -128,13 +128,13 @@ func (h *pendingPush) finish() Handed {
 	for id, d := range h.deviceCopies { // the order does not matter: each update affects only that device's receipts
 		// answerOf has added an incarnation for each change. An incarnation that got no receipt was charged no bytes, and is not
 		// kept.
-		d.openings = slices.DeleteFunc(d.openings, func(o opening) bool { return o.bytes == 0 })
-		if len(d.openings) == 0 {
+		d.incarnations = slices.DeleteFunc(d.incarnations, func(o incarnation) bool { return o.bytes == 0 })
+		if len(d.incarnations) == 0 {
 			continue
 		}
 
 		if id == h.Device {
-			answer.Newest = d.openings[len(d.openings)-1].createdAt
+			answer.Newest = d.incarnations[len(d.incarnations)-1].createdAt
 		}
 
 		h.devices.update(&h.HandIn, id, d)
@@ -162,7 +162,7 @@ func (h *pendingPush) applyChange(c *Change) {
 	case c.Refusal != 0: // the silo has refused it
 		h.process(c, a, effect{cause: c.Refusal, reason: c.Reason})
 	default:
-		h.process(c, a, h.effectOf(c, h.variables.ownOf(c.Variable)))
+		h.process(c, a, h.effectOf(c, h.variables.writerStateOf(c.Variable)))
 	}
 }
 
@@ -187,7 +187,7 @@ func (h *pendingPush) process(c *Change, a *pendingAnswer, e effect) {
 
 	if r.Count == 0 {
 		d := h.device(c.Opening.Device)
-		h.devices.chargeReceipt(h.Owner, &d.openings[d.find(c.Opening.Name)], c.Variable, cause != 0)
+		h.devices.chargeReceipt(h.Owner, &d.incarnations[d.find(c.Opening.Name)], c.Variable, cause != 0)
 	}
 
 	r.advance(c)
@@ -218,11 +218,13 @@ func (h *pendingPush) answerOf(c *Change) *pendingAnswer {
 		a.Stop = CauseForgotten
 		return a
 	case index < 0:
-		index, _ = slices.BinarySearchFunc(d.openings, c.Opening.Born, func(o opening, createdAt int64) int { return cmp.Compare(o.createdAt, createdAt) })
-		d.openings = slices.Insert(d.openings, index, opening{name: c.Opening.Name, createdAt: c.Opening.Born})
+		index, _ = slices.BinarySearchFunc(d.incarnations, c.Opening.Born, func(o incarnation, createdAt int64) int {
+			return cmp.Compare(o.createdAt, createdAt)
+		})
+		d.incarnations = slices.Insert(d.incarnations, index, incarnation{name: c.Opening.Name, createdAt: c.Opening.Born})
 	}
 
-	o := &d.openings[index]
+	o := &d.incarnations[index]
 	o.touched, o.shared = h.devices.times.adjusted(h.Now), o.shared || h.Shared
 	return a
 }
@@ -237,14 +239,14 @@ func (h *pendingPush) device(id uint64) *device {
 
 // effect is the result of applying a change under the ledger's actor. If cause is set, the change is refused instead.
 type effect struct {
-	delta, own []byte
-	fold       Fold
-	cause      Cause
-	reason     string
+	delta, writerState []byte
+	dotMapping         Fold
+	cause              Cause
+	reason             string
 }
 
-// effectOf computes the effect of a change. own is the ledger's writer state of the variable.
-func (h *pendingPush) effectOf(c *Change, own []byte) effect {
+// effectOf computes the effect of a change. writerState is what the ledger's actor has stored for the variable.
+func (h *pendingPush) effectOf(c *Change, writerState []byte) effect {
 	if h.variables.actorOf(c.Variable) != Actor { // a device expects its dots to become those of Actor
 		return effect{cause: CauseInvalid, reason: "the variable is global, so a device can only read it. Write it through a grain"}
 	}
@@ -255,7 +257,7 @@ func (h *pendingPush) effectOf(c *Change, own []byte) effect {
 	naming := &crdt.Naming{Latest: h.devices.times.nextMaxTimestamp(h.Now), Became: func(run crdt.Run, each func(crdt.Run)) error {
 		return h.translateDots(c.Variable, run, each)
 	}}
-	delta, newOwn, err := h.effectAs(c.Variable, own, bytes.Clone(c.Op), naming)
+	delta, newWriterState, err := h.effectAs(c.Variable, writerState, bytes.Clone(c.Op), naming)
 	found := naming.Found
 	switch {
 	case h.progress.haltOn(err): // apply then drops the answer
@@ -270,30 +272,30 @@ func (h *pendingPush) effectOf(c *Change, own []byte) effect {
 		return effect{cause: CauseInvalid, reason: crdt.ErrOtherWriter.Error()}
 	case h.isOrphan(c.Variable, found.Sequences) && !h.faults.acceptOrphans.On():
 		return effect{cause: CauseInvalid, reason: crdt.Orphaned}
-	case found.Last-found.First != c.Last-c.After: // a fold maps dots one to one
+	case found.Last-found.First != c.Last-c.After: // dots are mapped one to one
 		return effect{cause: CauseInvalid, reason: "it has another number of dots than on its device"}
 	}
 
-	return effect{delta: delta, own: newOwn, fold: Fold{c.After, c.Last, found.First}}
+	return effect{delta: delta, writerState: newWriterState, dotMapping: Fold{c.After, c.Last, found.First}}
 }
 
 // effectAs calls the appropriate function in Config for a change of a device.
-func (s *pushes) effectAs(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
+func (s *pushes) effectAs(variable wire.ID, writerState, op []byte, n *crdt.Naming) (delta, newWriterState []byte, err error) {
 	exact, err := s.variables.exactLattice(variable, op, Actor)
 	if err != nil {
 		return nil, nil, err
 	}
 	if exact != nil {
-		return exact.EffectExactly(Actor, own, op, nil, n)
+		return exact.EffectExactly(Actor, writerState, op, nil, n)
 	}
 
-	return s.config.EffectAs(variable, own, op, n)
+	return s.config.EffectAs(variable, writerState, op, n)
 }
 
 // applyEffect applies a change that is not refused. Its delta is published at the end of the push.
 func (h *pendingPush) applyEffect(c *Change, r *Receipt, e effect) {
-	h.variables.putOwn(c.Variable, e.own)
-	r.addFold(e.fold)
+	h.variables.putWriterState(c.Variable, e.writerState)
+	r.addDotMapping(e.dotMapping)
 	if len(e.delta) > 0 {
 		if h.deltas[c.Variable] == nil {
 			h.changed = append(h.changed, c.Variable)

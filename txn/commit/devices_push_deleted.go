@@ -14,7 +14,7 @@ import (
 // deletedKind is the kind of the names that stand for deleted variables.
 const deletedKind = "martinelli.deleted"
 
-// shortName returns the first part of a hidden name. Tombstones keep their counts under it, because browser builds have no
+// shortName returns the first part of a hashed name. Tombstones keep their counts under it, because browser builds have no
 // SHA-256 to compute the rest.
 func shortName(variable wire.ID) wire.ID {
 	return wire.NewID(deletedKind, strconv.FormatUint(Sequence{Variable: variable}.hash(), 16))
@@ -38,7 +38,7 @@ func (h *HandIn) Hide(deleted func(wire.ID) bool) Hidden {
 	for unit := range Units(h.Changes) {
 		for i := range unit {
 			if c := &unit[i]; isDeleted(*c) {
-				name := hiddenName(c.Variable)
+				name := hashedName(c.Variable)
 				hidden[name] = c.Variable
 				c.Variable = name
 				refused = unit

@@ -138,27 +138,28 @@ func (h *pendingPush) tryGroup(group []Change) (effects []effect, refusal effect
 		}
 	}
 
-	ownStates := map[wire.ID][]byte{}
+	writerStates := map[wire.ID][]byte{}
 	for i := range group {
 		c := &group[i]
-		own, changed := ownStates[c.Variable]
+		writerState, changed := writerStates[c.Variable]
 		if !changed {
-			own = h.variables.ownOf(c.Variable)
+			writerState = h.variables.writerStateOf(c.Variable)
 		}
 
-		e := h.effectOf(c, own)
+		e := h.effectOf(c, writerState)
 		if e.cause != 0 {
 			return nil, e
 		}
 
-		// Later changes may have observed this one, and need its fold to translate those dots. The receipt is restored on return.
+		// Later changes may have observed this one, and need its dot mapping to translate those dots. The receipt is restored on
+		// return.
 		r := &h.answerOf(c).Receipt
 		defer func(before Receipt) { *r = before }(*r)
 
-		r.addFold(e.fold)
+		r.addDotMapping(e.dotMapping)
 		r.advance(c)
 		effects = append(effects, e)
-		ownStates[c.Variable] = e.own
+		writerStates[c.Variable] = e.writerState
 	}
 
 	return effects, effect{}

@@ -63,8 +63,8 @@ func (h *pendingPush) isOrphan(variable wire.ID, footprints []crdt.Footprint) bo
 
 	for _, op := range f.unparsed {
 		var n crdt.Naming
-		own := h.variables.ownOf(variable)
-		_, _, _ = h.config.EffectAs(variable, own, bytes.Clone(op), &n) // whatever it found before an error counts too
+		writerState := h.variables.writerStateOf(variable)
+		_, _, _ = h.config.EffectAs(variable, writerState, bytes.Clone(op), &n) // whatever it found before an error counts too
 
 		for _, s := range n.Found.Sequences {
 			f.inserted.Join(&s.Made)

@@ -206,32 +206,32 @@ func TestNamesAreKeptWithinABound(t *testing.T) {
 	}
 
 	require.Less(t, len(c.written()), 300, "without others, one fold serves all")
-	for i := range maxFolds + 2 {
+	for i := range maxDotMappings + 2 {
 		added = append(added, a.add(fmt.Sprint("later ", i)))
 		require.Empty(t, c.hand(b.add("other"), added[100+i]).Receipt.Folds, "the answer has the new ones")
 	}
 
-	require.Empty(t, c.hand(a.remove(added[100+maxFolds/2])).Receipt.Refusals)
-	require.False(t, c.state.Contains(fmt.Sprint("later ", maxFolds/2)))
+	require.Empty(t, c.hand(a.remove(added[100+maxDotMappings/2])).Receipt.Refusals)
+	require.False(t, c.state.Contains(fmt.Sprint("later ", maxDotMappings/2)))
 	require.Equal(t, CauseTooOld, c.hand(a.remove(added[0])).Receipt.Refusals[0].Cause)
 }
 
 func TestOpeningsAreForgottenButNeverAppliedTwice(t *testing.T) {
 	c := newDepot(t)
 	var changes []Change
-	for i := range 3 * minOpenings { // a device that was opened often, and whose answers are lost
+	for i := range 3 * minIncarnations { // a device that was opened often, and whose answers are lost
 		changes = append(changes, c.open(1).add(fmt.Sprint(i)))
 		c.push(HandIn{Device: 1, Open: changes[0].Opening.Born, Changes: changes})
 	}
 	require.EqualValues(t, 1, c.hand(changes[0]).Before)
 	c.hand(changes[len(changes)-1])
-	require.Len(t, c.rowKeys(), 3*minOpenings)
+	require.Len(t, c.rowKeys(), 3*minIncarnations)
 	require.Equal(t, CauseForgotten, c.hand(changes[0]).Stop, "from a restored backup")
 	require.Zero(t, c.hand(c.open(1).add("what that makes afterwards")).Stop)
 
 	shared := c.open(2).add("shared")
 	c.push(HandIn{Shared: true, Changes: []Change{shared}})
-	for range 2 * minOpenings {
+	for range 2 * minIncarnations {
 		c.hand(c.open(2).add("more"))
 	}
 	require.Empty(t, c.hand(c.open(3).remove(shared)).Receipt.Refusals, "a peer may refer to it")
@@ -246,7 +246,7 @@ func TestOpeningsAreForgottenButNeverAppliedTwice(t *testing.T) {
 	require.Len(t, c.rowKeys(), 3)
 	require.Equal(t, CauseForgotten, c.hand(shared).Stop)
 	require.Zero(t, c.hand(c.open(2).add("back")).Stop)
-	require.EqualValues(t, 3*minOpenings+2*minOpenings+4, c.state.Context().Max(Actor))
+	require.EqualValues(t, 3*minIncarnations+2*minIncarnations+4, c.state.Context().Max(Actor))
 }
 
 func TestASiloWithAWrongClockForgetsNobody(t *testing.T) {
@@ -318,7 +318,7 @@ func TestASnapshotIsNotChangedByLaterHandIns(t *testing.T) {
 	denied.Refusal = CauseDenied
 	c.hand(denied, a.add("a"), b.add("b"))
 
-	for range 2 * minOpenings {
+	for range 2 * minIncarnations {
 		c.hand(c.open(1).add("more"))
 	}
 

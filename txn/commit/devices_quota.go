@@ -95,7 +95,7 @@ func (l *Ledger) Frees(push HandIn) (newest Opening, bytes int64) {
 	defer l.mu.RUnlock()
 
 	d, _ := l.devices.all.get(deviceKey{push.Owner, push.Device})
-	count := len(d.openings)
+	count := len(d.incarnations)
 	if d.find(newest.Name) < 0 {
 		count++
 	}
@@ -103,7 +103,7 @@ func (l *Ledger) Frees(push HandIn) (newest Opening, bytes int64) {
 	// This predicts devices.update, which drops the oldest incarnations while shouldPrune returns true. It stops at an
 	// incarnation that the push names, or that is not older than all the named incarnations, because the push itself may make
 	// that incarnation needed.
-	for i, o := range d.openings {
+	for i, o := range d.incarnations {
 		if named[o.name] || o.createdAt >= oldest || !l.devices.shouldPrune(&push, push.Device, o, count-i) {
 			break
 		}

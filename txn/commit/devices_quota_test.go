@@ -21,11 +21,11 @@ func TestUsageFollowsDevicesAndReceipts(t *testing.T) {
 	c.hand(c.open(1).add("one"))
 	has(1, 1)
 
-	for range 6 * minOpenings {
+	for range 6 * minIncarnations {
 		c.hand(c.open(2).add("more"))
 	}
 
-	has(2, 1+minOpenings)
+	has(2, 1+minIncarnations)
 	last := c.open(3)
 	for until := c.now + int64(DeviceTime) + maxClockStep; c.now <= until; c.now += maxClockStep / 2 {
 		c.hand(last.make(crdt.SetOp[string]{}))

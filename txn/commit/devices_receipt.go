@@ -47,8 +47,8 @@ func causeOf(f wire.Field) (Cause, error) {
 	return Cause(n), nil
 }
 
-// Fold maps a range of a sequence's dots to dots of the ledger: the device's dots After+1 to Last have become the ledger's
-// dots from To+1 on.
+// Fold is a dot mapping. It maps a range of a sequence's dots to dots of the ledger: the device's dots After+1 to Last have
+// become the ledger's dots from To+1 on.
 type Fold struct{ After, Last, To uint64 }
 
 // Refusal records that the changes of a sequence from First to Last were processed but had no effect.
@@ -61,16 +61,16 @@ type Refusal struct {
 }
 
 // Receipt is what the ledger remembers about a sequence. Its slices are shared and append-only. Its encoding has three varints
-// for each fold: the gap before the fold, its length, and To.
+// for each dot mapping: the gap before the mapping, its length, and To.
 //
-//pb:options append=*Append decode=DecodeReceipt before=.preallocate 5=folds,type=bytes,write=.appendFolds,read=.decodeFolds
+//pb:options append=*Append decode=DecodeReceipt before=.preallocate 5=folds,type=bytes,write=.appendDotMappings,read=.decodeDotMappings
 type Receipt struct {
 	Count uint64 `pb:"1"`              // the number of changes that were applied or refused
-	Sum   uint32 `pb:"2,get=uint32Of"` // the Sum of the last processed change
+	Sum   uint32 `pb:"2,get=uint32Of"` // the hash (Change.Sum) of the last processed change
 	Dots  uint64 `pb:"3"`              // the last dot of the processed changes
 
-	// Folds are in order, and Newest comes after them. The folds of the dots up to Lost were dropped. A later dot that is in
-	// no fold belongs to a refused change.
+	// The dot mappings in Folds are in order, and Newest comes after them. The mappings of the dots up to Lost were dropped. A
+	// later dot that is in no mapping belongs to a refused change.
 	Folds  []Fold
 	Newest Fold
 	Lost   uint64 `pb:"4"`
@@ -82,9 +82,9 @@ type Receipt struct {
 func (r *Receipt) beganRefused() bool { return len(r.Refusals) > 0 && r.Refusals[0].First == 1 }
 
 const (
-	// maxFolds bounds the number of folds in a receipt. A new fold begins when other writers have added to the variable in
-	// between.
-	maxFolds = 1024
+	// maxDotMappings bounds the number of dot mappings in a receipt. A new mapping begins when other writers have added to the
+	// variable in between.
+	maxDotMappings = 1024
 	// maxRefusals bounds the number of refusals in a receipt.
 	maxRefusals = 32
 	// MaxReason bounds the length of a refusal's reason.
@@ -95,7 +95,7 @@ const (
 var ErrNameLost = errors.New("it refers to an earlier change whose name the ledger does not know")
 
 // Became translates a run of the sequence's dots, and calls each with the corresponding runs under the ledger's actor. Dots of
-// refused changes map to nothing. It returns ErrNameLost for dots whose folds were dropped, or whose changes are not processed
+// refused changes map to nothing. It returns ErrNameLost for dots whose mappings were dropped, or whose changes are not processed
 // yet.
 func (r *Receipt) Became(run crdt.Run, ledger crdt.Actor, each func(crdt.Run)) error {
 	translate := func(f Fold) {
@@ -129,14 +129,13 @@ func (r *Receipt) Refused(number uint64) (Refusal, bool) {
 	return r.Refusals[i], true
 }
 
-// hasProcessed reports whether a change is already processed. Only the Sum of the last processed change is kept, so an earlier
-// change is not checked for a fork (a different change with the same number).
+// hasProcessed reports whether a change is already processed. Only the hash (Change.Sum) of the last processed change is kept, so
+// an earlier change is not checked for a fork (a different change with the same number).
 func (r *Receipt) hasProcessed(c *Change) bool {
 	return c.Number < r.Count || c.Number == r.Count && c.Sum == r.Sum
 }
 
-// isNext reports whether a change is the next in the sequence: its number, its chain of sums and its dots all continue the
-// receipt.
+// isNext reports whether a change is the next in the sequence: its number, its hash chain and its dots all continue the receipt.
 func (r *Receipt) isNext(c *Change) bool {
 	return c.Number == r.Count+1 && c.Previous == r.Sum && c.After == r.Dots
 }
@@ -148,21 +147,21 @@ func (r *Receipt) advance(c *Change) {
 	r.Dots = c.Last
 }
 
-// addFold adds a fold that ends after all existing folds.
-func (r *Receipt) addFold(f Fold) {
+// addDotMapping adds a dot mapping that ends after all existing mappings.
+func (r *Receipt) addDotMapping(f Fold) {
 	switch n := r.Newest; {
 	case f.Last <= n.Last || f.Last == f.After: // already known, or empty
 		return
-	case n.Last == 0: // the first fold
-	case f.After <= n.Last && f.To-f.After == n.To-n.After: // it continues the newest fold with the same offset, so merge them
+	case n.Last == 0: // the first mapping
+	case f.After <= n.Last && f.To-f.After == n.To-n.After: // it continues the newest mapping with the same offset, so merge them
 		f.After = n.After
 		f.To = n.To
 	case f.After < n.Last: // only a receipt from a peer can contradict itself
 		return
-	default: // beyond maxFolds, the oldest quarter is dropped
+	default: // beyond maxDotMappings, the oldest quarter is dropped
 		r.Folds = append(r.Folds, n)
-		if len(r.Folds) > maxFolds {
-			r.Lost, r.Folds = r.Folds[maxFolds/4-1].Last, slices.Clone(r.Folds[maxFolds/4:])
+		if len(r.Folds) > maxDotMappings {
+			r.Lost, r.Folds = r.Folds[maxDotMappings/4-1].Last, slices.Clone(r.Folds[maxDotMappings/4:])
 		}
 	}
 
@@ -206,10 +205,10 @@ func (r *Receipt) Merge(other Receipt) {
 	}
 
 	for _, f := range other.Folds {
-		r.addFold(f)
+		r.addDotMapping(f)
 	}
 
-	r.addFold(other.Newest)
+	r.addDotMapping(other.Newest)
 	older := slices.DeleteFunc(slices.Clone(r.Refusals), func(f Refusal) bool {
 		return len(other.Refusals) > 0 && f.Last >= other.Refusals[0].First
 	})
@@ -220,17 +219,17 @@ func (r *Receipt) Merge(other Receipt) {
 	r.Lost = max(r.Lost, other.Lost)
 }
 
-func (r *Receipt) appendFolds(b []byte, n protowire.Number) []byte {
-	var folds []byte
+func (r *Receipt) appendDotMappings(b []byte, n protowire.Number) []byte {
+	var mappings []byte
 	var last uint64
 	for _, f := range append(slices.Clip(r.Folds), r.Newest) {
 		if f.Last > 0 {
-			folds = protowire.AppendVarint(protowire.AppendVarint(protowire.AppendVarint(folds, f.After-last), f.Last-f.After), f.To)
+			mappings = protowire.AppendVarint(protowire.AppendVarint(protowire.AppendVarint(mappings, f.After-last), f.Last-f.After), f.To)
 			last = f.Last
 		}
 	}
 
-	return wire.AppendBytes(b, n, folds)
+	return wire.AppendBytes(b, n, mappings)
 }
 
 // preallocate preallocates Refusals before decoding. It allocates once, through meter, which limits the memory that untrusted input
@@ -248,7 +247,7 @@ func (r *Receipt) preallocate(b []byte) error {
 	return err
 }
 
-func (r *Receipt) decodeFolds(f wire.Field) error {
+func (r *Receipt) decodeDotMappings(f wire.Field) error {
 	_, b := f.Raw()
 	if r.Newest.Last > 0 {
 		return fmt.Errorf("%w: two lists of folds", errMalformed)
@@ -314,7 +313,7 @@ type Handed struct {
 //pb:options unknown=off 1=Variable.Kind 2=Variable.Key 3=Opening
 type Answered struct {
 	Sequence
-	// Receipt contains the folds and refusals from the first of these changes on.
+	// Receipt contains the dot mappings and refusals from the first of these changes on.
 	Receipt Receipt `pb:"4,omitempty"`
 	// Before is the receipt's Count before this push. The changes that were applied earlier are not among the deltas.
 	Before uint64 `pb:"5"`

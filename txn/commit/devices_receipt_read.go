@@ -69,7 +69,7 @@ func (d capturedDevices) receiptsOf(rows CapturedRows, tag Tag) (all []Owned) {
 
 		owned := Owned{Owner: r.owner, Sequence: r.Sequence, Receipt: r.receipt}
 		if i := dev.find(r.Opening); i >= 0 {
-			owned.Shared = dev.openings[i].shared && d.times.swept-d.times.skipped-dev.openings[i].touched < sharedRetention
+			owned.Shared = dev.incarnations[i].shared && d.times.swept-d.times.skipped-dev.incarnations[i].touched < sharedRetention
 		}
 
 		all = append(all, owned)

@@ -17,9 +17,9 @@ import (
 // A checkpoint has these rows in its files. Snapshot streams and backups contain the receipts in the record format that earlier
 // releases wrote. Devices and their incarnations stay in memory.
 const (
-	receiptRow = replicatedRows + "r" // its value is the receiptRecord
-	openingRow = replicatedRows + "o" // followed by owner, device and incarnation
-	tagRow     = replicatedRows + "t" // followed by the tag of the variable
+	receiptRow     = replicatedRows + "r" // its value is the receiptRecord
+	incarnationRow = replicatedRows + "o" // followed by owner, device and incarnation
+	tagRow         = replicatedRows + "t" // followed by the tag of the variable
 )
 
 // name encodes the key so that names sort by variable, incarnation and owner, as in snapshots. Kind and key each end with 00 01,
@@ -39,8 +39,8 @@ func parseReceiptVariable(name string) wire.ID {
 
 func bigEndian(n uint64) string { return string(binary.BigEndian.AppendUint64(nil, n)) }
 
-func (k deviceKey) rowsOf(opening crdt.Actor) string {
-	return openingRow + string(k.owner[:]) + bigEndian(k.id) + bigEndian(uint64(opening))
+func (k deviceKey) rowsOf(incarnation crdt.Actor) string {
+	return incarnationRow + string(k.owner[:]) + bigEndian(k.id) + bigEndian(uint64(incarnation))
 }
 
 func (t Tag) rows() string { return tagRow + string(t[:]) }
@@ -82,7 +82,7 @@ func (d *devices) putReceipt(r receiptRecord, isNew bool) {
 }
 
 // removeReceipts removes the receipts of an incarnation, without reading them.
-func (d *devices) removeReceipts(k deviceKey, o opening) {
+func (d *devices) removeReceipts(k deviceKey, o incarnation) {
 	rows := d.rows.CaptureRows()
 	defer rows.Release()
 

@@ -14,12 +14,12 @@ import (
 // When the ledger forgets a device (devices_expiry.go), it keeps a tombstone, which records how many changes of each sequence it
 // had processed. A device that returns asks for the tombstone, and so learns which of its changes were never applied, regardless
 // of what its peers, or devices with a copy of its database, have pushed. It can push those changes again under a new device
-// incarnation. That is safe only where the counts are complete, which is the case for the incarnations that began after Unsure
-// and up to Horizon. So Unsure is raised whenever counts are lost:
+// incarnation. That is safe only where the counts are complete, which is the case for the incarnations that began after the time
+// Tombstone.Unsure and up to Tombstone.Horizon. So Unsure is raised whenever counts are lost:
 //
 //   - devices.update has dropped incarnations of a live device, which leaves no counts (withHorizonOf).
 //   - The counts exceed maxCountsBytes (withCountsOf).
-//   - An earlier release has forgotten devices (unsureUpTo).
+//   - An earlier release has forgotten devices (countsUnknownUpTo).
 //
 // Earlier releases keep no tombstones, and their replicas run side by side with newer ones. So tombstones are stored as system
 // records, which those releases preserve, and the results of entries do not depend on them. Each replica works out by itself for
@@ -61,7 +61,7 @@ func (t *Tombstone) Counts() func(Sequence) uint64 {
 	}
 
 	return func(s Sequence) uint64 {
-		// The receipt of a deleted variable was stored under its hidden name.
+		// The receipt of a deleted variable was stored under its hashed name.
 		deleted := Sequence{Opening: s.Opening, Variable: shortName(s.Variable)}
 		return max(all[s.hash()], all[deleted.hash()])
 	}
@@ -79,7 +79,7 @@ func (l *Ledger) Tombstone(owner Owner, id uint64) Tombstone {
 		t.Horizon = l.devices.times.horizon
 	}
 
-	t.Unsure = max(t.Unsure, l.devices.unsureUpTo())
+	t.Unsure = max(t.Unsure, l.devices.countsUnknownUpTo())
 	return t
 }
 
@@ -87,7 +87,7 @@ func (l *Ledger) Tombstone(owner Owner, id uint64) Tombstone {
 const tombstonesKind = "martinelli.devices"
 
 // sweptKey is the key of a record that reuses the encoding of a Tombstone. Its Horizon is the time of the last sweep (the daily
-// scan for inactive devices) that left tombstones, and its Unsure is the result of unsureUpTo at that time.
+// scan for inactive devices) that left tombstones, and its Unsure is the result of countsUnknownUpTo at that time.
 var sweptKey = StateKey{Grain: wire.NewID(tombstonesKind, ""), State: wire.PlaceState}
 
 // stateKey returns the key of a device's stored tombstone. While the ledger remembers the device, the stored Horizon is the
@@ -118,9 +118,9 @@ func (d *devices) tombstoneOf(k deviceKey) Tombstone {
 
 // withHorizonOf returns t with the horizon of d. While a device is remembered, only devices.update raises its horizon, and it
 // keeps no counts for the incarnations that it drops. So if the horizon has risen, Unsure rises with it. update leaves at least
-// minOpenings incarnations, so it has dropped nothing from a device that has fewer.
+// minIncarnations incarnations, so it has dropped nothing from a device that has fewer.
 func (t Tombstone) withHorizonOf(d device) Tombstone {
-	if len(d.openings) >= minOpenings && d.horizon > t.Horizon {
+	if len(d.incarnations) >= minIncarnations && d.horizon > t.Horizon {
 		t.Unsure = max(t.Unsure, d.horizon)
 	}
 	t.Horizon = d.horizon
@@ -139,7 +139,7 @@ func (d *devices) noteFirstHorizon(k deviceKey, horizon int64) {
 // withCountsOf returns t with the counts of an expired device added.
 func (t Tombstone) withCountsOf(d deviceRecord, rows CapturedRows) Tombstone {
 	t.counts = append([]byte(nil), t.counts...) // a snapshot may be reading them
-	for _, o := range d.openings {
+	for _, o := range d.incarnations {
 		eachReceipt(rows, d.rowsOf(o.name), func(r receiptRecord) {
 			t.counts = protowire.AppendVarint(binary.LittleEndian.AppendUint64(t.counts, r.hash()), r.receipt.Count)
 		})
@@ -152,10 +152,10 @@ func (t Tombstone) withCountsOf(d deviceRecord, rows CapturedRows) Tombstone {
 	return t
 }
 
-// unsureUpTo returns the start time up to which an earlier release may have forgotten incarnations, either in this replica or in
+// countsUnknownUpTo returns the start time up to which an earlier release may have forgotten incarnations, either in this replica or in
 // one whose snapshot this replica has restored. Such a release advances times.swept, but not the record under sweptKey. So if the
 // two differ, any incarnation up to the horizon of all forgotten devices may lack counts.
-func (d *devices) unsureUpTo() int64 {
+func (d *devices) countsUnknownUpTo() int64 {
 	if last := d.getTombstone(sweptKey); last.Horizon == d.times.swept {
 		return last.Unsure
 	}
@@ -169,9 +169,9 @@ func (d *devices) sweepIsDue(now int64) bool {
 
 // sweep expires inactive devices, and records that this sweep leaves tombstones.
 func (d *devices) sweep(now int64) {
-	unsureUpTo := d.unsureUpTo()
+	countsUnknownUpTo := d.countsUnknownUpTo()
 	d.expireInactive(now)
 	if d.times.horizon != 0 {
-		d.putTombstone(sweptKey, Tombstone{Horizon: d.times.swept, Unsure: unsureUpTo})
+		d.putTombstone(sweptKey, Tombstone{Horizon: d.times.swept, Unsure: countsUnknownUpTo})
 	}
 }

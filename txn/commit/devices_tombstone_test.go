@@ -33,7 +33,7 @@ func TestATombstoneHasTheCountsOfAForgottenDevice(t *testing.T) {
 	require.Empty(t, c.states.memory.base, "until a device is forgotten, snapshots are those of earlier releases")
 
 	c.away(c.sweepNow)
-	for range minOpenings { // the device is back, and none of its incarnations is pruned
+	for range minIncarnations { // the device is back, and none of its incarnations is pruned
 		c.hand(c.open(1).add("back"))
 	}
 
@@ -58,7 +58,7 @@ func TestALedgerKnowsWhereAnEarlierReleaseHasLeftNoTombstones(t *testing.T) {
 	byEarlierRelease := func() {
 		c.devices.expireInactive(c.now)
 		for _, r := range c.devices.expired {
-			c.devices.removeReceipts(r.deviceKey, r.openings[0])
+			c.devices.removeReceipts(r.deviceKey, r.incarnations[0])
 		}
 		c.devices.expired = nil
 	}

@@ -40,8 +40,8 @@
 //   - The state of a variable is kept by replicas outside the ledger. An operation describes a change. The ledger turns it into a
 //     delta, a small state that replicas join (merge). A dot identifies one addition by an actor (a writer's id) and a counter,
 //     and a crdt.Run is a range of one actor's dots.
-//   - The writer state of a variable (called own in the code) is the private state that the ledger's [Actor] must remember to
-//     create its next delta of that variable.
+//   - The writer state of a variable is the private state that the ledger's [Actor] must remember to create its next delta of
+//     that variable.
 //   - An [Attempt] is one execution of a transaction. It consists of the transaction's [ID] (a client number and a sequence
 //     number) and the attempt number N. A version of a state is named after the attempt that wrote it. A read is stale if its
 //     version is not the current one.
@@ -57,13 +57,13 @@
 //   - A claim ([ClaimOf]) is the record that says which silo may save the grains of a slot. A save is a write of a grain's
 //     durable state outside of a transaction. A chosen slot is one that a grain's first call has picked, instead of a hash of its
 //     name.
-//   - A [Decision] is the commit record of an attempt: its reads, its writes, and its operations on variables. It is late
-//     (Decision.Late) if its operations also observe the transactions that committed after the operations were prepared.
+//   - A [Decision] is the commit record of an attempt: its reads, its writes, and its operations on variables. If Decision.Late
+//     is set, its operations also observe the transactions that committed after the operations were prepared.
 //   - A log entry contains one or more commands ([Command]). Positions increase with each entry. The first byte of an entry is
 //     its format, which determines which builds can apply it.
 //   - A format is a version of the encodings. The Format of the membership (cluster/view) is the newest that all silos support.
-//   - A client is a number under which a coordinator (a silo or a client process) names its transactions. An [Owner] identifies
-//     the principal that may use a client number, or that a device belongs to.
+//   - A client number is the number under which a coordinator names its transactions. The ledger's clients are the coordinators,
+//     which may be silos too. An [Owner] identifies the principal that may use a client number, or that a device belongs to.
 //   - A [Cut] is a snapshot read: the versions of a set of states at one moment.
 //   - The coordinating ledger of a transaction (Home in exported names) is the one whose log decides its two-phase commit.
 //   - A share is the part of a decision that concerns one ledger.
@@ -74,21 +74,20 @@
 //   - To wound an attempt is to have its coordinator abort it, because an older transaction needs a lock or turn that it holds
 //     (wound-wait).
 //   - A [Turnstile] is the admission queue and the lock of one activation. An initiator is a call that began a transaction in its
-//     own turn. A plain call is one that belongs to no transaction.
+//     own turn. Plain, in exported names, means non-transactional.
 //   - A plan lists the grains that a transaction will call. [Lines] keeps a queue of planned attempts for each grain, and a
 //     [Place] is an attempt's position in such a queue.
 //   - A horizon is the point up to which the ledger has forgotten the ids of a client, or the incarnations of a device.
 //   - The outbox keeps the ledger's deltas until all silos have logged them, which means stored them durably ([Logged]). Exported
 //     names call such deltas owed. To drain deltas is to deliver them to the silo's replicas of variables ([Ledger.Drain]).
-//   - The floor of a state is the last position at which it may have been deleted. The floor of the outbox is the position up to
-//     which all silos have logged their deltas.
-//   - A view mark ([MarkView]) records a membership view in the log. After the first such mark, a large outbox spills to the
-//     [Store].
+//   - The deletion watermark of a state (Floor in exported names) is the last position at which it may have been deleted. The low
+//     watermark of the outbox is the position up to which all silos have logged their deltas.
+//   - [MarkView] records a membership view in the log. After the first such command, a large outbox spills to the [Store].
 //   - A capture is a cheap, read-only, point-in-time copy, which must be released.
 //   - A store is a ledger's database ([Store]), and a row is a key and a value in its ordered map ([Rows]). A checkpoint is a
 //     snapshot that leaves the store's contents in the store's own files. The stream of a snapshot is the bytes that it writes.
-//   - A kind is the name of a type of grain or variable. A family is all variables of one kind, except in index_*.go, where it is
-//     all states of one kind and state number.
+//   - A kind is the name of a type of grain or variable. A family is all variables of one kind. A state type is a grain kind
+//     together with a state number.
 //   - A [Mark] is a state's entry in a sorted list. A [Trail] receives the writes of each log entry, and a feed ([Ledger.Feed])
 //     receives its deltas.
 //   - A browser build uses the build tag martinelli_page. It needs the encodings in this package but runs no ledger, and omits
@@ -102,14 +101,14 @@
 //   - An incarnation of a device ([Opening]) lasts from one opening of its database to the next. It has a start time (Born) and a
 //     random name, which is the actor of the dots that the device creates during that time.
 //   - A [Sequence] consists of the changes that one incarnation has made to one variable. A change is processed once it has been
-//     applied or refused. (In the code for clients and outcomes, a sequence is ID.Seq instead.)
-//   - A [Receipt] records how far the ledger has processed a sequence. Each [Fold] in it maps a range of the device's dots to the
-//     ledger's dots.
+//     applied or refused.
+//   - A [Receipt] records how far the ledger has processed a sequence. Each dot mapping ([Fold]) in it maps a range of the
+//     device's dots to the ledger's dots.
 //   - A sequence has forked if two different changes have the same number in it, for example after a running device was cloned.
 //   - A device is expired if the ledger has forgotten it but has not purged it yet. Purging replaces its receipts with a
 //     [Tombstone].
-//   - A [Tag] is a hash that stands for a variable's name. A hidden name consists of hashes, and replaces the name of a deleted
-//     variable in pushes and receipts ([HandIn.Hide]).
+//   - A [Tag] is a hash that stands for a variable's name. A hashed name replaces the name of a deleted variable in pushes and
+//     receipts ([HandIn.Hide]).
 //   - A denial is a refusal for lack of permission ([CauseDenied]).
 //   - The dependencies of a variable ([Ties]) are the other variables that recent groups have changed together with it. The
 //     stored records for them are the types variableSet and setMembership.
@@ -205,11 +204,11 @@
 //
 // # State that several files share
 //
-// For each client, outcomes keeps a horizon and the outcomes of the sequences after it, which range from lowest to highest. The
-// field records counts these outcomes, bytes is the size of their replies, and touched is the position of the client's last
-// entry. A storedOutcome records either that attempt n has committed, or that all attempts up to n are aborted. N = [AllAttempts]
-// aborts a transaction permanently. [Confirm] raises the horizon, and [End] drops the client. A Confirm with UpTo 0 only marks
-// the client as active, or makes a ledger other than ledger 0 admit the client's number.
+// For each client, outcomes keeps a horizon and the outcomes of the sequence numbers after it, which range from lowest to
+// highest. The field records counts these outcomes, bytes is the size of their replies, and touched is the position of the
+// client's last entry. A storedOutcome records either that attempt n has committed, or that all attempts up to n are aborted. N =
+// [AllAttempts] aborts a transaction permanently. [Confirm] raises the horizon, and [End] drops the client. A Confirm with UpTo 0
+// only marks the client as active, or makes a ledger other than ledger 0 admit the client's number.
 //
 // In twoPhase, prepared holds this ledger's votes as a participant. For each state that those prepares have read, holds counts the
 // prepares and points to the one that writes the state, if any. decided holds this ledger's commits as the coordinating ledger
@@ -232,9 +231,9 @@
 // are being joined.
 //
 // In a [Turnstile], turn holds the running call, the calls nested in it, and the transaction that the turn belongs to (holder).
-// readers are plain calls that share the turn. lock is the attempt that holds the lock. IsPlain is true for the zero [Holder],
-// which in the lock field means that the lock is free. The calls in queue wait for the turn, and those in lockQueue have the turn
-// and wait for the lock. An initiator whose attempt was aborted yields its turn, and queues to get it back.
+// readers are non-transactional calls that share the turn. lock is the attempt that holds the lock. IsPlain is true for the zero
+// [Holder], which in the lock field means that the lock is free. The calls in queue wait for the turn, and those in lockQueue
+// have the turn and wait for the lock. An initiator whose attempt was aborted yields its turn, and queues to get it back.
 //
 // A table is a map that can be captured. The capture, of type view, reads a frozen map (base) and the changes made since it was
 // frozen (overlay). ownRecords are system records that the ledger writes itself. Ledger.generation counts restores, so that code

@@ -49,7 +49,7 @@ func (e *eraser) deleteVariable(v wire.ID) {
 	e.deleted.add(v.Kind(), TagOf(v), e.progress.pos)
 	e.variables.remove(v)
 	e.taps.remove(v)
-	e.devices.hideReceipts(v.Kind(), TagOf(v))
+	e.devices.redactReceipts(v.Kind(), TagOf(v))
 }
 
 // deleteUnnamed deletes a global variable for which another region has sent only the tag. This ledger has never had a delta of
@@ -57,5 +57,5 @@ func (e *eraser) deleteVariable(v wire.ID) {
 func (e *eraser) deleteUnnamed(kind string, tag Tag) {
 	e.variables.announceRemoval(tag.In(kind).stateKey(deletedKind).Grain)
 	e.deleted.add(kind, tag.In(kind), e.progress.pos)
-	e.devices.hideReceipts(kind, tag)
+	e.devices.redactReceipts(kind, tag)
 }

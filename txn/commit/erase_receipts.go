@@ -10,33 +10,33 @@ import (
 
 // This file contains the methods of devices that remove names and texts from receipts for an [Erase].
 
-// hideReceipts moves the receipts of a deleted variable to its hidden name, which consists only of hashes (hiddenName). They
-// cannot be dropped, because a device may still ask whether a group was applied.
-func (d *devices) hideReceipts(kind string, variable Tag) {
+// redactReceipts moves the receipts of a deleted variable to its hashed name (see hashedName). They cannot be dropped, because a
+// device may still ask whether a group was applied.
+func (d *devices) redactReceipts(kind string, variable Tag) {
 	rows := d.rows.CaptureRows()
 	defer rows.Release()
 
 	eachReceipt(rows, variable.rows(), func(r receiptRecord) {
 		if r.Variable.Kind() == kind { // another region may have named the tag of a local variable
-			d.hideReceipt(r)
+			d.redactReceipt(r)
 		}
 	})
 }
 
-// hideReceipt removes a receipt, and stores it again under the hidden name of its variable, with generic reasons. The quota
+// redactReceipt removes a receipt, and stores it again under the hashed name of its variable, with generic reasons. The quota
 // charge for a receipt depends on the length of the name, so the old charge is refunded first. If the device is expired, it is
 // purged instead, because a tombstone contains only hashes of names.
-func (d *devices) hideReceipt(r receiptRecord) {
+func (d *devices) redactReceipt(r receiptRecord) {
 	dev, known := d.all.get(r.deviceKey())
 	if !known {
 		d.purge(r.deviceKey())
 		return
 	}
 
-	dev.openings = slices.Clone(dev.openings) // a snapshot may be reading them
+	dev.incarnations = slices.Clone(dev.incarnations) // a snapshot may be reading them
 	defer d.all.put(r.deviceKey(), dev)
 
-	o, refused := &dev.openings[dev.find(r.Opening)], r.receipt.beganRefused()
+	o, refused := &dev.incarnations[dev.find(r.Opening)], r.receipt.beganRefused()
 	size, denied := ReceiptSize(r.Variable), int64(0)
 	if refused {
 		denied = int64(deniedSize(r.Variable))
@@ -47,9 +47,9 @@ func (d *devices) hideReceipt(r receiptRecord) {
 	d.usage.charge(r.owner, -size, -denied)
 	d.removeReceipt(r)
 
-	r.Variable = hiddenName(r.Variable)
+	r.Variable = hashedName(r.Variable)
 
-	// If a live receipt already has the hidden name, a device has made that name up. The existing receipt is kept.
+	// If a live receipt already has the hashed name, a device has made that name up. The existing receipt is kept.
 	if other, exists := d.receipt(r.receiptKey); exists && !d.purge(other.deviceKey()) {
 		return
 	}

@@ -18,9 +18,9 @@ func deletedFamily(kind string) StateKey {
 	return StateKey{Grain: wire.NewID(deletedFamiliesKind, kind), State: wire.PlaceState}
 }
 
-// hiddenName returns the name that replaces a deleted variable in receipts and pushes, so that its key is not stored again. The
+// hashedName returns the name that replaces a deleted variable in receipts and pushes, so that its key is not stored again. The
 // name contains two hashes: a short one, under which tombstones keep their counts, and the tag.
-func hiddenName(variable wire.ID) wire.ID {
+func hashedName(variable wire.ID) wire.ID {
 	tag := TagOf(variable)
 	return wire.NewID(deletedKind, shortName(variable).Key()+"/"+hex.EncodeToString(tag[:]))
 }

@@ -363,7 +363,7 @@ func takeChange(b []byte, v *Change, c *Change) (err error) {
 		}
 		switch f.Number {
 		case 1:
-			err = v.readOpening(f)
+			err = v.readIncarnation(f)
 		case 2:
 			raw, _ := f.Raw()
 			v.Opening.Device = uint64(raw)
@@ -803,7 +803,7 @@ func putReceipt(b []byte, v *Receipt) []byte {
 	b = wire.AppendUint(b, 2, uint64(v.Sum))
 	b = wire.AppendUint(b, 3, uint64(v.Dots))
 	b = wire.AppendUint(b, 4, uint64(v.Lost))
-	b = v.appendFolds(b, 5)
+	b = v.appendDotMappings(b, 5)
 	for i := range v.Refusals {
 		b = append(b, 0x32, 0)
 		b = wire.Sealed(putRefusal(b, &v.Refusals[i]), len(b))
@@ -837,7 +837,7 @@ func takeReceipt(b []byte, v *Receipt) (err error) {
 			raw, _ := f.Raw()
 			v.Lost = uint64(raw)
 		case 5:
-			err = v.decodeFolds(f)
+			err = v.decodeDotMappings(f)
 		case 6:
 			_, raw := f.Raw()
 			var x Refusal
@@ -2410,16 +2410,16 @@ func takeClientRecord(b []byte, v *clientRecord) (err error) {
 	return err
 }
 
-// decodeKept decodes the message KeptRecord. Bytes alias b, unless their field is copied.
-func decodeKept(b []byte) (none keptRecord, _ error) {
-	var v keptRecord
-	if err := takeKeptRecord(b, &v); err != nil {
+// decodeOutcome decodes the message OutcomeRecord. Bytes alias b, unless their field is copied.
+func decodeOutcome(b []byte) (none outcomeRecord, _ error) {
+	var v outcomeRecord
+	if err := takeOutcomeRecord(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
 }
 
-func putKeptRecord(b []byte, v *keptRecord) []byte {
+func putOutcomeRecord(b []byte, v *outcomeRecord) []byte {
 	if v.attempt != (Attempt{}) {
 		b = append(b, 0x0a, 0)
 		b = wire.Sealed(putAttempt(b, &v.attempt), len(b))
@@ -2432,7 +2432,7 @@ func putKeptRecord(b []byte, v *keptRecord) []byte {
 	return b
 }
 
-func takeKeptRecord(b []byte, v *keptRecord) (err error) {
+func takeOutcomeRecord(b []byte, v *outcomeRecord) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2520,11 +2520,11 @@ func putDeviceRecord(b []byte, v *deviceRecord) []byte {
 	}
 	b = wire.AppendUint(b, 2, uint64(v.id))
 	b = wire.AppendUint(b, 3, uint64(v.horizon))
-	for i := range v.openings {
+	for i := range v.incarnations {
 		b = append(b, 0x22, 0)
-		b = wire.Sealed(putOpening(b, &v.openings[i]), len(b))
+		b = wire.Sealed(putOpening(b, &v.incarnations[i]), len(b))
 	}
-	b = wire.AppendBool(b, 21, v.gone)
+	b = wire.AppendBool(b, 21, v.isExpired)
 	return b
 }
 
@@ -2549,12 +2549,12 @@ func takeDeviceRecord(b []byte, v *deviceRecord) (err error) {
 			v.horizon = int64(raw)
 		case 4:
 			_, raw := f.Raw()
-			var x opening
+			var x incarnation
 			err = takeOpening(raw, &x)
-			v.openings = append(v.openings, x)
+			v.incarnations = append(v.incarnations, x)
 		case 21:
 			raw, _ := f.Raw()
-			v.gone = raw != 0
+			v.isExpired = raw != 0
 		default:
 			err = unknownField(f)
 		}
@@ -3517,7 +3517,7 @@ func takeTimes(b []byte, v *deviceTimes) (err error) {
 	return err
 }
 
-func putOpening(b []byte, v *opening) []byte {
+func putOpening(b []byte, v *incarnation) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.name))
 	b = wire.AppendUint(b, 2, uint64(v.createdAt))
 	b = wire.AppendUint(b, 3, uint64(v.touched))
@@ -3527,7 +3527,7 @@ func putOpening(b []byte, v *opening) []byte {
 	return b
 }
 
-func takeOpening(b []byte, v *opening) (err error) {
+func takeOpening(b []byte, v *incarnation) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -11,9 +11,8 @@ import (
 
 // This file stores index rows alongside a ledger's states. When a write commits, the ledger only appends it to a queue, which
 // also consists of rows (derivedQueues.queue). Later, a goroutine of cluster/silo/internal/indexes reads that queue, runs the
-// application's code, and replaces the queued rows with index rows in one Change. In this file, a family is a kind and a state
-// number (familyOf), and the owner is the code that uses a Derived (not an [Owner]). Each Derived is registered under a name that
-// its owner chooses.
+// application's code, and replaces the queued rows with index rows in one Change. A state type is a grain kind together with a
+// state number (stateTypeOf). Each Derived is registered under a name that its caller chooses.
 
 // Derived is a set of rows that a silo derives from the states of one kind and number, using the application's code. That code
 // may be slow, so the ledger does not call it, and only queues each write. The rows and the queue are stored alongside the lists,
@@ -28,9 +27,9 @@ type Derived struct {
 
 // Prefixes of row keys.
 const (
-	derivedNameRow = "X"    // followed by the name; the value is the family, or empty while the rows are being dropped
-	derivedRow     = "x"    // followed by the length-prefixed name and the owner's key
-	queuedRow      = "\x00" // an owner's key, followed by position and grain key; the value is empty for a deletion, else a byte and the state
+	derivedNameRow = "X"    // followed by the name; the value is the state type, or empty while the rows are being dropped
+	derivedRow     = "x"    // followed by the length-prefixed name and the caller's key
+	queuedRow      = "\x00" // replaces a caller's key; followed by position and grain key; the value is empty if deleted, else a byte and the state
 )
 
 // ErrRestored reports that a restore has replaced the ledger's rows. Call [Ledger.Derive] again.
@@ -38,8 +37,8 @@ var ErrRestored = errors.New("the ledger was restored")
 
 // derivedQueues holds the rows of every Derived of a ledger, and queues writes for them. The zero value is empty.
 type derivedQueues struct {
-	rows     Rows              // shared with the lists
-	families map[string]string // by name; the value is empty while the rows of that name are being dropped
+	rows       Rows              // shared with the lists
+	stateTypes map[string]string // by name; the value is empty while the rows of that name are being dropped
 }
 
 // open loads the registered names from rows, which are shared with the lists and may be nil.
@@ -52,22 +51,22 @@ func (q *derivedQueues) open(rows Rows) {
 	defer captured.Release()
 
 	q.rows = rows
-	q.families = map[string]string{}
-	_ = captured.Scan(derivedNameRow, "", func(key, family string) bool { // after an error the ledger has halted
-		q.families[key[len(derivedNameRow):]] = family
+	q.stateTypes = map[string]string{}
+	_ = captured.Scan(derivedNameRow, "", func(key, stateType string) bool { // after an error the ledger has halted
+		q.stateTypes[key[len(derivedNameRow):]] = stateType
 		return true
 	})
 }
 
-// register starts queueing the writes of a family under a name.
-func (q *derivedQueues) register(name, family string) {
-	q.families[name] = family
-	q.rows.PutRow(derivedNameRow+name, family)
+// register starts queueing the writes of a state type under a name.
+func (q *derivedQueues) register(name, stateType string) {
+	q.stateTypes[name] = stateType
+	q.rows.PutRow(derivedNameRow+name, stateType)
 }
 
 // unregister removes a name whose rows have been dropped.
 func (q *derivedQueues) unregister(name string) {
-	delete(q.families, name)
+	delete(q.stateTypes, name)
 	q.rows.RemoveRow(derivedNameRow + name)
 }
 
@@ -86,13 +85,13 @@ func encodePosition(pos uint64) string { return string(binary.BigEndian.AppendUi
 
 // queue is called with each write that commits.
 func (q *derivedQueues) queue(w Write, pos uint64) {
-	if len(q.families) == 0 {
+	if len(q.stateTypes) == 0 {
 		return
 	}
 
-	written := familyOf(w.Key.Grain.Kind(), w.Key.State)
-	for name, family := range q.families {
-		if family != written {
+	written := stateTypeOf(w.Key.Grain.Kind(), w.Key.State)
+	for name, stateType := range q.stateTypes {
+		if stateType != written {
 			continue
 		}
 
@@ -109,29 +108,29 @@ func (q *derivedQueues) queue(w Write, pos uint64) {
 func (l *Ledger) DerivedNames() []string {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return slices.Collect(maps.Keys(l.states.derived.families))
+	return slices.Collect(maps.Keys(l.states.derived.stateTypes))
 }
 
 // Derive returns the rows of a name. A new name has no rows, and writes are queued for it from now on. The ledger must have a
 // Lister.
 func (l *Ledger) Derive(ctx context.Context, name, kind string, state uint32) (*Derived, error) {
-	for family := familyOf(kind, state); ; {
+	for stateType := stateTypeOf(kind, state); ; {
 		l.mu.Lock()
-		if existing, ok := l.states.derived.families[name]; !ok || existing == family {
+		if existing, ok := l.states.derived.stateTypes[name]; !ok || existing == stateType {
 			defer l.mu.Unlock()
-			return l.registerDerived(name, family), l.haltErr()
+			return l.registerDerived(name, stateType), l.haltErr()
 		}
 		l.mu.Unlock()
 
-		// The name has rows of another family, or an earlier drop of it did not finish. Remove those rows first.
+		// The name has rows of another state type, or an earlier drop of it did not finish. Remove those rows first.
 		if err := l.DropDerived(ctx, name); err != nil {
 			return nil, err
 		}
 	}
 }
 
-func (l *Ledger) registerDerived(name, family string) *Derived {
-	l.states.derived.register(name, family)
+func (l *Ledger) registerDerived(name, stateType string) *Derived {
+	l.states.derived.register(name, stateType)
 	return &Derived{l, l.generation, listKey(derivedRow, name)}
 }
 
@@ -139,7 +138,7 @@ func (l *Ledger) registerDerived(name, family string) *Derived {
 func (l *Ledger) DropDerived(ctx context.Context, name string) error {
 	const batchSize = 512
 	l.mu.Lock()
-	d := l.registerDerived(name, "") // no write has the empty family, so none is queued from here on
+	d := l.registerDerived(name, "") // no write has the empty state type, so none is queued from here on
 	l.mu.Unlock()
 
 	for from, hasMore := "", true; hasMore; {

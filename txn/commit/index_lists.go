@@ -44,19 +44,21 @@ func (m Mark) comparePosition(o Mark) int {
 	return cmp.Or(strings.Compare(m.List, o.List), cmp.Compare(m.Order, o.Order))
 }
 
-// The first byte of a row's key. Each comment gives the rest of the key, and then the value. A family is a kind and a state
-// number. Kinds and list names are length-prefixed.
+// The first byte of a row's key. Each comment gives the rest of the key, and then the value. A state type is a grain kind and a
+// state number. Kinds and list names are length-prefixed.
 const (
-	lengthRow    = "c" // family, list: its length in decimal
-	listEntryRow = "m" // family, list, order, the grain's key: Mark.Brief
+	lengthRow    = "c" // state type, list: its length in decimal
+	listEntryRow = "m" // state type, list, order, the grain's key: Mark.Brief
 	versionRow   = "v" // Lister.Version
 )
 
-func familyOf(kind string, state uint32) string {
+func stateTypeOf(kind string, state uint32) string {
 	return string(binary.BigEndian.AppendUint32(protowire.AppendString(make([]byte, 0, 64), kind), state))
 }
 
-func listKey(family, list string) string { return string(protowire.AppendString([]byte(family), list)) }
+func listKey(stateType, list string) string {
+	return string(protowire.AppendString([]byte(stateType), list))
+}
 
 // positionKey sorts by order, and then by key. Flipping the sign bit puts negative orders first.
 func positionKey(order int64, key string) string {
@@ -68,7 +70,7 @@ func positionKey(order int64, key string) string {
 type lists struct {
 	entriesFunc func(StateKey) (entries func(value []byte) []Mark) // Lister.Of
 	rows        Rows
-	lengths     map[string]map[string]int // by family and list; empty lists are omitted
+	lengths     map[string]map[string]int // by state type and list; empty lists are omitted
 }
 
 // open loads the lists of a store, which may be nil. If the store cannot be read, the ledger halts.
@@ -140,18 +142,18 @@ func (ls *lists) readLength(key, value string) bool {
 	return true
 }
 
-func (ls *lists) lengthsOf(family string) map[string]int {
-	if ls.lengths[family] == nil {
-		ls.lengths[family] = map[string]int{}
+func (ls *lists) lengthsOf(stateType string) map[string]int {
+	if ls.lengths[stateType] == nil {
+		ls.lengths[stateType] = map[string]int{}
 	}
-	return ls.lengths[family]
+	return ls.lengths[stateType]
 }
 
 // replaceEntries replaces the list entries of a state.
 func (ls *lists) replaceEntries(k StateKey, oldEntries, newEntries []Mark) {
-	family := familyOf(k.Grain.Kind(), k.State)
+	stateType := stateTypeOf(k.Grain.Kind(), k.State)
 	key := func(m Mark) string {
-		return listEntryRow + listKey(family, m.List) + positionKey(m.Order, k.Grain.Key())
+		return listEntryRow + listKey(stateType, m.List) + positionKey(m.Order, k.Grain.Key())
 	}
 	slices.SortFunc(oldEntries, Mark.Compare)
 	slices.SortFunc(newEntries, Mark.Compare)
@@ -159,23 +161,23 @@ func (ls *lists) replaceEntries(k StateKey, oldEntries, newEntries []Mark) {
 	for _, m := range oldEntries {
 		if _, remains := slices.BinarySearchFunc(newEntries, m, Mark.comparePosition); !remains {
 			ls.rows.RemoveRow(key(m))
-			ls.addToLength(family, m.List, -1)
+			ls.addToLength(stateType, m.List, -1)
 		}
 	}
 
 	for _, m := range newEntries {
 		if i, existed := slices.BinarySearchFunc(oldEntries, m, Mark.comparePosition); !existed {
 			ls.rows.AddRow(key(m), m.Brief)
-			ls.addToLength(family, m.List, +1)
+			ls.addToLength(stateType, m.List, +1)
 		} else if oldEntries[i].Brief != m.Brief {
 			ls.rows.PutRow(key(m), m.Brief)
 		}
 	}
 }
 
-func (ls *lists) addToLength(family, list string, increment int) {
-	lengths := ls.lengthsOf(family)
-	key := lengthRow + listKey(family, list)
+func (ls *lists) addToLength(stateType, list string, increment int) {
+	lengths := ls.lengthsOf(stateType)
+	key := lengthRow + listKey(stateType, list)
 	lengths[list] += increment
 
 	if lengths[list] > 0 {

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// This file reads the lists of index_lists.go in pages. ListQuery and ListPage are also sent between silos, and Merge combines the
-// pages of several lists or ledgers.
+// This file reads the sorted secondary indexes of index_lists.go (lists) in pages. ListQuery and ListPage are also sent between
+// silos, and Merge combines the pages of several lists or ledgers.
 
 // ListQuery asks for a page of some lists of the states of one kind and number. See [Lister].
 //
@@ -37,7 +37,7 @@ type ListLength struct {
 	Length int64  `pb:"2,zigzag"`
 }
 
-// Listed is a [Mark] of the grain with that key.
+// Listed is the list entry ([Mark]) of the grain with that key.
 type Listed struct {
 	Order int64  `pb:"1,zigzag"`
 	Key   string `pb:"2"`
@@ -90,7 +90,7 @@ func (p *ListPage) Fit(maxBytes int) {
 
 // List reads a page from this replica, without blocking Apply. An error comes from the ledger's store.
 func (l *Ledger) List(q ListQuery) (page ListPage, _ error) {
-	family := familyOf(q.Kind, q.State)
+	stateType := stateTypeOf(q.Kind, q.State)
 	isRequested := make(map[string]bool, len(q.Lists))
 	for _, list := range q.Lists {
 		isRequested[list] = true
@@ -98,7 +98,7 @@ func (l *Ledger) List(q ListQuery) (page ListPage, _ error) {
 
 	var lists []string
 	l.mu.RLock()
-	for list, length := range l.states.lists.lengths[family] {
+	for list, length := range l.states.lists.lengths[stateType] {
 		page.Lengths = append(page.Lengths, ListLength{list, int64(length)})
 		if isRequested[list] {
 			lists = append(lists, list)
@@ -120,7 +120,7 @@ func (l *Ledger) List(q ListQuery) (page ListPage, _ error) {
 	// order in 8 bytes with its sign bit flipped, and the grain's key. A scan ends when it has filled a page, or when the merged
 	// page is already full and the scan passes its last state.
 	for _, list := range lists {
-		prefix := listEntryRow + listKey(family, list)
+		prefix := listEntryRow + listKey(stateType, list)
 		var listPage ListPage
 		err := rows.Scan(prefix, positionKey(q.Order, q.Key), func(key, summary string) bool {
 			position := key[len(prefix):]

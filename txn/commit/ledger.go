@@ -134,7 +134,8 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	}
 
 	for _, c := range cmds {
-		// The ledger keeps recent deltas from the first late decision on, whether that is a whole transaction or a share.
+		// The ledger keeps recent deltas from the first decision with Decision.Late set on, whether that is a whole transaction
+		// or a share.
 		if d, ok := c.(*Decision); ok && d.Late || !ok && ShareOf(c).Late {
 			l.variables.recent.begin(prevPos)
 		}
@@ -174,7 +175,7 @@ func (l *Ledger) haltErr() error {
 }
 
 // applyCommand dispatches a command to the part that applies it. Pointers are commands that were decoded into the scratch. The
-// argument true for decide means that the decision is a whole transaction rather than a share.
+// argument true for decide means that the decision is a whole transaction rather than one ledger's share of it.
 func (l *Ledger) applyCommand(c Command) Result {
 	switch c := c.(type) {
 	case *Decision:

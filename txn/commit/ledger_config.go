@@ -7,17 +7,18 @@ import (
 
 // Config holds the settings that must be the same on all replicas of a ledger. A difference makes the replicas diverge.
 type Config struct {
-	// Effect applies a transaction's operation to a variable under the ledger's own actor. own is the state that this actor keeps
-	// for the variable, initially nil. The ledger stores newOwn, and passes it as own next time. Effect must be pure and
-	// deterministic, including its error, which refuses the whole decision. It must not modify its arguments or anything that it
-	// has returned. An empty delta is not sent to anyone. If Effect is nil, every decision with operations is refused.
-	Effect func(variable wire.ID, own, op []byte) (delta, newOwn []byte, err error)
-	// EffectAfter replaces Effect for decisions that are Late; see [wire.LateLattice]. If it returns wire.ErrMissed, the decision
-	// is refused as a Conflict. If EffectAfter is nil, Effect is used and the recent deltas are ignored.
-	EffectAfter func(variable wire.ID, own, op []byte, past wire.Past) (delta, newOwn []byte, err error)
+	// Effect applies a transaction's operation to a variable under the ledger's own actor. writerState is the state that this
+	// actor keeps for the variable, initially nil. The ledger stores newWriterState, and passes it as writerState next time.
+	// Effect must be pure and deterministic, including its error, which refuses the whole decision. It must not modify its
+	// arguments or anything that it has returned. An empty delta is not sent to anyone. If Effect is nil, every decision with
+	// operations is refused.
+	Effect func(variable wire.ID, writerState, op []byte) (delta, newWriterState []byte, err error)
+	// EffectAfter replaces Effect for decisions with Decision.Late set; see [wire.LateLattice]. If it returns wire.ErrMissed, the
+	// decision is refused as a Conflict. If EffectAfter is nil, Effect is used and the recent deltas are ignored.
+	EffectAfter func(variable wire.ID, writerState, op []byte, past wire.Past) (delta, newWriterState []byte, err error)
 	// EffectAs replaces Effect for the changes of devices, under [Actor]; see [wire.NamingLattice]. If it is nil, every [HandIn]
 	// is Invalid.
-	EffectAs func(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error)
+	EffectAs func(variable wire.ID, writerState, op []byte, n *crdt.Naming) (delta, newWriterState []byte, err error)
 	// Exact returns the lattice (a variable's type) whose effects, under [Actor], replace the three functions above in entries of
 	// [ExactFormat]. If it is nil or returns no lattice, those functions apply. Its errors are treated like those of Effect.
 	// Global variables use only Exact.
@@ -40,9 +41,9 @@ type Config struct {
 	Window int
 	// Clients is how many clients are remembered. The clients that have been idle longest are evicted first. Default 65,536.
 	Clients int
-	// KeptBytes bounds the size of the stored replies of one client. Beyond it, the replies of the lowest sequences are dropped,
-	// but the outcomes of their transactions are kept. Before the first entry of format 3, those outcomes are Forgotten too.
-	// Default 16 MiB.
+	// KeptBytes bounds the size of the stored replies of one client. Beyond it, the replies of the lowest sequence numbers are
+	// dropped, but the outcomes of their transactions are kept. Before the first entry of format 3, those outcomes are Forgotten
+	// too. Default 16 MiB.
 	KeptBytes int
 	// Number is the number of this ledger in its cluster. Ledger 0 assigns client numbers. The other ledgers store only states
 	// and outcomes.

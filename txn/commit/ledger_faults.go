@@ -15,6 +15,6 @@ type faults struct {
 	ignoreReadHolds         mutations.Switch // a single-ledger transaction overwrites what a prepare has only read
 	validateIgnoresPrepares mutations.Switch // Validate ignores prepares
 	cutIgnoresPrepares      mutations.Switch // Cut ignores prepares
-	noFloors                mutations.Switch // Router.Validate ignores deletions between its two rounds: see floors
+	ignoreDeletions         mutations.Switch // Router.Validate ignores deletions between its two rounds: see deletionWatermarks
 	forgetDecisions         mutations.Switch // a coordinating ledger keeps a commit no longer than other outcomes
 }

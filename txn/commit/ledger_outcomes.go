@@ -1,9 +1,9 @@
 package commit
 
 // This file ensures that a transaction commits at most once. The decider calls mayCommit before each decision, and records the
-// result with commit or refuse. Inquire and Peek read the same records. All of this runs while an entry is being applied. In this
-// file a sequence is ID.Seq, and a client's horizon is the sequence up to which its outcomes are forgotten. Client numbers are
-// managed in client_numbers.go.
+// result with commit or refuse. Inquire and Peek read the same records. All of this runs while an entry is being applied. A
+// client's horizon is the sequence number (ID.Seq) up to which its outcomes are forgotten. Client numbers are managed in
+// client_numbers.go.
 //
 // A decision may still be in flight when somebody asks for its outcome. So inquire records the abort before it answers Aborted,
 // and mayCommit refuses that decision when it arrives. The same applies to an external call whose transactions (its parts) have
@@ -40,7 +40,7 @@ func (k storedOutcome) result(code Code, id ID) Result {
 	return Result{Code: code, Attempt: Attempt{ID: id, N: k.n}, Reply: k.replyBytes(), HasReply: k.hasReply}
 }
 
-// maxSeq bounds sequences, so that their sums cannot overflow.
+// maxSeq bounds sequence numbers, so that their sums cannot overflow.
 const maxSeq = 1 << 62
 
 // mayCommit reports whether the earlier outcomes allow an attempt to commit. call is [Decision.Call].
@@ -209,9 +209,9 @@ func (o *outcomes) keep(id ID, k storedOutcome) {
 	o.clients.put(id.Client, c)
 }
 
-// dropReplies drops the replies of a client's lowest sequences until the remaining replies fit. A reply of size bytes has just
-// been stored for id. The search resumes at c.firstReplySeq, because no lower sequence has a reply. The outcomes are kept: a call
-// that was reported as aborted may still be running, and no part of it may commit.
+// dropReplies drops the replies of a client's lowest sequence numbers until the remaining replies fit. A reply of size bytes has
+// just been stored for id. The search resumes at c.firstReplySeq, because no lower sequence number has a reply. The outcomes are
+// kept: a call that was reported as aborted may still be running, and no part of it may commit.
 func (o *outcomes) dropReplies(id ID, size int, c *client) {
 	if size > 0 {
 		c.firstReplySeq = min(c.firstReplySeq, id.Seq)

@@ -42,12 +42,12 @@ func (r *rig) do(cmds ...Command) []Result {
 func (r *rig) one(c Command) Result { return r.do(c)[0] }
 
 // countEffect is a dot counter: each operation makes a delta that names its number; "no" is refused.
-func countEffect(_ wire.ID, own, op []byte) (delta, newOwn []byte, err error) {
+func countEffect(_ wire.ID, own, op []byte) (delta, newWriterState []byte, err error) {
 	if string(op) == "no" {
 		return nil, nil, errors.New("refused by the variable")
 	}
-	newOwn = append(bytes.Clone(own), '.')
-	return fmt.Appendf(nil, "%s@%d", op, len(newOwn)), newOwn, nil
+	newWriterState = append(bytes.Clone(own), '.')
+	return fmt.Appendf(nil, "%s@%d", op, len(newWriterState)), newWriterState, nil
 }
 
 func operation(variable wire.ID, op string) Operation {

@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// MarkView records a membership view (one numbered version of the membership) in the log of ledger 0. Such a log entry is called
-// a mark, and is unrelated to the type [Mark]. Silos use the last mark before a delta to decide which of them keep the delta.
-// Marks only increase, so a delayed mark changes nothing. Its result is Done, and it requires [MarkFormat].
+// MarkView records a membership view (one numbered version of the membership) in the log of ledger 0. Silos use the last view
+// that was recorded before a delta to decide which of them keep the delta. The recorded number only increases, so a delayed
+// MarkView changes nothing. Its result is Done, and it requires [MarkFormat].
 //
 //pb:options append=body decode=decodeMarkView 1=Number
 type MarkView struct {
@@ -25,22 +25,22 @@ const tagMarkView = 22
 
 func (MarkView) tag() protowire.Number { return tagMarkView }
 
-// markKey returns the key of the record that holds the highest mark. Backups omit that record, because a restored cluster has its
-// own membership.
-func markKey() StateKey {
+// viewMarkerKey returns the key of the record that holds the highest recorded view number. Backups omit that record, because a
+// restored cluster has its own membership.
+func viewMarkerKey() StateKey {
 	return StateKey{Grain: wire.NewID("martinelli.marks", ""), State: wire.PlaceState}
 }
 
-// markedView returns the highest mark, or 0.
+// markedView returns the highest recorded view number, or 0.
 func (r ownRecords) markedView() uint64 {
-	number, _ := binary.Uvarint(r.get(markKey()))
+	number, _ := binary.Uvarint(r.get(viewMarkerKey()))
 	return number
 }
 
 // markView applies a MarkView.
 func (r ownRecords) markView(c MarkView) Result {
 	if c.Number > r.markedView() {
-		r.put(markKey(), binary.AppendUvarint(nil, c.Number))
+		r.put(viewMarkerKey(), binary.AppendUvarint(nil, c.Number))
 	}
 
 	return Result{Code: Done}

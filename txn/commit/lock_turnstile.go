@@ -8,17 +8,17 @@ import (
 
 // A Turnstile is the admission queue and the lock of one activation. grains/host calls Arrive or Share for each call, Lock before
 // a transaction's call uses transactional state, Leave when a turn ends, and Release when an attempt is submitted or aborted. No
-// method blocks. Instead, each returns signals, which tell the host which calls to wake or refuse and which attempts to wound. A
-// plain call is one outside of any transaction. Early lock release is in lock_turnstile_early_release.go.
+// method blocks. Instead, each returns signals, which tell the host which calls to wake or refuse and which attempts to wound.
+// Early lock release is in lock_turnstile_early_release.go.
 //
 // The helpers in lock_turnstile_queue.go append their signals to t.signals. admit gives a free turn to the next waiter.
-// woundForWaiters wounds, once, each holder that an older transaction waits for. settle grants a free lock, and then calls both
-// of these. supersede ends the earlier attempts of a transaction, and refuses their waiting calls.
+// woundForWaiters wounds, once, each holder that an older transaction waits for. grantOrWound grants a free lock, and then calls
+// both of these. supersede ends the earlier attempts of a transaction, and refuses their waiting calls.
 
 // CallID identifies one call at one activation. The host assigns the ids, starting at 1.
 type CallID uint64
 
-// Holder identifies the transaction and the attempt that a call runs for. The zero Holder stands for a plain call.
+// Holder identifies the transaction and the attempt that a call runs for. The zero Holder stands for a non-transactional call.
 type Holder struct {
 	Attempt   Attempt
 	Timestamp Timestamp
@@ -77,33 +77,33 @@ type Signal struct {
 //
 // # What calls wait for
 //
-// A plain call waits for the turn. A transaction's call is admitted only when the turn is free, and the lock is free or held by
-// its own attempt. So a call that needs the lock never keeps the turn from the lock's holder. Only an initiator, a call that has
-// begun a transaction in its own turn, waits for the lock while it has the turn. No other waiting call holds anything here. A
-// transaction that takes no lock waits only for the turn: see [Need].
+// A non-transactional call waits for the turn. A transaction's call is admitted only when the turn is free, and the lock is free
+// or held by its own attempt. So a call that needs the lock never keeps the turn from the lock's holder. Only an initiator, a
+// call that has begun a transaction in its own turn, waits for the lock while it has the turn. No other waiting call holds
+// anything here. A transaction that takes no lock waits only for the turn: see [Need].
 //
 // # Sharing the turn
 //
-// Read-only calls may share the turn ([Turnstile.Share]), and no other call runs in the meantime. Only plain calls share, because
-// for a transaction the turn acts as a lock. A reader that is about to open a transaction first acquires the turn exclusively
-// ([Turnstile.Alone]). It gives up its share while it waits, because two readers that kept their shares would wait for each other
-// forever.
+// Read-only calls may share the turn ([Turnstile.Share]), and no other call runs in the meantime. Only calls outside of
+// transactions share, because for a transaction the turn acts as a lock. A reader that is about to open a transaction first
+// acquires the turn exclusively ([Turnstile.Alone]). It gives up its share while it waits, because two readers that kept their
+// shares would wait for each other forever.
 //
 // # Why there is no deadlock
 //
 // A transaction that waits for the lock or the turn of a younger transaction wounds that transaction. The coordinator aborts the
 // wounded attempt, which gives up both, and also its initiator's turn ([Turnstile.Yield]). So only younger transactions keep
-// waiting for older ones, and that order has no cycle. A submitted attempt waits only for the log. Plain calls are never wounded:
-// if they wait for each other in a cycle, their deadlines end them. The same applies to a transaction that was opened in a call
-// from another grain's plain turn, and needs that grain again.
+// waiting for older ones, and that order has no cycle. A submitted attempt waits only for the log. Non-transactional calls are
+// never wounded: if they wait for each other in a cycle, their deadlines end them. The same applies to a transaction that was
+// opened in a call from another grain's non-transactional turn, and needs that grain again.
 //
 // # Why there is no starvation
 //
-// The queue is a list of positions in order of arrival. A plain call keeps its position. A position that a transaction's call has
-// taken goes to the oldest transaction that can run. So each grant brings a plain call nearer to the front. The oldest
-// transaction keeps its timestamp across its retries, and never waits long for another transaction, because the others are
-// wounded, submitted or done. A new reader does not join the readers that share the turn while another call is waiting that could
-// run once they have left.
+// The queue is a list of positions in order of arrival. A non-transactional call keeps its position. A position that a
+// transaction's call has taken goes to the oldest transaction that can run. So each grant brings a non-transactional call nearer
+// to the front. The oldest transaction keeps its timestamp across its retries, and never waits long for another transaction,
+// because the others are wounded, submitted or done. A new reader does not join the readers that share the turn while another
+// call is waiting that could run once they have left.
 type Turnstile struct {
 	turn         turn
 	readers      []CallID // the calls that share the turn; no other kind of call gets it in the meantime
@@ -127,7 +127,7 @@ type turn struct {
 	call      CallID   // the first call; 0 once it has left
 	nested    []CallID // the reentrant calls inside the first call
 	initiator CallID   // the call that opened holder's transaction here; 0 if the transaction came with the call
-	holder    Holder   // the transaction that the turn belongs to; zero if the turn is plain, or once it is submitted
+	holder    Holder   // the transaction that the turn belongs to; zero if the turn is non-transactional, or once it is submitted
 	wounded   bool     // holder was wounded
 	shared    bool     // call is a reader, and has the turn exclusively only because the turnstile is cold
 }
@@ -212,8 +212,8 @@ func (t *Turnstile) Arrive(call CallID, holder Holder, within CallID) (granted b
 	return false, t.woundForWaiters()
 }
 
-// Share is like Arrive, for a read-only plain call, which may share the turn with other readers. If within is one of those
-// readers, call joins them even if other calls are waiting, because those calls wait for within, which waits for call.
+// Share is like Arrive, for a read-only non-transactional call, which may share the turn with other readers. If within is one of
+// those readers, call joins them even if other calls are waiting, because those calls wait for within, which waits for call.
 func (t *Turnstile) Share(call, within CallID) (granted bool, signals []Signal) {
 	t.signals = t.signals[:0]
 	switch {
@@ -334,7 +334,7 @@ func (t *Turnstile) OpenBlock(call CallID, holder Holder) []Signal {
 	return t.woundForWaiters()
 }
 
-// CloseBlock records that the transaction which call had opened is submitted or over. The turn is plain again.
+// CloseBlock records that the transaction which call had opened is submitted or over. The turn is non-transactional again.
 func (t *Turnstile) CloseBlock(call CallID) {
 	if t.turn.initiator == call {
 		t.turn.initiator, t.turn.holder, t.turn.wounded = 0, Holder{}, false
@@ -342,8 +342,9 @@ func (t *Turnstile) CloseBlock(call CallID) {
 }
 
 // Yield gives up the turn in which call had opened a transaction, after the attempt was aborted and released. The call queues for
-// the turn again, behind all waiting calls that are plain or belong to older transactions. If Yield returns false, a Grant
-// follows. The turn comes back with its nested calls but without a transaction, so the host calls OpenBlock for the next attempt.
+// the turn again, behind all waiting calls that are non-transactional or belong to older transactions. If Yield returns false, a
+// Grant follows. The turn comes back with its nested calls but without a transaction, so the host calls OpenBlock for the next
+// attempt.
 func (t *Turnstile) Yield(call CallID, next Holder) (granted bool, signals []Signal) {
 	t.signals = t.signals[:0]
 	if !t.turn.has(call) {
@@ -362,7 +363,7 @@ func (t *Turnstile) Yield(call CallID, next Holder) (granted bool, signals []Sig
 }
 
 // Resume is the second half of Yield, for a call that has given up its turn with Leave, and needs it back for an attempt of its
-// transaction. The call waits with the priority of next, and gets a plain turn.
+// transaction. The call waits with the priority of next, and gets a non-transactional turn.
 func (t *Turnstile) Resume(call CallID, next Holder) (granted bool, signals []Signal) {
 	t.signals = t.signals[:0]
 	if len(t.queue) == 0 && t.isTurnFree() && t.lockAllows(next) {
@@ -373,8 +374,8 @@ func (t *Turnstile) Resume(call CallID, next Holder) (granted bool, signals []Si
 	return t.requeue(waiter{call: call, holder: next, yielded: &turn{call: call}})
 }
 
-// Expedite moves a call that waits to get its turn back to the front of the queue, as a plain call. It is for a method whose
-// context has ended, and which needs the turn only to return. Use it at most once per call, so that nobody starves.
+// Expedite moves a call that waits to get its turn back to the front of the queue, as a non-transactional call. It is for a
+// method whose context has ended, and which needs the turn only to return. Use it at most once per call, so that nobody starves.
 func (t *Turnstile) Expedite(call CallID) []Signal {
 	t.signals = t.signals[:0]
 	i := slices.IndexFunc(t.queue, func(w waiter) bool { return w.call == call })
@@ -387,7 +388,7 @@ func (t *Turnstile) Expedite(call CallID) []Signal {
 	copy(t.queue[1:i+1], t.queue[:i])
 	t.queue[0] = w
 
-	return t.settle()
+	return t.grantOrWound()
 }
 
 // requeue queues a call that has just given up the turn, behind the other calls. If the call gets the turn immediately, requeue
@@ -440,7 +441,7 @@ func (t *Turnstile) Leave(call CallID) []Signal {
 	}
 
 	t.dropLockWaiter(call)
-	return t.settle()
+	return t.grantOrWound()
 }
 
 // Unlock frees the lock of an attempt that continues to run, unless the attempt has the turn. The attempt may take the lock
@@ -453,16 +454,16 @@ func (t *Turnstile) Unlock(a Attempt) []Signal {
 
 	t.lock = Holder{}
 	t.lockWounded = false
-	return t.settle()
+	return t.grantOrWound()
 }
 
 // Release frees everything that an attempt holds here, when it is submitted or aborted. Its lock becomes free immediately. A turn
-// of the attempt counts as plain until it ends. Calls of this attempt and of earlier attempts are refused, whether they are
-// waiting now or arrive later.
+// of the attempt counts as non-transactional until it ends. Calls of this attempt and of earlier attempts are refused, whether
+// they are waiting now or arrive later.
 func (t *Turnstile) Release(a Attempt) []Signal {
 	t.signals = t.signals[:0]
 	t.release(a)
-	return t.settle()
+	return t.grantOrWound()
 }
 
 func (t *Turnstile) release(a Attempt) {
@@ -486,7 +487,7 @@ func (t *Turnstile) Cancel(call CallID) []Signal {
 	t.signals = t.signals[:0]
 	t.dropQueued(call)
 	t.dropLockWaiter(call)
-	return t.settle()
+	return t.grantOrWound()
 }
 
 // Drop releases everything that is held by a client whose ids have ended (see [End]), and refuses its late calls.
@@ -494,7 +495,7 @@ func (t *Turnstile) Drop(client uint64) []Signal {
 	t.signals = t.signals[:0]
 	isOfClient := func(holder Holder) bool { return !holder.IsPlain() && holder.Attempt.ID.Client == client }
 
-	// Sequence 0 stands for all ids of the client.
+	// Sequence number 0 stands for all ids of the client.
 	t.markEnded(Attempt{ID: ID{Client: client}})
 	if isOfClient(t.lock) {
 		t.release(t.lock.Attempt)
@@ -504,7 +505,7 @@ func (t *Turnstile) Drop(client uint64) []Signal {
 	}
 
 	t.refuse(isOfClient)
-	return t.settle()
+	return t.grantOrWound()
 }
 
 // Outwait is for a transaction's call that the activation no longer admits, and that waits for the activation to end instead.

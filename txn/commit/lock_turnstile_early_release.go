@@ -21,7 +21,7 @@ const maxStreak = 1 << 16
 
 // earlyRelease is a turnstile's state for early lock release.
 type earlyRelease struct {
-	passed       []Holder // the attempts that have released the lock early, and for which Release has not been called yet
+	released     []Holder // the attempts that have released the lock early, and for which Release has not been called yet
 	lastReturned Attempt  // the last attempt whose call returned while holding the lock
 	streak       uint32
 	doublings    uint8 // how often the tuning parameter PassStreak has been doubled
@@ -96,13 +96,13 @@ func (t *Turnstile) Pass(a Attempt) (ok bool, signals []Signal) {
 		t.earlyRelease = &earlyRelease{}
 	}
 
-	if len(t.earlyRelease.passed) >= tuning.Get().MaxPassed {
+	if len(t.earlyRelease.released) >= tuning.Get().MaxPassed {
 		return false, nil
 	}
 
-	t.earlyRelease.passed = append(t.earlyRelease.passed, t.lock)
+	t.earlyRelease.released = append(t.earlyRelease.released, t.lock)
 	t.lock = Holder{}
-	return true, t.settle()
+	return true, t.grantOrWound()
 }
 
 // Passed reports whether an attempt has released the lock early, and Release has not been called for it yet. Lock refuses such an
@@ -114,8 +114,8 @@ func (t *Turnstile) Passed(a Attempt) bool {
 // WoundPassed wounds the attempts that have released the lock early and are younger than holder, which waits for their outcomes.
 func (t *Turnstile) WoundPassed(holder Holder) []Signal {
 	t.signals = t.signals[:0]
-	for i := 0; t.earlyRelease != nil && i < len(t.earlyRelease.passed); i++ {
-		if p := t.earlyRelease.passed[i]; holder.mayWound(p) {
+	for i := 0; t.earlyRelease != nil && i < len(t.earlyRelease.released); i++ {
+		if p := t.earlyRelease.released[i]; holder.mayWound(p) {
 			t.emit(Signal{Kind: Wound, Attempt: p.Attempt})
 		}
 	}
@@ -127,11 +127,11 @@ func (p *earlyRelease) find(a Attempt) int {
 	if p == nil {
 		return -1
 	}
-	return slices.IndexFunc(p.passed, func(h Holder) bool { return h.Attempt == a })
+	return slices.IndexFunc(p.released, func(h Holder) bool { return h.Attempt == a })
 }
 
 func (p *earlyRelease) release(a Attempt) {
 	if i := p.find(a); i >= 0 {
-		p.passed = slices.Delete(p.passed, i, i+1)
+		p.released = slices.Delete(p.released, i, i+1)
 	}
 }

@@ -5,7 +5,7 @@ import "slices"
 // This file implements the queues of a [Turnstile]: which waiting call goes next, and which holders the waiting calls wound. Two
 // invariants must hold after each change. First, a younger transaction never keeps an older one waiting without being wounded,
 // which prevents deadlocks. (A call with AwaitsTurn cannot be part of a deadlock, and wounds nobody.) Second, transactions
-// overtake each other by age, but never push a plain call back, which prevents starvation.
+// overtake each other by age, but never push a non-transactional call back, which prevents starvation.
 //
 // queue is in order of arrival, and is a window into buffer. While the grain is not activated yet (cold), readers get the turn
 // one at a time. Signals accumulate in t.signals, which the calling exported method empties first and returns at the end.
@@ -15,8 +15,8 @@ func (t *Turnstile) emit(s Signal) []Signal {
 	return t.signals
 }
 
-// settle grants the lock and the turn if they have become free, and wounds the holders that older transactions still wait for.
-func (t *Turnstile) settle() []Signal {
+// grantOrWound grants the lock and the turn if they have become free, and wounds the holders that older transactions still wait for.
+func (t *Turnstile) grantOrWound() []Signal {
 	if t.lock.IsPlain() && len(t.lockQueue) > 0 {
 		t.grantLock()
 	}
@@ -41,8 +41,9 @@ func (t *Turnstile) grantLock() {
 	t.lockQueue = rest
 }
 
-// admit fills a free turn from the queue. The first waiter that could run decides: if it is a plain call, it gets the turn, and
-// if it belongs to a transaction, the oldest transaction that can run gets the turn. Consecutive readers are admitted together.
+// admit fills a free turn from the queue. The first waiter that could run decides: if it is a non-transactional call, it gets the
+// turn, and if it belongs to a transaction, the oldest transaction that can run gets the turn. Consecutive readers are admitted
+// together.
 func (t *Turnstile) admit() {
 	for t.turn.free() && len(t.queue) > 0 {
 		i := t.pick()
@@ -130,8 +131,8 @@ func (t *Turnstile) Shrink() bool {
 }
 
 // unqueue removes the waiter at pick. If its transaction has overtaken other transactions that could run, each of those moves
-// back to the position of the next one. So the position that disappears is that of the first transaction, and plain calls move
-// nearer to the front.
+// back to the position of the next one. So the position that disappears is that of the first transaction, and non-transactional
+// calls move nearer to the front.
 func (t *Turnstile) unqueue(pick int) {
 	w := t.queue[pick]
 	if !w.holder.IsPlain() {
@@ -220,7 +221,7 @@ func (t *Turnstile) refuse(match func(Holder) bool) {
 }
 
 // dropQueued removes a call that waits for the turn. A yielded turn may have several calls, and stays queued until the last of
-// them has left. Once the call that yielded it has left, it waits as a plain turn.
+// them has left. Once the call that yielded it has left, it waits as a non-transactional turn.
 func (t *Turnstile) dropQueued(call CallID) {
 	rest := t.queue[:0]
 	for _, w := range t.queue {

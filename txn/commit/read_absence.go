@@ -7,36 +7,39 @@ import "github.com/zeebo/xxh3"
 // prepares hold them.
 //
 // However, the zero version is the only version that can recur. A Router that validates in two rounds, and finds the zero version
-// both times, cannot conclude that the state was absent in between. So each replica keeps floors: the positions of the latest
-// deletions, indexed by a hash of the state's key. Floors identify no state and affect the result of no entry, so they are not
-// part of snapshots.
+// both times, cannot conclude that the state was absent in between. So each replica keeps deletion watermarks: the positions of
+// the latest deletions, indexed by a hash of the state's key. Watermarks identify no state and affect the result of no entry, so
+// they are not part of snapshots.
 
-// floorCount is the maximum number of floors in a replica. States that share a floor occasionally cause each other a retry.
-const floorCount = 1 << 14
+// watermarkCount is the maximum number of deletion watermarks in a replica. States that share a watermark occasionally cause each
+// other a retry.
+const watermarkCount = 1 << 14
 
-// floors records up to which position states may have been deleted. The zero value means that no state was deleted.
-type floors struct {
+// deletionWatermarks records up to which position states may have been deleted. The zero value means that no state was deleted.
+type deletionWatermarks struct {
 	snapshotPos uint64 // the position of the snapshot that the replica started from
 	byHash      map[uint16]uint64
 }
 
-func floorIndex(k StateKey) uint16 {
-	return uint16(xxh3.HashStringSeed(k.Grain.Key(), xxh3.HashString(k.Grain.Kind())+uint64(k.State)) % floorCount)
+func watermarkIndex(k StateKey) uint16 {
+	return uint16(xxh3.HashStringSeed(k.Grain.Key(), xxh3.HashString(k.Grain.Kind())+uint64(k.State)) % watermarkCount)
 }
 
 // raise records that a state was deleted at pos.
-func (f *floors) raise(k StateKey, pos uint64) {
+func (f *deletionWatermarks) raise(k StateKey, pos uint64) {
 	if f.byHash == nil {
 		f.byHash = map[uint16]uint64{}
 	}
-	f.byHash[floorIndex(k)] = pos
+	f.byHash[watermarkIndex(k)] = pos
 }
 
 // restore records that any state may have been deleted up to pos, the position of a snapshot.
-func (f *floors) restore(pos uint64) { *f = floors{snapshotPos: pos} }
+func (f *deletionWatermarks) restore(pos uint64) { *f = deletionWatermarks{snapshotPos: pos} }
 
 // get returns the last position at which a state may have been deleted.
-func (f *floors) get(k StateKey) uint64 { return max(f.snapshotPos, f.byHash[floorIndex(k)]) }
+func (f *deletionWatermarks) get(k StateKey) uint64 {
+	return max(f.snapshotPos, f.byHash[watermarkIndex(k)])
+}
 
 // Absence states that no entry after Floor, up to Pos, has deleted any of a given set of states.
 type Absence struct{ Floor, Pos uint64 }
@@ -49,8 +52,8 @@ func (l *Ledger) Absence(reads []Read) Absence {
 
 	a := Absence{Pos: l.progress.pos}
 	for _, r := range reads {
-		if r.Version.IsZero() && !l.faults.noFloors.On() {
-			a.Floor = max(a.Floor, l.states.floors.get(r.Key))
+		if r.Version.IsZero() && !l.faults.ignoreDeletions.On() {
+			a.Floor = max(a.Floor, l.states.deletionWatermarks.get(r.Key))
 		}
 	}
 

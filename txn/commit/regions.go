@@ -62,7 +62,7 @@ func (r *regions) logTransaction(changes []GlobalChange) {
 	r.trim(2 * (1 + len(changes))) // removes more than it adds, but too little to delay the transaction
 }
 
-// logOwn appends the next entry of this region's origin, and returns its serial.
+// logOwn appends the next entry of this region's origin, and returns its id.
 func (r *regions) logOwn(e GlobalEntry) Serial {
 	own := r.origin(r.ID.Origin())
 	e.Serial = Serial{own.ID, own.Number + 1, r.epoch()}
@@ -218,7 +218,7 @@ func (r *regions) bootstrap(c SetRegion) {
 	r.Origins = append(r.Origins, Origin{ID: r.ID.Origin()})
 
 	for _, variable := range r.variables.withWriterState(r.IsGlobal) {
-		r.variables.forgetOwn(variable)
+		r.variables.forgetWriterState(variable)
 	}
 
 	r.progress.raiseFormat(RegionFormat)

@@ -75,7 +75,7 @@ type SetOther struct {
 //pb:options append=Append decode=DecodeImport
 type Import struct {
 	From RegionID `pb:"1"`
-	// Has and Purged describe the sender: see [Region].
+	// Has and Purged are the sender's vectors of applied entries and of completed erasures: see [Region].
 	Has    Vector `pb:"2,meter,limit=MaxOrigins"`
 	Purged Vector `pb:"3,meter,limit=MaxOrigins"`
 	// After covers the entries that the sender has omitted. The ledger applies nothing unless it already has all of them.

@@ -8,7 +8,7 @@ import "cmp"
 // commit the transaction any more. The steps are:
 //
 //  1. Peek at all ledgers, which records nothing. If any ledger has a commit or has forgotten the id, that is the answer.
-//     Otherwise each ledger answers Done, with its highest sequence of the client as After.
+//     Otherwise each ledger answers Done, with its highest sequence number of the client as After.
 //  2. Choose the last attempt to abort (lastAborted): q.N, or all attempts if q.N is 0. With q.Past, a new coordinator takes over
 //     the transaction, and ledger 0 chooses, so that no two coordinators get the same attempt numbers.
 //  3. Have all ledgers record that abort. A ledger may answer Committed instead, for a decision that has arrived since step 1.
@@ -59,7 +59,7 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 	}
 
 	lastAborted := Attempt{ID: q.ID, N: cmp.Or(q.N, AllAttempts)}
-	if q.Past > 0 { // ledger 0 assigns the attempt numbers; the Abort makes it accept a sequence that is far ahead of those it has seen
+	if q.Past > 0 { // ledger 0 assigns the attempt numbers; the Abort makes it accept a sequence number that is far ahead of those it has seen
 		reply := askUntilAnswered(logs, request(0, Abort{Attempt: Attempt{ID: q.ID, N: 1}, Parts: parts}, q))[0]
 		if reply.Err != nil {
 			return Result{}, unknown(reply.Err)

@@ -124,7 +124,7 @@ func (s *Snapshot) Release() {
 // ledger of a region has its own magic within format 7, and ends with record 23. Format 8 adds hashes to tallies and decisions.
 // It has no magic of its own, because older builds reject those fields as unknown.
 //
-//pb:message Snapshot - 1=head,type=Head 2=clients,type=[]ClientRecord 3=kept,type=[]KeptRecord 4=states,type=[]StateRecord
+//pb:message Snapshot - 1=head,type=Head 2=clients,type=[]ClientRecord 3=kept,type=[]OutcomeRecord 4=states,type=[]StateRecord
 //pb:fields 5=own,type=[]Delta 6=logged,type=[]Logged 7=owed,type=[]Delta 9=eras,type=[]Era 10=past,type=[]Delta 12=times,type=Times
 //pb:fields 13=devices,type=[]DeviceRecord 14=receipts,type=[]ReceiptRecord 16=prepared,type=[]Prepare 17=decided,type=[]Conclude
 //pb:fields 18=end,type=bytes 19=tallies,type=[]Tally 20=tally_end,type=bytes 21=region,type=Region
@@ -132,31 +132,31 @@ func (s *Snapshot) Release() {
 //pb:message Head head append=body 1=pos 2=hash 3=nextClient
 //pb:message Era deltaSegment append=*body 1=after
 const (
-	snapshotMagic         = "martinelli ledger 2\n"
-	snapshotMagicPast     = "martinelli ledger 3\n"
-	snapshotMagicOwners   = "martinelli ledger 4\n"
-	snapshotMagicDevices  = "martinelli ledger 5\n"
-	snapshotMagicTwoPhase = "martinelli ledger 6\n"
-	snapshotMagicTally    = "martinelli ledger 7\n"
-	snapshotMagicRegion   = "martinelli ledger 8\n"
+	snapshotMagic             = "martinelli ledger 2\n"
+	snapshotMagicRecentDeltas = "martinelli ledger 3\n"
+	snapshotMagicOwners       = "martinelli ledger 4\n"
+	snapshotMagicDevices      = "martinelli ledger 5\n"
+	snapshotMagicTwoPhase     = "martinelli ledger 6\n"
+	snapshotMagicTally        = "martinelli ledger 7\n"
+	snapshotMagicRegion       = "martinelli ledger 8\n"
 
 	recHead        = 1
 	recClient      = 2
 	recOutcome     = 3 // the outcome of a transaction
 	recState       = 4
-	recOwn         = 5 // the private state that the ledger needs to create its next delta of a variable
+	recWriterState = 5 // the private state that the ledger needs to create its next delta of a variable
 	recLogged      = 6 // the position up to which a silo has stored the deltas
 	recOutboxDelta = 7 // a delta that some silo has not stored yet
 	recEnd         = 8
 	// Added in format 2:
-	recSegment     = 9  // the position after which a segment of the recent deltas begins
-	recRecentDelta = 10 // a recent delta
-	recPastEnd     = 11 // in place of recEnd
+	recSegment         = 9  // the position after which a segment of the recent deltas begins
+	recRecentDelta     = 10 // a recent delta
+	recRecentDeltasEnd = 11 // in place of recEnd
 	// Added in format 4:
 	recTimes      = 12
 	recDevice     = 13
 	recReceipt    = 14
-	recDevicesEnd = 15 // in place of recPastEnd
+	recDevicesEnd = 15 // in place of recRecentDeltasEnd
 	// Added in format 5:
 	recPrepared    = 16
 	recDecided     = 17
@@ -181,10 +181,10 @@ type clientRecord struct {
 	client
 }
 
-// keptRecord is the outcome of a transaction.
+// outcomeRecord is the outcome of a transaction.
 //
-//pb:options decode=decodeKept 1=attempt,omitzero 2=committed,get=flagOf 3=bytes,name=reply,has=hasReply 4=part,get=flagOf
-type keptRecord struct {
+//pb:options decode=decodeOutcome 1=attempt,omitzero 2=committed,get=flagOf 3=bytes,name=reply,has=hasReply 4=part,get=flagOf
+type outcomeRecord struct {
 	attempt Attempt // the attempt that committed, or the last aborted attempt
 	bytes   []byte
 	storedOutcome
@@ -199,7 +199,7 @@ type stateRecord struct {
 // magics maps progress.format to the magic string of a snapshot. The format is never 6, because format 6 adds no record. The
 // number in a magic string is not the format.
 var magics = map[byte]string{
-	formatV1: snapshotMagic, formatV2: snapshotMagicPast, formatV3: snapshotMagicOwners, formatV4: snapshotMagicDevices,
+	formatV1: snapshotMagic, formatV2: snapshotMagicRecentDeltas, formatV3: snapshotMagicOwners, formatV4: snapshotMagicDevices,
 	formatV5: snapshotMagicTwoPhase, formatV7: snapshotMagicTally,
 }
 
@@ -209,7 +209,7 @@ func (s *Snapshot) Write(w io.Writer) error {
 	e := recordWriter{w: bufio.NewWriterSize(w, 64<<10)}
 	end := uint64(recEnd)
 	if s.format >= formatV2 {
-		end = recPastEnd
+		end = recRecentDeltasEnd
 	}
 
 	magic := magics[s.format]

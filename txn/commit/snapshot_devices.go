@@ -26,13 +26,13 @@ func (d *devices) capture() capturedDevices {
 func (d *devices) release() { d.all.release() }
 
 //pb:message Times deviceTimes append=body 1=latest 2=swept 3=horizon 4=skipped
-//pb:message Opening opening 1=name 2=createdAt 3=touched 4=shared 21=bytes 22=denied
+//pb:message Opening incarnation 1=name 2=createdAt 3=touched 4=shared 21=bytes 22=denied
 
-//pb:options append=body 1=owner,omitzero,get=decodeOwner 2=id 3=horizon 4=openings 21=gone
+//pb:options append=body 1=owner,omitzero,get=decodeOwner 2=id 3=horizon 4=incarnations 21=isExpired
 type deviceRecord struct {
 	deviceKey
 	device
-	gone bool // the device is expired; only checkpoints contain this flag and the byte counts of incarnations
+	isExpired bool // the device is expired; only checkpoints contain this flag and the byte counts of incarnations
 }
 
 //pb:options decode=decodeReceiptRecord 1=Variable.Kind 2=Variable.Key 3=owner,omitzero,get=decodeOwner 4=Opening
@@ -48,10 +48,10 @@ func (d *capturedDevices) write(e *recordWriter) {
 	for _, k := range slices.SortedFunc(maps.Keys(all), deviceKey.compare) {
 		dev := all[k]
 		if d.rows != nil { // a stream has no byte counts: earlier releases read it, and readReceipt adds them up
-			dev.openings = slices.Clone(dev.openings)
-			for i := range dev.openings {
-				dev.openings[i].bytes = 0
-				dev.openings[i].denied = 0
+			dev.incarnations = slices.Clone(dev.incarnations)
+			for i := range dev.incarnations {
+				dev.incarnations[i].bytes = 0
+				dev.incarnations[i].denied = 0
 			}
 		}
 
@@ -80,13 +80,13 @@ func (d *devices) readTimes(b []byte) error { return takeTimes(b, &d.times) }
 func (d *devices) readDevice(b []byte) error {
 	var r deviceRecord
 	err := takeDeviceRecord(b, &r)
-	if r.gone {
+	if r.isExpired {
 		d.expired = append(d.expired, r)
 		return err
 	}
 
 	d.put(r.deviceKey, r.device)
-	for _, o := range r.openings {
+	for _, o := range r.incarnations {
 		d.usage.charge(r.owner, o.bytes, o.denied)
 	}
 
@@ -106,7 +106,7 @@ func (d *devices) readReceipt(b []byte) error {
 		return fmt.Errorf("%w: a receipt of %v without its opening", errMalformed, k.Variable)
 	}
 
-	d.chargeReceipt(k.owner, &dev.openings[index], k.Variable, r.receipt.beganRefused())
+	d.chargeReceipt(k.owner, &dev.incarnations[index], k.Variable, r.receipt.beganRefused())
 	d.putReceipt(r, true)
 	return nil
 }

@@ -29,15 +29,16 @@ func (s *capturedOutcomes) write(e *recordWriter) {
 	}
 
 	writeAll(e, recOutcome, sortedByID(s.byID), func(b []byte, id ID, k storedOutcome) []byte {
-		return putKeptRecord(b, &keptRecord{Attempt{ID: id, N: k.n}, k.reply.bytes(), k})
+		return putOutcomeRecord(b, &outcomeRecord{Attempt{ID: id, N: k.n}, k.reply.bytes(), k})
 	})
 }
 
 // restoreNextClient adopts the next client number from the head of a snapshot.
 func (o *outcomes) restoreNextClient(n uint64) { o.nextClient = n }
 
-// readClient reads a client from a snapshot. It rejects a number that was never assigned, an owner before format 3, and sequences
-// that do not fit into Config.Window. The client's counts and its lowest sequence are not stored: readOutcome rebuilds them.
+// readClient reads a client from a snapshot. It rejects a number that was never assigned, an owner before format 3, and sequence
+// numbers that do not fit into Config.Window. The client's counts and its lowest sequence number are not stored: readOutcome
+// rebuilds them.
 func (o *outcomes) readClient(b []byte) error {
 	r, err := decodeClient(b)
 	num := r.number
@@ -57,7 +58,7 @@ func (o *outcomes) readClient(b []byte) error {
 }
 
 func (o *outcomes) readOutcome(b []byte) error {
-	r, err := decodeKept(b)
+	r, err := decodeOutcome(b)
 	if err != nil || r.part && o.progress.format < formatV3 {
 		return cmp.Or(err, errMalformed)
 	}

@@ -14,7 +14,7 @@ type regionRow struct {
 	value []byte `pb:"2"`
 }
 
-// exists reports whether the ledger has ever been a region. The snapshot of any other ledger has no trace of regions.
+// exists reports whether the ledger has ever been a region. The snapshot of any other ledger contains no records about regions.
 func (r *Region) exists() bool { return r.ID.Cluster != "" }
 
 // write writes the records of a region. rows is nil in a checkpoint.

@@ -46,7 +46,7 @@ func (l *Ledger) replaceParts(next parts) (old parts) {
 	// A snapshot does not record when states were deleted, or when the last group was applied. Both are assumed to have happened
 	// at its position. Listeners are notified that they have missed entries.
 	l.decider.twoPhase.inheritWaiters(&old.decider.twoPhase)
-	l.states.floors.restore(l.progress.pos)
+	l.states.deletionWatermarks.restore(l.progress.pos)
 	l.groups.noteApplied(l.progress.pos)
 	l.notifyFeed(nil, true)
 	l.watchers.notifyRestored(l.progress.point())
@@ -67,11 +67,11 @@ func (p *parts) read(r io.Reader) error {
 	format := p.progress.format
 	switch string(magic) {
 	case snapshotMagic:
-	case snapshotMagicPast:
-		end = recPastEnd
+	case snapshotMagicRecentDeltas:
+		end = recRecentDeltasEnd
 		format = formatV2
 	case snapshotMagicOwners:
-		end = recPastEnd
+		end = recRecentDeltasEnd
 		format = formatV3
 	case snapshotMagicDevices:
 		end = recDevicesEnd
@@ -187,8 +187,8 @@ func (p *parts) readRecord(tag uint64, b []byte) error {
 		return p.outcomes.readOutcome(b)
 	case recState:
 		return p.states.readState(b)
-	case recOwn:
-		return p.variables.readOwn(b)
+	case recWriterState:
+		return p.variables.readWriterState(b)
 	case recOutboxDelta:
 		return p.variables.readOutboxDelta(b)
 	case recSegment:

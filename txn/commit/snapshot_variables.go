@@ -15,24 +15,25 @@ import (
 
 // capturedVariables is the variables part of a snapshot.
 type capturedVariables struct {
-	own      view[wire.ID, []byte]
-	logged   map[string]uint64 // see outbox
-	unlogged capturedOutbox
-	recent   []capturedSegment
+	writerState view[wire.ID, []byte]
+	logged      map[string]uint64 // see outbox
+	unlogged    capturedOutbox
+	recent      []capturedSegment
 }
 
 func (v *variables) capture() capturedVariables {
-	return capturedVariables{v.own.capture(), maps.Clone(v.outbox.logged), v.outbox.capture(0), v.recent.capture()}
+	return capturedVariables{v.writerState.capture(), maps.Clone(v.outbox.logged), v.outbox.capture(0), v.recent.capture()}
 }
 
-func (v *variables) release() { v.own.release() }
+func (v *variables) release() { v.writerState.release() }
 
 // write writes the records. rows must have been captured at the same moment. It is nil for a checkpoint, whose files contain the
 // rows. A detached snapshot (a backup: see [Snapshot.Detach]) has no outbox.
 func (s *capturedVariables) write(e *recordWriter, rows CapturedRows, detached bool) {
-	writeAll(e, recOwn, sortedByName(s.own.all, func(v wire.ID) wire.ID { return v }, compareID), func(b []byte, v wire.ID, own []byte) []byte {
-		return appendDelta(b, Delta{Variable: v, Bytes: own})
-	})
+	writeAll(e, recWriterState, sortedByName(s.writerState.all, func(v wire.ID) wire.ID { return v }, compareID),
+		func(b []byte, v wire.ID, writerState []byte) []byte {
+			return appendDelta(b, Delta{Variable: v, Bytes: writerState})
+		})
 
 	if !detached {
 		s.writeOutbox(e, rows)
@@ -74,10 +75,10 @@ func (v *variables) redrainOutbox() {
 	v.undrained = slices.Clone(v.outbox.buffered)
 }
 
-func (v *variables) readOwn(b []byte) error {
+func (v *variables) readWriterState(b []byte) error {
 	d, err := decodeDelta(b)
 	if err == nil {
-		v.putOwn(d.Variable, d.Bytes)
+		v.putWriterState(d.Variable, d.Bytes)
 	}
 	return err
 }
@@ -99,7 +100,7 @@ func (v *variables) readLogged(b []byte, previous string) (silo string, err erro
 	return s.Silo, nil
 }
 
-// readOutboxDelta reads a delta that some silo has not logged yet. So its position must be after the outbox's floor, the
+// readOutboxDelta reads a delta that some silo has not logged yet. So its position must be after the outbox's low watermark, the
 // lowest position that any silo has reported.
 func (v *variables) readOutboxDelta(b []byte) error {
 	d, err := decodeDelta(b)
@@ -109,7 +110,8 @@ func (v *variables) readOutboxDelta(b []byte) error {
 
 	buffered := v.outbox.buffered
 	switch {
-	case d.Pos <= v.outbox.floor, d.Pos > v.progress.pos, len(buffered) > 0 && buffered[len(buffered)-1].Pos > d.Pos, !bytes.Equal(appendDelta(nil, d), b):
+	case d.Pos <= v.outbox.lowWatermark, d.Pos > v.progress.pos, len(buffered) > 0 && buffered[len(buffered)-1].Pos > d.Pos,
+		!bytes.Equal(appendDelta(nil, d), b):
 		return fmt.Errorf("%w: a delta of %v at %d", errMalformed, d.Variable, d.Pos)
 	}
 

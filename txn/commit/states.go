@@ -12,11 +12,11 @@ import (
 // states holds the committed version and value of each state. Application states are in the store, if the ledger has one. All
 // other states are in memory. On each change, states also updates the data that is derived from the states.
 type states struct {
-	memory  *table[StateKey, state]
-	store   Store // may be nil
-	lists   lists
-	derived derivedQueues
-	floors  floors
+	memory             *table[StateKey, state]
+	store              Store // may be nil
+	lists              lists
+	derived            derivedQueues
+	deletionWatermarks deletionWatermarks
 }
 
 type state struct {
@@ -55,7 +55,7 @@ func (s *states) get(k StateKey) (_ state, ok bool) {
 func (s *states) commit(a Attempt, w Write, pos uint64) {
 	if w.Delete {
 		s.remove(w.Key)
-		s.floors.raise(w.Key, pos)
+		s.deletionWatermarks.raise(w.Key, pos)
 	} else {
 		s.put(w.Key, state{version: a, value: w.Value})
 	}

@@ -41,7 +41,8 @@ const (
 	Swept
 )
 
-// The names of the record types that are Swept. Their values are part of the API, so they must not change.
+// The names of the record types that need a separate erasure step (Swept). Their values are part of the API, so they must not
+// change.
 const (
 	ChosenSlots, TickProgress, BackfillProgress = "chosen slots", "progress of reminders", "progress of backfills"
 	DeadLetters, Answers, Replies, Receipts     = "dead letters", "answers for idempotency keys", "outcomes of blocks", "receipts of devices"
@@ -93,7 +94,7 @@ var AllStored = []Stored{
 	{Name: "position, clients and devices", Records: []int{recHead, recClient, recTimes, recDevice}, Backup: true, Erasure: Impersonal},
 	{Name: Replies, Records: []int{recOutcome}, Backup: true, Erasure: Swept},
 	{Name: Receipts, Records: []int{recReceipt}, Backup: true, Erasure: Swept},
-	{Name: "the ledger's part and latest changes of variables", Records: []int{recOwn, recSegment, recRecentDelta}, Backup: true, Erasure: WithKey},
+	{Name: "the ledger's part and latest changes of variables", Records: []int{recWriterState, recSegment, recRecentDelta}, Backup: true, Erasure: WithKey},
 	// The variables of a backup already include these changes.
 	{Name: "changes that silos have yet to store", Records: []int{recLogged, recOutboxDelta}, Erasure: WithKey},
 	{Name: "prepared transactions", Records: []int{recPrepared}, Erasure: WithKey}, // a backup finishes them

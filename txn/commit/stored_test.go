@@ -22,7 +22,7 @@ func TestEverythingStoredIsDeclared(t *testing.T) {
 	t.Parallel()
 
 	for record := recHead; record < recRegionEnd; record++ {
-		isEnd := slices.Contains([]int{recEnd, recPastEnd, recDevicesEnd, recTwoPhaseEnd, recTallyEnd}, record)
+		isEnd := slices.Contains([]int{recEnd, recRecentDeltasEnd, recDevicesEnd, recTwoPhaseEnd, recTallyEnd}, record)
 		isDeclared := slices.ContainsFunc(AllStored, func(s Stored) bool { return slices.Contains(s.Records, record) })
 		require.True(t, isDeclared || isEnd || record == recState, "record %d of snapshots", record)
 	}

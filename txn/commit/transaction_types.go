@@ -22,7 +22,7 @@ type ID struct {
 // IsZero reports whether id is the zero ID, which identifies no transaction.
 func (id ID) IsZero() bool { return id == ID{} }
 
-// Compare orders ids by client, then sequence.
+// Compare orders ids by client, then sequence number.
 func (id ID) Compare(o ID) int {
 	return cmp.Or(cmp.Compare(id.Client, o.Client), cmp.Compare(id.Seq, o.Seq))
 }

@@ -14,7 +14,8 @@ import (
 // commands. They require [view.Format] 5.
 
 // Sum is the SHA-256 hash of a transaction's whole decision. A client chooses the ids of its calls, and may use one twice. So
-// only the attempt and the sum together prove that a prepare belongs to the transaction that a coordinating ledger has committed.
+// only the attempt and this hash together prove that a prepare belongs to the transaction that a coordinating ledger has
+// committed.
 type Sum [32]byte
 
 func decodeSum(f wire.Field) (none Sum, _ error) {
@@ -48,7 +49,8 @@ type Conclude struct {
 	Hashed       bool     `pb:"5,known=c.format>=formatV8&&isOne(f)"` // with Counted: it is also included in the hashes of those tallies
 }
 
-// Finish tells a participant the coordinating ledger's result. It changes nothing if the attempt is not prepared with that sum.
+// Finish tells a participant the coordinating ledger's result. It changes nothing if the attempt is not prepared with that hash
+// (Sum).
 //
 //pb:options append=body decode=decodeFinish
 type Finish struct {
@@ -71,8 +73,8 @@ type Abort struct {
 	Bare bool `pb:"4"`
 }
 
-// Peek is like [Abort], but records nothing. If nothing has committed, its result is Done, with the client's highest sequence as
-// Result.After.
+// Peek is like [Abort], but records nothing. If nothing has committed, its result is Done, with the client's highest sequence
+// number as Result.After.
 //
 //pb:options append=body
 type Peek struct {

@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// This file finishes two-phase commits whose Router has crashed. Coordinator.Tend in txn/host drives it in rounds.
+// This file finishes two-phase commits whose Router has crashed. Coordinator.Tend in txn/host runs it periodically. Each run is
+// one recovery pass.
 //
 // As a participant, the ledger asks the coordinating ledger about each old prepare: see Overdue and Recover. The inquiry is an
 // Abort command. The coordinating ledger logs the abort unless it has committed, so a router that is merely slow cannot commit
@@ -25,18 +26,18 @@ type Recovery struct {
 	Router  Router
 	Replica *Ledger
 
-	rounds map[Attempt]int // the number of rounds in which each prepare has been seen
+	timesSeen map[Attempt]int // the number of recovery passes in which each prepare has been seen
 }
 
 const (
-	// overdueRounds is the deadline of a prepare: it is overdue this many rounds after the round that first saw it.
-	overdueRounds = 2
+	// overdueAfterPasses is the deadline of a prepare: it is overdue this many recovery passes after the pass that first saw it.
+	overdueAfterPasses = 2
 	// recoveryBatchSize is the maximum number of attempts in one entry.
 	recoveryBatchSize = 512
 )
 
-// Round recovers the overdue prepares, and settles the commits of this ledger. Call it about once per second. Anything that fails
-// is retried in the next round.
+// Round runs one recovery pass: it recovers the overdue prepares, and settles the commits of this ledger. Call it about once per
+// second. Anything that fails is retried in the next pass.
 func (c *Recovery) Round(logs Logs) {
 	c.Recover(logs, c.Overdue())
 	c.Settle(logs)
@@ -48,20 +49,20 @@ func (c *Recovery) capture() capturedTwoPhase {
 	return c.Replica.decider.twoPhase.capture()
 }
 
-// Overdue begins a round, and returns the inquiries about overdue prepares, keyed by coordinating ledger.
+// Overdue begins a recovery pass, and returns the inquiries about overdue prepares, keyed by coordinating ledger.
 func (c *Recovery) Overdue() map[int][]Command {
 	twoPhase := c.capture()
-	rounds := make(map[Attempt]int, len(twoPhase.prepared))
+	timesSeen := make(map[Attempt]int, len(twoPhase.prepared))
 	overdue := map[int][]Command{}
 	for _, a := range sortedAttempts(twoPhase.prepared) {
-		rounds[a] = c.rounds[a] + 1
-		if rounds[a] > overdueRounds && !c.Router.faults.noRecovery.On() {
+		timesSeen[a] = c.timesSeen[a] + 1
+		if timesSeen[a] > overdueAfterPasses && !c.Router.faults.noRecovery.On() {
 			coordinating := twoPhase.prepared[a].Home
 			overdue[coordinating] = append(overdue[coordinating], Abort{Attempt: a, Sum: twoPhase.prepared[a].Sum, Bare: true})
 		}
 	}
 
-	c.rounds = rounds
+	c.timesSeen = timesSeen
 	return overdue
 }
 

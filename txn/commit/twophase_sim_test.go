@@ -659,11 +659,11 @@ func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 		"cuts are confirmed":        func(w *twoPhaseWorld) { w.router.faults.cutOnce = true },
 		"floors in validations": func(w *twoPhaseWorld) {
 			withCoin(w, false)
-			inLedgers(func(f *faults) { f.noFloors = true })(w)
+			inLedgers(func(f *faults) { f.ignoreDeletions = true })(w)
 		},
 		"floors in cuts": func(w *twoPhaseWorld) {
 			withCoin(w, true)
-			inLedgers(func(f *faults) { f.noFloors = true })(w)
+			inLedgers(func(f *faults) { f.ignoreDeletions = true })(w)
 		},
 		"prepares hold reads":        inLedgers(func(f *faults) { f.ignoreReadHolds = true }),
 		"recovery of prepares":       func(w *twoPhaseWorld) { w.router.faults.noRecovery = true },

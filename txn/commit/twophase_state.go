@@ -33,8 +33,8 @@ type decided struct {
 	hashed       bool
 }
 
-// hasCommitted reports whether a coordinating ledger has committed the transaction with the given attempt and sum (the hash of
-// its decision). unsettled holds that ledger's unsettled commits.
+// hasCommitted reports whether a coordinating ledger has committed the transaction with the given attempt and decision hash.
+// unsettled holds that ledger's unsettled commits.
 func hasCommitted(unsettled map[Attempt]decided, a Attempt, sum Sum) bool {
 	d, ok := unsettled[a]
 	return ok && d.sum == sum

@@ -14,7 +14,7 @@ import (
 //
 // After a ledger has lost its quorum, the surviving replicas may also have entries that their cluster has discarded. Two ledgers
 // can then count the same number of transactions, but different ones. So a tally also has hashes, which Ahead compares. A hash
-// adds up the 64-bit prefixes of the transactions' sums, modulo 2^64, so their order does not matter.
+// adds up the 64-bit prefixes of the transactions' SHA-256 hashes ([Sum]), modulo 2^64, so their order does not matter.
 //
 // The coordinating ledger's log records whether a transaction is counted and hashed, and each Finish repeats that. So both
 // ledgers treat the transaction in the same way, even if the cluster's format is raised between its steps.

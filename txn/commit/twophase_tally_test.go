@@ -71,7 +71,7 @@ func TestARecoveredCommitIsHashedInBothLedgers(t *testing.T) {
 		s.Hashes = false // the silo that recovers has not heard of format 8 yet
 		s.ledgers[1] = copyOf(s.ledgers[1], NewLedger(Config{Number: 1}))
 		recovery := Recovery{Router: s.Router, Replica: s.ledgers[recovering]}
-		for range overdueRounds + 1 {
+		for range overdueAfterPasses + 1 {
 			recovery.Round(s)
 		}
 

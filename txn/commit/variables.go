@@ -25,11 +25,11 @@ type variables struct {
 	faults   *faults
 	variableHooks
 
-	own       *table[wire.ID, []byte] // the writer states: what the ledger's actor needs to create the next delta
-	kinds     map[string]bool         // the kinds of all variables that have been in own
-	undrained []Delta                 // the deltas that Drain has not delivered yet
-	outbox    outbox
-	recent    recentDeltas
+	writerState *table[wire.ID, []byte] // the writer states: what the ledger's actor needs to create the next delta
+	kinds       map[string]bool         // the kinds of all variables that have been in writerState
+	undrained   []Delta                 // the deltas that Drain has not delivered yet
+	outbox      outbox
+	recent      recentDeltas
 
 	// restored is the position up to which the outbox's spilled rows hold restored deltas that have not been drained yet, or 0.
 	restored uint64
@@ -54,28 +54,28 @@ type variableHooks struct {
 func newVariables(c *Config, p *progress, f *faults, spilled spill, hooks variableHooks) *variables {
 	return &variables{
 		config: c, progress: p, faults: f, variableHooks: hooks,
-		own: newTable[wire.ID, []byte](), kinds: map[string]bool{}, outbox: newOutbox(c.Silos, f, spilled),
+		writerState: newTable[wire.ID, []byte](), kinds: map[string]bool{}, outbox: newOutbox(c.Silos, f, spilled),
 	}
 }
 
-// ownOf returns the writer state of a variable, which is initially nil.
-func (v *variables) ownOf(id wire.ID) []byte {
-	own, _ := v.own.get(id)
-	return own
+// writerStateOf returns the writer state of a variable, which is initially nil.
+func (v *variables) writerStateOf(id wire.ID) []byte {
+	writerState, _ := v.writerState.get(id)
+	return writerState
 }
 
-// putOwn replaces the writer state of a variable.
-func (v *variables) putOwn(id wire.ID, own []byte) {
-	v.own.put(id, own)
+// putWriterState replaces the writer state of a variable.
+func (v *variables) putWriterState(id wire.ID, writerState []byte) {
+	v.writerState.put(id, writerState)
 	v.kinds[id.Kind()] = true
 }
 
 // withWriterState returns the sorted ids of the variables that have a writer state and whose kind matches. It scans all
 // variables.
 func (v *variables) withWriterState(matchesKind func(string) bool) (ids []wire.ID) {
-	defer v.own.release()
+	defer v.writerState.release()
 
-	for id := range v.own.capture().all {
+	for id := range v.writerState.capture().all {
 		if matchesKind(id.Kind()) {
 			ids = append(ids, id)
 		}
@@ -85,8 +85,8 @@ func (v *variables) withWriterState(matchesKind func(string) bool) (ids []wire.I
 	return ids
 }
 
-// forgetOwn drops the writer state of a variable that gets a different actor.
-func (v *variables) forgetOwn(id wire.ID) { v.own.remove(id) }
+// forgetWriterState drops the writer state of a variable that gets a different actor.
+func (v *variables) forgetWriterState(id wire.ID) { v.writerState.remove(id) }
 
 // commit applies the effects of a decision.
 func (v *variables) commit(e effects) {
@@ -95,8 +95,8 @@ func (v *variables) commit(e effects) {
 	}
 
 	if e.single {
-		if v.keepsOwn(e.delta.Variable, e.delta.Bytes) {
-			v.putOwn(e.delta.Variable, e.newOwn)
+		if v.storesWriterState(e.delta.Variable, e.delta.Bytes) {
+			v.putWriterState(e.delta.Variable, e.newWriterState)
 		}
 		if len(e.delta.Bytes) > 0 {
 			v.publish(e.delta)
@@ -105,9 +105,9 @@ func (v *variables) commit(e effects) {
 		return
 	}
 
-	if len(e.own) > 0 {
-		for _, id := range slices.SortedFunc(maps.Keys(e.own), compareID) {
-			v.putOwn(id, e.own[id])
+	if len(e.writerState) > 0 {
+		for _, id := range slices.SortedFunc(maps.Keys(e.writerState), compareID) {
+			v.putWriterState(id, e.writerState[id])
 		}
 	}
 
@@ -131,7 +131,7 @@ func (v *variables) announceRemoval(id wire.ID) {
 
 // remove drops all data of a variable, except for deltas that have not been drained yet.
 func (v *variables) remove(id wire.ID) {
-	v.own.remove(id)
+	v.writerState.remove(id)
 	v.outbox.remove(id)
 	v.recent.remove(id)
 }
@@ -199,8 +199,8 @@ func (l *Ledger) Changed(kind string) bool {
 
 // Keeps returns the writer state of a variable, from which the ledger creates its next delta, and the ledger's position. The
 // bytes must not be modified.
-func (l *Ledger) Keeps(variable wire.ID) (own []byte, pos uint64) {
+func (l *Ledger) Keeps(variable wire.ID) (writerState []byte, pos uint64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.variables.ownOf(variable), l.progress.pos
+	return l.variables.writerStateOf(variable), l.progress.pos
 }

@@ -15,15 +15,15 @@ import (
 
 // effects are the results of a decision's operations, computed before anything is changed.
 type effects struct {
-	own    map[wire.ID][]byte
-	deltas []Delta
-	global []GlobalChange // the deltas of global variables, for other regions
+	writerState map[wire.ID][]byte
+	deltas      []Delta
+	global      []GlobalChange // the deltas of global variables, for other regions
 
-	// Most decisions have one operation. In that case single is set, and delta and newOwn replace deltas and own, to save
-	// allocations.
-	single bool
-	delta  Delta
-	newOwn []byte
+	// Most decisions have one operation. In that case single is set, and delta and newWriterState replace deltas and writerState,
+	// to save allocations.
+	single         bool
+	delta          Delta
+	newWriterState []byte
 }
 
 // effectsOf computes the effects of a decision's operations. It changes no variable: see commit.
@@ -45,7 +45,7 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 		o := d.Ops[0]
 		e.single = true
 		e.delta = Delta{Pos: v.progress.pos, Variable: o.Variable}
-		e.delta.Bytes, e.newOwn, err = v.effect(v.ownOf(o.Variable), d.Late, operationPast{op: o})
+		e.delta.Bytes, e.newWriterState, err = v.effect(v.writerStateOf(o.Variable), d.Late, operationPast{op: o})
 		if err == nil {
 			e.global, err = v.globalChanges(e.delta)
 		}
@@ -53,38 +53,38 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 		return e, err
 	}
 
-	e.own = make(map[wire.ID][]byte, len(d.Ops))
+	e.writerState = make(map[wire.ID][]byte, len(d.Ops))
 
-	// In a late decision, each operation also observes the earlier operations of the same transaction. ownDeltas collects their
-	// deltas. ownHistory holds, for each variable, the writer state before each of those operations, under a name that the
+	// If Decision.Late is set, each operation also observes the earlier operations of the same transaction. ownDeltas collects
+	// their deltas. histories holds, for each variable, the writer state before each of those operations, under a name that the
 	// variable's type can look up (wire.ChangeNames).
 	ownDeltas := &deltaSegment{}
-	ownHistory := map[wire.ID]*ownBefore{}
+	histories := map[wire.ID]*writerStateHistory{}
 	for _, o := range d.Ops {
-		own, ok := e.own[o.Variable]
+		writerState, ok := e.writerState[o.Variable]
 		if !ok {
-			own = v.ownOf(o.Variable)
+			writerState = v.writerStateOf(o.Variable)
 		}
 
 		past := operationPast{op: o, earlierOps: ownDeltas}
 		if d.Late {
-			if ownHistory[o.Variable] == nil {
-				ownHistory[o.Variable] = &ownBefore{own: map[uint64][]byte{}}
+			if histories[o.Variable] == nil {
+				histories[o.Variable] = &writerStateHistory{writerState: map[uint64][]byte{}}
 			}
-			past.before = ownHistory[o.Variable]
+			past.before = histories[o.Variable]
 			past.change = past.before.names.Next(o.Op)
 		}
 
-		delta, newOwn, err := v.effect(own, d.Late, past)
+		delta, newWriterState, err := v.effect(writerState, d.Late, past)
 		if err != nil {
 			return effects{}, err
 		}
 
 		if past.change != 0 {
-			past.before.own[past.change] = own
+			past.before.writerState[past.change] = writerState
 		}
-		if v.keepsOwn(o.Variable, delta) {
-			e.own[o.Variable] = newOwn
+		if v.storesWriterState(o.Variable, delta) {
+			e.writerState[o.Variable] = newWriterState
 		}
 
 		if len(delta) > 0 {
@@ -99,10 +99,10 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 	return e, err
 }
 
-// keepsOwn reports whether the ledger stores the writer state that an operation has returned. For a global variable it does so
+// storesWriterState reports whether the ledger stores the writer state that an operation has returned. For a global variable it does so
 // only if there is a delta. A region learns the key of such a variable only from a delta, and without the key, a deletion from
 // another region could not find the writer state.
-func (v *variables) keepsOwn(variable wire.ID, delta []byte) bool {
+func (v *variables) storesWriterState(variable wire.ID, delta []byte) bool {
 	return len(delta) > 0 || v.actorOf(variable) == Actor
 }
 
@@ -125,9 +125,9 @@ func (v *variables) globalChanges(deltas ...Delta) (global []GlobalChange, _ err
 }
 
 // effect calls the appropriate function in Config for one operation: the lattice from Exact if it applies, otherwise EffectAfter
-// in a late decision, and otherwise Effect. That function only borrows own and past. It gets a copy of the operation, which it
-// may retain.
-func (v *variables) effect(own []byte, late bool, past operationPast) (delta, newOwn []byte, err error) {
+// if Decision.Late is set, and otherwise Effect. That function only borrows writerState and past. It gets a copy of the
+// operation, which it may retain.
+func (v *variables) effect(writerState []byte, late bool, past operationPast) (delta, newWriterState []byte, err error) {
 	variable := past.op.Variable
 	op := v.copier.clone(past.op.Op, transientChunk)
 	var borrowedPast wire.Past
@@ -143,13 +143,13 @@ func (v *variables) effect(own []byte, late bool, past operationPast) (delta, ne
 	switch {
 	case err != nil:
 	case exact != nil:
-		delta, newOwn, err = exact.EffectExactly(actor, own, op, borrowedPast, nil)
+		delta, newWriterState, err = exact.EffectExactly(actor, writerState, op, borrowedPast, nil)
 	case actor != Actor:
 		err = errors.New("its type cannot be global")
 	case borrowedPast != nil:
-		delta, newOwn, err = v.config.EffectAfter(variable, own, op, borrowedPast)
+		delta, newWriterState, err = v.config.EffectAfter(variable, writerState, op, borrowedPast)
 	default:
-		delta, newOwn, err = v.config.Effect(variable, own, op)
+		delta, newWriterState, err = v.config.Effect(variable, writerState, op)
 	}
 
 	v.borrowedPast = operationPast{}
@@ -157,7 +157,7 @@ func (v *variables) effect(own []byte, late bool, past operationPast) (delta, ne
 		return nil, nil, fmt.Errorf("an operation on %v: %w", variable, err)
 	}
 
-	return delta, newOwn, nil
+	return delta, newWriterState, nil
 }
 
 // ExactFormat is the first format in which the ledger refuses an amount that would overflow its own actor's entry in a counter

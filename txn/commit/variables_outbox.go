@@ -38,15 +38,15 @@ const maxSilos = 4096
 type outbox struct {
 	faults *faults
 
-	spill    spill             // the deltas that are older than those in buffered
-	buffered []Delta           // sorted by Pos; all are after floor
-	bytes    int               // the total size of buffered
-	logged   map[string]uint64 // the silos that the outbox waits for, and the position that each has reported
-	floor    uint64            // the lowest position in logged; math.MaxUint64 if logged is empty
+	spill        spill             // the deltas that are older than those in buffered
+	buffered     []Delta           // sorted by Pos; all are after lowWatermark
+	bytes        int               // the total size of buffered
+	logged       map[string]uint64 // the silos that the outbox waits for, and the position that each has reported
+	lowWatermark uint64            // the lowest position in logged; math.MaxUint64 if logged is empty
 }
 
 func newOutbox(silos []string, f *faults, spilled spill) outbox {
-	o := outbox{faults: f, spill: spilled, logged: make(map[string]uint64, len(silos)), floor: math.MaxUint64}
+	o := outbox{faults: f, spill: spilled, logged: make(map[string]uint64, len(silos)), lowWatermark: math.MaxUint64}
 	for _, silo := range silos {
 		o.addSilo(silo, 0)
 	}
@@ -55,11 +55,11 @@ func newOutbox(silos []string, f *faults, spilled spill) outbox {
 
 func (o *outbox) addSilo(silo string, pos uint64) {
 	o.logged[silo] = pos
-	o.floor = min(o.floor, pos)
+	o.lowWatermark = min(o.lowWatermark, pos)
 }
 
 func (o *outbox) add(d Delta) {
-	if d.Pos <= o.floor {
+	if d.Pos <= o.lowWatermark {
 		return
 	}
 
@@ -119,7 +119,7 @@ func (o *outbox) report(c Logged, pos uint64) Result {
 		o.addSilo(c.Silo, c.Pos)
 	case c.Pos > previousPos:
 		o.logged[c.Silo] = c.Pos
-		if previousPos == o.floor || o.faults.waitForOneSilo.On() {
+		if previousPos == o.lowWatermark || o.faults.waitForOneSilo.On() {
 			o.trim()
 		}
 	}
@@ -134,7 +134,7 @@ func (o *outbox) leave(c Left) Result {
 
 	if previousPos, known := o.logged[c.Silo]; known {
 		delete(o.logged, c.Silo)
-		if previousPos == o.floor {
+		if previousPos == o.lowWatermark {
 			o.trim()
 		}
 	}
@@ -144,16 +144,16 @@ func (o *outbox) leave(c Left) Result {
 
 // trim drops the deltas that no silo needs any more.
 func (o *outbox) trim() {
-	o.floor = math.MaxUint64
+	o.lowWatermark = math.MaxUint64
 	for _, pos := range o.logged {
-		o.floor = min(o.floor, pos)
+		o.lowWatermark = min(o.lowWatermark, pos)
 	}
 	if o.faults.waitForOneSilo.On() && len(o.logged) > 0 {
-		o.floor = slices.Max(slices.Collect(maps.Values(o.logged)))
+		o.lowWatermark = slices.Max(slices.Collect(maps.Values(o.logged)))
 	}
 
-	o.spill.trim(o.floor)
-	o.dropOldest(o.countUpTo(o.floor))
+	o.spill.trim(o.lowWatermark)
+	o.dropOldest(o.countUpTo(o.lowWatermark))
 }
 
 // dropOldest drops the first n deltas that are in memory.
@@ -217,7 +217,7 @@ type capturedOutbox struct {
 }
 
 func (o *outbox) capture(after uint64) capturedOutbox {
-	return capturedOutbox{after: max(after, o.floor), buffered: slices.Clone(o.buffered[o.countUpTo(after):])}
+	return capturedOutbox{after: max(after, o.lowWatermark), buffered: slices.Clone(o.buffered[o.countUpTo(after):])}
 }
 
 // captureRows returns the rows of the store, or nil if the outbox has nothing there.

@@ -117,15 +117,16 @@ func shortHash(v wire.ID) string {
 	return bigEndian(xxh3.HashStringSeed(v.Key(), xxh3.HashString(v.Kind())))[:4]
 }
 
-// trim drops the deltas at or before floor. None of them may remain, because the floor can decrease when a silo joins.
-func (s *spill) trim(floor uint64) {
+// trim drops the deltas at or before lowWatermark. None of them may remain, because the low watermark can decrease when a silo
+// joins.
+func (s *spill) trim(lowWatermark uint64) {
 	if s.isEmpty() {
 		return
 	}
 
 	s.eachIndex(func(name batchName, _ string) bool {
-		if name.last > floor {
-			s.removeFrom(name, func(d Delta) bool { return d.Pos <= floor })
+		if name.last > lowWatermark {
+			s.removeFrom(name, func(d Delta) bool { return d.Pos <= lowWatermark })
 			return false
 		}
 

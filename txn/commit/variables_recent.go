@@ -13,9 +13,9 @@ import (
 )
 
 // This file keeps the recent deltas of variables in memory. variables.publish adds each new delta. There are two readers:
-// read_check.go asks whether a variable has changed since a position, and the operations of late decisions observe the deltas
-// through operationPast. The deltas are divided into segments. The snapshot record of a segment is called Era, and is unrelated
-// to the epochs of regions. Pages are byte buffers.
+// read_check.go asks whether a variable has changed since a position, and the operations of decisions with Decision.Late set
+// observe the deltas through operationPast. The deltas are divided into segments. The snapshot record of a segment is called Era,
+// and is unrelated to the epochs of regions. Pages are byte buffers.
 
 // recentDeltas holds the recent deltas of all variables. An operation is prepared at a replica that may lack some of them, and
 // observes them here when it takes effect. So transactions change variables in log order.
@@ -23,7 +23,7 @@ import (
 // The deltas are kept in a few segments. A segment ends when it is full, and is dropped as a whole. So all replicas keep the same
 // deltas, and the deltas of a variable in one segment are joined only once.
 type recentDeltas struct {
-	segments []*deltaSegment // oldest first; empty before the first decision that is Late
+	segments []*deltaSegment // oldest first; empty before the first decision with Decision.Late set
 }
 
 // deltaSegment is one segment of the recent deltas. It holds the deltas after a position, up to the start of the next segment.
@@ -292,15 +292,15 @@ type operationPast struct {
 
 	op         Operation
 	earlierOps *deltaSegment // deltas of earlier operations in the same decision; this field and before may be nil
-	before     *ownBefore
-	change     uint64 // the operation's name among those of its decision; 0 if it is the only one, or not late
+	before     *writerStateHistory
+	change     uint64 // identifies the operation within its decision; 0 if it is the only one, or Decision.Late is not set
 }
 
-// ownBefore holds, for one variable, the ledger's writer state as it was before each operation of a decision. The keys of own
-// come from names.
-type ownBefore struct {
-	names wire.ChangeNames
-	own   map[uint64][]byte
+// writerStateHistory holds, for one variable, the ledger's writer state as it was before each operation of a decision. The keys
+// of writerState come from names.
+type writerStateHistory struct {
+	names       wire.ChangeNames
+	writerState map[uint64][]byte
 }
 
 // coversOperation reports whether the segments go back to the position at which the operation was prepared.
@@ -344,11 +344,11 @@ func (m operationPast) States() (states []wire.Object, err error) {
 func (m operationPast) Change() uint64 { return m.change }
 
 // Before implements wire.Past.
-func (m operationPast) Before(change uint64) (own []byte, found bool) {
+func (m operationPast) Before(change uint64) (writerState []byte, found bool) {
 	if m.before != nil {
-		own, found = m.before.own[change]
+		writerState, found = m.before.writerState[change]
 	}
-	return own, found
+	return writerState, found
 }
 
 // Changed implements wire.Past.

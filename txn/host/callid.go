@@ -7,14 +7,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A call from outside (one that no grain has made) has an id, by which txn.Retry and txn.Outcome find out whether it has
-// committed. That id belongs to the first transaction of the call's turn that commits changes. It is not known in advance which
-// transaction that is. So each transaction runs under the call's id while the id is unused, and gives it back if it changes
-// nothing. The next transaction continues with the following attempt number, so that its predecessor looks like an aborted
-// attempt to all participants.
+// An external call (one that no grain has made) has an id, by which txn.Retry and txn.Outcome find out whether it has committed.
+// That id belongs to the first transaction of the call's turn that commits changes. It is not known in advance which transaction
+// that is. So each transaction runs under the call's id while the id is unused, and gives it back if it changes nothing. The next
+// transaction continues with the following attempt number, so that its predecessor looks like an aborted attempt to all
+// participants.
 
-// reportEnding tells the turn that began a transaction how it has ended.
-func reportEnding(x *execution, root grainhost.Root) {
+// reportResultToTurn tells the turn that began a transaction how it has ended.
+func reportResultToTurn(x *execution, root grainhost.Root) {
 	if root.Turn == nil {
 		return
 	}

@@ -238,7 +238,7 @@ func runTransaction(ctx context.Context, c *Coordinator, closure wire.Closure, i
 	}
 
 	err = x.execute(ctx)
-	reportEnding(x, root)
+	reportResultToTurn(x, root)
 	switch {
 	case x.hasCallID: // the id belongs to the call, whose caller records when it has the answer
 	case wire.AsksAbout(err, wire.BlockID(x.id)): // the caller gets the id, so the ledger must keep the outcome
@@ -308,10 +308,10 @@ type execution struct {
 	initiator grainhost.Opener
 	clientTxn *Guest // nil unless a silo runs the transaction for a client
 	id        commit.ID
-	call      commit.Attempt // the call from outside that the transaction is part of; N is the last attempt of that call's execution
+	call      commit.Attempt // the external call that the transaction is part of; N is the last attempt of that call's execution
 	// The ledger may forget the outcomes of this client's ids up to answeredUpTo, if the client number is not this node's.
 	answeredUpTo uint64
-	hasCallID    bool       // the id is that of a call from outside
+	hasCallID    bool       // the id is that of an external call
 	keepsReply   bool       // the ledger keeps the transaction's value as the reply of that call
 	txnMu        sync.Mutex // guards txn, which late calls of an earlier attempt may still reach
 	txn          *commit.Block
@@ -358,7 +358,7 @@ func (f *firstAttempt) nextMemory() *attemptMemory {
 	return &f.memory
 }
 
-// begin gives a transaction its id and its age. The transaction takes the id of its call from outside if that id is unused
+// begin gives a transaction its id and its age. The transaction takes the id of its external call if that id is unused
 // (callid.go), and otherwise gets a new one.
 func (c *Coordinator) begin(ctx context.Context, closure wire.Closure, initiator grainhost.Opener, root grainhost.Root) (*execution, error) {
 	// An older silo would not refuse the changes of a read-only transaction.
@@ -562,14 +562,15 @@ func (x *execution) abandon(branch *link.Branch, err error) (v commit.Verdict) {
 	return v
 }
 
-// lateFormat is the first format of entries that supports late decisions (see Late). ownersFormat is the first in which client
-// numbers have owners.
+// lateFormat is the first format of entries that supports commit.Decision.Late (see Coordinator.Late). ownersFormat is the first
+// in which client numbers have owners.
 const (
 	lateFormat   = 2
 	ownersFormat = 3
 )
 
-// Late reports whether all silos support late decisions, whose operations observe what the transactions before them did.
+// Late reports whether all silos support commit.Decision.Late, with which a transaction's operations observe what the
+// transactions before it did.
 func (c *Coordinator) Late() bool { return c.Format() >= lateFormat }
 
 func (c *Coordinator) hasOwners() bool { return c.Format() >= ownersFormat }

@@ -43,18 +43,18 @@
 //   - An execution is one transaction, from its first attempt to its end. A branch (link.Branch) is the context of one attempt
 //     that its calls carry.
 //   - The initiator (grainhost.Opener) is the grain's turn in which a transaction was begun.
-//   - A call from outside (an external call) is a call that no grain has made. It has an id too. A transaction that the call
-//     causes, and that has an id of its own, is a part of that call. If the call is retried, each run of it is also called an
-//     execution.
+//   - An external call is a call that no grain has made. It has an id too. A transaction that the call causes, and that has an id
+//     of its own, is a part of that call. If the call is retried, each run of it is also called an execution.
 //   - An inquiry (commit.Inquire) asks the ledger for an outcome, and aborts the transaction unless it has committed.
-//   - A decision is late (commit.Decision.Late) if its operations also observe the transactions that committed after the
-//     operations were prepared.
+//   - If commit.Decision.Late is set, a decision's operations also observe the transactions that committed after the operations
+//     were prepared.
 //   - A node is a silo or a client. A record is a value that a ledger or a provider stores. The silos' own records are those that
 //     silos keep for their own use, outside of the application's states.
 //   - A save is a write of a grain's durable state outside of a transaction.
 //   - An attempt is doomed when it can no longer commit, as after a wound or a failed call.
 //   - A notice is a one-way message about an attempt, between its coordinator and a participant's silo.
-//   - A series is the set of ids under one client number. An id is answered when its caller knows the outcome.
+//   - A series is the set of ids under one client number. An id is acknowledged (Answered in exported names) when its caller
+//     knows the outcome.
 //   - A [Guest] is a transaction that a silo coordinates for a client that has no coordinator.
 //   - A cut is a consistent snapshot of some states. Copies (link.Copies) are the snapshots of variables that a read-only
 //     transaction reads with it.
@@ -64,8 +64,8 @@
 //   - A claim is the record with the fencing token of the silo that may save the grains of a slot.
 //   - The location of a kind ([HomeOf]) records which provider has its states. A provider's id is a random name that is stored in
 //     that provider. The enrolment of a kind records which silos are configured to move its states.
-//   - Ledgers have whole grains (commit.Router.Whole) if a grain's ledger also holds its saved states, journals and reminders.
-//     A saved state is a grains.State, which is stored outside transactions.
+//   - If commit.Router.Whole is set, a grain's ledger also holds its saved states, journals and reminders. A saved state is a
+//     grains.State, which is stored outside transactions.
 //   - A field named faults holds switches that only tests turn on.
 //
 // # Phases and results

@@ -16,23 +16,23 @@ import (
 
 // This file allocates the ids of calls and transactions. An id consists of a client number, which the node gets from ledger 0,
 // and a sequence number that the node counts itself. The ids under one client number are a series. The coordinator records which
-// ids are answered, so that the ledger can forget their outcomes. It gets a new client number when the ledger has ended the old
-// one, or when the series is nearly exhausted (see isNearlyExhausted).
+// ids are acknowledged (their callers know the outcome), so that the ledger can forget their outcomes. It gets a new client
+// number when the ledger has ended the old one, or when the series is nearly exhausted (see isNearlyExhausted).
 
 // series holds the ids under one client number that the ledger has assigned.
 type series struct {
 	client          uint64
 	owned           bool // the ledger knows the number's owner
 	lastSeq         atomic.Uint64
-	answered        answeredSet
+	acknowledged    acknowledgedIDs
 	returnedInDoubt sync.Map    // the sequence numbers of transactions that have returned in doubt
 	replacing       atomic.Bool // a caller is getting another client number, because this series is nearly exhausted
 }
 
-// isNearlyExhausted reports whether an unanswered id is so far back that the ledger would soon forget it. A transaction that is
-// part of the call with that id, and is still running, could then commit although the call was reported as aborted.
+// isNearlyExhausted reports whether an unacknowledged id is so far back that the ledger would soon forget it. A transaction that
+// is part of the call with that id, and is still running, could then commit although the call was reported as aborted.
 func (s *series) isNearlyExhausted() bool {
-	return s.lastSeq.Load() > s.answered.upTo.Load()+inquiryWindow
+	return s.lastSeq.Load() > s.acknowledged.upTo.Load()+inquiryWindow
 }
 
 // needsReplacement reports whether a series has to be replaced. While one caller replaces a nearly exhausted series, the others
@@ -73,7 +73,7 @@ func (c *Coordinator) seriesOf(client uint64) (*series, *currentSeries) {
 // Answered implements grainhost.Coordinator.
 func (c *Coordinator) Answered(client uint64) uint64 {
 	if s, _ := c.seriesOf(client); s != nil {
-		return s.answered.upTo.Load()
+		return s.acknowledged.upTo.Load()
 	}
 	return 0
 }
@@ -81,14 +81,14 @@ func (c *Coordinator) Answered(client uint64) uint64 {
 // Answer records that the caller knows the outcome of a call or a transaction.
 func (c *Coordinator) Answer(id wire.BlockID) {
 	if s, _ := c.seriesOf(id.Client); s != nil {
-		s.answered.add(id.Seq)
+		s.acknowledged.add(id.Seq)
 	}
 }
 
 // End makes the ledger forget this client's ids, if all their outcomes are known to their callers.
 func (c *Coordinator) End(ctx context.Context) error {
 	s := c.callSeries.Load()
-	if s == nil || s.answered.upTo.Load() < s.lastSeq.Load() {
+	if s == nil || s.acknowledged.upTo.Load() < s.lastSeq.Load() {
 		return nil
 	}
 
@@ -139,7 +139,7 @@ func (c *Coordinator) acquireSeries(ctx context.Context, source *currentSeries) 
 
 		next := &series{client: before.Client, owned: owned}
 		next.lastSeq.Store(before.Seq)
-		next.answered.upTo.Store(before.Seq)
+		next.acknowledged.upTo.Store(before.Seq)
 
 		if source.CompareAndSwap(s, next) {
 			return next, nil
@@ -166,9 +166,8 @@ func (c *Coordinator) Gone(n uint64) {
 	}
 }
 
-// NextCall returns the id of a new call from outside. It returns zero if the log cannot be reached within
-// tuning.Values.RegisterTime, because most grains need no log, and their calls must not wait for it. The outcome of a call
-// without an id cannot be queried.
+// NextCall returns the id of a new external call. It returns zero if the log cannot be reached within tuning.Values.RegisterTime,
+// because most grains need no log, and their calls must not wait for it. The outcome of a call without an id cannot be queried.
 func (c *Coordinator) NextCall(ctx context.Context) wire.BlockID {
 	s := c.callSeries.Load()
 	if c.needsReplacement(s) && time.Now().UnixNano() >= c.noIDsUntil.Load() {
@@ -222,7 +221,7 @@ func (x *execution) renewID(ctx context.Context, cause error) bool {
 	return true
 }
 
-// confirmCommands returns the command, if any, that lets the ledger forget the answered outcomes of a client number.
+// confirmCommands returns the command, if any, that lets the ledger forget the acknowledged outcomes of a client number.
 func confirmCommands(c commit.Confirm) []commit.Command {
 	if c.UpTo > 0 {
 		return []commit.Command{c}

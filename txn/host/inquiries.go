@@ -29,7 +29,7 @@ func (c *Coordinator) isOpen(id commit.ID) bool {
 	}
 
 	_, returnedInDoubt := s.returnedInDoubt.Load(id.Seq)
-	return !returnedInDoubt && !s.answered.has(id.Seq)
+	return !returnedInDoubt && !s.acknowledged.has(id.Seq)
 }
 
 // MayInquire returns an error if a client's inquiry about an id must not be appended to the log. The error is a

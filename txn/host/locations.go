@@ -29,8 +29,8 @@ import (
 //     transaction). Its grains keep using the old provider.
 //  2. When all members that host the kind have enrolled with the same plan, the location becomes "moving". From then on locate
 //     refuses a silo without that Move or its reverse, because such a silo would miss states.
-//  3. When the old provider is empty, Move.Finish sets the location to the new one. It fails if the enrolment's Round has
-//     changed, because a silo with another plan may have put states there again.
+//  3. When the old provider is empty, Move.Finish sets the location to the new one. It fails if the enrolment's generation
+//     counter (Round) has changed, because a silo with another plan may have put states there again.
 
 // The first load of a kind records in the ledger where its durable state is: its location. So a silo that has gained or lost its
 // Config.States never mistakes stored grains for new ones. A provider that takes part in a move gets an id: a random name, stored
@@ -73,7 +73,7 @@ type enrolment struct {
 	// without an id is the wrong provider. Before that, it may be the empty provider of a cluster that was bootstrapped from a
 	// backup.
 	Movers map[view.SiloID]migratingSilo `json:"movers,omitempty"`
-	// Round grows whenever a migrating silo enrols whose Plan differs from the previous one.
+	// Round is a generation counter. It grows whenever a migrating silo enrols whose Plan differs from the previous one.
 	Round uint64   `json:"round,omitempty"`
 	Plan  movePlan `json:"plan,omitzero"`
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // With several ledgers, a silo runs Tend, the periodic maintenance, on one goroutine for each ledger that it has a replica of
-// (cluster/silo/internal/ledgers). Each tick does a round of commit.Recovery. Less often, each ledger other than ledger 0
+// (cluster/silo/internal/ledgers). Each tick runs one pass of commit.Recovery. Less often, each ledger other than ledger 0
 // compares its clients with those of ledger 0, and forgets the outcomes that exceed the quotas.
 
 // Tend does the periodic maintenance of a ledger in a cluster with several ledgers, whenever this silo leads that ledger. It
@@ -34,7 +34,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 	}
 
 	// When the clients were last compared with ledger 0, and when outcomes were last checked against the quotas.
-	lastFollow := checkpoint{at: time.Now()}
+	lastClientSync := checkpoint{at: time.Now()}
 	lastQuotaCheck := checkpoint{at: time.Now()}
 
 	// A ledger without a leader keeps its callers waiting. That must not hold up the recovery of transactions that other ledgers
@@ -76,7 +76,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 			start(&settling, func() { recovery.Settle(ledgers) })
 		}
 
-		if number == 0 || time.Since(lastFollow.at) < tuning.Get().FollowTime {
+		if number == 0 || time.Since(lastClientSync.at) < tuning.Get().FollowTime {
 			continue
 		}
 
@@ -84,12 +84,12 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 		if isLeader() {
 			// localCommands brings this ledger's clients up to date. ledgerZeroCommands tells ledger 0 which clients were active
 			// here, so that it keeps them.
-			localCommands, ledgerZeroCommands := replica.Follow(c.Replica, lastFollow.pos)
+			localCommands, ledgerZeroCommands := replica.Follow(c.Replica, lastClientSync.pos)
 			ledgers.send(number, localCommands)
 			ledgers.send(0, ledgerZeroCommands)
 		}
 
-		lastFollow = now
+		lastClientSync = now
 		if now.at.Sub(lastQuotaCheck.at) < tuning.Get().QuietTime {
 			continue
 		}
@@ -108,7 +108,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 	}
 }
 
-// send appends commands to a ledger and ignores errors. Lost commands are sent again in the next round.
+// send appends commands to a ledger and ignores errors. Lost commands are sent again at a later tick.
 func (l *ledgerClient) send(ledger int, commands []commit.Command) {
 	for chunk := range slices.Chunk(commands, 2048) {
 		l.Ask(commit.Request{Ledger: ledger, Commands: chunk})

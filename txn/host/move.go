@@ -210,8 +210,8 @@ func (m *Move) begin(location *string, r *enrolment, table *view.Table) {
 type Stage struct {
 	// Others are the addresses of the silos that have another Config.States, or have not enrolled yet.
 	Others []string
-	// Round is 0 unless all silos move values, and none creates values at the old provider. It changes if a silo may have created
-	// values there.
+	// Round is the generation of the enrolment. It is 0 unless all silos move values, and none creates values at the old
+	// provider. It changes if a silo may have created values there.
 	Round uint64
 	Done  bool
 }
@@ -244,7 +244,7 @@ func (m *Move) Advance(ctx context.Context) (s Stage, err error) {
 
 var errOtherRound = errors.New("a silo with another state.Move has started")
 
-// Finish ends the move, after the old provider was emptied in the given round (Stage.Round).
+// Finish ends the move, after the old provider was emptied under the given generation of the enrolment (Stage.Round).
 func (m *Move) Finish(ctx context.Context, round uint64) error {
 	defer m.refreshStatus()
 

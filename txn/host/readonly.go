@@ -123,8 +123,9 @@ func (x *execution) validate(ctx context.Context, branch *link.Branch) error {
 // returns a commit.ErrConflict, and chooses how the next attempt reads: from a cut, from copies of variables, or with locks.
 //
 // The leader's reply lists the states that have other versions now (Stale), and its position (Since.Pos). Since.Changed reports
-// that a check has failed, and Since.Missed that the ledger does not remember far enough back to tell. A branch is settled if all
-// its checks are of copies that the ledger has brought to one position. Such checks need no validation by themselves.
+// that a check has failed, and Since.Missed that the ledger does not remember far enough back to tell. Branch.Settled reports
+// that all checks of the attempt are of copies of variables that the ledger has brought to one position. Those checks need no
+// validation by themselves.
 func (x *execution) validateReads(ctx context.Context, branch *link.Branch, reads []commit.Read) error {
 	if len(reads) == 0 && branch.Settled() {
 		return nil

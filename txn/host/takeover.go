@@ -22,7 +22,8 @@ const (
 	takeoverTimeout = time.Second
 )
 
-// checkTakeover returns the result of an abandoned attempt: v, unless the ledger reports that no further attempt can commit.
+// checkTakeover returns the verdict for an abandoned attempt. That is v, unless the ledger reports that no further attempt can
+// commit.
 func checkTakeover(ctx context.Context, x *execution, v commit.Verdict) commit.Verdict {
 	if !x.hasCallID || x.initiator == nil || !errors.Is(v.Err, wire.ErrAborted) || (x.retries+1)%takeoverAttempts != 0 {
 		return v

@@ -15,7 +15,7 @@ import (
 func TestAnsweredIDs(t *testing.T) {
 	t.Parallel()
 	for range 4 {
-		var a answeredSet
+		var a acknowledgedIDs
 		known := map[uint64]bool{}
 		upTo := uint64(0)
 		for i := range uint64(4 * rememberedIDs) {

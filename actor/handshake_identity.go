@@ -22,7 +22,7 @@ import (
 //
 // Proofs are checked, and Meet is called, only if both ends are silos. A refusal has a text and no proof. The exception is
 // codeOldCopy, which is sent for every error of Meet, and has a proof: Identity.Refused may stop the dialler's silo, so an
-// unauthenticated peer must not be able to cause it. Guard.self is Config.Identity, and Guard.keys is nil without TLS.
+// unauthenticated peer must not be able to cause it. Guard.self is Config.Identity, and Guard.certificates is nil without TLS.
 
 // Introduction is how a silo identifies itself when a connection begins.
 type Introduction struct {
@@ -239,7 +239,7 @@ func (g *Guard) receiveIdentity(conn net.Conn, local, remote string, peerID iden
 	own := g.introduction()
 	switch {
 	// With a secret and without TLS, only the address in the identity message shows that a proof was relayed.
-	case bothSilos && len(g.secret) > 0 && g.keys == nil && !g.isIntendedDestination(theirs, local, exchange.channel):
+	case bothSilos && len(g.secret) > 0 && g.certificates == nil && !g.isIntendedDestination(theirs, local, exchange.channel):
 		return refuse(codeWrongAddress, g.addr, &Foreign{Addr: remote, Reason: fmt.Sprintf("it means to reach %s, and this is %s", theirs.addr, g.addr)})
 	case differ(own.Cluster, theirs.Cluster):
 		return refuse(codeWrongCluster, own.Cluster, otherCluster(remote, theirs.Cluster, own.Cluster))

@@ -10,9 +10,9 @@ import (
 func TestTheHeapsFloor(t *testing.T) { // not in parallel: other nodes of the process count
 	t.Setenv("GOGC", "")
 	held := func() int {
-		floor.Lock()
-		defer floor.Unlock()
-		return len(floor.held)
+		ballast.Lock()
+		defer ballast.Unlock()
+		return len(ballast.held)
 	}
 
 	others := held()
