@@ -57,13 +57,13 @@
 // call waits at most 30 seconds for its turn. A running method is never interrupted, but if the call came from another
 // process, the method's context ends. That context may report context.Canceled where the caller's deadline has passed.
 //
-// A call on the same silo returns when its method does, even after the deadline. Other calls can add to that delay. A method
-// gives up its turn between the attempts of its transaction, and a reentrant method also while it waits for a call that it has
-// made. Some methods release the turn during their commit: see "Busy grains" in package txn. Another call may take the turn
-// meanwhile, and the method cannot return until that turn has ended. If its context has ended, the method then gets the next
-// turn, ahead of queued calls. Only a method with //grain:pipelined returns without waiting for the turn. The methods of a saga's
-// run return when their context ends, on any silo. For a call inside a transaction that outlasts its own context, see package
-// txn.
+// A call on the same silo returns when its method does, even after the deadline. Other calls of the grain can delay that return
+// further. A method gives up its turn between the attempts of its transaction, and a reentrant method also while it waits for a
+// call that it has made. Some methods release the turn during their commit: see "Busy grains" in package txn. Another call may
+// take the turn meanwhile, and the method cannot return until that turn has ended. If its context has ended, the method then gets
+// the next turn, ahead of queued calls. Only a method with //grain:pipelined returns without waiting for the turn. The methods of
+// a saga's run return when their context ends, on any silo. For a call inside a transaction that outlasts its own context, see
+// package txn.
 //
 // A method with the directive //grain:idempotent or //grain:readonly may run more than once: if the outcome of a call is unknown,
 // the call is retried until its context ends. It is not retried inside a transaction. A transaction that an idempotent method
@@ -145,7 +145,7 @@
 // them unless they were erased. Use a durable call for what must not be lost.
 //
 // During an upgrade, a silo whose build lacks the directive answers when the method has returned, which keeps the order. Calls of
-// sessions and HTTP clients are plain one-way calls there. Until the last silo of release 0.5 is replaced, all silos answer only
+// sessions and HTTP clients are unordered one-way calls there. Until the last silo of release 0.5 is replaced, all silos answer only
 // after the method has returned, and the caller gets the method's error. They queue only the calls that the grain itself waits
 // for, which are lost if the grain moves to such a silo.
 //
@@ -225,8 +225,9 @@
 //
 // If a method returns the error of a call that it has made, that is the method's own error. In it, errors.As finds the *CallError
 // of that other call, whose PassedOn is true. That *CallError matches what the original error matched, except ErrNotExecuted and
-// the errors marked above, because the method has run. It no longer matches txn.ErrAborted if the call has changed anything: see
-// package txn. An error whose own methods panic, such as a nil pointer returned as an error, is an [ErrPanic] of the method.
+// the errors with an asterisk above, because the method has run. It no longer matches txn.ErrAborted if the call has changed
+// anything: see package txn. An error whose own methods panic, such as a nil pointer returned as an error, is an [ErrPanic] of
+// the method.
 //
 // # Turns
 //
@@ -445,7 +446,7 @@
 //
 // Two strategies let the first call of a grain choose its silo:
 //
-//   - With //grain:place local it is the silo that makes the call. If a client makes it, the hash decides.
+//   - With //grain:place local it is the silo that makes the call. If a client makes it, the hash of the grain's ID decides.
 //   - With //grain:place least-loaded it is whichever of two random silos has fewer activations. least-loaded=3
 //     compares three.
 //
@@ -453,7 +454,7 @@
 // it has been deactivated. The choice costs one entry of the ledger, and a small record that stays in every silo's
 // memory. Silos call such a grain directly, and calls of clients usually take one more hop.
 //
-// A kind can change between these two strategies, but not between them and the hash. grainc refuses that if the
+// A kind can change between these two strategies, but not between them and the default placement by hash. grainc refuses that if the
 // package's lock file knows the interface or its state. Silos do not check it, and two such builds could each activate
 // the same grain.
 //

@@ -23,8 +23,8 @@ type (
 	// Its fields are:
 	//   - [wire.Schedule.Cron] is the cron expression, set by [Cron].
 	//   - [wire.Schedule.Period] is the interval between ticks, set by [Each].
-	//   - [wire.Schedule.At] is the time of a single tick, set by [At].
-	//   - [wire.Schedule.In] is the delay before a single tick, set by [In].
+	//   - [wire.Schedule.At] is the time of a one-shot reminder, set by [At].
+	//   - [wire.Schedule.In] is the delay of a one-shot reminder, set by [In].
 	//   - [wire.Schedule.Tries] is the maximum number of attempts per tick, set by Retry.
 	//   - [wire.Schedule.Pause] is the initial backoff, set by Retry.
 	Schedule = wire.Schedule
@@ -79,23 +79,23 @@ type (
 //	CRON_TZ=Local, or an empty zone             the zone's name
 //	@reboot                                     a silo.Service
 //
-// The fourth example has a step from * in one field for days while the other is restricted. Implementations of cron disagree on
-// what that means.
+// The example 0 0 */2 * mon has a step from * in one field for days while the other is restricted. Implementations of cron
+// disagree on what that means.
 func Cron(fields string) Schedule { return Schedule{Cron: fields} }
 
 // Each returns a schedule that ticks once per period, counted from when the reminder is set. The period must be at least one
 // second.
 func Each(period time.Duration) Schedule { return Schedule{Period: period} }
 
-// At returns a schedule with a single tick at time t. The reminder is removed when that tick has been delivered.
+// At returns a one-shot schedule, which ticks once at time t. The reminder is removed when that tick has been delivered.
 func At(t time.Time) Schedule { return Schedule{At: t} }
 
 // In is like [At], but the tick is due after the delay d.
 func In(d time.Duration) Schedule { return Schedule{In: d} }
 
 // CallKey returns an idempotency key in a method with //grain:durable, for payment services and the like. The key is the same in
-// each attempt of the call, and differs from that of all other calls. Plain calls that the method makes see the same key, so add
-// a suffix for each of several payments. It is "" elsewhere.
+// each attempt of the call, and differs from that of all other calls. Non-durable calls that the method makes see the same key,
+// so add a suffix for each of several payments. It is "" elsewhere.
 func CallKey(ctx context.Context) string { return wire.CallKeyOf(ctx) }
 
 // ClearReminder removes one of the entries that [Reminders] returns, for example a durable call that can never succeed. Once it

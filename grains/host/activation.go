@@ -81,7 +81,7 @@ type request struct {
 	// most calls.
 	enclosingCall *commit.Attempt
 
-	expectsResult bool // its caller on another node waits for the method's result, whatever the directives say here
+	expectsResult bool // its caller on another node waits for the method's result, regardless of this build's directives
 	local         bool // made in this process, so the grain must be added to the participants of its transaction
 	internal      bool // made by the host for its own purposes: interceptors and limits do not apply
 	withoutGrain  bool // the grain is not activated for it

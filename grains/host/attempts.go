@@ -36,7 +36,7 @@ type attemptTable struct {
 	cachedBytes int  // the size of the values that snapshot reads have cached; at most cacheBytes
 
 	freeList []*attempt // cleared entries, which are reused while they are in the CPU's caches
-	parts    recordParts
+	slabs    recordSlabs
 }
 
 // maxFreeAttempts bounds attemptTable.freeList.
@@ -270,7 +270,7 @@ func (p *attemptTable) recordRead(id commit.Attempt, act *activation, r commit.R
 			}
 		}
 
-		rec.Reads = addPart(&p.parts.reads, rec.Reads, r)
+		rec.Reads = appendFromSlab(&p.slabs.reads, rec.Reads, r)
 		return nil
 	})
 }
@@ -278,8 +278,8 @@ func (p *attemptTable) recordRead(id commit.Attempt, act *activation, r commit.R
 // recordWrite records the attempt's new value of a state.
 func (p *attemptTable) recordWrite(id commit.Attempt, act *activation, w commit.Write) error {
 	return p.changeRecord(id, act, func(rec *commit.Record) error {
-		if len(rec.Writes) == 0 && len(w.Value) <= maxSharedPart {
-			rec.Writes = addPart(&p.parts.writes, nil, w)
+		if len(rec.Writes) == 0 && len(w.Value) <= maxSlabEntryBytes {
+			rec.Writes = appendFromSlab(&p.slabs.writes, nil, w)
 			return nil
 		}
 
@@ -300,8 +300,8 @@ func (p *attemptTable) recordWrite(id commit.Attempt, act *activation, w commit.
 // recordOperation records an operation of the attempt on a variable.
 func (p *attemptTable) recordOperation(id commit.Attempt, act *activation, o commit.Operation) error {
 	return p.changeRecord(id, act, func(rec *commit.Record) error {
-		if len(o.Op) <= maxSharedPart {
-			rec.Ops = addPart(&p.parts.ops, rec.Ops, o)
+		if len(o.Op) <= maxSlabEntryBytes {
+			rec.Ops = appendFromSlab(&p.slabs.ops, rec.Ops, o)
 		} else {
 			rec.Ops = append(slices.Clip(rec.Ops), o)
 		}

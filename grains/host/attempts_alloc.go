@@ -6,34 +6,34 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// recordParts is preallocated memory for the records of attempts. Most records have one read and one write, and one operation at
-// most. Each of those is called a part here. The parts of several attempts share an allocation.
-type recordParts struct {
+// recordSlabs is a slab allocator for the entries of attempts' records: their reads, writes and operations. Most records have one
+// read and one write, and one operation at most. So the entries of several attempts share an allocation, a slab.
+type recordSlabs struct {
 	reads  []commit.Read
 	writes []commit.Write
 	ops    []commit.Operation
 }
 
 const (
-	partsPerAllocation = 16
-	// maxSharedPart bounds the bytes of a part that shares an allocation, because its neighbours keep it in memory.
-	maxSharedPart = 512
+	entriesPerSlab = 16
+	// maxSlabEntryBytes bounds the bytes of an entry in a slab, because its neighbours keep it in memory.
+	maxSlabEntryBytes = 512
 )
 
-// addPart returns a copy of parts with part appended, because records that were already handed out must not change. It takes the
-// memory for a first part from free.
-func addPart[T commit.Read | commit.Write | commit.Operation](free *[]T, parts []T, part T) []T {
-	if len(parts) > 0 {
-		return append(slices.Clip(parts), part)
+// appendFromSlab returns a copy of entries with entry appended, because records that were already handed out must not change. It
+// takes the memory for a first entry from slab.
+func appendFromSlab[T commit.Read | commit.Write | commit.Operation](slab *[]T, entries []T, entry T) []T {
+	if len(entries) > 0 {
+		return append(slices.Clip(entries), entry)
 	}
 
-	if len(*free) == 0 {
-		*free = make([]T, partsPerAllocation)
+	if len(*slab) == 0 {
+		*slab = make([]T, entriesPerSlab)
 	}
 
-	parts = (*free)[:1:1]
-	*free = (*free)[1:]
-	parts[0] = part
+	entries = (*slab)[:1:1]
+	*slab = (*slab)[1:]
+	entries[0] = entry
 
-	return parts
+	return entries
 }

@@ -115,8 +115,8 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.K
 }
 
 // refuseForeignID refuses a client's call if its id, or the id of its transaction, belongs to another principal. Otherwise it
-// returns nil. An id consists of a client number and a sequence number, and a retry is answered with the reply that is stored
-// under its id. Only the silo that receives the call from the client makes this check.
+// returns nil. An id consists of the number of the node that issued it (wire.BlockID.Client) and a sequence number, and a retry
+// is answered with the reply that is stored under its id. Only the silo that receives the call from the client makes this check.
 func (h *Host) refuseForeignID(ctx context.Context, req *link.CallRequest, client *Client) *link.CallReply {
 	if client == nil || h.MayUse == nil {
 		return nil

@@ -93,7 +93,7 @@ func (h *Host) collectIdle() {
 
 // deactivateIfIdle deactivates an activation if no call has used it after since, nothing is running, waiting or locked there, and
 // the grain has not asked to stay (gate.endIfIdle). It waits while too many other grains run OnDeactivate. If only timer ticks
-// prevent the deactivation, no more ticks begin, and a later round deactivates the grain.
+// prevent the deactivation, no more ticks begin, and a later scan deactivates the grain.
 func (h *Host) deactivateIfIdle(a *activation, since time.Duration, reason string) (deactivated bool) {
 	defer func() {
 		if !deactivated {

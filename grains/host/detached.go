@@ -13,7 +13,7 @@ import (
 // grains are detached: they run on another goroutine, and the caller returns when its context ends, as it would if the grain were
 // remote.
 
-// shouldDetach reports whether a local call to a grain of a sealed kind, which is one of the framework's own kinds, must be
+// shouldDetach reports whether a local call to a grain of one of the framework's internal kinds (wire.KindOptions.Sealed) must be
 // detached. Calls inside a transaction are not, because they keep their turn. Nor is background work, which limits the duration
 // of its deliveries itself.
 func shouldDetach(ctx context.Context, inv wire.Invocation) bool {

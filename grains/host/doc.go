@@ -20,16 +20,17 @@
 //     takes its id from the root, so that a retried call runs the same transaction.
 //   - A notice (link.Notice) is a coordinator's message that an attempt is submitted, committed or aborted.
 //   - A hook's turn activates the grain, or runs HandOver or OnDeactivate. It serves no call (hooks.go).
-//   - A plain call is a call outside of any transaction. The initiator of a transaction ([Opener]) is the turn in which the
+//   - The initiator of a transaction ([Opener]) is the turn in which the
 //     transaction begins.
 //   - The turnstile (commit.Turnstile) is the state machine that grants the turn of one grain, and the lock of its transactional
 //     state. The gate wraps it with a mutex and with waiting goroutines.
-//   - A participation holds what one attempt has read and written at one activation. Its record is sent to the coordinator.
+//   - A participation holds what one attempt has read and written at one activation. Its record (commit.Record), which has the
+//     read set and the write set, is sent to the coordinator.
 //   - A cell is one field of transactional state. A draft is an attempt's uncommitted new value of a cell. A version is
 //     identified by the attempt that wrote it, and is tentative until the outcome of that attempt is known.
 //   - A plan lists the grains that a transaction will call. The plan queue of a grain orders its planned attempts.
 //   - In exported names of other packages, Block means a transaction, Pass means early lock release, Cut means a snapshot read,
-//     and Line means a plan queue.
+//     Line means a plan queue, and Tray means the queue of one-way calls to a grain. A view.Place is a slot of a pool.
 //   - Background work consists of reminder ticks, durable calls and events. A delivery (Try in exported names) is one attempt to
 //     run such work. A series (wire.Series) is a batch of events that one call delivers.
 //   - A stream, in the names of this package, is an open iterator. A worker is a stateless worker.
@@ -45,11 +46,11 @@
 //     that list or change the grain's reminders and durable calls while the primary is busy (secondary.go).
 //   - A single-transaction method is a method that consists of one transaction. It may give up its turn early, that is, while
 //     that transaction waits (turn_single_transaction.go). Unless it is pipelined, it must reacquire the turn before the
-//     transaction returns (turn_lend.go).
+//     transaction returns (turn_reclaim.go).
 //   - An attempt waits for serial execution if its coordinator queues it behind the transactions that it would conflict with.
 //   - A startup is the work of activating a grain: loading its durable state and running its hooks (startup.go).
 //   - A kind with location transparency is one whose local calls behave like calls from another silo.
-//   - A sealed kind (wire.KindOptions.Sealed) is a kind of the framework's own grains. It has nothing to do with sealed slots.
+//   - wire.KindOptions.Sealed is set for the framework's internal kinds of grains. It has nothing to do with sealed slots.
 //   - "The leader" is the Raft leader of a ledger.
 //   - The switches in faults turn safety checks off. Only tests set them.
 //
@@ -84,7 +85,7 @@
 //
 //	call               a number that identifies the turn to the turnstile
 //	callerTurn, chain  the turns that wait for the call, in this process and in other processes
-//	branch             the attempt in which the call is made; nil for a plain call
+//	branch             the attempt in which the call is made; nil outside of transactions
 //	openBranch         the attempt of the transaction that began in this turn, while it is open
 //	callerGrant        the grant of the calling grain; its Kind is "" if the caller is not a grain, or is a stateless worker
 //	root, retry        the id of the root, and whether the caller has sent that id before
@@ -106,9 +107,9 @@
 //
 // The turnstile never blocks. Its methods return signals: grant a call, refuse a call, or wound an attempt. gate.signal wakes the
 // waiters, and returns the attempts to wound. The turnstile identifies a call's transaction by a commit.Holder: the attempt, and
-// the timestamp that determines the transaction's age. The zero Holder stands for a plain call. Held returns the attempt that has
-// the lock of the state. Passed reports whether an attempt has released that lock early, and is not yet known to be submitted or
-// finished.
+// the timestamp that determines the transaction's age. The zero Holder stands for a non-transactional call. Held returns the
+// attempt that has the lock of the state. Passed reports whether an attempt has released that lock early, and is not yet known to
+// be submitted or finished.
 //
 // A cell has an owner, which is the last attempt that used it. The cell is dirty while it has a draft of that attempt. Its
 // versions (commit.Versions) identify the current version and the tentative ones. After a call of Unknown, the next transaction
@@ -169,7 +170,7 @@
 //
 //   - A method that consists of a single transaction gives up its turn while it waits for serial execution or for its commit
 //     (turn_single_transaction.go). Unless it is pipelined, it takes the turn back before the transaction returns
-//     (turn_lend.go). A transaction that changes variables keeps the turn until the commit. Otherwise the next turn could read
+//     (turn_reclaim.go). A transaction that changes variables keeps the turn until the commit. Otherwise the next turn could read
 //     those variables outside a transaction, and would miss the change.
 //   - After 32 consecutive transactions have called a grain once and have not failed, the grain releases its lock as soon as a
 //     transaction's call returns (earlyrelease.go). It stops doing so at the next failure, and then requires a longer streak. If

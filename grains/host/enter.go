@@ -71,8 +71,8 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 		return false, h.limits.refuseAtGrain(a.id(), r)
 	}
 
-	// Passes is false if the call would have to wait. Refuse it now if it could not run afterwards, or if the queue is full.
-	// The gate is unlocked in between, so its conditions are tested again.
+	// The turnstile's Passes is false if the call would have to wait. Refuse it now if it could not run afterwards, or if the
+	// queue is full. The gate is unlocked in between, so its conditions are tested again.
 	if !inRunningTurn && g.phase == serving && !g.turnstile.Passes(holder, reentered.nestedIn, share) {
 		g.unlock()
 		if _, err := a.mayBegin(h.Standing(), r.callerGrant, false); err != nil {
@@ -174,7 +174,8 @@ func (r *request) refuseAttemptOver(target wire.ID) error {
 }
 
 // leave admits the next call, unless something still holds the turn. It is called once for the call itself, and once for each
-// Keep and each hold. Only the last of those takes t.holdCount below zero.
+// operation that has kept the turn beyond the call (activation.Keep and turn.hold). Only the last of those takes t.holdCount
+// below zero.
 func (a *activation) leave(t *turn) {
 	if t.holdCount.Add(-1) < 0 {
 		a.exit(t)

@@ -23,7 +23,7 @@ var (
 	CompareHolders   Fault = func(f *faults) { f.compareHolders = true }
 	ForwardAgain     Fault = func(f *faults) { f.forwardAgain = true }
 	TrustForwarded   Fault = func(f *faults) { f.trustForwarded = true }
-	ApplyOldMemory   Fault = func(f *faults) { f.applyOldMemory = true }
+	ApplyOldMemory   Fault = func(f *faults) { f.useStaleHandover = true }
 	MixLineages      Fault = func(f *faults) { f.skipCompatCheck = true }
 	DrainAtOnce      Fault = func(f *faults) { f.drainAtOnce = true }
 	ReadBeside       Fault = func(f *faults) { f.overlapReads = true }

@@ -238,8 +238,8 @@ func (g *gate) unusedFor(now time.Duration) time.Duration {
 // resetsIdleTime reports whether the turn resets the grain's idle time.
 func (t *turn) resetsIdleTime() bool { return t.traits&housekeeping == 0 }
 
-// isQuiet reports whether no turn is in progress, no call waits, and no iterator is open.
-func (g *gate) isQuiet() bool {
+// isQuiescent reports whether no turn is in progress, no call waits, and no iterator is open.
+func (g *gate) isQuiescent() bool {
 	g.lock()
 	defer g.unlock()
 	return len(g.turns) == 0 && g.turnstile.Queued() == 0 && !g.hasOpenStreams()

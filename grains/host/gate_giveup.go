@@ -20,8 +20,8 @@ import (
 //     returning.
 //   - pin, before a transaction opens. For a transaction the turn is a lock, so a reader upgrades its shared turn to an exclusive
 //     one.
-//   - yield, between two attempts. The turn queues behind plain calls and older transactions, together with the turns that it is
-//     nested in.
+//   - yield, between two attempts. The turn queues behind non-transactional calls and older transactions, together with the turns
+//     that it is nested in.
 //
 // A local caller waits for the method itself to return, so a turn whose call's context has ended moves to the front of the queue
 // (awaitReacquired). A method with //grain:pipelined then returns without its turn (turn_single_transaction.go).
@@ -126,7 +126,7 @@ func (g *gate) requestTurnAgain(t *turn, holder commit.Holder) bool {
 
 	g.lock()
 
-	// If the turnstile has refused the attempt, the method still needs its turn, and asks as a plain call.
+	// If the turnstile has refused the attempt, the method still needs its turn, and asks as a non-transactional call.
 	if t.state&exited == 0 && !granted && !w.granted && !holder.IsPlain() { // the attempt has ended meanwhile
 		return g.requestTurnAgain(t, commit.Holder{})
 	}
@@ -136,7 +136,7 @@ func (g *gate) requestTurnAgain(t *turn, holder commit.Holder) bool {
 
 // awaitReacquired waits until the turnstile answers w, which is the request of call to reacquire t's turn. When the context of
 // t's call ends, it stops waiting for the lock and for the queue, and waits only for the running turn. A turn that was released
-// temporarily during its transaction (turn_lend.go) does so immediately.
+// temporarily during its transaction (turn_reclaim.go) does so immediately.
 func (g *gate) awaitReacquired(t *turn, call commit.CallID, w *waiter) {
 	if !t.flags.has(reclaimsTurn) {
 		select {
@@ -274,7 +274,7 @@ func (g *gate) yield(t *turn, next commit.Holder) (retry bool) {
 	default:
 		g.awaitReacquired(t, call, w)
 		if !w.granted {
-			g.reacquireAsPlainCall(t, holders)
+			g.reacquireOutsideTransaction(t, holders)
 		}
 	}
 
@@ -307,10 +307,10 @@ func (g *gate) remainGivenUp(t *turn) (retry bool) {
 // the activation to end, because the older transaction would have to wait again. The gate is locked.
 func (g *gate) mayRetry() bool { return !g.woundedAtEnd }
 
-// reacquireAsPlainCall reacquires a yielded turn as a call outside of transactions. The turnstile has refused the turn, because
-// another coordinator has taken over its transaction. holders lists the calls that had the turn, the outermost first. The others
-// are nested in the outermost call again.
-func (g *gate) reacquireAsPlainCall(t *turn, holders []commit.CallID) {
+// reacquireOutsideTransaction reacquires a yielded turn as a call outside of transactions. The turnstile has refused the turn,
+// because another coordinator has taken over its transaction. holders lists the calls that had the turn, the outermost first. The
+// others are nested in the outermost call again.
+func (g *gate) reacquireOutsideTransaction(t *turn, holders []commit.CallID) {
 	first := holders[0]
 	g.lock()
 	granted, signals := g.turnstile.Arrive(first, commit.Holder{}, 0)
@@ -323,7 +323,7 @@ func (g *gate) reacquireAsPlainCall(t *turn, holders []commit.CallID) {
 	wounds := g.signal(signals)
 	g.unlockAndWound(wounds)
 	if w != nil {
-		g.awaitReacquired(t, first, w) // a plain call that reacquires its turn is never refused
+		g.awaitReacquired(t, first, w) // a non-transactional call that reacquires its turn is never refused
 	}
 
 	g.lock()

@@ -56,7 +56,7 @@ func (a *activation) handOver(e stopOptions) {
 	}
 }
 
-// handover is the message that carries one grain's memory.
+// handover is the message that carries one grain's in-memory state.
 //
 //pb:options always
 type handover struct {
@@ -187,7 +187,7 @@ func (s *handovers) applyMembership(t *view.Table) {
 
 	next := s.lastMembership + 1
 	s.lastMembership = t.Number
-	if s.faults.applyOldMemory.On() {
+	if s.faults.useStaleHandover.On() {
 		return
 	}
 
@@ -222,7 +222,7 @@ func (s *handovers) take(id wire.ID, token uint64) ([]byte, bool) {
 	}
 
 	s.drop(id)
-	return m.memory, m.nextToken == token || s.faults.applyOldMemory.On()
+	return m.memory, m.nextToken == token || s.faults.useStaleHandover.On()
 }
 
 // drop removes the entry of one grain; s.mu is held.

@@ -17,7 +17,8 @@ import (
 // Transactions may wait for a hook while they hold locks, which wound-wait cannot see. So the transactions that a hook leads to count
 // as older than those of methods (see HeadStart).
 
-// hookCall is set in the call number of a hook's turn, so that other silos recognize the turn in a chain. Other numbers are far lower.
+// hookCall is set in the call number of a hook's turn, so that other silos recognize the turn in a chain. The numbers of ordinary
+// calls are far lower.
 const hookCall commit.CallID = 1 << 62
 
 // headStart is longer than any transaction is expected to take.

@@ -249,7 +249,7 @@ type faults struct {
 	forwardAgain     mutations.Switch // calls that were already forwarded are forwarded again
 	trustForwarded   mutations.Switch // calls that silos forward count as those silos' own calls
 	drainAtOnce      mutations.Switch // sealed slots are released while turns are still running
-	applyOldMemory   mutations.Switch // handed-over state is used even if another silo has served the grain since
+	useStaleHandover mutations.Switch // handed-over state is used even if another silo has served the grain since
 	skipCompatCheck  mutations.Switch // calls are served although the numbers of their interface mean other things here
 
 	overlapReads  mutations.Switch // read-only calls run concurrently with other calls
@@ -263,7 +263,7 @@ type faults struct {
 	readTwice            mutations.Switch // if an attempt has seen two versions of a state, only the first is validated
 	loadTwice            mutations.Switch // a state is reloaded whenever an attempt uses it again, which is otherwise rare
 	reuseParticipationID mutations.Switch // an attempt that was presumed lost and calls again gets the same participation number
-	releaseWithFields    mutations.Switch // a planned transaction continues without the turn of a grain that has plain fields
+	releaseWithFields    mutations.Switch // a planned transaction continues without the turn of a grain that has non-transactional fields
 	admitLate            mutations.Switch // calls are admitted although they arrive after their attempt was aborted
 	readersWrite         mutations.Switch // a readonly method may update state
 	lostIfSilent         mutations.Switch // an attempt that has not been heard from counts as lost

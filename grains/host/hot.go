@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file finds the grains that get the most calls, for the silo's metrics and its live page. activation.run counts each
+// This file finds the grains that get the most calls, for the silo's metrics and its dashboard. activation.run counts each
 // call in the callCounter of its shard. Host.Hot collects and resets those counters.
 
 const (

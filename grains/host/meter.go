@@ -11,8 +11,8 @@ import (
 )
 
 // This file measures the kinds that may move, which means that the cluster may place their grains on the silo of the ledger's
-// leader, where their transactions commit. It records: how many requests they get, how much time their methods take, and how much
-// memory their activations need. Package cluster/silo/internal/attract reads the figures. A few calls are timed, each with a
+// leader, where their transactions commit. It records how many requests they get, how much time their methods take, and how much
+// memory their activations need. Package cluster/silo/internal/attract reads the measurements. A few calls are timed, each with a
 // stopwatch (meter_stopwatch.go).
 
 // Meter measures the calls of the kinds that may move. It is off at first.

@@ -117,9 +117,9 @@ func (s *orderedQueues) reopen(q *orderedQueue, token uint64) {
 	}
 }
 
-// backlog takes note of the calls that are now queued in the slots of rows. The returned function adds to places the slots in
+// backlog takes note of the calls that are now queued in the slots of rows. The returned function adds to busySlots the slots in
 // which some of those calls have not finished yet.
-func (s *orderedQueues) backlog(rows []view.Row, index view.RowIndex) (addBusy func(places map[view.Place]bool)) {
+func (s *orderedQueues) backlog(rows []view.Row, index view.RowIndex) (addBusy func(busySlots map[view.Place]bool)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -130,14 +130,14 @@ func (s *orderedQueues) backlog(rows []view.Row, index view.RowIndex) (addBusy f
 		}
 	}
 
-	return func(places map[view.Place]bool) {
+	return func(busySlots map[view.Place]bool) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 
 		for q, target := range targets {
 			if q.state == queueOpen && q.endedCount < target {
 				i, _ := index.Find(q.id.Kind(), q.slot)
-				places[rows[i].Place] = true
+				busySlots[rows[i].Place] = true
 			}
 		}
 	}

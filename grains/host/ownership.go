@@ -115,7 +115,7 @@ func (a *activation) mayBegin(leaseState *view.Standing, callerGrant view.Grant,
 	return mayBeginAt(a, 0, leaseState, callerGrant, inRunningTurn)
 }
 
-// mayBeginAt is mayBegin for a caller that may have just read the lease clock. Other callers pass 0 for now.
+// mayBeginAt is mayBegin for a caller that may have just read the lease clock. A caller that has not read it passes 0 for now.
 func mayBeginAt(a *activation, now time.Duration, leaseState *view.Standing, callerGrant view.Grant, inRunningTurn bool) (_ time.Duration, err error) {
 	h := a.host
 	if inRunningTurn && a.gate.isDropped() { // the turn that the call is a part of is fenced too

@@ -25,14 +25,14 @@ type kindSlot struct {
 
 // slotPause is a set of slots in which new calls wait.
 type slotPause struct {
-	places         map[kindSlot]view.Place
+	slots          map[kindSlot]view.Place
 	done           chan struct{} // closed when the pause ends
 	pausesAllCalls atomic.Bool   // calls from turns and transactions wait too
 }
 
 // slotOf returns the slot of an activation, if that is paused.
 func (p *slotPause) slotOf(a *activation) (view.Place, bool) {
-	place, ok := p.places[kindSlot{a.id().Kind(), int(a.slot)}]
+	place, ok := p.slots[kindSlot{a.id().Kind(), int(a.slot)}]
 	return place, ok && !a.isWorker()
 }
 
@@ -53,12 +53,12 @@ func (p *slotPause) delayCall(ctx context.Context, a *activation, r *request) {
 //
 // At first only external calls wait, so that the turns and transactions in progress can finish. Once each activation has been
 // seen without a turn, a waiting call or an open iterator, all calls wait (slotPause.pausesAllCalls), and Rest checks again.
-func (h *Host) Rest(ctx context.Context, places []view.Place) (busy []view.Place, end func()) {
-	p := &slotPause{places: map[kindSlot]view.Place{}, done: make(chan struct{})}
+func (h *Host) Rest(ctx context.Context, slots []view.Place) (busy []view.Place, end func()) {
+	p := &slotPause{slots: map[kindSlot]view.Place{}, done: make(chan struct{})}
 	table := h.Standing().Table()
-	for _, place := range places {
+	for _, place := range slots {
 		for _, kind := range table.Kinds(place.Pool) {
-			p.places[kindSlot{kind, place.Slot}] = place
+			p.slots[kindSlot{kind, place.Slot}] = place
 		}
 	}
 
@@ -93,7 +93,7 @@ func (p *slotPause) await(ctx context.Context, activations []*activation) []*act
 	})
 
 	for len(working) > 0 && backoff.Sleep(ctx, time.Millisecond) {
-		working = slices.DeleteFunc(working, func(a *activation) bool { return a.gate.isQuiet() })
+		working = slices.DeleteFunc(working, func(a *activation) bool { return a.gate.isQuiescent() })
 	}
 
 	return working

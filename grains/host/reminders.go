@@ -130,7 +130,8 @@ func (a *activation) Finished(r wire.Reminder) bool {
 	return a.host.Work != nil && a.host.Work.Finished(a.id(), r.ID)
 }
 
-// Takes implements wire.ReminderKeeper. All reminders of a grain must fit one message, or no other silo could load them.
+// Takes implements wire.ReminderKeeper: it returns an error if r cannot be stored in addition to reminders. All reminders of a
+// grain must fit one message, or no other silo could load them.
 func (a *activation) Takes(reminders wire.Reminders, r wire.Reminder) error {
 	if wire.NamesOtherKind(r.Args) && a.host.Format != nil && a.host.Format() < view.CausalFormat {
 		return fmt.Errorf("the call of %s is not stored, because it has a reference to a grain of another kind than the declared one, "+

@@ -275,8 +275,8 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, onAdmitted func()) (_ 
 
 	info := method.Info()
 
-	// Some calls are closed to clients whatever the rules say, and a client's arguments must not take too much memory when
-	// they are decoded.
+	// Some calls are forbidden to clients whatever the rules are (GrainKind.Closed), and a client's arguments must not take too
+	// much memory when they are decoded.
 	if req.Origin == link.OriginClient {
 		if err := kind.Grain().Closed(info.Number, req.Args); err != nil {
 			return refuse(link.StatusDenied, err.Error()), nil

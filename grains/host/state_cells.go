@@ -235,8 +235,8 @@ const loadOverhead = 1 << 10
 func (c *cell) install() {
 	c.dirty = false
 
-	// Submitted is false if the attempt has read a version that has turned out to be stale. It will fail, so its value is
-	// not kept.
+	// Versions.Submitted returns false if the attempt has read a version that has turned out to be stale. It will fail, so its
+	// value is not kept.
 	if c.versions.Submitted(c.owner) {
 		c.Install()
 		c.base = c.draft

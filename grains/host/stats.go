@@ -24,14 +24,14 @@ type (
 	Collected = grains.CollectedGrains
 )
 
-// counts are the figures of Stats that no limit depends on.
+// counts are the counters of Stats that no limit depends on.
 type counts struct {
 	waiting                 atomic.Int64
 	expired                 atomic.Uint64
 	idle, memory, requested atomic.Uint64
 }
 
-// Stats returns the current figures. It looks at each shard of the table, but at no activation.
+// Stats returns the current statistics. It looks at each shard of the table, but at no activation.
 func (h *Host) Stats() Stats {
 	l := &h.limits
 	c := &h.counts

@@ -18,7 +18,7 @@ import (
 // This file runs the timers of grains (grains.Every and grains.After). Each tick comes from time.AfterFunc, takes a turn through
 // activation.run, and then schedules the next tick. Ticks do not count as uses of the grain, but a running tick keeps it from
 // being deactivated. So if collect.go finds an idle grain busy with a tick, it stores a pendingDeactivation here. No further tick
-// begins, and a later round deactivates the grain.
+// begins, and a later scan for idle grains deactivates the grain.
 
 // timers has the timers of all activations. A timer calls a function of its grain in turns, and ends with the
 // activation. Few activations have one, so they have no field for them.
@@ -244,8 +244,8 @@ func (t *timer) Run(ctx context.Context, _ any) error {
 	return t.Do(ctx)
 }
 
-// slowTick is the minimum duration of a tick after which its timer skips further ticks in a draining slot. Other timers continue,
-// because the calls that the grain still serves may depend on them.
+// slowTick is the minimum duration of a tick after which its timer skips further ticks in a draining slot. Timers with shorter
+// ticks continue, because the calls that the grain still serves may depend on them.
 const slowTick = time.Second
 
 // wouldDelayMove reports whether the next tick is likely to be slow, and the grain's slot is about to move.

@@ -11,7 +11,7 @@ import (
 // a turn is over, turnOf no longer finds it, so such a context acts like that of a caller without a turn.
 //
 // A goroutine may be in the middle of a transaction or a save when its method returns. Those operations need the turn, so they
-// hold it: the reply is sent, but the next turn begins only when they have ended. Plain calls do not hold the turn.
+// hold it: the reply is sent, but the next turn begins only when they have ended. Non-transactional calls do not hold the turn.
 
 // lastTurnOf returns the turn in which ctx was created, even if that turn is over, or nil.
 func lastTurnOf(ctx context.Context) *turn {

@@ -15,7 +15,7 @@ import (
 // nothing about what is locked or validated.
 //
 // grainc finds these methods, but a silo cannot tell whether a method's body has changed since grainc saw it. So by default a
-// method releases its turn only temporarily, and takes it back before its transaction returns (turn_lend.go). With
+// method releases its turn only temporarily, and takes it back before its transaction returns (turn_reclaim.go). With
 // //grain:pipelined the application guarantees that the body is one transaction, and the turn is reacquired only if the method
 // needs it again.
 //

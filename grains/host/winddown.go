@@ -36,17 +36,17 @@ func (h *Host) WindDown(rows []view.Row) (busy func() map[view.Place]bool) {
 	addQueued := h.ordered.backlog(rows, index)
 
 	return func() map[view.Place]bool {
-		places := map[view.Place]bool{}
-		addQueued(places)
+		busySlots := map[view.Place]bool{}
+		addQueued(busySlots)
 		for a, place := range working {
 			if len(a.gate.turnsWhere((*turn).keepsSlotOpen)) == 0 {
 				delete(working, a)
 				continue
 			}
-			places[place] = true
+			busySlots[place] = true
 		}
 
-		return places
+		return busySlots
 	}
 }
 

@@ -13,7 +13,8 @@ import (
 // That is likely when all slots of a busy kind move at once. Grains that have only transactional state therefore finish their own
 // transactions before the seal, while they still serve the calls of other transactions.
 
-// closingSlots has the slots in that step, with their fencing tokens. The zero value has none.
+// closingSlots has the slots whose grains are finishing their own transactions before the seal, with their fencing tokens. The
+// zero value has none.
 type closingSlots struct {
 	count atomic.Int32 // the length of tokens, so that calls need no lock while nothing moves
 
@@ -86,17 +87,17 @@ func (h *Host) FinishTransactions(rows []view.Row) (busy func() map[view.Place]b
 	}
 
 	return func() map[view.Place]bool {
-		places := map[view.Place]bool{}
+		busySlots := map[view.Place]bool{}
 		for a, place := range working {
 			if len(a.gate.turnsWhere(mayOwnTransaction)) == 0 {
 				delete(working, a)
 				continue
 			}
 
-			places[place] = true
+			busySlots[place] = true
 		}
 
-		return places
+		return busySlots
 	}
 }
 

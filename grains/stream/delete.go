@@ -38,7 +38,7 @@ import (
 //
 // Readers do not mistake a deletion for an expiry, even if it is interrupted. With NATS, a stream remembers the 1,024 longest
 // gaps that deletions have left between its events. One deletion records up to 65,536 events, provided that NATS lists them
-// within five seconds. A reader that meets a gap beyond these limits gets [ErrExpired], whose text says that the events may have
+// within five seconds. A reader that meets a gap beyond these limits gets [ErrExpired], whose text states that the events may have
 // been deleted.
 //
 // The bytes of the events may stay on disks. The key stays with them, percent-encoded (%2C for a comma):
@@ -96,12 +96,12 @@ type deletionService interface {
 // the type progress.
 const behindSuffix = "/behind"
 
-// WithoutDeleted is for silos, which use it to erase a topic's key from the ledger. note and value are the ID and the value of a
+// WithoutDeleted is for silos, which use it to erase a topic's key from the ledger. recordID and value are the ID and the value of a
 // record of wire.EventNotes. If that is a progress record in which the key is behind, with events only up to upTo, WithoutDeleted
 // returns the record without the key. Otherwise it returns value.
-func WithoutDeleted(note wire.ID, value []byte, topic wire.ID, upTo uint64) []byte {
+func WithoutDeleted(recordID wire.ID, value []byte, topic wire.ID, upTo uint64) []byte {
 	var r progressRecord
-	if !strings.HasSuffix(note.Key(), fmt.Sprintf("/%s/%d%s", topic.Kind(), Part(topic.Key()), behindSuffix)) || takeProgressRecord(value, &r) != nil {
+	if !strings.HasSuffix(recordID.Key(), fmt.Sprintf("/%s/%d%s", topic.Kind(), Part(topic.Key()), behindSuffix)) || takeProgressRecord(value, &r) != nil {
 		return value
 	}
 

@@ -11,7 +11,7 @@ import (
 
 // This file starts the delivery to methods with //grain:subscribe. Generated code calls Subscribed, which gives a kind the
 // hidden method ReceiveEvent. Each silo with that kind then runs a deliverer. Its one goroutine checks, whenever slots have
-// moved, which partitions of the streams this silo holds, and starts or stops a partitionDelivery (part.go) for each. A
+// moved, which partitions of the streams this silo holds, and starts or stops a partitionDelivery (partition.go) for each. A
 // partitionDelivery calls ReceiveEvent on the grain with the event's key, wherever that grain is.
 
 // Subscribed returns the kind k, extended by the methods that receive events. It is for generated code.
@@ -76,7 +76,7 @@ func deliveryMethod(handlers []Handler) *wire.Method[deliveryRequest, bool] {
 	}
 }
 
-// fetchData reads the data of one event. If the first element after position-1 is a mark or a later event, the event no longer
+// fetchData reads the data of one event. If the first element after position-1 is a marker or a later event, the event no longer
 // exists.
 func fetchData(ctx context.Context, log wire.EventLog, topic wire.ID, position uint64) ([]byte, error) {
 	ctx, cancel := withDefaultTimeout(ctx)
@@ -103,8 +103,8 @@ type deliverer struct {
 	callCtx   context.Context // the context of the calls to grains. It outlasts the reading, so that calls can finish when the silo stops
 	moved     chan struct{}   // capacity one: signals that slots have moved since the last assign
 
-	mu      sync.Mutex
-	workers map[partition]worker
+	mu               sync.Mutex
+	activePartitions map[partition]runningPartition
 }
 
 // partitionPinner is implemented by a silo's log. It delays the move of a partition until its calls have returned and its
@@ -121,15 +121,18 @@ type siloWatcher interface {
 	WatchSilos(ctx context.Context) (lostSilo func(wire.ID) bool)
 }
 
-// worker is a partition that this silo delivers, and the function that stops it.
-type worker struct {
+// runningPartition is a partition that this silo delivers, with the function that stops it.
+type runningPartition struct {
 	*partitionDelivery
 	cancel context.CancelFunc
 }
 
 // startDeliverer starts a deliverer. stop ends the reading at once, and waits for the calls in flight until its context ends.
 func startDeliverer(h wire.EventHost, kind string, m *wire.Method[deliveryRequest, bool], handlers []Handler) (stop func(context.Context)) {
-	d := &deliverer{EventHost: h, events: h.Log.(wire.EventService), kind: kind, method: m, moved: make(chan struct{}, 1), workers: map[partition]worker{}}
+	d := &deliverer{
+		EventHost: h, events: h.Log.(wire.EventService), kind: kind, method: m,
+		moved: make(chan struct{}, 1), activePartitions: map[partition]runningPartition{},
+	}
 	for _, h := range handlers {
 		d.receivers = append(d.receivers, &receiver{Handler: h})
 	}
@@ -172,7 +175,7 @@ func startDeliverer(h wire.EventHost, kind string, m *wire.Method[deliveryReques
 		d.mu.Lock()
 		defer d.mu.Unlock()
 
-		clear(d.workers)
+		clear(d.activePartitions)
 	}
 }
 
@@ -203,17 +206,17 @@ func (d *deliverer) assign(readCtx context.Context, running *sync.WaitGroup) {
 			p := partition{r, n}
 			token, held := d.Holds(d.partitionID(p))
 			d.mu.Lock()
-			w, active := d.workers[p]
+			w, active := d.activePartitions[p]
 			if active && (!held || w.token != token) {
 				w.cancel()
-				delete(d.workers, p)
+				delete(d.activePartitions, p)
 				active = false
 			}
 
 			if held && !active {
 				ctx, cancel := context.WithCancel(readCtx)
 				f := &partitionDelivery{deliverer: d, partition: p, token: token}
-				d.workers[p] = worker{f, cancel}
+				d.activePartitions[p] = runningPartition{f, cancel}
 				release := d.events.(partitionPinner).PinPart(d.partitionID(p), cancel, func() bool { return f.inFlight.Load() > 0 })
 				running.Go(func() {
 					defer release()

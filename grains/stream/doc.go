@@ -85,7 +85,7 @@ package stream
 // A provider (wire.EventLog, "the log" below) stores the events. Grains and silos use the log directly. Clients call a
 // publisher grain, which uses the log for them (stream.go, kind.go). There are two ways to deliver events to grains:
 //
-//   - Subscribed methods. A deliverer (deliver.go) starts a partitionDelivery (part.go) for each partition that its silo holds.
+//   - Subscribed methods. A deliverer (deliver.go) starts a partitionDelivery (partition.go) for each partition that its silo holds.
 //     The partitionDelivery reads the partition, and calls the grains. A tracker (tracker.go) records which events are delivered,
 //     and progress.go encodes that progress for the ledger.
 //   - Subscribe. One goroutine reads one key, and runs each event in a turn of the grain (subscribe.go, attempts.go).
@@ -96,24 +96,25 @@ package stream
 // It is written only afterwards, and the partition's next silo starts from it. So a crash causes redeliveries, but skips no
 // event. A partition that moves first waits up to 30 seconds for its calls in flight, and writes its progress.
 //
-// Marks
+// Markers
 //
-// A read yields events and marks, both as a wire.Event; Mark is 0 in an event. MarkPassed means that the query has no further
-// event up to the mark's position. MarkExpired means that the events up to that position expired while the reader was behind, and
-// MarkExpiredBefore that they had expired before the reader began. MarkTooLarge replaces an event that does not fit in a message
-// to a client. A query after wire.NoEvent reads from now on, and first gets a MarkPassed with the last position.
+// A read yields events and markers, both as a wire.Event; the field Mark has the kind of a marker, and is 0 in an event.
+// MarkPassed means that the query has no further event up to the marker's position. MarkExpired means that the events up to that
+// position expired while the reader was behind, and MarkExpiredBefore that they had expired before the reader began. MarkTooLarge
+// replaces an event that does not fit in a message to a client. A query after wire.NoEvent reads from now on, and first gets a
+// MarkPassed with the last position.
 //
 // Terms
 //
 //   - topic: the events of one key of a stream.
 //   - partition: one of the 16 sets into which a hash divides the keys of a stream. The API calls it a [Part].
-//   - mark: an element of a read that is not an event. See above, and wire.EventMark.
+//   - marker: an element of a read that is not an event. See above, and wire.EventMark.
 //   - ID of an event: the string by which the log deduplicates a repeated publish. PublishOnce calls it the name.
 //   - window: the most recently read events of a partition, from the oldest one whose delivery the reader still waits for.
 //   - queue: the undelivered events of one key, a keyQueue.
 //   - behind: describes a queue or key that the window no longer waits for, because it fails or is slow.
 //   - spilled: describes a queue that keeps only some of its events in memory, and must read the others from the log again.
-//   - progress: which events of a partition were delivered. The ledger has it in two records. The plain record names no keys, and
+//   - progress: which events of a partition were delivered. The ledger has it in two records. The summary record names no keys, and
 //     earlier releases read it too. The full record also has the keys that are behind, and the counts of attempts.
 //   - reader: the goroutine that reads a partition or a topic from the log.
 //   - slot: a set of grain IDs that one silo serves at a time. Its fencing token increases when it moves to another silo.

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file reports on subscribed methods for siloctl status and the metrics. The goroutines of part.go count events and record
+// This file reports on subscribed methods for siloctl status and the metrics. The goroutines of partition.go count events and record
 // failures as they run. The silo calls examine, which collects them from the partitions that this silo delivers.
 
 // receiver is a subscribed method on one silo, with the counters that all its partitions on that silo share.
@@ -59,9 +59,9 @@ func (r *receiver) mayWarn() bool {
 }
 
 // reportExpiry reports to administrators that events of a partition or a grain have expired unread.
-func (f *partitionDelivery) reportExpiry(subject string, mark wire.Event) {
-	upTo := mark.Position
-	if mark.OrDeleted {
+func (f *partitionDelivery) reportExpiry(subject string, marker wire.Event) {
+	upTo := marker.Position
+	if marker.OrDeleted {
 		subject += " (" + orDeletedText + ")"
 	}
 
@@ -125,7 +125,7 @@ func (d *deliverer) partitionsOf(r *receiver) (partitions []*partitionDelivery) 
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	for p, w := range d.workers {
+	for p, w := range d.activePartitions {
 		if p.receiver == r {
 			partitions = append(partitions, w.partitionDelivery)
 		}

@@ -153,7 +153,7 @@ var publishLaterMethod = wire.Method[event, struct{}]{
 	},
 }
 
-// readMethod yields the events and marks of one key to a client.
+// readMethod yields the events and markers of one key to a client.
 var readMethod = wire.StreamMethod[wire.EventQuery, wire.Event]{
 	Number: 3, Name: "Events", Traits: wire.Traits{Stream: true, ReadOnly: true}, Args: queryCodec, Element: storedCodec,
 	Do: func(ctx context.Context, impl any, q wire.EventQuery) iter.Seq2[wire.Event, error] {
@@ -162,7 +162,7 @@ var readMethod = wire.StreamMethod[wire.EventQuery, wire.Event]{
 }
 
 // queryCodec encodes the part of a query that a client sends: the grain knows the rest. Clients of earlier releases do not ask
-// for marks.
+// for markers.
 //
 //pb:message Query wire.EventQuery decode=decodeQuery 1=After 2=Marks
 var queryCodec = wire.Codec[wire.EventQuery]{Append: func(b []byte, v wire.EventQuery) []byte { return putQuery(b, &v) }, Decode: decodeQuery}
@@ -198,7 +198,7 @@ func appendTo(ctx context.Context, log wire.EventLog, topic wire.ID, e event) (u
 
 // read reads the log on a goroutine of its own, so that the method can release its turn while it waits for events. That goroutine
 // stays at most 64 items, or about readAhead bytes, ahead.
-func (p *publisher) read(ctx context.Context, after uint64, marks bool) iter.Seq2[wire.Event, error] {
+func (p *publisher) read(ctx context.Context, after uint64, withMarkers bool) iter.Seq2[wire.Event, error] {
 	return func(yield func(wire.Event, error) bool) {
 		log, err := p.log()
 		if err != nil {
@@ -223,13 +223,13 @@ func (p *publisher) read(ctx context.Context, after uint64, marks bool) iter.Seq
 
 			// A read from now on needs its first MarkPassed, which tells the client its position.
 			fromNow := after == wire.NoEvent
-			for e, err := range log.Read(readCtx, wire.EventQuery{Stream: id.Kind(), Key: id.Key(), After: after, Marks: marks}) {
+			for e, err := range log.Read(readCtx, wire.EventQuery{Stream: id.Kind(), Key: id.Key(), After: after, Marks: withMarkers}) {
 				if e.Mark == wire.MarkPassed && !fromNow { // events of other keys must not cause traffic to the client
 					continue
 				}
 
 				fromNow = false
-				if marks && len(e.Data) > log.MaxMessage() {
+				if withMarkers && len(e.Data) > log.MaxMessage() {
 					e.Data = nil
 					e.Mark = wire.MarkTooLarge
 				}

@@ -14,7 +14,7 @@ import (
 )
 
 // This file is the provider for tests: a wire.EventLog that keeps each stream as a slice in memory. It imitates the behavior of
-// NATS that grains can observe: it deduplicates events by ID for two minutes, expires the oldest events, and yields marks.
+// NATS that grains can observe: it deduplicates events by ID for two minutes, expires the oldest events, and yields markers.
 // Events expire only when the stream is used.
 
 // NewMemory returns a Config.Streams that keeps all events in the memory of this process, for tests. Give the same provider to
@@ -52,9 +52,9 @@ type memoryStream struct {
 	expired  uint64        // the position of the last event that has expired
 	events   []storedEvent // its elements never change, so readers use them without the lock
 	bytes    int64
-	recent   map[dedupKey]stamp
-	deleted  map[[sha256.Size]byte]stamp // hashed IDs of deleted events. They suppress duplicates for the rest of dedupWindow, as in NATS
-	appended chan struct{}               // closed and replaced by each Append, to wake readers
+	recent   map[dedupKey]dedupEntry
+	deleted  map[[sha256.Size]byte]dedupEntry // hashed IDs of deleted events. They suppress duplicates for the rest of dedupWindow, as in NATS
+	appended chan struct{}                    // closed and replaced by each Append, to wake readers
 }
 
 type storedEvent struct {
@@ -69,8 +69,8 @@ func (n dedupKey) hash() [sha256.Size]byte {
 	return sha256.Sum256(fmt.Appendf(nil, "%q%q", n.key, n.id))
 }
 
-// stamp records the position and time at which an event was stored.
-type stamp struct {
+// dedupEntry records the position and time at which an event was stored.
+type dedupEntry struct {
 	position uint64
 	time     time.Time
 }
@@ -95,7 +95,7 @@ func (m *memory) streamOf(stream string) *memoryStream {
 
 	s := m.streams[stream]
 	if s == nil {
-		s = &memoryStream{Retention: m.retention, recent: map[dedupKey]stamp{}, deleted: map[[sha256.Size]byte]stamp{}, appended: make(chan struct{})}
+		s = &memoryStream{Retention: m.retention, recent: map[dedupKey]dedupEntry{}, deleted: map[[sha256.Size]byte]dedupEntry{}, appended: make(chan struct{})}
 		m.streams[stream] = s
 	}
 
@@ -141,7 +141,7 @@ func (m *memory) Append(_ context.Context, stream string, e wire.Event) (uint64,
 	s.events, s.bytes = append(s.events, storedEvent{e, Part(e.Key)}), s.bytes+int64(eventSize(e))
 
 	if e.ID != "" {
-		s.recent[dedup] = stamp{e.Position, e.Time}
+		s.recent[dedup] = dedupEntry{e.Position, e.Time}
 	}
 
 	s.expire()
@@ -169,11 +169,11 @@ func (m *memory) Delete(_ context.Context, stream, key string) (Deleted, error) 
 		s.bytes -= int64(eventSize(e.Event))
 		if dedup := (dedupKey{key, e.ID}); e.ID != "" {
 			delete(s.recent, dedup)
-			s.deleted[dedup.hash()] = stamp{e.Position, e.Time}
+			s.deleted[dedup.hash()] = dedupEntry{e.Position, e.Time}
 		}
 	}
 
-	maps.DeleteFunc(s.deleted, func(_ [sha256.Size]byte, stored stamp) bool { return time.Since(stored.time) > dedupWindow })
+	maps.DeleteFunc(s.deleted, func(_ [sha256.Size]byte, stored dedupEntry) bool { return time.Since(stored.time) > dedupWindow })
 	return Deleted{UpTo: s.last, Events: len(events) - len(s.events)}, nil
 }
 
@@ -182,7 +182,7 @@ func (m *memory) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Eve
 	return func(yield func(wire.Event, error) bool) {
 		s := m.streamOf(q.Stream)
 		after := q.After
-		mark := func(m wire.EventMark, upTo uint64) bool {
+		yieldMarker := func(m wire.EventMark, upTo uint64) bool {
 			after = upTo
 			return !q.Marks || yield(wire.Event{Position: upTo, Mark: m}, nil)
 		}
@@ -199,14 +199,14 @@ func (m *memory) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Eve
 			proceed := true
 			switch {
 			case after == wire.NoEvent:
-				proceed = mark(wire.MarkPassed, last)
+				proceed = yieldMarker(wire.MarkPassed, last)
 			// A read from the start begins at the oldest event that is kept, and has missed nothing.
 			case after == 0 && first:
 				after = expired
 			case after < expired && first:
-				proceed = mark(wire.MarkExpiredBefore, expired)
+				proceed = yieldMarker(wire.MarkExpiredBefore, expired)
 			case after < expired:
-				proceed = mark(wire.MarkExpired, expired)
+				proceed = yieldMarker(wire.MarkExpired, expired)
 			}
 
 			if !proceed {
@@ -227,7 +227,7 @@ func (m *memory) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Eve
 			if len(events) > 0 {
 				continue
 			}
-			if after < last && !mark(wire.MarkPassed, last) {
+			if after < last && !yieldMarker(wire.MarkPassed, last) {
 				return
 			}
 

@@ -14,7 +14,7 @@ import (
 // field deliveredAhead, except for the ranges of positions that the field behind lists by key.
 //
 // The ledger stores it in two records. The full record has all of these fields, and exists only while keys are behind or attempts
-// have failed. Silos of earlier releases know only the other record, called the plain record, so its position stays before the
+// have failed. Silos of earlier releases know only the other record, called the summary record, so its position stays before the
 // first undelivered event of any key that is behind. Each record is valid by itself, so they need not be written atomically.
 type progress struct {
 	upTo           uint64
@@ -57,7 +57,7 @@ func (p progress) record(upTo uint64) progressRecord {
 }
 
 // encode returns the two records.
-func (p progress) encode() (plain, full []byte) {
+func (p progress) encode() (summary, full []byte) {
 	r := p.record(p.upTo)
 	lowest := p.upTo
 
@@ -65,9 +65,9 @@ func (p progress) encode() (plain, full []byte) {
 		r.deliveredAhead = append(r.deliveredAhead, position-p.upTo)
 	}
 
-	plain = putProgressRecord(nil, &r)
+	summary = putProgressRecord(nil, &r)
 	if len(p.behind)+len(p.attemptCounts) == 0 {
-		return plain, nil
+		return summary, nil
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(p.behind)) {
@@ -80,29 +80,29 @@ func (p progress) encode() (plain, full []byte) {
 		r.attemptCounts = append(r.attemptCounts, row{nil, position, uint64(p.attemptCounts[position])})
 	}
 
-	// The plain record names no keys, so it must go back to before the oldest event of those that are behind.
+	// The summary record names no keys, so it must go back to before the oldest event of those that are behind.
 	if lowest < p.upTo {
-		plain = putProgressRecord(nil, new(p.record(lowest)))
+		summary = putProgressRecord(nil, new(p.record(lowest)))
 	}
 
-	return plain, putProgressRecord(nil, &r)
+	return summary, putProgressRecord(nil, &r)
 }
 
 // decodeProgress merges the two records: an event counts as delivered if either record shows it as delivered. Either record may
 // be the newer one.
-func decodeProgress(plain, full []byte) (progress, error) {
+func decodeProgress(summary, full []byte) (progress, error) {
 	p := progress{deliveredAhead: map[uint64]bool{}, behind: map[string]span{}, attemptCounts: map[uint64]int{}}
-	plainUpTo, err := p.add(plain)
+	summaryUpTo, err := p.add(summary)
 	if err != nil {
 		return p, err
 	}
 
 	fullUpTo, err := p.add(full)
-	p.upTo = max(plainUpTo, fullUpTo)
+	p.upTo = max(summaryUpTo, fullUpTo)
 
-	// All events up to the plain record's position were delivered, whatever their key. That may shorten or end a span.
+	// All events up to the summary record's position were delivered, whatever their key. That may shorten or end a span.
 	for key, s := range p.behind {
-		s.after = max(s.after, plainUpTo)
+		s.after = max(s.after, summaryUpTo)
 		p.behind[key] = s
 		if s.after >= s.last {
 			delete(p.behind, key)
@@ -135,7 +135,7 @@ func (p *progress) add(record []byte) (upTo uint64, _ error) {
 	return r.upTo, err
 }
 
-// row is an element of progressRecord.behind (key, after, last) or of progressRecord.tries (position, count).
+// row is an element of progressRecord.behind (key, after, last) or of progressRecord.attemptCounts (position, count).
 type row struct {
 	key    []byte `pb:"1"`
 	first  uint64 `pb:"2"`

@@ -50,7 +50,7 @@ func (r Retention) Fits(bytes int) error {
 // ErrExpired means that events have expired before a reader got them. See [Topic.Events] and [Topic.OnExpired].
 var ErrExpired = errors.New("events have expired unread. Go on after the position that came with this error")
 
-// orDeletedText is added to the error or log message for a mark that has OrDeleted set.
+// orDeletedText is added to the error or log message for a marker that has OrDeleted set.
 const orDeletedText = "or they were removed by a deletion that was too large to be recorded"
 
 // OnExpired returns the topic for a reader that must not miss an event unnoticed. [Topic.Events] and [Subscribe] call f when
@@ -66,7 +66,7 @@ func (t Topic[E]) OnExpired(f func(ctx context.Context, upTo Position) error) To
 	return t
 }
 
-// reportsExpiry reports whether a mark is reported as ErrExpired to a reader without OnExpired. MarkExpiredBefore is not: the
+// reportsExpiry reports whether a marker is reported as ErrExpired to a reader without OnExpired. MarkExpiredBefore is not: the
 // last event of a key that rarely gets events is often older than all retained events, and a loop that restarts there would never
 // make progress.
 func (t Topic[E]) reportsExpiry(m wire.EventMark) bool {

@@ -7,7 +7,7 @@ import (
 
 // This file batches the events of a key. When a queue has a backlog, the call with its first event also carries the next ones, as
 // a wire.Series. The grain's silo runs as many of them as it chooses, each in its own turn, and reports how many have succeeded.
-// No event waits for a batch to fill. The goroutine of the queue (deliverKey in part.go) runs this code.
+// No event waits for a batch to fill. The goroutine of the queue (deliverKey in partition.go) runs this code.
 
 // The limits of a batch.
 const (

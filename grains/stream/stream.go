@@ -226,7 +226,7 @@ func (t Topic[E]) Events(ctx context.Context, after Position) iter.Seq2[Event[E]
 				if fromNow && position != Now {
 					resolvedNow = position
 				}
-				// The remaining marks mean that events have expired.
+				// The remaining markers mean that events have expired.
 			case t.onExpired != nil:
 				err = (*t.onExpired)(ctx, position)
 				position = resolvedNow
@@ -256,7 +256,7 @@ func decode[E any](codec wire.Codec[E], e wire.Event) (zero E, _ error) {
 	return codec.Decode(e.Data)
 }
 
-// read yields events and marks.
+// read yields events and markers.
 func (t Topic[E]) read(ctx context.Context, after Position) iter.Seq2[wire.Event, error] {
 	id := t.ref.GrainID()
 	q := wire.EventQuery{Stream: id.Kind(), Key: id.Key(), After: uint64(after), Marks: true}
@@ -281,7 +281,7 @@ func (t Topic[E]) Last(ctx context.Context) (Position, error) {
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		for e, err := range t.read(ctx, Now) {
 			switch {
-			case err == nil && e.Mark == 0: // a silo of an earlier release sends no marks
+			case err == nil && e.Mark == 0: // a silo of an earlier release sends no markers
 				return Position(e.Position - 1), nil
 			case err == nil:
 				return Position(e.Position), nil

@@ -168,7 +168,7 @@ func (s *subscriber[E]) run(after Position) {
 	}
 }
 
-// handle handles one event or mark. It returns false if the subscription has ended before that was done.
+// handle handles one event or marker. It returns false if the subscription has ended before that was done.
 func (s *subscriber[E]) handle(e wire.Event) bool {
 	position := Position(e.Position)
 	switch {
@@ -184,7 +184,7 @@ func (s *subscriber[E]) handle(e wire.Event) bool {
 			}
 			return s.handler(wire.WithOrigin(wire.WithEventValues(ctx, e.Values), e.Origin), value, position)
 		})
-		// Nothing to do for this mark. The remaining marks mean that events have expired.
+		// Nothing to do for this marker. The remaining markers mean that events have expired.
 	case e.Mark == wire.MarkPassed:
 	case s.onExpired != nil:
 		for attempt := 0; s.ctx.Err() == nil; attempt++ {

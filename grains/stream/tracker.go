@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the bookkeeping of one partitionDelivery (part.go), which calls it under its lock. Events enter a window in the
+// This file is the bookkeeping of one partitionDelivery (partition.go), which calls it under its lock. Events enter a window in the
 // order of their positions, and each also joins the queue of its key. The window drops its oldest events once they are
 // delivered, and the reader waits while it is full. If it is full because its oldest event fails or is slow, that event's
 // queue falls behind: the window no longer waits for it. Such a queue keeps few events in memory, and reads the others from

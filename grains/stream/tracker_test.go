@@ -97,15 +97,15 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 			require.LessOrEqual(t, tracker.windowUsage.events, windowEvents)
 			require.LessOrEqual(t, tracker.behindUsage.bytes, len(tracker.queues)*queueBytes)
 			if random.IntN(150) == 0 {
-				plain, full := tracker.progress().encode()
-				upTo, deliveredAhead := earlier(t, plain)
+				summary, full := tracker.progress().encode()
+				upTo, deliveredAhead := earlier(t, summary)
 				for _, e := range log {
 					if !delivered[e.Position] && (e.Position <= upTo || deliveredAhead[e.Position]) {
 						t.Fatalf("seed %d: an earlier release would skip event %d", seed, e.Position)
 					}
 				}
 
-				p, err := decodeProgress(plain, full)
+				p, err := decodeProgress(summary, full)
 				require.NoError(t, err)
 				tracker = newTracker(p)
 				wereBehind = wereBehind || len(p.behind) > 0
@@ -139,7 +139,7 @@ func TestTheKeysThatAreBehindAreBounded(t *testing.T) {
 	require.Less(t, len(full), 56<<10)
 }
 
-// A silo of an earlier release has gone on from the plain record, and left the full one as it was.
+// A silo of an earlier release has gone on from the summary record, and left the full one as it was.
 func TestProgressAfterAnEarlierRelease(t *testing.T) {
 	t.Parallel()
 	_, full := progress{upTo: 90, behind: map[string]span{"a": {10, 20}, "": {30, 80}}, attemptCounts: map[uint64]int{31: 4}}.encode()

@@ -10,7 +10,7 @@ import (
 // A grain that is always active has a reminder that is due at once, and whose method does nothing. Package cluster/reminder never
 // removes it: it delivers the tick again whenever the grain has no activation.
 
-// AlwaysActive is the name of that reminder and of its method.
+// AlwaysActive is the name of the reminder that keeps a grain active, and of its method.
 const AlwaysActive = "AlwaysActive"
 
 var errAlwaysActive = errors.New("only silos activate a grain that is always active: call a method of the grain")
@@ -23,7 +23,7 @@ func alwaysActiveReminder() Reminder {
 	return Reminder{Method: alwaysActiveMethod, Name: AlwaysActive, Schedule: Schedule{At: time.Now().UTC()}.Retry(math.MaxInt32, time.Second)}
 }
 
-// alwaysActiveTick returns the method of that reminder.
+// alwaysActiveTick returns the method of the reminder that keeps a grain active.
 func alwaysActiveTick() Handler {
 	return &Method[Tick, struct{}]{
 		Number: alwaysActiveMethod, Name: AlwaysActive, Traits: Traits{Reminder: true}, Result: EmptyCodec,

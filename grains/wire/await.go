@@ -6,8 +6,8 @@ import (
 )
 
 // This file lets a grain's method wait without blocking its grain. Receive and AwaitNext find the host in the turn's context, and
-// release the turn until the wait is over. If the method returns an iterator, its source (the grain's side of the iterator, in
-// stream_source.go) is notified before and after the wait, so that the reader gets the elements that have been yielded so far.
+// release the turn until the wait is over. If the method returns an iterator, its producer (the grain's side of the iterator, in
+// stream_producer.go) is notified before and after the wait, so that the reader gets the elements that have been yielded so far.
 
 // Waiter is the host's side of a wait inside a turn. A turn's context has one under WaiterKey.
 type Waiter interface {
@@ -19,7 +19,7 @@ type Waiter interface {
 // WaiterKey is the context key of a Waiter.
 type WaiterKey struct{}
 
-// waitingStream is the source of an iterator, which is notified when its method waits.
+// waitingStream is the producer of an iterator, which is notified when its method waits.
 type waitingStream interface {
 	// beginWait is called when the method is about to wait.
 	beginWait()
@@ -91,7 +91,7 @@ func AwaitNext(ctx context.Context, wait func(leaving <-chan struct{}) (left boo
 
 // beginWait sends the elements of the current batch to the reader, because the wait may be long. A reader in a transaction gets
 // no batch while the method runs: the transaction must not end before all of its operations are known.
-func (s *source[A, R]) beginWait() {
+func (s *producer[A, R]) beginWait() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if pending := s.current; !pending.inTransaction && pending.count > 0 {
@@ -100,7 +100,7 @@ func (s *source[A, R]) beginWait() {
 }
 
 // endWait restarts the period during which the method may keep its turn. It ends the iterator if the grain is leaving its silo.
-func (s *source[A, R]) endWait(left bool) {
+func (s *producer[A, R]) endWait(left bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

@@ -139,7 +139,7 @@ type noDeadlineContext struct{ context.Context }
 
 func (noDeadlineContext) Deadline() (time.Time, bool) { return time.Time{}, false }
 
-// These prefixes of CallError.Detail say why a call did not run. Callers match the text, because silos of earlier releases report
+// These prefixes of CallError.Detail report why a call did not run. Callers match the text, because silos of earlier releases report
 // the reason in no other way.
 const (
 	activatingPrefix = "activating "
@@ -157,7 +157,7 @@ const OutageTime = 5 * time.Minute
 
 // Interrupted reports whether a method returned err because a grain that it called lost its silo, or because no replica had
 // applied its [Cause] in time. If err does not settle that, Interrupted calls lostSilo, which reports whether the called grain
-// has lost its silo. For the error of a transaction the callee is zero, because that error does not say which grain the
+// has lost its silo. For the error of a transaction the callee is zero, because that error does not report which grain the
 // transaction was waiting for.
 func Interrupted(err error, lostSilo func(callee ID) bool) bool {
 	call, _ := errors.AsType[*CallError](err)

@@ -19,7 +19,7 @@ type CallError struct {
 	Cause  error
 	// Call identifies the call for txn.Outcome, if its outcome is unknown and the call came from outside the cluster.
 	Call BlockID
-	// Detail says what happened.
+	// Detail describes what happened.
 	Detail string
 	// Ended is context.Canceled or context.DeadlineExceeded if the call ended because its context did, or because it reached the
 	// default timeout for calls without a deadline. Otherwise it is nil. errors.Is matches it.
@@ -120,7 +120,7 @@ func MarkEnded(ctx context.Context, err error) error {
 	return &markedError{err, ctx.Err()}
 }
 
-// NotActivated returns the error of a call whose grain failed to activate with err. The call did not run, whatever err says about
+// NotActivated returns the error of a call whose grain failed to activate with err. The call did not run, whatever err reports about
 // calls that OnActivate made. NotActivated panics if a method of err panics.
 func NotActivated(to ID, method string, err error, t *ErrorTable) *CallError {
 	return &CallError{

@@ -38,7 +38,7 @@ func (v *Values) Cause() *Cause {
 	return v.cause
 }
 
-// WithCause returns the values with a new Cause, which their Onward values share. v may be nil.
+// WithCause returns the values with a new Cause, which the values for nested calls (Onward) share. v may be nil.
 func (v *Values) WithCause(position uint64) *Values {
 	next := new(struct { // a single allocation for all three
 		values, onward Values

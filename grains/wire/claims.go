@@ -40,8 +40,8 @@ func (v *Values) Claims() *Claims {
 	return v.claims
 }
 
-// WithClaims returns the values with their claims replaced by c, which may be nil. Their Onward values get the same claims. Nil
-// values have no origin, and stay nil.
+// WithClaims returns the values with their claims replaced by c, which may be nil. The values for nested calls (Onward) get the
+// same claims. Nil values have no origin, and stay nil.
 func (v *Values) WithClaims(c *Claims) *Values {
 	if v == nil || v.claims == c {
 		return v

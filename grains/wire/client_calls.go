@@ -9,7 +9,7 @@ import "errors"
 
 var (
 	errEventDelivery = errors.New("only silos bring events to grains: publish the event")
-	errSealed        = errors.New("only silos run, list and change the reminders and durable calls of a saga or a stream: " +
+	errInternalKind  = errors.New("only silos run, list and change the reminders and durable calls of a saga or a stream: " +
 		"use the functions of its package")
 	errOnlySilos           = errors.New("only silos call this method of a saga: use the functions of package txn")
 	errExpiry              = errors.New("only silos let a state expire, and only its writes set the time: call a method of the grain")
@@ -34,7 +34,7 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 			return errOnlySilos
 		}
 		if k.Sealed && (m.Info().Reminder || m.Info().Durable) {
-			return errSealed
+			return errInternalKind
 		}
 
 		return nil
@@ -42,8 +42,8 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 
 	c, err := decodeReminderChange(args)
 
-	// The called method is remind, so c.Method is the method that it schedules, stores or clears. At a sealed kind (see
-	// KindOptions.Sealed), a client may only store durable calls.
+	// The called method is remind, so c.Method is the method that it schedules, stores or clears. At one of the framework's
+	// internal kinds (see KindOptions.Sealed), a client may only store durable calls.
 	storesDurableCall := c.Post && !c.clear && c.Method != 0
 	s := c.Schedule
 	switch {
@@ -51,7 +51,7 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 	case isExpiry(c.Method):
 		return errExpiry
 	case k.Sealed && !storesDurableCall:
-		return errSealed
+		return errInternalKind
 	case storesDurableCall && !c.IsDelayed() && (s.Cron != "" || s.Period != 0 || !s.At.IsZero() || s.In != 0 || s.Tries != 0 || s.Pause != 0):
 		return errDurableCallSchedule
 	}

@@ -1,6 +1,6 @@
 package wire
 
-// DeactivationReason says why an activation ends. Applications know it as grains.DeactivationReason.
+// DeactivationReason describes why an activation ends. Applications know it as grains.DeactivationReason.
 type DeactivationReason string
 
 // The reasons for which a grain's lifecycle methods HandOver and OnDeactivate are called. Package grains documents them.

@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// A delayed call is a durable call (durable_call.go) whose Schedule.At says when it is due, and whose Name is the method's name followed
-// by the call's own name. It is always stored at the called grain, so a name means the same to all callers.
+// A delayed call is a durable call (durable_call.go) whose Schedule.At is the time when it is due, and whose Name is the method's
+// name followed by the call's own name. It is always stored at the called grain, so a name means the same to all callers.
 
 // NameSeparator separates the two parts of a delayed call's Reminder.Name. The name of a method cannot contain it.
 const NameSeparator = "/"

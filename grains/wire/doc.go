@@ -11,7 +11,7 @@
 // hosts the grain runs the call locally, on clones of any mutable arguments. Any other engine encodes the call, sends it to the
 // grain's silo, and decodes the reply. Neither uses reflection. A one-way call ([Send]) is marked by its Traits. A method that
 // returns an iterator ([StreamMethod]) is read through a series of calls. The activation keeps the grain's side of the iterator
-// (stream_source.go), which runs in the turns of those calls.
+// (stream_producer.go), which runs in the turns of those calls.
 //
 // Many options of a request are values of its context, with a pair of functions: WithX sets one, and XOf reads it. Many
 // capabilities of an engine, an activation or a lattice are optional interfaces, which callers find by a type assertion.
@@ -23,7 +23,7 @@
 // In that case, method and field numbers mean the same on both sides.
 //
 // A method's error is encoded with its text, and with its identity if it belongs to the interface's package or to the framework.
-// An error of the call itself is a plain *[CallError]. If a method returns the CallError of a call that it made itself, that
+// An error of the call itself is an unwrapped *[CallError]. If a method returns the CallError of a call that it made itself, that
 // error is nested in the method's error and marked as PassedOn.
 //
 // A reference is sent as the text of its key. Calls through a received reference are made as the receiver.
@@ -66,7 +66,7 @@
 //	contracts      engine.go, place.go, kind.go, grain.go, schema.go
 //	calls          call.go, ref.go, values.go, origin.go, cause.go, background.go, observer.go
 //	errors         errors.go, callerror.go, errortree.go, denial.go
-//	iterators      stream.go (the reader), stream_source.go (the method), stream_registry.go, stream_budget.go, await.go
+//	iterators      stream.go (the reader), stream_producer.go (the method), stream_registry.go, stream_budget.go, await.go
 //	stored state   saved.go, journal.go, expire.go, migrate.go, stores.go
 //	reminders      reminder.go, durable_call.go, deadletter.go
 //	events         events.go, subscription.go
@@ -93,8 +93,7 @@
 //
 //   - A kind ([Kind]) is one declaration that can be hosted, such as a grain interface or a variable.
 //
-//   - The lock file is where grainc records the numbers of a package's methods, fields and errors. A locked number is a number in
-//     that file. It survives a rename.
+//   - The lock file is where grainc records the numbers of a package's methods, fields and errors. These numbers survive a rename.
 //
 //   - Location transparency is a setting in the lock file ([Interface.Transparent]). With it, a call to a grain on the caller's
 //     own silo behaves like a call to another silo.
@@ -102,8 +101,8 @@
 //   - Background work consists of the calls that silos make by themselves, such as reminder ticks, durable calls and event
 //     deliveries. Work that runs out of attempts becomes a dead letter.
 //
-//   - A worker is a grain with //grain:worker, which each silo runs locally. A sealed kind ([KindOptions.Sealed]) is a kind of
-//     the framework's own grains, such as those of sagas and streams.
+//   - A worker is a grain with //grain:worker, which each silo runs locally. [KindOptions.Sealed] is set for the framework's
+//     internal kinds of grains, such as those of sagas and streams.
 //
 //   - An erasure permanently removes the stored data of a key.
 //
@@ -120,7 +119,7 @@
 //     that would contradict it.
 //
 //   - A request's [Values] are named strings and its [Origin], which identifies who started it. They propagate to the calls that
-//     the request causes.
+//     the request causes. [Values.Onward] returns the values that those nested calls carry.
 //
 //   - A [Slot] or [Cell] is a field of transactional state, and not a slot of the key space. A draft is the uncommitted value
 //     that an open transaction has given it.

@@ -13,18 +13,19 @@ import (
 // This file has the framework's errors, and the wire format of any error. AppendError writes the text, and a number for each
 // wrapped error that the framework or the interface's ErrorTable knows. DecodeError rebuilds an error in which errors.Is and
 // errors.As find those errors. The length of the text and the size of the error tree are limited first (errortree.go). With
-// location transparency, more information is sent (errormarks.go).
+// location transparency, more information is sent (errorsignatures.go).
 //
 // The central rule is that a caller may retry a call after ErrNotExecuted. So if a method has run and returns the ErrNotExecuted
 // of a nested call, that identity must not reach the method's caller (see knownOutcome). In a transaction a retry is safe
 // nevertheless, once the transaction has been rolled back. So within a transaction the information is sent as a different error:
 //
 //  1. markInnerNotExecuted marks the method's error with errInnerNotExecuted.
-//  2. The encoding drops ErrNotExecuted, and keeps that mark.
+//  2. The encoding drops ErrNotExecuted, and keeps errInnerNotExecuted.
 //  3. When the atomic block has returned the error, Undone makes it an ErrAborted.
 
 // Errors that describe what happened to a call, independent of the called method. errors.Is finds each of them in an error whose
-// text says what happened, to which grain, and what to do. Their texts reach peers of other releases, so they must not change.
+// text describes what happened, to which grain, and what to do. Their texts reach nodes of other releases, so they must not
+// change.
 var (
 	// ErrUnknown means that the call was sent and its outcome is unknown: it may have run. Ask txn.Outcome if the call begins a
 	// transaction. Otherwise call again only if that is harmless.
@@ -57,8 +58,8 @@ var (
 		"save it before or after the block, or use a txn.State")
 	// ErrAborted means that the transaction had no effect, so a retry is safe.
 	ErrAborted = errors.New("the atomic block was aborted")
-	// ErrClientGone means that the ledger no longer remembers the transaction's id, or the client number in that id
-	// (BlockID.Client). The coordinator that had the number, which is the node that runs the transaction, gets a new one.
+	// ErrClientGone means that the ledger no longer remembers the transaction's id, or the number in that id (BlockID.Client)
+	// that identifies its coordinator, the node that runs the transaction. That coordinator gets a new number.
 	ErrClientGone = errors.New("the coordinator's client number has ended")
 	// ErrUnbound means that a state field was used in a struct that no silo created.
 	ErrUnbound = errors.New("the grain was not made by a silo. Get a reference from the generated Get function; in tests, " +
@@ -160,7 +161,7 @@ type DecodeFailure struct{ Err error }
 func (e *DecodeFailure) Error() string   { return "cannot decode: " + e.Err.Error() }
 func (e *DecodeFailure) Unwrap() []error { return []error{ErrDecode, e.Err} }
 
-// ErrorTable holds the errors of an interface's package by their locked numbers.
+// ErrorTable holds the errors of an interface's package by their numbers in the lock file.
 type ErrorTable struct {
 	Package string
 	Errors  []ErrorEntry
@@ -223,8 +224,8 @@ type receivedError struct {
 	text   string
 	causes []error
 	// These are set only with location transparency.
-	marks   []errorMark
-	foreign []foreignError
+	signatures []errorSignature
+	foreign    []foreignError
 }
 
 func (e *receivedError) Error() string   { return e.text }
@@ -276,7 +277,7 @@ func errorForCaller(err error, t *ErrorTable, outcome knownOutcome) error {
 	_ = err.Error() // it may panic for a nil pointer, and must do so while that still counts as the method's panic
 
 	// errors.Is might never return on an error that wraps too many others, so local callers also get it flattened (errortree.go).
-	if t.convertsLocalErrors() || hasTooManyParts(err) {
+	if t.convertsLocalErrors() || isTreeTooLarge(err) {
 		return DecodeError(appendError(nil, err, t, outcome), t)
 	}
 
@@ -314,7 +315,7 @@ func isNotExecutedYet(err error) bool {
 		return false
 	}
 
-	if hasTooManyParts(err) {
+	if isTreeTooLarge(err) {
 		err = flatten(err)
 	}
 
@@ -360,7 +361,7 @@ func appendErrorAt(b []byte, err error, t *ErrorTable, outcome knownOutcome, dep
 	b = protowire.AppendString(b, truncateErrorText(sentText(err, outcome)))
 
 	original := err
-	if hasTooManyParts(err) {
+	if isTreeTooLarge(err) {
 		err = flatten(err)
 	}
 
@@ -398,7 +399,7 @@ func appendErrorAt(b []byte, err error, t *ErrorTable, outcome knownOutcome, dep
 	}
 
 	if t.Transparent {
-		b = appendMarks(b, err, chainOf(original), t)
+		b = appendTransparencyFields(b, err, chainOf(original), t)
 	}
 	return b
 }
@@ -468,7 +469,7 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 		}
 
 		if t.isTransparent() {
-			return e.readMark(f)
+			return e.readTransparencyField(f)
 		}
 
 		return nil
@@ -479,7 +480,7 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 
 	if len(e.causes) == 0 {
 		remote := &RemoteError{e.text}
-		if e.marksAreIn(remote) {
+		if e.signaturesAreIn(remote) {
 			return remote
 		}
 
@@ -517,7 +518,7 @@ func (e *receivedError) equivalentTo(cause error) (equivalent bool) {
 		}
 	}
 
-	return e.marksAreIn(cause)
+	return e.signaturesAreIn(cause)
 }
 
 // hasText reports whether text is the text of err. It recovers from panics, because the Error method of an error struct may panic

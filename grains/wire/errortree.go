@@ -36,19 +36,19 @@ func Cut(text string, maxBytes int) string {
 	return strings.ToValidUTF8(text[:maxBytes-len(panicSuffix)], "") + panicSuffix
 }
 
-// maxErrorParts is the maximum number of errors in the tree of one error.
-const maxErrorParts = 1 << 10
+// maxErrorsInTree is the maximum number of errors in the tree of one error.
+const maxErrorsInTree = 1 << 10
 
-// errorParts returns err and the errors that it wraps, breadth first, up to maxErrorParts. truncated reports whether some were
+// errorsInTree returns err and the errors that it wraps, breadth first, up to maxErrorsInTree. truncated reports whether some were
 // left out.
-func errorParts(err error) (all []error, truncated bool) { return appendErrorParts(nil, err) }
+func errorsInTree(err error) (all []error, truncated bool) { return appendErrorsInTree(nil, err) }
 
-// appendErrorParts is like errorParts, but reuses the memory of all, which must be empty.
-func appendErrorParts(all []error, err error) (_ []error, truncated bool) {
+// appendErrorsInTree is like errorsInTree, but reuses the memory of all, which must be empty.
+func appendErrorsInTree(all []error, err error) (_ []error, truncated bool) {
 	all = append(all, err)
 	for i := 0; i < len(all); i++ {
-		if len(all) > maxErrorParts {
-			return all[:maxErrorParts], true
+		if len(all) > maxErrorsInTree {
+			return all[:maxErrorsInTree], true
 		}
 
 		var causes []error
@@ -69,8 +69,8 @@ func appendErrorParts(all []error, err error) (_ []error, truncated bool) {
 	return all, false
 }
 
-// hasTooManyParts reports whether err consists of more than maxErrorParts errors, as an error that wraps itself does.
-func hasTooManyParts(err error) bool {
+// isTreeTooLarge reports whether err consists of more than maxErrorsInTree errors, as an error that wraps itself does.
+func isTreeTooLarge(err error) bool {
 	for range 16 { // fast path for a short chain
 		e, ok := err.(interface{ Unwrap() error })
 		if !ok {
@@ -86,28 +86,28 @@ func hasTooManyParts(err error) bool {
 		}
 	}
 
-	_, truncated := appendErrorParts(make([]error, 0, 8), err)
+	_, truncated := appendErrorsInTree(make([]error, 0, 8), err)
 	return truncated
 }
 
-// flatten returns an error with the text of err and its first maxErrorParts parts.
+// flatten returns an error with the text of err and the first maxErrorsInTree errors of its tree.
 func flatten(err error) error {
-	all, _ := errorParts(err)
+	all, _ := errorsInTree(err)
 	return &flatError{err.Error(), all}
 }
 
 // flatError is a list of errors. Is and As look at each of them, and do not unwrap them.
 type flatError struct {
-	text  string
-	parts []error
+	text string
+	list []error
 }
 
 func (c *flatError) Error() string { return c.text }
 
-// Is reports whether one of the parts is target.
+// Is reports whether one of the listed errors is target.
 func (c *flatError) Is(target error) bool {
 	comparable := reflect.TypeOf(target).Comparable()
-	for _, e := range c.parts {
+	for _, e := range c.list {
 		if comparable && reflect.TypeOf(e).Comparable() && e == target {
 			return true
 		}
@@ -119,10 +119,10 @@ func (c *flatError) Is(target error) bool {
 	return false
 }
 
-// As sets target to the first part that is of its type.
+// As sets target to the first listed error that is of its type.
 func (c *flatError) As(target any) bool {
 	dest := reflect.ValueOf(target).Elem()
-	for _, e := range c.parts {
+	for _, e := range c.list {
 		if reflect.TypeOf(e).AssignableTo(dest.Type()) {
 			dest.Set(reflect.ValueOf(e))
 			return true
@@ -143,7 +143,7 @@ func AsksAbout(err error, id BlockID) bool {
 		return false
 	}
 
-	all, _ := appendErrorParts(make([]error, 0, 8), err)
+	all, _ := appendErrorsInTree(make([]error, 0, 8), err)
 	for _, e := range all {
 		switch e := e.(type) {
 		case *InDoubt:

@@ -38,10 +38,11 @@ type Event struct {
 	Values *Values
 }
 
-// EventMark informs a reader about positions for which it receives no events. See EventQuery.Marks.
+// EventMark is a kind of marker, an element of a read that informs the reader about positions for which it receives no events.
+// See EventQuery.Marks.
 type EventMark uint8
 
-// The marks are sent to clients, so their numbers must not change.
+// The kinds of markers. They are sent to clients, so their numbers must not change.
 const (
 	// MarkPassed means that there are no more events for the query up to the position.
 	MarkPassed EventMark = 1
@@ -63,7 +64,8 @@ type EventQuery struct {
 	After  uint64 // the position before the first event to read; NoEvent for future events only
 	Key    string // the key of the events to read
 	Part   int    // an alternative to Key: the events of all keys in this partition, counted from 1
-	// Marks asks for marks between the events. If After is NoEvent, the first element is the MarkPassed of the last position.
+	// Marks asks for markers (EventMark) between the events. If After is NoEvent, the first element is the MarkPassed of the last
+	// position.
 	Marks bool
 	// Newest, if it is not 0, is the position of an event that the log is known to have had, and NewestTime is that event's time.
 	// A log that has been rolled back to an earlier state uses them to find out which of its events are new to the reader.
@@ -86,7 +88,7 @@ type EventLog interface {
 	Close(ctx context.Context) error
 }
 
-// EventChecker is implemented by an EventLog that knows its size limits, and that supports marks (see EventMark).
+// EventChecker is implemented by an EventLog that knows its size limits, and that supports markers (see EventMark).
 type EventChecker interface {
 	// Check returns an ErrTooLarge if Append would. It does not block.
 	Check(stream string, e Event) error
@@ -196,7 +198,8 @@ type EventHost struct {
 	Watch  func(f func()) (cancel func())
 	Notes  EventNotes
 	Logger siloLogger
-	// Idle, if set, is called before each round of periodic work. It waits while a test skips idle time, or until done is closed.
+	// Idle, if set, is called before each iteration of periodic work. It waits while a test skips idle time, or until done is
+	// closed.
 	Idle func(done <-chan struct{})
 	// Examine, if set, registers a function that the silo polls for health warnings and metrics.
 	Examine func(func(*Findings))

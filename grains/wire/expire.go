@@ -227,7 +227,7 @@ func (s Store) WithExpiry(all Reminders, expiresAt time.Time, replace bool) (_ R
 // not removed, because a missing reminder would look lost, and would be recreated.
 const neverUnix = 7258118400 // the year 2200, in seconds since 1970
 
-// withoutExpiry returns r as the reminder of a value that no longer expires. Its Args say when the value would have expired, in
+// withoutExpiry returns r as the reminder of a value that no longer expires. Its Args record when the value would have expired, in
 // milliseconds since 1970.
 func withoutExpiry(r Reminder, id uint64) Reminder {
 	r.Args = binary.AppendVarint(nil, r.Schedule.At.UnixMilli())

@@ -25,7 +25,7 @@ type Field struct {
 	bytes  []byte // the value of a length-delimited field; aliases the message
 }
 
-// FieldError says which bytes of a message could not be decoded, and why.
+// FieldError reports which bytes of a message could not be decoded, and why.
 type FieldError struct {
 	Offset int
 	Number protowire.Number

@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// decodeErrorMark decodes the message ErrorMark. Bytes alias b, unless their field is copied.
-func decodeErrorMark(b []byte) (none errorMark, _ error) {
-	var v errorMark
-	if err := takeErrorMark(b, &v); err != nil {
+// decodeErrorSignature decodes the message ErrorSignature. Bytes alias b, unless their field is copied.
+func decodeErrorSignature(b []byte) (none errorSignature, _ error) {
+	var v errorSignature
+	if err := takeErrorSignature(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
 }
 
-func putErrorMark(b []byte, v *errorMark) []byte {
+func putErrorSignature(b []byte, v *errorSignature) []byte {
 	b = AppendString(b, 1, string(v.typeName))
 	b = AppendString(b, 2, string(v.text))
 	return b
 }
 
-func takeErrorMark(b []byte, v *errorMark) (err error) {
+func takeErrorSignature(b []byte, v *errorSignature) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1332,7 +1332,7 @@ func putJournalSnapshot(b []byte, v *snapshot) []byte {
 	if v.hasState {
 		b = protowire.AppendBytes(append(b, 0x1a), v.state)
 	}
-	b = AppendBytes(b, 4, v.own)
+	b = AppendBytes(b, 4, v.nested)
 	b = AppendUint(b, 5, uint64(v.fingerprint))
 	return b
 }
@@ -1365,7 +1365,7 @@ func takeJournalSnapshot(b []byte, v *snapshot) (err error) {
 			}
 			v.state = []byte(raw)
 		case 4:
-			err = v.readOwn(f)
+			err = v.readNested(f)
 		case 5:
 			raw, bad := f.Uint()
 			if bad != nil {

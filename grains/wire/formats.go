@@ -2,7 +2,7 @@ package wire
 
 // This file has no code. Its directives describe protobuf messages, from which the encoders and decoders in format_gen.go are
 // generated. Each directive gives the message, its Go type ("-" for none), options, and the fields by number. Other types declare
-// the same information in struct tags. The first six types are visible to applications, so they have no tags.
+// the same information in struct tags. The types BlockID to Invalid below are visible to applications, so they have no tags.
 
 //pb:message BlockID BlockID decode=decodeBlockID always 1=Client 2=Seq
 //pb:message Origin Origin append=Append decode=DecodeOrigin 1=Principal 2=Client 3=Session 4=Direct
@@ -17,7 +17,7 @@ package wire
 //
 //pb:message Error - 1=text,type=string 2=framework,type=[]uint64 3=entries,type=[]NumberedError 4=inDoubt,type=BlockID
 //pb:fields 5=call,type=BlockID 6=callError,type=CallError 7=quota,type=OverQuota 8=reason,type=string
-//pb:fields 9=marks,type=[]ErrorMark 10=foreign,type=[]ForeignError 11=noRights,type=NoRights 12=invalid,type=Invalid
+//pb:fields 9=signatures,type=[]ErrorSignature 10=foreign,type=[]ForeignError 11=noRights,type=NoRights 12=invalid,type=Invalid
 
 // In a CallError, ended is 1 if the call was canceled, and 2 if its deadline passed. own is true if the error belongs to the call
 // that is being answered, and not to a call that the method made.
@@ -32,9 +32,9 @@ package wire
 //pb:fields 3=errors,type=[]Error,write=-,read=c.add 4=end 5=detail
 
 // A journal stores segments of events, and a snapshot of its state (journal.go). If a build has a fingerprint of its fold, the
-// function that applies events, it stores its snapshot in the field own, after the snapshot of builds without a fingerprint.
+// function that applies events, it stores its snapshot in the field nested, after the snapshot of builds without a fingerprint.
 //
-//pb:message JournalSnapshot snapshot 1=count 2=next,cast 3=state,has=hasState 4=own,type=JournalSnapshot,read=.readOwn 5=fingerprint
+//pb:message JournalSnapshot snapshot 1=count 2=next,cast 3=state,has=hasState 4=nested,type=JournalSnapshot,read=.readNested 5=fingerprint
 //pb:message Segment segment 1=from 2=events,type=bytes,enc=v.codec.Append,dec=v.codec.Decode
 
 // An entry of a session token (session.go) belongs to a variable or to a view. A stamp identifies a state that the reader has

@@ -42,8 +42,8 @@ func TestGoldenBytes(t *testing.T) {
 		return AppendError(nil, &Denial{what, errors.New(why)}, nil)
 	}, func(b []byte) string { return DenialReason(DecodeError(b, nil)) })
 	transparent := &ErrorTable{Transparent: true}
-	decodetest.Golden(t, "Error/marks", func(mark errorMark, foreign foreignError, lack *crdt.NoRights, invalid *Invalid) []byte {
-		sent := &receivedError{causes: []error{lack, invalid}, marks: []errorMark{mark}, foreign: []foreignError{foreign}}
+	decodetest.Golden(t, "Error/marks", func(signature errorSignature, foreign foreignError, lack *crdt.NoRights, invalid *Invalid) []byte {
+		sent := &receivedError{causes: []error{lack, invalid}, signatures: []errorSignature{signature}, foreign: []foreignError{foreign}}
 		return AppendError(nil, sent, transparent)
 	}, func(b []byte) any { return DecodeError(b, transparent) })
 
@@ -60,7 +60,7 @@ func TestGoldenBytes(t *testing.T) {
 
 	decodetest.Golden(t, "JournalSnapshot", func(state string, count uint64, next uint32) []byte {
 		l := journal[string, string]{states: text, state: state, count: count, next: next, tail: &segment[string]{bytes: segmentBytes}}
-		l.plain = l.encode(nil)
+		l.legacy = l.encode(nil)
 		l.fingerprint = 7
 		return l.encode(nil)
 	}, func(l *journal[string, string], b []byte) error {

@@ -12,7 +12,7 @@ import (
 // a persistent failure into a health warning.
 
 // Findings is the health report that background work fills in when its silo polls it. The silo shows it in its status report, on
-// its live status page, in its log and in its metrics. The silo polls every few seconds, from any goroutine, and the answer must
+// its dashboard, in its log and in its metrics. The silo polls every few seconds, from any goroutine, and the answer must
 // not wait for anything but a lock. Health warnings therefore need not be cleared explicitly: a warning that is not reported
 // again has ended.
 type Findings struct {
@@ -26,7 +26,7 @@ type Trouble struct {
 	// Area is one of the Area constants. Name is the declared name of the failing item, such as "shop.Order.Expire". It becomes
 	// the label of a metric, so it must not contain a key.
 	Area, Name string
-	// What says what is failing, and Next what an administrator can do. Both are short sentences without a full stop. They must
+	// What describes what is failing, and Next what an administrator can do. Both are short sentences without a full stop. They must
 	// not contain a key, a changing number or the text of an error.
 	What, Next string
 	// Cause is the last error, with the key that it concerns. Only administrators see it.

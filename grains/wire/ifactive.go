@@ -12,7 +12,7 @@ import (
 // ifActiveFlag is above all method numbers.
 const ifActiveFlag = 1 << 31
 
-// ErrNotActive is grains.ErrNotActive, the error of such a call if the grain has no activation.
+// ErrNotActive is grains.ErrNotActive, the error of a call through IfActive whose grain has no activation.
 var ErrNotActive = fmt.Errorf("the grain is not active: %w", ErrNotExecuted)
 
 // IfActive implements grains.IfActive: calls through references that are created from the result do not activate their grains.

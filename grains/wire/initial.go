@@ -54,8 +54,8 @@ func makeMaps(v, initial reflect.Value) {
 	}
 }
 
-// withPostprocess returns a codec that applies postprocess to each value that c has decoded or copied. No other code holds that
-// value.
+// withPostprocess returns a codec that applies postprocess to each value that c has decoded or copied. That value is not shared,
+// so postprocess may modify it.
 func withPostprocess[T any](c Codec[T], postprocess func(T) T) Codec[T] {
 	wrapped := c
 	wrapped.Clone = func(v T) T { return postprocess(c.Copy(v)) }

@@ -20,7 +20,7 @@ import (
 //
 // A snapshot is valid only for the fold that produced it. So generated code supplies a fingerprint of the fold, and the snapshot
 // is stored with that fingerprint, nested in a separate field. A build with another fingerprint, or with none, finds no snapshot
-// there, and folds all events again. A plain snapshot is one without a fingerprint. It stays in the record, in front of the
+// there, and folds all events again. A legacy snapshot is one without a fingerprint. It stays in the record, in front of the
 // nested one.
 
 const (
@@ -161,9 +161,9 @@ type journal[S, E any] struct {
 	next      uint32      // the segment after tail; while tail is nil, the one to load first
 	tail      *segment[E] // the last segment; nil until the snapshot is loaded
 	savedNext uint32      // the value of next in the stored snapshot
-	// plain is the last snapshot that a build without a fingerprint has stored. It is kept, because such a build would otherwise
+	// legacy is the last snapshot that a build without a fingerprint has stored. It is kept, because such a build would otherwise
 	// fold all events at each activation.
-	plain []byte
+	legacy []byte
 	deletionState
 }
 
@@ -210,48 +210,48 @@ func (l *journal[S, E]) encode(b []byte) []byte {
 	}
 
 	nested := putJournalSnapshot(nil, &s)
-	if len(l.plain)+len(nested) <= maxBothSnapshots {
-		b = append(b, l.plain...)
+	if len(l.legacy)+len(nested) <= maxBothSnapshots {
+		b = append(b, l.legacy...)
 	}
 
-	return putJournalSnapshot(b, &snapshot{own: nested, fingerprint: l.fingerprint})
+	return putJournalSnapshot(b, &snapshot{nested: nested, fingerprint: l.fingerprint})
 }
 
-// maxBothSnapshots is half of the default size limit of a record, so that the plain snapshot never prevents the nested one from
+// maxBothSnapshots is half of the default size limit of a record, so that the legacy snapshot never prevents the nested one from
 // being saved.
 const maxBothSnapshots = 512 << 10
 
 // snapshot is the first record of a journal.
 type snapshot struct {
-	count       uint64 // the number of events
-	next        uint32 // the segment to be loaded first
-	fingerprint uint64 // the fingerprint of the fold that produced own, the nested snapshot
-	state, own  []byte
-	hasState    bool
-	plainLen    int // the length of the plain snapshot, which precedes own
+	count         uint64 // the number of events
+	next          uint32 // the segment to be loaded first
+	fingerprint   uint64 // the fingerprint of the fold that produced the nested snapshot
+	state, nested []byte
+	hasState      bool
+	legacyLen     int // the length of the legacy snapshot, which precedes the nested one
 }
 
-func (s *snapshot) readOwn(f Field) (err error) {
-	s.plainLen = f.Offset
-	s.own, err = f.Bytes()
+func (s *snapshot) readNested(f Field) (err error) {
+	s.legacyLen = f.Offset
+	s.nested, err = f.Bytes()
 	return err
 }
 
 // usableSnapshot returns the snapshot in a record that this build may use, or zero if another fold produced it. It keeps the
-// plain snapshot, which comes first in the record, in l.plain.
-func (l *journal[S, E]) usableSnapshot(record []byte) (own snapshot, err error) {
-	s := snapshot{plainLen: len(record)}
+// legacy snapshot, which comes first in the record, in l.legacy.
+func (l *journal[S, E]) usableSnapshot(record []byte) (usable snapshot, err error) {
+	s := snapshot{legacyLen: len(record)}
 	err = takeJournalSnapshot(record, &s)
 	if err != nil || l.fingerprint == 0 {
 		return s, err
 	}
 
-	l.plain = slices.Clone(record[:s.plainLen])
+	l.legacy = slices.Clone(record[:s.legacyLen])
 	if s.fingerprint == l.fingerprint {
-		err = takeJournalSnapshot(s.own, &own)
+		err = takeJournalSnapshot(s.nested, &usable)
 	}
 
-	return own, err
+	return usable, err
 }
 
 func (l *journal[S, E]) decode(record []byte) error {

@@ -51,7 +51,7 @@ func (l *journal[S, E]) readTombstone(record []byte) bool {
 
 func (l *journal[S, E]) reset() {
 	var zero S
-	l.state, l.count, l.next, l.savedNext, l.plain, l.tombstoneInDoubt = zero, 0, 0, 0, nil, false
+	l.state, l.count, l.next, l.savedNext, l.legacy, l.tombstoneInDoubt = zero, 0, 0, 0, nil, false
 	l.deletions++
 	l.startSegment()
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// This file implements location transparency (Interface.Transparent) for values, sizes and contexts. errormarks.go implements it
-// for errors. A local call that succeeds still encodes nothing:
+// This file implements location transparency (Interface.Transparent) for values, sizes and contexts. errorsignatures.go
+// implements it for errors. A local call that succeeds still encodes nothing:
 //
 //   - The generated clone functions return the same value as a decoder would, using CloneTime and CloneError.
 //   - Generated code computes an upper bound of the size of arguments and results. Only a value whose bound is over the limit is

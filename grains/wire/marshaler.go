@@ -134,8 +134,8 @@ func recoverMarshaler(err *error) {
 }
 
 // RefusedArguments returns why this build cannot decode the arguments of a grain's method, or nil. Code that has encoded them
-// from the schema needs it, because the schema does not say which texts a Marshaler accepts. It also returns nil if the arguments
-// would take too much memory to decode.
+// from the schema needs it, because the schema does not specify which texts a Marshaler accepts. It also returns nil if the
+// arguments would take too much memory to decode.
 func RefusedArguments(k Kind, number uint32, args []byte, s meter.Scale) *BadArguments {
 	method := k.grain.Method(number)
 	if method == nil {

@@ -13,7 +13,7 @@ import (
 // reads values of earlier versions through the application's migration. If the migration has a downgrade function, from the new
 // type to the old one, each value is also written in the earlier version, so that earlier builds can read it.
 
-// A value of version 1 is its plain encoding. Each later version appends a layer to that. A layer is a field whose number no type
+// A value of version 1 is its ordinary encoding. Each later version appends a layer to that. A layer is a field whose number no type
 // uses, and holds the version, a hash of all preceding bytes, and the value in that version.
 //
 // A build without the later version skips the layer, and reads the bytes that precede it. If that build changes the value, it

@@ -22,7 +22,7 @@ var ErrGlobalOnDevice error = &markedError{errors.New("a device only reads globa
 type NamingLattice interface {
 	Lattice
 	// EffectAs is like Effect under the naming n, and also records in n what the operation turned out to do. The delta is not
-	// valid if n then says that the operation must be made at the silos. If an operation makes the type panic, EffectAs returns
+	// valid if n then reports that the operation must be made at the silos. If an operation makes the type panic, EffectAs returns
 	// an error.
 	EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error)
 	// Blind reports whether an unprepared operation has the same meaning regardless of the variable's state.

@@ -2,7 +2,7 @@ package wire
 
 import "context"
 
-// Applications pass a Place or a Caller to say where a grain or a variable is used from. Both interfaces have only unexported
+// Applications pass a Place or a Caller to specify where a grain or a variable is used from. Both interfaces have only unexported
 // methods, so they hide the underlying Engine from applications. The framework's packages get the Engine with Of.
 
 // Place is anything that holds variables: a client, a silo, a grain, the turn of a process, or an edge node. It is sealed: only

@@ -523,7 +523,7 @@ func ReadMap[M ~map[K]V, K comparable, V any](r *Reader, m M, decodeKey func([]b
 		return m
 	}
 
-	var k, v entryPart
+	var k, v mergedField
 	e := NewReader(entry, mapFields)
 	for tag := e.Next(); tag != 0; tag = e.Next() {
 		switch tag {

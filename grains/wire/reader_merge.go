@@ -8,12 +8,13 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// A message may hold the same field several times. Each occurrence is called a part here. Protobuf merges the parts of a
-// submessage, and for a number or a string the last occurrence wins. Generated decoders decode each later part into the result of
-// the earlier ones. The functions here do the same for values that are not structs.
+// A message may hold the same field several times. Protobuf merges the occurrences of a
+// submessage, and for a number or a string the last occurrence wins. Generated decoders decode each later occurrence into the
+// result of the earlier ones. The functions here do the same for values that are not structs. In their exported names, Part means
+// an occurrence.
 
-// ReadPart reads a message that has a single value in field 1, as Put… writes it. v is the result of earlier parts, and is
-// returned if this part lacks the field.
+// ReadPart reads a message that has a single value in field 1, as Put… writes it. v is the result of earlier occurrences, and is
+// returned if this occurrence lacks the field.
 func ReadPart[T any](r *Reader, v T, decode func([]byte) (T, error)) T {
 	m := r.Message()
 	if r.err != nil {
@@ -26,15 +27,15 @@ func ReadPart[T any](r *Reader, v T, decode func([]byte) (T, error)) T {
 		return v
 	}
 
-	if !hasFirst(m) {
+	if !hasFieldOne(m) {
 		return v
 	}
 
 	return next
 }
 
-// hasFirst reports whether a well-formed message has field 1.
-func hasFirst(m []byte) bool {
+// hasFieldOne reports whether a well-formed message has field 1.
+func hasFieldOne(m []byte) bool {
 	for len(m) > 0 {
 		if m[0] < 0x80 && m[0]>>3 == 1 {
 			return true
@@ -51,7 +52,7 @@ func hasFirst(m []byte) bool {
 	return false
 }
 
-// TimePart is like Time, for a field that may occur repeatedly. v is the result of the earlier parts.
+// TimePart is like Time, for a field that may occur repeatedly. v is the result of the earlier occurrences.
 func (r *Reader) TimePart(v time.Time) time.Time {
 	m := r.Message()
 	if r.err != nil {
@@ -84,28 +85,28 @@ func takeTime(b []byte, v time.Time) (time.Time, error) {
 	}
 }
 
-// maxJoined limits the size of a map's key or value that is concatenated from several parts. The parts of a nested map are
-// concatenated again at each level, which must not cost much more than a single level does.
+// maxJoined limits the size of a map's key or value that is concatenated from several occurrences. The occurrences of a nested
+// map are concatenated again at each level, which must not cost much more than a single level does.
 const maxJoined = 64 << 10
 
-// entryPart is the key or the value of a map's entry, which may come in parts.
-type entryPart struct {
-	b     []byte
-	parts int
+// mergedField is the key or the value of a map's entry, merged from all occurrences of its field.
+type mergedField struct {
+	b           []byte
+	occurrences int
 }
 
-// add appends one more part. In protobuf, concatenating encodings merges their values.
-func (h *entryPart) add(r *Reader) {
+// add appends one more occurrence. In protobuf, concatenating encodings merges their values.
+func (h *mergedField) add(r *Reader) {
 	m := r.Message()
-	h.parts++
+	h.occurrences++
 	switch {
-	case h.parts == 1:
+	case h.occurrences == 1:
 		h.b = m
 		return
 	case len(h.b)+len(m) > maxJoined:
 		r.Refuse("the parts of a key or a value are too large to be joined")
 		return
-	case h.parts == 2: // h.b still aliases the message, so it is copied
+	case h.occurrences == 2: // h.b still aliases the message, so it is copied
 		meter.Refuse(m) // a dry run could not measure what is decoded from the copy, so it fails
 		h.b = append(make([]byte, 0, 2*(len(h.b)+len(m))), h.b...)
 	}

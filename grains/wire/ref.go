@@ -77,7 +77,7 @@ func ParseRef(c Caller, kind, text string) (Ref, error) {
 //	}
 //
 // A reference is a message whose field 1 is the text of the key. That field is present even if the key is empty, because a
-// message without it means nil. The declared kind is not sent. A reference to a grain of another kind has otherKindMark as field
+// message without it means nil. The declared kind is not sent. A reference to a grain of another kind has otherKindPrefix as field
 // 1, which releases up to 0.5 refuse to decode, followed by the kind and the key. As a field of a struct, a nil reference is
 // omitted like a nil pointer; see Append. As an element of a slice or a value of a map, a reference is encoded with Put and Take,
 // in the same way as a struct. Codec is for methods whose only argument, result or element is a reference.
@@ -186,13 +186,13 @@ func (t *RefType[T]) Parse(c Caller, text string) (T, error) {
 	return t.Make(r), nil
 }
 
-// otherKindMark is the eight bytes with which a reference to a grain of another kind begins. They are not valid UTF-8.
-const otherKindMark = "\xf7\x9ckind\xc1\x8e"
+// otherKindPrefix is the eight bytes with which a reference to a grain of another kind begins. They are not valid UTF-8.
+const otherKindPrefix = "\xf7\x9ckind\xc1\x8e"
 
 // NamesOtherKind reports whether an encoding contains a reference whose grain is not of the declared kind. It finds every such
 // reference, at any depth and without knowing the type. It is also true if a byte string contains the same eight bytes as such a
 // reference.
-func NamesOtherKind(encoded []byte) bool { return bytes.Contains(encoded, []byte(otherKindMark)) }
+func NamesOtherKind(encoded []byte) bool { return bytes.Contains(encoded, []byte(otherKindPrefix)) }
 
 // isOtherKind reports whether a reference must be encoded with its kind. A test's fake reference, whose ID has no kind, counts as
 // the declared kind.
@@ -213,7 +213,7 @@ func putReference(b []byte, declared string, id ID) []byte {
 // AppendOtherKind appends the fields of a reference whose grain is not of the declared kind.
 func AppendOtherKind(b []byte, id ID) []byte {
 	b = protowire.AppendTag(b, 1, protowire.Fixed64Type)
-	b = append(b, otherKindMark...)
+	b = append(b, otherKindPrefix...)
 	b = AppendString(b, 2, id.kind)
 
 	return AppendString(b, 3, id.key)
@@ -228,7 +228,7 @@ func takeReference(b []byte, declared string, check func(key string) error) (id 
 		}
 
 		keyField = f
-		if f.Type == protowire.Fixed64Type && f.varint == binary.LittleEndian.Uint64([]byte(otherKindMark)) {
+		if f.Type == protowire.Fixed64Type && f.varint == binary.LittleEndian.Uint64([]byte(otherKindPrefix)) {
 			return nil
 		}
 
@@ -255,7 +255,7 @@ func takeReference(b []byte, declared string, check func(key string) error) (id 
 	return id, true, checkKey(keyField, id, check)
 }
 
-// takeOtherKind reads the kind and the key of a reference that has otherKindMark.
+// takeOtherKind reads the kind and the key of a reference that has otherKindPrefix.
 func takeOtherKind(b []byte) (id ID, err error) {
 	err = EachField(b, func(f Field) (err error) {
 		switch f.Number {

@@ -52,7 +52,8 @@ const (
 )
 
 // applicationMethod is the part of GrainKind.Method that looks up the method numbers which only the application's kinds have, and
-// sealed kinds lack. If it were inlined, each package that uses a kind would compile the method remind again.
+// the framework's internal kinds (KindOptions.Sealed) lack. If it were inlined, each package that uses a kind would compile the
+// method remind again.
 //
 //go:noinline
 func (k *GrainKind) applicationMethod(number uint32) Handler {

@@ -19,7 +19,7 @@ import (
 // with a time to live (expire.go). If such an expiry is cancelled, its entry is kept with a time in the far future, because a
 // missing entry would be recreated.
 
-// Schedule says when a reminder's method is called. One of Cron, Period, At and In is set.
+// Schedule specifies when a reminder's method is called. One of Cron, Period, At and In is set.
 type Schedule struct {
 	Cron   string
 	Period time.Duration
@@ -339,7 +339,7 @@ func (all Reminders) withChange(c reminderChange, now time.Time) (result Reminde
 		}
 
 		if c.clear && c.ID != 0 {
-			// GrainKind.Closed checks only c.Method, so an ID alone must not select an expiry
+			// GrainKind.Closed, which refuses the calls of clients, checks only c.Method, so an ID alone must not select an expiry
 			removed = c.ID == r.ID && isExpiry(c.Method) == isExpiry(r.Method)
 			if removed && isExpiry(r.Method) {
 				r = withoutExpiry(r, added.ID)

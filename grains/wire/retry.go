@@ -31,7 +31,7 @@ func IDOf(err error) (BlockID, bool) {
 	if err == nil {
 		return BlockID{}, false
 	}
-	if hasTooManyParts(err) {
+	if isTreeTooLarge(err) {
 		err = flatten(err)
 	}
 
@@ -53,7 +53,7 @@ func RefuseRetry(to ID, inv Invocation, reason string) error {
 // AfterChange returns the error of a method that has changed something and then failed with err. The result does not match
 // ErrAborted, which would tell the caller that nothing has happened.
 func AfterChange(err error, t *ErrorTable) error {
-	if hasTooManyParts(err) {
+	if isTreeTooLarge(err) {
 		err = flatten(err)
 	}
 	if !errors.Is(err, ErrAborted) {

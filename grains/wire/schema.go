@@ -62,7 +62,7 @@ const (
 type KindSchema struct {
 	Name string `json:"name"` // as Kind.Name
 	Is   Sort   `json:"is"`
-	// Key is the form of the keys: "string", or "(string int64)" for a struct. It is "" for a single variable or stream.
+	// Key describes the type of the keys: "string", or "(string int64)" for a struct. It is "" for a single variable or stream.
 	Key string `json:"key,omitempty"`
 	// KeyFields are the names of the fields of a struct key, in order.
 	KeyFields []string     `json:"keyFields,omitempty"`
@@ -153,8 +153,9 @@ type FieldSchema struct {
 	Constants []Constant `json:"-"`
 }
 
-// Constant is an exported constant of a string or integer type of the application. Forms offer it as a choice. Other values
-// of the type are valid too. Clusters do not store constants, so adding one does not change the schema of a kind.
+// Constant is an exported constant of a string or integer type of the application. Input forms in a user interface offer it as a
+// choice. Other values of the type are valid too. Clusters do not store constants, so adding one does not change the schema of a
+// kind.
 type Constant struct {
 	Name  string `json:"name"`
 	Value string `json:"value"` // the string, or the integer in decimal

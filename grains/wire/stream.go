@@ -9,7 +9,7 @@ import (
 
 // This file is the reader's side of a method that returns an iterator, which the code calls a stream. Published events are in
 // events.go. Stream sends a request (a pull) for each batch of elements, as an ordinary call, and yields the elements of the
-// reply. stream_source.go is the grain's side.
+// reply. stream_producer.go is the grain's side.
 
 // StreamMethod describes a method whose only result is an iter.Seq2[R, error]. Generated code declares one such variable per
 // method, next to the Methods of the interface and in the same list of Handlers:

@@ -10,7 +10,7 @@ import (
 )
 
 // An activation keeps its open iterators ("streams" here) in a Streams, by the id that each reader has chosen. StreamMethod.pull
-// (stream_source.go) brackets each call of a reader with beginCall or add, and endCall. This file limits how many streams are
+// (stream_producer.go) brackets each call of a reader with beginCall or add, and endCall. This file limits how many streams are
 // open, and ends the streams whose reader has paused or was revoked (see Revoke). A suspended method can end only in a turn, so a
 // timer finds such streams and asks the host for a turn in which to call Expire.
 //
@@ -65,7 +65,7 @@ type Streams struct {
 
 // stream is the record of one iterator, without the type of its elements. Streams.mu guards it.
 type stream struct {
-	source      anySource
+	producer    anyProducer
 	reader      readerID
 	activeCalls int       // the number of calls that are requesting or waiting for elements
 	lastUsed    time.Time // when the last of those calls ended
@@ -74,8 +74,8 @@ type stream struct {
 	revoked     bool      // its reader was revoked
 }
 
-// anySource is a *source, whatever its type parameters.
-type anySource interface {
+// anyProducer is a *producer, whatever its type parameters.
+type anyProducer interface {
 	// needsNoTurn reports whether a call is answered without a turn of its own.
 	needsNoTurn(p pull) bool
 	// end aborts the stream. If the method is suspended, end resumes it in the turn of ctx, and waits until it returns.
@@ -131,7 +131,7 @@ func (s *Streams) needsNoTurn(p pull) bool {
 	st := s.all[p.id]
 	open := st != nil && !st.revoked
 	s.mu.Unlock()
-	return open && st.source.needsNoTurn(p)
+	return open && st.producer.needsNoTurn(p)
 }
 
 // add stores a new stream, and counts an active call on it as beginCall does. If a stream with that id exists already, it returns
@@ -251,7 +251,7 @@ func (s *Streams) checkIdle() {
 	s.mu.Unlock()
 
 	for _, st := range lost {
-		st.source.interrupt(errReaderPaused)
+		st.producer.interrupt(errReaderPaused)
 	}
 
 	if len(lost) > 0 {
@@ -277,7 +277,7 @@ func (s *Streams) Revoke(principal string) {
 	s.mu.Unlock()
 
 	for _, st := range lost {
-		st.source.interrupt(errRevoked)
+		st.producer.interrupt(errRevoked)
 	}
 
 	if len(lost) > 0 {
@@ -298,7 +298,7 @@ func (s *Streams) Expire(ctx context.Context) {
 	s.mu.Unlock()
 
 	for _, st := range lost {
-		st.source.end(ctx, errReaderPaused)
+		st.producer.end(ctx, errReaderPaused)
 	}
 }
 
@@ -313,7 +313,7 @@ func (s *Streams) Leave() {
 	s.mu.Unlock()
 
 	for _, st := range all {
-		st.source.leave()
+		st.producer.leave()
 	}
 }
 
@@ -331,6 +331,6 @@ func (s *Streams) Close() {
 
 	for _, st := range all {
 		s.Room.release(st.reader, st.reserved)
-		st.source.end(context.Background(), errGrainGone)
+		st.producer.end(context.Background(), errGrainGone)
 	}
 }

@@ -44,7 +44,7 @@ func EventServiceOf(g Implementation) EventService {
 	return events
 }
 
-// Letter returns the part of a dead letter that says how it is retried.
+// Letter returns the part of a dead letter that describes how it is retried.
 func (r Redelivery) Letter(g Implementation) Letter {
 	return Letter{Grain: g.self().id, Method: r.Function, Number: redeliver.Number, Args: redeliver.Args.Append(nil, r)}
 }

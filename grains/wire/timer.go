@@ -11,7 +11,7 @@ import (
 type Ticking struct {
 	Name   string // the name that siloctl and logs show for its turns
 	After  time.Duration
-	Every  time.Duration // the interval after the end of each tick; 0 for a single tick
+	Every  time.Duration // the interval after the end of each tick; 0 for a one-shot timer
 	Traits Traits
 	Do     func(context.Context) error
 	Ended  func() // called when the timer has been stopped, or the activation has ended; may be nil

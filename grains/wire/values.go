@@ -143,8 +143,8 @@ func (v *Values) find(name string) (int, bool) {
 	return slices.BinarySearchFunc(v.all, name, func(v value, name string) int { return strings.Compare(v.name, name) })
 }
 
-// withChange returns a copy of the values to which change was applied. Their Onward values are changed in the same way. v may be
-// nil.
+// withChange returns a copy of the values to which change was applied. The values for nested calls (Onward) are changed in the
+// same way. v may be nil.
 func (v *Values) withChange(change func(*Values)) *Values {
 	pair := new([2]Values) // one allocation
 	if v != nil {

@@ -68,8 +68,8 @@ func (v *Values) workOrNil() *Work {
 	return v.work
 }
 
-// withWork returns the values with their work replaced by work, which may be nil. Their Onward values get the same work. v may be
-// nil.
+// withWork returns the values with their work replaced by work, which may be nil. The values for nested calls (Onward) get the
+// same work. v may be nil.
 func (v *Values) withWork(work *Work) *Values {
 	if v.workOrNil() == work {
 		return v

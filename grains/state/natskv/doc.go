@@ -40,4 +40,4 @@ package natskv
 //   - field: one stored value of a grain. It has one key in the bucket.
 //   - slot: a set of grains of one kind that all have the same token. It has a record of its own (slots.go).
 //   - fence: to make the saves of owners with smaller tokens fail, with state.ErrFenced.
-//   - forget: to purge an empty record. state.Owner.Forget allows it once no silo's release needs those records.
+//   - state.Owner.Forget: allows purging empty records, once no silo's release needs those records.

@@ -164,7 +164,7 @@ func (p provider) load(ctx context.Context, owner state.Owner, fields []state.Fi
 			if ok {
 				if r.value != nil {
 					records[i] = state.Record{Version: formatVersion(next, owner), Value: r.value}
-				} else if err := p.forget(q, owner, recordKey, next); err != nil {
+				} else if err := p.purgeEmpty(q, owner, recordKey, next); err != nil {
 					return nil, err
 				}
 
@@ -207,7 +207,7 @@ func (p provider) save(ctx context.Context, owner state.Owner, f state.Field, r 
 
 	finish := func(revision uint64) (string, error) {
 		if r.Value == nil {
-			return "", ignoreFenced(p.forget(q, owner, recordKey, revision)) // the field is cleared even if the owner is fenced
+			return "", ignoreFenced(p.purgeEmpty(q, owner, recordKey, revision)) // the field is cleared even if the owner is fenced
 		}
 		return formatVersion(revision, owner), nil
 	}

@@ -110,16 +110,16 @@ func (p provider) reserve(q requests, owner state.Owner, recordKey string, empty
 
 	_, err = p.claim(q, owner, emptyRevision)
 	if isFenced(err) {
-		_ = p.forget(&q, owner, recordKey, emptyRevision) // if this fails, the grain's next load purges the record
+		_ = p.purgeEmpty(&q, owner, recordKey, emptyRevision) // if this fails, the grain's next load purges the record
 	}
 
 	return emptyRevision, true, err
 }
 
-// forget purges a record without a value, if it still has the given revision. It first writes the owner's token into the slot,
+// purgeEmpty purges a record without a value, if it still has the given revision. It first writes the owner's token into the slot,
 // which takes over the fencing from the record. It purges nothing if markers never expire, or if the slot keeps its records. An
 // owner that turns out to be fenced purges too, and gets that error afterwards.
-func (p provider) forget(q *requests, owner state.Owner, recordKey string, revision uint64) error {
+func (p provider) purgeEmpty(q *requests, owner state.Owner, recordKey string, revision uint64) error {
 	if !owner.Forget {
 		return nil
 	}

@@ -31,9 +31,9 @@ package postgres
 //     token.
 //   - empty row: a row with a token and no value. Its version is 0, and it only fences earlier owners.
 //   - first save: a save of a field that has no value yet.
-//   - forget: to remove an empty row. See state.Owner.Forget.
+//   - state.Owner.Forget: allows deleting empty rows.
 //   - field: one stored value of a grain. It has one row.
 //   - version: a number from a sequence that identifies a row's value. A save must name the current version.
 //   - slot: a set of grains of one kind that all have the same token. It has a row of its own (slots.go).
 //   - fence: to make the saves of owners with smaller tokens fail, with state.ErrFenced.
-//   - address: the kind, key and field of a row, and the caller's token. They are $1 to $4 of most statements.
+//   - rowRef: the kind, key and field of a row, and the caller's token. They are $1 to $4 of most statements.

@@ -14,12 +14,12 @@ import (
 // that way. Those releases refuse longer keys.
 
 const (
-	// maxShortName is how many bytes of kind and key fit in the index without compression, with a safety margin.
-	maxShortName = 2000
+	// maxShortKeyBytes is how many bytes of kind and key fit in the index without compression, with a safety margin.
+	maxShortKeyBytes = 2000
 	// longSuffix is appended to the kind of a row whose key is a hash.
 	longSuffix = "\x00long"
-	// nameField is the field number of the row that stores the full key.
-	nameField int64 = -1
+	// fullKeyField is the field number of the row that stores the full key.
+	fullKeyField int64 = -1
 
 	existsSQL   = `SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3`
 	reserveSQL  = `INSERT INTO martinelli_state (kind, key, field, token, value) VALUES ($1, $2, $3, 0, $4) ON CONFLICT DO NOTHING`
@@ -28,12 +28,12 @@ SELECT key, field, (SELECT value FROM martinelli_state n WHERE n.kind = s.kind A
 FROM martinelli_state s WHERE kind = $1 AND (key, field) > ($2, $3) AND field >= 0 ORDER BY key, field LIMIT $4`
 )
 
-func (a address) isHashed() bool { return bytes.HasSuffix(a.kind, []byte(longSuffix)) }
+func (a rowRef) isHashed() bool { return bytes.HasSuffix(a.kind, []byte(longSuffix)) }
 
 // locate returns the kind and the key of a field's row. For a long key it queries the server, and creates the row if there is
 // none. An existing row stays where it is, even if the server later compresses differently.
 func (p provider) locate(ctx context.Context, kind, key []byte, field int64) (_, _ []byte, err error) {
-	if len(kind)+len(key) <= maxShortName {
+	if len(kind)+len(key) <= maxShortKeyBytes {
 		return kind, key, nil
 	}
 
@@ -61,7 +61,7 @@ func (p provider) locate(ctx context.Context, kind, key []byte, field int64) (_,
 	}
 
 	return longKind, hash, p.transact(ctx, func(b *pgx.Batch) {
-		b.Queue(reserveSQL, longKind, hash, nameField, key)
+		b.Queue(reserveSQL, longKind, hash, fullKeyField, key)
 		b.Queue(reserveSQL, longKind, hash, field, nil)
 	})
 }

@@ -56,9 +56,9 @@ FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_reg
 SELECT has_table_privilege(t, 'SELECT') AND has_table_privilege(t, 'INSERT') AND has_table_privilege(t, 'UPDATE') AND has_sequence_privilege(s, 'USAGE, UPDATE'), quote_ident(current_user),
 	has_table_privilege(t, 'DELETE') IS TRUE
 FROM to_regclass('martinelli_state') t, to_regclass('martinelli_version') s`
-	// ownSQL creates a row with the owner's token, or raises an existing row to it. It writes nothing if the row already has that
-	// token.
-	ownSQL = `
+	// upsertTokenSQL creates a row with the owner's token, or raises an existing row to it. It writes nothing if the row already
+	// has that token.
+	upsertTokenSQL = `
 INSERT INTO martinelli_state AS s (kind, key, field, token) VALUES ($1, $2, $3, $4::numeric)
 ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token WHERE s.token < excluded.token`
 	// readSQL returns whether the row belongs to a later owner than the caller (one with a greater token), the epoch of its
@@ -222,30 +222,30 @@ type storedRow struct {
 	value          []byte
 }
 
-func (s *storedRow) queueRead(b *pgx.Batch, addr address) {
-	b.Queue(readSQL, addr.args()...).QueryRow(scan(&s.found, &s.fenced, &s.epoch, &s.version, &s.value))
+func (s *storedRow) queueRead(b *pgx.Batch, ref rowRef) {
+	b.Queue(readSQL, ref.args()...).QueryRow(scan(&s.found, &s.fenced, &s.epoch, &s.version, &s.value))
 }
 
-// address identifies a row, and has the token of the owner that accesses it.
-type address struct {
+// rowRef identifies a row, and has the token of the owner that accesses it.
+type rowRef struct {
 	kind, key []byte
 	field     int64
 	token     string
 }
 
-// args returns the arguments of a statement: the address as $1 to $4, followed by more.
-func (a address) args(more ...any) []any {
+// args returns the arguments of a statement: the kind, key, field and token as $1 to $4, followed by more.
+func (a rowRef) args(more ...any) []any {
 	return append([]any{a.kind, a.key, a.field, a.token}, more...)
 }
 
-func (p provider) addressOf(ctx context.Context, owner state.Owner, f state.Field, token string) (address, error) {
+func (p provider) rowRefOf(ctx context.Context, owner state.Owner, f state.Field, token string) (rowRef, error) {
 	kind, key, err := p.locate(ctx, []byte(owner.Grain.Kind()), []byte(owner.Grain.Key()), int64(f.Number))
-	return address{kind, key, int64(f.Number), token}, err
+	return rowRef{kind, key, int64(f.Number), token}, err
 }
 
 // Load implements state.Provider. It fences earlier owners, and then reads, in one transaction. Without owner.Forget, each field
-// gets a row with the owner's token (ownSQL). With Forget, the slot's row gets the token, existing rows are raised to it, and
-// empty rows are removed. markLegacySQL and insertLegacySQL exempt the grains that release 0.2 has written: see slots.go.
+// gets a row with the owner's token (upsertTokenSQL). With Forget, the slot's row gets the token, existing rows are raised to it,
+// and empty rows are removed. markLegacySQL and insertLegacySQL exempt the grains that release 0.2 has written: see slots.go.
 func (p provider) Load(ctx context.Context, owner state.Owner, fields []state.Field) (_ []state.Record, err error) {
 	if len(fields) == 0 {
 		return nil, nil
@@ -253,13 +253,13 @@ func (p provider) Load(ctx context.Context, owner state.Owner, fields []state.Fi
 
 	owner.Forget = owner.Forget && p.canDelete
 	p.needsFreshReads = owner.Forget
-	slot := slotAddress(owner.Grain.Kind(), owner.Slot, formatToken(owner.Token, p.epoch.Load()))
+	slot := slotRowRef(owner.Grain.Kind(), owner.Slot, formatToken(owner.Token, p.epoch.Load()))
 	slotRow := storedRow{}
-	addresses := make([]address, len(fields))
+	refs := make([]rowRef, len(fields))
 	rows := make([]storedRow, len(fields))
 
 	for i, f := range fields {
-		addresses[i], err = p.addressOf(ctx, owner, f, slot.token)
+		refs[i], err = p.rowRefOf(ctx, owner, f, slot.token)
 		if err != nil {
 			return nil, err
 		}
@@ -270,22 +270,22 @@ func (p provider) Load(ctx context.Context, owner state.Owner, fields []state.Fi
 			claimSlot(b, owner, slot)
 		}
 
-		for _, addr := range addresses {
-			b.Queue(markLegacySQL, addr.kind, addr.key, addr.field)
+		for _, ref := range refs {
+			b.Queue(markLegacySQL, ref.kind, ref.key, ref.field)
 		}
 
-		for _, addr := range addresses {
+		for _, ref := range refs {
 			if owner.Forget {
-				b.Queue(insertLegacySQL, addr.args()...)
-				b.Queue(raiseSQL, addr.args()...)
-				forgetEmpty(b, addr, slot)
+				b.Queue(insertLegacySQL, ref.args()...)
+				b.Queue(raiseSQL, ref.args()...)
+				deleteEmptyRow(b, ref, slot)
 			} else {
-				b.Queue(ownSQL, addr.args()...)
+				b.Queue(upsertTokenSQL, ref.args()...)
 			}
 		}
 
-		for i, addr := range addresses { // read after all rows have the owner's token, so that nobody changes them any more
-			rows[i].queueRead(b, addr)
+		for i, ref := range refs { // read after all rows have the owner's token, so that nobody changes them any more
+			rows[i].queueRead(b, ref)
 		}
 
 		if owner.Forget { // last, because a later owner may have removed a row
@@ -323,8 +323,8 @@ func (p provider) Save(ctx context.Context, owner state.Owner, f state.Field, r 
 	}
 
 	epoch := p.epoch.Load()
-	slot := slotAddress(owner.Grain.Kind(), owner.Slot, formatToken(owner.Token, epoch))
-	addr, err := p.addressOf(ctx, owner, f, slot.token)
+	slot := slotRowRef(owner.Grain.Kind(), owner.Slot, formatToken(owner.Token, epoch))
+	ref, err := p.rowRefOf(ctx, owner, f, slot.token)
 	if err != nil {
 		return "", err
 	}
@@ -334,7 +334,7 @@ func (p provider) Save(ctx context.Context, owner state.Owner, f state.Field, r 
 	var saved bool
 	var version int64
 	err = p.transact(ctx, func(b *pgx.Batch) {
-		queueSave(b, owner, addr, slot, expected, r.Value).QueryRow(scan(&saved, &version))
+		queueSave(b, owner, ref, slot, expected, r.Value).QueryRow(scan(&saved, &version))
 	})
 	switch {
 	case err != nil:
@@ -348,7 +348,7 @@ func (p provider) Save(ctx context.Context, owner state.Owner, f state.Field, r 
 
 	var row, slotRow storedRow // these rows explain why nothing was changed
 	err = p.transact(ctx, func(b *pgx.Batch) {
-		row.queueRead(b, addr)
+		row.queueRead(b, ref)
 		slotRow.queueRead(b, slot)
 	})
 
@@ -369,23 +369,23 @@ func (p provider) Save(ctx context.Context, owner state.Owner, f state.Field, r 
 // queueSave queues the statements of a save, and returns the statement that yields the new version. expected is the version that
 // the grain knows, or 0 for a first save. The slot's row is needed if the field has no row before the save, or will have none
 // afterwards.
-func queueSave(b *pgx.Batch, owner state.Owner, addr, slot address, expected int64, value []byte) (q *pgx.QueuedQuery) {
-	forgets := owner.Forget && value == nil
-	if expected == 0 || forgets {
+func queueSave(b *pgx.Batch, owner state.Owner, ref, slot rowRef, expected int64, value []byte) (q *pgx.QueuedQuery) {
+	deletesRow := owner.Forget && value == nil
+	if expected == 0 || deletesRow {
 		claimSlot(b, owner, slot)
 	}
 
 	if expected != 0 {
-		q = b.Queue(saveSQL, addr.args(expected, value)...)
+		q = b.Queue(saveSQL, ref.args(expected, value)...)
 	} else {
-		q = b.Queue(saveFirstSQL, addr.args(slot.kind, slot.key, value)...)
-		if addr.isHashed() {
-			b.Queue(reserveSQL, addr.kind, addr.key, nameField, []byte(owner.Grain.Key())) // an earlier owner may have removed it meanwhile
+		q = b.Queue(saveFirstSQL, ref.args(slot.kind, slot.key, value)...)
+		if ref.isHashed() {
+			b.Queue(reserveSQL, ref.kind, ref.key, fullKeyField, []byte(owner.Grain.Key())) // an earlier owner may have removed it meanwhile
 		}
 	}
 
-	if forgets {
-		forgetEmpty(b, addr, slot)
+	if deletesRow {
+		deleteEmptyRow(b, ref, slot)
 	}
 
 	return q

@@ -24,12 +24,12 @@ const (
 	// slotSuffix is appended to the kind in the row of a slot. The key of that row is the slot's number.
 	slotSuffix = "\x00slot"
 
-	// claimSQL is like ownSQL in postgres.go, but takes no lock if the row already has the owner's token.
+	// claimSQL is like upsertTokenSQL in postgres.go, but takes no lock if the row already has the owner's token.
 	claimSQL = `
 INSERT INTO martinelli_state AS s (kind, key, field, token) SELECT $1::bytea, $2::bytea, $3::bigint, $4::numeric
 WHERE NOT EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND token >= $4::numeric)
 ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token WHERE s.token < excluded.token`
-	// raiseSQL is like ownSQL, but creates no row.
+	// raiseSQL is like upsertTokenSQL, but creates no row.
 	raiseSQL = `
 UPDATE martinelli_state SET token = $4::numeric WHERE kind = $1 AND key = $2 AND field = $3 AND token < $4::numeric`
 	// holdsSlotSQL is the condition that the slot has no later owner than the caller (none with a greater token). It takes a
@@ -55,40 +55,40 @@ WHERE kind = $1 AND key = $2 AND field = $3 AND token > 0 AND scale(token) = 0 O
 	insertLegacySQL = `
 INSERT INTO martinelli_state (kind, key, field, token) SELECT $1::bytea, $2::bytea, $3::bigint, $4::numeric
 WHERE ` + isLegacySQL + ` ON CONFLICT DO NOTHING`
-	// forgetSQL removes an empty row, unless it has a later owner or its grain is marked as legacy.
-	forgetSQL = `
+	// deleteEmptySQL removes an empty row, unless it has a later owner or its grain is marked as legacy.
+	deleteEmptySQL = `
 DELETE FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND token <= $4::numeric AND version = 0 AND NOT ` + isLegacySQL
-	// shareSlotSQL takes the lock that forgetNameSQL needs.
+	// shareSlotSQL takes the lock that deleteFullKeySQL needs.
 	shareSlotSQL = `SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 FOR SHARE`
-	// forgetNameSQL removes the row that stores a long key (long_keys.go), if no field of the grain has a row any more.
-	forgetNameSQL = `
+	// deleteFullKeySQL removes the row that stores a long key (long_keys.go), if no field of the grain has a row any more.
+	deleteFullKeySQL = `
 DELETE FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND ` + holdsSlotSQL + `
 AND NOT EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field >= 0)`
 )
 
-func slotAddress(kind string, slot int, token string) address {
-	return address{[]byte(kind + slotSuffix), []byte(strconv.Itoa(slot)), 0, token}
+func slotRowRef(kind string, slot int, token string) rowRef {
+	return rowRef{[]byte(kind + slotSuffix), []byte(strconv.Itoa(slot)), 0, token}
 }
 
 // claimSlot queues the statements that ensure that a slot has a row. They raise its token to the owner's only if Forget is set.
-func claimSlot(b *pgx.Batch, owner state.Owner, slot address) {
+func claimSlot(b *pgx.Batch, owner state.Owner, slot rowRef) {
 	if !owner.Forget {
 		slot.token = "0"
 	}
 
 	b.Queue(claimSQL, slot.args()...)
-	if len(owner.Grain.Kind())+len(owner.Grain.Key()) > maxShortName {
+	if len(owner.Grain.Kind())+len(owner.Grain.Key()) > maxShortKeyBytes {
 		b.Queue(shareSlotSQL, slot.kind, slot.key, slot.field)
 	}
 }
 
-// forgetEmpty removes the row of a field if it has no value. The row that stores a long key is removed with the last row of its
+// deleteEmptyRow removes the row of a field if it has no value. The row that stores a long key is removed with the last row of its
 // grain.
-func forgetEmpty(b *pgx.Batch, addr, slot address) {
-	b.Queue(forgetSQL, addr.args()...)
-	if addr.isHashed() {
-		addr.field = nameField
-		b.Queue(forgetNameSQL, addr.args(slot.kind, slot.key)...)
+func deleteEmptyRow(b *pgx.Batch, ref, slot rowRef) {
+	b.Queue(deleteEmptySQL, ref.args()...)
+	if ref.isHashed() {
+		ref.field = fullKeyField
+		b.Queue(deleteFullKeySQL, ref.args(slot.kind, slot.key)...)
 	}
 }
 
@@ -99,7 +99,7 @@ func (p provider) Fence(ctx context.Context, kind string, tokens map[int]uint64)
 	for slots := range slices.Chunk(slices.Sorted(maps.Keys(tokens)), batchSize) {
 		if err := p.transact(ctx, func(b *pgx.Batch) {
 			for _, slot := range slots {
-				b.Queue(raiseSQL, slotAddress(kind, slot, formatToken(tokens[slot], p.epoch.Load())).args()...)
+				b.Queue(raiseSQL, slotRowRef(kind, slot, formatToken(tokens[slot], p.epoch.Load())).args()...)
 			}
 		}); err != nil {
 			return err

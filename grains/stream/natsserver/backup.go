@@ -57,7 +57,7 @@ type backup struct {
 
 // Prepare is for silos, which call it before they pause the ledger for a backup. They call capture while the ledger is paused,
 // and write afterwards. All work stops, and all resources are released, when ctx ends.
-func (s *node) Prepare(ctx context.Context) (capture func(context.Context) (write func(io.Writer) error, err error), err error) {
+func (s *supervisor) Prepare(ctx context.Context) (capture func(context.Context) (write func(io.Writer) error, err error), err error) {
 	waitCtx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
 
@@ -143,7 +143,7 @@ func (b *backup) info(ctx context.Context, name string) (*server.StreamInfo, err
 
 // copyStates extends the copy of the bucket until it is a consistent snapshot. When a key is written, its message moves to the
 // end of the bucket's stream, and leaves a gap at its old sequence. So copyStates asks for the last sequence, copies up to it,
-// and repeats that until a round finds no gap. The copy then has the value that each key had at the start of that round.
+// and repeats that until a pass finds no gap. The copy then has the value that each key had at the start of that pass.
 func (b *backup) copyStates(ctx context.Context) error {
 	for gap := true; gap; {
 		info, err := b.info(ctx, bucketStream)

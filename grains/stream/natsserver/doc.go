@@ -91,10 +91,10 @@ package natsserver
 
 // For maintainers
 //
-// A silo calls Server.Open, and gets a node (natsserver.go). The node's goroutine reads from the ledger which servers should run,
-// and starts or stops this silo's server (servers.go). On the silo whose server is the meta leader, the same goroutine removes
-// servers and places replicas (maintain.go, zones.go). Once the server is ready, the node passes appends and reads to package
-// natsstream, and states to package natskv (states.go), both over in-process connections.
+// A silo calls Server.Open, and gets a supervisor (natsserver.go). The supervisor's goroutine reads from the ledger which servers
+// should run, and starts or stops this silo's server (servers.go). On the silo whose server is the meta leader, the same
+// goroutine removes servers and places replicas (maintain.go, zones.go). Once the server is ready, the supervisor passes appends
+// and reads to package natsstream, and states to package natskv (states.go), both over in-process connections.
 //
 // The server set
 //
@@ -110,16 +110,17 @@ package natsserver
 //
 // Retiring and Retired name the servers of silos that leave in a scale-down (retire.go, handover.go).
 //
-// node.site is the silo's information about itself and the cluster (wire.EventSite). node.local is the running server, with the
-// state that the node's goroutine keeps about it. node.serving is the same server while publishing may use it, and nil otherwise.
+// supervisor.site is the silo's information about itself and the cluster (wire.EventSite). supervisor.local is the running
+// server, with the state that the supervisor's goroutine keeps about it. supervisor.serving is the same server while publishing
+// may use it, and nil otherwise.
 //
 // Terms
 //
-//   - node: the type that runs one silo's server. It is not a node of the cluster.
+//   - supervisor: the type that starts, monitors and restarts one silo's server.
 //   - the log: the wire.EventLog through which a silo publishes and reads, unless a comment names a Raft log or the logger.
 //   - server: the embedded NATS server of one silo. Its name is the silo's store id.
 //   - standalone: describes a server that runs alone, without a NATS cluster.
-//   - store: that id. It identifies the silo's data directory, and does not change when the silo restarts.
+//   - store: the store id of a silo. It identifies the silo's data directory, and does not change when the silo restarts.
 //   - members: the addresses of the cluster's silos by store id, including silos that are down.
 //   - staying: describes a silo that is running and is not leaving the cluster.
 //   - departed: describes a silo that has shut down gracefully, and has been down for longer than a restart takes.

@@ -14,7 +14,7 @@ import (
 
 // KeepsAlone implements wire.EventKeeper. It reports whether only the silo with that store id has the events. If store is this
 // silo's id, it also returns an error while the other servers still need this one.
-func (s *node) KeepsAlone(store string) (bool, error) {
+func (s *supervisor) KeepsAlone(store string) (bool, error) {
 	g, _, err := s.readSet()
 	if err != nil {
 		return false, err
@@ -47,7 +47,7 @@ func (g serverSet) isChanging(members map[string]string) bool {
 }
 
 // checkReplicated returns an error if this silo may have the only complete replica of a stream.
-func (s *node) checkReplicated() error {
+func (s *supervisor) checkReplicated() error {
 	local := s.serving.Load()
 	if local == nil {
 		return errors.New("its server of streams does not serve")

@@ -73,7 +73,7 @@ func writeList(dir string, names []string) error {
 }
 
 // trackFiles maintains the list of a server's files. Call the returned function when the server has stopped.
-func (s *node) trackFiles(dir string) (stopped func()) {
+func (s *supervisor) trackFiles(dir string) (stopped func()) {
 	warn := func(err error) {
 		s.site.Logger.Warn("the files of streams cannot be listed, so the next start may not notice one that is missing", slog.Any("error", err))
 	}
@@ -210,7 +210,7 @@ func relink(file, link string) error {
 // checkFiles runs before a server starts in dir. It restores listed files of which only the links are left, or sets them aside.
 // It returns an error if a listed file is lost, and otherwise removes the list and the links. standalone means that no other
 // server can supply events.
-func (s *node) checkFiles(dir string, standalone bool) error {
+func (s *supervisor) checkFiles(dir string, standalone bool) error {
 	var listed, missing, inconsistent []string
 	if list, err := os.Stat(listPath(dir)); err == nil {
 		writtenAt := list.ModTime()
@@ -261,7 +261,7 @@ func (s *node) checkFiles(dir string, standalone bool) error {
 }
 
 // quarantine moves to a separate directory the files of which only the links are left, and which NATS may have removed on purpose.
-func (s *node) quarantine(dir string, names []string) error {
+func (s *supervisor) quarantine(dir string, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}

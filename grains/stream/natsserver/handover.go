@@ -25,7 +25,7 @@ const (
 // HandOver is for silos, which call it when they begin to stop. It returns when the servers that stay can continue without this
 // one. An ordinary restart moves nothing, and waits only for replicas that lag. It also returns if fewer than three servers
 // stay, as when the whole cluster stops. It fails when ctx ends, or when the servers have not answered for ten seconds.
-func (s *node) HandOver(ctx context.Context) error {
+func (s *supervisor) HandOver(ctx context.Context) error {
 	s.stopping.Store(true)
 
 	lastAnswer := time.Now()
@@ -48,7 +48,7 @@ func (s *node) HandOver(ctx context.Context) error {
 
 // requestRetirement reports whether this silo's server must keep running. If the servers that stay cannot continue by themselves,
 // it marks all other servers as retiring.
-func (s *node) requestRetirement(ctx context.Context) (needed bool, err error) {
+func (s *supervisor) requestRetirement(ctx context.Context) (needed bool, err error) {
 	self := s.site.Store
 	local := s.serving.Load()
 	if local == nil || !local.JetStreamEnabled() || !local.JetStreamIsClustered() { // it is standalone or a standby, or it has lost its vote
@@ -97,7 +97,7 @@ func (s *node) requestRetirement(ctx context.Context) (needed bool, err error) {
 }
 
 // listPeers returns the servers of each stream, and whether all streams have answered.
-func (s *node) listPeers(ctx context.Context, local *server.Server) (result []peers, allListed bool, err error) {
+func (s *supervisor) listPeers(ctx context.Context, local *server.Server) (result []peers, allListed bool, err error) {
 	c, err := s.connect(local, siloUser)
 	if err != nil {
 		return nil, false, err

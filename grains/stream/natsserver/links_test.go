@@ -30,7 +30,7 @@ func linked(t *testing.T) (dir string, blocks []string) {
 // A file expires while the list cannot be written, as on a full disk. Its space is freed, and the next start is not refused.
 func TestAListThatCannotBeWrittenHoldsNothing(t *testing.T) {
 	t.Parallel()
-	s := &node{site: wire.EventSite{Logger: slog.New(slog.DiscardHandler)}}
+	s := &supervisor{site: wire.EventSite{Logger: slog.New(slog.DiscardHandler)}}
 	for _, end := range []func(dir string){
 		func(dir string) { require.Error(t, linkFiles(dir)) }, // and then a crash
 		func(dir string) { s.trackFiles(dir)() },
@@ -49,7 +49,7 @@ func TestAFileThatIsNotPutBackIsSetAside(t *testing.T) {
 	t.Parallel()
 	for _, whole := range []bool{false, true} {
 		var log bytes.Buffer
-		s := &node{site: wire.EventSite{Logger: slog.New(slog.NewTextHandler(&log, nil))}}
+		s := &supervisor{site: wire.EventSite{Logger: slog.New(slog.NewTextHandler(&log, nil))}}
 		dir, blocks := linked(t)
 		lost := blocks[1]
 		if whole {

@@ -10,10 +10,10 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// This file manages the servers as a whole, on the node's goroutine. step (servers.go) calls maintain on the silo whose server is
-// the meta leader. maintain compares the server set with what NATS reports, and makes the next change: it removes servers,
-// changes the number of replicas of streams, completes a join, or moves replicas and leaders between zones (zones.go).
-// lowerQuorum and countEmptyLogs are for the time without a leader: seekLeader calls them on any silo of the set.
+// This file manages the servers as a whole, on the supervisor's goroutine. step (servers.go) calls maintain on the silo whose
+// server is the meta leader. maintain compares the server set with what NATS reports, and makes the next change: it removes
+// servers, changes the number of replicas of streams, completes a join, or moves replicas and leaders between zones (zones.go).
+// lowerQuorum and enableNewServerVote are for the time without a leader: seekLeader calls them on any silo of the set.
 
 // maintain removes the servers of removed silos, and ensures that each stream is stored on as many servers as replicasFor
 // requires, in different zones. Only the leader's silo calls it. settled reports that nothing is left to do.
@@ -21,7 +21,7 @@ import (
 // The server of a removed silo is deleted from the set in the ledger last, after NATS has dropped it and has adapted the numbers
 // of replicas. So after a failure or a change of leader, the ledger still shows what is to be done. maintain returns when it has
 // changed a number of replicas or the set, and the next step continues.
-func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[string]string, removed []string) (settled bool, err error) {
+func (s *supervisor) maintain(g serverSet, replace func(serverSet) error, members map[string]string, removed []string) (settled bool, err error) {
 	// next is the new set: without the servers of removed silos, and with the change of a leaving server into a standby
 	// completed.
 	next := g
@@ -109,7 +109,7 @@ func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[
 
 // isJoinOver reports whether the wait for the joining server id is over: it has caught up, its silo was removed, or it has taken
 // longer than joinTimeout.
-func (s *node) isJoinOver(id string, removed []string) bool {
+func (s *supervisor) isJoinOver(id string, removed []string) bool {
 	if s.local.joiningSince.IsZero() {
 		s.local.joiningSince = time.Now()
 	}
@@ -127,7 +127,7 @@ func (s *node) isJoinOver(id string, removed []string) bool {
 
 // lowerQuorum lowers the quorum to remaining, the number of servers that are left after the silos of the others were removed. So
 // all remaining servers must vote for the new leader.
-func (s *node) lowerQuorum(remaining int) error {
+func (s *supervisor) lowerQuorum(remaining int) error {
 	if remaining == s.local.quorum && time.Since(s.local.lastRescue) < 2*apiTimeout { // each request postpones the election
 		return nil
 	}
@@ -146,15 +146,15 @@ func (s *node) lowerQuorum(remaining int) error {
 	return nil
 }
 
-// countEmptyLogs makes the vote of a new server count, if that server was admitted but has none of the meta group's Raft log yet.
-// NATS treats such a server as one that has lost its disk, and counts its vote only after a rescue request (see rescue). The
+// enableNewServerVote makes the vote of a new server count, if that server was admitted but has none of the meta group's Raft log
+// yet. NATS treats such a server as one that has lost its disk, and counts its vote only after a rescue request (see rescue). The
 // majority stays the same.
-func (s *node) countEmptyLogs(majority int) error {
-	if time.Since(s.local.lastCountRequest) < 2*apiTimeout { // each request postpones the election
+func (s *supervisor) enableNewServerVote(majority int) error {
+	if time.Since(s.local.lastEnableVote) < 2*apiTimeout { // each request postpones the election
 		return nil
 	}
 
-	s.local.lastCountRequest = time.Now()
+	s.local.lastEnableVote = time.Now()
 	if err := s.rescue(majority); !server.IsNatsErr(err, server.JSClusterRescueErr) { // the new server itself refuses the request, which is expected
 		return err
 	}
@@ -164,7 +164,7 @@ func (s *node) countEmptyLogs(majority int) error {
 
 // rescue sends JetStream's rescue request, which sets on all servers how many votes elect a leader. It returns the error of the
 // first reply.
-func (s *node) rescue(votes int) error {
+func (s *supervisor) rescue(votes int) error {
 	c, err := s.connect(s.local.Server, systemUser)
 	if err != nil {
 		return err
@@ -178,7 +178,7 @@ func (s *node) rescue(votes int) error {
 // startCompanion starts a second server in this process, which stores nothing and only connects to this silo's server. The
 // last remaining server needs it: NATS applies its Raft log and holds an election only after its first route, and that log
 // may have events that were acknowledged.
-func (s *node) startCompanion() (err error) {
+func (s *supervisor) startCompanion() (err error) {
 	if s.local.companion != nil {
 		return nil
 	}
@@ -206,7 +206,7 @@ func (s *node) startCompanion() (err error) {
 }
 
 // removeServers removes all servers from the meta group, except those whose store ids are in keep.
-func (s *node) removeServers(keep []string) error {
+func (s *supervisor) removeServers(keep []string) error {
 	info, err := s.local.Jsz(&server.JSzOptions{})
 	if err != nil {
 		return err
@@ -252,7 +252,7 @@ func (s *node) removeServers(keep []string) error {
 
 // listStreams returns the information that the leaders of the streams report, and whether all of them have answered. The timeout
 // applies to each page.
-func (s *node) listStreams(c *nats.Conn, timeout time.Duration) (infos []*server.StreamInfo, allListed bool, err error) {
+func (s *supervisor) listStreams(c *nats.Conn, timeout time.Duration) (infos []*server.StreamInfo, allListed bool, err error) {
 	var req server.JSApiStreamListRequest
 	for {
 		var resp server.JSApiStreamListResponse
@@ -270,7 +270,7 @@ func (s *node) listStreams(c *nats.Conn, timeout time.Duration) (infos []*server
 
 // scale sets the number of replicas of each stream. It raises the number to what the reachable servers can hold, and lowers it
 // only if the set has too few servers. It reports whether it has changed a stream.
-func (s *node) scale(c *nats.Conn, streams []*server.StreamInfo, servers int) (scaled bool, _ error) {
+func (s *supervisor) scale(c *nats.Conn, streams []*server.StreamInfo, servers int) (scaled bool, _ error) {
 	maxReplicas := replicasFor(servers)
 	available := replicasFor(min(servers, s.countActive(s.local.Server)))
 	for _, info := range streams {

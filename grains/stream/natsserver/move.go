@@ -24,7 +24,7 @@ const apiTimeout = 10 * time.Second
 // move copies the events from this silo's server of the previous epoch to the servers of g. Nobody publishes meanwhile. It can be
 // repeated after a crash: it first removes each stream from the new servers, and the old directory stays until step has recorded
 // the move in the ledger.
-func (s *node) move(g serverSet) error {
+func (s *supervisor) move(g serverSet) error {
 	dir := s.dirOf(g.Epoch - 1)
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		// Nothing to move, unless the list of files (files.go) shows that the directory is lost.
@@ -53,7 +53,7 @@ func (s *node) move(g serverSet) error {
 }
 
 // copyStreams copies all streams of one server to another, and returns the required number of replicas of each stream.
-func (s *node) copyStreams(from, to *server.Server, replicas func() int) (wantReplicas map[string]int, err error) {
+func (s *supervisor) copyStreams(from, to *server.Server, replicas func() int) (wantReplicas map[string]int, err error) {
 	source, err := s.connect(from, siloUser)
 	if err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func timeoutFor(bytes uint64) time.Duration {
 	return apiTimeout + time.Duration(bytes/bytesPerSecond)*time.Second
 }
 
-func (s *node) removeStream(js jetstream.JetStream, stream string) error {
+func (s *supervisor) removeStream(js jetstream.JetStream, stream string) error {
 	ctx, cancel := context.WithTimeout(s.ctx, apiTimeout)
 	defer cancel()
 
@@ -110,7 +110,7 @@ func (s *node) removeStream(js jetstream.JetStream, stream string) error {
 
 // copyStream pipes a snapshot of a stream from one server into a restore on another. Positions, times and IDs of events are
 // preserved. The servers may take longTimeout for the first and the last reply, and apiTimeout for each chunk.
-func (s *node) copyStream(source, target *nats.Conn, name string, replicas int, longTimeout time.Duration) error {
+func (s *supervisor) copyStream(source, target *nats.Conn, name string, replicas int, longTimeout time.Duration) error {
 	inbox := nats.NewInbox()
 	chunks, err := source.SubscribeSync(inbox)
 	if err != nil {
@@ -178,11 +178,11 @@ func (s *node) copyStream(source, target *nats.Conn, name string, replicas int, 
 
 // callAPI sends a request to JetStream's API, and decodes the reply into response. status points to the part of response that may
 // contain an error.
-func (s *node) callAPI(c *nats.Conn, subject string, request, response any, status *server.ApiResponse) error {
+func (s *supervisor) callAPI(c *nats.Conn, subject string, request, response any, status *server.ApiResponse) error {
 	return s.callAPIWithTimeout(apiTimeout, c, subject, request, response, status)
 }
 
-func (s *node) callAPIWithTimeout(timeout time.Duration, c *nats.Conn, subject string, request, response any, status *server.ApiResponse) error {
+func (s *supervisor) callAPIWithTimeout(timeout time.Duration, c *nats.Conn, subject string, request, response any, status *server.ApiResponse) error {
 	return callAPIContext(s.ctx, timeout, c, subject, request, response, status)
 }
 
@@ -209,18 +209,18 @@ func callAPIContext(ctx context.Context, timeout time.Duration, c *nats.Conn, su
 	return nil
 }
 
-func (s *node) request(timeout time.Duration, c *nats.Conn, subject string, b []byte) (*nats.Msg, error) {
+func (s *supervisor) request(timeout time.Duration, c *nats.Conn, subject string, b []byte) (*nats.Msg, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
 	return c.RequestWithContext(ctx, subject, b)
 }
 
-func (s *node) nextMessage(sub *nats.Subscription) (*nats.Msg, error) {
+func (s *supervisor) nextMessage(sub *nats.Subscription) (*nats.Msg, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, apiTimeout)
 	defer cancel()
 	return sub.NextMsgWithContext(ctx)
 }
 
-func (s *node) connect(srv *server.Server, user string) (*nats.Conn, error) {
+func (s *supervisor) connect(srv *server.Server, user string) (*nats.Conn, error) {
 	return nats.Connect("", nats.InProcessServer(srv), nats.UserInfo(user, s.password))
 }

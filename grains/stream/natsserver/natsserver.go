@@ -24,10 +24,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file contains what the silo uses: Server, and the node that Open returns as the silo's wire.EventLog. Open does not wait
-// for a server. The node's goroutine (servers.go) starts one, calls serve when it is ready, and calls pause before it stops.
-// Append, Read and Delete wait in awaitLog until a server is ready, and then use package natsstream. The node is also the dialer
-// of that package's connection, so the connection follows when the server is replaced.
+// This file contains what the silo uses: Server, and the supervisor that Open returns as the silo's wire.EventLog. Open does not
+// wait for a server. The supervisor's goroutine (servers.go) starts one, calls serve when it is ready, and calls pause before it
+// stops. Append, Read and Delete wait in awaitLog until a server is ready, and then use package natsstream. The supervisor is
+// also the dialer of that package's connection, so the connection follows when the server is replaced.
 
 // Config has the settings that the servers need in addition to the silos' own configuration. Its zero value works.
 type Config struct {
@@ -48,14 +48,14 @@ func New(c Config) *Server { return &Server{config: c} }
 // Server runs a NATS server in the silo that has it as its silo.Config.Streams.
 type Server struct {
 	config Config
-	newest atomic.Pointer[node] // the node that Open returned last. A silo opens a new one when it rejoins the cluster
+	newest atomic.Pointer[supervisor] // the supervisor that Open returned last. A silo opens a new one when it rejoins the cluster
 }
 
 var _ grains.EventProvider = (*Server)(nil)
 
 // Open is for silos. It implements wire.EventProvider.
 func (p *Server) Open(site wire.EventSite) (wire.EventLog, error) {
-	s := &node{
+	s := &supervisor{
 		Config:       p.config,
 		site:         site,
 		dir:          site.Dir,
@@ -92,8 +92,8 @@ func (p *Server) Open(site wire.EventSite) (wire.EventLog, error) {
 	return s, nil
 }
 
-// node is one silo's NATS server, and the wire.EventLog that uses it.
-type node struct {
+// supervisor runs one silo's NATS server, and is the wire.EventLog that uses it.
+type supervisor struct {
 	Config
 	site      wire.EventSite
 	dir       string // contains all files of this silo's servers
@@ -127,13 +127,13 @@ type node struct {
 }
 
 // setReason records why nothing can be published, for explain. "" means that publishing works.
-func (s *node) setReason(format string, args ...any) {
+func (s *supervisor) setReason(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	s.unavailableReason.Store(&text)
 }
 
 // serve makes a server available to this silo's appends and reads.
-func (s *node) serve(srv *server.Server) (err error) {
+func (s *supervisor) serve(srv *server.Server) (err error) {
 	if s.serving.Load() == srv {
 		return nil
 	}
@@ -160,7 +160,7 @@ func (s *node) serve(srv *server.Server) (err error) {
 }
 
 // pause makes later appends and reads wait until serve is called again.
-func (s *node) pause() {
+func (s *supervisor) pause() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.serving.Swap(nil) != nil {
@@ -169,7 +169,7 @@ func (s *node) pause() {
 }
 
 // awaitLog waits until this silo's server is ready, and returns the log that uses it.
-func (s *node) awaitLog(ctx context.Context) (wire.EventLog, error) {
+func (s *supervisor) awaitLog(ctx context.Context) (wire.EventLog, error) {
 	s.mu.Lock()
 	ready := s.ready
 	s.mu.Unlock()
@@ -185,7 +185,7 @@ func (s *node) awaitLog(ctx context.Context) (wire.EventLog, error) {
 }
 
 // explain adds to an error the reason why the server is unavailable, if there is one.
-func (s *node) explain(err error) error {
+func (s *supervisor) explain(err error) error {
 	if reason := *s.unavailableReason.Load(); err != nil && reason != "" {
 		return fmt.Errorf("natsserver: %s: %w", reason, err)
 	}
@@ -193,7 +193,7 @@ func (s *node) explain(err error) error {
 }
 
 // Append implements wire.EventLog.
-func (s *node) Append(ctx context.Context, stream string, e wire.Event) (uint64, error) {
+func (s *supervisor) Append(ctx context.Context, stream string, e wire.Event) (uint64, error) {
 	log, err := s.awaitLog(ctx)
 	if err != nil {
 		return 0, err
@@ -204,7 +204,7 @@ func (s *node) Append(ctx context.Context, stream string, e wire.Event) (uint64,
 }
 
 // Read implements wire.EventLog.
-func (s *node) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event, error] {
+func (s *supervisor) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event, error] {
 	return func(yield func(wire.Event, error) bool) {
 		log, err := s.awaitLog(ctx)
 		if err != nil {
@@ -219,7 +219,7 @@ func (s *node) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event
 }
 
 // Delete implements stream.Deleter.
-func (s *node) Delete(ctx context.Context, name, key string) (stream.Deleted, error) {
+func (s *supervisor) Delete(ctx context.Context, name, key string) (stream.Deleted, error) {
 	log, err := s.awaitLog(ctx)
 	if err != nil {
 		return stream.Deleted{}, err
@@ -235,7 +235,7 @@ func (s *node) Delete(ctx context.Context, name, key string) (stream.Deleted, er
 
 // BeforeDelete is for silos. A deletion waits until BeforeDelete has returned nil on each silo. Otherwise a backup in progress
 // would lack events that existed at the moment that it captured.
-func (s *node) BeforeDelete() error {
+func (s *supervisor) BeforeDelete() error {
 	if s.captures.Load() > 0 {
 		return errors.New("a backup has yet to copy the events. Wait for its end")
 	}
@@ -244,7 +244,7 @@ func (s *node) BeforeDelete() error {
 
 // AfterDelete is for silos, all of which call it. It prevents crash recovery from restoring files that this server has purged. A
 // lagging server still has the purge in its Raft log, which it replays.
-func (s *node) AfterDelete(ctx context.Context) error {
+func (s *supervisor) AfterDelete(ctx context.Context) error {
 	if srv := s.serving.Load(); srv != nil {
 		return awaitList(ctx, filepath.Dir(srv.StoreDir()))
 	}
@@ -252,14 +252,14 @@ func (s *node) AfterDelete(ctx context.Context) error {
 }
 
 // openedLog returns the log if it was ever opened, and does not wait.
-func (s *node) openedLog() wire.EventLog {
+func (s *supervisor) openedLog() wire.EventLog {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.events
 }
 
 // Check implements wire.EventChecker.
-func (s *node) Check(name string, e wire.Event) error {
+func (s *supervisor) Check(name string, e wire.Event) error {
 	if log, ok := s.openedLog().(wire.EventChecker); ok {
 		return log.Check(name, e)
 	}
@@ -274,7 +274,7 @@ func (s *node) Check(name string, e wire.Event) error {
 }
 
 // Ping implements wire.Pinger.
-func (s *node) Ping(ctx context.Context) error {
+func (s *supervisor) Ping(ctx context.Context) error {
 	log, err := s.awaitLog(ctx)
 	if err != nil {
 		return err
@@ -283,7 +283,7 @@ func (s *node) Ping(ctx context.Context) error {
 }
 
 // Examine reports the current health warnings.
-func (s *node) Examine(f *wire.Findings) {
+func (s *supervisor) Examine(f *wire.Findings) {
 	s.adaptFailure.Report(f, wire.Trouble{
 		Area: wire.AreaProvider, Name: "streams", What: "the servers of streams have not adapted to the silos",
 		Next: "Start the silos that are down, or remove those that are gone permanently",
@@ -308,7 +308,7 @@ func (s *node) Examine(f *wire.Findings) {
 }
 
 // InProcessConn implements nats.InProcessConnProvider.
-func (s *node) InProcessConn() (net.Conn, error) {
+func (s *supervisor) InProcessConn() (net.Conn, error) {
 	if srv := s.serving.Load(); srv != nil {
 		return srv.InProcessConn()
 	}
@@ -316,12 +316,12 @@ func (s *node) InProcessConn() (net.Conn, error) {
 }
 
 // connectOptions returns the options with which this process connects to one of its servers.
-func (s *node) connectOptions(dialer nats.InProcessConnProvider) []nats.Option {
+func (s *supervisor) connectOptions(dialer nats.InProcessConnProvider) []nats.Option {
 	return []nats.Option{nats.InProcessServer(dialer), nats.UserInfo(siloUser, s.password)}
 }
 
 // initialReplicas returns on how many servers a new stream is stored. Servers that are down get their replicas later (see scale).
-func (s *node) initialReplicas() int {
+func (s *supervisor) initialReplicas() int {
 	if srv := s.serving.Load(); srv != nil {
 		return replicasFor(s.countActive(srv))
 	}
@@ -329,7 +329,7 @@ func (s *node) initialReplicas() int {
 }
 
 // countActive returns how many servers of the server set can take a stream now, as far as srv, this silo's server, knows.
-func (s *node) countActive(srv *server.Server) (n int) {
+func (s *supervisor) countActive(srv *server.Server) (n int) {
 	reached := reachableFrom(srv)
 	for _, id := range *s.servers.Load() {
 		if reached[id] {
@@ -360,7 +360,7 @@ func reachableFrom(srv *server.Server) map[string]bool {
 func replicasFor(servers int) int { return min(max(servers, 1), 3) }
 
 // Close implements wire.EventLog.
-func (s *node) Close(ctx context.Context) error {
+func (s *supervisor) Close(ctx context.Context) error {
 	s.cancel()
 	s.running.Wait()
 	var err error
@@ -373,7 +373,7 @@ func (s *node) Close(ctx context.Context) error {
 	return errors.Join(err, s.removeTempDir())
 }
 
-func (s *node) removeTempDir() error {
+func (s *supervisor) removeTempDir() error {
 	if !s.temporary {
 		return nil
 	}

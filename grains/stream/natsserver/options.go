@@ -35,7 +35,7 @@ const maxPayload = 8 << 20
 const siloUser, systemUser, anonymousUser, routeUser = "$silo", "$system", "$anyone", "$server"
 
 // standaloneOptions returns the options of a standalone server, which only this process can reach.
-func (s *node) standaloneOptions(dir string) *server.Options {
+func (s *supervisor) standaloneOptions(dir string) *server.Options {
 	return &server.Options{
 		ServerName: s.site.Store, StoreDir: dir, JetStream: true, SyncAlways: true, DontListen: true, NoSigs: true, NoLog: true, MaxPayload: maxPayload,
 		Users: []*server.User{{Username: siloUser, Password: s.password}},
@@ -43,7 +43,7 @@ func (s *node) standaloneOptions(dir string) *server.Options {
 }
 
 // clusterOptions returns the options of a server that is one of several.
-func (s *node) clusterOptions(dir string, g serverSet) (*server.Options, error) {
+func (s *supervisor) clusterOptions(dir string, g serverSet) (*server.Options, error) {
 	o := s.standaloneOptions(dir)
 	o.JetStream, o.Tags = slices.Contains(g.Servers, s.site.Store), []string{tagOf(s.site.Store)}
 	host, port, err := routeAddress(s.site.Listen)
@@ -85,7 +85,7 @@ func (s *node) clusterOptions(dir string, g serverSet) (*server.Options, error) 
 }
 
 // check validates Config.
-func (s *node) check() error {
+func (s *supervisor) check() error {
 	if err := (stream.Retention{MaxAge: s.MaxAge, MaxBytes: s.MaxBytes}).Check(); err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (s *node) check() error {
 }
 
 // allowLocalClients lets other programs on this machine reach the server, if Config.Listen is set.
-func (s *node) allowLocalClients(o *server.Options) {
+func (s *supervisor) allowLocalClients(o *server.Options) {
 	if s.Listen == "" {
 		return
 	}
@@ -167,7 +167,7 @@ func routePassword(secret string) string {
 
 // routes returns the addresses of the given servers, including this silo's own. A new server uses the number of its routes as the
 // size of its Raft group, and so does not elect itself.
-func (s *node) routes(servers []string) (urls []*url.URL) {
+func (s *supervisor) routes(servers []string) (urls []*url.URL) {
 	members := s.site.Members()
 	for _, id := range servers {
 		host, port, err := routeAddress(members[id])

@@ -81,7 +81,7 @@ func readEntry(r *bufio.Reader) (e *entry, err error) {
 }
 
 // Restored is for a silo that bootstraps its cluster from a backup. It returns when the events and states are on its disk.
-func (s *node) Restored(ctx context.Context) error {
+func (s *supervisor) Restored(ctx context.Context) error {
 	if s.site.Archive == nil {
 		return nil
 	}
@@ -95,7 +95,7 @@ func (s *node) Restored(ctx context.Context) error {
 }
 
 // load creates a server's directory from the backup, if there is one. An interrupted start may already have done so.
-func (s *node) load(dir string) (err error) {
+func (s *supervisor) load(dir string) (err error) {
 	if s.archive == nil {
 		return nil
 	}
@@ -122,7 +122,7 @@ func (s *node) load(dir string) (err error) {
 	return nil
 }
 
-func (s *node) loadInto(staging, dir string) error {
+func (s *supervisor) loadInto(staging, dir string) error {
 	if err := os.RemoveAll(staging); err != nil {
 		return err
 	}
@@ -181,7 +181,7 @@ func syncPath(path string, isDir bool) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-func (s *node) loadAll(srv *server.Server, r *bufio.Reader) error {
+func (s *supervisor) loadAll(srv *server.Server, r *bufio.Reader) error {
 	head := make([]byte, len(magic))
 	if _, err := io.ReadFull(r, head); err != nil || string(head) != magic {
 		return errors.New("another provider or a later release has written them: restore with that one")
@@ -224,7 +224,7 @@ func (s *node) loadAll(srv *server.Server, r *bufio.Reader) error {
 
 // writeSnapshot writes the messages of one stream in the format of a NATS snapshot: the stream's state, the messages, and an
 // empty entry at the end. It returns the entry that follows in r, which is the next header (sequence 0), or nil.
-func (s *node) writeSnapshot(dest io.Writer, h streamHeader, r *bufio.Reader) (next *entry, err error) {
+func (s *supervisor) writeSnapshot(dest io.Writer, h streamHeader, r *bufio.Reader) (next *entry, err error) {
 	compressed := s2.NewWriter(dest, s2.WriterUncompressed(), s2.WriterConcurrency(1))
 	w := archive.NewWriter(compressed)
 	put := func(e *entry) error {

@@ -31,10 +31,12 @@ const (
 
 // FollowSilos is for silos. The function states returns the store ids of the silos that are running and are not leaving, and of
 // those that have departed. It returns none while the silo does not know them, or while the cluster has silos of release 0.5.
-func (s *node) FollowSilos(states func() (staying, departed []string)) { s.siloStates.Store(&states) }
+func (s *supervisor) FollowSilos(states func() (staying, departed []string)) {
+	s.siloStates.Store(&states)
+}
 
 // silos calls the function that was passed to FollowSilos, if any.
-func (s *node) silos() (staying, departed []string) {
+func (s *supervisor) silos() (staying, departed []string) {
 	states := s.siloStates.Load()
 	if states == nil {
 		return nil, nil
@@ -97,7 +99,7 @@ func (g serverSet) withRetired(members map[string]string) serverSet {
 
 // retire takes the next step in retiring servers. Only the leader's silo calls it. changed reports that the set or the leader
 // has changed, so the caller's information is out of date.
-func (s *node) retire(g serverSet, replace func(serverSet) error, members map[string]string, removed []string, l layout) (changed bool, err error) {
+func (s *supervisor) retire(g serverSet, replace func(serverSet) error, members map[string]string, removed []string, l layout) (changed bool, err error) {
 	staying, departed := s.silos()
 	if len(staying) == 0 {
 		return false, nil
@@ -148,7 +150,7 @@ func (p peers) isCompleteOn(servers []string) bool {
 // ensureStreamMajorities reports whether a majority of each stream's replicas is complete on the remaining servers. It starts to
 // move one replica of each stream that has too few replicas there. All streams move at once, because the silos that stop have
 // only seconds.
-func (s *node) ensureStreamMajorities(l layout, remaining []string) (haveMajorities bool, err error) {
+func (s *supervisor) ensureStreamMajorities(l layout, remaining []string) (haveMajorities bool, err error) {
 	load := l.load()
 	haveMajorities = l.allListed
 	for _, p := range l.streams {
@@ -174,7 +176,7 @@ func (s *node) ensureStreamMajorities(l layout, remaining []string) (haveMajorit
 }
 
 // transferLeadership makes another server the meta leader.
-func (s *node) transferLeadership(id string) error {
+func (s *supervisor) transferLeadership(id string) error {
 	c, err := s.connect(s.local.Server, systemUser)
 	if err != nil {
 		return err
@@ -191,7 +193,7 @@ func (s *node) transferLeadership(id string) error {
 }
 
 // hasLeavingServer reports whether a server of the set is still running although its silo does not stay.
-func (s *node) hasLeavingServer(g serverSet) bool {
+func (s *supervisor) hasLeavingServer(g serverSet) bool {
 	staying, _ := s.silos()
 	reached := reachableFrom(s.local.Server)
 
@@ -201,7 +203,7 @@ func (s *node) hasLeavingServer(g serverSet) bool {
 // followRetirement adapts this silo's server to its own retirement, and reports whether step may continue. A silo that is
 // stopping does not restart its server: the running one still forwards requests. Any other silo discards what its retired server
 // has stored, so that it joins again without data.
-func (s *node) followRetirement(g serverSet) (proceed bool) {
+func (s *supervisor) followRetirement(g serverSet) (proceed bool) {
 	retired := g.isRetired(s.site.Store)
 	if s.stopping.Load() && s.local != nil {
 		return !retired && (!slices.Contains(g.Retiring, s.site.Store) || s.local.JetStreamIsLeader())
@@ -217,7 +219,7 @@ func (s *node) followRetirement(g serverSet) (proceed bool) {
 
 // Needs is for silos, which call it before they automatically remove the store id of an unresponsive silo from the cluster. It
 // returns an error while the server of that store has not finished retiring, because it may have the only replicas of streams.
-func (s *node) Needs(store string) error {
+func (s *supervisor) Needs(store string) error {
 	g, _, err := s.readSet()
 	if err != nil {
 		return fmt.Errorf("read the list of servers: %w", err)

@@ -25,7 +25,7 @@ import (
 var errOtherCluster = errors.New("the server there belongs to another cluster")
 
 // routeTLS returns the TLS configuration of routes.
-func (s *node) routeTLS() (c *tls.Config, err error) {
+func (s *supervisor) routeTLS() (c *tls.Config, err error) {
 	if s.site.Cert != "" {
 		c, err = actor.TLS{Cert: s.site.Cert, Key: s.site.Key, CA: s.site.CA, SiloName: s.site.SiloName}.BetweenSilos(s.site.Logger)
 	} else {
@@ -75,7 +75,7 @@ func anonymousTLS() (*tls.Config, error) {
 
 // knowsMembers reports whether the silo has finished starting and serves calls. Before that, its lists of members and zones may
 // be out of date.
-func (s *node) knowsMembers() bool {
+func (s *supervisor) knowsMembers() bool {
 	if s.site.Upgraded == nil {
 		return true
 	}
@@ -85,14 +85,14 @@ func (s *node) knowsMembers() bool {
 
 // redial makes a standby's server dial the servers that have joined or changed their address since it started. Those servers do
 // not dial standbys.
-func (s *node) redial(g serverSet) {
+func (s *supervisor) redial(g serverSet) {
 	if routes := s.routes(g.Servers); slices.ContainsFunc(routes, s.local.lacksRoute) {
 		s.reroute(g, routes)
 	}
 }
 
 // reroute makes this silo's server dial different routes. The server keeps running, so nobody waits for an election.
-func (s *node) reroute(g serverSet, routes []*url.URL) {
+func (s *supervisor) reroute(g serverSet, routes []*url.URL) {
 	s.local.routes = routes
 	if len(g.Servers) == 1 {
 		return

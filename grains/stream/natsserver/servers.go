@@ -24,11 +24,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file keeps this silo's NATS server consistent with the cluster's membership. The node's goroutine (run) polls, and calls
-// step unless nothing has changed. step reads the serverSet from the ledger, and changes it by compare-and-swap if this silo must
-// bootstrap or join the set. It then starts or restarts the server, waits for a leader, moves events to a new epoch if needed,
-// and lets the silo use the server. If this server is the meta leader, step ends with maintain (maintain.go). Only that goroutine
-// uses node.local, until Close.
+// This file keeps this silo's NATS server consistent with the cluster's membership. The supervisor's goroutine (run) polls, and
+// calls step unless nothing has changed. step reads the serverSet from the ledger, and changes it by compare-and-swap if this
+// silo must bootstrap or join the set. It then starts or restarts the server, waits for a leader, moves events to a new epoch if
+// needed, and lets the silo use the server. If this server is the meta leader, step ends with maintain (maintain.go). Only that
+// goroutine uses supervisor.local, until Close.
 
 // serverSet lists the servers that store the events. The silos agree on it in their ledger, because servers that do not know each
 // other yet could each elect a leader.
@@ -57,8 +57,8 @@ const (
 	maintainInterval = 500 * time.Millisecond
 	// recheckInterval is how often step runs even if no silo or server has joined or left.
 	recheckInterval = time.Minute
-	// gracePeriod is how long something may fail or lag before the node warns or acts, because silos that start at the same time
-	// interfere with each other.
+	// gracePeriod is how long something may fail or lag before the supervisor warns or acts, because silos that start at the same
+	// time interfere with each other.
 	gracePeriod = 10 * time.Second
 	// removalDelay is how long a silo must be missing from the members before its server is removed. The missing silo may be new,
 	// and other silos may have learned of it before this silo has.
@@ -101,7 +101,7 @@ func (g serverSet) next(self string, members map[string]string, removed []string
 }
 
 // removedServers returns the servers whose silos have not belonged to the cluster for a while.
-func (s *node) removedServers(servers []string, members map[string]string) (ids []string) {
+func (s *supervisor) removedServers(servers []string, members map[string]string) (ids []string) {
 	for _, id := range servers {
 		if members[id] != "" {
 			delete(s.missingSince, id)
@@ -116,12 +116,12 @@ func (s *node) removedServers(servers []string, members map[string]string) (ids 
 }
 
 // readSet reads the server set from the ledger. replace writes a new set, and fails if another silo has written since.
-func (s *node) readSet() (g serverSet, replace func(serverSet) error, err error) {
+func (s *supervisor) readSet() (g serverSet, replace func(serverSet) error, err error) {
 	return s.readSetContext(s.ctx)
 }
 
-// readSetContext is readSet for a caller whose context may end before the node does.
-func (s *node) readSetContext(parent context.Context) (g serverSet, replace func(serverSet) error, err error) {
+// readSetContext is readSet for a caller whose context may end before the supervisor does.
+func (s *supervisor) readSetContext(parent context.Context) (g serverSet, replace func(serverSet) error, err error) {
 	ctx, cancel := context.WithTimeout(parent, 5*time.Second)
 	defer cancel()
 
@@ -143,25 +143,25 @@ func (s *node) readSetContext(parent context.Context) (g serverSet, replace func
 	}, err
 }
 
-// localServer is the NATS server that runs in this silo, with the state that the node's goroutine keeps about it.
+// localServer is the NATS server that runs in this silo, with the state that the supervisor's goroutine keeps about it.
 type localServer struct {
 	*server.Server
 	serverSet
-	settledState     string     // a fingerprint of silos and servers when step last found nothing to do
-	routes           []*url.URL // the routes that the server was given
-	leaderlessSince  time.Time  // since when the servers have had no leader
-	lastRescue       time.Time  // when lowerQuorum last lowered the quorum
-	quorum           int        // the quorum that it set
-	lastCountRequest time.Time  // when countEmptyLogs last sent its request
-	cluster          server.ClusterOpts
-	companion        *server.Server // see startCompanion
-	lastCheck        time.Time
-	joiningSince     time.Time // since when this server, as the leader, has waited for a joining server
-	excessSince      time.Time // since when a zone has had too many servers
-	stopTracking     func()    // see trackFiles; nil for a standby
-	standby          bool      // whether the server stores nothing, and only forwards requests
+	settledState    string     // a fingerprint of silos and servers when step last found nothing to do
+	routes          []*url.URL // the routes that the server was given
+	leaderlessSince time.Time  // since when the servers have had no leader
+	lastRescue      time.Time  // when lowerQuorum last lowered the quorum
+	quorum          int        // the quorum that it set
+	lastEnableVote  time.Time  // when enableNewServerVote last sent its request
+	cluster         server.ClusterOpts
+	companion       *server.Server // see startCompanion
+	lastCheck       time.Time
+	joiningSince    time.Time // since when this server, as the leader, has waited for a joining server
+	excessSince     time.Time // since when a zone has had too many servers
+	stopTracking    func()    // see trackFiles; nil for a standby
+	standby         bool      // whether the server stores nothing, and only forwards requests
 
-	watcher      *nats.Conn // the subscription that counts elections; see node.watch
+	watcher      *nats.Conn // the subscription that counts elections; see supervisor.watch
 	elections    atomic.Int64
 	lastTransfer map[string]time.Time // when the leadership of each stream was last transferred
 	laggingSince map[string]time.Time // since when each stream has had a replica that is not ready
@@ -172,7 +172,7 @@ func (r *localServer) lacksRoute(route *url.URL) bool {
 }
 
 // hasLeader reports whether the servers have a leader that answers. A request that is sent before that gets no answer.
-func (s *node) hasLeader() bool {
+func (s *supervisor) hasLeader() bool {
 	if !s.local.standby { // a standby has no JetStream state to inspect, and can only send a request
 		info, err := s.local.Jsz(&server.JSzOptions{})
 		if err != nil || info.Meta == nil || info.Meta.Leader == "" {
@@ -193,9 +193,9 @@ func (s *node) hasLeader() bool {
 	return s.callAPIWithTimeout(time.Second, c, server.JSApiAccountInfo, struct{}{}, &resp, &resp) == nil
 }
 
-// run is the node's goroutine. It calls step until the silo stops, and skips the call while nothing has changed since step last
-// reported that everything was settled.
-func (s *node) run() {
+// run is the supervisor's goroutine. It calls step until the silo stops, and skips the call while nothing has changed since step
+// last reported that everything was settled.
+func (s *supervisor) run() {
 	var failingSince time.Time // zero while step succeeds
 	lastWarning := ""
 	interval := pollInterval
@@ -248,7 +248,7 @@ func (s *node) run() {
 
 // step brings this silo's server one step closer to its desired state, and the whole set too if this server is the leader.
 // settled reports that nothing is left to do.
-func (s *node) step(members map[string]string) (settled bool, err error) {
+func (s *supervisor) step(members map[string]string) (settled bool, err error) {
 	g, replace, err := s.readSet()
 	if err != nil {
 		return false, fmt.Errorf("read the list of servers: %w", err)
@@ -353,7 +353,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 // seekLeader does what this silo can to help while the servers have no leader. It withdraws a new server that was never admitted,
 // restarts a server whose routes are stale, lowers the quorum if half of the voters were removed, cancels its own change into a
 // standby, or has the vote of a new server counted.
-func (s *node) seekLeader(g serverSet, replace func(serverSet) error, removed []string) error {
+func (s *supervisor) seekLeader(g serverSet, replace func(serverSet) error, removed []string) error {
 	if s.local.leaderlessSince.IsZero() {
 		s.local.leaderlessSince = time.Now()
 	}
@@ -391,14 +391,14 @@ func (s *node) seekLeader(g serverSet, replace func(serverSet) error, removed []
 		g.Leaving = ""
 		return replace(g)
 	case needsNew && !s.local.standby && waited > gracePeriod:
-		return s.countEmptyLogs(voters/2 + 1)
+		return s.enableNewServerVote(voters/2 + 1)
 	}
 
 	return nil
 }
 
 // hasNoStreams reports whether this silo's server has received no stream from the others.
-func (s *node) hasNoStreams(g serverSet) bool {
+func (s *supervisor) hasNoStreams(g serverSet) bool {
 	entries, err := os.ReadDir(filepath.Join(s.dirOf(g.Epoch), server.JetStreamStoreDir, server.DEFAULT_GLOBAL_ACCOUNT, "streams"))
 	return len(entries) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist))
 }
@@ -411,7 +411,7 @@ type dataLoss struct {
 
 // reportDataLoss reports to administrators that the events and states are lost, together with the silos that have these store
 // ids.
-func (s *node) reportDataLoss(stores []string) {
+func (s *supervisor) reportDataLoss(stores []string) {
 	cause := fmt.Errorf("the silos that had them are no longer members: %v", stores)
 	if s.site.Restoring {
 		cause = errors.New("the restored directory has none. siloctl recover does not copy them, and backups of earlier releases lack them. " +
@@ -422,10 +422,10 @@ func (s *node) reportDataLoss(stores []string) {
 	s.site.Logger.Error("streams, and states of grains that were kept with them, begin empty", slog.Any("cause", cause))
 }
 
-func (s *node) dirOf(epoch int) string { return filepath.Join(s.dir, strconv.Itoa(epoch)) }
+func (s *supervisor) dirOf(epoch int) string { return filepath.Join(s.dir, strconv.Itoa(epoch)) }
 
 // removeOldEpochs removes the directories of the epochs up to and including upTo.
-func (s *node) removeOldEpochs(upTo int) {
+func (s *supervisor) removeOldEpochs(upTo int) {
 	entries, _ := os.ReadDir(s.dir)
 	for _, e := range entries {
 		epoch, _, _ := strings.Cut(e.Name(), ".")
@@ -438,7 +438,7 @@ func (s *node) removeOldEpochs(upTo int) {
 }
 
 // start starts this silo's server.
-func (s *node) start(g serverSet) (err error) {
+func (s *supervisor) start(g serverSet) (err error) {
 	o := s.standaloneOptions(s.dirOf(g.Epoch))
 	if err := s.load(o.StoreDir); err != nil {
 		return err
@@ -472,7 +472,7 @@ func (s *node) start(g serverSet) (err error) {
 }
 
 // launch starts a NATS server, with the checks for missing files and damaged streams.
-func (s *node) launch(o *server.Options) (*server.Server, error) {
+func (s *supervisor) launch(o *server.Options) (*server.Server, error) {
 	if o.JetStream {
 		if err := s.checkFiles(o.StoreDir, len(o.Routes) == 0); err != nil {
 			return nil, s.awaitRepair(err)
@@ -507,14 +507,14 @@ func (s *node) launch(o *server.Options) (*server.Server, error) {
 
 // awaitRepair reports an error that only an administrator can fix, and returns it after a delay. Retrying immediately would not
 // help.
-func (s *node) awaitRepair(err error) error {
+func (s *supervisor) awaitRepair(err error) error {
 	s.setReason("%v", err)
 	backoff.Sleep(s.ctx, gracePeriod)
 	return err
 }
 
 // stop stops this silo's server, after it has transferred the leadership of its Raft groups.
-func (s *node) stop() {
+func (s *supervisor) stop() {
 	s.pause()
 	if s.local == nil {
 		return

@@ -98,7 +98,7 @@ func TestAServerOfSeveralLetsNobodyIn(t *testing.T) {
 	defer release()
 
 	members := map[string]string{"a": fmt.Sprint("127.0.0.1:", port), "b": fmt.Sprint("127.0.0.1:", port+3)}
-	s := &node{dir: t.TempDir(), password: "password", ctx: t.Context(), site: wire.EventSite{
+	s := &supervisor{dir: t.TempDir(), password: "password", ctx: t.Context(), site: wire.EventSite{
 		Store: "a", Addr: members["a"], Listen: members["a"], Members: func() map[string]string { return members }, Logger: slog.New(slog.DiscardHandler),
 	}}
 	g := serverSet{Epoch: 1, Servers: []string{"a", "b"}}
@@ -119,7 +119,7 @@ func TestABackupFailsIfExpiryOvertakesIt(t *testing.T) {
 
 	ctx := t.Context()
 	quiet := slog.New(slog.DiscardHandler)
-	s := &node{dir: t.TempDir(), password: "password", ctx: ctx, site: wire.EventSite{Store: "a", Logger: quiet}}
+	s := &supervisor{dir: t.TempDir(), password: "password", ctx: ctx, site: wire.EventSite{Store: "a", Logger: quiet}}
 	require.NoError(t, s.start(serverSet{Epoch: 1, Servers: []string{"a"}}))
 	defer s.stop()
 

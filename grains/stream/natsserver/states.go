@@ -132,7 +132,7 @@ type bucket struct {
 	provider state.Fencer
 }
 
-func (b *bucket) open(ctx context.Context, s *node) (state.Fencer, error) {
+func (b *bucket) open(ctx context.Context, s *supervisor) (state.Fencer, error) {
 	provider, conn, err := b.connect(s)
 	if provider != nil || err != nil {
 		return provider, err
@@ -167,7 +167,7 @@ func (b *bucket) open(ctx context.Context, s *node) (state.Fencer, error) {
 
 // limitMarkers sets markerTTL on a bucket that an earlier release has created. An update replaces all settings, so limitMarkers
 // skips a bucket whose number of replicas is about to change. The bucket works without the limit, and the next start tries again.
-func (s *node) limitMarkers(ctx context.Context, js jetstream.JetStream) {
+func (s *supervisor) limitMarkers(ctx context.Context, js jetstream.JetStream) {
 	bucket, err := js.Stream(ctx, bucketStream)
 	if err == nil {
 		config := bucket.CachedInfo().Config
@@ -188,7 +188,7 @@ func (s *node) limitMarkers(ctx context.Context, js jetstream.JetStream) {
 }
 
 // connect returns the connection, and the provider if there is one already.
-func (b *bucket) connect(s *node) (_ state.Fencer, _ *nats.Conn, err error) {
+func (b *bucket) connect(s *supervisor) (_ state.Fencer, _ *nats.Conn, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 

@@ -18,7 +18,7 @@ import (
 
 // This file checks that servers really have the streams that they should. launch calls checkAllOpened after it has started a
 // standalone server. move calls awaitReplicas after it has copied the streams to a new epoch, before the old directory may be
-// removed. Both run on the node's goroutine.
+// removed. Both run on the supervisor's goroutine.
 
 // stallTimeout is how long copying between servers may make no progress before it starts from scratch.
 const stallTimeout = 30 * time.Second
@@ -65,7 +65,7 @@ func checkAllOpened(srv *server.Server) error {
 // The reply to JetStream's restore request (see copyStream) is not enough: a server sends it before the others have replicas, and
 // deletes the stream again if another server is the leader by then. awaitReplicas fails if the replicas make no progress for
 // stallTimeout.
-func (s *node) awaitReplicas(source *server.Server, wantReplicas map[string]int) error {
+func (s *supervisor) awaitReplicas(source *server.Server, wantReplicas map[string]int) error {
 	var c *nats.Conn
 	if len(s.local.Servers) > 1 {
 		var err error
@@ -129,7 +129,7 @@ func compareReplicas(source streamStates, targets []streamStates, wantReplicas m
 }
 
 // queryServers asks all servers of the server set for the states of their streams. A standalone server needs no connection.
-func (s *node) queryServers(c *nats.Conn) (states []streamStates, err error) {
+func (s *supervisor) queryServers(c *nats.Conn) (states []streamStates, err error) {
 	options := server.JSzOptions{Streams: true}
 	if c == nil {
 		own, err := s.local.Jsz(&options)

@@ -36,7 +36,7 @@ func tagOf(id string) string { return "silo:" + strings.ToLower(id) }
 type zones map[string]string
 
 // zones returns the zones of the members that have not departed, and the preferred zone for leaders.
-func (s *node) zones(members map[string]string) (byStore zones, leaderZone string) {
+func (s *supervisor) zones(members map[string]string) (byStore zones, leaderZone string) {
 	if s.site.Zones == nil {
 		return nil, ""
 	}
@@ -174,7 +174,7 @@ type layout struct {
 	allListed bool // whether streams has every stream
 }
 
-func (s *node) layout(g serverSet, members map[string]string, z zones, streams []*server.StreamInfo, allListed bool) (layout, error) {
+func (s *supervisor) layout(g serverSet, members map[string]string, z zones, streams []*server.StreamInfo, allListed bool) (layout, error) {
 	info, err := s.local.Jsz(&server.JSzOptions{})
 	if err != nil {
 		return layout{}, err
@@ -298,7 +298,7 @@ func (l layout) zoneRisks() (risks []wire.Trouble) {
 
 // watch subscribes to the leader elections of streams, and counts them. Each new stream has an election, so run notices new
 // streams by that count.
-func (s *node) watch() error {
+func (s *supervisor) watch() error {
 	local := s.local
 	if local.watcher != nil && !local.watcher.IsClosed() {
 		return nil
@@ -321,7 +321,7 @@ func (s *node) watch() error {
 // spread begins to move one replica of a stream to a better zone, unless a replica is moving already. It reports whether all
 // replicas are where they should be. NATS drops the old replica when the new one is complete, and also if the new one stalls
 // while the others are a majority.
-func (s *node) spread(l layout) (done bool, err error) {
+func (s *supervisor) spread(l layout) (done bool, err error) {
 	if len(l.zones) == 0 {
 		return true, nil
 	}
@@ -348,7 +348,7 @@ func (s *node) spread(l layout) (done bool, err error) {
 	return done, err
 }
 
-func (s *node) moveReplica(stream, from, to string) error {
+func (s *supervisor) moveReplica(stream, from, to string) error {
 	c, err := s.connect(s.local.Server, systemUser)
 	if err != nil {
 		return err
@@ -366,7 +366,7 @@ func (s *node) moveReplica(stream, from, to string) error {
 
 // preferLeaders transfers the leadership of each stream to a replica in zone. done reports whether all streams with a replica in
 // the zone have their leader there.
-func (s *node) preferLeaders(c *nats.Conn, l layout, zone string) (done bool, err error) {
+func (s *supervisor) preferLeaders(c *nats.Conn, l layout, zone string) (done bool, err error) {
 	done = true
 	for _, p := range l.streams {
 		// Skip a stream without a replica in the zone, or whose leader, the last element of p.all, is there already.

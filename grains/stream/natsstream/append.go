@@ -100,7 +100,7 @@ func (l *log) Check(name string, e wire.Event) error {
 	// First a cheap bound: encoding at most triples a string, and the headers have the ID twice and the key once. Only an event
 	// near the limit is measured exactly.
 	if maxData := maxSize - int64(headerBytes+6*len(e.ID)+3*len(e.Key)); int64(len(e.Data)) > maxData {
-		maxData = maxSize - int64(headerBytes+len(plainMsgID(e))+len(keyedMsgID(e)))
+		maxData = maxSize - int64(headerBytes+len(unkeyedMsgID(e))+len(keyedMsgID(e)))
 		if int64(len(e.Data)) > maxData {
 			return fmt.Errorf("the event has %d bytes, and NATS takes %d. Publish less at a time, or raise its max_payload: %w",
 				len(e.Data), maxData, wire.ErrTooLarge)
@@ -188,16 +188,16 @@ func (a *appendOp) attempt(ctx context.Context) (uint64, error) {
 
 	// The framework has generated the ID, and no other event has it. So the message ID needs no key.
 	if a.Unique {
-		return a.publish(ctx, plainHeader(a.Event))
+		return a.publish(ctx, unkeyedHeader(a.Event))
 	}
 
 	return a.attemptWithAppID(ctx, s.window)
 }
 
 // attemptWithAppID makes an attempt for an event whose ID the application has chosen. As long as a silo of release 0.3 or earlier
-// may have stored the event under its plain message ID within the window, attemptWithAppID looks for that copy first.
+// may have stored the event under its unkeyed message ID within the window, attemptWithAppID looks for that copy first.
 func (a *appendOp) attemptWithAppID(ctx context.Context, window time.Duration) (uint64, error) {
-	if until, now := a.plainUntil(), time.Now(); now.Sub(until) < window {
+	if until, now := a.unkeyedIDsUntil(), time.Now(); now.Sub(until) < window {
 		if now.Before(until) {
 			until = now
 		}

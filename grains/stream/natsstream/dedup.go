@@ -22,8 +22,8 @@ import (
 // server may have forgotten a message ID. findDuplicate reads the message IDs of the key's recent events into a cache (the type
 // scan), which later calls share.
 //
-// An event has two message IDs (values of Nats-Msg-Id). The keyed one consists of the event's ID and its key. The plain one is
-// the event's ID alone, which other events can have too. Releases before 0.3 store events under the plain message ID, and so does
+// An event has two message IDs (values of Nats-Msg-Id). The keyed one consists of the event's ID and its key. The unkeyed one is
+// the event's ID alone, which other events can have too. Releases before 0.3 store events under the unkeyed message ID, and so does
 // 0.3 until it has replaced those releases on all silos.
 
 const (
@@ -32,28 +32,28 @@ const (
 	maxClockSkew = 5 * time.Minute
 	// scanTTL is how long scans are kept after their last use. It is longer than the server's window.
 	scanTTL = 5 * time.Minute
-	// switchDelay is how much later than this silo another silo may learn that plain message IDs are no longer used.
+	// switchDelay is how much later than this silo another silo may learn that unkeyed message IDs are no longer used.
 	switchDelay = 5 * time.Second
-	// keyedHeader carries the keyed message ID when the plain message ID is ambiguous, because another event ID may have the
+	// keyedHeader carries the keyed message ID when the unkeyed message ID is ambiguous, because another event ID may have the
 	// same encoding.
 	keyedHeader = "Martinelli-Name"
 	// fewEvents is how many events a scan fetches one by one, before it creates a consumer.
 	fewEvents = 4
 )
 
-// plainMsgID is the event's ID as releases before 0.3 write it in a header. "a b" and "a%20b" have the same plain message ID.
-func plainMsgID(e wire.Event) string {
+// unkeyedMsgID is the event's ID as releases before 0.3 write it in a header. "a b" and "a%20b" have the same unkeyed message ID.
+func unkeyedMsgID(e wire.Event) string {
 	if strings.ContainsFunc(e.ID, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return stream.KeyToken(e.ID)
 	}
 	return e.ID
 }
 
-// keyedMsgID returns a message ID that is unique for each event ID and key. It contains a space, which no plain message ID does.
+// keyedMsgID returns a message ID that is unique for each event ID and key. It contains a space, which no unkeyed message ID does.
 func keyedMsgID(e wire.Event) string { return stream.KeyToken(e.ID) + " " + stream.KeyToken(e.Key) }
 
-func plainHeader(e wire.Event) nats.Header {
-	msgID := plainMsgID(e)
+func unkeyedHeader(e wire.Event) nats.Header {
+	msgID := unkeyedMsgID(e)
 	h := nats.Header{nats.MsgIdHdr: {msgID}}
 	if strings.Contains(msgID, "%") {
 		h.Set(keyedHeader, keyedMsgID(e))
@@ -62,13 +62,13 @@ func plainHeader(e wire.Event) nats.Header {
 	return h
 }
 
-// msgIDIn returns the keyed message ID of a stored event if its headers have one, and otherwise its plain message ID.
+// msgIDIn returns the keyed message ID of a stored event if its headers have one, and otherwise its unkeyed message ID.
 func msgIDIn(h nats.Header) string { return cmp.Or(h.Get(keyedHeader), h.Get(nats.MsgIdHdr)) }
 
-// plainUntil returns the time after which no silo has stored an application's event under its plain message ID. A silo serves
-// only once no silo of the cluster runs a release that uses plain message IDs. So that time is switchDelay after this silo was
+// unkeyedIDsUntil returns the time after which no silo has stored an application's event under its unkeyed message ID. A silo serves
+// only once no silo of the cluster runs a release that uses unkeyed message IDs. So that time is switchDelay after this silo was
 // first seen serving. Until the silo serves, the result keeps advancing.
-func (l *log) plainUntil() time.Time {
+func (l *log) unkeyedIDsUntil() time.Time {
 	isServing := true
 	if l.site.Upgraded != nil {
 		isServing, _ = l.site.Upgraded()
@@ -154,7 +154,7 @@ func (l *log) findDuplicate(ctx context.Context, streamName string, e wire.Event
 		}
 	}
 
-	for _, msgID := range []string{keyedMsgID(e), plainMsgID(e)} {
+	for _, msgID := range []string{keyedMsgID(e), unkeyedMsgID(e)} {
 		if n, ok := s.msgIDs[msgID]; ok && !n.storedAt.Before(from) {
 			return n.sequence, nil
 		}

@@ -81,13 +81,13 @@ package natsstream
 //     grains.
 //   - window: the deduplication window, the time for which NATS remembers message IDs.
 //   - hole: deleted sequences that follow an event that is kept.
-//   - mark: an element of a read that is not an event. MarkPassed means that the query has no further event up to a position.
+//   - marker: an element of a read that is not an event. MarkPassed means that the query has no further event up to a position.
 //     MarkExpired means that the events up to that position expired while the reader was behind, and MarkExpiredBefore that they
 //     had expired before the reader began.
 //   - deletion record: the part of a timeline that records which missing events were deleted, as opposed to expired.
 //   - purge: the NATS request that deletes the messages of a subject.
 //   - consumer: a cursor on the server, through which a reader gets messages. A pull is one request to it for a batch of
 //     messages.
-//   - plain and keyed message ID: an event's ID alone, and its ID with its key (dedup.go).
+//   - unkeyed and keyed message ID: an event's ID alone, and its ID with its key (dedup.go).
 //   - partition: one of the 16 sets into which a hash divides the keys of a stream.
 //   - wire.Failing: tracks how long some work has been failing, for a health warning.

@@ -159,7 +159,7 @@ type log struct {
 	timelines      map[string]*timelineCache // by stream
 	failingReaders map[*reader]bool          // readers that have failed, and are retrying
 	scans          map[string]*scan          // by subject
-	servingSince   time.Time                 // since when the silo is known to have finished starting; see plainUntil
+	servingSince   time.Time                 // since when the silo is known to have finished starting; see unkeyedIDsUntil
 	lastSweep      time.Time                 // when sweep last checked the scans
 }
 
@@ -185,7 +185,7 @@ func (l *log) Ping(ctx context.Context) error {
 	}
 
 	l.payload.Store(l.conn().MaxPayload())
-	l.plainUntil() // so that a silo that rarely publishes still notices when it began to serve
+	l.unkeyedIDsUntil() // so that a silo that rarely publishes still notices when it began to serve
 	return nil
 }
 

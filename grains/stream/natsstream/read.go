@@ -22,7 +22,7 @@ import (
 // This file reads a key or a partition of a stream, on the goroutine that ranges over Read. A reader creates a temporary consumer
 // after its last sequence, and pulls batches from it. After a failure it creates a new one. The server skips expired events
 // silently, so the reader checks for expiry with each new consumer, and whenever it may have fallen behind. Heartbeats become the
-// mark MarkPassed. Internally, the reader counts in sequences, and turns them into positions (timeline.go) when it yields.
+// marker MarkPassed. Internally, the reader counts in sequences, and turns them into positions (timeline.go) when it yields.
 
 // A reader sends its own pull requests. The iterators of the NATS client accept a byte limit only above the largest possible
 // message, and do not report how far the server has scanned.
@@ -55,7 +55,7 @@ func (l *log) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event,
 }
 
 // reader is the state of one Read. Once locate has run, its After is a sequence and not a position. After advances with each
-// event and mark.
+// event and marker.
 type reader struct {
 	*log
 	wire.EventQuery
@@ -115,9 +115,9 @@ func (r *reader) recordResult(err error) {
 	delete(r.failingReaders, r)
 }
 
-// mark advances the reader to the sequence upTo without an event, and yields the mark m if the query asks for marks. Up to
-// deleted.Unlisted the deletion record may lack holes, so there an expiry may really be a deletion (OrDeleted).
-func (r *reader) mark(m wire.EventMark, upTo uint64) error {
+// yieldMarker advances the reader to the sequence upTo without an event, and yields the marker m if the query asks for markers.
+// Up to deleted.Unlisted the deletion record may lack holes, so there an expiry may really be a deletion (OrDeleted).
+func (r *reader) yieldMarker(m wire.EventMark, upTo uint64) error {
 	e := wire.Event{Position: r.shifts.position(upTo), Mark: m, OrDeleted: m != wire.MarkPassed && r.After < r.deleted.Unlisted}
 	r.After = upTo
 	if r.Marks && !r.yield(e, nil) {
@@ -179,17 +179,17 @@ func (r *reader) open(ctx context.Context) (string, error) {
 		// The query asks only for future events: begin after the stream's last sequence.
 	case r.After == wire.NoEvent:
 		r.started = true
-		err = r.mark(wire.MarkPassed, info.State.LastSeq)
+		err = r.yieldMarker(wire.MarkPassed, info.State.LastSeq)
 	case r.After == 0 && config.HeadersOnly:
 		config.DeliverPolicy = jetstream.DeliverByStartTimePolicy
 		config.OptStartTime = &r.msgIDsSince
-		// The query asks for all events: begin at the oldest event that is kept, without a mark.
+		// The query asks for all events: begin at the oldest event that is kept, without a marker.
 	case r.After == 0:
 		r.After = expired
 	case r.After < expired && r.started:
-		err = r.mark(wire.MarkExpired, expired)
+		err = r.yieldMarker(wire.MarkExpired, expired)
 	case r.After < expired:
-		err = r.mark(wire.MarkExpiredBefore, expired)
+		err = r.yieldMarker(wire.MarkExpiredBefore, expired)
 	}
 
 	if err != nil {
@@ -424,7 +424,7 @@ func (c *consumer) reportExpiredBefore(ctx context.Context, e wire.Event) error 
 	info.State.FirstSeq = min(info.State.FirstSeq, skipped+1)
 	expired, err := c.expired(ctx, info.State)
 	if expired > c.After {
-		return c.mark(wire.MarkExpired, expired)
+		return c.yieldMarker(wire.MarkExpired, expired)
 	}
 
 	return err
@@ -446,7 +446,7 @@ func (c *consumer) emit(e wire.Event) error {
 			return errStopped
 		}
 	case e.Position > c.After:
-		return c.mark(e.Mark, e.Position)
+		return c.yieldMarker(e.Mark, e.Position)
 	}
 
 	return nil

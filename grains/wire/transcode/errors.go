@@ -33,7 +33,8 @@ func (k *Kind) Error(encoded []byte) (name string, value []byte) {
 	return known.Name, value
 }
 
-// knownError finds one of a package's errors in an encoded error. It prefers a struct, which says more than a sentinel.
+// knownError finds one of a package's errors in an encoded error. It prefers a struct, which carries more information than a
+// sentinel.
 func knownError(all []Field, encoded []byte) (known *Field, payload []byte, err *Error) {
 	err = eachOccurrence(encoded, errorEntry, func(_ protowire.Type, _ uint64, entry []byte) *Error {
 		number, _, err := lastOccurrence(entry, entryNumber, protowire.VarintType)

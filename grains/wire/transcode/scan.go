@@ -12,7 +12,7 @@ import (
 // appendString. Errors get their path on the way up: each level that returns an error prepends its own step, with inField or
 // atIndex.
 
-// Error says what is wrong with JSON or with an encoding, and where.
+// Error describes what is wrong with JSON or with an encoding, and where.
 type Error struct {
 	Field  string // "order.lines[2].price"; "" for the whole value
 	Offset int    // in the JSON, in bytes

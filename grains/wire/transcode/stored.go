@@ -7,8 +7,8 @@ import (
 )
 
 // A variable keeps each value in the version of its type that the writer's build had. Only the application's codec can migrate
-// the value to another version, and only that codec refuses a NaN. This file lets a Type call that codec. A plain encoding is the
-// encoding of one version, without the layer that records the version.
+// the value to another version, and only that codec refuses a NaN. This file lets a Type call that codec. An unversioned encoding
+// is the encoding of one version, without the layer that records the version.
 
 // Through takes the type of a variable, and returns a type that passes the variable's values through the application's codec
 // (values.Recode), in both directions. The type of those values is the last element of t.Of. The argument may be nil.
@@ -27,9 +27,9 @@ func (t *Type) withValues(change func(*Type)) *Type {
 	return &variable
 }
 
-// Present returns the plain encoding of a stored value in the type's current version. It returns an error for a value of an
+// Present returns the unversioned encoding of a stored value in the type's current version. It returns an error for a value of an
 // earlier version, unless the type comes from [Type.Through].
-func (t *Type) Present(stored []byte) (plain []byte, err error) {
+func (t *Type) Present(stored []byte) (unversioned []byte, err error) {
 	if t.recode != nil {
 		stored, err = t.recode(stored)
 		if err != nil {
@@ -41,12 +41,12 @@ func (t *Type) Present(stored []byte) (plain []byte, err error) {
 		return stored, nil
 	}
 
-	plain, err = t.layer().Decode(stored)
+	unversioned, err = t.layer().Decode(stored)
 	if err != nil {
 		return nil, decodeError(err.Error())
 	}
 
-	return plain, nil
+	return unversioned, nil
 }
 
 // IsEarlier reports whether a stored value has only earlier versions than the type, so that reading it runs a migration.
@@ -54,18 +54,18 @@ func (t *Type) IsEarlier(stored []byte) bool {
 	return t.version > 1 && wire.VersionOf(wire.UpTo(stored, t.version)) < t.version
 }
 
-// Stored is the inverse of Present: it turns a plain encoding into the form in which the value is stored.
-func (t *Type) Stored(plain []byte) ([]byte, error) {
+// Stored is the inverse of Present: it turns an unversioned encoding into the form in which the value is stored.
+func (t *Type) Stored(unversioned []byte) ([]byte, error) {
 	switch {
 	case t.recode != nil && t.version > 1:
-		return t.recode(wire.Layered(t.version, plain))
+		return t.recode(wire.Layered(t.version, unversioned))
 	case t.recode != nil:
-		return t.recode(plain)
+		return t.recode(unversioned)
 	case t.version > 1:
-		return t.layer().Append(nil, plain), nil
+		return t.layer().Append(nil, unversioned), nil
 	}
 
-	return plain, nil
+	return unversioned, nil
 }
 
 // layer returns the codec that puts an encoding into the layer of the type's version.

@@ -174,16 +174,16 @@ func (k *Kind) CheckKey(text string) error {
 		return checkKeyPart(k.Key, text)
 	}
 
-	forms := strings.Split(k.Key, " ")
+	partTypes := strings.Split(k.Key, " ")
 	rest := text
-	for n, form := range forms {
+	for n, typeName := range partTypes {
 		end := endOfKeyPart(rest)
-		if last := n == len(forms)-1; end < 0 || last != (end == len(rest)) {
-			reason := "it must have " + strconv.Itoa(len(forms)) + ` parts, joined by commas. Write \ before a comma or a \ inside a part`
+		if last := n == len(partTypes)-1; end < 0 || last != (end == len(rest)) {
+			reason := "it must have " + strconv.Itoa(len(partTypes)) + ` parts, joined by commas. Write \ before a comma or a \ inside a part`
 			return &wire.KeyError{Type: k.Key, Text: text, Reason: reason}
 		}
 
-		if err := checkKeyPart(strings.Trim(form, "()"), rest[:end]); err != nil {
+		if err := checkKeyPart(strings.Trim(typeName, "()"), rest[:end]); err != nil {
 			return err
 		}
 
@@ -193,8 +193,8 @@ func (k *Kind) CheckKey(text string) error {
 	return nil
 }
 
-func checkKeyPart(form, text string) (err error) {
-	switch form {
+func checkKeyPart(typeName, text string) (err error) {
+	switch typeName {
 	case "int64":
 		_, err = wire.ParseInt64Key(text)
 	case "bytes":

@@ -11,7 +11,7 @@ import (
 
 // This file turns the protobuf encoding of a Type into JSON. The decoder follows the Type, and looks each field up in the
 // message. So the JSON has the fields in the type's order, with zeros for those that are absent. The bytes may be untrusted: the
-// depth, the size of the result and the copying of split messages are bounded.
+// depth, the size of the result and the copying of submessages that must be merged are bounded.
 
 // ToJSON appends the JSON of an encoded value, on one line. It leaves out fields that the type does not have. The error is an
 // *Error.
@@ -61,7 +61,7 @@ func (d *decoder) stored(t *Type, encoded []byte) (err error) {
 type decoder struct {
 	out            []byte
 	depth, maxSize int
-	// joinBudget is how many more bytes may be copied to merge messages that are split into parts.
+	// joinBudget is how many more bytes may be copied to merge submessages whose field occurs several times.
 	joinBudget int
 	leftOut    bool
 }
@@ -118,15 +118,16 @@ func lastOccurrence(message []byte, number uint32, want protowire.Type) (bits ui
 	return bits, b, err
 }
 
-// submessage returns a message in a field, or nil if it is absent. If the field is repeated, the parts are merged, as in protobuf.
+// submessage returns a message in a field, or nil if it is absent. If the field is repeated, its occurrences are merged, as in
+// protobuf.
 func (d *decoder) submessage(message []byte, number uint32) (joined []byte, err *Error) {
-	parts := 0
+	occurrences := 0
 	err = eachOccurrence(message, number, func(typ protowire.Type, _ uint64, b []byte) *Error {
-		parts++
+		occurrences++
 		switch {
 		case typ != protowire.BytesType:
 			return wrongWireType()
-		case parts == 1:
+		case occurrences == 1:
 			joined = slices.Clip(b)
 		default:
 			joined = append(joined, b...)
@@ -135,7 +136,7 @@ func (d *decoder) submessage(message []byte, number uint32) (joined []byte, err 
 		return nil
 	})
 
-	if parts > 1 {
+	if occurrences > 1 {
 		d.joinBudget -= len(joined)
 		if d.joinBudget < 0 {
 			return nil, decodeError("too many messages come in parts")
@@ -208,7 +209,7 @@ func (d *decoder) fields(t *Type, message []byte) *Error {
 	d.write("{")
 	for n := range t.Fields {
 		f := &t.Fields[n]
-		part := message[spans[n].start:spans[n].end]
+		fieldBytes := message[spans[n].start:spans[n].end]
 		if f.Name == Hidden {
 			continue
 		}
@@ -218,11 +219,11 @@ func (d *decoder) fields(t *Type, message []byte) *Error {
 		var err *Error
 		switch {
 		case t.Class == Entry:
-			err = d.wrapped(f.Number, f.Type, part)
+			err = d.wrapped(f.Number, f.Type, fieldBytes)
 		case t.isOneArgument():
 			err = d.standalone(f.Type, message)
 		default:
-			err = d.field(f.Number, f.Type, part)
+			err = d.field(f.Number, f.Type, fieldBytes)
 		}
 
 		if err != nil {

@@ -14,7 +14,7 @@ import (
 // A Type is a type of the schema, with the names of its parts resolved to pointers. The encoder and the decoder walk it.
 // Table.add creates all Types through a resolver, once. This file also has the rules by which a name in JSON finds its field.
 
-// Class says how a type is encoded.
+// Class specifies how a type is encoded.
 type Class uint8
 
 // The classes.
@@ -63,7 +63,7 @@ type Type struct {
 	entry *Type // the entry type of a map
 	// message converts a Proto to its standard JSON. It is nil for base64.
 	message wire.MessageJSON
-	// version and bare say how a kind stores the value: in the layer of a migration, or as its bytes without a message.
+	// version and bare specify how a kind stores the value: in the layer of a migration, or as its bytes without a message.
 	version uint32
 	bare    bool
 	recode  func([]byte) ([]byte, error) // see Through
@@ -325,7 +325,7 @@ func (r resolver) referredKind(name string) *Kind {
 	return r.table.byRef[name]
 }
 
-// partType returns the current type of what a kind stores, as a copy that also says how it is stored. An event that is a string
+// partType returns the current type of what a kind stores, as a copy that also records how it is stored. An event that is a string
 // or bytes is bare: it has no message around it.
 func (r resolver) partType(p wire.PartSchema) *Type {
 	t := *r.typ(p.Types[len(p.Types)-1])

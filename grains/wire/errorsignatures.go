@@ -17,9 +17,9 @@ import (
 // interface's package. This file has that part of the encoding, which only a transparent ErrorTable writes and reads. Earlier
 // releases skip it.
 //
-//   - A mark is the type and the text of a comparable error in the chain. errors.Is matches a target with the same mark, as in
-//     cockroachdb/errors. No program can tell which errors are sentinels, so every error gets a mark, the innermost first. The
-//     framework's own errors never match by a mark, because the encoder drops some of them on purpose.
+//   - The signature of a comparable error in the chain is its type and its text. errors.Is matches a target with the same
+//     signature, as in cockroachdb/errors. No program can tell which errors are sentinels, so every error gets a signature, the
+//     innermost first. The framework's own errors never match by a signature, because the encoder drops some of them on purpose.
 //   - A foreign error is an error struct of another grain package, named by that package and its number there. grainc gives each
 //     error struct a method that returns its package's table. So the sender finds the codec through the value, and the receiver
 //     through the target of errors.As. A node that lacks the package passes the bytes on.
@@ -28,21 +28,22 @@ import (
 // Untrusted sessions get none of these: see ErrorForOrigin.
 
 const (
-	// The field numbers in an encoded error. They must be consecutive, for withoutMarks.
-	errMark, errForeign, errNoRights, errInvalid = 9, 10, 11, 12
+	// The field numbers in an encoded error. They must be consecutive, for withoutTransparencyFields.
+	errSignature, errForeign, errNoRights, errInvalid = 9, 10, 11, 12
 
-	// An error carries at most maxMarks marks, with maxMarksBytes in all, and none for a text of more than maxMarkText bytes.
-	maxMarks      = 128
-	maxMarksBytes = 16 << 10
-	maxMarkText   = 1 << 10
+	// An error carries at most maxSignatures signatures, with maxSignaturesBytes in all, and none for a text of more than
+	// maxSignatureText bytes.
+	maxSignatures      = 128
+	maxSignaturesBytes = 16 << 10
+	maxSignatureText   = 1 << 10
 	// maxForeignErrors is the maximum number of error structs from other packages that an error carries.
 	maxForeignErrors = 16
 )
 
-// errorMark identifies a sentinel error across processes.
+// errorSignature identifies a sentinel error across processes.
 //
-//pb:options decode=decodeErrorMark
-type errorMark struct {
+//pb:options decode=decodeErrorSignature
+type errorSignature struct {
 	typeName string `pb:"1"`
 	text     string `pb:"2"`
 }
@@ -59,7 +60,7 @@ type foreignError struct {
 // declaredError is an error struct of a grain package. grainc generates the method.
 type declaredError interface{ GrainErrorTable() *ErrorTable }
 
-// isTransparent reports whether the errors of t are sent with marks. t may be nil.
+// isTransparent reports whether the errors of t are sent with signatures. t may be nil.
 func (t *ErrorTable) isTransparent() bool { return t != nil && t.Transparent }
 
 // convertsLocalErrors reports whether a local caller gets each error as a remote caller would. t may be nil.
@@ -76,11 +77,11 @@ func (t *ErrorTable) withoutTransparency() *ErrorTable {
 	return &ErrorTable{Package: t.Package, Errors: t.Errors}
 }
 
-// appendMarks appends the fields that this file defines. chain has the parts of err, which are err itself and the errors that it
-// wraps. Only what errors.Is and errors.As find in err is sent, so a wrapper can hide a part.
-func appendMarks(b []byte, err error, chain []error, t *ErrorTable) []byte {
-	for _, mark := range marksOf(err, chain, t) {
-		b = appendMessage(b, errMark, putErrorMark(nil, &mark))
+// appendTransparencyFields appends the fields that this file defines. chain has err itself and the errors that it wraps. Only
+// what errors.Is and errors.As find in err is sent, so a wrapper can hide an error that it wraps.
+func appendTransparencyFields(b []byte, err error, chain []error, t *ErrorTable) []byte {
+	for _, signature := range signaturesOf(err, chain, t) {
+		b = appendMessage(b, errSignature, putErrorSignature(nil, &signature))
 	}
 	for _, foreign := range foreignErrorsOf(err, chain, t) {
 		b = appendMessage(b, errForeign, putForeignError(nil, &foreign))
@@ -98,16 +99,16 @@ func appendMarks(b []byte, err error, chain []error, t *ErrorTable) []byte {
 	return b
 }
 
-// chainOf is like errorParts, but also looks inside a wrapper that has an As method instead of Unwrap.
+// chainOf is like errorsInTree, but also looks inside a wrapper that has an As method instead of Unwrap.
 func chainOf(err error) []error {
-	chain, _ := errorParts(err)
-	for i := 0; i < len(chain) && len(chain) < maxErrorParts; i++ {
+	chain, _ := errorsInTree(err)
+	for i := 0; i < len(chain) && len(chain) < maxErrorsInTree; i++ {
 		var inner error
 		switch wrapper := chain[i].(type) {
 		case interface{ Unwrap() error }, interface{ Unwrap() []error }:
 		case interface{ As(any) bool }:
 			if wrapper.As(&inner) && inner != nil {
-				hidden, _ := errorParts(inner)
+				hidden, _ := errorsInTree(inner)
 				chain = append(chain, hidden...)
 			}
 		}
@@ -116,41 +117,41 @@ func chainOf(err error) []error {
 	return chain
 }
 
-// marksOf returns the marks that are sent with err.
-func marksOf(err error, chain []error, t *ErrorTable) []errorMark {
-	var marks []errorMark
-	remainingBytes := maxMarksBytes
-	add := func(mark errorMark) {
-		size := len(mark.typeName) + len(mark.text)
-		if len(marks) < maxMarks && len(mark.text) <= maxMarkText && size <= remainingBytes && !slices.Contains(marks, mark) {
-			marks = append(marks, mark)
+// signaturesOf returns the signatures that are sent with err.
+func signaturesOf(err error, chain []error, t *ErrorTable) []errorSignature {
+	var signatures []errorSignature
+	remainingBytes := maxSignaturesBytes
+	add := func(signature errorSignature) {
+		size := len(signature.typeName) + len(signature.text)
+		if len(signatures) < maxSignatures && len(signature.text) <= maxSignatureText && size <= remainingBytes && !slices.Contains(signatures, signature) {
+			signatures = append(signatures, signature)
 			remainingBytes -= size
 		}
 	}
 
 	// System call errors match these sentinels through an Is method, and do not wrap them.
 	candidates := append(slices.Clip(chain), fs.ErrNotExist, fs.ErrExist, fs.ErrPermission, errors.ErrUnsupported)
-	for _, part := range slices.Backward(candidates) {
-		if received, ok := part.(*receivedError); ok {
-			for _, mark := range received.marks {
-				add(mark)
+	for _, candidate := range slices.Backward(candidates) {
+		if received, ok := candidate.(*receivedError); ok {
+			for _, signature := range received.signatures {
+				add(signature)
 			}
 		}
 
-		if len(marks) == maxMarks || !needsMark(part, t) || !errors.Is(err, part) {
+		if len(signatures) == maxSignatures || !needsSignature(candidate, t) || !errors.Is(err, candidate) {
 			continue
 		}
 
-		if mark, ok := markOf(part); ok {
-			add(mark)
+		if signature, ok := signatureOf(candidate); ok {
+			add(signature)
 		}
 	}
 
-	return marks
+	return signatures
 }
 
-// needsMark reports whether an error could be a sentinel, and is not sent in another way.
-func needsMark(err error, t *ErrorTable) bool {
+// needsSignature reports whether an error could be a sentinel, and is not sent in another way.
+func needsSignature(err error, t *ErrorTable) bool {
 	if _, ok := err.(*crdt.NoRights); ok || !reflect.ValueOf(err).Comparable() || isFrameworkError(err) {
 		return false
 	}
@@ -174,10 +175,10 @@ func isFrameworkError(err error) bool {
 	return err == ErrFenced || slices.Contains(frameworkErrors, err)
 }
 
-// markOf returns the mark of an error. ok is false if its Error method panics, as that of a nil pointer may.
-func markOf(err error) (mark errorMark, ok bool) {
+// signatureOf returns the signature of an error. ok is false if its Error method panics, as that of a nil pointer may.
+func signatureOf(err error) (signature errorSignature, ok bool) {
 	defer func() { _ = recover() }()
-	return errorMark{reflect.TypeOf(err).String(), err.Error()}, true
+	return errorSignature{reflect.TypeOf(err).String(), err.Error()}, true
 }
 
 // tableOf returns the table of the package that declares the type of v, or nil. It also returns nil if the method panics, as
@@ -203,14 +204,14 @@ func foreignErrorsOf(err error, chain []error, t *ErrorTable) []foreignError {
 	}
 
 	searched := []string{t.Package}
-	for _, part := range chain {
-		if received, ok := part.(*receivedError); ok {
+	for _, candidate := range chain {
+		if received, ok := candidate.(*receivedError); ok {
 			for _, foreign := range received.foreign {
 				add(foreign)
 			}
 		}
 
-		table := tableOf(part)
+		table := tableOf(candidate)
 		if table == nil || slices.Contains(searched, table.Package) {
 			continue
 		}
@@ -228,12 +229,13 @@ func foreignErrorsOf(err error, chain []error, t *ErrorTable) []foreignError {
 	return all
 }
 
-// readMark decodes a field that appendMarks has written. It ignores other fields, and what exceeds the limits.
-func (e *receivedError) readMark(f Field) error {
+// readTransparencyField decodes a field that appendTransparencyFields has written. It ignores other fields, and what exceeds the
+// limits.
+func (e *receivedError) readTransparencyField(f Field) error {
 	switch {
-	case f.Number == errMark && len(e.marks) < maxMarks:
-		mark, err := DecodeMessage(f, decodeErrorMark)
-		e.marks = append(e.marks, mark)
+	case f.Number == errSignature && len(e.signatures) < maxSignatures:
+		signature, err := DecodeMessage(f, decodeErrorSignature)
+		e.signatures = append(e.signatures, signature)
 		return err
 
 	case f.Number == errForeign && len(e.foreign) < maxForeignErrors:
@@ -258,14 +260,14 @@ func (e *receivedError) readMark(f Field) error {
 	return nil
 }
 
-// Is reports whether the sender's error had a part with the type and the text of target.
+// Is reports whether the sender's error was or wrapped an error with the type and the text of target.
 func (e *receivedError) Is(target error) bool {
-	if len(e.marks) == 0 || isFrameworkError(target) {
+	if len(e.signatures) == 0 || isFrameworkError(target) {
 		return false
 	}
 
-	mark, ok := markOf(target)
-	return ok && slices.Contains(e.marks, mark)
+	signature, ok := signatureOf(target)
+	return ok && slices.Contains(e.signatures, signature)
 }
 
 // As decodes the error struct of another package that has the type of target, if the sender's error had one.
@@ -298,20 +300,20 @@ func (e *receivedError) As(target any) bool {
 	return false
 }
 
-// marksAreIn reports whether cause can be returned in place of e without losing any of e's marks or foreign errors.
-func (e *receivedError) marksAreIn(cause error) bool {
+// signaturesAreIn reports whether cause can be returned in place of e without losing any of e's signatures or foreign errors.
+func (e *receivedError) signaturesAreIn(cause error) bool {
 	if len(e.foreign) > 0 {
 		return false
 	}
-	if len(e.marks) == 0 {
+	if len(e.signatures) == 0 {
 		return true
 	}
 
-	chain, _ := errorParts(cause)
-	missing := slices.Clone(e.marks)
-	for _, part := range chain[1:] { // cause itself was sent by its number, so an equal mark belongs to another error
-		if mark, ok := markOf(part); ok {
-			missing = slices.DeleteFunc(missing, func(m errorMark) bool { return m == mark })
+	chain, _ := errorsInTree(cause)
+	missing := slices.Clone(e.signatures)
+	for _, candidate := range chain[1:] { // cause itself was sent by its number, so an equal signature belongs to another error
+		if signature, ok := signatureOf(candidate); ok {
+			missing = slices.DeleteFunc(missing, func(m errorSignature) bool { return m == signature })
 		}
 	}
 	return len(missing) == 0
@@ -325,15 +327,15 @@ func ErrorForOrigin(ctx context.Context, encoded []byte) []byte {
 		return encoded
 	}
 
-	return withoutMarks(encoded)
+	return withoutTransparencyFields(encoded)
 }
 
 // isSessionCall reports whether the reply of the call goes to an untrusted session.
 func (o Origin) isSessionCall() bool { return o.Session && o.Direct }
 
-// withoutMarks removes the fields that appendMarks writes from an error that this node has encoded, and from the causes inside
-// it.
-func withoutMarks(encoded []byte) []byte {
+// withoutTransparencyFields removes the fields that appendTransparencyFields writes from an error that this node has encoded, and
+// from the causes inside it.
+func withoutTransparencyFields(encoded []byte) []byte {
 	const callCause = 5 // the field number of the cause in an encoded CallError
 
 	var filtered []byte
@@ -343,13 +345,13 @@ func withoutMarks(encoded []byte) []byte {
 			var call []byte
 			eachRawField(f.bytes, func(f Field, raw []byte) {
 				if f.Number == callCause {
-					raw = appendMessage(nil, callCause, withoutMarks(f.bytes))
+					raw = appendMessage(nil, callCause, withoutTransparencyFields(f.bytes))
 				}
 				call = append(call, raw...)
 			})
 
 			filtered = appendMessage(filtered, errCallError, call)
-		case f.Number < errMark || f.Number > errInvalid:
+		case f.Number < errSignature || f.Number > errInvalid:
 			filtered = append(filtered, raw...)
 		}
 	})

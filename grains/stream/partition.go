@@ -477,7 +477,7 @@ type ledgerRecord struct {
 	replace func(context.Context, []byte) error // nil if the record has to be opened again
 }
 
-// flush periodically writes the progress to its two ledger records, the plain one in records[0] and the full one in records[1]
+// flush periodically writes the progress to its two ledger records, the summary one in records[0] and the full one in records[1]
 // (see the type progress), and once more when ctx ends. It stops early if another silo has taken over. upTo is how far the
 // partition had been read at the last write.
 func (f *partitionDelivery) flush(ctx context.Context, records []ledgerRecord, upTo uint64) {
@@ -487,7 +487,7 @@ func (f *partitionDelivery) flush(ctx context.Context, records []ledgerRecord, u
 	var lastWrite time.Time
 	var err error
 	for done := false; !done; {
-		// Idle blocks while a test skips idle time.
+		// EventHost.Idle blocks while a test skips idle time.
 		if f.Idle != nil {
 			f.Idle(ctx.Done())
 		}
@@ -510,10 +510,10 @@ func (f *partitionDelivery) flush(ctx context.Context, records []ledgerRecord, u
 		lastWrite = time.Now()
 		f.mu.Unlock()
 
-		plain, full := p.encode()
+		summary, full := p.encode()
 		faults.Pause("streams/progress-before-write")
-		err = f.write(&records[0], plain)
-		if err == nil { // the plain record goes first, because this write may remove the full record
+		err = f.write(&records[0], summary)
+		if err == nil { // the summary record goes first, because this write may remove the full record
 			err = f.write(&records[1], full)
 		}
 

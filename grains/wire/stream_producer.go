@@ -10,8 +10,8 @@ import (
 
 // This file is the grain's side of a method that returns an iterator (a "stream" here). The reader (stream.go) fetches the
 // elements in numbered batches, with one call per batch. StreamMethod.pull serves such a call: it finds or opens the iterator in
-// the activation's Streams (stream_registry.go), and calls source.answer, which lets the method's goroutine run in the call's turn, and
-// waits until the batch is ready. The last batch is kept, so a repeated call gets the same elements.
+// the activation's Streams (stream_registry.go), and calls producer.answer, which lets the method's goroutine run in the call's
+// turn, and waits until the batch is ready. The last batch is kept, so a repeated call gets the same elements.
 //
 // A call carries a pull: the stream's id, the number of the batch (seq; 0 opens the stream), the maximum number of elements
 // (want), and whether the reader has stopped (over). A batch holds the elements, as values or encoded, and reports whether the
@@ -20,7 +20,7 @@ import (
 // The invariant is that the method runs only in a turn of its grain. So a call that resumes the method keeps its turn until the
 // method is suspended or has returned, even after the call has been answered (holdTurn). A call that finds the method already
 // running releases its turn while it waits (StreamHost.Aside), or takes no turn at all (needsNoTurn). Ending a suspended method
-// requires a turn too (source.end).
+// requires a turn too (producer.end).
 
 const (
 	// batchTime is how long an element waits for others before it is sent. It is also how long a method may hold the turn before
@@ -30,11 +30,11 @@ const (
 	emptyBatchTime = 10 * time.Second
 )
 
-// source runs the method of one iterator, on a separate goroutine. The method runs only in the turn of a call that asks for
+// producer runs the method of one iterator, on a separate goroutine. The method runs only in the turn of a call that asks for
 // elements. It continues until the batch is full, and is then suspended inside its yield. If it takes longer than the reader
 // should wait, the call is answered with the elements so far, and the method keeps the turn. The following calls then need no
 // turn: they wait for the elements that the method yields next.
-type source[A, R any] struct {
+type producer[A, R any] struct {
 	m           *StreamMethod[A, R]
 	host        StreamHost
 	encoded     bool            // the reader is on another node, so batches hold encodings
@@ -68,7 +68,7 @@ const (
 	methodReturned                    // its goroutine has ended
 )
 
-// pendingBatch is a batch that is being filled, or is ready to be sent. source.mu guards it.
+// pendingBatch is a batch that is being filled, or is ready to be sent. producer.mu guards it.
 type pendingBatch[R any] struct {
 	batch[R]
 	count, want   int
@@ -86,8 +86,8 @@ func (f *pendingBatch[R]) isFull() bool { return f.count >= f.want || f.size >= 
 // turnContext is the parent of the method's context. It has the values of the most recent turn in which the method has run. It
 // never ends, because the method outlives each of those calls.
 type turnContext struct {
-	turn   atomic.Pointer[context.Context]
-	source waitingStream
+	turn     atomic.Pointer[context.Context]
+	producer waitingStream
 }
 
 func (p *turnContext) Deadline() (deadline time.Time, ok bool) { return time.Time{}, false }
@@ -96,7 +96,7 @@ func (p *turnContext) Err() error                              { return nil }
 
 func (p *turnContext) Value(key any) any {
 	if key == (StreamKey{}) {
-		return p.source
+		return p.producer
 	}
 	if ctx := p.turn.Load(); ctx != nil {
 		return (*ctx).Value(key)
@@ -129,7 +129,7 @@ func (m *StreamMethod[A, R]) pull(ctx context.Context, impl any, p pull, encoded
 		origin := OriginOf(ctx)
 		opened := m.open(host, impl, a, encoded)
 		opened.forSession = origin.isSessionCall()
-		st = &stream{source: opened, reader: readerID{origin.Principal, origin.Client}, reserved: int64(batchBytes + len(p.args))}
+		st = &stream{producer: opened, reader: readerID{origin.Principal, origin.Client}, reserved: int64(batchBytes + len(p.args))}
 		st, ok = streams.add(p.id, st)
 		if !ok {
 			return &batch[R]{status: batchOverloaded, detail: "too many iterators are open, of the grain or at its silo"}, nil
@@ -143,7 +143,7 @@ func (m *StreamMethod[A, R]) pull(ctx context.Context, impl any, p pull, encoded
 		}, nil
 	}
 
-	s, ok := st.source.(*source[A, R])
+	s, ok := st.producer.(*producer[A, R])
 	// The id belongs to a stream of another method, or to a local reader while this one is remote, or vice versa. That stream is
 	// left alone.
 	if !ok || s.encoded != encoded || s.m != m {
@@ -166,10 +166,10 @@ func (m *StreamMethod[A, R]) pull(ctx context.Context, impl any, p pull, encoded
 	return b, err
 }
 
-// open creates the source of a new stream; the method runs when its first element is asked for.
-func (m *StreamMethod[A, R]) open(host StreamHost, impl any, a A, encoded bool) *source[A, R] {
-	s := &source[A, R]{m: m, host: host, encoded: encoded, wake: make(chan struct{}, 1)}
-	s.turnContext.source = s
+// open creates the producer of a new stream; the method runs when its first element is asked for.
+func (m *StreamMethod[A, R]) open(host StreamHost, impl any, a A, encoded bool) *producer[A, R] {
+	s := &producer[A, R]{m: m, host: host, encoded: encoded, wake: make(chan struct{}, 1)}
+	s.turnContext.producer = s
 	s.methodCtx, s.cancel = context.WithCancelCause(&s.turnContext)
 	s.run = func() {
 		returned := false
@@ -199,7 +199,7 @@ func (m *StreamMethod[A, R]) open(host StreamHost, impl any, a A, encoded bool) 
 
 // answer returns the batch that p asks for, which is never nil: the next batch, or the last one again. lost reports whether the
 // stream has been aborted. forget injects a fault for tests, which makes a repeated call get the next batch.
-func (s *source[A, R]) answer(ctx context.Context, p pull, forget bool) (b *batch[R], lost bool, err error) {
+func (s *producer[A, R]) answer(ctx context.Context, p pull, forget bool) (b *batch[R], lost bool, err error) {
 	s.mu.Lock()
 	if forget && s.current != nil {
 		s.seq = p.seq - 1
@@ -258,7 +258,7 @@ func (s *source[A, R]) answer(ctx context.Context, p pull, forget bool) (b *batc
 // holdTurn runs at the end of a call that has resumed the method. If the method is still running, the host keeps the call's turn
 // for it until stopped is closed. In a transaction the call itself waits, because the transaction must not end before all of its
 // operations are known.
-func (s *source[A, R]) holdTurn(ctx context.Context, stopped chan struct{}) {
+func (s *producer[A, R]) holdTurn(ctx context.Context, stopped chan struct{}) {
 	select {
 	case <-stopped:
 		return
@@ -279,7 +279,7 @@ func (s *source[A, R]) holdTurn(ctx context.Context, stopped chan struct{}) {
 
 // requestBatch returns the batch that p asks for, and starts it if it is the next one. If p is out of order, or the stream was
 // aborted, it returns nil and the reason. s.mu is held.
-func (s *source[A, R]) requestBatch(p pull, inTransaction bool) (pending *pendingBatch[R], reason string) {
+func (s *producer[A, R]) requestBatch(p pull, inTransaction bool) (pending *pendingBatch[R], reason string) {
 	switch {
 	case s.abortErr != nil:
 		return nil, "it was ended: " + s.abortErr.Error()
@@ -319,7 +319,7 @@ func (s *source[A, R]) requestBatch(p pull, inTransaction bool) (pending *pendin
 }
 
 // complete makes a batch ready, and wakes the calls that wait for it; s.mu is held.
-func (s *source[A, R]) complete(pending *pendingBatch[R]) {
+func (s *producer[A, R]) complete(pending *pendingBatch[R]) {
 	if pending.ready {
 		return
 	}
@@ -333,7 +333,7 @@ func (s *source[A, R]) complete(pending *pendingBatch[R]) {
 }
 
 // flush runs when the timer of a batch fires. It answers the waiting calls with the elements so far.
-func (s *source[A, R]) flush(pending *pendingBatch[R]) {
+func (s *producer[A, R]) flush(pending *pendingBatch[R]) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -349,10 +349,10 @@ func (s *source[A, R]) flush(pending *pendingBatch[R]) {
 	}
 }
 
-// needsNoTurn implements anySource. A call needs no turn if its answer is ready, or if the method is running in an earlier turn.
+// needsNoTurn implements anyProducer. A call needs no turn if its answer is ready, or if the method is running in an earlier turn.
 // If such a call asks for the next batch, needsNoTurn starts that batch under the same lock, so the method is not suspended
 // before the batch is ready.
-func (s *source[A, R]) needsNoTurn(p pull) bool {
+func (s *producer[A, R]) needsNoTurn(p pull) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -374,7 +374,7 @@ func (s *source[A, R]) needsNoTurn(p pull) bool {
 
 // resume starts or wakes the method in the turn of ctx; s.mu is held. The channel is closed when the method is suspended
 // again, or has returned.
-func (s *source[A, R]) resume(ctx context.Context) (stopped chan struct{}) {
+func (s *producer[A, R]) resume(ctx context.Context) (stopped chan struct{}) {
 	isFirstRun := s.methodState == notStarted
 	s.methodState = running
 	s.turnStart = time.Now()
@@ -391,14 +391,14 @@ func (s *source[A, R]) resume(ctx context.Context) (stopped chan struct{}) {
 }
 
 // markStopped records that the method is suspended or has returned; s.mu is held.
-func (s *source[A, R]) markStopped(state methodState) {
+func (s *producer[A, R]) markStopped(state methodState) {
 	s.methodState = state
 	close(s.stopped)
 }
 
 // yield is the method's yield function, on its goroutine. It adds the element to the batch. If the batch is ready or full, or the
 // method has held the turn for batchTime, it blocks until a call resumes the method. It returns false if the method must return.
-func (s *source[A, R]) yield(v R, err error) bool {
+func (s *producer[A, R]) yield(v R, err error) bool {
 	// A method must not be suspended inside a transaction that it has begun. The reader gets that error as the last element.
 	if yieldErr := s.host.Yielded(*s.turnContext.turn.Load()); yieldErr != nil {
 		var zero R
@@ -430,7 +430,7 @@ func (s *source[A, R]) yield(v R, err error) bool {
 }
 
 // finish records that the method has returned.
-func (s *source[A, R]) finish() {
+func (s *producer[A, R]) finish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.markStopped(methodReturned)
@@ -441,7 +441,7 @@ func (s *source[A, R]) finish() {
 // put adds an element or an error to the current batch, or to overflow if that batch is ready or the element does not fit. It
 // encodes or clones the element immediately, because the method may keep modifying it. fromHost is true if err comes from the
 // host, and not from the method.
-func (s *source[A, R]) put(v R, err error, fromHost bool) {
+func (s *producer[A, R]) put(v R, err error, fromHost bool) {
 	entry := item[R]{err: err}
 	size := 0
 	switch {
@@ -494,7 +494,7 @@ func (s *source[A, R]) put(v R, err error, fromHost bool) {
 var measureBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // measure returns the size of an element's encoding.
-func (s *source[A, R]) measure(v R) int {
+func (s *producer[A, R]) measure(v R) int {
 	b := measureBuffers.Get().(*[]byte)
 	defer measureBuffers.Put(b)
 
@@ -509,7 +509,7 @@ func (s *source[A, R]) measure(v R) int {
 
 // abort ends the stream, and cancels the method's context; s.mu is held. A suspended method must be resumed afterwards, so
 // that it returns.
-func (s *source[A, R]) abort(cause error) {
+func (s *producer[A, R]) abort(cause error) {
 	if s.abortErr != nil {
 		return
 	}
@@ -526,8 +526,8 @@ func (s *source[A, R]) abort(cause error) {
 	s.cancel(cause)
 }
 
-// interrupt implements anySource.
-func (s *source[A, R]) interrupt(cause error) {
+// interrupt implements anyProducer.
+func (s *producer[A, R]) interrupt(cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.methodState == running {
@@ -535,8 +535,8 @@ func (s *source[A, R]) interrupt(cause error) {
 	}
 }
 
-// end implements anySource.
-func (s *source[A, R]) end(ctx context.Context, cause error) {
+// end implements anyProducer.
+func (s *producer[A, R]) end(ctx context.Context, cause error) {
 	s.mu.Lock()
 	s.abort(cause)
 	var stopped chan struct{}
@@ -550,8 +550,8 @@ func (s *source[A, R]) end(ctx context.Context, cause error) {
 	}
 }
 
-// leave implements anySource.
-func (s *source[A, R]) leave() {
+// leave implements anyProducer.
+func (s *producer[A, R]) leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
