@@ -25,7 +25,7 @@ type Accounts struct {
 	Every time.Duration
 }
 
-// plan validates the settings against the kinds of a silo, and returns the resulting deletion plan.
+// plan validates the settings against the kinds of a silo, and returns them with the full names of the kinds.
 func (a Accounts) plan(kinds map[string]wire.Kind) (p deletions.Plan, _ error) {
 	switch {
 	case a.Every < 0:

@@ -14,7 +14,7 @@ import (
 //	                              // or methods ("shop.User.Purchase"); * matches any text
 //	Origins         []string      // other origins whose pages may call, with the user's cookies: "https://*.shop.example"
 //	Query           []string      // query parameters that authenticate or your middleware reads; other unknown ones are refused
-//	Prefix          string        // prepended to each principal ("user:"). Use the same in EdgeConfig, as for the next two fields
+//	Prefix          string        // prepended to each principal ("user:"). Set this and the next two fields as in EdgeConfig
 //	RefuseAnonymous bool          // refuses the empty principal
 //	Reserved        []string      // principals that no caller may have
 //	Every           time.Duration // how often the login of a socket or an event stream is checked again. Default 5 minutes

@@ -54,7 +54,7 @@ type Config struct {
 	// dns+srv:_service._tcp.name, file:/path or nats://host:port/name (see package discovery). A silo whose DataDir already
 	// belongs to a cluster only needs to know that the cluster exists.
 	//
-	// A cluster is bootstrapped once, by all silos of a list, when all of them have been started. The list is either written out
+	// A cluster is bootstrapped once, by its initial members, when all of them have been started. Their list is either written out
 	// in Join, including this silo's own address, or discovered through Join, with Expect. Any other silo joins: it waits until
 	// it reaches one silo of Join that belongs to a cluster. If the silos of the list have bootstrapped the cluster without this
 	// silo, it joins them. If all silos are waiting, you can tell them to bootstrap a cluster (siloctl init). Default: this silo
@@ -257,7 +257,7 @@ type Config struct {
 	// Monitor, if set, reports the silo's status over HTTP, even while the silo starts. Silo.Handler returns such a handler for a
 	// silo that has already started.
 	Monitor *Monitor
-	// Live makes the Monitor, and Silo.Handler, serve a page that shows the cluster at /live/. Default: no page.
+	// Live makes the Monitor, and Silo.Handler, serve the dashboard at /live/. Default: no dashboard.
 	Live Live
 
 	// Network connects silos of one process in memory, instead of Listen; the silo's address there is

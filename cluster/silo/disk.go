@@ -24,7 +24,7 @@ import (
 // Disk is an in-memory disk whose power can be cut. Silos of one process that share a Disk, each with a DataDir of its own, lose
 // power at the same moment. For tests.
 type Disk struct {
-	files  disk.FS        // a *disk.Memory. Naming that type would pull in generic code: see serverOf
+	files  disk.FS        // a *disk.Memory. Naming that type would make importers compile its generic code: see serverOf
 	stalls *disk.Stalling // wraps files
 }
 

@@ -38,9 +38,9 @@
 //
 // # What clients can and cannot do
 //
-// Only silos can change the membership, send the changes of replicas, or report what they have logged. Silos trust each
-// other. Everything else is checked against rules and hooks by the silo that runs the call, regardless of who forwarded
-// it.
+// Only silos can change the membership, send the changes of replicas, or report which changes they have stored durably. Silos
+// trust each other. Everything else is checked against rules and hooks by the silo that runs the call, regardless of who
+// forwarded it.
 //
 //   - All messages of a connection must name the sender that was authenticated. A client cannot use the address of a silo or of
 //     another principal, and the replies of silos must come from silos.
@@ -152,14 +152,14 @@
 //
 // Two costs do not decrease as silos are added:
 //
-//   - Every silo reads the lists of reminders from all leaders, including the rows of other silos. After a change of the
+//   - Every silo reads the reminder indexes of all leaders, including the rows of other silos. After a change of the
 //     membership, or when a ledger becomes available again, it reads a row for every recurring reminder. A million reminders take
 //     about 4,000 requests from each silo to each ledger, and ticks may be late meanwhile. A silo also asks each ledger about
 //     each kind when it fetches one-time ticks or durable calls. While calls wait on disk, it reads all their rows to count its
 //     own calls.
-//   - A backfill, the background migration of stored values, fetches all values of its saved state or journal from the leaders,
-//     and repeats that from time to time until the migration is removed. If the kind chooses its silo, every silo fetches all of
-//     them.
+//   - A backfill, the background migration of stored values, fetches all values of the grains.State or journal that it migrates
+//     from the leaders, and repeats that from time to time until the migration is removed. If the kind is placed local or
+//     least-loaded, every silo fetches all of them.
 //
 // # When a ledger does not answer
 //
@@ -168,17 +168,17 @@
 // unless the transaction is known to have committed. So does a client whose connection broke during a commit.
 //
 // If a ledger does not answer a silo for 4 seconds, the ledger's ticks, durable calls and sagas wait on that silo, and so do
-// those of all kinds that choose their silo. Other work is delayed once, by up to 4 seconds. If the ledger fails again within 30
-// seconds after it has recovered, the silo backs off exponentially, from 4 seconds up to a minute. While a ledger does not
-// answer, or a transaction that changes reminders stays undecided, new recurring reminders of all ledgers stay in memory between
-// their ticks.
+// those of all kinds that are placed local or least-loaded. Other work is delayed once, by up to 4 seconds. If the ledger fails
+// again within 30 seconds after it has recovered, the silo backs off exponentially, from 4 seconds up to a minute. While a ledger
+// does not answer, or a transaction that changes reminders stays undecided, new recurring reminders of all ledgers stay in memory
+// between their ticks.
 //
 // # Load balancing
 //
-// With Config.BalanceEvery, silos count the calls of each slot in rounds. A round lasts for BalanceEvery at least, and until one
-// silo has had enough calls; idle silos send nothing. Slots move if a plan takes enough load off the busiest silo in two
-// consecutive rounds. If that silo cannot be relieved, differences among the other silos remain. The leader logs each plan that
-// it carries out, and the metric martinelli_balance_calls_per_second reports each silo's load.
+// With Config.BalanceEvery, silos count the calls of each slot in measurement periods. A period lasts for BalanceEvery at least,
+// and until one silo has had enough calls; idle silos send nothing. Slots move if a rebalancing plan would take enough load off
+// the busiest silo in two consecutive periods. If that silo cannot be relieved, differences among the other silos remain. The
+// leader logs each plan that it carries out, and the metric martinelli_balance_calls_per_second reports each silo's load.
 //
 //   - Load is the number of calls, including the ticks of timers. All calls count the same, and so do all silos. The work of
 //     variables, views and ledgers does not count.
@@ -189,9 +189,9 @@
 //   - The slots of a kind that only some silos host move among those silos. Slots of other kinds move away to free capacity, even
 //     the slot of a hot grain.
 //   - New calls wait for up to 250 ms during a move, or for two seconds if a silo fails just then. A slot with a longer turn or
-//     an open iterator does not move, and is left out of the plans of 16 rounds.
-//   - If a silo does not answer the leader, that round and the next do not count. When silos or voters change, and after a
-//     restore, all silos get the same number of slots. Load balancing resumes three rounds after those slots have arrived.
+//     an open iterator does not move, and is left out of the plans of 16 periods.
+//   - If a silo does not answer the leader, that period and the next do not count. When silos or voters change, and after a
+//     restore, all silos get the same number of slots. Load balancing resumes three periods after those slots have arrived.
 //   - A silo with a hot grain may keep very few slots, and the others need memory for more grains. A new grain that is placed
 //     local or least-loaded gets a slot of its silo permanently, so on a silo with few slots many such grains share one slot.
 package silo
@@ -235,7 +235,7 @@ package silo
 //	builds      reports which variables and fields all members know; lattices applies operations on variables for ledger 0
 //	stores      the on-disk databases that hold the ledgers' states. These are not the stores that the Terms define
 //	membership  joins, renews the lease, and leaves
-//	variables   the replicas of variables; offers passes on variables that are stored here, but that the build does not
+//	variables   the replicas of variables; the field offers replicates those that are stored here, but that the build does not
 //	            declare
 //	ledgers     the Raft logs; maintainer does their background work
 //	hosts       the engines: grains, transactions, dataflow, streams, reminders and files
@@ -274,5 +274,5 @@ package silo
 //   - An observer is a callback of a client that grains can call. A range is an edge.Range: the keys of a family with one prefix.
 //   - A schema describes the stored types of a kind. A file store is a declared collection of files.
 //   - A global variable is shared between linked regions (variable.Global).
-//   - The live page is the dashboard at /live/. Staff are the people who may sign in to it ([Staff]).
+//   - The dashboard is the web page at /live/. Staff are the people who may sign in to it ([Staff]).
 //   - Operators, in Config and Live, are administrators. Elsewhere an operator is a step of a dataflow graph.

@@ -79,8 +79,8 @@ func (s *server) edgeHost() *gateway.Host {
 }
 
 // Quota limits how much of a silo's resources the sessions of one principal may use. The zero value works. A field that is zero
-// gives the principal its share: the default amount listed below, beyond which it may borrow unused capacity. A positive number
-// is a strict limit, and a negative one turns the limit off.
+// gives the principal its fair share: the default amount listed below, beyond which it may borrow unused capacity. A positive
+// number is a strict limit, and a negative one turns the limit off.
 //
 //	Sessions     int   // its sessions. Share: 64
 //	Calls, Bytes int   // its requests that wait or run, and their size. Shares: by default 1,024 and 8 MiB

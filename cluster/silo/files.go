@@ -104,8 +104,8 @@ func (s *run) hostFiles() {
 	s.hosts.Engine.Files = s.hosts.Files.Host
 }
 
-// openFiles restores the files of a backup, and refuses a silo that would not find the cluster's files. Call it
-// when the logs are replayed.
+// openFiles restores the files of a backup, and refuses a silo that would not find the cluster's files. Call it once the logs
+// have been replayed.
 func (s *run) openFiles(ctx context.Context) error {
 	if stores, _ := s.ledgers.Members(); len(stores.List) > 1 && s.config.filesAreUnshared(s.silo.kinds) {
 		return unsharedFilesError(fmt.Sprintf("the cluster has %d silos", len(stores.List)))

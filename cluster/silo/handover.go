@@ -51,9 +51,9 @@ func (s *run) leaveMembership(ctx context.Context) (complete bool) {
 	return complete || s.rights.HasNotedHandover()
 }
 
-// handOverAsMember copies the variables, freezes them, and records the outcome. A mark is an entry of ledger 0 that names a
-// membership (see variablehost.Host.Mark). In a cluster whose format has no marks, a commit may still reach only this silo, and
-// the handover is then not complete until the silo has left.
+// handOverAsMember copies the variables, freezes them, and records the outcome. A view marker is an entry of ledger 0 that holds
+// a version number of the membership (see variablehost.Host.Mark). In a cluster whose format has no view markers, a commit may
+// still reach only this silo, and the handover is then not complete until the silo has left.
 func (s *run) handOverAsMember(ctx context.Context) (complete bool) {
 	copyCtx, cancelCopying := withTimeShare(ctx, copyingShare)
 	defer cancelCopying()
@@ -61,15 +61,15 @@ func (s *run) handOverAsMember(ctx context.Context) (complete bool) {
 	defer cancelFrozen()
 
 	if err := s.variables.CopyOut(copyCtx); err != nil {
-		s.self.Log.Debug("copying variables to the silos that stay", "error", err) // HandOver continues
+		s.self.Log.Debug("copying variables to the silos that stay", "error", err) // HandOver, below, continues the copying
 	}
 	if ctx.Err() != nil {
 		return false
 	}
 
-	hasMarks := s.variables.Mark() > 0
+	hasViewMarkers := s.variables.Mark() > 0
 	err := s.variables.HandOver(frozenCtx)
-	complete = err == nil && hasMarks
+	complete = err == nil && hasViewMarkers
 	if ctx.Err() == nil && (complete || err != nil) {
 		s.recordHandover(ctx, complete, recordHandoverTimeout)
 	}

@@ -13,8 +13,8 @@ import (
 // package consensus compares between silos. This file derives that setting from the Config, and explains a mismatch.
 
 // ledgerLayout returns the ledger layout (the number of ledgers and of their replicas) of a cluster that is bootstrapped with
-// this Config. It is zero for a single ledger. Whole means that a grain's ledger holds its saved states, journals and reminders
-// too, and not only its transactional state.
+// this Config. It is zero for a single ledger. Whole means that a grain's ledger holds its grains.State values, journals and
+// reminders too, and not only its transactional state.
 func (c Config) ledgerLayout() view.Ledgers {
 	if c.Ledgers <= 1 {
 		return view.Ledgers{}
@@ -28,7 +28,7 @@ func ledgerLayoutOf(store *consensus.Store) view.Ledgers {
 }
 
 // earlierReleaseLayout reports whether err only means that an earlier release has bootstrapped the cluster. Such a cluster has as
-// many ledgers as the Config, but keeps saved states and reminders in ledger 0. The silo then adopts the returned setting.
+// many ledgers as the Config, but keeps grains.State values and reminders in ledger 0. The silo then adopts the returned setting.
 func (c Config) earlierReleaseLayout(err error) (setting string, ok bool) {
 	earlier := c.ledgerLayout()
 	earlier.Whole = false

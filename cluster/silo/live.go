@@ -27,7 +27,7 @@ import (
 // This file serves /live/. Package live implements the page, and queries the cluster through liveCluster. The statistics of each
 // silo come from package reports.
 
-// Live configures who may see the live page, the dashboard that the silo's [Monitor] serves at /live/. The page shows the whole
+// Live configures who may see the dashboard, the web page that the silo's [Monitor] serves at /live/. The page shows the whole
 // cluster, and changes nothing without Changes. With the zero value there is no page. docs/dashboard.md describes what it shows.
 //
 // With Loopback, a request must come from a loopback address, and its Host must be localhost or a loopback address. That stops
@@ -44,7 +44,7 @@ import (
 //   - A silo does not answer for 2 seconds, neither directly nor through another silo.
 //   - Probes between two silos get no answers for 2 seconds. The link is one-way if messages still arrive in one direction, and
 //     otherwise broken.
-//   - An operator has failed, or the follower of a view is cut off or 3 seconds behind.
+//   - An operator has failed, or the subscriber of a view is cut off or 3 seconds behind.
 //   - Background work fails. The page names the ten oldest health warnings, and storage that is down.
 //   - A replica has acknowledged nothing, or has had variables that differ, for 5 seconds. These are counted for each pair of
 //     silos, and not named.
@@ -70,9 +70,9 @@ import (
 //
 // A search reads a kind in pages of 256 kB, from the replicas. It activates no grain, and leaves no variable in memory. A
 // silo runs two searches at a time, and each pauses for twice as long as it has worked. It is not a snapshot. A map or a set
-// is read whole. States at a provider are loaded one by one, each in a turn of its grain, and their keys are listed once per
-// 10,000. Values over 8 MB are also loaded one by one. While a silo has an earlier release, that may apply to all values.
-// Variables that are loaded in this way stay in memory until they are idle.
+// is read whole. States at a provider are loaded one by one, each in a turn of its grain, and their keys are listed again after
+// every 10,000 keys. Values over 8 MB are also loaded one by one. While a silo has an earlier release, that may apply to all
+// values. Variables that are loaded in this way stay in memory until they are idle.
 //
 // A search is split at spaces, and finds the values that contain every part. Punctuation separates words, so "555 0100"
 // finds both "555-0100" and "5550100", but those two do not find each other. The text of a search is in the URL of its
@@ -145,7 +145,7 @@ func (c Config) checkLive() error {
 	return c.Live.Staff.check()
 }
 
-// liveState is the state that a silo keeps for live pages: for its own page, and for the pages of other silos.
+// liveState is the state that a silo keeps for dashboards: for its own, and for those of other silos.
 type liveState struct {
 	pageOnce sync.Once
 	page     http.Handler
@@ -162,12 +162,12 @@ func (m *Monitor) serveLive(w http.ResponseWriter, r *http.Request) {
 	}
 
 	shared := &s.lifeStatus.liveState
-	shared.pageOnce.Do(func() { shared.page = s.livePage(m) })
+	shared.pageOnce.Do(func() { shared.page = s.dashboardHandler(m) })
 	shared.page.ServeHTTP(w, r)
 }
 
-// livePage creates the handler of the page, with the access that Config.Live allows.
-func (s *server) livePage(m *Monitor) http.Handler {
+// dashboardHandler creates the handler of the dashboard, with the access that Config.Live allows.
+func (s *server) dashboardHandler(m *Monitor) http.Handler {
 	c := s.config
 	if !c.Live.isOpen() {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -195,7 +195,7 @@ func (s *server) livePage(m *Monitor) http.Handler {
 	return cluster.page(guard, live.NewWatcher(s.life, cluster), c.Live, users)
 }
 
-// page creates a handler of the live page. Of settings, it uses only the fields that control what the page shows and may change.
+// page creates a handler of the dashboard. Of settings, it uses only the fields that control what the page shows and may change.
 func (w liveCluster) page(guard live.Guard, watcher *live.Watcher, settings Live, users dashboard.Users) http.Handler {
 	var values live.Values
 	if settings.Values {
@@ -239,7 +239,7 @@ func (s *server) administratorVerifier() func([]*x509.Certificate) (string, erro
 	}
 }
 
-// liveCluster gives a silo's live page access to the cluster.
+// liveCluster gives a silo's dashboard access to the cluster.
 type liveCluster struct {
 	silo      *server
 	monitor   *Monitor

@@ -18,7 +18,7 @@ import (
 //
 // The text of a 503 gives the reason in a sentence. Startup can take a long time, because the silo waits for other silos. To
 // answer meanwhile, serve a zero Monitor first, and pass it to the silo in Config.Monitor. A Monitor belongs to one silo. Only
-// the live page has access control. The other responses name silos and kinds of grains: do not serve them on the internet.
+// the dashboard has access control. The other responses name silos and kinds of grains: do not serve them on the internet.
 //
 // Metrics are read at each scrape, and each has a help text. The metrics of Silo.API appear with its first request. A single silo
 // reports no martinelli_replication_lag_seconds. martinelli_background_overdue_seconds also grows while a slow method runs.

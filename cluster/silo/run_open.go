@@ -103,7 +103,7 @@ func (s *run) open(views *view.Holder) (err error) {
 	identityConfig := identity.Config{Store: store, Before: store.Run(), Incarnation: next, Addr: c.Advertise, Views: views, Log: s.silo.log}
 	identityConfig.HasServed = s.silo.hasServed
 
-	// The proof is a lock that the process holds on a real file, so a simulated silo has none.
+	// The proof that a process has crashed relies on a lock that the process holds on a real file, so a simulated silo has none.
 	if c.DataDir != "" && c.Disk == nil && c.Network == nil {
 		identityConfig.ProveCrash(s.life, last)
 	}
@@ -375,7 +375,7 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 		return err
 	}
 
-	// A seed is the state with which a ledger begins; there are none without a backup. Prompt makes the leader tell followers
+	// seeds holds the initial snapshots of the ledgers; there are none without a backup. Prompt makes the leader tell followers
 	// about a commit at once.
 	ledgerConfig.Seed = seeds[0]
 	ledgerConfig.Prompt = true

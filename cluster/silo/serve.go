@@ -181,7 +181,8 @@ func (f *appHandler) listen(field, addr string, h http.Handler, tlsConfig *tls.C
 		return nil, fmt.Errorf("silo: %s: %w", field, err)
 	}
 
-	// server.Close closes the listener only after server.Serve has registered it. Serve asks for the base context at that point.
+	// server.Close closes the listener only after server.Serve has registered it. server.Serve asks for the base context at that
+	// point.
 	registered := make(chan struct{})
 	markRegistered := sync.OnceFunc(func() { close(registered) })
 	server.BaseContext = func(net.Listener) context.Context {

@@ -64,7 +64,7 @@ type server struct {
 	schemaWarningOnce sync.Once // logs the warning about how the build's schemas differ from those of earlier builds only once
 	prefixes          sync.Map  // the EdgeConfig.Prefix of each handler, as keys
 	api               api.Metrics
-	activity          *activity.Log // nil without a live page
+	activity          *activity.Log // nil without a dashboard
 	entryPoint        engine.Door   // passes the calls of Silo to the current incarnation
 	copies            *flowhost.Copies
 

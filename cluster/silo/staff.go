@@ -27,7 +27,8 @@ import (
 // Each request is checked against its token. So a role that you remove at the provider stays in effect until the token expires,
 // often for an hour. [Silo.Revoke] ends the person's requests at once, and their open pages within a few seconds. From then on,
 // all silos refuse the person's earlier sign-ins, also after a restart. A person who still qualifies can sign in again, so remove
-// the role first. Administrators call it with "siloctl revoke", or with the command revoke of app.Main. It has these limits here:
+// the role first. Administrators call Revoke with "siloctl revoke", or with the command revoke of app.Main. For staff, it has
+// these limits:
 //
 //   - It compares the silo's clock with the token's auth_time. If the provider's clock is ahead, a sign-in of the last moments
 //     survives, so revoke again a little later.

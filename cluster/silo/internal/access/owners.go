@@ -57,7 +57,7 @@ func (s *Policy) MayUse(ctx context.Context, principal string, client uint64) er
 		return err
 	}
 
-	// The zero Owner stands for everybody.
+	// The zero Owner means that any principal may use the number.
 	if owner != (commit.Owner{}) && owner != commit.OwnerOf(principal) {
 		return fmt.Errorf("the ids that begin with %d are those of another principal: %w", client, wire.ErrDenied)
 	}
@@ -67,7 +67,8 @@ func (s *Policy) MayUse(ctx context.Context, principal string, client uint64) er
 }
 
 // MayAsk is MayUse for a client that asks for the outcome of a transaction or a call. A client may ask about any transaction that
-// a silo has begun, because silos begin transactions for clients. The numbers of those transactions have the owner commit.Blocks.
+// a silo has begun, because silos begin transactions for clients. The numbers of those transactions have the reserved owner
+// commit.Blocks.
 func (s *Policy) MayAsk(ctx context.Context, principal string, client uint64) error {
 	if owner, _ := s.Ledger.Owner(client); owner == commit.Blocks {
 		return nil

@@ -90,9 +90,9 @@ func (s *Policy) DecisionDenied(ctx context.Context, from actor.Peer, d commit.D
 		return err
 	}
 
-	// The transactions of a session are marked as Judged: this silo coordinates them, and the rules have allowed each call and
-	// write when it was made. So only the hook is asked again. Before gives the hook the transaction's earlier operations on a
-	// variable.
+	// Judged means that the rules have already been checked. That is so for the transactions of a session: this silo coordinates
+	// them, and the rules have allowed each call and write when it was made. So only the hook is asked again. Before gives the
+	// hook the transaction's earlier operations on a variable.
 	for i, o := range d.Ops {
 		details := &wire.Asked{InBlock: true, Judged: from.Addr == "", Op: o.Op, Before: operationsOn(d.Ops[:i])}
 		if err := s.Denied(ctx, from, wire.Access{Variable: o.Variable}, details); err != nil {

@@ -25,7 +25,8 @@ const (
 	spreadReasonLoad
 )
 
-// adviceTTL is how long a blocker or a spreadReason is mentioned in the advice after it was last seen.
+// adviceTTL is how long a reason against co-location (a blocker or a spreadReason) is mentioned in the advice after it was last
+// seen.
 const adviceTTL = 10 * time.Second
 
 const (
@@ -44,7 +45,7 @@ func (s *Attractor) Advice(kind string) string {
 		sentences[0] = "Its grains do not move to their ledger's leader, because " + reason
 	}
 
-	// With several ledgers, neither a directive nor a plan helps transactions that span them.
+	// With several ledgers, neither //grain:place ledger nor txn.Planned helps transactions that span them.
 	if s.Ledgers.Count > 0 {
 		sentences = append(sentences, adviceGroup, remedy)
 	} else {

@@ -56,7 +56,7 @@ type Config struct {
 // Attractor is the component of a silo that adapts the placement of grains to their transactions.
 type Attractor struct {
 	Config
-	// Meter is for the grain host.
+	// Meter is for the grain host, which records the run time of methods and the memory of activations in it.
 	Meter *grainhost.Meter
 
 	grains         *grainhost.Host
@@ -85,7 +85,7 @@ func New(c Config) *Attractor {
 	}
 }
 
-// Start serves the other silos, and ticks until the incarnation ends. The host must have the Meter.
+// Start serves the other silos, and ticks until the incarnation ends. The grain host must have been created with s.Meter.
 func (s *Attractor) Start(grains *grainhost.Host) {
 	s.grains = grains
 	s.startedAt = time.Now()
@@ -110,7 +110,7 @@ func (s *Attractor) tick() {
 	s.controller.recordMoves(time.Since(s.startedAt), t)
 
 	period := time.Since(s.lastTick)
-	if period < tickEvery/2 { // the tick after a late one comes early
+	if period < tickEvery/2 { // after a delayed tick, the ticker fires again early
 		return
 	}
 	s.lastTick = time.Now()

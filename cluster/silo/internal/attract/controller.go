@@ -168,7 +168,7 @@ func (c *controller) evaluateSet(now time.Duration, r round, set []string, d *de
 }
 
 // extendStreak counts a round for each kind of a set, and returns the longest streak. So a kind that only a few transactions
-// use moves with its partners.
+// use moves with the kinds that it is co-accessed with.
 func (c *controller) extendStreak(set []string, preferred preference) (longest int) {
 	for _, kind := range set {
 		h := c.historyOf(kind)

@@ -15,8 +15,10 @@
 // The [glossary] defines the common terms. This package also uses these:
 //   - A kind is co-located (with its ledgers' leaders) while a view.Relocate places it there, and is spread otherwise. This is
 //     unrelated to the co-location of one tenant's grains by //grain:group.
-//   - A sample is what one silo has measured between two of its ticks. A round is the latest sample of each silo.
-//   - Two kinds are partners if one transaction has used both. Partners, and their partners, form a set that moves together.
+//   - A sample is what one silo has measured between two of its ticks. In a round, the leader collects the latest sample of each
+//     silo, and decides on at most one move.
+//   - Two kinds are co-accessed (Partners in a sample) if one transaction has used both. Each connected component of that
+//     relation is a set of kinds that moves together.
 //   - A blocker is the reason why a transaction would span silos even if all kinds that may move were co-located.
 //   - A kind is pinned if one of its grains has had a timer, an observer or an open iterator, which a move could end.
 //   - A pool is one table of slots in the membership, which some kinds share. A view is one numbered version of the membership.

@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// round is the input of one decision.
+// round is one round of sampling: the samples that the leader has collected from the silos, as the input of one decision.
 type round struct {
 	table *view.Table
 	// leader is the leader of ledger 0. It is empty if that is not known.
@@ -93,18 +93,18 @@ func (r round) predict(kinds []string) costs {
 
 // sets divides the kinds that may move into those that move together. All lists are sorted.
 func (r round) sets() (sets [][]string) {
-	partners := map[string][]string{}
+	coaccessed := map[string][]string{}
 	for _, s := range r.samples {
 		for kind, u := range s.Kinds {
-			partners[kind] = append(partners[kind], u.Partners...)
-			for _, partner := range u.Partners {
-				partners[partner] = append(partners[partner], kind)
+			coaccessed[kind] = append(coaccessed[kind], u.Partners...)
+			for _, coaccessedKind := range u.Partners {
+				coaccessed[coaccessedKind] = append(coaccessed[coaccessedKind], kind)
 			}
 		}
 	}
 
 	seen := map[string]bool{}
-	for _, first := range slices.Sorted(maps.Keys(partners)) {
+	for _, first := range slices.Sorted(maps.Keys(coaccessed)) {
 		if seen[first] {
 			continue
 		}
@@ -112,10 +112,10 @@ func (r round) sets() (sets [][]string) {
 		seen[first] = true
 		set := []string{first}
 		for i := 0; i < len(set); i++ {
-			for _, partner := range partners[set[i]] {
-				if !seen[partner] {
-					seen[partner] = true
-					set = append(set, partner)
+			for _, coaccessedKind := range coaccessed[set[i]] {
+				if !seen[coaccessedKind] {
+					seen[coaccessedKind] = true
+					set = append(set, coaccessedKind)
 				}
 			}
 		}

@@ -28,7 +28,7 @@ type usage struct {
 	Pinned   bool          `json:"pinned,omitempty"`   // a move could end timers, observers or streams
 }
 
-// add adds the counts of another silo or kind. It does not change Partners.
+// add adds the counts of another silo or kind. It does not change Partners, the list of co-accessed kinds.
 func (u *usage) add(other usage) {
 	u.Transactions += other.Transactions
 	u.Callees += other.Callees

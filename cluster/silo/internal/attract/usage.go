@@ -94,9 +94,9 @@ func (c *counter) Observe(a txnhost.Attempt) {
 		first.counts.Conflicts++
 	}
 
-	for _, partner := range kinds[1:] {
-		if !slices.Contains(first.counts.Partners, partner.name) {
-			first.counts.Partners = append(first.counts.Partners, partner.name)
+	for _, coaccessedKind := range kinds[1:] {
+		if !slices.Contains(first.counts.Partners, coaccessedKind.name) {
+			first.counts.Partners = append(first.counts.Partners, coaccessedKind.name)
 		}
 	}
 }

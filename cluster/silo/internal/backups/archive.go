@@ -10,13 +10,13 @@ import (
 )
 
 // This file adds the events of streams to a backup, if the silos run the event servers themselves. Preparing them may take
-// minutes, so it happens on a goroutine before any ledger is held. The administrator's side repeats link.BackupPrepare until the
+// minutes, so it happens on a goroutine before any ledger is paused. The backup's client repeats link.BackupPrepare until the
 // reply's field End is set. captureAt later adds the events to the capture.
 
 // archiver is an event log that the silos store themselves. One silo writes it into a backup.
 type archiver interface {
 	// Prepare may take minutes. Its context lasts as long as the backup. The returned function capture is called while the
-	// ledgers are held, once per attempt. write is called afterwards, for the last capture.
+	// ledgers are paused, once per attempt. write is called afterwards, for the last capture.
 	Prepare(ctx context.Context) (capture func(context.Context) (write func(io.Writer) error, err error), err error)
 }
 

@@ -35,8 +35,8 @@ type Config struct {
 // Backups serves the steps of a backup.
 type Backups struct {
 	Config
-	captures captures
-	heldSet  heldSet
+	captures  captures
+	pausedSet pausedSet
 }
 
 // New returns the Backups of an incarnation. It starts nothing.
@@ -79,12 +79,12 @@ func (s *Backups) runStep(ctx context.Context, r *link.BackupRequest) (*link.Bac
 			return nil, errors.New("it is still replaying the cluster's logs: back up when it has started")
 		}
 
-		pos, ok := s.Ledgers.FSM.Gate.Hold(r.Backup, holdTimeout)
+		pos, ok := s.Ledgers.FSM.Gate.Hold(r.Backup, pauseTimeout)
 		if !ok {
 			return nil, errors.New("another backup is being taken")
 		}
 
-		reply.Ledgers, reply.Leads = s.Ledgers.Layout.Count, s.holdLedgers(r.Backup)
+		reply.Ledgers, reply.Leads = s.Ledgers.Layout.Count, s.pauseLedgers(r.Backup)
 		reply.Position = max(pos, s.Ledgers.FSM.Drained())
 		return reply, nil
 	case link.BackupCapture:
@@ -94,7 +94,7 @@ func (s *Backups) runStep(ctx context.Context, r *link.BackupRequest) (*link.Bac
 		return reply, s.describeFiles(r, reply)
 	case link.BackupGoOn:
 		upTo, held := s.Ledgers.FSM.Gate.Open(r.Backup)
-		if err := s.releaseLedgers(ctx, r.Backup); err != nil {
+		if err := s.resumeLedgers(ctx, r.Backup); err != nil {
 			s.captures.end(r.Backup)
 			return nil, err
 		}
@@ -114,7 +114,7 @@ func (s *Backups) runStep(ctx context.Context, r *link.BackupRequest) (*link.Bac
 		return s.pullFile(r)
 	case link.BackupEnd:
 		s.Ledgers.FSM.Gate.Open(r.Backup)
-		s.releaseHeld(r.Backup)
+		s.resumeAll(r.Backup)
 		s.captures.end(r.Backup)
 		return reply, nil
 	}
@@ -124,11 +124,11 @@ func (s *Backups) runStep(ctx context.Context, r *link.BackupRequest) (*link.Bac
 
 // captureAt lets ledger 0 advance to pos, and captures the ledgers and the variables when exactly that position is applied.
 func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []string) error {
-	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pauseTimeout)
 	defer cancel()
 
 	if !s.Ledgers.FSM.Gate.Advance(id, pos) {
-		return errHoldExpired
+		return errPauseExpired
 	}
 	if err := awaitPosition(ctx, s.Ledgers.FSM, id, pos); err != nil {
 		return err
@@ -149,9 +149,9 @@ func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []strin
 		},
 	}
 
-	// The hold may have expired while the snapshots were taken.
+	// The pause may have expired while the snapshots were taken.
 	if held, _ := s.Ledgers.FSM.Gate.Holds(id); !held || s.Ledgers.Ledger.Pos() != pos {
-		return errors.Join(errHoldExpired, c.release())
+		return errors.Join(errPauseExpired, c.release())
 	}
 
 	// Detach removes what belongs only to this cluster, including the changes of variables that a silo has not yet confirmed as
@@ -179,12 +179,12 @@ func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []strin
 	return s.captures.put(c)
 }
 
-// awaitPosition waits until a ledger that a backup holds is applied up to a position.
+// awaitPosition waits until a ledger that a backup has paused is applied up to a position.
 func awaitPosition(ctx context.Context, f *ledgers.FSM, id, pos uint64) error {
 	for {
 		held, changed := f.Gate.Holds(id)
 		if !held {
-			return errHoldExpired
+			return errPauseExpired
 		}
 		if f.Drained() >= pos {
 			return nil
@@ -198,8 +198,8 @@ func awaitPosition(ctx context.Context, f *ledgers.FSM, id, pos uint64) error {
 	}
 }
 
-// errHoldExpired means that the ledger resumed before all silos had captured their data.
-var errHoldExpired = errors.New("the silos did not stay at one position of the ledger until all had captured what they have; " +
+// errPauseExpired means that the ledger resumed before all silos had captured their data.
+var errPauseExpired = errors.New("the silos did not stay at one position of the ledger until all had captured what they have; " +
 	"back up when their disks are less busy")
 
 func writeRecord(w io.Writer, id wire.ID, state []byte) error {

@@ -20,8 +20,8 @@ import (
 // at most. It drops the capture when the backup ends, when another capture is taken, or after BackupIdle without a pull.
 
 const (
-	// holdTimeout is how long transactions may wait for a backup's capture.
-	holdTimeout = 2 * time.Second
+	// pauseTimeout is how long transactions may wait for a backup's capture.
+	pauseTimeout = 2 * time.Second
 	// BackupIdle is how long a capture is kept while nobody pulls from it.
 	BackupIdle = 2 * time.Minute
 	// BackupChunk is how many bytes are pulled at a time.
@@ -53,7 +53,7 @@ type part struct {
 	reader *io.PipeReader
 	seq    uint64
 	last   link.BackupReply
-	sender *backup.Sender // if the first pull has asked for outlines
+	sender *backup.Sender // if the first pull has asked for hash lists
 	// next returns the next bytes. It may return none, and is then called again.
 	next func() (data []byte, end bool, err error)
 }
@@ -129,8 +129,8 @@ func (b *captures) close() error {
 
 var errNoCapture = errors.New("it has dropped what it had captured, perhaps because it is stopping: back up again")
 
-// confirm decides whether a capture is valid. held reports whether the ledger's gate was still held when all silos had captured,
-// and upTo is the position at which it was held. If the gate had opened earlier, the capture is dropped: what this silo has
+// confirm decides whether a capture is valid. held reports whether the ledger was still paused when all silos had captured,
+// and upTo is the position at which it was paused. If the gate had opened earlier, the capture is dropped: what this silo has
 // applied since then may be in the later capture of another silo.
 func (b *captures) confirm(id, upTo uint64, held bool) (stayed bool, err error) {
 	b.mu.Lock()
@@ -142,7 +142,7 @@ func (b *captures) confirm(id, upTo uint64, held bool) (stayed bool, err error) 
 
 	b.current.isConfirmed = held && upTo == b.current.pos
 	if !b.current.isConfirmed {
-		return false, errors.Join(errHoldExpired, b.drop())
+		return false, errors.Join(errPauseExpired, b.drop())
 	}
 
 	return true, nil
@@ -230,8 +230,8 @@ func (p *part) pull(seq uint64) (data []byte, end bool, err error) {
 
 // answer answers a pull. Pulls are numbered from 1, and the last one may be repeated.
 //
-// In an incremental backup the first pull asks for outlines. Each answer then has the outline of the next chunk, and the sections
-// of the previous chunk that the pull wants (r.Wanted). The part ends when no outline is left.
+// In an incremental backup the first pull asks for hash lists. Each answer then has the hash list of the next chunk, and the
+// sections of the previous chunk that the pull wants (r.Wanted). The part ends when no hash list is left.
 func (p *part) answer(r *link.BackupRequest) (reply link.BackupReply, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -250,12 +250,12 @@ func (p *part) answer(r *link.BackupRequest) (reply link.BackupReply, err error)
 		return reply, err
 	}
 
-	var outline []byte
+	var hashList []byte
 	if p.sender != nil {
-		data, outline = p.sender.Next(r.Wanted, data, end)
+		data, hashList = p.sender.Next(r.Wanted, data, end)
 	}
 
 	p.seq = r.Seq
-	p.last = link.BackupReply{Status: link.AdminOK, Data: data, Outline: outline, End: end && len(outline) == 0}
+	p.last = link.BackupReply{Status: link.AdminOK, Data: data, Outline: hashList, End: end && len(hashList) == 0}
 	return p.last, nil
 }

@@ -18,9 +18,9 @@ import (
 // This file backs up a cluster with several ledgers consistently. Only a ledger's leader answers requests for it, so the leaders
 // are captured:
 //
-//  1. Each leader records its Raft term, and stops applying (holdLedgers).
+//  1. Each leader records its Raft term, and stops applying (pauseLedgers).
 //  2. When all leaders have stopped, each takes a snapshot (captureLedgers).
-//  3. Each leader resumes, and verifies that it was held throughout and still leads in that term (releaseLedgers).
+//  3. Each leader resumes, and verifies that it was paused throughout and still leads in that term (resumeLedgers).
 //
 // So there was a moment at which no ledger answered anything new. If one capture contains an effect, the other captures contain
 // its causes.
@@ -28,20 +28,20 @@ import (
 // The silo from which the part link.BackupLedger is pulled fetches the captures of all leaders, and merges them into a single
 // ledger. So a backup does not depend on the number of ledgers. A restore divides it again.
 
-// heldLedger is a ledger that this silo led when a backup began.
-type heldLedger struct {
+// pausedLedger is a ledger that this silo led when a backup began.
+type pausedLedger struct {
 	*ledgers.Replica
 	term, pos uint64
 }
 
-// heldSet is the ledgers that this silo holds for the newest backup.
-type heldSet struct {
+// pausedSet is the ledgers that this silo has paused for the newest backup.
+type pausedSet struct {
 	mu     sync.Mutex
 	backup uint64
-	held   []heldLedger
+	held   []pausedLedger
 }
 
-func (c *heldSet) ledgersFor(backup uint64) []heldLedger {
+func (c *pausedSet) ledgersFor(backup uint64) []pausedLedger {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -52,34 +52,34 @@ func (c *heldSet) ledgersFor(backup uint64) []heldLedger {
 	return c.held
 }
 
-// holdLedgers holds the ledgers that this silo leads, and returns their numbers. Ledger 0 is held already.
-func (s *Backups) holdLedgers(backup uint64) (numbers []int) {
+// pauseLedgers pauses the ledgers that this silo leads, and returns their numbers. Ledger 0 is paused already.
+func (s *Backups) pauseLedgers(backup uint64) (numbers []int) {
 	if s.Ledgers.Layout.Count == 0 {
 		return nil
 	}
 
-	var held []heldLedger
+	var held []pausedLedger
 	for _, r := range s.Ledgers.All() {
 		// Read the term first: a leader that is confirmed in that term has applied everything that earlier leaders have
 		// acknowledged.
 		if leadership, _ := r.Group.Leadership(); leadership.Self {
-			if pos, ok := r.FSM.Gate.Hold(backup, holdTimeout); ok {
-				held = append(held, heldLedger{r, leadership.Term, pos})
+			if pos, ok := r.FSM.Gate.Hold(backup, pauseTimeout); ok {
+				held = append(held, pausedLedger{r, leadership.Term, pos})
 				numbers = append(numbers, r.Number)
 			}
 		}
 	}
 
-	s.heldSet.mu.Lock()
-	defer s.heldSet.mu.Unlock()
+	s.pausedSet.mu.Lock()
+	defer s.pausedSet.mu.Unlock()
 
-	s.heldSet.backup = backup
-	s.heldSet.held = held
+	s.pausedSet.backup = backup
+	s.pausedSet.held = held
 	return numbers
 }
 
-// captureLedgers adds the held ledgers to a capture, and arranges for its ledger 0 to be merged with the ledgers of all leaders
-// when it is pulled. leaders has the addresses of the silos that hold ledgers 1 and up.
+// captureLedgers adds the paused ledgers to a capture, and arranges for its ledger 0 to be merged with the ledgers of all leaders
+// when it is pulled. leaders has the addresses of the silos that have paused ledgers 1 and up.
 func (s *Backups) captureLedgers(ctx context.Context, c *capture, leaders []string) error {
 	if s.Ledgers.Layout.Count == 0 {
 		return nil
@@ -88,7 +88,7 @@ func (s *Backups) captureLedgers(ctx context.Context, c *capture, leaders []stri
 		return fmt.Errorf("the cluster has %v: back it up with a siloctl of the silos' build", s.Ledgers.Layout)
 	}
 
-	for _, h := range s.heldSet.ledgersFor(c.id) {
+	for _, h := range s.pausedSet.ledgersFor(c.id) {
 		if h.Number == 0 {
 			continue
 		}
@@ -108,17 +108,17 @@ func (s *Backups) captureLedgers(ctx context.Context, c *capture, leaders []stri
 	return nil
 }
 
-// releaseLedgers lets the held ledgers resume. It returns nil if each ledger was held until now, and has had no other leader.
-func (s *Backups) releaseLedgers(ctx context.Context, backup uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
+// resumeLedgers lets the paused ledgers resume. It returns nil if each ledger was paused until now, and has had no other leader.
+func (s *Backups) resumeLedgers(ctx context.Context, backup uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, pauseTimeout)
 	defer cancel()
 
 	var checks errgroup.Group
-	for _, h := range s.heldSet.ledgersFor(backup) {
+	for _, h := range s.pausedSet.ledgersFor(backup) {
 		_, held := h.FSM.Gate.Open(backup)
 		checks.Go(func() error {
 			if !held && h.Number != 0 { // the caller has opened the gate of ledger 0
-				return errHoldExpired
+				return errPauseExpired
 			}
 
 			// Barrier succeeds only at the leader, so it confirms what Leadership reports.
@@ -135,9 +135,9 @@ func (s *Backups) releaseLedgers(ctx context.Context, backup uint64) error {
 	return checks.Wait()
 }
 
-// releaseHeld releases all ledgers that are held for a backup.
-func (s *Backups) releaseHeld(backup uint64) {
-	c := &s.heldSet
+// resumeAll resumes all ledgers that are paused for a backup.
+func (s *Backups) resumeAll(backup uint64) {
+	c := &s.pausedSet
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

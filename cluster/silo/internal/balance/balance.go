@@ -22,11 +22,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The leader of the membership log ends a round in these steps (runRound):
+// The leader of the membership log ends a measurement period in these steps (finishPeriod):
 //
-//  1. It takes the counts of all live silos. If one does not answer, the round does not count.
-//  2. The planner returns moves only if the plan from the previous round would have helped in this round too. So it needs
-//     complete rounds in a row, and is reset to its zero value after any gap.
+//  1. It takes the counts of all live silos. If one does not answer, the period does not count.
+//  2. The planner returns moves only if the plan from the previous period would have helped in this period too. So it needs
+//     consecutive complete periods, and is reset to its zero value after any gap.
 //  3. The holders pause the slots (pause.go). A busy slot cancels the plan.
 //  4. The leader proposes the moves to the membership log. The next view then seals the slots, which ends the pauses.
 
@@ -45,7 +45,7 @@ type Config struct {
 // Balancer is a silo's load balancing component.
 type Balancer struct {
 	Config
-	roundDue   atomic.Bool                        // another silo has counted enough for a round, or the last round has failed
+	periodDue  atomic.Bool                        // another silo has counted enough for a period, or the last period has failed
 	rate       atomic.Uint64                      // calls per second on this silo, between the last two ticks
 	movedSlots atomic.Uint64                      // the slots that have moved while this silo was the leader
 	endPause   atomic.Pointer[context.CancelFunc] // ends the current pause of this silo's slots
@@ -54,8 +54,8 @@ type Balancer struct {
 	lastTick   time.Time    // used only by the goroutine of tick
 
 	mu             sync.Mutex
-	calls          map[view.Place]uint64 // of this round
-	roundCalls     uint64                // the sum of calls
+	calls          map[view.Place]uint64 // of this period
+	periodCalls    uint64                // the sum of calls
 	callsSinceTick uint64                // calls since the rate was last measured
 }
 
@@ -66,12 +66,12 @@ func Start(c Config) *Balancer {
 		return s
 	}
 
-	c.Self.HandleForSilos(link.ServiceCounts, func(context.Context, []byte) ([]byte, error) { return s.endRound().Append(nil), nil })
+	c.Self.HandleForSilos(link.ServiceCounts, func(context.Context, []byte) ([]byte, error) { return s.takeCounts().Append(nil), nil })
 	c.Self.HandleForSilos(link.ServiceRest, s.servePause)
 
 	c.Self.Node.HandleNotify(link.ServiceCounted, func(from actor.Peer, _ []byte) {
 		if from.Silo {
-			s.roundDue.Store(true)
+			s.periodDue.Store(true)
 		}
 	})
 
@@ -82,20 +82,20 @@ func Start(c Config) *Balancer {
 // Rate returns how many calls per second this silo has counted recently, rounded up.
 func (s *Balancer) Rate() uint64 { return s.rate.Load() }
 
-// collectCalls adds the calls that the grain host has counted to this round. The caller holds mu.
+// collectCalls adds the calls that the grain host has counted to this period. The caller holds mu.
 func (s *Balancer) collectCalls() {
 	t := s.Self.Views.Current()
 	s.Grains.TakeSlotCalls(func(kind string, slot int, calls uint64) {
 		if row, ok := t.OfSlot(kind, slot); ok {
 			s.calls[row.Place] += calls
-			s.roundCalls += calls
+			s.periodCalls += calls
 			s.callsSinceTick += calls
 		}
 	})
 }
 
-// endRound returns the calls of this round, and begins the next.
-func (s *Balancer) endRound() (load view.Load) {
+// takeCounts returns the calls of this period, and begins the next.
+func (s *Balancer) takeCounts() (load view.Load) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -105,49 +105,49 @@ func (s *Balancer) endRound() (load view.Load) {
 	}
 
 	clear(s.calls)
-	s.roundCalls = 0
+	s.periodCalls = 0
 	return load
 }
 
-// measure brings the rate up to date, and reports whether this round has enough calls.
+// measure brings the rate up to date, and reports whether this period has enough calls.
 func (s *Balancer) measure() (hasEnoughCalls bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	s.collectCalls()
-	if elapsed := time.Since(s.lastTick); elapsed > s.Every/2 { // the tick after a late one comes early
+	if elapsed := time.Since(s.lastTick); elapsed > s.Every/2 { // after a delayed tick, the ticker fires again early
 		s.rate.Store(uint64(math.Ceil(float64(s.callsSinceTick) / elapsed.Seconds())))
 		s.callsSinceTick = 0
 		s.lastTick = time.Now()
 	}
 
-	return s.roundCalls >= uint64(tuning.Get().BalanceCalls)
+	return s.periodCalls >= uint64(tuning.Get().BalanceCalls)
 }
 
 // tick runs on every silo after each Config.Every. A follower tells the leader if it has counted enough. The leader then
-// ends the round.
+// ends the period.
 func (s *Balancer) tick() {
 	hasEnoughCalls := s.measure()
 	t := s.Self.Views.Current()
 	switch {
 	// Balancing requires several silos that are all active and allow it, and no slot that is already moving.
 	case !t.MayBalance() || s.Membership.Format() < versions.FormatOfRests:
-		s.endRound() // discard the counts, which no leader will ask for
+		s.takeCounts() // discard the counts, which no leader will ask for
 		s.planner = view.Planner{}
 	case !s.MembershipLog.IsLeader():
 		s.planner = view.Planner{}
 		if leader, known := s.MembershipLog.Leader(); known && hasEnoughCalls {
 			_ = s.Self.Peers.With(link.ServiceCounted).Notify(view.SiloID(leader.ID), nil) // on failure, the next tick sends it again
 		}
-	case hasEnoughCalls || s.roundDue.Load():
-		err := s.runRound(t)
-		s.roundDue.Store(err != nil)
+	case hasEnoughCalls || s.periodDue.Load():
+		err := s.finishPeriod(t)
+		s.periodDue.Store(err != nil)
 		s.failing.NoteFor(err, 2*(s.Every+identity.AskTimeout))
 	}
 }
 
-// runRound ends the round on all silos, and moves slots if that is worthwhile.
-func (s *Balancer) runRound(t *view.Table) error {
+// finishPeriod ends the period on all silos, and moves slots if that is worthwhile.
+func (s *Balancer) finishPeriod(t *view.Table) error {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), identity.AskTimeout)
 	defer cancel()
 
@@ -192,7 +192,7 @@ func (s *Balancer) runRound(t *view.Table) error {
 
 func (s *Balancer) fetchLoad(ctx context.Context, m view.Member) (view.Load, error) {
 	if m.ID == s.Self.ID {
-		return s.endRound(), nil
+		return s.takeCounts(), nil
 	}
 
 	b, err := s.Self.Peers.With(link.ServiceCounts).Request(ctx, m.ID, nil)

@@ -7,8 +7,8 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - A round is the time over which calls are counted. It ends when the leader takes the counts.
-//   - A plan is the moves that the planner decides at the end of a round.
+//   - A measurement period is the time over which calls are counted. It ends when the leader takes the counts.
+//   - A rebalancing plan is the slot moves that the planner decides at the end of a period.
 //   - The holder of a slot is the silo that serves it. Sealing a slot keeps new turns from starting in it, because it is moving.
 //   - A view is one numbered version of the membership.
 //   - A slot is paused (it "rests", in exported names) while its holder makes new calls wait, so that the slot can move at once.

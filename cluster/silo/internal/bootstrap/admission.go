@@ -104,8 +104,8 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 	}
 
 	admission, err := group.Admit(ctx, a)
-	// Another member has the joining silo's address. Vacate frees it if that member is dead or has moved. That is done for a
-	// store that has been a member (Joined), and for a new one only with Config.Rejoin.
+	// Another member has the joining silo's address. Membership.Vacate frees it if that member is dead or has moved. That is done
+	// for a store that has been a member (Joined), and for a new one only with Config.Rejoin.
 	if errors.As(err, new(*consensus.AddressTaken)) && (a.Joined || s.Rejoin) && s.Membership.Vacate(ctx, group, a.Server) {
 		admission, err = group.Admit(ctx, a)
 	}

@@ -4,8 +4,8 @@
 // Package silo calls the Joiner at startup, before it opens the logs, in this order:
 //
 //  1. CheckForOldCopy asks known silos whether the data directory is an old copy (seeds.go).
-//  2. RestoreAlone refuses to restore a backup beside another cluster (rivals.go).
-//  3. Belong bootstraps the cluster, or has the store added to the membership log (join.go, invite.go).
+//  2. RestoreAlone refuses to restore a backup beside another cluster (restore_conflicts.go).
+//  3. Belong bootstraps the cluster, or has the store added to the membership log (join.go, init_request.go).
 //  4. BelongToLedger does the same for ledger 0.
 //
 // Package consensus implements the protocols for bootstrapping and joining. This package finds the addresses, sends the messages
@@ -26,8 +26,8 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - A group is a Raft group: that of the membership log, or that of ledger 0. A part of a store is its identity in the group of
-//     ledger 0.
+//   - A group is a Raft group: that of the membership log, or that of ledger 0. A store has a separate identity in the group of
+//     ledger 0, which consensus.Store.Part returns.
 //   - A seed is an address that silo.Config.Join yields.
 //   - A join request (consensus.Application) is a store's request to be added to a group.
 //   - A silo has moved if it has restarted at a different address.

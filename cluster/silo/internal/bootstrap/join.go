@@ -73,7 +73,8 @@ const resolveInterval = 2 * time.Second
 // Belong makes this silo's store a member of a cluster. It bootstraps a cluster with all silos that Join yields, finds that it
 // has already done so, or joins a cluster. initialMembers includes this store, and is empty if the store has joined.
 func (s *Joiner) Belong(ctx context.Context) (initialMembers []consensus.Server, cluster string, err error) {
-	// Retrying does not help if a silo is foreign, so that error ends the attempt.
+	// Retrying does not help if a silo is foreign (it belongs to another cluster, or has another secret or TLS), so that error
+	// ends the attempt.
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 
@@ -318,8 +319,8 @@ func (s *Joiner) withoutSelf(addrs []string) []string {
 	return slices.DeleteFunc(slices.Clone(addrs), func(addr string) bool { return addr == s.Self.Addr })
 }
 
-// join makes a store a member of a group of the cluster that the silos of Join belong to. Each round resolves Join, finds the
-// seeds that answer, and sends them join requests for resolveInterval at most. The rounds continue while no silo admits the store
+// join makes a store a member of a group of the cluster that the silos of Join belong to. Each attempt resolves Join, finds the
+// seeds that answer, and sends them join requests for resolveInterval at most. The attempts continue while no silo admits the store
 // (*consensus.NotJoined).
 func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store *consensus.Store, group byte) (string, error) {
 	ownLogAddr, err := address.OfLog(s.Self.Addr)
@@ -391,5 +392,5 @@ func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store
 	}
 }
 
-// joinDelay is the time between two rounds of asking for admission.
+// joinDelay is the time between two attempts to join.
 const joinDelay = 100 * time.Millisecond

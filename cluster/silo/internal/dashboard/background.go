@@ -180,15 +180,15 @@ func (q *request) cancelReminder() (any, error) {
 	return q.callWithDeadline(func() (any, error) { return struct{}{}, withStatus(wire.ClearReminder(q.ctx, ref, method)) })
 }
 
-// letters serves GET /letters?after=NEXT.
-func (q *request) letters() (any, error) {
+// deadLetters serves GET /letters?after=NEXT.
+func (q *request) deadLetters() (any, error) {
 	reply, err := q.admin.AnswerLetters(q.ctx, operations.LetterRequest{List: &cluster.DeadLetterQuery{After: q.query.Get("after"), Limit: pageSize}})
 	reply.Page.Letters = append([]cluster.DeadLetter{}, reply.Page.Letters...)
 	return reply.Page, err
 }
 
-// changeLetters serves POST /letters, with the action "retry" or "drop" for one id.
-func (q *request) changeLetters() (any, error) {
+// changeDeadLetters serves POST /letters, with the action "retry" or "drop" for one id.
+func (q *request) changeDeadLetters() (any, error) {
 	var body struct{ Action, ID string }
 	if err := q.decode(&body); err != nil {
 		return nil, err

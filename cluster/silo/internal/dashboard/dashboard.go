@@ -1,9 +1,10 @@
-// Package dashboard serves the data of the live page's views as JSON, and makes the changes that its users ask for. Package live
-// implements the page, and checks who may open it before a request gets here.
+// Package dashboard serves the dashboard's data as JSON, and makes the changes that its users ask for. Package live
+// implements the web page, and checks who may open it before a request gets here.
 //
-// Everything goes through what siloctl and the API use: a records.Reader, the puts of package operations, the query engine, and
-// an api.Administrator. Reads are GET requests, whose keys are percent-encoded bytes. Changes are POST requests with JSON, whose
-// keys are escaped as docs/http.md describes it for strings that are not UTF-8. An error is plain text, with one of these statuses:
+// Everything goes through what siloctl and the API use: a records.Reader, the write methods of package operations, the query
+// engine, and an api.Administrator. Reads are GET requests, whose keys are percent-encoded bytes. Changes are POST requests with
+// JSON, whose keys are escaped as docs/http.md describes it for strings that are not UTF-8. An error is plain text, with one of
+// these statuses:
 //
 //	400  the request is invalid, and would fail again
 //	403  a setting is missing
@@ -14,14 +15,14 @@
 //
 // # Terms
 //
-//   - The live page is the dashboard that runs in a browser. The viewer is its user.
+//   - The page is the dashboard's front end, which runs in a browser.
 //   - A record (records.Record) is one stored value, and a row is a record that the page shows in a table. An entry is one
 //     element of a map or a set.
 //   - A tag is a hash of a stored value, like an ETag. A change sends the tag that was read, and fails if the value has changed
 //     since. The tag "none" (records.Absent) means that nothing is stored.
-//   - A form (records.Form) describes a type, so that the page can build table columns and input fields for it.
+//   - A records.Form is a type descriptor, from which the page builds table columns and input fields.
 //   - A repair replaces the data or the signals of a saga run that has paused after a failure. A signal is a value that is sent
-//     to a run. A round is one iteration of a saga's step inside a loop.
+//     to a run. The field Round counts the iterations of a saga's step inside a loop.
 package dashboard
 
 import (
@@ -64,7 +65,7 @@ type Config struct {
 	// Searches is shared by all handlers of a silo.
 	Searches *Searches
 
-	flights *singleflight.Group // lets concurrent readers share one round of requests to the silos
+	flights *singleflight.Group // lets concurrent readers share one set of requests to the silos
 }
 
 // Users describes the users whom the caller of New admits.
@@ -115,13 +116,13 @@ func New(c Config) http.Handler {
 	route("GET /run", values, (*request).run)
 	route("GET /reminders", values, (*request).reminders)
 	route("GET /file", changes, (*request).file)
-	route("GET /letters", changes, (*request).letters)
+	route("GET /letters", changes, (*request).deadLetters)
 	route("POST /put", changes, (*request).put)
 	route("POST /remove", changes, (*request).remove)
 	route("POST /call", changes, (*request).call)
 	route("POST /run", changes, (*request).controlRun)
 	route("POST /cancel-reminder", changes, (*request).cancelReminder)
-	route("POST /letters", changes, (*request).changeLetters)
+	route("POST /letters", changes, (*request).changeDeadLetters)
 
 	return mux
 }

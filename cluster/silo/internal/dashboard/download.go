@@ -101,7 +101,7 @@ func (q *request) writeEntries(ctx context.Context, dest *boundedBuffer, h *reco
 	table := files.Table{Kind: h.Schema.Name, Family: h.Schema.Key != ""}
 	record := records.Record{Kind: h.Schema.Name, Key: key, Value: []byte("[]")}
 	if h.Schema.Is == wire.IsView {
-		for _, c := range rowForm(h, key).Columns {
+		for _, c := range rowDescriptor(h, key).Columns {
 			table.Entries = append(table.Entries, c.EntryColumn)
 		}
 		record.Value, err = h.Rows(ctx, follow.BuildOf(q.Kinds, record.Kind), key, nil)

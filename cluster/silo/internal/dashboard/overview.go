@@ -15,20 +15,20 @@ import (
 
 // This file serves the recent activity of all silos, and the graph of views.
 
-// gap is a silo whose activity is missing from an answer.
-type gap struct {
+// missingSilo is a silo whose activity is missing from an answer.
+type missingSilo struct {
 	Silo   string `json:"silo"`
 	Reason string `json:"reason"`
 }
 
 // gather asks all silos at once, and returns their reports by address. It outlasts the request, because other requests may share
 // the answer.
-func (q *request) gather(r records.Request) (map[string]*activity.Report, []gap) {
+func (q *request) gather(r records.Request) (map[string]*activity.Report, []missingSilo) {
 	ctx, cancel := context.WithTimeout(q.Life, live.Patience)
 	defer cancel()
 
 	reports := map[string]*activity.Report{}
-	gaps := []gap{}
+	missingSilos := []missingSilo{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range q.admin.Self.Views.Current().Living() {
@@ -39,9 +39,9 @@ func (q *request) gather(r records.Request) (map[string]*activity.Report, []gap)
 
 			switch {
 			case err != nil:
-				gaps = append(gaps, gap{m.Addr, "it does not answer"})
+				missingSilos = append(missingSilos, missingSilo{m.Addr, "it does not answer"})
 			case reply.Activity == nil || r.Requests != nil && !reply.Activity.Keeps: // Keeps: the silo records its recent requests
-				gaps = append(gaps, gap{m.Addr, cmp.Or(reply.Detail, "it lacks the setting in Config.Live, or has an earlier release")})
+				missingSilos = append(missingSilos, missingSilo{m.Addr, cmp.Or(reply.Detail, "it lacks the setting in Config.Live, or has an earlier release")})
 			default:
 				reports[m.Addr] = reply.Activity
 			}
@@ -49,8 +49,8 @@ func (q *request) gather(r records.Request) (map[string]*activity.Report, []gap)
 	}
 
 	wg.Wait()
-	slices.SortFunc(gaps, func(a, b gap) int { return cmp.Compare(a.Silo, b.Silo) })
-	return reports, gaps
+	slices.SortFunc(missingSilos, func(a, b missingSilo) int { return cmp.Compare(a.Silo, b.Silo) })
+	return reports, missingSilos
 }
 
 // history serves GET /history.
@@ -60,7 +60,7 @@ func (q *request) history() (any, error) {
 }
 
 func (q *request) sumHistory() (any, error) {
-	reports, gaps := q.gather(records.Request{History: true})
+	reports, missingSilos := q.gather(records.Request{History: true})
 	var all []activity.Period
 	for _, r := range reports {
 		all = append(all, r.History...)
@@ -68,13 +68,13 @@ func (q *request) sumHistory() (any, error) {
 
 	return struct {
 		Points []activity.Point `json:"points"`
-		Gaps   []gap            `json:"gaps"`
-	}{activity.Sum(all, time.Now()), gaps}, nil
+		Gaps   []missingSilo    `json:"gaps"`
+	}{activity.Sum(all, time.Now()), missingSilos}, nil
 }
 
 // requests serves GET /requests?search=WORDS&failed.
 func (q *request) requests() (any, error) {
-	reports, gaps := q.gather(records.Request{Requests: &activity.Query{Search: q.query.Get("search"), Failed: q.query.Has("failed")}})
+	reports, missingSilos := q.gather(records.Request{Requests: &activity.Query{Search: q.query.Get("search"), Failed: q.query.Has("failed")}})
 	var all []activity.Request
 	for silo, report := range reports {
 		for _, r := range report.Requests {
@@ -85,8 +85,8 @@ func (q *request) requests() (any, error) {
 
 	return struct {
 		Requests []activity.Request `json:"requests"`
-		Gaps     []gap              `json:"gaps"`
-	}{activity.Merge(all), gaps}, nil
+		Gaps     []missingSilo      `json:"gaps"`
+	}{activity.Merge(all), missingSilos}, nil
 }
 
 // node is an input or an operator of the dataflow graph that this silo's build declares.

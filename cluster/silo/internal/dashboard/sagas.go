@@ -60,8 +60,8 @@ type runDetails struct {
 	Status runStatus `json:"status"`
 	// Steps are the steps of the run's version, in their order. They are missing if this silo's build lacks that version.
 	Steps []string `json:"steps,omitempty"`
-	// Record is as siloctl get shows it. Its value has the steps that are "done", the one that has "failed", "data" and
-	// "signals". A repair must send its tag.
+	// Record is the run's stored state, as siloctl get shows it. Its value has the steps that are "done", the one that has
+	// "failed", "data" and "signals". A repair must send its tag.
 	Record records.Record `json:"record"`
 }
 
@@ -143,7 +143,7 @@ func (q *request) controlRun() (any, error) {
 		}
 	case "signal":
 		for r.Signal, r.Body = range body.Signals {
-			r.Round, err = q.roundOf(body, r.Signal)
+			r.Round, err = q.iterationOf(body, r.Signal)
 		}
 	}
 
@@ -155,9 +155,9 @@ func (q *request) controlRun() (any, error) {
 	return struct{}{}, withStatus(err)
 }
 
-// roundOf returns the current round of a signal. It may differ from the round of the current step, because each step counts its
-// own rounds.
-func (q *request) roundOf(body runRequest, signal string) (int64, error) {
+// iterationOf returns the current loop iteration of a signal. It may differ from that of the current step, because each step
+// counts its own iterations.
+func (q *request) iterationOf(body runRequest, signal string) (int64, error) {
 	record := records.Record{Kind: body.Kind, Key: string(body.Key)}
 	var run struct{ Rounds map[string]int64 }
 	err := q.loadRecord(q.ctx, &record)

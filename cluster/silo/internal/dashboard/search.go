@@ -15,7 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file searches the values of a kind. A search is one request, and ends with it. So no work continues when the viewer
+// This file searches the values of a kind. A search is one request, and ends with it. So no work continues when the user
 // leaves.
 
 const (
@@ -128,7 +128,7 @@ func (q *request) search() (any, error) {
 	s := &searcher{ctx: q.r.Context(), w: q.w, matcher: matcher, hasEntries: hasEntries(k)}
 	running := q.Searches.semaphore()
 	if err := s.acquire(running); err != nil {
-		return alreadyWritten{}, nil // The viewer has left.
+		return alreadyWritten{}, nil // The user has left.
 	}
 	defer func() { <-running }()
 
@@ -138,7 +138,7 @@ func (q *request) search() (any, error) {
 		s.status.End = "error"
 		s.status.Error = err.Error()
 	}
-	_ = s.send(nil) // It fails only if the viewer has left.
+	_ = s.send(nil) // It fails only if the user has left.
 
 	return alreadyWritten{}, nil
 }
@@ -158,7 +158,7 @@ func withTimeouts(ask records.Ask) records.Ask {
 	}
 }
 
-// acquire waits until it can add an element to the semaphore running. Meanwhile it tells the viewer, once per second, that the
+// acquire waits until it can add an element to the semaphore running. Meanwhile it tells the user, once per second, that the
 // search is waiting.
 func (s *searcher) acquire(running chan<- struct{}) error {
 	for {
@@ -304,7 +304,7 @@ func (s *searcher) throttle() error {
 	return nil
 }
 
-// send writes one line of progress. A viewer that reads nothing for a long time is considered to have left.
+// send writes one line of progress. A user that reads nothing for a long time is considered to have left.
 func (s *searcher) send(found *match) error {
 	if err := s.ctx.Err(); err != nil {
 		return err

@@ -17,7 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file reads the two sorts of tables: rows, which are paged by key, and the entries of a map, a set or a view.
+// This file reads the two types of tables: rows, which are paged by key, and the entries of a map, a set or a view.
 
 // maxConcurrentLoads limits the concurrent loads of one page.
 const maxConcurrentLoads = 8
@@ -154,15 +154,15 @@ func entriesOf(h *records.Hosted, key string, u front.Update) (page entryPage, e
 		return page, err
 	}
 
-	page = entryPage{Form: rowForm(h, key), Total: update.Value.Total, Next: update.Value.Next, Position: u.Position}
+	page = entryPage{Form: rowDescriptor(h, key), Total: update.Value.Total, Next: update.Value.Next, Position: u.Position}
 	rows, err := splitIntoRows(h, records.Record{Kind: h.Schema.Name, Key: key, Value: update.Value.Items})
 	page.Rows = append([]records.Record{}, rows...)
 
 	return page, err
 }
 
-// rowForm describes the rows of a map, a set, a view, or one group of a view.
-func rowForm(h *records.Hosted, key string) records.Form {
+// rowDescriptor returns the type descriptor for the rows of a map, a set, a view, or one group of a view.
+func rowDescriptor(h *records.Hosted, key string) records.Form {
 	switch t := h.Value().Type(); {
 	case h.Schema.Is != wire.IsView:
 		return records.RowOf(t.Of...).WithConstants(h.Value().Constants, "value")

@@ -27,7 +27,7 @@ const (
 	// takeOverTime is how long the silo that stored a deletion request may take to end the login itself. After that, the queue's
 	// owner ends it.
 	takeOverTime = 2 * time.Second
-	// maxPurges limits how often the silos replace their files for one round of a batch.
+	// maxPurges limits how often the silos replace their files for one chunk of a batch.
 	maxPurges = 3
 	// maxErrorLength limits the text of a stored error, in characters.
 	maxErrorLength = 300
@@ -172,10 +172,10 @@ func (e *erasure) erase(ctx context.Context, due []account) error {
 	batch := slices.Clone(due)
 	due = slices.DeleteFunc(due, func(a account) bool { return !e.succeeded(ctx, a, e.checkAliases(ctx, a, batch)) })
 
-	// The accounts are erased in rounds, because the keys of one round must fit into a single message to each silo.
-	perRound := max(1, min(records.MostOfAccounts, e.hosts.MaxMessage/(4*maxPrincipalBytes))/(1+len(e.plan.Keyed)))
-	for round := range slices.Chunk(due, perRound) {
-		deleted, err := e.deleteKeys(ctx, round)
+	// The accounts are erased in chunks, because the keys of one chunk must fit into a single message to each silo.
+	perChunk := max(1, min(records.MostOfAccounts, e.hosts.MaxMessage/(4*maxPrincipalBytes))/(1+len(e.plan.Keyed)))
+	for chunk := range slices.Chunk(due, perChunk) {
+		deleted, err := e.deleteKeys(ctx, chunk)
 		if err == nil && len(deleted) > 0 {
 			err = e.purge(ctx, deleted)
 		}
@@ -214,7 +214,7 @@ func (e *erasure) check(ctx context.Context, a account) error {
 }
 
 // checkAliases refuses an account whose person has a principal outside of the batch. Otherwise records.StepFind would refuse the
-// whole batch. Such a principal is from a later sign-in, if the other regions could not be told when the login ended.
+// whole batch. That principal is from a later sign-in, if the other regions could not be told when the login ended.
 func (e *erasure) checkAliases(ctx context.Context, a account, batch []account) error {
 	found, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepAliases, Principal: a.Principal})
 	if err != nil {
@@ -338,9 +338,10 @@ func (e *erasure) purge(ctx context.Context, accounts []account) error {
 
 // purgeSilos runs the purge step on all silos, and returns their answers.
 //
-// A silo that has replaced its files may have received old files from a silo that had not. Its stamp, which changes when it
-// restarts or receives a replica or a snapshot, reveals that. The purge itself can cause that, by deleting entries of the log that
-// a replica has yet to receive. So it is repeated a few times, before the accounts are left to the next batch.
+// A silo that has replaced its files may have received old files from a silo that had not. Its storage version (Erased.Stamp),
+// which changes when it restarts or receives a replica or a snapshot, reveals that. The purge itself can change it, by deleting
+// entries of the log that a replica has yet to receive. So the purge is repeated a few times, before the accounts are left to the
+// next batch.
 func purgeSilos(ctx context.Context, steps Steps, order records.Erase) (map[string]records.Erased, error) {
 	for range maxPurges {
 		purged, err := steps.StepAtAll(ctx, order)

@@ -43,7 +43,7 @@ type Config struct {
 	Hosts      *hosts.Hosts
 	Past       *epochs.Past
 	Logins     *logins.Registry
-	Activity   *activity.Log // nil without a live page
+	Activity   *activity.Log // nil without a dashboard
 	Simulated  bool          // the silo uses an in-memory network
 	HasStaff   bool          // staff sign in to the dashboard, which needs the time of each revocation
 
@@ -112,8 +112,8 @@ func (s *Edges) Host() *gateway.Host {
 	return s.host
 }
 
-// hostForCommand is like Present, for a revocation or a recheck. If there is no host yet, it records that the host, once it is
-// created, has missed a command.
+// hostForCommand returns the current host or nil, like Present, for a revocation or a recheck. If there is no host yet, it
+// records that the host, once it is created, has missed a command.
 func (s *Edges) hostForCommand() *gateway.Host {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,13 +121,13 @@ func (s *Edges) hostForCommand() *gateway.Host {
 	return s.host
 }
 
-// edgeParts returns the parts that serve the sessions of this incarnation. It is called once, for the first session.
+// edgeParts returns the request handlers that serve the sessions of this incarnation. It is called once, for the first session.
 func (s *Edges) edgeParts() []gateway.Part {
 	clients := s.edgeClients()
 	return []gateway.Part{s.newHolds(clients), gateway.NewViews(&s.Hosts.Engine, s.Kinds), s.PeerPart(), clients}
 }
 
-// edgeClients returns the part that runs the calls and transactions of sessions. It asks the Policy as for any other client.
+// edgeClients returns the handler that runs the calls and transactions of sessions. It asks the Policy as for any other client.
 func (s *Edges) edgeClients() *gateway.Clients {
 	return gateway.NewClients(gateway.Silo{
 		Self: s.Self.ID, Views: s.Self.Views, Kinds: s.Kinds, MaxMessage: s.MaxMessage, MaxKey: s.MaxKey,

@@ -65,7 +65,7 @@ func (s *Edges) hasRevocationList() bool {
 }
 
 // lineage returns the restore epoch of a position that this silo has applied, and the end positions of the earlier epochs, newest
-// first. An epoch's After is the last position of the previous epoch. With a lineage, a device can tell without a silo whether
+// first. An epoch's After is the last position of the previous epoch. With this list, a device can tell without a silo whether
 // the cluster was rolled back between two states.
 func (s *Edges) lineage(position uint64) (l grant.Lineage) {
 	for _, epoch := range slices.Backward(s.Eras.History().Eras) {

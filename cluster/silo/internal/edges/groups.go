@@ -19,7 +19,7 @@ import (
 var groupedRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "grouped"), State: wire.PlaceState}
 
 // snapshotsConfig returns what package gateway needs to send groups atomically, which it does in consistent snapshots (cuts, in
-// its API). Feed notifies the gateway of the record, and of the entries that the ledger applies.
+// its API). The function in the field Feed notifies the gateway of the record, and of the entries that the ledger applies.
 func (s *Edges) snapshotsConfig() gateway.CutsConfig {
 	return gateway.CutsConfig{
 		Feed:    func(notify func(commit.Fed)) func() { return s.Ledger.Feed(groupedRecord, notify) },

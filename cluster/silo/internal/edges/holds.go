@@ -14,9 +14,9 @@ import (
 // ErrOldSilos is the reason why a device's change has to wait during an upgrade.
 var ErrOldSilos = errors.New("the ledger takes changes of devices when all silos have been upgraded")
 
-// newHolds returns the part that sends devices the variables that they hold, and commits the changes that they push. The
-// ledger's Counted reports whether it has applied or refused a change of a sequence. Its Became translates a device's dots to
-// the ledger's dots.
+// newHolds returns the handler that sends devices the variables that they hold, and commits the changes that they push. The
+// ledger's method Counted reports whether it has applied or refused a given change of a device. Its method Became translates a
+// device's dots to the ledger's dots.
 func (s *Edges) newHolds(clients *gateway.Clients) *gateway.Holds {
 	return gateway.NewHolds(gateway.HoldsConfig{
 		Kinds: s.Kinds, Variables: s.Variables, MaxMessage: s.MaxMessage,

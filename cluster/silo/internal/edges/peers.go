@@ -22,8 +22,8 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file serves the peers of a principal. It relays their signals between silos, and stores the secrets from which their
-// tickets are derived: the cluster's key, and a ticket epoch for each principal. All of these are records of ledger 0.
+// This file serves the peers of a principal. It relays their signaling messages between silos, and stores the secrets from which
+// their tickets are derived: the cluster's key, and a ticket epoch for each principal. All of these are records of ledger 0.
 
 // PeerPart lets edge nodes of one principal find and trust each other. Until it is called, the silo drops the signals of
 // other silos, as older releases do.

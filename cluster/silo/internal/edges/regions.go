@@ -54,7 +54,7 @@ var (
 type revocation struct {
 	Origin uint64
 	Time   int64 // in nanoseconds since 1970
-	// Order is OrderEndSessions or OrderRecheck. Any other value ends all sessions, tickets and grants.
+	// Order is the command: OrderEndSessions or OrderRecheck. Any other value ends all sessions, tickets and grants.
 	Order byte
 	// Kind and Key are the gateway.HashOf of the parts of an ID. A principal is a key.
 	Kind, Key uint64

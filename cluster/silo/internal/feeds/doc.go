@@ -2,14 +2,14 @@
 // replica keeps a buffer of its latest entries in memory, so that any replica can take over. All readers share these buffers.
 //
 // Package operations passes each records.FeedRequest to [Feeds.Answer]. A reader asks for the end of a buffer (FeedBegin), for
-// pages of the current states (FeedCopy), and for the entries after a point (FeedRead). Package records has the reader's side.
+// pages of the current states (FeedCopy), and for the entries after a cursor (FeedRead). Package records has the reader's side.
 //
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - A buffer (commit.Trail) holds the recent entries of one replica of a ledger. A point is a commit.Point: the name of a
-//     position in a buffer.
-//   - A point has a hash of the ledger's history besides the position. So a reader notices a replica with a different history.
+//   - A buffer (commit.Trail) holds the recent entries of one replica of a ledger. A cursor (commit.Point) identifies a position
+//     in a buffer.
+//   - A cursor has a hash of the ledger's history besides the position. So a reader notices a replica with a different history.
 //   - A step is what an entry has done for one transaction. A transaction within one ledger has a single step
 //     (commit.StageAlone). Any other transaction has steps in several ledgers, which the reader matches by the transaction's hash
 //     (Sum).

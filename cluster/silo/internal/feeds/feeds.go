@@ -144,7 +144,8 @@ func awaitPosition(ctx context.Context, r *ledgers.Replica, pos uint64) error {
 	return nil
 }
 
-// copyPage answers records.FeedCopy with a page of the current states of one kind. It leaves out the copies that indexes keep.
+// copyPage answers records.FeedCopy with a page of the current states of one kind. It leaves out the duplicates of external
+// states that package indexes keeps in the ledgers.
 func copyPage(ctx context.Context, r *ledgers.Replica, q records.FeedRequest, reply *records.FeedReply) error {
 	if err := awaitPosition(ctx, r, q.After.Pos); err != nil {
 		return err

@@ -111,8 +111,8 @@ func (s *Files) Start() {
 
 	sweepFailures := s.Health.Chore("files", "the bytes of deleted files cannot be removed", "See whether all silos answer, and may delete at Config.Files")
 
-	// All silos run this loop, and the first silo with a store sweeps. Tidy removes what this silo itself replaces or deletes.
-	// Sweep removes what any silo has left behind.
+	// All silos run this loop, and the first silo with a store sweeps. Host.Tidy removes the contents that this silo itself
+	// replaces or deletes. Host.Sweep removes what any silo has left behind.
 	sweep := func() {
 		var err error
 		if all := s.hostingSilos(); len(all) > 0 && all[0].ID == s.Self.ID {

@@ -2,15 +2,15 @@
 //
 // Each component of a silo has a function that reports, from memory, what is failing now (wire.Findings). The silo calls all of
 // these functions for each report, page and scrape, and every five seconds for its log. So a warning never has to be cleared
-// explicitly. Checks that need a round trip are polled in the background: providers, the lists of each saga, and the clocks of
+// explicitly. Checks that need a round trip are polled in the background: providers, the runs of each saga, and the clocks of
 // other silos.
 //
 // Health warnings change neither the result of /healthz or /readyz nor, without --strict, the exit code of siloctl status. An
 // upgrade that waits for a healthy cluster may be what fixes them. The exception is a broken link between silos, which makes the
 // status unhealthy.
 //
-// Package silo creates one [Health] for each incarnation. The other components register with Watch, Chore or Poll, and package
-// reports calls [Health.Examine].
+// Package silo creates one [Health] for each incarnation. The other components register with [Health.Watch], [Health.Chore] or
+// [Health.Poll], and package reports calls [Health.Examine].
 //
 // # Terms
 //

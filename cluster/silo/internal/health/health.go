@@ -27,7 +27,7 @@ const (
 	maxCauseLength = 500
 )
 
-// Health collects the status that the background work of an incarnation reports. Reports, the live page, the log and metrics show
+// Health collects the status that the background work of an incarnation reports. Reports, the dashboard, the log and metrics show
 // it. /healthz and /readyz do not, because restarting a silo, or taking it out of service, fixes neither a handler nor a
 // database.
 type Health struct {

@@ -65,13 +65,13 @@ type olderBuilds struct {
 	known   builds.Known
 }
 
-// find implements backfill.Config.Builds. It returns the silos whose builds have an older version of a part of a kind, such as
-// one of its states, than this build has. It checks the live silos, and all stores (data directories) that the ledger knows,
-// because those may come back. builds.Known is the ledger's record of the versions that each store has.
+// find implements backfill.Config.Builds. It returns the silos whose builds have an older version of something that a kind
+// stores, such as one of its states, than this build has. It checks the live silos, and all stores (data directories) that the
+// ledger knows, because those may come back. builds.Known is the ledger's record of the versions that each store has.
 //
-// round counts the kind's rollbacks, that is, the starts of builds that may write an older version than an earlier build had.
-// Such a build may undo conversions, so a backfill is valid only for the round in which it ran.
-func (b *olderBuilds) find(kind string, part wire.PartSchema) (round uint64, older []string, err error) {
+// generation counts the kind's rollbacks, that is, the starts of builds that may write an older version than an earlier build had.
+// Such a build may undo conversions, so a backfill is valid only for the generation in which it ran.
+func (b *olderBuilds) find(kind string, part wire.PartSchema) (generation uint64, older []string, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 

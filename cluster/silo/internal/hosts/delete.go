@@ -87,9 +87,10 @@ func (s *Hosts) KeysToDelete(ctx context.Context, prefix wire.ID) ([]string, err
 }
 
 // FinishDeletions repeats the deletions that a shutdown has interrupted. When a variable is deleted, the invariants, triggers and
-// moves for its key retire, and delete their records. If the silo stops before that, only those records still contain the key,
-// and the silo that runs the process may store none of them. So any silo that stores such a record deletes the variable again,
-// which announces the key to all silos. This is repeated until the variables that hold the records are deleted too.
+// moves (dataflow.Move) for its key stop, and delete their records. If the silo stops before that, only those records still
+// contain the key, and the silo that runs the process may store none of them. So any silo that stores such a record deletes the
+// variable again, which announces the key to all silos. This is repeated until the variables that hold the records are deleted
+// too.
 func (s *Hosts) FinishDeletions() {
 	ctx := s.Life.Context()
 	var pending map[wire.ID]bool

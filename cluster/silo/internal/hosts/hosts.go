@@ -31,9 +31,9 @@ import (
 )
 
 // This file creates the engines, and gives each one its dependencies. Several engines depend on each other, so some get a pointer
-// or a closure whose target is set later: s.Engine is set after grains and dataflow have received its address, and s.Letters is
-// set after s.Deletions has been created. Life closes components in reverse order, so the position of each call of Life.Opened
-// determines when that engine stops.
+// or a closure whose target is set later: s.Engine is set after grains and dataflow have received its address, and s.Letters (the
+// dead letters) is set after s.Deletions has been created. Life closes components in reverse order, so the position of each call
+// of Life.Opened determines when that engine stops.
 
 // Config is what [Hosts] depends on.
 type Config struct {
@@ -136,7 +136,7 @@ func Open(c Config) (*Hosts, error) {
 		Deleter: s, Revoker: s.Revoker, Accounts: s.Accounts, MaxMessage: s.MaxMessage,
 	}
 
-	s.openLetters()
+	s.openDeadLetters()
 	events.Deliver(s.Engine.Log, untrackedCaller{&s.Engine})
 	s.startReminders()
 	s.checkpointer = newCheckpointer(s.graceCtx, s.Reminders)
@@ -190,7 +190,7 @@ func (s *Hosts) openGrains() {
 
 	s.Grains = grainhost.New(c)
 	s.Blocks = txnhost.New(txnhost.Config{
-		Addr: s.Self.Addr, Silo: true, Tell: s.sendNotice, Ask: s.askStatus, Views: s.Self.Views, Logger: s.Self.Log,
+		Addr: s.Self.Addr, Silo: true, Tell: s.sendNotification, Ask: s.askStatus, Views: s.Self.Views, Logger: s.Self.Log,
 		Format: s.Membership.Format, Committed: s.Variables.Committed, Check: s.Policy.CheckDecision,
 		Replica: s.Ledgers.Ledger, Leader: s.Leaders.Link, Kinds: s.Kinds, Placement: s.Placement,
 	})
@@ -225,8 +225,8 @@ func (s *Hosts) openFlows() (err error) {
 	return nil
 }
 
-// openLetters starts the store of dead letters.
-func (s *Hosts) openLetters() {
+// openDeadLetters starts the store of dead letters.
+func (s *Hosts) openDeadLetters() {
 	s.Letters = deadletter.Open(deadletter.Config{
 		Ledger: s.Ledgers.Ledger, Blocks: s.Blocks, Views: s.Self.Views, Kinds: s.Kinds, Engine: untrackedCaller{&s.Engine}, CatchUp: s.Leaders.CatchUp,
 		Reports: s.Ledgers.LedgerLog.IsLeader, Logger: s.Self.Log,

@@ -83,7 +83,7 @@ func awaitPins(ctx context.Context, pinned []*pin) {
 	}
 }
 
-// sealPins calls drained for the rows without pins before it returns. It calls drained for each remaining row once that row's
+// sealPins calls drained for the slots without pins before it returns. It calls drained for each remaining slot once that slot's
 // pins are released, or when grace ends.
 func (s *Hosts) sealPins(grace context.Context, rows []view.Row, drained func([]view.Row)) {
 	pinsByPlace := s.pins.byPlace(s.Membership.Standing().Table())

@@ -26,7 +26,7 @@ func (r untrackedCaller) Call(ctx context.Context, target wire.ID, c wire.Invoca
 	return r.Route(ctx, target, c, wire.BlockID{}, false)
 }
 
-// grantOf returns this silo's grant for the slot of a grain, and reports whether the silo serves that slot.
+// grantOf returns this silo's ownership of a grain's slot, with the fencing token, and reports whether the silo serves that slot.
 func (s *Hosts) grantOf(id wire.ID) (view.Grant, bool) {
 	return s.Membership.Standing().HoldsSlot(id.Kind(), s.Grains.Slot(id))
 }
@@ -53,8 +53,8 @@ func (s *Hosts) stopReminders(ctx context.Context) (err error) {
 const pingTimeout = 2 * time.Second
 
 // lostSilo reports whether a grain has no silo, has a different silo than in the earlier membership table (before), or has a silo
-// that does not answer. The last case covers the seconds until the membership notices a crash. The zero ID stands for any grain,
-// and so does an ID without a slot, such as the ID of a variable or a stream.
+// that does not answer. The last case covers the seconds until the membership notices a crash. The zero ID means any grain, and
+// so does an ID without a slot, such as the ID of a variable or a stream.
 func (s *Hosts) lostSilo(ctx context.Context, id wire.ID, before *view.Table) bool {
 	current := s.Self.Views.Current()
 	suspects := before.Living()
@@ -95,7 +95,7 @@ const (
 	checkpointTimeoutAfterCutOff = time.Second
 )
 
-// checkpointer records which reminders of drained rows were delivered, before another silo takes over the rows.
+// checkpointer records which reminders of drained slots were delivered, before another silo takes over the slots.
 type checkpointer struct {
 	reminders *reminder.Service
 	graceCtx  context.Context

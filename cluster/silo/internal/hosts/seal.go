@@ -10,8 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Seal stops the grains, the dataflow and the deliveries in rows that are moving to another silo. It calls drained for the rows
-// in which all three have ended, once their reminders have been checkpointed. The membership's Driver calls Seal.
+// Seal stops the grains, the dataflow and the deliveries in slots that are moving to another silo. rows has their rows of the
+// membership table. Seal calls drained for the slots in which all three have ended, once their reminders have been checkpointed.
+// The membership's Driver calls it.
 func (s *Hosts) Seal(rows []view.Row, drained func([]view.Row)) {
 	reportDrained := drainedBy(3, func(rows []view.Row) {
 		s.checkpointer.checkpoint(s.Self.Views.Current(), rows)
@@ -28,7 +29,7 @@ func (s *Hosts) Seal(rows []view.Row, drained func([]view.Row)) {
 	}
 }
 
-// drainedBy returns a callback that passes a row on to drained once the row has been reported n times.
+// drainedBy returns a callback that passes a slot on to drained once the slot has been reported n times.
 func drainedBy(n int, drained func([]view.Row)) func([]view.Row) {
 	var mu sync.Mutex
 	reports := map[view.Place]int{}

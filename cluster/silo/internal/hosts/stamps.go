@@ -17,39 +17,39 @@ import (
 )
 
 // A state store (a provider outside the ledgers) has backups of its own, so it can be older than the ledger. To detect that, one
-// silo periodically writes a stamp into the store, and then into the ledger. If the store's stamp is missing or older than the
-// ledger's, the store has been rolled back. The silo then reports a health warning, and has the copies of indexed states checked
-// again.
+// silo periodically writes a heartbeat record (a timestamp) into the store, and then into the ledger. If the store's heartbeat is
+// missing or older than the ledger's, the store has been rolled back. The silo then reports a health warning, and has the copies
+// of indexed states checked again.
 
 const (
-	stampInterval = 15 * time.Second
+	heartbeatInterval = 15 * time.Second
 	// rollbackWarningDuration is how long the health warning about a rolled-back store lasts. The log keeps a record of it.
 	rollbackWarningDuration = time.Hour
 )
 
-// stamp is a timestamped record in a store. The ledger keeps a duplicate of it.
-type stamp struct {
+// heartbeat is a timestamped record in a store. The ledger keeps a duplicate of it.
+type heartbeat struct {
 	Store string    `json:"store"` // a random name
 	Time  time.Time `json:"time"`
-	// The ledger's stamp also records when the store was last found to be older, and by how much.
+	// The ledger's heartbeat also records when the store was last found to be older, and by how much.
 	Found time.Time `json:"found,omitzero"`
 	Cause string    `json:"cause,omitempty"`
 }
 
-// stamper stamps the store of a kind, for all kinds that share it.
-type stamper struct {
-	notes       wire.EventNotes
-	store       states.Pinger
-	id          wire.ID
-	ledgerStamp stamp     // the ledger's stamp, as it was last read
-	next        time.Time // when to stamp again, by Views.Lull, the clock that skips idle time in tests
+// heartbeatWriter writes the heartbeats into the store of a kind, for all kinds that share it.
+type heartbeatWriter struct {
+	ledgerRecords   wire.EventNotes
+	store           states.Pinger
+	id              wire.ID
+	ledgerHeartbeat heartbeat // the ledger's heartbeat, as it was last read
+	next            time.Time // when to write the next heartbeat, by Views.Lull, the clock that skips idle time in tests
 
 	onRollback func(context.Context) error // called when the store is older than the ledger
 	onMismatch func(context.Context) error // called when the store is either older or newer than the ledger
 }
 
-// PollStores looks for stores that are older than the ledger. A store to which a kind is moving gets only its first stamp, which
-// later distinguishes it from a store that has lost all its data.
+// PollStores looks for stores that are older than the ledger. A store to which a kind is moving gets only its first heartbeat,
+// which later distinguishes it from a store that has lost all its data.
 func (s *Hosts) PollStores() {
 	var watched []states.Pinger
 	for _, kind := range slices.Sorted(maps.Keys(s.Kinds)) {
@@ -70,7 +70,7 @@ func (s *Hosts) PollStores() {
 			watched = append(watched, store)
 		}
 
-		p := &stamper{notes: streams.Notes{Blocks: s.Blocks}, store: store, id: wire.NewID("martinelli.stamps", kind)}
+		p := &heartbeatWriter{ledgerRecords: streams.Notes{Blocks: s.Blocks}, store: store, id: wire.NewID("martinelli.stamps", kind)}
 		p.onRollback = func(ctx context.Context) error {
 			return s.indexed.Distrust(ctx, func(other string) bool { return other == kind || s.mayContain(store, other) })
 		}
@@ -79,21 +79,21 @@ func (s *Hosts) PollStores() {
 		p.onMismatch = s.Backfill.CheckExpiries
 		warning := wire.Trouble{Area: wire.AreaProvider, Name: kind, What: "the storage of states cannot be stamped", Next: "Fix Load and Save of its provider"}
 		s.Health.Poll(health.ExamineEvery, warning, func(ctx context.Context, f *wire.Findings) error {
-			// The holder of the slot of the kind's empty key writes the stamps. Any silo may give the target of a move its first
-			// stamp.
+			// The holder of the slot of the kind's empty key writes the heartbeats. Any silo may give the target of a move its
+			// first heartbeat.
 			if _, holds := s.Membership.Standing().Holds(wire.NewID(kind, "")); !holds && target == nil {
 				return nil
 			}
 
 			// Errors are ignored here: pollProviders reports them, and the next poll retries.
-			if now := s.Self.Views.Lull.Now(); now.After(p.next) && p.stamp(ctx, target != nil) == nil {
-				p.next = now.Add(stampInterval - time.Second)
+			if now := s.Self.Views.Lull.Now(); now.After(p.next) && p.renew(ctx, target != nil) == nil {
+				p.next = now.Add(heartbeatInterval - time.Second)
 			}
 
-			if time.Since(p.ledgerStamp.Found) < rollbackWarningDuration {
+			if time.Since(p.ledgerHeartbeat.Found) < rollbackWarningDuration {
 				f.Trouble(wire.Trouble{
 					Area: wire.AreaProvider, Name: "states", What: "the storage of states is older than the cluster expects",
-					Cause: p.ledgerStamp.Cause, Since: p.ledgerStamp.Found,
+					Cause: p.ledgerHeartbeat.Cause, Since: p.ledgerHeartbeat.Found,
 					Next: "Stop the silos and restore a later backup of that storage, or repair what depends on the saves that it lacks",
 				})
 			}
@@ -103,27 +103,27 @@ func (s *Hosts) PollStores() {
 	}
 }
 
-// mayContain reports whether a store may contain states of a kind. A provider without stamps counts, because it may wrap the
-// store.
+// mayContain reports whether a store may contain states of a kind. A provider that is not a states.Pinger counts, because it may
+// wrap the store.
 func (s *Hosts) mayContain(store states.Pinger, kind string) bool {
 	return slices.ContainsFunc(txnhost.Outside(s.States, kind), func(p states.Provider) bool {
-		other, hasStamps := p.(states.Pinger)
-		return !hasStamps || samePinger(store, other)
+		other, isPinger := p.(states.Pinger)
+		return !isPinger || samePinger(store, other)
 	})
 }
 
-// stamp compares the store's stamp with the ledger's, and renews both:
+// renew compares the store's heartbeat with the ledger's, and renews both:
 //
-//  1. It reads the ledger's stamp, and then the store's.
+//  1. It reads the ledger's heartbeat, and then the store's.
 //  2. If the store has been rolled back, it notifies the indexes and records the rollback in the ledger, so that a later crash
 //     does not lose the finding.
-//  3. It saves a stamp that is later than both into the store, and then into the ledger.
+//  3. It saves a heartbeat that is later than both into the store, and then into the ledger.
 //
 // So a store that has lost nothing is never behind the ledger. Both writes fail if another silo has written since the read. With
-// onlyFirst, it only stamps a store that has no stamp yet, and does not write to the ledger.
-func (p *stamper) stamp(ctx context.Context, onlyFirst bool) error {
-	b, replace, err := p.notes.Open(ctx, p.id) // read first, so that the store's stamp is never behind it
-	var inLedger, inStore stamp
+// onlyFirst, it only writes to a store that has no heartbeat yet, and does not write to the ledger.
+func (p *heartbeatWriter) renew(ctx context.Context, onlyFirst bool) error {
+	b, replace, err := p.ledgerRecords.Open(ctx, p.id) // read first, so that the store's heartbeat is never behind it
+	var inLedger, inStore heartbeat
 	if err == nil && b != nil {
 		err = json.Unmarshal(b, &inLedger)
 	}
@@ -138,7 +138,7 @@ func (p *stamper) stamp(ctx context.Context, onlyFirst bool) error {
 		return err
 	}
 
-	_ = json.Unmarshal(found[0].Value, &inStore) // the store may have no stamp
+	_ = json.Unmarshal(found[0].Value, &inStore) // the store may have no heartbeat
 	cause := ""
 	switch expected := inLedger.Time.Format(time.RFC3339); {
 	case onlyFirst || inLedger.Store == "": // there is nothing to compare with
@@ -160,7 +160,7 @@ func (p *stamper) stamp(ctx context.Context, onlyFirst bool) error {
 		}
 	}
 
-	if cause != "" { // before the new stamp hides the rollback
+	if cause != "" { // before the new heartbeat hides the rollback
 		if err := p.onRollback(ctx); err != nil {
 			return err
 		}
@@ -177,7 +177,7 @@ func (p *stamper) stamp(ctx context.Context, onlyFirst bool) error {
 
 	inStore.Time = slices.MaxFunc([]time.Time{time.Now().UTC(), inStore.Time.Add(1), inLedger.Time.Add(1)}, time.Time.Compare)
 	if !onlyFirst {
-		p.ledgerStamp = inLedger
+		p.ledgerHeartbeat = inLedger
 	}
 
 	b, _ = json.Marshal(inStore)

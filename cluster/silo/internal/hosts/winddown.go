@@ -20,8 +20,8 @@ const (
 	maxCheckDelay = 100 * time.Millisecond
 )
 
-// WindDown calls done for the rows in which no background work is left, or whose grace period is over. The first call of done
-// does not wait for any work, and may have no rows. The membership's Driver calls WindDown.
+// WindDown calls done for the slots in which no background work is left, or whose grace period is over. The first call of done
+// does not wait for any work, and may have no slots. The membership's Driver calls WindDown.
 func (s *Hosts) WindDown(rows []view.Row, done func([]view.Row)) {
 	s.Life.Go(func() {
 		deadline := time.Now().Add(s.Grains.FinishWithin)
@@ -34,7 +34,7 @@ func (s *Hosts) WindDown(rows []view.Row, done func([]view.Row)) {
 			stopPins(pinned[row.Place])
 		}
 
-		var closing []*closingRows
+		var closing []*closingSlots
 		remaining := rows
 		for delay := minCheckDelay; len(remaining)+len(closing) > 0 && s.Life.Err() == nil; delay = backoff.Next(delay, maxCheckDelay) {
 			working := busyGrains()
@@ -56,11 +56,11 @@ func (s *Hosts) WindDown(rows []view.Row, done func([]view.Row)) {
 
 			if len(ready) > 0 {
 				deadline := time.Now().Add(s.Grains.FinishWithin / transactionGraceDivisor)
-				closing = append(closing, &closingRows{rows: ready, busy: s.Grains.FinishTransactions(ready), deadline: deadline})
+				closing = append(closing, &closingSlots{rows: ready, busy: s.Grains.FinishTransactions(ready), deadline: deadline})
 			}
 
 			var finished []view.Row
-			closing = slices.DeleteFunc(closing, func(c *closingRows) bool {
+			closing = slices.DeleteFunc(closing, func(c *closingSlots) bool {
 				finished = append(finished, c.takeFinished(waitCtx.Err() != nil)...)
 				return len(c.rows) == 0
 			})
@@ -80,15 +80,15 @@ func (s *Hosts) WindDown(rows []view.Row, done func([]view.Row)) {
 // it is sealed.
 const transactionGraceDivisor = 10
 
-// closingRows have no background work left, and wait for the transactions that their grains have begun.
-type closingRows struct {
+// closingSlots have no background work left, and wait for the transactions that their grains have begun.
+type closingSlots struct {
 	rows     []view.Row
 	busy     func() map[view.Place]bool
 	deadline time.Time
 }
 
-// takeFinished removes and returns the rows that can be sealed. With force, that is all of them.
-func (c *closingRows) takeFinished(force bool) (finished []view.Row) {
+// takeFinished removes and returns the slots that can be sealed. With force, that is all of them.
+func (c *closingSlots) takeFinished(force bool) (finished []view.Row) {
 	var busy map[view.Place]bool
 	if !force && time.Now().Before(c.deadline) {
 		busy = c.busy()
@@ -131,7 +131,7 @@ func (g *gracePeriods) set(row view.Row, end time.Time) {
 	g.ends[row.Place] = gracePeriod{row.Token, end}
 }
 
-// take groups rows by the ends of their grace periods, and removes their entries. Rows without a grace period end at defaultEnd.
+// take groups slots by the ends of their grace periods, and removes their entries. Slots without a grace period end at defaultEnd.
 func (g *gracePeriods) take(rows []view.Row, defaultEnd time.Time) map[time.Time][]view.Row {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -12,7 +12,7 @@
 //     two seconds, and sends it to the voters. A directory that lacks a marker known to other silos is an old copy.
 //   - A store is excluded (Dismissed in the API) when it can never be a member again: the cluster has removed it, or it is an old
 //     copy.
-//   - An incarnation has outlived its predecessor if it can prove that the predecessor's process is dead.
+//   - Config.Outlived is the number of the previous incarnation if that incarnation's process is proven dead, and otherwise 0.
 //   - A group is a Raft group. A voter is a store with a vote in the membership log.
 //   - An old copy is a data directory that was copied, or restored from a disk snapshot, before its store's latest progress.
 //   - Views.Lull is the clock by which in-memory tests skip idle periodic work: see package idle.

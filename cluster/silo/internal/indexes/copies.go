@@ -19,9 +19,9 @@ import (
 )
 
 // This file contains the load and save path of grains. Copies wraps the state providers. For an indexed field, Save marks the
-// copy as in doubt, saves the value in the provider, and replaces the copy. Load makes the copy equal to the loaded value.
-// copies_maintenance.go repairs the copies that a failure has left in doubt, and copies_registry.go determines when the copies of a field
-// are complete.
+// copy as dirty, saves the value in the provider, and replaces the copy. Load makes the copy equal to the loaded value.
+// copies_maintenance.go repairs the copies that a failure has left dirty, and copies_registry.go determines when the copies of a
+// field are complete.
 
 // CopiesConfig is what [Copies] depends on.
 type CopiesConfig struct {
@@ -36,7 +36,7 @@ type CopiesConfig struct {
 // a copy in the ledger, so that indexes read only ledgers. A copy contains the whole value, because different builds compute
 // different rows from it.
 //
-// A copy equals the provider's value unless it is marked as in doubt.
+// A copy equals the provider's value unless it is marked as dirty.
 type Copies struct {
 	CopiesConfig
 	fields       map[field]*copiedField
@@ -59,7 +59,7 @@ type copiedField struct {
 	name            string
 	index           *wire.Index  // the index over the copies
 	backfillFailure wire.Failing // the backfill has not finished the copies
-	repairFailure   wire.Failing // a copy that is in doubt cannot be repaired
+	repairFailure   wire.Failing // a dirty copy cannot be repaired
 }
 
 // NewCopies creates a Copies. It starts no background work.
@@ -125,8 +125,8 @@ func (c *Copies) Save(ctx context.Context, owner state.Owner, f state.Field, r s
 	defer c.saveStarts.Delete(entry)
 
 	copyRecord, err := c.loadCopy(ctx, owner, f.Number)
-	if err == nil { // even if it is already in doubt: a write that clears the mark may be in flight
-		err = copyRecord.save(ctx, copyRecord.inDoubt().Encode())
+	if err == nil { // even if it is already dirty: a write that clears the flag may be in flight
+		err = copyRecord.save(ctx, copyRecord.asDirty().Encode())
 	}
 
 	if err != nil {
@@ -145,17 +145,17 @@ func (c *Copies) Save(ctx context.Context, owner state.Owner, f state.Field, r s
 	return version, nil
 }
 
-// markInDoubt marks a copy as in doubt. It implements backfill.Copying.Doubt: the backfill leaves a value that it cannot load to
-// Copies.repair. markInDoubt does not run in a turn of the grain, so it may run concurrently with a Load or a Save.
-func (c *Copies) markInDoubt(ctx context.Context, owner state.Owner, number uint32) error {
+// markDirty marks a copy as dirty. It implements backfill.Copying.Doubt: the backfill leaves a value that it cannot load to
+// Copies.repair. markDirty does not run in a turn of the grain, so it may run concurrently with a Load or a Save.
+func (c *Copies) markDirty(ctx context.Context, owner state.Owner, number uint32) error {
 	copyRecord, err := c.loadCopy(ctx, owner, number)
 	if err != nil {
 		return err
 	}
-	return copyRecord.replace(ctx, copyRecord.inDoubt())
+	return copyRecord.replace(ctx, copyRecord.asDirty())
 }
 
-// record is the saved state in the ledger that holds one copy. The ledger fences its owners like those of any other saved state.
+// record holds one copy, as the ledger stores it. The ledger fences its owners like those of any grains.State.
 type record struct {
 	state.Record
 	ledger state.Provider
@@ -182,16 +182,16 @@ func (r *record) replace(ctx context.Context, replacement ledgers.Copy) error {
 	return nil
 }
 
-func (r *record) inDoubt() ledgers.Copy {
+func (r *record) asDirty() ledgers.Copy {
 	return ledgers.Copy{Value: ledgers.DecodeCopy(r.Value).Value, InDoubt: true}
 }
 
 // save writes the record, unless it has changed since it was loaded. The only change that save tolerates is the one made by
-// Copies.markInDoubt: the same value, now in doubt. In that case it writes again with the new version.
+// Copies.markDirty: the same value, now dirty. In that case it writes again with the new version.
 func (r *record) save(ctx context.Context, value []byte) error {
 	version, err := r.ledger.Save(ctx, r.owner, r.field, state.Record{Version: r.Version, Value: value})
-	if errors.Is(err, state.ErrChanged) && !ledgers.DecodeCopy(r.Value).InDoubt { // Copies.markInDoubt runs outside turns, and may have intervened
-		if found, loadErr := r.ledger.Load(ctx, r.owner, []state.Field{r.field}); loadErr == nil && bytes.Equal(found[0].Value, r.inDoubt().Encode()) {
+	if errors.Is(err, state.ErrChanged) && !ledgers.DecodeCopy(r.Value).InDoubt { // Copies.markDirty runs outside turns, and may have intervened
+		if found, loadErr := r.ledger.Load(ctx, r.owner, []state.Field{r.field}); loadErr == nil && bytes.Equal(found[0].Value, r.asDirty().Encode()) {
 			r.Record = found[0]
 			return r.replace(ctx, ledgers.DecodeCopy(value))
 		}

@@ -15,7 +15,7 @@ import (
 )
 
 // This file contains the background work for copies. Each silo handles the grains of its own slots. It repairs the copies that
-// are in doubt, and deletes the copies of fields that its build no longer indexes.
+// are dirty, and deletes the copies of fields that its build no longer indexes.
 
 const (
 	// sweepInterval is how often a silo looks for copies that it no longer keeps up to date.
@@ -40,7 +40,7 @@ func (c *Copies) Start() {
 	repeat(maintenanceInterval, c.checkWatches)
 }
 
-// repair loads the values whose copies a failed save, a dead silo or the backfill has left in doubt. The load repairs the copy.
+// repair loads the values whose copies a failed save, a dead silo or the backfill has left dirty. The load repairs the copy.
 // It skips a copy whose save began less than copyTimeout ago.
 func (c *Copies) repair(f *copiedField) error {
 	return c.forEachOwned(f.field, ledgers.CopiesInDoubt, func(ctx context.Context, r *record) error {
@@ -56,7 +56,7 @@ func (c *Copies) repair(f *copiedField) error {
 }
 
 // sweep deletes the copies of the fields that this incarnation saves without copies, because the copies would outlive their
-// values. It registers first, which begins a new round. So no index reads these copies while this incarnation is a member.
+// values. It registers first, which begins a new generation. So no index reads these copies while this incarnation is a member.
 func (c *Copies) sweep() (failures error) {
 	for _, e := range c.readRegistry() {
 		if !c.savesWithoutCopy(e.field) {
@@ -77,7 +77,7 @@ func (c *Copies) sweep() (failures error) {
 // forEachOwned calls do for each copy of a field whose slot this silo holds. list selects the copies: ledgers.AllCopies or
 // ledgers.CopiesInDoubt.
 func (c *Copies) forEachOwned(f field, list string, do func(context.Context, *record) error) error {
-	if !c.Providers.Blocks.Deletes() { // earlier releases have no lists
+	if !c.Providers.Blocks.Deletes() { // earlier releases keep no lists of copies
 		return nil
 	}
 

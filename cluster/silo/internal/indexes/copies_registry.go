@@ -18,15 +18,15 @@ import (
 
 // This file determines when the copies of a field are complete. A silo with another build, or with another Config.States, saves
 // without making copies, and so makes the copies stale. The registry, a JSON record in ledger 0, guards against that. For each
-// field it contains a round number, and the incarnations that make copies.
+// field it contains a generation number (Round), and the incarnations that make copies.
 //
 //  1. Before its first load or save, each incarnation registers. It adds itself to the fields that it copies. It begins a new
-//     round for each field in the registry that it hosts without copies (savesWithoutCopy).
-//  2. The backfill works on a round only while all live silos that host the kind are registered for the field. It loads every
-//     value, which repairs the copy, and then records the round as finished.
-//  3. The copies are valid while the finished round is the current one (isComplete).
+//     generation for each field in the registry that it hosts without copies (savesWithoutCopy).
+//  2. The backfill works on a generation only while all live silos that host the kind are registered for the field. It loads every
+//     value, which repairs the copy, and then records the generation as finished.
+//  3. The copies are valid while the finished generation is the current one (isComplete).
 //
-// So while a silo that saves without copies is a member, the current round is unfinished and cannot be finished.
+// So while a silo that saves without copies is a member, the current generation is unfinished and cannot be finished.
 
 // registryKey names the record of all fields that have had copies.
 var registryKey = commit.StateKey{Grain: wire.NewID("martinelli.copies", ""), State: wire.PlaceState}
@@ -64,7 +64,7 @@ func (c *Copies) readRegistry() registry {
 	return decodeRegistry(b)
 }
 
-// register adds this incarnation to the registry, and begins a new round for the stale fields.
+// register adds this incarnation to the registry, and begins a new generation for the stale fields.
 func (c *Copies) register(ctx context.Context, isStale func(field) bool) error {
 	if err := c.Providers.CatchUp(ctx); err != nil {
 		return err
@@ -134,12 +134,12 @@ func (c *Copies) ensureRegistered(ctx context.Context) error {
 	return nil
 }
 
-// Distrust begins a new round for the selected kinds, so that the backfill compares their copies with their providers again.
+// Distrust begins a new generation for the selected kinds, so that the backfill compares their copies with their providers again.
 func (c *Copies) Distrust(ctx context.Context, selected func(kind string) bool) error {
 	return c.register(ctx, func(f field) bool { return selected(f.Kind) })
 }
 
-// isComplete reports whether the backfill has finished the current round of a field.
+// isComplete reports whether the backfill has finished the current generation of a field.
 func (c *Copies) isComplete(e registration) bool {
 	return e.Round > 0 && backfill.Copied(c.Providers.Ledger, e.Kind, e.Number) == e.Round
 }
@@ -148,9 +148,9 @@ func (c *Copies) isComplete(e registration) bool {
 func (c *Copies) Backfills() (all []backfill.Copying) {
 	for _, f := range c.fields {
 		if c.Kinds[f.Kind].Grain() != nil {
-			round := func(ctx context.Context) (uint64, []string, error) { return c.backfillRound(ctx, f.field) }
-			markInDoubt := func(ctx context.Context, owner state.Owner) error { return c.markInDoubt(ctx, owner, f.Number) }
-			all = append(all, backfill.Copying{Kind: f.Kind, Field: state.Field{Number: f.Number, Name: f.name}, Round: round, Doubt: markInDoubt})
+			generation := func(ctx context.Context) (uint64, []string, error) { return c.backfillGeneration(ctx, f.field) }
+			markDirty := func(ctx context.Context, owner state.Owner) error { return c.markDirty(ctx, owner, f.Number) }
+			all = append(all, backfill.Copying{Kind: f.Kind, Field: state.Field{Number: f.Number, Name: f.name}, Round: generation, Doubt: markDirty})
 		}
 	}
 
@@ -161,9 +161,9 @@ func (c *Copies) Backfills() (all []backfill.Copying) {
 	return all
 }
 
-// backfillRound implements backfill.Copying.Round. It returns the current round of a field, and the silos for which the backfill
-// must wait because they do not make copies.
-func (c *Copies) backfillRound(ctx context.Context, f field) (round uint64, waitFor []string, _ error) {
+// backfillGeneration implements backfill.Copying.Round. It returns the current generation of a field, and the silos for which the
+// backfill must wait because they do not make copies.
+func (c *Copies) backfillGeneration(ctx context.Context, f field) (generation uint64, waitFor []string, _ error) {
 	if !c.readRegistry().lookup(f).has(c.Providers.Self) {
 		if err := c.register(ctx, func(field) bool { return false }); err != nil {
 			return 0, nil, err
@@ -177,7 +177,7 @@ func (c *Copies) backfillRound(ctx context.Context, f field) (round uint64, wait
 	if !c.Providers.Blocks.Deletes() {
 		return 0, []string{"those of earlier releases"}, nil
 	}
-	if err := c.Leaders.CatchUpWithMembers(ctx); err != nil { // after reading the registry: a silo that joins later begins another round
+	if err := c.Leaders.CatchUpWithMembers(ctx); err != nil { // after reading the registry: a silo that joins later begins another generation
 		return 0, nil, err
 	}
 

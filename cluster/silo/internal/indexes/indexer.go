@@ -83,9 +83,9 @@ func (k *indexer) awaitUpdate(ctx context.Context) error {
 	}
 }
 
-// update brings the rows up to the replica's position. If the rows are not ready, it first gets the Derived, retries the grains
-// that had failed, and scans the states. After any error it discards the Derived, so that the next update starts with those steps
-// again.
+// update brings the rows up to the replica's position. If the rows are not ready, it first gets the commit.Derived that holds
+// them, retries the grains that had failed, and scans the states. After any error it discards the Derived, so that the next
+// update starts with those steps again.
 func (k *indexer) update(ctx context.Context) (err error) {
 	d := k.derived.Load()
 	// A restore of the replica may leave the position unchanged. The empty read detects a restore, because it then fails.

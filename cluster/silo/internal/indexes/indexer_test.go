@@ -22,7 +22,7 @@ import (
 
 var entries = flow.EntryCodec(follow.Opaque, follow.Opaque)
 
-// replica has one stored view. A row is "state/key". The state is its rank, and its first byte is its group.
+// replica has one stored view. A row is "state/key". The state is its sort key, and its first byte is its group.
 type replica struct {
 	*testing.T
 	*indexer

@@ -29,7 +29,7 @@ type Config struct {
 	Copies  *Copies
 }
 
-// Pages maintains and reads the stored pages of an incarnation.
+// Pages maintains and reads the stored views of an incarnation, which queries read one page at a time.
 type Pages struct {
 	Config
 	storedViews map[string]*storedView
@@ -63,7 +63,7 @@ func NewPages(c Config) *Pages {
 // Has reports whether a view is a flow.StoreBy.
 func (p *Pages) Has(view string) bool { return p.storedViews[view] != nil }
 
-// Start maintains the pages until the incarnation ends. Call it once the silo is serving.
+// Start maintains the stored views until the incarnation ends. Call it once the silo is serving.
 func (p *Pages) Start() {
 	p.setStarted(true)
 	p.Life.Go(p.maintain)
@@ -168,7 +168,7 @@ func (p *Pages) Settle(ctx context.Context) error {
 	return nil
 }
 
-// Examine reports health warnings for pages that fail or are behind.
+// Examine reports health warnings for stored views that fail or are behind.
 func (p *Pages) Examine(f *wire.Findings) {
 	for _, replica := range p.replicas() {
 		for _, k := range replica.indexers {

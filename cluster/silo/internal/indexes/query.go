@@ -30,7 +30,7 @@ type pageRequest struct {
 	Ledger int    `json:"ledger"`
 	Pos    uint64 `json:"pos"` // the page must reflect the ledger at least up to this position
 	Group  []byte `json:"group"`
-	From   []byte `json:"-"` // the smallest rank and entry to return
+	From   []byte `json:"-"` // the smallest sort key and entry to return
 	Size   int    `json:"size"`
 	Room   int    `json:"room"` // the size limit, in bytes
 }
@@ -89,8 +89,8 @@ func (p *Pages) Answer(ctx context.Context, name string, q *wire.Query, maxBytes
 		return fmt.Errorf("%w: %w", flowhost.ErrStart, err)
 	}
 
-	// Copies are valid only if their current round is finished.
-	if commit.IsCopy(o.index.State) { // this silo may not know of a new round yet
+	// Copies are valid only if their current generation is finished.
+	if commit.IsCopy(o.index.State) { // this silo may not know of a new generation yet
 		if err := cmp.Or(p.Copies.Providers.CatchUp(ctx), p.Copies.CheckView(name)); err != nil {
 			o.readFailure.NoteFor(err, slowThreshold)
 			return err
@@ -139,11 +139,11 @@ func merge(parts []pageResponse, q *wire.Query, maxBytes int) error {
 
 	page.Fit(maxBytes)
 
-	// A ListPage serves here as a sorted list that can be merged. Key is a rank followed by an entry, and Brief is the
-	// rank's length.
+	// A ListPage serves here as a sorted list that can be merged. Key is a sort key followed by an entry, and the payload field
+	// Brief is the sort key's length.
 	for _, row := range page.States {
-		rank, _ := strconv.Atoi(row.Brief)
-		q.Entries = append(q.Entries, []byte(row.Key[rank:]))
+		sortKey, _ := strconv.Atoi(row.Brief)
+		q.Entries = append(q.Entries, []byte(row.Key[sortKey:]))
 	}
 
 	q.More = page.More
@@ -159,16 +159,16 @@ func (o *storedView) newRequest(q *wire.Query, maxBytes int) (request pageReques
 		}
 	}()
 
-	rank, entry, err := o.Start(q.From, q.After)
+	sortKey, entry, err := o.Start(q.From, q.After)
 	request = pageRequest{Order: o.id, Group: wire.KeyOfEntry(entry), Size: q.Size, Room: maxBytes}
 	if q.After {
-		request.From = slices.Concat(rank, entry, []byte{0})
+		request.From = slices.Concat(sortKey, entry, []byte{0})
 	}
 
 	return request, err
 }
 
-// askLedger finds a replica that has the pages. It asks the hinted silo, then this silo, and then all live silos. The hint is
+// askLedger finds a replica that has the stored view. It asks the hinted silo, then this silo, and then all live silos. The hint is
 // usually the leader, because the other replicas learn of commits later. After a failure, the replica that answers becomes the
 // hint for fallbackDuration. The response of a replica that cannot decode some states is used only if no other replica has a
 // complete one.
@@ -288,10 +288,10 @@ func (k *indexer) readPage(q pageRequest) (a pageResponse, err error) {
 		a.Total, a.Panicked, a.Unread = r.count(string(q.Group)), r.panicked(), r.first(undecodableRow) != ""
 		prefix := keyOf(entryRow, string(q.Group))
 		bytesLeft := q.Room
-		r.recordErr(r.Scan(prefix, string(q.From), func(key, rank string) bool {
+		r.recordErr(r.Scan(prefix, string(q.From), func(key, sortKey string) bool {
 			page.More = len(page.States) == q.Size || bytesLeft < 0
 			if !page.More {
-				page.States = append(page.States, commit.Listed{Key: key[len(prefix):], Brief: rank})
+				page.States = append(page.States, commit.Listed{Key: key[len(prefix):], Brief: sortKey})
 				bytesLeft = bytesLeft - len(key)
 			}
 

@@ -26,7 +26,7 @@ const (
 
 	builtRow       = "b" // the scan of the states has ended
 	countRow       = "c" // group: its size in decimal
-	entryRow       = "e" // group, rank, entry: the length of the rank in decimal
+	entryRow       = "e" // group, sort key, entry: the length of the sort key in decimal
 	grainRow       = "g" // grain: the key of the grain's one other row, so that no function has to compute the same row twice
 	panickedRow    = "p" // grain: a wire.OperatorError as JSON
 	scannedRow     = "s" // the smallest key that the scan has not reached
@@ -91,10 +91,10 @@ func (o *storedView) rowOf(grain string, w commit.Write) (key, value string) {
 		}
 	}()
 
-	var rank, entry []byte
+	var sortKey, entry []byte
 	row, err := o.index.Row(grain, state)
 	if err == nil {
-		rank, entry, err = o.Place(row)
+		sortKey, entry, err = o.Place(row)
 	}
 
 	switch {
@@ -104,8 +104,9 @@ func (o *storedView) rowOf(grain string, w commit.Write) (key, value string) {
 		return "", ""
 	}
 
-	// The keys sort by group, rank and entry. The value records where the rank ends, so that a reader can find the entry.
-	return keyOf(entryRow, string(wire.KeyOfEntry(entry))) + string(rank) + string(entry), strconv.Itoa(len(rank))
+	// The rows are ordered by group, then by sort key, and then by entry. The value records where the sort key ends, so that a
+	// reader can find the entry.
+	return keyOf(entryRow, string(wire.KeyOfEntry(entry))) + string(sortKey) + string(entry), strconv.Itoa(len(sortKey))
 }
 
 // reader reads a snapshot of the rows, and keeps the first error.

@@ -15,8 +15,8 @@
 //   - The region log does not wait for a full generation. After each MiB of it, the rows of the newest generation are written on
 //     their own. So a partition between regions uses little memory, and evicts no state from the cache.
 //   - A snapshot is due after [Stores.LogLimit] bytes of log, or later if the snapshot's file state.bin is larger than that. It
-//     seals the newest generation, and takes a checkpoint of pebble right after that generation is written. The rows of lists go
-//     through the same generations, so a checkpoint contains states and lists as of one moment.
+//     seals the newest generation, and takes a checkpoint of pebble right after that generation is written. The rows of sorted
+//     lists go through the same generations, so a checkpoint contains states and lists as of one moment.
 //   - Startup deletes DataDir/states, links the files of the newest snapshot there, and applies the log entries after the
 //     snapshot.
 //   - Until the cluster has format 6, a snapshot is flat: one sequence of all states, which is read into pebble at startup. The
@@ -41,7 +41,7 @@
 //   - A store is the database of one ledger: a cache, with pebble below it. Unlike in other packages, it is not the silo's data
 //     directory.
 //   - A generation is one map of the cache. Sealing a generation makes it immutable, and schedules it to be written to pebble.
-//   - A row is a key-value pair that the ledger keeps next to its states: for sorted lists, stored pages, or the region log.
+//   - A row is a key-value pair that the ledger keeps next to its states: for sorted lists, stored views, or the region log.
 //   - A table is the set of keys with the same first byte (keys.go). A pebble table (sstable) is one of pebble's immutable files.
 //   - A capture is a read-only view of a store as of one moment. A checkpoint is a directory with pebble's files as of one
 //     moment.

@@ -14,7 +14,7 @@ import (
 )
 
 // A deleted state stays in pebble's files until they are compacted. For an erasure, this file has those files rewritten.
-// pebblefs.Purge does the work, on three types of key ranges:
+// pebblefs.Purge does the work. It takes three lists of key ranges, named Gone, Mixed and Replaced:
 //   - In Gone, all keys were deleted. These are the reminders and states of the erased grains.
 //   - In Mixed, some keys are still live.
 //   - In Replaced, a deletion has overwritten a value, which leaves no tombstone to find. These are the rows with the keys of

@@ -26,7 +26,7 @@ type Config struct {
 	FS    disk.FS
 	Dir   string // the directory of the working copies; empty for an in-memory silo
 	Cache int    // bytes for all stores together
-	// Lister is used by all ledgers except scratch ledgers.
+	// Lister assigns states to sorted lists. It is used by all ledgers except scratch ledgers.
 	Lister commit.Lister
 	// Fail is called with the first failure of each store: a *consensus.DiskFailed or a *consensus.Damaged.
 	Fail func(error)
@@ -60,7 +60,7 @@ func (s *Stores) Clear() error {
 	if s.Dir == "" {
 		return nil
 	}
-	if _, err := s.FS.Stat(s.Dir); err != nil { // most incarnations never create the directory, and other code detects a failing disk
+	if _, err := s.FS.Stat(s.Dir); err != nil { // most incarnations never create the directory, and the later startup steps detect a failing disk
 		return nil
 	}
 

@@ -11,12 +11,12 @@ import (
 
 // A grain's state may be stored in a provider outside the ledgers, where an index cannot follow it. So package indexes keeps a
 // copy of each such indexed state in the ledgers, under the number commit.CopyOf(field). This file defines the encoding of a
-// copy, and the two lists in which a ledger keeps them: all copies, and those in doubt.
+// copy, and the two lists in which a ledger keeps them: all copies, and the dirty ones, which may differ from the provider's value.
 
 // Copy is a ledger's copy of an indexed field that is stored in a provider. It is encoded as a flags byte, followed by the value.
 type Copy struct {
 	Value []byte // nil if there is none
-	// InDoubt reports that the provider may have a different value.
+	// InDoubt reports that the copy is dirty: the provider may have a different value.
 	InDoubt bool
 }
 
@@ -56,8 +56,9 @@ func DecodeCopy(b []byte) (c Copy) {
 	return c
 }
 
-// marksOfCopy returns the lists that a stored copy belongs to: see Lister. txnhost.Held extracts the copy from its record.
-func marksOfCopy(record []byte) []commit.Mark {
+// listEntriesOfCopy returns an entry for each list that a copy is on: see Lister. txnhost.Held extracts the copy from its
+// record.
+func listEntriesOfCopy(record []byte) []commit.Mark {
 	if saved, _ := txnhost.Held(record); DecodeCopy(saved).InDoubt {
 		return []commit.Mark{{List: AllCopies}, {List: CopiesInDoubt}}
 	}

@@ -10,8 +10,8 @@
 //	fsm.go, gate.go            apply the log; a backup can pause them
 //	leaders.go, leader_*.go    answer a link.LeaderRequest
 //	index.go, copies.go        provide what indexes need from the ledgers
-//	tallies.go                 detects ledgers that have started from copies of different ages
-//	keeper.go, keeper_*.go     open, close and move replicas; log the marks by which silos decide which of them
+//	txn_counts.go              detects ledgers that have started from copies of different ages
+//	keeper.go, keeper_*.go     open, close and move replicas; log the view markers that decide which silos
 //	                           store a change to a variable; let ledger 0 drop data that it no longer needs
 //
 // # Shared state
@@ -34,20 +34,20 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - A group is a Raft group. A part of a store is the store's identity in one ledger's group.
-//   - A seed is the state with which a ledger begins after a restore.
+//   - A group is a Raft group. A store has a separate identity in each ledger's group, which consensus.Store.Part returns.
+//   - A consensus.Seed is the initial snapshot of a ledger after a restore.
 //   - An open request (link.ServiceRecall) is a leader's message that tells a silo to open its replica.
 //   - A decision is the commit record of a transaction. A prepare is a ledger's part of a transaction that spans several ledgers,
 //     while it waits for the outcome.
 //   - Cut, in the API, means a snapshot read: the values as of one moment, for a read-only transaction.
 //   - An entry is held back while the leader delays appending it, because it builds on a decision that has not arrived yet. A
 //     ticket lets a proposer ask later for the outcomes of such entries.
-//   - A list is a sorted list of states that a ledger maintains, such as the reminders. A commit.Mark puts a state on a list.
+//   - A list is a sorted list of states that a ledger maintains, such as the reminders. A commit.Mark is a state's entry in a list.
 //   - A feed contains the changes of one indexed field. The reminder log (News in the API) names the grains whose reminders have
 //     changed. Other silos poll both at the leader.
 //   - The transaction counts of a ledger (commit.Tallies) count the transactions that it shares with each other ledger.
-//   - A mark (commit.MarkView) is an entry of ledger 0 that contains the number of a membership table. It determines which silos
-//     store later changes to variables.
+//   - A view marker (commit.MarkView) is an entry of ledger 0 that contains the number of a membership table. It determines which
+//     silos store later changes to variables.
 //   - An epoch (Era in the API) is a period in the history of ledger 0: see package epochs.
 //   - A position is the index of an entry in a ledger's log.
 //   - A state is one stored field of a grain. Its commit.StateKey consists of the grain and a number. The version of a state

@@ -34,13 +34,13 @@ type FSM struct {
 	stores     *ledgerdb.Stores
 	localStore *consensus.Store // knows the cluster's format
 	// Only ledger 0 sets apply and the following fields. No other ledger changes variables.
-	applyOutbox func(first, pos uint64, deltas []variablehost.Delta) error // like apply, for the outbox of a snapshot with a commit.MarkView
-	applyMark   func(version uint64)
-	variables   *variablehost.Host // is notified of deletions
-	checkBuild  func() error       // returns an error if this build must not apply further entries
-	halt        func(error)        // is called with the error that halts the FSM
-	onRestored  func() error       // runs after a snapshot was restored
-	epochs      *epochs.Eras
+	applyOutbox     func(first, pos uint64, deltas []variablehost.Delta) error // like apply, for the outbox of a snapshot with a commit.MarkView
+	applyViewMarker func(version uint64)
+	variables       *variablehost.Host // is notified of deletions
+	checkBuild      func() error       // returns an error if this build must not apply further entries
+	halt            func(error)        // is called with the error that halts the FSM
+	onRestored      func() error       // runs after a snapshot was restored
+	epochs          *epochs.Eras
 
 	halted error // set if further entries require another build
 	// stopped tells other goroutines that halted is set.
@@ -71,7 +71,7 @@ func NewFSM(c FSMConfig) *FSM {
 	return &FSM{
 		ledger: c.Ledger, apply: c.Variables.ApplyAt, onApplied: c.Variables.Applied, fail: c.Life.Fail,
 		checkBuild: c.Fits, halt: c.Life.Halt, onRestored: c.Restored, stores: c.Stores, localStore: c.Own, variables: c.Variables, epochs: c.Eras,
-		applyOutbox: c.Variables.ApplyOwed, applyMark: c.Variables.ApplyMark,
+		applyOutbox: c.Variables.ApplyOwed, applyViewMarker: c.Variables.ApplyMark,
 	}
 }
 
@@ -115,17 +115,17 @@ func (f *FSM) Apply(pos uint64, entry []byte) []byte {
 
 	f.drain(false)
 	if commit.Form(entry) >= commit.MarkFormat {
-		f.forwardMark()
+		f.forwardViewMarker()
 	}
 
 	return result
 }
 
-// forwardMark passes the ledger's latest mark (commit.MarkView) to the local variables. They must already have received all
-// deltas before the mark.
-func (f *FSM) forwardMark() {
-	if f.applyMark != nil && f.Drained() == f.ledger.Pos() {
-		f.applyMark(f.ledger.MarkedView())
+// forwardViewMarker passes the ledger's latest view marker (commit.MarkView) to the local variables. They must already have all
+// deltas before the marker.
+func (f *FSM) forwardViewMarker() {
+	if f.applyViewMarker != nil && f.Drained() == f.ledger.Pos() {
+		f.applyViewMarker(f.ledger.MarkedView())
 	}
 }
 
@@ -245,7 +245,7 @@ func (f *FSM) drainOutbox() error {
 	}
 
 	f.recordDrained(pos)
-	f.forwardMark()
+	f.forwardViewMarker()
 
 	return nil
 }

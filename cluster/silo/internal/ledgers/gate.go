@@ -10,7 +10,7 @@ import (
 // applied reach the variables of the others, so no silo may be ahead of the capture. The zero value is open.
 //
 // FSM.Apply calls beforeApply and afterApply around each entry, and package backups calls the exported methods. Transactions wait
-// while the gate is held, so it opens by itself after a timeout. A backup takes these steps on each silo:
+// while a backup holds the gate closed, so it opens by itself after a timeout. A backup takes these steps on each silo:
 //
 //  1. Hold stops the ledger, and returns the position that it has reached.
 //  2. Advance lets the ledger continue to the position that the backup has chosen for all silos.

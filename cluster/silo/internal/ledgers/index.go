@@ -28,8 +28,9 @@ import (
 // The dataflow calls Watch, then Await, and then Snapshot. Await returns once each ledger has sent all its states. Watchers are
 // not notified of changes before that, because the Snapshot includes those changes.
 //
-// An index is Durable if its field is a grains.State, and not a txn.State. Clusters without view.Ledgers.Whole keep such states
-// in ledger 0, of which this silo has its own replica. The record of such a state wraps its value, and txnhost.Held unwraps it.
+// An index is Durable if its field is a grains.State, and not a txn.State. Clusters that shard only transactional state
+// (view.Ledgers.Whole is false) keep such states in ledger 0, of which this silo has its own replica. The record of such a state
+// wraps its value, and txnhost.Held extracts that value.
 
 // Indexes returns the source that feeds this silo's indexes.
 func (s *Leaders) Indexes() flowhost.Indexes {

@@ -40,7 +40,7 @@ type KeeperConfig struct {
 	Ledgers    *Set
 	Variables  *variablehost.Host
 	Blocks     *txnhost.Coordinator
-	// HandedOver reports whether a member is dead, and has handed its variables over after ledger 0 logged a mark whose
+	// HandedOver reports whether a member is dead, and has handed its variables over after ledger 0 logged a view marker whose
 	// membership table shows it as leaving.
 	HandedOver func(view.Member) bool
 }
@@ -58,7 +58,7 @@ func NewKeeper(c KeeperConfig) *Keeper {
 // Start maintains the ledgers until the incarnation ends.
 func (s *Keeper) Start() {
 	s.Life.Go(func() { s.followElections(s.Life.Context(), 0, s.Ledgers.LedgerLog) })
-	s.Life.Go(func() { s.logMarks(s.Life.Context()) })
+	s.Life.Go(func() { s.logViewMarkers(s.Life.Context()) })
 	if s.Ledgers.Layout.Count == 0 {
 		return
 	}
@@ -85,7 +85,7 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 				return nil
 			}
 
-			s.Ledgers.arrivals.Add(r.Group.Restores()) // Arrivals itself only counts the snapshots that open replicas have received
+			s.Ledgers.arrivals.Add(r.Group.Restores()) // Set.Arrivals itself only counts the snapshots that open replicas have received
 			holder.open.Store(nil)
 			faults.Pause("ledgers/replica-closed")
 

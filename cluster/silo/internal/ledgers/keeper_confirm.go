@@ -47,8 +47,8 @@ func (s *Keeper) ConfirmLogged() {
 
 		s.releaseDeparted(pos)
 
-		// Silos lists the stores that the ledger keeps changes for. Such a store sends nothing if the ledger holds no change
-		// newer than the store's last confirmation, which Owes reports. So an idle cluster appends no entries.
+		// Ledger.Silos lists the stores that the ledger keeps changes for. A listed store sends nothing unless Ledger.Owes
+		// reports that the ledger holds a change newer than the store's last confirmation. So an idle cluster appends no entries.
 		if known := slices.Contains(s.Ledgers.Ledger.Silos(), string(s.Self.ID)); pos == 0 || known && (pos == confirmed || !s.Ledgers.Ledger.Owes(confirmed)) {
 			failing.Note(nil)
 			continue
@@ -75,11 +75,11 @@ func (s *Keeper) releaseDeparted(pos uint64) {
 		return
 	}
 
-	// A membership table that is older than the ledger's mark may not show that a store has returned, and that changes were
+	// A membership table that is older than the ledger's view marker may not show that a store has returned, and that changes were
 	// assigned to it to store.
-	mark := ledger.MarkedView()
+	viewMarker := ledger.MarkedView()
 	table := s.Self.Views.Current()
-	if mark == 0 || table.Number < mark {
+	if viewMarker == 0 || table.Number < viewMarker {
 		return
 	}
 

@@ -16,7 +16,8 @@ import (
 
 // A silo keeps the files of a replica that has moved away, and only newer entries can replace its log. An erasure must replace
 // those files too. So for an erasure, the silo asks the ledger's leader to add it as a temporary non-voting replica, and remains
-// one for as long as it repeats that request. Package operations calls Visit, and the leader calls nextChange.
+// one for as long as it repeats that request. Package operations requests these replicas with Set.Visit, and the leader calls
+// nextChange.
 
 // temporaryTTL is how long one such request stays valid.
 const temporaryTTL = 3 * time.Second

@@ -16,15 +16,15 @@ import (
 
 // In this file, the leader of a ledger answers link.OpFollow: it tells the silos that run an index what has changed. index.go is
 // the client side. The first request for a field creates its feed, from a scan of the ledger and a watch of its writes. A
-// follower polls with a cursor, and a request waits for up to followWait if nothing is new. Feeds exist only in memory, so a new
+// subscriber polls with a cursor, and a request waits for up to followWait if nothing is new. Feeds exist only in memory, so a new
 // leader sends everything again.
 //
-// The follower sends back the link.Cursor of the last reply:
+// The subscriber sends back the link.Cursor of the last reply:
 //
-//	Feed       the id of the feed; if it differs, the follower starts from scratch, and receives all states
-//	Seq        the last change that the follower has
-//	Began      the feed's seq when the follower started; the follower needs no earlier deletion
-//	Position   the ledger's position; a leader that is behind it refuses, so the follower never sees older states
+//	Feed       the id of the feed; if it differs, the subscriber starts from scratch, and receives all states
+//	Seq        the last change that the subscriber has
+//	Began      the feed's seq when the subscriber started; the subscriber needs no earlier deletion
+//	Position   the ledger's position; a leader that is behind it refuses, so the subscriber never sees older states
 
 // field names one txn.State of all grains of a kind.
 type field struct {
@@ -44,7 +44,7 @@ type feed struct {
 	id          uint64
 	cancel      func()
 	fillOnce    sync.Once
-	lastRequest time.Time // the time of the last request by a follower; guarded by feeds.mu
+	lastRequest time.Time // the time of the last request by a subscriber; guarded by feeds.mu
 
 	mu      sync.Mutex
 	log     []feedEntry       // sorted by seq; superseded entries are dropped from time to time
@@ -119,7 +119,7 @@ func (fs *feeds) get(ledger *commit.Ledger, target field) *feed {
 	return f
 }
 
-// dropIdle ends the feed of a field, if it has no followers any more.
+// dropIdle ends the feed of a field, if it has no subscribers any more.
 func (fs *feeds) dropIdle(target field) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -185,7 +185,7 @@ func (f *feed) put(c link.Change) {
 	}
 }
 
-// expireDeletions drops the deletions that followers have had time to read. f.mu is held.
+// expireDeletions drops the deletions that subscribers have had time to read. f.mu is held.
 func (f *feed) expireDeletions() {
 	if f.lastDeleted == f.forgottenUpTo || f.filling || time.Now().Before(f.nextExpiry) {
 		return
@@ -233,7 +233,7 @@ func (f *feed) page(after link.Cursor, maxBytes int) (*link.LeaderReply, <-chan 
 		reply.Next.Seq = e.seq
 	}
 
-	// Keep the deletions while a follower is still reading the initial states. Otherwise a slow follower would restart forever.
+	// Keep the deletions while a subscriber is still reading the initial states. Otherwise a slow subscriber would restart forever.
 	if reply.More && after.Seq < after.Began {
 		f.nextExpiry = time.Now().Add(tuning.Get().DeletionTime)
 	}
@@ -254,7 +254,7 @@ const (
 	changeOverhead = 16
 	// followWait is how long a request waits for a change: less than link.Leader waits for an answer.
 	followWait = time.Second
-	// feedIdleTimeout is the time without requests after which a feed is considered to have no follower.
+	// feedIdleTimeout is the time without requests after which a feed is considered to have no subscriber.
 	feedIdleTimeout = time.Minute
 )
 
@@ -267,7 +267,7 @@ func (s *Leaders) follow(ctx context.Context, r *Replica, q *link.LeaderRequest)
 	f := r.feeds.get(r.Ledger, field{q.Key.Grain.Kind(), q.Key.State})
 	maxBytes := min(s.MaxMessage, 256<<10)
 	reply, changed := f.page(q.Follow, maxBytes)
-	if changed != nil && q.Follow.Feed == f.id { // a new follower does not wait: it learns immediately that there is no state
+	if changed != nil && q.Follow.Feed == f.id { // a new subscriber does not wait: it learns immediately that there is no state
 		t := time.NewTimer(followWait)
 		defer t.Stop()
 

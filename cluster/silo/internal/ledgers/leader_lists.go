@@ -16,27 +16,27 @@ import (
 )
 
 // Each ledger keeps some states in sorted lists, so that they can be read in pages without a scan. Lister determines which state
-// is on which list: for a key, it returns the function that finds the marks in the state's value, or nil. In this file, a mark is
-// a commit.Mark, which puts a state on a list. It has the name of a list, the order within it, and a brief text that pages show.
+// is on which list: for a key, it returns the function that computes the list entries from the state's value, or nil. A list
+// entry (commit.Mark) has the name of a list, a sort key within it, and a short summary that is returned with it.
 // The rest of this file reads a page from the leaders of all ledgers, and answers such a request on a leader. A page also has the
 // names and lengths of all lists.
 
 // Lister lists reminders, the copies of indexed states (copies.go), and saga runs. It does not depend on the application's build.
-// Increment its version when any mark changes. The stored views of package indexes are then rebuilt too.
+// Increment its version when the list entries of any state change. The stored views of package indexes are then rebuilt too.
 var Lister = commit.Lister{Version: "6", Of: func(k commit.StateKey) func([]byte) []commit.Mark {
 	switch {
 	case k.State == wire.ReminderState:
 		return reminder.Marks
 	case k.State == records.RunState && strings.HasPrefix(k.Grain.Kind(), txn.SagaPrefix):
-		return marksOfRun
+		return listEntriesOfRun
 	case commit.IsCopy(k.State):
-		return marksOfCopy
+		return listEntriesOfCopy
 	}
 
 	return nil
 }}
 
-func marksOfRun(record []byte) []commit.Mark {
+func listEntriesOfRun(record []byte) []commit.Mark {
 	if list, order, brief := txn.ListOfRun(record); list != "" {
 		return []commit.Mark{{List: list, Order: order, Brief: brief}}
 	}

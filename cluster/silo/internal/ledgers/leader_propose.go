@@ -57,7 +57,7 @@ func (s *Leaders) proposeAll(ctx context.Context, group *consensus.Group, ledger
 		epochErr = s.Ledgers.Eras.Begin(ctx, s.Ledgers.LedgerLog)
 	}
 
-	// In an exact entry (see commit.Exactly), an amount that is added to a counter either applies in full or is refused. Only
+	// In an entry that commit.Exactly has marked, an amount that is added to a counter either applies in full or is refused. Only
 	// ledger 0 changes variables.
 	exact := group == s.Ledgers.LedgerLog && s.Format() >= commit.ExactFormat
 	bundle := group.Bundle(len(all))

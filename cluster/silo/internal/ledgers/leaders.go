@@ -22,7 +22,7 @@ import (
 //	OpForgo        announces that an attempt will have no decision, so the entries that wait for it may proceed
 //	OpLoad         reads one state
 //	OpValidate     reports whether a transaction's reads are still current, or begins a snapshot read (Cut)
-//	OpTally        returns the transaction counts (tallies.go); the only request answered before this silo has compared them
+//	OpTally        returns the transaction counts (txn_counts.go); the only request answered before this silo has compared them
 //	OpRead         reads in bulk (leader_read.go)
 //	OpFollow       returns the changes of an indexed field (leader_feed.go)
 //	OpList         returns a page of some lists (leader_lists.go)

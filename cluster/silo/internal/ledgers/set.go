@@ -25,8 +25,8 @@ import (
 // replica that had forgotten its log could vote for a second leader when it is added again.
 //
 // The initial members are the silos that bootstrapped the cluster. Each computes the same placement among them, so they bootstrap
-// each ledger without exchanging messages. Self.Store is the identity of the data directory. It keeps one part for each ledger
-// that this silo has ever had.
+// each ledger without exchanging messages. Self.Store is the identity of the data directory. It keeps a separate Raft identity
+// (consensus.Store.Part) for each ledger that this silo has ever had.
 
 // These numbers identify the Raft groups of the membership log and of ledger 0 on their shared port. The two are separate groups,
 // so that the work of one does not delay the other. Ledgers 1 and up use the following numbers.
@@ -145,7 +145,7 @@ func Standing(stores consensus.Members, id view.SiloID) link.LogStanding {
 }
 
 // openLedgers opens the replicas that this silo already had, and bootstraps the ledgers that the placement among the initial
-// members assigns to it. seeds is keyed by ledger number.
+// members assigns to it. seeds holds the initial snapshots after a restore, keyed by ledger number.
 func (s *Set) openLedgers(ctx context.Context, initialMembers []consensus.Server, seeds map[int]*consensus.Seed) error {
 	if s.Layout.Count == 0 {
 		return nil
@@ -177,7 +177,7 @@ func (s *Set) openLedgers(ctx context.Context, initialMembers []consensus.Server
 			_, _, err = s.Self.Store.FoundPart(PartOf(number), initialReplicas)
 		}
 
-		// A part that has no group yet, or was removed from its group, waits for an open request.
+		// If the store has not joined this ledger's group yet, or was removed from it, the replica waits for an open request.
 		if err == nil && part.Cluster() != "" && !part.Removed() {
 			err = s.openReplica(ctx, number, part, seeds[number])
 		}
@@ -190,14 +190,15 @@ func (s *Set) openLedgers(ctx context.Context, initialMembers []consensus.Server
 	return nil
 }
 
-// openReplica opens the replica of a ledger, and puts it into its holder. seed is nil except after a restore.
+// openReplica opens the replica of a ledger, and puts it into its holder. seed, the initial snapshot, is nil except after a
+// restore.
 func (s *Set) openReplica(ctx context.Context, number int, part *consensus.Store, seed *consensus.Seed) (err error) {
 	r := &Replica{Number: number, Ledger: s.Stores.Ledger(commit.Config{Number: number})}
 	r.FSM = &FSM{ledger: r.Ledger, number: r.Number, onApplied: r.reminderLog.applied, fail: s.Life.Fail, stores: s.Stores, localStore: s.Self.Store}
 	r.Ledger.Watch(wire.ReminderState, r.reminderLog.record)
 	c := s.Common
 
-	// Returns means that a store which was removed may be added again.
+	// The setting Returns means that a store which was removed may be added again.
 	c.ClusterID = part.Cluster()
 	c.Identity = part
 	c.Returns = true

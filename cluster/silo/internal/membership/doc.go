@@ -23,7 +23,8 @@
 //     joins the cluster, renews this silo's lease, and acquires and releases slots. The detector (view.Detector) probes other
 //     silos. The leader FSM (view.Lead) runs only on the leader of the log, and decides which silos are admitted or removed.
 //   - The serving state (view.Standing) is what this silo may currently serve: its slots and its lease.
-//   - A row is one slot in a view. Sealing a row keeps new work from starting in it. The row is drained once its work has ended.
+//   - A view.Row describes one slot in a view. Sealing a slot keeps new work from starting in it. The slot is drained once its
+//     work has ended.
 //   - A group is a Raft group. To reconfigure it is to add, promote, demote and remove its members, and to transfer its
 //     leadership.
 //   - A store is removable (Gone in package view) when it will not come back: an administrator has expelled it, or it was silent
@@ -33,7 +34,8 @@
 //   - An idle period is a time during which an in-memory test skips periodic work: see package idle. Views.Lull is the clock of
 //     those periods.
 //   - A leader is unreachable when most voters answer its heartbeats, but none of their messages arrive (unreachable.go).
-//   - To vacate an address is to take it from a dead or moved store in a group, so that another store can have it.
+//   - [Membership.Vacate] frees an address: it takes the address from a dead or moved store in a group, so that another store can
+//     have it.
 //   - The leaders' zone is silo.Config.LeaderZone: the zone in which the leaders of the groups should be.
 //   - A probe is the detector's message to another silo. A vote, in Voted and view.Verdict, is the detector's report to the
 //     leader FSM. It is not a Raft vote.

@@ -28,10 +28,10 @@ type DriverConfig struct {
 	Logs func() map[string]*consensus.Group
 	// Locate returns the address at which a store was last reached, or "".
 	Locate func(store string) string
-	// WindDown waits for the background work in rows, which are slots that are about to move, and calls done as view.WindDown
+	// WindDown waits for the background work in the slots that rows lists, which are about to move, and calls done as view.WindDown
 	// describes.
 	WindDown func(rows []view.Row, done func([]view.Row))
-	// Seal stops the work in rows, and calls drained for those in which it has ended.
+	// Seal stops the work in the slots that rows lists, and calls drained for those in which it has ended.
 	Seal func(rows []view.Row, drained func([]view.Row))
 	// Departed returns the stores for which the ledger still keeps changes of variables, although it may stop doing so.
 	Departed func() []string

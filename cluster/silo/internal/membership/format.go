@@ -10,13 +10,13 @@ import (
 )
 
 // The cluster may write a format only when all silos that would read it have a build that knows it. That includes each store with
-// a copy (a replica) of ledger 0, even one that is down. This file caches the result, because every grain call reads it.
+// a replica of ledger 0, even one that is down. This file caches the result, because every grain call reads it.
 
 // formatCache holds the newest format that this silo may currently write; see [view.Table.FormatOf]. CountFormat computes it for
 // each new view, and also periodically, because the members of ledger 0 may change.
 type formatCache struct {
 	mu     sync.Mutex
-	copies atomic.Pointer[map[view.SiloID]bool] // the stores that have a copy of ledger 0
+	copies atomic.Pointer[map[view.SiloID]bool] // the stores that have a replica of ledger 0
 	newest atomic.Int64
 }
 

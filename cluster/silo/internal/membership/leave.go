@@ -18,7 +18,8 @@ import (
 // Package silo calls Leave when the silo stops or is drained. The state machines do the work: they hand over each slot, and then
 // leave the view. Leave only waits for that, and recognises the three cases in which it cannot happen:
 //   - No other silo is active, so none can take the slots. Leave returns once the others know that, or after jointLeaveTimeout.
-//   - The silo has had no lease for longer than Times.Wait. It is cut off, and the others may remove it anyway.
+//   - The silo has had no lease for longer than Times.Wait, after which the leader may remove it. So it is cut off, and the
+//     handover is pointless.
 //   - Its replica of the membership log has failed, so it would never see the progress of its handover.
 
 // Leave hands over all slots. It returns when the silo has left the view, when no other silo could take the slots, when the silo

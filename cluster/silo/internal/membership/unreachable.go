@@ -34,14 +34,14 @@ const (
 	minSilenceTimeout = 2 * GovernEvery
 )
 
-// silentVoters records the time since the last message from each watched voter. It counts the calls of checkReachability (rounds)
-// and reads no clock, so that neither a pause of this process nor a test's idle period adds to it. The zero value is ready.
+// silentVoters records the time since the last message from each watched voter. It counts the calls of checkReachability, and
+// reads no clock, so that neither a pause of this process nor a test's idle period adds to it. The zero value is ready.
 type silentVoters struct {
 	mu      sync.Mutex
 	silence map[string]time.Duration // by store
 }
 
-// advance adds one round to the silence of the voters, and forgets all other stores.
+// advance adds one check interval to the silence of the voters, and forgets all other stores.
 func (s *silentVoters) advance(voters map[string]consensus.Server) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +120,7 @@ func (d *Driver) watchReachability(ctx context.Context) {
 	}
 }
 
-// checkReachability runs one round. It does not wait for its pings.
+// checkReachability runs one periodic check. It does not wait for its pings.
 func (d *Driver) checkReachability(ctx context.Context, pings *sync.WaitGroup) {
 	m := d.Membership
 	leased := m.isLeased()

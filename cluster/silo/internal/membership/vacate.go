@@ -11,7 +11,7 @@ import (
 )
 
 // A silo may get the address of a silo that is dead or has moved. A Raft group cannot have two members at one address, so its
-// leader first gives the old member a different spelling of the address. Admission and the loops that reconfigure the logs call
+// leader first rewrites the old member's address to an equivalent string. Admission and the loops that reconfigure the logs call
 // this code.
 
 // VacateForMembers looks for a live member whose address another store has in a log. It frees one such address, and reports

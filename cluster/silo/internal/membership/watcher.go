@@ -33,7 +33,7 @@ func NewWatcher(c WatcherConfig) *Watcher {
 
 // Moved handles a new view. It is called from a single goroutine.
 func (s *Watcher) Moved(t *view.Table) {
-	// A new view ends an idle period.
+	// In tests, a new view ends an idle period (see package idle).
 	s.Self.Views.Lull.Stir(idle.AfterChange)
 	link.FailRemoved(s.Self.Node, s.Self.Views, s.previous, t, s.Self.ID)
 	s.logMemberChanges(s.previous, t)
@@ -70,7 +70,7 @@ func (s *Watcher) logMemberChanges(before, after *view.Table) {
 		}
 
 		if !known && before != nil {
-			// Outlived reports that the new incarnation has proof that the previous one has ended.
+			// The field Outlived is the new incarnation's proof that the previous one has ended.
 			if previous, ok := before.Member(m.ID); ok && previous.Alive() && m.Outlived(previous.Run) {
 				event = "has crashed and restarts: its grains do not wait for its lease"
 				if len(before.Living()) == 1 { // a lone silo also stays a member when it shuts down gracefully

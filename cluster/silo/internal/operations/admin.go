@@ -242,8 +242,8 @@ func orNone(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// forwardToLeader forwards a request to the leader of the membership log. It sets Passed, so that the request is forwarded only
-// once.
+// forwardToLeader forwards a request to the leader of the membership log. It sets the request's field Passed, so that the request
+// is forwarded only once.
 func (s *Admin) forwardToLeader(ctx context.Context, r *link.AdminRequest) *link.AdminReply {
 	leader, ok := s.Ledgers.MembershipLog.Leader()
 	switch {

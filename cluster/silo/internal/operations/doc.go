@@ -2,7 +2,7 @@
 // silo, retrying or dropping dead letters, and showing, replacing and erasing stored values.
 //
 // [Orders] answers link.ServiceAdmin, even before the silo belongs to a cluster. [Admin] exists once the silo does, and has the
-// handlers for dead letters (letters.go), migrations (admin.go) and stored values (records.go). Package records contains the
+// handlers for dead letters (deadletters.go), migrations (admin.go) and stored values (records.go). Package records contains the
 // client side for stored values. logins.go shares the principals of logins with linked regions.
 //
 // # Erasure
@@ -10,7 +10,7 @@
 // An erasure removes some keys from the cluster, down to the bytes on its disks. siloctl drives it, and each request is one
 // step on one silo (erase.go):
 //
-//	survey    lists all stores, and returns this silo's stamp (erase_purge.go)
+//	survey    lists all stores, and returns this silo's storage version (erase_purge.go)
 //	check     refuses what delete would refuse, but deletes nothing
 //	find      lists the keys' records in one ledger (erase_find.go)
 //	delete    deletes the states, events, variables or files of the keys
@@ -23,14 +23,13 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - A refusal is a permanent error: retrying, on this silo or another, would not help.
-//   - A stamp identifies a silo's incarnation, and how many replicas or snapshots it has received. If it has changed since a
-//     purge, old bytes may have come back.
+//   - A refusal is, in this package, a permanent error: retrying, on this silo or another, would not help.
+//   - A silo's storage version (Stamp in the API) consists of its incarnation, and how many replicas or snapshots it has
+//     received. If it has changed since a purge, old bytes may have come back.
 //   - The field Remains holds messages for the administrator about data that the erasure could not remove.
 //   - To put is to replace a stored value. A tag identifies a value, like an ETag, so that a put can require it to be unchanged.
 //   - A durable state is a grains.State or a journal. It is external (Outside in the API) if a provider other than the ledger
 //     stores it.
-//   - A process has retired a deleted key when it has deleted its own record of that key.
 //   - A kind is the declared name of a grain type, or of a variable. A state is one stored field of a grain, and has a number.
 //     The state with the number wire.ReminderState holds the grain's reminders and durable calls.
 //   - A journal is stored as one record under its number, plus further records with its events, called segments.
@@ -45,7 +44,7 @@
 //   - A subject identifies a person at a login provider, and is the key of a grain of package login that stores the person's
 //     principal. An alias is another principal of the same person, which another region has assigned.
 //   - The directory (logins.Directory) is a global family that gives a person the same principal in all linked regions. To
-//     publish is to write to it. An erasure is unshared if the other regions could not be told of it. To drop a login is to
+//     publish is to write to it. An erasure is local-only if the other regions could not be told of it. To drop a login is to
 //     delete this region's grains of it.
 //   - The holder of a slot is the silo that serves it.
 //

@@ -281,9 +281,9 @@ func (e *erasure) deleteSaved(ctx context.Context, owner state.Owner, numbers []
 	return err
 }
 
-// deleteDurable deletes a grains.State or a journal. Saving nil deletes a record. A journal with segments is first marked as
-// deleted, as wire.DeleteJournal does, so a failure cannot leave a part that looks like the whole journal. The segments are then
-// deleted from last to first, because a search for them stops at the first missing one. The mark is deleted last.
+// deleteDurable deletes a grains.State or a journal. Saving nil deletes a record. A journal with segments first gets a tombstone,
+// as in wire.DeleteJournal, so a failure cannot leave a part that looks like the whole journal. The segments are then
+// deleted from last to first, because a search for them stops at the first missing one. The tombstone is deleted last.
 func (e *erasure) deleteDurable(ctx context.Context, owner state.Owner, p *records.Part) (err error) {
 	provider := e.Hosts.Grains.States
 	versions := map[uint32]string{}

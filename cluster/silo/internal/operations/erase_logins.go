@@ -127,7 +127,7 @@ func (e *erasure) eraseLoginLocally(ctx context.Context, a account, now int64, r
 	return publishErasure(ctx, e, a.subject, now)
 }
 
-// publishErasure publishes the time of an unshared erasure, if there is a subject and the directory can be written now.
+// publishErasure publishes the time of a local-only erasure, if there is a subject and the directory can be written now.
 func publishErasure(ctx context.Context, e *erasure, subject string, erasedAt int64) error {
 	if subject == "" || !e.Hosts.Regions.ServesNow(builtin.Logins) {
 		return nil

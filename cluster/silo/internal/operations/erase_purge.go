@@ -23,15 +23,17 @@ import (
 // This file contains the survey and purge steps of an erasure, which each silo runs for itself. A deletion leaves the old bytes
 // in logs, snapshots and database files. purge replaces those files:
 //
-//  1. It gets a replica of each ledger for which the silo has files, including old files (Visit).
-//  2. It waits until no write of a dead letter can still arrive, either from this silo (Settle) or from a removed silo (Fence).
+//  1. It gets a replica of each ledger for which the silo has files, including old files (ledgers.Set.Visit).
+//  2. It waits until no write of a dead letter can still arrive, either from this silo (Letters.Settle) or from a removed silo
+//     (Letters.Fence).
 //  3. It checks that nothing has been stored for the keys since their deletion.
 //  4. It rewrites the files of the variables.
 //  5. It waits until the stored views of package indexes contain no deleted state, and rewrites the ledgers' databases.
 //  6. It replaces each ledger's log and snapshots. This must come last, because a snapshot contains the database's files.
 //  7. It checks again, because a grain may have been called in the meantime.
 //
-// The stamp is taken before step 5. siloctl compares it with the stamp from a later survey, and repeats the purge if they differ.
+// The silo's storage version (see storageVersion) is read before step 5. siloctl compares it with the version from a later
+// survey, and repeats the purge if they differ.
 
 // survey lists all stores of the cluster. It precedes the purges, and so waits for the first sign-ins that are in progress, which
 // may still store an erased principal.
@@ -43,7 +45,7 @@ func (e *erasure) survey(ctx context.Context) error {
 		return err
 	}
 
-	e.Store, e.Stamp, e.Stores = string(e.Self.ID), e.stamp(), e.storeAddrs()
+	e.Store, e.Stamp, e.Stores = string(e.Self.ID), e.storageVersion(), e.storeAddrs()
 	return nil
 }
 
@@ -61,9 +63,9 @@ func (e *erasure) storeAddrs() map[string]string {
 	return addrs
 }
 
-// stamp returns a value that changes when the silo restarts, opens a replica or gets a snapshot. Each of these may bring back
-// bytes that a purge has removed.
-func (e *erasure) stamp() string { return fmt.Sprint(e.Self.Run(), " ", e.Ledgers.Arrivals()) }
+// storageVersion returns a value that changes when the silo restarts, opens a replica or gets a snapshot. Each of these may bring
+// back bytes that a purge has removed.
+func (e *erasure) storageVersion() string { return fmt.Sprint(e.Self.Run(), " ", e.Ledgers.Arrivals()) }
 
 // syncReplica appends an entry without effect, and waits until a replica has applied it.
 func (e *erasure) syncReplica(ctx context.Context, r *ledgers.Replica) error {
@@ -126,9 +128,9 @@ func (e *erasure) purge(ctx context.Context) error {
 		return err
 	}
 
-	e.Stamp = e.stamp()
+	e.Stamp = e.storageVersion()
 
-	// The stamp holds only for the replicas that are purged. So none may have been opened or closed since Visit.
+	// The storage version is valid only for the replicas that are purged. So none may have been opened or closed since step 1.
 	if current := e.Ledgers.All(); !slices.EqualFunc(replicas, current, func(a, b *ledgers.Replica) bool { return a.Group == b.Group }) {
 		faults.Probe("erasure/ledgers-moved")
 		return errors.New("its ledgers are moving")

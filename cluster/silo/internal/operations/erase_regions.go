@@ -22,8 +22,8 @@ import (
 //
 //  1. In the sweep step, askRegions appends a commit.Purge with Ask. Each region applies that command after the deletions.
 //  2. In each other region, the leader of ledger 0 finds that an erasure is due (confirmErasures), and does what siloctl does in
-//     this region: it sweeps, makes each silo purge (eraseForRegion), and checks the stamps. It knows no keys, so it purges whole
-//     families.
+//     this region: it sweeps, makes each silo purge (eraseForRegion), and checks that their storage versions are unchanged. It
+//     knows no keys, so it purges whole families.
 //  3. That leader appends a commit.Purge with Done. The links bring it back, and describeRegions reports it to siloctl.
 //
 // Erasures are tracked by version vectors, which hold one entry number per region. Region.Erasures holds the last entries that
@@ -88,7 +88,7 @@ func (e *erasure) awaitScrubbed(ctx context.Context) error {
 		if r := e.Ledgers.Ledger.Region(); !r.Scrubbing() {
 			return nil
 		}
-		if time.Since(start) > scrubTimeout || !backoff.Sleep(ctx, retirePollInterval) {
+		if time.Since(start) > scrubTimeout || !backoff.Sleep(ctx, recordPollInterval) {
 			return errors.New("the log for other regions still has changes of deleted variables")
 		}
 	}
@@ -109,16 +109,16 @@ func (s *Admin) eraseForRegion(ctx context.Context, step records.EraseStep) (_ r
 		return e.Erased, s.dropErasedLogins(ctx)
 	}
 
-	// A process's record contains its key, and so does the entry that deletes the record. So all processes must have retired
-	// before any file is replaced.
-	var unretired []wire.ID
+	// A process's record contains its key, and so does the entry that deletes the record. So all processes must have deleted
+	// their records before any file is replaced.
+	var processRecords []wire.ID
 	for _, kind := range s.Ledgers.Ledger.Region().Families {
 		if s.Ledgers.Ledger.HasDeleted(kind) {
-			e.families, unretired = append(e.families, kind), append(unretired, s.Hosts.Flows.Unretired(kind)...)
+			e.families, processRecords = append(e.families, kind), append(processRecords, s.Hosts.Flows.Unretired(kind)...)
 		}
 	}
 
-	if remaining := e.awaitRetired(ctx, unretired); len(remaining) > 0 {
+	if remaining := e.awaitRecordsDeleted(ctx, processRecords); len(remaining) > 0 {
 		process, _, _ := record.Split(remaining[0].Key())
 		return e.Erased, fmt.Errorf("process %s still has a record of a deleted key", process)
 	}
@@ -217,7 +217,7 @@ func (s *Admin) sweepAll(ctx context.Context, erasures commit.Vector) error {
 }
 
 // purgeAll makes all silos replace their files. A silo that has done so may get old files from a silo that has not. So purgeAll
-// fails if a stamp has changed by the end.
+// fails if a silo's storage version has changed by the end.
 func (s *Admin) purgeAll(ctx context.Context) error {
 	purged, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepPurge})
 	if err != nil {

@@ -25,7 +25,7 @@ var sweeps = map[string]func(*erasure, context.Context) error{
 		return idempotency.Erase(ctx, e.Backfill.States.Directory, e.grains)
 	},
 	commit.BackfillProgress: func(e *erasure, ctx context.Context) error { return e.Backfill.DropStoredFailures(ctx) },
-	commit.DeadLetters:      (*erasure).sweepLetters,
+	commit.DeadLetters:      (*erasure).sweepDeadLetters,
 	commit.ChosenSlots:      (*erasure).sweepSlots,
 	commit.Replies:          (*erasure).sweepReplies,
 	commit.Receipts:         (*erasure).sweepReceipts,
@@ -55,16 +55,16 @@ func (e *erasure) sweep(ctx context.Context) error {
 	return nil
 }
 
-// sweepLetters drops the dead letters of the grains' ticks and events. Dead letters of durable calls may be meant for other grains,
+// sweepDeadLetters drops the dead letters of the grains' ticks and events. Dead letters of durable calls may be meant for other grains,
 // and are dropped only with DropCalls.
-func (e *erasure) sweepLetters(ctx context.Context) error {
-	calls, letters := e.Letters.Of(e.grains)
+func (e *erasure) sweepDeadLetters(ctx context.Context) error {
+	calls, deadLetters := e.Letters.Of(e.grains)
 	if e.request.DropCalls { // Otherwise they have appeared since the check step, and the purge reports them.
-		letters = append(letters, calls...)
+		deadLetters = append(deadLetters, calls...)
 	}
 
-	_, err := e.Letters.Drop(ctx, letters)
-	e.Deleted += len(letters)
+	_, err := e.Letters.Drop(ctx, deadLetters)
+	e.Deleted += len(deadLetters)
 	return err
 }
 

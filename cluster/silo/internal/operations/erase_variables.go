@@ -15,8 +15,9 @@ import (
 // This file erases variables. Processes keep records of their own, in variables of the kind record.Name, which may contain the
 // key or elements of an erased variable. So both the deletion and the purge wait for the processes to drop those records.
 
-// An erasure waits up to retireTimeout for the processes of a key, and checks them every retirePollInterval.
-const retireTimeout, retirePollInterval = 5 * time.Second, 20 * time.Millisecond
+// An erasure waits up to recordDeletionTimeout for the processes of a key to delete their records, and checks them every
+// recordPollInterval.
+const recordDeletionTimeout, recordPollInterval = 5 * time.Second, 20 * time.Millisecond
 
 // deleteVariable deletes a variable, and waits until the processes of its key have deleted their records.
 func (e *erasure) deleteVariable(ctx context.Context, id wire.ID, onlyCheck bool) error {
@@ -39,18 +40,19 @@ func (e *erasure) deleteVariable(ctx context.Context, id wire.ID, onlyCheck bool
 	}
 
 	remaining, _ := e.Hosts.Flows.RecordsOf(id)
-	if len(e.awaitRetired(ctx, remaining)) > 0 {
+	if len(e.awaitRecordsDeleted(ctx, remaining)) > 0 {
 		return errors.New("it is deleted, but a process still has a record of its key. Look at siloctl status, and erase again")
 	}
 
 	return nil
 }
 
-// awaitRetired waits until the processes have deleted the given records, and returns the records that remain after retireTimeout.
-func (e *erasure) awaitRetired(ctx context.Context, records []wire.ID) []wire.ID {
+// awaitRecordsDeleted waits until the processes have deleted the given records, and returns those that remain after
+// recordDeletionTimeout.
+func (e *erasure) awaitRecordsDeleted(ctx context.Context, records []wire.ID) []wire.ID {
 	for start := time.Now(); ; {
 		records = slices.DeleteFunc(records, e.Hosts.Variables.IsDeleted)
-		if len(records) == 0 || time.Since(start) > retireTimeout || !backoff.Sleep(ctx, retirePollInterval) {
+		if len(records) == 0 || time.Since(start) > recordDeletionTimeout || !backoff.Sleep(ctx, recordPollInterval) {
 			return records
 		}
 	}
@@ -78,7 +80,7 @@ func (e *erasure) purgeVariables(ctx context.Context) error {
 }
 
 // awaitWriters waits until no record on this silo contains elements of the erased variables. Any process may have assigned to
-// them, even a process of another key. It reports the processes that still keep elements after retireTimeout.
+// them, even a process of another key. It reports the processes that still keep elements after recordDeletionTimeout.
 func (e *erasure) awaitWriters(ctx context.Context, erased []wire.ID) {
 	var remaining []wire.ID
 	e.Hosts.Variables.Names(record.Name, func(id wire.ID) { remaining = append(remaining, id) })
@@ -90,7 +92,7 @@ func (e *erasure) awaitWriters(ctx context.Context, erased []wire.ID) {
 	}
 
 	remaining = slices.DeleteFunc(remaining, isClean)
-	for start := time.Now(); len(remaining) > 0 && time.Since(start) < retireTimeout && backoff.Sleep(ctx, retirePollInterval); {
+	for start := time.Now(); len(remaining) > 0 && time.Since(start) < recordDeletionTimeout && backoff.Sleep(ctx, recordPollInterval); {
 		remaining = slices.DeleteFunc(remaining, isClean)
 	}
 

@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file shows and corrects variables and views with the code of this silo's build. A records.Hosted is one such variable
+// This file reads and edits variables and views with the code of this silo's build. A records.Hosted is one such variable
 // or view, and converts between its values and JSON. A CRDT cannot be overwritten. So a put reads the variable at a majority
-// of its replicas, and writes the difference (Correct) as a client would. What others write to other elements is not
+// of its replicas, and writes the difference (Hosted.Correct) as a client would. What others write to other elements is not
 // touched.
 
 // show answers with the rows of a view, a query of a variable, or the readable form of a variable's states.

@@ -10,13 +10,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The survivors' logs of several ledgers end at different moments. So one ledger may have its part of a transaction that another
-// ledger knows nothing of. Such a ledger is ahead, and is rolled back to the entry before that part. This may put a third ledger
+// The survivors' logs of several ledgers end at different moments. So one ledger may have its branch of a transaction that another
+// ledger knows nothing of. Such a ledger is ahead, and is rolled back to the entry before that branch. This may put a third ledger
 // ahead, so the step is repeated. The result is the latest consistent cut, as in rollback recovery (Elnozahy et al., ACM
 // Computing Surveys 2002).
 //
 // A ledger is also ahead if it has committed a transaction that a participant has aborted, or that another ledger has never seen.
-// The hashes in the transaction counts show that from format 8 on. For earlier transactions, see parts.go.
+// The hashes in the transaction counts show that from format 8 on. For earlier transactions, see branches.go.
 
 // rollBackToConsistentCut rolls ledgers back until none is ahead.
 func (r *recovery) rollBackToConsistentCut(ctx context.Context) error {
@@ -74,8 +74,8 @@ func (r *recovery) rollBack(ctx context.Context, number int, others map[int]comm
 	return true, r.replay(ctx, number, last, func(l *commit.Ledger) bool { return l.Pos() >= last })
 }
 
-// handleFailedRollback handles a ledger that cannot be rolled back far enough. If the plan accepts that, all ledgers keep all
-// their entries.
+// handleFailedRollback handles a ledger that cannot be rolled back far enough. If the administrator accepts that (siloctl recover
+// --partial), all ledgers keep all their entries.
 func (r *recovery) handleFailedRollback(ctx context.Context, ahead int) error {
 	err := r.inconsistent(fmt.Sprintf("ledger %d has parts of transactions that another ledger lacks, and no snapshot from before them", ahead))
 	if err != nil {
@@ -102,7 +102,7 @@ func (r *recovery) firstAhead(txnCounts map[int]commit.Tallies) (number int, fou
 	return 0, false
 }
 
-// isAhead reports whether a ledger, whose transaction counts are own, has its part of a transaction that one of the other ledgers
+// isAhead reports whether a ledger, whose transaction counts are own, has its branch of a transaction that one of the other ledgers
 // lacks.
 func (r *recovery) isAhead(number int, own commit.Tallies, others map[int]commit.Tallies) bool {
 	for _, ownCounts := range own.All {

@@ -49,7 +49,7 @@ func replayed(t *testing.T, ofHome, ofParticipant survivor) *recovery {
 	r := newRecovery(Config{Log: slog.New(slog.DiscardHandler)}, &survivors.Plan{})
 
 	for number, s := range []survivor{coordinator: ofHome, participant: ofParticipant} {
-		p := &replayer{recovery: r, number: number, ledger: commit.NewLedger(commit.Config{Number: number}), recordsParts: true}
+		p := &replayer{recovery: r, number: number, ledger: commit.NewLedger(commit.Config{Number: number}), recordsBranches: true}
 		r.ledgers = append(r.ledgers, p.ledger)
 
 		for _, command := range s.snapshot {

@@ -14,14 +14,15 @@
 //
 // Replicas of variables pass the changes of transactions on to each other. So a survivor may have changes of an entry that its
 // log lacks. Those changes cannot be removed, and the ledger would reuse their dots, which would hide new changes. Run refuses
-// such survivors, unless the plan accepts a partial result.
+// such survivors, unless the administrator accepts a partial result (siloctl recover --partial).
 //
 // # Terms
 //
-//   - A survivor is a silo whose data directory siloctl recover has copied. The plan (survivors.Plan) describes those copies, and
-//     the silos and ledgers that are lost. A ledger is missing if no survivor has its log.
+//   - A survivor is a silo whose data directory siloctl recover has copied. The recovery plan (survivors.Plan) describes those
+//     copies, and the silos and ledgers that are lost. A ledger is missing if no survivor has its log.
 //   - A transaction that spans ledgers commits in two phases. One of them is its coordinating ledger, and the others are
-//     participants. A prepare is a participant's part of the transaction while it waits for the outcome.
+//     participants. A branch, as in XA, is one ledger's part of the transaction. A prepare is a participant's branch while it
+//     waits for the outcome.
 //   - The transaction counts of a ledger (commit.Tallies) count the transactions that it shares with each other ledger. From
 //     format 8 on, they also have hashes of those transactions.
 package recovery

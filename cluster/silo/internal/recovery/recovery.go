@@ -47,12 +47,12 @@ type Config struct {
 // recovery is one attempt to turn the copies into a backup.
 type recovery struct {
 	Config
-	plan    *survivors.Plan
-	copies  survivors.Copies
-	stores  *ledgerdb.Stores
-	ledgers []*commit.Ledger // indexed by ledger number; a missing ledger is empty
-	aborted map[uint64]bool  // the transactions that a participant has aborted, keyed by sumPrefix
-	parts   map[int][]part   // each ledger's parts of cross-ledger transactions, in log order
+	plan     *survivors.Plan
+	copies   survivors.Copies
+	stores   *ledgerdb.Stores
+	ledgers  []*commit.Ledger // indexed by ledger number; a missing ledger is empty
+	aborted  map[uint64]bool  // the transactions that a participant has aborted, keyed by sumPrefix
+	branches map[int][]branch // each ledger's branches of cross-ledger transactions, in log order
 
 	nextProgress time.Time
 }
@@ -95,7 +95,7 @@ func Run(ctx context.Context, c Config) error {
 
 func newRecovery(c Config, plan *survivors.Plan) *recovery {
 	return &recovery{
-		Config: c, plan: plan, copies: survivors.CopiesIn(c.DataDir), aborted: map[uint64]bool{}, parts: map[int][]part{},
+		Config: c, plan: plan, copies: survivors.CopiesIn(c.DataDir), aborted: map[uint64]bool{}, branches: map[int][]branch{},
 		nextProgress: time.Now().Add(progressInterval),
 	}
 }
@@ -259,8 +259,8 @@ func (r *recovery) checkSeen(ledger *commit.Ledger, survivor survivors.Survivor,
 		"New transactions could lose their changes to those variables", survivor.Dir, seen.Position, comparison.Position))
 }
 
-// inconsistent returns the error for survivors that are inconsistent with each other. If the plan accepts that, it only logs the
-// reason.
+// inconsistent returns the error for survivors that are inconsistent with each other. If the administrator accepts that (siloctl
+// recover --partial), it only logs the reason.
 func (r *recovery) inconsistent(reason string) error {
 	if r.plan.Partial {
 		r.Log.Warn("recovery: transactions may be partially applied", "reason", reason)

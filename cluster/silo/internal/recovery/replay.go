@@ -56,7 +56,7 @@ func (r *recovery) replay(ctx context.Context, number int, from uint64, stop fun
 	}
 	defer log.Close()
 
-	p := &replayer{recovery: r, number: number, end: log.Position, stop: stop, recordsParts: r.ledgers[number] == nil && len(r.ledgers) > 1}
+	p := &replayer{recovery: r, number: number, end: log.Position, stop: stop, recordsBranches: r.ledgers[number] == nil && len(r.ledgers) > 1}
 	if err := p.open(); err != nil {
 		return err
 	}
@@ -84,11 +84,11 @@ func (r *recovery) deltasPath() string { return filepath.Join(string(r.copies), 
 // replayer implements consensus.Replayer for a new ledger.
 type replayer struct {
 	*recovery
-	number       int
-	end          uint64 // the last position of the log
-	stop         func(*commit.Ledger) bool
-	ledger       *commit.Ledger
-	recordsParts bool // this is the first replay of one of several ledgers
+	number          int
+	end             uint64 // the last position of the log
+	stop            func(*commit.Ledger) bool
+	ledger          *commit.Ledger
+	recordsBranches bool // this is the first replay of one of several ledgers
 
 	// Only for ledger 0.
 	checker *schemas.Judge
@@ -152,7 +152,7 @@ func (p *replayer) restore(state io.Reader, files string) error {
 
 // Apply implements consensus.Replayer.
 func (p *replayer) Apply(position uint64, entry []byte) error {
-	if p.recordsParts {
+	if p.recordsBranches {
 		p.applyAndRecord(position, entry)
 	} else {
 		p.ledger.Apply(position, entry)

@@ -31,8 +31,8 @@ func (s *Regions) isUpgraded(r *commit.Region, kind string) bool {
 
 func hasAnswered(other commit.LinkedRegion) bool { return other.ID.Cluster != "" }
 
-// Begin makes the ledger register a built-in variable as global, unless a silo or a region lacks it. MayShare then returns the
-// reason.
+// Begin makes the ledger register a built-in variable as global, unless a silo or a region lacks it. In that case
+// [Regions.MayShare] returns the reason.
 func (s *Regions) Begin(ctx context.Context, kind string) error {
 	if !s.isUpgraded(&s.state.Load().Region, kind) {
 		return nil

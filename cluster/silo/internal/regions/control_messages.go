@@ -21,11 +21,12 @@ import (
 // not know. Release 0.4 knows no control messages, so a sender writes them only if the request has the option wantsControl
 // (handshake.go).
 //
-// The stream begins with a statusMessage, which is repeated for watch.go. A profileMessage contains a versions.Profile. The
-// sender sends its own profile first, and then the profiles that it has of other regions, because it forwards their writes too. A
-// profile is sent again when it changes. A build is recorded in the ledger before it writes, and the receiver stores a profile
-// before it continues reading. So no write is checked before the schema that it was made with has arrived. After the profiles, a
-// builtinMessage names each built-in variable that the sender's ledger has registered (builtin.go).
+// The stream begins with a statusMessage, which is repeated for watch.go. A profileMessage contains a versions.Profile, which
+// describes a region's global variables and their schemas. The sender sends its own profile first, and then the profiles that it
+// has of other regions, because it forwards their writes too. A profile is sent again when it changes. A build is recorded in the
+// ledger before it writes, and the receiver stores a profile before it continues reading. So no write is checked before the
+// schema that it was made with has arrived. After the profiles, a builtinMessage names each built-in variable that the sender's
+// ledger has registered (builtin.go).
 
 const (
 	statusMessage, profileMessage, builtinMessage = 1, 2, 3
@@ -42,7 +43,8 @@ type senderStatus struct {
 	// Fetches is the id of the cluster from which the sender's region last fetched under the caller's region name.
 	Fetches string        `json:"fetches,omitempty"`
 	Has     commit.Vector `json:"has,omitempty"`
-	// InTransfer reports that the sender's region is catching up through a state transfer. Has does not advance in the meantime.
+	// InTransfer reports that the sender's region is catching up through a state transfer. Its version vector (Has) does not
+	// advance in the meantime.
 	InTransfer bool `json:"inTransfer,omitempty"`
 }
 

@@ -37,14 +37,15 @@
 //     of frames.
 //   - In a state transfer, a region catches up by fetching whole variables. That happens when the sender's log no longer has the
 //     writes that the region lacks.
-//   - A stamp, in a session token, identifies the writes of one region up to a sequence number. A vector (a version vector) has
-//     such a number for each region.
+//   - An entry of a session token (wire.Stamp) identifies the writes of one region up to a sequence number. A vector (a version
+//     vector) has such a number for each region.
 //   - An origin identifies the writes that one region makes between two restores. They are numbered from 1. A vector covers
 //     another vector if it includes all of that vector's writes.
 //   - A kind is the declared name of a variable. A position is the index of an entry in ledger 0.
 //   - A region has answered once this region's ledger has recorded the id of its cluster.
-//   - The record is the region.Record in ledger 0. The leader reconciles it with the links and the membership. A repair fetches
-//     states from other regions after this region may have lost replicas.
+//   - The region record is the region.Record in ledger 0, which tracks whether the region is ready, and whether it has lost data.
+//     The leader reconciles it with the links and the membership. A repair fetches states from other regions after this region
+//     may have lost replicas.
 //   - A built-in variable is a variable that Martinelli itself declares, in package builtin.
 //   - A profile (versions.Profile) describes the global variables of a region's builds, with their schemas.
 //   - Views.Lull is the clock by which in-memory tests skip idle periodic work: see package idle.

@@ -18,7 +18,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file writes the region.Record, and answers the readiness probe from it. The decisions are in package region.
+// This file writes the region.Record, which tracks whether the region is ready and whether it has lost data, and answers the
+// readiness probe from it. The decisions are in package region.
 //
 // A load balancer that uses that probe keeps other regions away from a region that is not ready. Even so, two such regions cannot
 // wait for each other: a region is unready only from its very start, and it waits only for a region that has answered, which is

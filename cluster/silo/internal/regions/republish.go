@@ -13,7 +13,7 @@ import (
 
 // A silo can get writes back that its region had lost with their replicas, by replaying the ledger. The other regions may lack
 // those writes, so the silo appends them to the region's log again. The variable host tracks which variables that may concern
-// (variablehost.LateDeltas), and the record has the position of the last loss.
+// (variablehost.LateDeltas), and the region.Record has the position of the last loss.
 
 const (
 	// republishInterval is how often a silo checks whether it must republish anything.

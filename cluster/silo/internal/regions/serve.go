@@ -215,8 +215,9 @@ func (a *responder) States(variables []wire.ID, pos uint64, limit int, each func
 				a.Settings.Name, id.Kind()))
 		}
 
-		// region.Serve relies on the record, which reflects a change of the members only after the leader's next reconciliation.
-		// Overlooks reports whether there is a loss of replicas, or an outage, that the record does not show yet.
+		// region.Serve relies on the region.Record, which reflects a change of the members only after the leader's next
+		// reconciliation. The method Overlooks reports whether there is a loss of replicas, or an outage, that the record does
+		// not show yet.
 		if members := a.Views.Current(); members != checked {
 			if rec, _ := region.ReadRecord(a.Ledger); rec.Repair.Overlooks(a.facts(nil, members)) {
 				return commit.LinkUnreachable.Errorf("region %q sends no states, "+

@@ -51,8 +51,8 @@ type state struct {
 // isOpen reports whether global variables may be used.
 func (st *state) isOpen() bool { return st.Serves() && !st.record.Waits(&st.Region) }
 
-// readState returns a new snapshot of the ledger. The record is written before the commit.Region is set up, so it must be read
-// after the commit.Region.
+// readState returns a new snapshot of the ledger. The region.Record is written before the commit.Region is set up, so it must be
+// read after the commit.Region.
 func (s *Regions) readState() *state {
 	st := &state{Region: s.Ledger.Region(), replaced: make(chan struct{})}
 	st.record, _ = region.ReadRecord(s.Ledger)
@@ -92,8 +92,8 @@ func (s *Regions) followLedger() {
 }
 
 // Await implements variablehost.Region. The empty kind stands for no particular variable. The caller's replica must have applied
-// ledger 0 up to pos before it answers. For a caller with stamps, that is a position that includes the stamps' writes. For other
-// callers, it is the position at which the region began to serve, so that they see all of a transfer.
+// ledger 0 up to pos before it answers. For a caller with a session token (seen), that is a position that includes the token's
+// writes. For other callers, it is the position at which the region began to serve, so that they see all of a transfer.
 func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (pos uint64, _ error) {
 	wanted := vectorOf(seen)
 	var timeout <-chan time.Time
@@ -127,8 +127,8 @@ func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (po
 	}
 }
 
-// vectorOf converts the stamps that belong to regions into a vector. Such a stamp has the origin in its field Silo, and the epoch
-// in View.
+// vectorOf converts the entries of a session token that belong to regions into a version vector. Such an entry has the origin in
+// its field Silo, and the epoch in View.
 func vectorOf(seen []wire.Stamp) (v commit.Vector) {
 	for _, stamp := range seen {
 		if stamp.OfRegion() {
@@ -146,8 +146,8 @@ type visibleWrites struct {
 	has  commit.Vector
 }
 
-// AwaitEverywhere returns when the variables of all silos that are up reflect the writes of some stamps. So any later use of a
-// global variable sees them, even a use by a grain. The error is a wire.ErrBehind.
+// AwaitEverywhere returns when the variables of all silos that are up reflect the writes that the entries of a session token
+// (seen) identify. So any later use of a global variable sees them, even a use by a grain. The error is a wire.ErrBehind.
 func (s *Regions) AwaitEverywhere(ctx context.Context, seen []wire.Stamp) error {
 	wanted := vectorOf(seen)
 	if _, err := s.Await(ctx, "", seen); err != nil || len(wanted) == 0 {
@@ -159,7 +159,7 @@ func (s *Regions) AwaitEverywhere(ctx context.Context, seen []wire.Stamp) error 
 		if known := s.visible.Load(); known != nil && known.view == v.Number && known.has.Covers(wanted) {
 			return nil
 		}
-		if f := s.facts(nil, v); f.ShowOutage() { // The leader adds the outage to the record a moment later.
+		if f := s.facts(nil, v); f.ShowOutage() { // The leader adds the outage to the region.Record a moment later.
 			return errOutage
 		}
 

@@ -1,8 +1,8 @@
-// Package reports describes the state of an incarnation to siloctl, to Prometheus and to the live page, the dashboard that
-// package live serves. It is read-only.
+// Package reports describes the state of an incarnation to siloctl, to Prometheus and to the dashboard, which package live
+// serves. It is read-only.
 //
 // A [Reporter] reads the silo's other components on demand: Serve answers link.ServiceReport (report.go), Measure answers a
-// Prometheus scrape (metrics.go), and LiveFigures answers the live page (live.go). It also raises the health warnings that
+// Prometheus scrape (metrics.go), and LiveFigures answers the dashboard (live.go). It also raises the health warnings that
 // concern several silos: broken links (network.go), stalled disks (health.go), zones (zones.go) and clock skew (clocks.go).
 // certificates.go warns about expiring certificates.
 //
@@ -12,7 +12,7 @@
 //   - A figure, in exported names, is the value of a metric.
 //   - An instance (Station in the API) is one running copy of a dataflow operator. A link carries an operator's output to an
 //     instance or a view, unless it is called a link between silos or regions.
-//   - A probe is a request that one silo sends to another while a live page is open, to test whether they can reach each other.
+//   - A probe is a request that one silo sends to another while a dashboard is open, to test whether they can reach each other.
 //   - Undeclared data is data that is stored for a kind that the build does not have.
 //   - A kind is the declared name of a grain type or of a variable.
 //   - An output is what one dataflow operator produces. It is identified by its Node.

@@ -15,16 +15,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file collects one silo's statistics for the live page. The silo that serves an open page requests them from every member
+// This file collects one silo's statistics for the dashboard. The silo that serves an open page requests them from every member
 // once per second.
 
-// LiveState is the state for live pages that a silo keeps across its incarnations. The zero value is ready to use.
+// LiveState is the state for dashboards that a silo keeps across its incarnations. The zero value is ready to use.
 type LiveState struct {
 	probes   probes
 	elements elementCounter
 }
 
-// reportLive answers a request from another silo's live page. If the request names a third silo, which the sender cannot reach,
+// reportLive answers a request from another silo's dashboard. If the request names a third silo, which the sender cannot reach,
 // reportLive forwards the request to that silo.
 func (s *Reporter) reportLive(ctx context.Context, from actor.Peer, request link.ReportRequest) ([]byte, error) {
 	if !from.Silo {
@@ -47,11 +47,11 @@ func (s *Reporter) reportLive(ctx context.Context, from actor.Peer, request link
 
 const (
 	maxHotGrains = 10 // how many of the busiest grains the page receives
-	// maxScannedGrains is the maximum number of grains for which the silo scans all of them for a live page, once per second.
+	// maxScannedGrains is the maximum number of grains for which the silo scans all of them for a dashboard, once per second.
 	maxScannedGrains = 50_000
 )
 
-// LiveFigures returns the metrics that the live page shows. Calling it also makes the silo probe the other silos. Unless withKeys
+// LiveFigures returns the metrics that the dashboard shows. Calling it also makes the silo probe the other silos. Unless withKeys
 // is set, grain keys are hidden, because they may be personal data.
 func (s *Reporter) LiveFigures(withKeys bool) *live.Figures {
 	load := s.Hosts.Grains.Stats()

@@ -24,8 +24,8 @@ import (
 //
 // The Raft logs have their own port, which only their leaders need to reach. On that port, the heartbeats serve as pings.
 //
-// Silence is counted in rounds (calls of checkLinks), so that neither a pause of this process nor a test's idle period adds to
-// it.
+// The time without an answer is counted in ping rounds (calls of checkLinks), so that neither a pause of this process nor a
+// test's idle period adds to it.
 
 const (
 	// linkRound is the time between two rounds. A silo that does not answer is pinged in every round, so a repair is noticed

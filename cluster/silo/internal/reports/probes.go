@@ -21,7 +21,7 @@ const (
 	maxProbesPerSide = 32
 )
 
-// probes tests which links work, while a live page is open. A probe is a request that every build answers. If it gets no answer,
+// probes tests which links work, while a dashboard is open. A probe is a request that every build answers. If it gets no answer,
 // at least one direction is broken. Whether messages still arrive from the peer shows which direction that is.
 type probes struct {
 	mu          sync.Mutex

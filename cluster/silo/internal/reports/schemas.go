@@ -52,12 +52,12 @@ func (s *Reporter) reportSchema(ctx context.Context) []byte {
 			kind.Is = string(schemasRun[len(schemasRun)-1].Is)
 		}
 
-		kindSort := wire.Sort(kind.Is)
-		if kindSort == "" && s.Kinds[name].Grain() != nil {
-			kindSort = wire.IsGrain
+		kindCategory := wire.Sort(kind.Is)
+		if kindCategory == "" && s.Kinds[name].Grain() != nil {
+			kindCategory = wire.IsGrain
 		}
 
-		kind.Running = declaringSilos(known, t, name, kindSort)
+		kind.Running = declaringSilos(known, t, name, kindCategory)
 		r.Kinds = append(r.Kinds, kind)
 	}
 
@@ -65,11 +65,11 @@ func (s *Reporter) reportSchema(ctx context.Context) []byte {
 
 	// The counts cover the kinds that this build lacks. Omit the kinds that another live silo may declare.
 	for _, u := range counts {
-		kindSort := wire.IsGrain
+		kindCategory := wire.IsGrain
 		if u.Variables > 0 {
-			kindSort = wire.IsVariable
+			kindCategory = wire.IsVariable
 		}
-		if len(declaringSilos(known, t, u.Kind, kindSort)) == 0 {
+		if len(declaringSilos(known, t, u.Kind, kindCategory)) == 0 {
 			r.Undeclared = append(r.Undeclared, u)
 		}
 	}
@@ -81,10 +81,10 @@ func (s *Reporter) reportSchema(ctx context.Context) []byte {
 
 // declaringSilos returns the addresses of the live members that may declare a kind, grouped by the IDs of their schemas. The
 // empty ID groups the members whose builds may have the kind, but have no schema for it.
-func declaringSilos(known builds.Known, t *view.Table, name string, kindSort wire.Sort) map[string][]string {
+func declaringSilos(known builds.Known, t *view.Table, name string, kindCategory wire.Sort) map[string][]string {
 	addrs := map[string][]string{}
 	for _, m := range t.Living() {
-		if kindSchema, mayHave := known.Of(m.ID, schema.Kind{KindSchema: wire.KindSchema{Name: name, Is: kindSort}}, t); kindSchema != nil {
+		if kindSchema, mayHave := known.Of(m.ID, schema.Kind{KindSchema: wire.KindSchema{Name: name, Is: kindCategory}}, t); kindSchema != nil {
 			addrs[kindSchema.ID()] = append(addrs[kindSchema.ID()], m.Addr)
 		} else if mayHave {
 			addrs[""] = append(addrs[""], m.Addr)
@@ -172,8 +172,8 @@ func (s *Reporter) countUndeclared(t *view.Table) (all []link.ReportUndeclared) 
 	return all
 }
 
-// countVariables adds this silo's undeclared variables to counts. Firsts counts the variables whose first live replica is on this
-// silo, so that its sum over all silos counts each variable once.
+// countVariables adds this silo's undeclared variables to counts. The field Firsts counts the variables whose first live replica
+// is on this silo, so that its sum over all silos counts each variable once.
 func (s *Reporter) countVariables(t *view.Table, counts map[string]link.ReportUndeclared) {
 	var last wire.ID
 	_ = s.Variables.Undeclared(func(id wire.ID, _ []byte) error { // it fails only if the silo stops

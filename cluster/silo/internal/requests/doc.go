@@ -11,8 +11,8 @@
 //   - An entry is what is appended to a ledger: one or more commands. A decision is the command that commits a transaction.
 //   - A client number is allocated by the ledger, and is the first part of the ids of one client's calls and transactions.
 //   - A snapshot read (Cut in the API) returns the values at one moment, which a leader keeps for a read-only transaction.
-//   - An attempt is one execution of a transaction, and a notice is a message about an attempt. A wound is the notice that aborts
-//     an attempt in favour of an older transaction.
+//   - An attempt is one execution of a transaction, and a link.Notice is a notification about an attempt. A wound is the
+//     notification that aborts an attempt in favour of an older transaction.
 //   - The Policy asks silo.Config.Authorize what a principal may do, and knows which principal owns each client number.
 //   - The coordinator of a transaction is the node that runs it and proposes its decision. The coordinator may be a client.
 //

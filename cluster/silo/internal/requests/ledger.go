@@ -66,7 +66,7 @@ func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byt
 		}
 	}
 
-	// Pass means that the sender cannot reach the leader, and asks this silo to forward the request. OpProposeAll is not
+	// The field Pass means that the sender cannot reach the leader, and asks this silo to forward the request. OpProposeAll is not
 	// forwarded, because the leader may not support it.
 	r.Pass = r.Pass && r.Op != link.OpProposeAll
 	return s.Self.Peers.With(link.ServicePropose).PassOn(ctx, r, s.Leaders.Lead(ctx, r)).Append(nil), nil

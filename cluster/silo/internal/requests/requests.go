@@ -56,7 +56,7 @@ func (s *Server) Handle() {
 	s.Self.HandleForSilos(link.ServiceLoad, s.Hosts.Grains.ServeLoad)
 	s.Self.HandleForSilos(link.ServiceObservers, s.Hosts.Observers.Serve)
 	s.Self.HandleForSilos(link.ServiceKnown, s.Hosts.ServeKnown)
-	s.Self.Node.HandleNotifyAtOnce(link.ServiceBlocks, s.serveNotice)
+	s.Self.Node.HandleNotifyAtOnce(link.ServiceBlocks, s.serveNotification)
 	s.Self.Node.Handle(link.ServiceStatus, s.serveStatus)
 	s.Self.Node.Handle(link.ServicePlans, s.servePlan)
 	s.Self.Node.Handle(link.ServiceVariables, s.serveVariables)
@@ -159,16 +159,16 @@ func (s *Server) wasRemoved(from actor.Peer) bool {
 	return from.Silo && s.Self.Views.WasRemoved(s.Self.SiloAt(from))
 }
 
-// serveNotice is the handler of link.ServiceBlocks. It must not block, because it runs on the goroutine that reads the
+// serveNotification is the handler of link.ServiceBlocks. It must not block, because it runs on the goroutine that reads the
 // connection.
-func (s *Server) serveNotice(from actor.Peer, payload []byte) {
+func (s *Server) serveNotification(from actor.Peer, payload []byte) {
 	n, err := link.DecodeNotice(payload)
 	if err != nil {
 		s.Self.Log.Warn("cannot decode a notice about a transaction", "error", err)
 		return
 	}
 
-	// Attempt ids are not secret, so a client may send notices only about attempts that it coordinates, and may never send a
+	// Attempt ids are not secret, so a client may send notifications only about attempts that it coordinates, and may never send a
 	// wound.
 	if !from.Silo && s.Policy.IsOthers(from.Principal, n.Attempt.ID.Client) {
 		s.Self.Log.Debug("refused: a notice about another principal's transaction", "from", from.Addr)

@@ -13,7 +13,7 @@
 //
 // The [glossary] defines the common terms. This package also uses these:
 //   - A backup is pending while it is in the data directory. The restore is active from Seeds until End.
-//   - A seed is the first snapshot of a Raft log.
+//   - A consensus.Seed is the initial snapshot of a Raft log.
 //   - The history is the record in ledger 0 of its restores and epochs: see package epochs.
 //   - An epoch is a period in the history of ledger 0. A restore begins a new epoch.
 //   - A grain belongs to a slot. With several ledgers, the slot determines which ledger stores the grain's states.

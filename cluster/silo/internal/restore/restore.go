@@ -52,7 +52,7 @@ type Config struct {
 type Restore struct {
 	Config
 	restoring atomic.Bool
-	seeded    []*commit.Ledger // the ledgers that the seeds are written from
+	seeded    []*commit.Ledger // the ledgers that the initial snapshots are written from
 }
 
 // New returns the Restore of an incarnation. It starts nothing.
@@ -107,7 +107,7 @@ func (s *Restore) Ledger() (*commit.Ledger, error) {
 	return ledger, errors.Join(err, f.Close())
 }
 
-// Seeds returns the seed of each ledger by number, or nil if there is no backup to restore.
+// Seeds returns the initial snapshot of each ledger by number, or nil if there is no backup to restore.
 func (s *Restore) Seeds(cluster string) (map[int]*consensus.Seed, error) {
 	if !s.Pending() {
 		return nil, nil
@@ -152,8 +152,8 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 		return nil, err
 	}
 
-	// The number of skipped clients must not be random or depend on the time: an interrupted start may have seeded some ledgers
-	// with it.
+	// The number of skipped clients must not be random or depend on the time: an interrupted start may have initialized some
+	// ledgers with it.
 	ledger.SkipClients(SkippedClients + xxh3.HashString(cluster)%clientSpread)
 	pos := max(manifest.Position, ledger.Pos())
 	now := time.Now()

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// split divides the ledger of a backup among the cluster's ledgers, and returns the seed of each ledger by number.
+// split divides the ledger of a backup among the cluster's ledgers, and returns the initial snapshot of each ledger by number.
 func (s *Restore) split(ledger *commit.Ledger) (map[int]*consensus.Seed, error) {
 	seed := func(l *commit.Ledger) *consensus.Seed {
 		s.seeded = append(s.seeded, l)

@@ -83,7 +83,7 @@ type record struct {
 	// Rested is an incarnation that has handed over: it no longer decrements counters, and has replicated all its decrements to
 	// other replicas.
 	Rested uint64 `json:"rested,omitempty"`
-	// Stranded is an incarnation whose handover has failed: see stranded.go. Release 0.5 ignores it.
+	// Stranded is an incarnation whose handover has failed: see failed_handovers.go. Release 0.5 ignores it.
 	Stranded uint64 `json:"stranded,omitempty"`
 	// Free means that the store has departed, and no longer decrements counters. Hold identifies a store that has departed, but
 	// may still decrement them. Heir is the successor.
@@ -134,8 +134,8 @@ func (s *Rights) memberOf(a crdt.Actor) (view.Member, bool) {
 
 // checkWithheld returns an error that explains why the rights of a departed store are withheld, or nil if they may be reclaimed.
 // They may be reclaimed if the record has Free set, or if the store's last incarnation has handed over. If the membership has
-// forgotten the store, the record's Hold decides: the rights of a store that this cluster has removed are withheld. In a restored
-// cluster, any other store comes from the backup, and its rights are free.
+// forgotten the store, the record's field Hold decides: the rights of a store that this cluster has removed are withheld. In a
+// restored cluster, any other store comes from the backup, and its rights are free.
 func (s *Rights) checkWithheld(owner crdt.Actor) error {
 	rec, err := s.readRecord(owner)
 	if err != nil || rec.Free {
@@ -288,7 +288,8 @@ func (s *Rights) SuccessorOf(ctx context.Context, owner crdt.Actor) (crdt.Actor,
 
 	rec, err := s.readRecord(owner)
 
-	// The write commits only if the record is unchanged, and keeps an earlier Heir. So all silos get the same successor.
+	// The write commits only if the record is unchanged, and keeps an earlier successor (Heir). So all silos get the same
+	// successor.
 	for err == nil && rec.Heir == 0 {
 		rec, err = s.changeRecord(ctx, owner, func(rec *record) { rec.Free, rec.Heir = true, cmp.Or(rec.Heir, ActorOf(s.Self.ID)) })
 		if errors.Is(err, txnhost.ErrStale) { // another write has asked at the same time, and may have named the successor
@@ -306,7 +307,7 @@ func (s *Rights) SuccessorOf(ctx context.Context, owner crdt.Actor) (crdt.Actor,
 	return rec.Heir, nil
 }
 
-// Examine warns about withheld rights, once a write on this silo has needed them, and about failed handovers (see stranded.go).
+// Examine warns about withheld rights, once a write on this silo has needed them, and about failed handovers (see failed_handovers.go).
 func (s *Rights) Examine(f *wire.Findings) {
 	s.examineFailedHandovers(f)
 

@@ -19,8 +19,8 @@
 //     if that build can read what it writes.
 //   - The backfill converts stored values to a new version in the background. A migration may be removed only once the backfill
 //     has finished.
-//   - A kind is the declared name of a grain type or of a variable. A part is what a kind stores under one name, such as a state.
-//     A part has a version, and a migration converts the values of an older version.
+//   - A kind is the declared name of a grain type or of a variable. Each stored field of a kind (wire.PartSchema), such as a
+//     state, has a version, and a migration converts the values of an older version.
 //   - A difference is one way in which a build departs from a schema that has run. Three classes have their own advice. TooNew:
 //     values are written in a version that the build lacks. Unconverted: the build has removed a migration, which is safe only
 //     once the backfill has finished. Regroups: the build would look for a grain on another silo, because //grain:group has

@@ -25,10 +25,10 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file writes the cluster's record of its builds. Package silo calls Enter during startup, before the silo joins. Enter
-// checks the build against the newest record, and replaces the record only if its version is unchanged. So if two builds start at
-// the same time, the second is checked against a record that includes the first. Tend then follows the record while the silo
-// runs.
+// This file writes the cluster's record of its builds. Package silo calls Enter, which registers the incarnation, during startup,
+// before the silo joins. Enter checks the build against the newest record, and replaces the record only if its version is
+// unchanged. So if two builds start at the same time, the second is checked against a record that includes the first. The
+// background loop Tend then follows the record while the silo runs.
 
 // RecordConfig holds the dependencies of a [Record].
 type RecordConfig struct {
@@ -206,7 +206,7 @@ func withConverted(k builds.Known, ledger *commit.Ledger) builds.Known {
 					continue
 				}
 
-				// Round is the kind's rollback count (Setbacks) that the backfill ran for.
+				// The field Round is the kind's rollback count (Setbacks) that the backfill ran for.
 				if progress := backfill.Converted(ledger, kind, p); progress.Version > 0 && progress.Round == history.Setbacks {
 					if k.Converted[kind] == nil {
 						k.Converted[kind] = map[string]uint32{}
@@ -265,7 +265,7 @@ func (s *Record) writeKnown(ctx context.Context, version commit.Attempt, known b
 // until the incarnation ends.
 func (s *Record) Tend() {
 	defer s.Self.Views.Subscribe(func(t *view.Table) {
-		// A member without builds.Shown runs an earlier release.
+		// A member that does not advertise the setting builds.Shown runs an earlier release.
 		if slices.ContainsFunc(t.Members, func(m view.Member) bool { return m.Alive() && !slices.Contains(m.Versions, builds.Shown) }) {
 			lifetime.Signal(s.Judge.changed)
 		}

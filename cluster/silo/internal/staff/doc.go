@@ -1,6 +1,6 @@
 // Package staff guards the dashboard for people who sign in with the application's login. silo.Staff describes it for users.
 //
-// [New] returns a handler with three sorts of paths:
+// [New] returns a handler with three types of paths:
 //
 //   - The files of the page, which are the same for every application and contain no data.
 //   - /login/, which the page needs to sign in.

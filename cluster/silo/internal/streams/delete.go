@@ -37,11 +37,11 @@ const roundTimeout = 10 * time.Second
 // Deletions deletes the events of keys. It follows the path that events take, so that no event escapes: the ledgers, the log, the
 // memory of subscribers, and the dead letters. It keeps no record of a deletion, because a record would contain the key.
 type Deletions struct {
-	owner       *Streams
-	ledgers     *ledgers.Set
-	leaders     *ledgers.Leaders
-	deadLetters func() *deadletter.Store
-	letterLock  chan struct{} // capacity 1: a lock that is held while an event's dead letter is written
+	owner          *Streams
+	ledgers        *ledgers.Set
+	leaders        *ledgers.Leaders
+	deadLetters    func() *deadletter.Store
+	deadLetterLock chan struct{} // capacity 1: a lock that is held while an event's dead letter is written
 
 	// lastDeleted holds when events were last deleted, indexed by a hash of their key.
 	lastDeleted [256]atomic.Pointer[time.Time]
@@ -61,7 +61,7 @@ type watcher = func(key string, upTo uint64)
 // NewDeletions returns the Deletions of an incarnation. It starts nothing. deadLetters is first called once the silo is serving.
 func (s *Streams) NewDeletions(set *ledgers.Set, leaders *ledgers.Leaders, deadLetters func() *deadletter.Store) *Deletions {
 	return &Deletions{
-		owner: s, ledgers: set, leaders: leaders, deadLetters: deadLetters, letterLock: make(chan struct{}, 1),
+		owner: s, ledgers: set, leaders: leaders, deadLetters: deadLetters, deadLetterLock: make(chan struct{}, 1),
 		watchers: map[wire.EventQuery]map[*watcher]struct{}{},
 	}
 }
@@ -71,7 +71,7 @@ func (d *Deletions) Possible() error {
 	if _, ok := d.owner.Events.(stream.Deleter); !ok {
 		return fmt.Errorf("the log of Config.Streams cannot delete events. Make it a stream.Deleter: %w", wire.ErrUnsupported)
 	}
-	if !d.owner.notes.Blocks.Deletes() {
+	if !d.owner.progressRecords.Blocks.Deletes() {
 		return fmt.Errorf("a silo has a release that cannot delete events. Finish the upgrade: %w", wire.ErrUnsupported)
 	}
 
@@ -200,7 +200,7 @@ func (d *Deletions) Answer(ctx context.Context, request records.DeleteEvents) (a
 			}
 		}
 
-		return nil, d.withLetterLock(ctx, func() error { return d.deadLetters().Settle(ctx) }) // a dead letter may still be in flight
+		return nil, d.withDeadLetterLock(ctx, func() error { return d.deadLetters().Settle(ctx) }) // a dead letter may still be in flight
 	}
 
 	for _, r := range d.ledgers.All() {
@@ -224,7 +224,7 @@ func (d *Deletions) Answer(ctx context.Context, request records.DeleteEvents) (a
 // awaitCommittedEvents waits until the events of a topic that transactions have committed in a ledger so far have left that
 // ledger. The ledger keeps them as durable calls until they are published.
 func (d *Deletions) awaitCommittedEvents(ctx context.Context, r *ledgers.Replica, topic wire.ID) error {
-	pos, err := d.owner.notes.Blocks.Position(ctx, r.Number)
+	pos, err := d.owner.progressRecords.Blocks.Position(ctx, r.Number)
 	if err == nil {
 		err = r.Group.WaitApplied(ctx, pos)
 	}
@@ -261,7 +261,7 @@ func (d *Deletions) awaitCommittedEvents(ctx context.Context, r *ledgers.Replica
 	return reminder.AwaitCalls(ctx, r.Ledger, maps.Keys(kinds), topic)
 }
 
-// WatchDeletions calls f for each deletion in the key or the part that a query selects. The calls are made one at a time.
+// WatchDeletions calls f for each deletion in the key or the partition that a query selects. The calls are made one at a time.
 func (d *Deletions) WatchDeletions(q wire.EventQuery, f watcher) (cancel func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -307,11 +307,11 @@ func (d *Deletions) notifyWatchers(topic wire.ID, upTo uint64) {
 	}
 }
 
-// GiveUp stores the dead letter of an event, unless the event was deleted. It checks and writes while holding letterLock, which
+// GiveUp stores the dead letter of an event, unless the event was deleted. It checks and writes while holding deadLetterLock, which
 // Answer takes after it has notified the subscribers. So either the deleted function sees the deletion, or the dead letter is
 // stored before Delete drops the dead letters.
 func (d *Deletions) GiveUp(ctx context.Context, l wire.Letter, deleted func() bool) error {
-	return d.withLetterLock(ctx, func() error {
+	return d.withDeadLetterLock(ctx, func() error {
 		if deleted() {
 			return nil
 		}
@@ -319,11 +319,11 @@ func (d *Deletions) GiveUp(ctx context.Context, l wire.Letter, deleted func() bo
 	})
 }
 
-// withLetterLock calls fn while holding letterLock, unless ctx ends first.
-func (d *Deletions) withLetterLock(ctx context.Context, fn func() error) error {
+// withDeadLetterLock calls fn while holding deadLetterLock, unless ctx ends first.
+func (d *Deletions) withDeadLetterLock(ctx context.Context, fn func() error) error {
 	select {
-	case d.letterLock <- struct{}{}:
-		defer func() { <-d.letterLock }()
+	case d.deadLetterLock <- struct{}{}:
+		defer func() { <-d.deadLetterLock }()
 		return fn()
 	case <-ctx.Done():
 		return fmt.Errorf("waiting for another dead letter: %w", context.Cause(ctx))

@@ -8,11 +8,11 @@
 //
 // The [glossary] defines the common terms. This package also uses these:
 //   - The log is the provider's event log, a wire.EventLog, unless it is called the log of a ledger.
-//   - A topic is a stream together with one key. A part is one of the partitions among which a stream's keys are divided.
-//   - Notes are small records in the ledger, in which providers and subscriptions keep their progress.
+//   - A topic is a stream together with one key. A stream's keys are divided among partitions (Part in the API).
+//   - Providers and subscriptions keep their progress in small records in the ledger ([Notes]).
 //   - A dead letter (wire.Letter) is, in this package, an event whose delivery was abandoned.
-//   - A position is the number of an event in its stream. A mark is an element of a read that is not an event: wire.MarkPassed
-//     means that the query has no more events up to its position.
+//   - A position is the number of an event in its stream. A read may also yield control records (Mark in the API), which are not
+//     events: wire.MarkPassed is a watermark, and means that the query has no more events up to its position.
 //   - A view is, in this package, one version of the membership.
 //   - An embedded log runs a server inside each silo. A silo that stops hands its events over to the other silos.
 //   - Views.Lull is the clock by which in-memory tests skip idle periodic work: see package idle.

@@ -82,8 +82,8 @@ func (s *Streams) newEventService(d *Deletions) *eventService {
 	return e
 }
 
-// PinPart delays the move of a part's slot to another silo until release is called. leave is called when the slot is sealed for a
-// move.
+// PinPart delays the move of a partition's slot to another silo until release is called. leave is called when the slot is sealed
+// for a move.
 func (s *eventService) PinPart(part wire.ID, leave func(), busy func() bool) (release func()) {
 	g, _ := s.owner.Membership.Standing().Holds(part)
 	return s.owner.Pin(g, leave, busy)
@@ -181,8 +181,8 @@ func (s *eventService) watch(ctx context.Context) {
 	}
 }
 
-// probeLastPosition asks a stream for its last position. A read after wire.NoEvent, with marks, yields that position as its first
-// element.
+// probeLastPosition asks a stream for its last position. A read after wire.NoEvent, with control records (Marks) enabled, yields
+// that position as its first element.
 func (s *eventService) probeLastPosition(ctx context.Context, stream string) probeResult {
 	ctx, cancel := context.WithTimeout(ctx, probeInterval)
 	defer cancel()
@@ -197,10 +197,10 @@ func (s *eventService) probeLastPosition(ctx context.Context, stream string) pro
 	return probeResult{}
 }
 
-// Read implements wire.EventLog. A provider supports marks if it is a wire.EventChecker. For any other provider, Read synthesizes
-// the first mark that a read after wire.NoEvent expects.
+// Read implements wire.EventLog. A provider supports control records if it is a wire.EventChecker. For any other provider, Read
+// synthesizes the first control record that a read after wire.NoEvent expects.
 func (s *eventService) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event, error] {
-	if _, supportsMarks := s.EventLog.(wire.EventChecker); supportsMarks || !q.Marks || q.After != wire.NoEvent {
+	if _, supportsControlRecords := s.EventLog.(wire.EventChecker); supportsControlRecords || !q.Marks || q.After != wire.NoEvent {
 		return s.EventLog.Read(ctx, q)
 	}
 
@@ -219,7 +219,7 @@ func (s *eventService) MaxMessage() int { return s.owner.MaxMessage }
 func (s *eventService) Subscriptions() *wire.Subscriptions { return &s.subscriptions }
 
 // Notes implements wire.EventService.
-func (s *eventService) Notes() wire.EventNotes { return s.owner.notes }
+func (s *eventService) Notes() wire.EventNotes { return s.owner.progressRecords }
 
 // Life implements wire.EventService.
 func (s *eventService) Life() context.Context { return s.owner.Life.Context() }

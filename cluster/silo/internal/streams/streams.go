@@ -50,13 +50,13 @@ type Config struct {
 // Streams is an incarnation's connection to the provider of events.
 type Streams struct {
 	Config
-	Events wire.EventLog // the log of the provider; nil if there is none
-	notes  Notes
+	Events          wire.EventLog // the log of the provider; nil if there is none
+	progressRecords Notes
 }
 
 // Open opens the event log, which is closed when Life ends.
-func Open(c Config, notes Notes) (*Streams, error) {
-	s := &Streams{Config: c, notes: notes}
+func Open(c Config, progressRecords Notes) (*Streams, error) {
+	s := &Streams{Config: c, progressRecords: progressRecords}
 	return s, s.openEvents()
 }
 
@@ -75,7 +75,7 @@ func (s *Streams) openEvents() (err error) {
 
 	s.Events, err = s.Provider.Open(wire.EventSite{
 		Store: string(s.Self.ID), Addr: s.Self.Addr, Listen: s.Listen, Dir: s.Dir.Below("streams"),
-		Members: s.addresses, Notes: s.notes, Upgraded: s.upgraded, Logger: s.Self.Log,
+		Members: s.addresses, Notes: s.progressRecords, Upgraded: s.upgraded, Logger: s.Self.Log,
 		Zones: s.zonesOfStores, Cluster: s.Self.Store.Cluster(), Restoring: s.Restore.Active(), Archive: s.Restore.Archive(),
 		Secret: s.Secret, Cert: s.TLS.Cert, Key: s.TLS.Key, CA: s.TLS.CA, SiloName: cmp.Or(s.TLS.SiloName, actor.DefaultSiloName),
 	})
@@ -108,7 +108,7 @@ func (s *Streams) Deliver(log wire.EventLog, engine wire.Engine) {
 	}
 
 	host := wire.EventHost{
-		Log: log, Examine: s.Health.Watch, Caller: wire.NewCaller(engine), Notes: s.notes, Logger: s.Self.Log, Idle: s.Self.Views.Lull.Await,
+		Log: log, Examine: s.Health.Watch, Caller: wire.NewCaller(engine), Notes: s.progressRecords, Logger: s.Self.Log, Idle: s.Self.Views.Lull.Await,
 		// Holds reports whether this silo holds the slot of an id and may start deliveries there, and returns the fencing token.
 		Holds: func(id wire.ID) (uint64, bool) {
 			servingState := s.Membership.Standing()
@@ -178,8 +178,8 @@ func (s *Streams) zonesOfStores() (zones map[string]string, leaderZone string) {
 // Notes stores the progress of providers and subscriptions as records in the ledger.
 type Notes struct{ Blocks *txnhost.Coordinator }
 
-// Open implements wire.EventNotes. It returns a note, and a function that replaces it. Replacing fails if somebody else has
-// written the note meanwhile.
+// Open implements wire.EventNotes. It returns a progress record, and a function that replaces it. Replacing fails if somebody
+// else has written the record meanwhile.
 func (n Notes) Open(ctx context.Context, id wire.ID) ([]byte, func(context.Context, []byte) error, error) {
 	key := commit.StateKey{Grain: id, State: wire.EventState}
 	version, value, err := n.Blocks.Load(ctx, key)

@@ -24,9 +24,9 @@ import (
 )
 
 // Replicas cannot compare a variable whose type they do not have. So whenever the set of silos that store variables changes, each
-// silo offers its fragments of undeclared variables to the replicas of those variables, and sends the fragments that are missing
-// there. The data then outlives the silos that stored it when its declaration was removed. A receiver that declares the kind
-// joins the fragments.
+// silo offers its fragments (stored states and deltas) of undeclared variables to the replicas of those variables, by sending
+// their hashes, and sends the fragments that are missing there. The data then outlives the silos that stored it when its
+// declaration was removed. A receiver that declares the kind joins the fragments.
 
 // A request to link.ServiceUndeclared is one of these bytes, followed by variable records in the format of a backup.
 const (
@@ -198,8 +198,9 @@ func (s *Offers) offer(ctx context.Context, dest view.SiloID, batch []backup.Rec
 	return err
 }
 
-// Serve is the handler of link.ServiceUndeclared. Variables.Load stores a fragment, and Loaded waits until all are durable. The
-// fragments of one variable are adjacent in an offer, so the hashes of the local fragments are read only once per variable.
+// Serve is the handler of link.ServiceUndeclared. Variables.Load stores a fragment, and Variables.Loaded waits until all are
+// durable. The fragments of one variable are adjacent in an offer, so the hashes of the local fragments are read only once per
+// variable.
 func (s *Offers) Serve(ctx context.Context, request []byte) (wanted []byte, err error) {
 	if len(request) == 0 || request[0] != offerFragments && request[0] != storeFragments {
 		return nil, errors.New("this silo does not know that request about undeclared variables")

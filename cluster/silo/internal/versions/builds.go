@@ -20,7 +20,8 @@ import (
 )
 
 // Every silo applies a transaction's entry independently, so transactions may change a variable only once the builds of all silos
-// have that variable. Each member lists short hashes of its variables' names in its versions, and Builds compares these lists.
+// have that variable. Each member lists short hashes of its variables' names in its metadata (view.Member.Versions), and Builds
+// compares these lists.
 
 const (
 	// settingVariables is the prefix of the numbered name-value pairs that list a member's variables.

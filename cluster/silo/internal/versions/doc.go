@@ -8,8 +8,7 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - The versions of a member are the name-value pairs that it advertises in the membership: view.Member.Versions. A setting is
-//     one of these pairs.
+//   - A member advertises metadata in the membership, as name-value pairs: view.Member.Versions. A setting is one of these pairs.
 //   - A lattice is the CRDT type of a variable. A struct of lattices is a variable with several fields, each a CRDT. A path
 //     identifies such a field by its field numbers.
 //   - A kind is the declared name of a grain type, a variable, a view or a process.

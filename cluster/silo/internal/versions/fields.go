@@ -12,7 +12,8 @@ import (
 )
 
 // Only a build that has a field of a struct of lattices can apply a change to that field. So the ledger accepts such a change
-// only when all silos have the field. Members list their fields in their versions. Nothing is known about members that list none.
+// only when all silos have the field. Members list their fields in their metadata (view.Member.Versions). Nothing is known about
+// members that list none.
 
 const (
 	// settingFields is the prefix of the numbered name-value pairs that list a member's fields.

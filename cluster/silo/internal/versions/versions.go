@@ -12,7 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// These settings must be the same on all silos. Each member advertises them in its versions.
+// These settings must be the same on all silos. Each member advertises them in its metadata (view.Member.Versions).
 const (
 	SettingKinds   = "kinds"
 	SettingMessage = "max-message"

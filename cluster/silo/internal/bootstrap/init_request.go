@@ -12,9 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 )
 
-// This file implements siloctl init. A silo that only waits to join can be told to bootstrap a cluster with a list of silos.
-// Package operations calls Invitable and Invite for the administrator's requests. The startup waits in joinOrAwaitInit, which an
-// init request interrupts.
+// This file implements siloctl init, which exported names call an invitation. A silo that only waits to join can be told to
+// bootstrap a cluster with a list of silos. Package operations calls Invitable and Invite for the administrator's requests. The
+// startup waits in joinOrAwaitInit, which an init request interrupts.
 
 // Belongs reports which cluster this silo belongs to, if any, and whether it waits for one.
 func (s *Joiner) Belongs() *link.AdminReply {

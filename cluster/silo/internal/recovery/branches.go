@@ -8,24 +8,24 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A log may end with entries of a deposed leader, which the old cluster has discarded. Then each of two ledgers may have its part
-// of a transaction that the other lacks. Before format 8 the transaction counts have no hashes, so they would mistake one
+// A log may end with entries of a deposed leader, which the old cluster has discarded. Then each of two ledgers may have its
+// branch of a transaction that the other lacks. Before format 8 the transaction counts have no hashes, so they would mistake one
 // transaction for the other. So recovery also compares the transactions that the logs name.
 //
 // It cannot compare transactions that are only in a snapshot, or whose outcomes the other ledger has forgotten. Only the hashes
 // of format 8 cover them.
 
-// part is what one ledger has committed of a transaction that it shares with another.
-type part struct {
+// branch is a transaction branch: what one ledger has committed of a transaction that it shares with another.
+type branch struct {
 	position       uint64
 	attempt        commit.Attempt
 	other          int  // the number of the other ledger
 	isCoordinating bool // this is the coordinating ledger, and the other is a participant
 }
 
-// isMissingIn reports whether the other ledger certainly lacks its part of the transaction. As a result of commit.Recall, Done
-// means that the ledger has never seen the attempt.
-func (p part) isMissingIn(other *commit.Ledger) bool {
+// isMissingIn reports whether the other ledger certainly lacks its branch of the transaction. When a ledger answers
+// commit.Recall, a query for an outcome, the result Done means that the ledger has never seen the attempt.
+func (p branch) isMissingIn(other *commit.Ledger) bool {
 	outcome := commit.Recall(other, p.attempt)
 	if p.isCoordinating {
 		return outcome == commit.Done
@@ -34,10 +34,10 @@ func (p part) isMissingIn(other *commit.Ledger) bool {
 	return outcome != commit.Committed && outcome != commit.Forgotten
 }
 
-// firstUnmatched returns the position at which a ledger first has a part of a transaction that another ledger certainly lacks. It
+// firstUnmatched returns the position at which a ledger first has a branch of a transaction that another ledger certainly lacks. It
 // returns math.MaxUint64 if there is none.
 func (r *recovery) firstUnmatched(number int) uint64 {
-	for _, p := range r.parts[number] {
+	for _, p := range r.branches[number] {
 		if p.other < len(r.ledgers) && !r.isMissing(p.other) && p.isMissingIn(r.ledgers[p.other]) {
 			return p.position
 		}
@@ -46,7 +46,7 @@ func (r *recovery) firstUnmatched(number int) uint64 {
 	return math.MaxUint64
 }
 
-// applyAndRecord applies an entry, and records the parts that it commits and the prepared transactions that it aborts.
+// applyAndRecord applies an entry, and records the branches that it commits and the prepared transactions that it aborts.
 func (p *replayer) applyAndRecord(position uint64, entry []byte) {
 	commands, _ := commit.DecodeEntry(entry) // Apply handles an invalid entry
 	coordinatingLedgers := coordinatingLedgersOf(p.ledger, commands)
@@ -72,13 +72,13 @@ func (p *replayer) applyAndRecord(position uint64, entry []byte) {
 
 func (p *replayer) recordCommit(position uint64, c commit.Conclude) {
 	for _, participant := range c.Participants {
-		p.parts[p.number] = append(p.parts[p.number], part{position: position, attempt: c.Share.Attempt, other: participant, isCoordinating: true})
+		p.branches[p.number] = append(p.branches[p.number], branch{position: position, attempt: c.Share.Attempt, other: participant, isCoordinating: true})
 	}
 }
 
 func (p *replayer) recordFinish(position uint64, c commit.Finish, coordinatingLedger int) {
 	if c.Commit {
-		p.parts[p.number] = append(p.parts[p.number], part{position: position, attempt: c.Attempt, other: coordinatingLedger})
+		p.branches[p.number] = append(p.branches[p.number], branch{position: position, attempt: c.Attempt, other: coordinatingLedger})
 	} else {
 		p.aborted[sumPrefix(c.Sum)] = true
 	}

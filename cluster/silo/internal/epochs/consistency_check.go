@@ -21,11 +21,11 @@ import (
 )
 
 // A store identifies its writes to variables by a counter. A store that starts from an old copy reuses those ids, and a replica
-// that has the first write with an id drops the second. So package silo calls Trial.Pass during a restart, before the silo joins
-// or exchanges variables. A silo that loses the comparison fails to start.
+// that has the first write with an id drops the second. So package silo runs a consistency check (Trial.Pass) during a restart,
+// before the silo joins or exchanges variables. A silo that fails the check does not start.
 //
 // The silo tells the other stores on which writes its variables depend (a variablehost.Seen), and gets the same from them. A Seen
-// has the last write of each store that is included, and a mark of the ledger. Both sides compare the two values, with three
+// has the last write of each store that is included, and a watermark of the ledger. Both sides compare the two values, with three
 // tests:
 //
 //  - a.Lacks(id, b): the store id, whose Seen is a, has lost a write of its own that b knows, and has not written since.
@@ -83,8 +83,8 @@ func (t *Trial) serve(_ context.Context, from actor.Peer, payload []byte) ([]byt
 	return t.Variables.Seen().Append([]byte{state}), nil
 }
 
-// compare fails the startup if this silo loses the comparison with another silo. It reports whether the variables were already
-// trusted.
+// compare fails the startup if the comparison with another silo shows that this silo must not serve. It reports whether the
+// variables were already trusted.
 func (t *Trial) compare(other actor.Peer, remote variablehost.Seen, otherServes bool) (wasTrusted bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,8 +128,8 @@ func Misfit(dir, peerAddr string, older bool) error {
 // compareRetryDelay is the time between two attempts at the comparison.
 const compareRetryDelay = 100 * time.Millisecond
 
-// Pass compares the variables with the ledger and with the other stores of a log, and then marks them as trusted. Call it when
-// the logs are replayed.
+// Pass compares the variables with the ledger and with the other stores of a log, and then marks them as trusted. Call it once
+// the logs have been replayed.
 func (t *Trial) Pass(ctx context.Context, past *Past, stores consensus.Members) error {
 	if t.Variables.IsTrusted() {
 		return nil

@@ -10,11 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// unsharedState is the number of the subject's state that holds the time of an erasure which could not be shared with the other
+// localErasureState is the number of the subject's state that holds the time of an erasure which could not be shared with the other
 // regions.
-const unsharedState = 3
+const localErasureState = 3
 
-// publishErasures publishes the times of unshared erasures for the subjects of one ledger. Call it after their principals are
+// publishErasures publishes the times of local-only erasures for the subjects of one ledger. Call it after their principals are
 // published, so that a concurrent erasure is seen by at least one of publish and publishErasures.
 func (s *loginSharing) publishErasures(ctx context.Context, shared logins.Shared, number int) error {
 	ledger, err := s.upToDateLedger(ctx, number)
@@ -24,7 +24,7 @@ func (s *loginSharing) publishErasures(ctx context.Context, shared logins.Shared
 
 	times := map[string]int64{}
 	err = ledger.Scan(commit.OfKind(logins.SubjectKind), func(w commit.Write) bool {
-		if w.Key.State == unsharedState {
+		if w.Key.State == localErasureState {
 			times[strings.Clone(w.Key.Grain.Key())], _ = wire.IntCodec[int64]().Decode(w.Value) // only package login writes it
 		}
 		return true

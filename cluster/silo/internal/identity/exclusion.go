@@ -7,8 +7,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 )
 
-// This file detects that a store can never be a member again. Package silo waits on Dismissed, during startup and afterwards, and
-// then ends the silo with the error that Dismissal returns.
+// This file detects that a store is permanently excluded (dismissed, in exported names): it can never be a member again. Package
+// silo waits on Dismissed, during startup and afterwards, and then ends the silo with the error that Dismissal returns.
 
 // Dismissed returns a channel that is closed when the store has been permanently removed from the membership log, or is an old
 // copy.

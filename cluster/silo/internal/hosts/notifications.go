@@ -7,22 +7,22 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file carries the notices, which are messages about transaction attempts. The transaction coordinator sends them through
-// sendNotice and askStatus. Package requests passes incoming notices to Told.
+// This file carries the notifications (link.Notice) about transaction attempts. The transaction coordinator sends them through
+// sendNotification and askStatus. Package requests passes incoming notifications to the handler [Hosts.Told].
 
-// sendNotice sends a notice about an attempt to the silo, or the coordinator, at addr.
-func (s *Hosts) sendNotice(addr string, n link.Notice) {
+// sendNotification sends a notification about an attempt to the silo, or the coordinator, at addr.
+func (s *Hosts) sendNotification(addr string, n link.Notice) {
 	if addr == s.Self.Addr {
 		s.Told(addr, n)
 		return
 	}
 
-	// A receiver that misses a notice asks for the attempt's status.
+	// A receiver that misses a notification asks for the attempt's status.
 	var buf [40]byte
 	_ = s.Self.Node.NotifyCopy(addr, link.ServiceBlocks, n.Append(buf[:0]))
 }
 
-// Told is the handler of incoming notices. It dispatches a notice received from the node at the given address.
+// Told is the handler of incoming notifications. It dispatches a notification received from the node at the given address.
 func (s *Hosts) Told(from string, n link.Notice) {
 	if n.Kind == link.NoticeWound {
 		s.Blocks.Wounded(from, n.Attempt)

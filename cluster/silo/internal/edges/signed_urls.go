@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/gateway"
 )
 
-// The signed URLs ("addresses") of files in package api depend on the same records as peer tickets: the cluster's key, and the
-// ticket epoch of each principal. So whatever invalidates a principal's tickets also invalidates its URLs, even in a linked
-// region.
+// The signed URLs of files (addresses, in the exported names of package api) depend on the same records as peer tickets: the
+// cluster's key, and the ticket epoch of each principal. So whatever invalidates a principal's tickets also invalidates its URLs,
+// even in a linked region.
 
 // Addresses implements api.Secrets.
 type Addresses struct{ *Edges }

@@ -18,7 +18,7 @@ import (
 // changeBuffer is a buffer of the latest entries of one replica. It implements commit.Trail.
 type changeBuffer struct {
 	mu      sync.Mutex      // acquired after the ledger's lock
-	base    commit.Point    // the point before the first entry
+	base    commit.Point    // the cursor before the first entry
 	entries []records.Entry // all after base; replies share their steps
 	size    int
 	limit   int
@@ -85,7 +85,7 @@ func (t *changeBuffer) expire(calls int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	t.ticks = append(t.ticks, t.pointBefore(len(t.entries)).Pos)
+	t.ticks = append(t.ticks, t.cursorBefore(len(t.entries)).Pos)
 	if len(t.ticks) > calls {
 		t.trim(t.ticks[0])
 		t.ticks = t.ticks[1:]
@@ -119,8 +119,8 @@ func (t *changeBuffer) erase(grains map[wire.ID]bool) {
 	}
 }
 
-// pointBefore returns the point that the entry with the given index follows. The caller holds mu.
-func (t *changeBuffer) pointBefore(index int) commit.Point {
+// cursorBefore returns the cursor just before the entry with the given index. The caller holds mu.
+func (t *changeBuffer) cursorBefore(index int) commit.Point {
 	if index == 0 {
 		return t.base
 	}
@@ -130,16 +130,16 @@ func (t *changeBuffer) pointBefore(index int) commit.Point {
 func (t *changeBuffer) end() commit.Point {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.pointBefore(len(t.entries))
+	return t.cursorBefore(len(t.entries))
 }
 
-// page returns the first entries after a point. It returns false if the buffer does not contain that point.
+// page returns the first entries after a cursor. It returns false if the buffer does not contain that cursor.
 func (t *changeBuffer) page(after commit.Point) (_ []records.Entry, reached commit.Point, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
 	start := sort.Search(len(t.entries), func(i int) bool { return t.entries[i].Pos > after.Pos })
-	if t.pointBefore(start) != after {
+	if t.cursorBefore(start) != after {
 		return nil, after, false
 	}
 
@@ -148,7 +148,7 @@ func (t *changeBuffer) page(after commit.Point) (_ []records.Entry, reached comm
 		remainingBytes -= t.entries[end].Size()
 	}
 
-	return slices.Clone(t.entries[start:end]), t.pointBefore(end), true
+	return slices.Clone(t.entries[start:end]), t.cursorBefore(end), true
 }
 
 // filterByKinds leaves out what a reader of the given kinds does not need. The reader needs every step of a transaction that
