@@ -8,10 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// A message may hold the same field several times. Protobuf merges the occurrences of a
-// submessage, and for a number or a string the last occurrence wins. Generated decoders decode each later occurrence into the
-// result of the earlier ones. The functions here do the same for values that are not structs. In their exported names, Part means
-// an occurrence.
+// A message may hold the same field several times. Protobuf merges the occurrences of a submessage, and for a number or a string
+// the last occurrence wins. Generated decoders decode each later occurrence into the result of the earlier ones. The functions
+// here do the same for values that are not structs. In their exported names, Part means an occurrence.
 
 // ReadPart reads a message that has a single value in field 1, as Put… writes it. v is the result of earlier occurrences, and is
 // returned if this occurrence lacks the field.
