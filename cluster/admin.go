@@ -95,7 +95,7 @@ type Operator struct {
 	seeds []string
 }
 
-// nodeOf returns the Operator's node, whose type is hidden, for the same reason as stateOf.
+// nodeOf returns the Operator's node, whose type is hidden, for the same reason as in stateOf (client.go).
 func nodeOf(o *Operator) *actor.Node { return o.node.(*actor.Node) }
 
 // Operate starts an Operator for the cluster that c.Silos names. It uses the same fields of the Config as Inspect. secret is the

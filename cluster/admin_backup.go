@@ -20,8 +20,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// Operator.Backup drives a backup from the administrator's process, with requests to link.ServiceBackup. The first phase is the
-// capture: all silos pause applying the ledger, advance to the position of the furthest silo, take a snapshot there, and resume.
+// Operator.Backup drives a backup from the administrator's process, with requests to link.ServiceBackup. The first phase captures
+// a snapshot: all silos pause applying the ledger, advance to the position of the furthest silo, take a snapshot there, and resume.
 // The capture is retried if a silo did not stay at that position, or if the set of silos has changed. The second phase pulls the
 // captured parts in chunks, and writes them with package backup: the ledger from one silo, the variables merged from all silos,
 // the events of streams, and the stored files.
@@ -116,7 +116,7 @@ func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions
 	if err != nil {
 		return nil, err
 	}
-	defer b.askAll(context.WithoutCancel(ctx), link.BackupRequest{Op: link.BackupEnd}) // a silo that misses this drops its capture after a while
+	defer b.askAll(context.WithoutCancel(ctx), link.BackupRequest{Op: link.BackupEnd}) // a silo that misses this drops its snapshot after a while
 
 	for attempt := 1; ; attempt++ {
 		err := b.capture(ctx)
@@ -159,17 +159,17 @@ func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions
 	return finished, cmp.Or(err, lost)
 }
 
-// keepAliveInterval is a quarter of the time for which a silo keeps an unused capture.
+// keepAliveInterval is a quarter of the time for which a silo keeps an unused snapshot.
 const keepAliveInterval = 30 * time.Second
 
-// keepCapturesAlive makes all silos keep their captures, including silos that have not been pulled from yet, until stop is
+// keepCapturesAlive makes all silos keep their snapshots, including silos that have not been pulled from yet, until stop is
 // called.
 func (b *backupRun) keepCapturesAlive(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	group.Go(func() {
 		for backoff.Sleep(ctx, keepAliveInterval) {
-			// A pull with sequence number 0 is refused, but the silo counts it as a use of its capture.
+			// A pull with sequence number 0 is refused, but the silo counts it as a use of its snapshot.
 			_, _ = b.askAll(ctx, link.BackupRequest{Op: link.BackupPull, Part: link.BackupOwed})
 		}
 	})
@@ -188,15 +188,15 @@ type backupRun struct {
 	base      *backup.Chain // nil for a full backup
 	baseFiles []io.Closer   // files of the base
 
-	cluster    string
-	addrs      []string
-	missing    []string
-	taken      time.Time
-	position   uint64
-	prepared   bool   // prepare has finished asking the silos for the events of streams
-	archiver   string // the silo that has the events of streams ready to be pulled, if any
-	prepareErr error  // the reason why no silo could prepare the events
-	filesSilo  string // the silo that sends the bytes of stored files, if there are any
+	cluster     string
+	addrs       []string
+	missing     []string
+	taken       time.Time
+	position    uint64
+	prepared    bool   // prepare has finished asking the silos for the events of streams
+	streamsSilo string // the silo that has the events of streams ready to be pulled, if any
+	prepareErr  error  // the reason why no silo could prepare the events
+	filesSilo   string // the silo that sends the bytes of stored files, if there are any
 
 	mu    sync.Mutex
 	bytes int64
@@ -223,7 +223,7 @@ func (b *backupRun) findParticipants(ctx context.Context) (incarnations []string
 
 // chooseParticipants sets b.addrs to the live silos, which all take part, and b.missing to the dead ones that may have data:
 // voters, and those that have neither handed their variables over nor been removed. It returns the ids and incarnations of both,
-// sorted. After an error both lists are unchanged, so that BackupEnd reaches each silo with a capture.
+// sorted. After an error both lists are unchanged, so that BackupEnd reaches each silo with a snapshot.
 func (b *backupRun) chooseParticipants(r *Report) (incarnations []string, err error) {
 	if b.base != nil && b.base.Cluster != r.Cluster {
 		return nil, fmt.Errorf("cluster: backup: %w: %s is of cluster %s, and this is cluster %s: take a full backup",
@@ -346,7 +346,7 @@ func (b *backupRun) prepareAny(ctx context.Context) (lastErr error) {
 		case !reply.Archives:
 			i++
 		case reply.End:
-			b.archiver = b.addrs[i]
+			b.streamsSilo = b.addrs[i]
 			return nil
 		}
 	}
@@ -356,11 +356,11 @@ func (b *backupRun) prepareAny(ctx context.Context) (lastErr error) {
 
 // writeStreams writes the file of events, if there are any.
 func (b *backupRun) writeStreams(ctx context.Context, w *backup.Writer) error {
-	if b.archiver == "" {
+	if b.streamsSilo == "" {
 		return nil
 	}
 
-	src := bufio.NewReader(b.openPart(ctx, b.archiver, link.BackupStreams))
+	src := bufio.NewReader(b.openPart(ctx, b.streamsSilo, link.BackupStreams))
 	if _, err := src.Peek(1); errors.Is(err, io.EOF) {
 		return nil
 	} else if err != nil {
@@ -375,17 +375,17 @@ func (b *backupRun) writeStreams(ctx context.Context, w *backup.Writer) error {
 
 // pauseAndCapture makes all silos pause the ledger, advance to the position of the furthest silo, and capture their data there.
 func (b *backupRun) pauseAndCapture(ctx context.Context) error {
-	held, err := b.askAll(ctx, link.BackupRequest{Op: link.BackupHold})
+	pauseReplies, err := b.askAll(ctx, link.BackupRequest{Op: link.BackupHold})
 	if err != nil {
 		return err
 	}
 
 	b.position = 0
-	for _, r := range held {
+	for _, r := range pauseReplies {
 		b.position = max(b.position, r.Position)
 	}
 
-	leaders, err := b.leaders(held)
+	leaders, err := b.leaders(pauseReplies)
 	if err != nil {
 		return err
 	}
@@ -398,15 +398,15 @@ func (b *backupRun) pauseAndCapture(ctx context.Context) error {
 	return err
 }
 
-// leaders lists the silos that lead ledgers 1 and up, if there are several. held has the silos' replies to BackupHold. The leader
-// of ledger 0 must take part too.
-func (b *backupRun) leaders(held []*link.BackupReply) (addrs []string, err error) {
-	if len(held) == 0 || held[0].Ledgers == 0 {
+// leaders lists the silos that lead ledgers 1 and up, if there are several. pauseReplies are the silos' replies to BackupHold.
+// The leader of ledger 0 must take part too.
+func (b *backupRun) leaders(pauseReplies []*link.BackupReply) (addrs []string, err error) {
+	if len(pauseReplies) == 0 || pauseReplies[0].Ledgers == 0 {
 		return nil, nil
 	}
 
-	for number := 0; number <= held[0].Ledgers; number++ {
-		i := slices.IndexFunc(held, func(r *link.BackupReply) bool { return slices.Contains(r.Leads, number) })
+	for number := 0; number <= pauseReplies[0].Ledgers; number++ {
+		i := slices.IndexFunc(pauseReplies, func(r *link.BackupReply) bool { return slices.Contains(r.Leads, number) })
 		if i < 0 {
 			return nil, b.refused("", ErrNotNow, "ledger %d has no leader: see siloctl status", number)
 		}
@@ -458,12 +458,12 @@ func (b *backupRun) askSilo(ctx context.Context, addr string, r link.BackupReque
 	return reply, err
 }
 
-// openPart returns a reader for one part of a silo's capture.
+// openPart returns a reader for one part of a silo's snapshot.
 func (b *backupRun) openPart(ctx context.Context, addr string, part link.BackupPart) io.Reader {
 	return &partReader{b: b, ctx: ctx, addr: addr, request: link.BackupRequest{Op: link.BackupPull, Part: part}}
 }
 
-// partReader reads one part of a capture, chunk by chunk.
+// partReader reads one part of a snapshot, chunk by chunk.
 type partReader struct {
 	b        *backupRun
 	ctx      context.Context // the backup's context, stored here because Read takes none

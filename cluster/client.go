@@ -371,7 +371,7 @@ func (c *clientState) register(ctx context.Context) error {
 }
 
 // route makes a call at the silo that owns the grain.
-func (c *clientState) route(ctx context.Context, grain wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) (err error) {
+func (c *clientState) route(ctx context.Context, grain wire.ID, inv wire.Invocation, callID wire.BlockID, retry bool) (err error) {
 	// A client that refuses everything (see setRejectErr) does not queue a one-way call in the outbox. The router refuses it below,
 	// so that the caller gets the error. A call of an ordered method (wire.IsOrdered) goes to the outbox only inside a
 	// transaction, where the outbox refuses it.
@@ -387,9 +387,9 @@ func (c *clientState) route(ctx context.Context, grain wire.ID, inv wire.Invocat
 		return wire.Ended(ctx, grain, inv.Method().Info().Name)
 	}
 
-	// root is the call's id, and retry reports whether the call was made before. Answered tells the silo up to which id this
+	// callID is the call's id, and retry reports whether the call was made before. Answered tells the silo up to which id this
 	// client has its answers, so that the ledger may forget those answers.
-	options := link.Calling{Root: root, Retry: retry, Answered: c.coordinator.Answered(root.Client), In: link.BranchOf(wire.BlockOf(ctx))}
+	options := link.Calling{Root: callID, Retry: retry, Answered: c.coordinator.Answered(callID.Client), In: link.BranchOf(wire.BlockOf(ctx))}
 	if err := options.In.Begin(); err != nil {
 		return link.Finished(grain, inv)
 	}

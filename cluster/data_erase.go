@@ -26,10 +26,10 @@ import (
 //  6. StepRegions, after a global variable: a silo says which other regions have not confirmed yet.
 //
 // A silo that starts or fetches a ledger during the purge may get old files from a silo that has not purged yet. Each silo
-// reports a stamp, which is a token that changes when the silo starts or fetches a ledger. So a survey (StepSurvey) reads all
-// stamps before and after the purge, and the purge is repeated if one has changed. Anything that a step cannot erase is listed in
-// Erasure.Remains, and the erasure continues. Despite its name, a records.Grain identifies a key of any kind, not only of a
-// grain.
+// reports a generation (records.Erased.Stamp), which is a token that changes when the silo starts or fetches a ledger. So a
+// survey (StepSurvey) reads all generations before and after the purge, and the purge is repeated if one has changed. Anything
+// that a step cannot erase is listed in Erasure.Remains, and the erasure continues. Despite its name, a records.Grain identifies
+// a key of any kind, not only of a grain.
 
 // ErrNotErased means that the keys are deleted, and that some files may still have their bytes. [Erasure.Remains] says which.
 var ErrNotErased = errors.New("the keys are deleted, but not erased everywhere")
@@ -275,10 +275,10 @@ func (e *eraseRun) awaitRegions(ctx context.Context) error {
 	return nil
 }
 
-// surveyResult is the result of a survey for one store. Its stamp changes if the silo restarts or fetches a ledger.
+// surveyResult is the result of a survey for one store. Its generation changes if the silo restarts or fetches a ledger.
 type surveyResult struct {
-	addr, stamp string
-	err         error
+	addr, generation string
+	err              error
 }
 
 // survey asks all stores of the cluster, including those that are down.
@@ -310,9 +310,9 @@ func (e *eraseRun) purge(ctx context.Context) error {
 		var after map[string]*surveyResult
 		after, err = e.survey(ctx)
 
-		// The purge is stable if the stores are the same, and each has the stamp that its purge returned. A store that has failed
-		// is already listed in remains.
-		stable := maps.EqualFunc(before, after, func(a, b *surveyResult) bool { return a.err != nil || a.stamp == b.stamp })
+		// The purge is stable if the stores are the same, and each has the generation that its purge returned. A store that has
+		// failed is already listed in remains.
+		stable := maps.EqualFunc(before, after, func(a, b *surveyResult) bool { return a.err != nil || a.generation == b.generation })
 		if !stable && err == nil {
 			remains = append(remains, "silos have started or fetched a ledger meanwhile: erase again when siloctl status shows a healthy cluster")
 		}
@@ -327,7 +327,7 @@ func (e *eraseRun) purge(ctx context.Context) error {
 	return err
 }
 
-// purgeEach asks one silo at a time, so that the others serve at full speed. It updates their stamps.
+// purgeEach asks one silo at a time, so that the others serve at full speed. It updates their generations.
 func (e *eraseRun) purgeEach(ctx context.Context, stores map[string]*surveyResult) (remains []string) {
 	e.Silos = e.Silos[:0]
 	for _, s := range slices.SortedFunc(maps.Values(stores), func(a, b *surveyResult) int { return cmp.Compare(a.addr, b.addr) }) {
@@ -342,7 +342,7 @@ func (e *eraseRun) purgeEach(ctx context.Context, stores map[string]*surveyResul
 			continue
 		}
 
-		s.stamp, remains = result.Stamp, append(remains, result.Remains...)
+		s.generation, remains = result.Stamp, append(remains, result.Remains...)
 		if len(result.Remains) == 0 {
 			e.Silos = append(e.Silos, s.addr)
 		}

@@ -39,8 +39,8 @@ type FeedOptions struct {
 	After string
 }
 
-// Change holds the current contents of one place. Here a place is not the glossary's term, but a part of what a grain or a saga's
-// run stores. Its records replace all earlier records of that place.
+// Change holds the current contents of one part of what a grain or a saga's run stores. Place identifies the part. Its records
+// replace all earlier records of that part.
 //
 //	Kind, Key string
 //	Place     uint32   // a state, some consecutive events of a journal, or all reminders and durable calls of the grain
@@ -53,8 +53,8 @@ type FeedBatch struct {
 	// readable form.
 	Drop []string
 	Why  string
-	// Changes of one place are in the order of their commits. Each comes once, except while its kind is being copied.
-	// After [Data.Erase], the earlier changes of an erased key come as deletions.
+	// Changes with the same Kind, Key and Place are in the order of their commits. Each comes once, except while its kind is
+	// being copied. After [Data.Erase], the earlier changes of an erased key come as deletions.
 	Changes []Change
 	// Position is empty while more batches must follow. Otherwise the reader's copy now has only complete transactions, each with
 	// everything that it depends on. Store the position in one transaction with all batches since the previous position.

@@ -52,7 +52,7 @@ type DeadLetterQuery struct {
 	Limit int `json:"limit,omitempty"`
 }
 
-// DeadLetterPage is a part of the letters that a query selects, oldest first.
+// DeadLetterPage is a part of the dead letters that a query selects, oldest first.
 type DeadLetterPage struct {
 	Letters []DeadLetter `json:"letters"`
 	Total   int          `json:"total"`          // across all pages
@@ -60,8 +60,8 @@ type DeadLetterPage struct {
 }
 
 type (
-	letterRequest = link.DeadLetterRequest[DeadLetterQuery]
-	letterReply   = link.DeadLetterReply[DeadLetterPage]
+	deadLetterRequest = link.DeadLetterRequest[DeadLetterQuery]
+	deadLetterReply   = link.DeadLetterReply[DeadLetterPage]
 )
 
 // ErrNoDeadLetter means that no dead letter has the given ID.
@@ -75,36 +75,36 @@ func (o *Operator) DeadLetters(ctx context.Context, q DeadLetterQuery) (DeadLett
 		return DeadLetterPage{}, err
 	}
 
-	reply, err := o.askLetters(ctx, "list", silos, letterRequest{List: &q})
+	reply, err := o.askForDeadLetters(ctx, "list", silos, deadLetterRequest{List: &q})
 	return reply.Page, err
 }
 
-// RetryDeadLetters requests one more attempt of each letter, and returns when the requests are stored. A letter is removed when
-// its method has returned nil. Otherwise it stays, with the new error.
+// RetryDeadLetters requests one more attempt of each dead letter, and returns when the requests are stored. A dead letter is
+// removed when its method has returned nil. Otherwise it stays, with the new error.
 //
-// The errors are those of DeadLetters, and [ErrNoDeadLetter] if some ids are unknown. In that case the known letters are still
+// The errors are those of DeadLetters, and [ErrNoDeadLetter] if some ids are unknown. In that case the known dead letters are still
 // retried.
 func (o *Operator) RetryDeadLetters(ctx context.Context, ids ...string) error {
-	return o.changeLetters(ctx, "retry", ids, func(batch []string) letterRequest { return letterRequest{Retry: batch} })
+	return o.changeDeadLetters(ctx, "retry", ids, func(batch []string) deadLetterRequest { return deadLetterRequest{Retry: batch} })
 }
 
-// DropDeadLetters removes letters permanently. Its errors are those of RetryDeadLetters.
+// DropDeadLetters removes dead letters permanently. Its errors are those of RetryDeadLetters.
 func (o *Operator) DropDeadLetters(ctx context.Context, ids ...string) error {
-	return o.changeLetters(ctx, "drop", ids, func(batch []string) letterRequest { return letterRequest{Drop: batch} })
+	return o.changeDeadLetters(ctx, "drop", ids, func(batch []string) deadLetterRequest { return deadLetterRequest{Drop: batch} })
 }
 
-// lettersPerRequest bounds a request. Each letter is one write to the ledger.
-const lettersPerRequest = 100
+// deadLettersPerRequest bounds a request. Each dead letter is one write to the ledger.
+const deadLettersPerRequest = 100
 
-func (o *Operator) changeLetters(ctx context.Context, command string, ids []string, request func([]string) letterRequest) error {
+func (o *Operator) changeDeadLetters(ctx context.Context, command string, ids []string, request func([]string) deadLetterRequest) error {
 	silos, err := o.silosUp(ctx)
 	if err != nil {
 		return err
 	}
 
 	var missing []string
-	for batch := range slices.Chunk(ids, lettersPerRequest) {
-		reply, err := o.askLetters(ctx, command, silos, request(batch))
+	for batch := range slices.Chunk(ids, deadLettersPerRequest) {
+		reply, err := o.askForDeadLetters(ctx, command, silos, request(batch))
 		if err != nil {
 			return err
 		}
@@ -130,16 +130,16 @@ func (o *Operator) silosUp(ctx context.Context) (addrs []string, err error) {
 	return addrs, nil
 }
 
-// askLetters asks each silo in turn, until one answers. Silos of earlier releases do not support the request.
-func (o *Operator) askLetters(ctx context.Context, command string, silos []string, r letterRequest) (letterReply, error) {
+// askForDeadLetters asks each silo in turn, until one answers. Silos of earlier releases do not support the request.
+func (o *Operator) askForDeadLetters(ctx context.Context, command string, silos []string, r deadLetterRequest) (deadLetterReply, error) {
 	request, err := json.Marshal(r)
 	if err != nil {
-		return letterReply{}, err
+		return deadLetterReply{}, err
 	}
 
 	reasons := []string{"run siloctl status to see whether a majority of the silos is up, and has this release"}
 	for _, addr := range silos {
-		var reply letterReply
+		var reply deadLetterReply
 		b, err := nodeOf(o).Request(ctx, addr, link.ServiceDeadLetters, request)
 		if err == nil {
 			err = json.Unmarshal(b, &reply)
@@ -151,11 +151,11 @@ func (o *Operator) askLetters(ctx context.Context, command string, silos []strin
 		case reply.Status == link.AdminOK:
 			return reply, nil
 		case reply.Status == link.AdminDenied:
-			return letterReply{}, &Refused{command, "dead letters", ErrNotOperator, reply.Detail}
+			return deadLetterReply{}, &Refused{command, "dead letters", ErrNotOperator, reply.Detail}
 		}
 
 		reasons = append(reasons, fmt.Sprintf("%s: %s", addr, reply.Detail))
 	}
 
-	return letterReply{}, &Refused{command, "dead letters", ErrNotNow, strings.Join(reasons, "; ")}
+	return deadLetterReply{}, &Refused{command, "dead letters", ErrNotNow, strings.Join(reasons, "; ")}
 }

@@ -110,5 +110,7 @@ package cluster
 //   - foreign: an actor.Foreign, the error for a node that does not belong to this cluster or does not accept this node.
 //   - problem, warning: in a Report, a problem makes the cluster unhealthy. A warning describes a future problem, something that
 //     the report lacks, or a health warning ([Trouble]), which is failing background work.
-//   - mark: identifies one state of the cluster that a client has seen. A device.Past is a set of marks.
-//   - capture, pull: the snapshot that a silo keeps for a backup at one position of the ledger, and fetching it in chunks.
+//   - history marker: a device.Mark, which identifies one state of the cluster that a client has seen. A device.Past is a set of
+//     them.
+//   - capture: the phase of a backup in which all silos take a snapshot at one position of the ledger. The backup then pulls the
+//     snapshots in chunks.

@@ -13,8 +13,8 @@ import (
 
 // The dataflow graph of a Report (its types are in flow.go). Each silo reports its own operator instances (link.ReportStation),
 // and the edges into them. addFlow joins these reports into one graph. The rates come from two inspections, called samples, which
-// are the duration Inspection.Flow apart. The code of a node is a number that differs between builds that compute the node
-// differently.
+// are the duration Inspection.Flow apart. A node also has a hash of its code, which differs between builds that compute the
+// node differently.
 
 // sampleFlow takes the second sample, and reports the graph. If ctx ends before that, the graph has no rates.
 func (in *inspection) sampleFlow(ctx context.Context) (*Report, error) {
@@ -41,7 +41,7 @@ func addFlow(r *Report, before, now *inspection) {
 	r.Flow = &Flow{Nodes: []FlowNode{}, Edges: []FlowEdge{}}
 	nodes := flowNodes{}
 	complete := map[string]bool{}
-	codes := flowCodes{}
+	hashes := flowHashes{}
 	for _, s := range r.Silos {
 		siloReport := now.reports[s.Addr]
 		if s.Silent != "" || siloReport == nil || siloReport.Flow == nil {
@@ -51,7 +51,7 @@ func addFlow(r *Report, before, now *inspection) {
 		r.Flow.Declared = max(r.Flow.Declared, siloReport.Flow.Declared)
 		for _, instance := range siloReport.Flow.Stations {
 			nodes.add(s.Addr, instance)
-			codes.add(instance.Site.Node, s.Addr, instance.Code)
+			hashes.add(instance.Site.Node, s.Addr, instance.Code)
 		}
 
 		r.Flow.Edges = append(r.Flow.Edges, edgesInto(s.Addr, before, now)...)
@@ -67,25 +67,25 @@ func addFlow(r *Report, before, now *inspection) {
 	}
 
 	r.Flow.assignLayers(nodes)
-	codes.mark(r.Flow)
+	hashes.setCode(r.Flow)
 	r.diagnoseFlow()
 }
 
-// flowCodes are the codes of nodes, by name and silo. A silo has one build, so it has one code for a name.
-type flowCodes map[string]map[string]uint64
+// flowHashes are the hashes of the nodes' code, by name and silo. A silo has one build, so it has one hash for a name.
+type flowHashes map[string]map[string]uint64
 
-func (all flowCodes) add(name, silo string, code uint64) {
+func (all flowHashes) add(name, silo string, codeHash uint64) {
 	if all[name] == nil {
 		all[name] = map[string]uint64{}
 	}
-	if code != 0 {
-		all[name][silo] = code
+	if codeHash != 0 {
+		all[name][silo] = codeHash
 	}
 }
 
-// mark sets FlowID.Code in the nodes and edges whose name has several codes. A copy gets the code of the output that it
+// setCode sets FlowID.Code in the nodes and edges whose name has several hashes. A copy gets the hash of the output that it
 // copies.
-func (all flowCodes) mark(f *Flow) {
+func (all flowHashes) setCode(f *Flow) {
 	maps.DeleteFunc(all, func(_ string, bySilo map[string]uint64) bool {
 		return len(slices.Compact(slices.Sorted(maps.Values(bySilo)))) < 2
 	})
@@ -96,19 +96,19 @@ func (all flowCodes) mark(f *Flow) {
 		}
 	}
 
-	mark := func(id *FlowID) {
-		if code := all[id.Name][id.Silo]; code != 0 {
-			id.Code = fmt.Sprintf("%06x", code&0xffffff)
+	setCode := func(id *FlowID) {
+		if codeHash := all[id.Name][id.Silo]; codeHash != 0 {
+			id.Code = fmt.Sprintf("%06x", codeHash&0xffffff)
 		}
 	}
 
 	for i := range f.Nodes {
-		mark(&f.Nodes[i].FlowID)
+		setCode(&f.Nodes[i].FlowID)
 	}
 
 	for i := range f.Edges {
-		mark(&f.Edges[i].From)
-		mark(&f.Edges[i].To)
+		setCode(&f.Edges[i].From)
+		setCode(&f.Edges[i].To)
 	}
 }
 

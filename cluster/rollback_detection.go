@@ -13,21 +13,22 @@ import (
 )
 
 // If all silos start from copies of their directories, the cluster is rolled back to an earlier state, but keeps its id. A client
-// detects that with the protocol of package device. A mark identifies one state of the ledger, or of one silo's variables.
+// detects that with the protocol of package device. A history marker (device.Mark) identifies one state of the ledger, or of one
+// silo's variables.
 //
-//  1. The client sends the marks that it has seen (encodeQuery).
-//  2. The silo answers with the result of its check (a device.Verdict) and marks of the current state. device.Same means that the
+//  1. The client sends the markers that it has seen (encodeQuery).
+//  2. The silo answers with the result of its check (a device.Verdict) and markers of the current state. device.Same means that the
 //     cluster has all states that were named. A result with a greater value than Same means that it was rolled back, was
 //     restored, or is another cluster.
-//  3. After Same, the client drops the marks that the new ones supersede (Confirm), and keeps the new ones (Note). Otherwise it
-//     keeps its marks, and refuses all calls until a silo answers Same.
+//  3. After Same, the client drops the markers that the new ones supersede (Confirm), and keeps the new ones (Note). Otherwise it
+//     keeps its markers, and refuses all calls until a silo answers Same.
 //
 // watchViews (membership.go) runs this check with checkForRollback. A WebSocket client runs it when it connects, and then in
 // history.follow.
 
 var errRolledBack = fmt.Errorf("the silos have been rolled back, and lack what this client has seen: %w", ErrOtherCluster)
 
-// history has the marks that the client has seen, and the result of the silos' last check of them. Its methods may be called from
+// history has the markers that the client has seen, and the result of the silos' last check of them. Its methods may be called from
 // any goroutine.
 type history struct {
 	mu          sync.Mutex
@@ -35,17 +36,17 @@ type history struct {
 	rollbackErr error // errRolledBack, until a silo has everything that the client has seen
 }
 
-// encodeQuery encodes the marks that were seen. Without any, it sends one zero mark, so that the query is never empty.
+// encodeQuery encodes the markers that were seen. Without any, it sends one zero marker, so that the query is never empty.
 func (p *history) encodeQuery(cluster string) []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	marks := p.seen.Marks
-	if len(marks) == 0 {
-		marks = []device.Mark{{}}
+	markers := p.seen.Marks
+	if len(markers) == 0 {
+		markers = []device.Mark{{}}
 	}
 
-	return (&device.Past{Marks: marks, Cluster: cluster}).Append(nil)
+	return (&device.Past{Marks: markers, Cluster: cluster}).Append(nil)
 }
 
 // applyAnswer applies a silo's answer. Silos of earlier releases send none.
@@ -66,8 +67,8 @@ func (p *history) applyAnswer(b []byte) {
 	p.rollbackErr = nil
 	p.seen.Confirm()
 
-	for _, mark := range answer.Marks {
-		p.seen.Note(mark)
+	for _, marker := range answer.Marks {
+		p.seen.Note(marker)
 	}
 }
 
@@ -102,10 +103,10 @@ func (c *clientState) checkForRollback(addrs ...string) error {
 	ctx, cancel := context.WithTimeout(c.lifetime, time.Second)
 	defer cancel()
 
-	question := c.history.encodeQuery("")
+	query := c.history.encodeQuery("")
 	first := new(sync.Once)
 	askAny(ctx, addrs, func(ctx context.Context, addr string) error { // failures are ignored, because the next poll tries again
-		b, err := c.node.Request(ctx, addr, link.ServicePast, question)
+		b, err := c.node.Request(ctx, addr, link.ServicePast, query)
 		if err == nil {
 			first.Do(func() { c.history.applyAnswer(b) })
 		}

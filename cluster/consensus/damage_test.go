@@ -464,7 +464,7 @@ func TestTheNewestSnapshotIsMissed(t *testing.T) {
 	on := vfs.NewMem()
 	s, err := openSnapshots(on, "data", slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
-	s.marks = disk.OpenMarks(on, "data/synced")
+	s.watermarks = disk.OpenMarks(on, "data/synced")
 
 	var newest string
 	for _, index := range []uint64{10, 20} {

@@ -26,12 +26,12 @@
 //   - batch: one entry of raft's log. It holds any number of this package's entries.
 //   - configuration: the list of a group's members. Its version is its index in raft's log.
 //   - initial member: a store in the first configuration, called a founder in the API. Other stores join later.
-//   - part: a sub-store, which holds a store's identity in an additional group of its silo, in a subdirectory (store_part.go).
+//   - sub-store: a store's identity in an additional group of its silo, in a subdirectory. The API calls it a part (store_part.go).
 //   - format: a version of the encoding of entries, called a form in the API (store_format.go).
 //   - [Capture]: a point-in-time view of the FSM's state, from which a snapshot is written.
 //   - snapshot base: the last entry that the newest snapshot covers (snapshots_base.go).
-//   - [Run]: one incarnation of a store. Its progress marks are timestamps that it saves in the directory (store_incarnations.go). They
-//     are unrelated to disk.Marks, which record how much of a file is durable.
+//   - [Run]: one incarnation of a store. It periodically saves a progress timestamp in the directory
+//     (store_incarnations.go).
 //   - hello: the message that identifies the dialling store at the start of each connection (transport.go).
 //   - [Standing]: a store's membership status: waiting, nonvoter, voter or removed.
 //   - confirmed: a leader is confirmed once it has applied the first batch of its term (leadership.go).
@@ -45,7 +45,7 @@
 //
 // A Group has these components:
 //
-//   - machine (fsm.go) applies batches, and records the replica's first failure. machine.fail stops the replica.
+//   - fsmAdapter (fsm.go) applies batches, and records the replica's first failure. fsmAdapter.fail stops the replica.
 //   - queue (propose.go) holds the waiting entries, and the batches in flight, which raft has been given but has not answered
 //     yet.
 //   - memberTracker (members.go) tracks the configurations, as far as this replica knows them.
@@ -69,8 +69,8 @@
 //
 // Three mechanisms exist only for tests, and can be ignored when reading the code. A faults.Switch, in a value called disabled,
 // turns one safety rule off; its On method returns false in a normal build. Config.Lull, which is the transport's idleClock, is
-// nil over TCP, and its methods then do nothing. tuning.Get returns constants that tests vary; SendAhead and TellCommits are true
-// by default.
+// nil over TCP, and its methods then do nothing. tuning.Get returns constants that tests vary; its switches SendAhead and
+// TellCommits are true by default.
 //
 // # Positions
 //

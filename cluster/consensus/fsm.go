@@ -17,8 +17,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
-// machine adapts the caller's FSM to raft. Raft calls its Apply, StoreConfiguration, Snapshot and Restore from one
-// goroutine, in the order of the log. Other goroutines read its progress, and wait for positions, under machine.mu. The
+// fsmAdapter adapts the caller's FSM to raft. Raft calls its Apply, StoreConfiguration, Snapshot and Restore from one
+// goroutine, in the order of the log. Other goroutines read its progress, and wait for positions, under fsmAdapter.mu. The
 // first failure of the replica is kept here too: after it, nothing is applied any more.
 
 // FSM is the state machine that a group replicates. Its methods are called
@@ -80,8 +80,8 @@ type logPoint struct {
 	term     uint64 // of the last batch
 }
 
-// machine adapts an FSM to raft: it unpacks batches, counts positions, and wakes the goroutines that wait for a position.
-type machine struct {
+// fsmAdapter adapts an FSM to raft: it unpacks batches, counts positions, and wakes the goroutines that wait for a position.
+type fsmAdapter struct {
 	fsm      FSM
 	schedule *snapshotSchedule // measures the log since the last snapshot, and decides when the next is due
 	asyncLog *asyncLog         // nil for an in-memory replica
@@ -108,24 +108,24 @@ type machine struct {
 	awaitingJoin bool     // this store is not a member yet: see Waiting
 }
 
-// waiter is a goroutine that waits for a position. done is closed under machine.mu.
+// waiter is a goroutine that waits for a position. done is closed under fsmAdapter.mu.
 type waiter struct {
 	position uint64
 	done     chan struct{}
 }
 
-func newMachine(fsm FSM) *machine {
+func newFSMAdapter(fsm FSM) *fsmAdapter {
 	schedule := newSnapshotSchedule(tuning.Get().SnapshotAfter)
-	return &machine{fsm: fsm, schedule: schedule, waiters: map[*waiter]struct{}{}, caughtUp: make(chan struct{})}
+	return &fsmAdapter{fsm: fsm, schedule: schedule, waiters: map[*waiter]struct{}{}, caughtUp: make(chan struct{})}
 }
 
-// attachTracker makes the machine report configurations to the member tracker. It is called before raft runs.
-func (m *machine) attachTracker(r *memberTracker, snapshots *trackedSnapshots) {
+// attachTracker makes the adapter report configurations to the member tracker. It is called before raft runs.
+func (m *fsmAdapter) attachTracker(r *memberTracker, snapshots *trackedSnapshots) {
 	m.memberTracker, m.snapshots, m.awaitingJoin = r, snapshots, !r.hasJoined()
 }
 
 // Apply implements raft.FSM. Raft sends it commands only, and those are batches.
-func (m *machine) Apply(log *raft.Log) any {
+func (m *fsmAdapter) Apply(log *raft.Log) any {
 	m.mu.Lock()
 	applied := m.applied
 	failure := m.failErr
@@ -174,7 +174,7 @@ func (m *machine) Apply(log *raft.Log) any {
 }
 
 // failIfHalted fails the replica if its FSM has halted, and returns the reason.
-func (m *machine) failIfHalted() (err error) {
+func (m *fsmAdapter) failIfHalted() (err error) {
 	if h, ok := m.fsm.(Halter); ok {
 		err = h.Halted()
 		if err != nil {
@@ -185,11 +185,11 @@ func (m *machine) failIfHalted() (err error) {
 	return err
 }
 
-func (m *machine) usesCheckpoints() bool {
+func (m *fsmAdapter) usesCheckpoints() bool {
 	return m.checkpointer != nil && m.checkpointer.Checkpoints()
 }
 
-func (m *machine) advance(point logPoint) {
+func (m *fsmAdapter) advance(point logPoint) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -206,7 +206,7 @@ func (m *machine) advance(point logPoint) {
 
 // startFrom records where this replica's log ended when it was opened. If the log ended with a snapshot (restored is set), raft
 // has already restored it.
-func (m *machine) startFrom(target logPoint, restored bool) {
+func (m *fsmAdapter) startFrom(target logPoint, restored bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -220,7 +220,7 @@ func (m *machine) startFrom(target logPoint, restored bool) {
 
 // StoreConfiguration implements raft.ConfigurationStore. Raft calls it for
 // configurations that are committed, between the batches, in the log's order.
-func (m *machine) StoreConfiguration(index uint64, conf raft.Configuration) {
+func (m *fsmAdapter) StoreConfiguration(index uint64, conf raft.Configuration) {
 	m.commitConfiguration(index, conf)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -229,7 +229,7 @@ func (m *machine) StoreConfiguration(index uint64, conf raft.Configuration) {
 }
 
 // commitConfiguration passes a committed configuration to the member tracker.
-func (m *machine) commitConfiguration(index uint64, conf raft.Configuration) {
+func (m *fsmAdapter) commitConfiguration(index uint64, conf raft.Configuration) {
 	if m.memberTracker == nil {
 		return
 	}
@@ -248,7 +248,7 @@ func (m *machine) commitConfiguration(index uint64, conf raft.Configuration) {
 // checkCaughtUp closes caughtUp once the last entry that the log held at opening has been applied, or superseded by an entry of a
 // later term, whose leader had everything that was committed before. A joining store must also have applied its own addition. The
 // caller holds mu.
-func (m *machine) checkCaughtUp() {
+func (m *fsmAdapter) checkCaughtUp() {
 	if !m.started || m.awaitingJoin || m.applied.index < m.target.index && m.applied.term <= m.target.term {
 		return
 	}
@@ -261,7 +261,7 @@ func (m *machine) checkCaughtUp() {
 }
 
 // setFailureHandler sets the function that is called when the replica fails. It is also called if the replica has already failed.
-func (m *machine) setFailureHandler(handler func(error)) {
+func (m *fsmAdapter) setFailureHandler(handler func(error)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -272,7 +272,7 @@ func (m *machine) setFailureHandler(handler func(error)) {
 }
 
 // fail stops the replica at its first failure: it records err, reports it, and releases all waiters.
-func (m *machine) fail(err error) {
+func (m *fsmAdapter) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -291,13 +291,13 @@ func (m *machine) fail(err error) {
 	}
 }
 
-func (m *machine) appliedPosition() uint64 {
+func (m *fsmAdapter) appliedPosition() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.applied.position
 }
 
-func (m *machine) failure() error {
+func (m *fsmAdapter) failure() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.failErr
@@ -305,7 +305,7 @@ func (m *machine) failure() error {
 
 // wait blocks until position has been applied, the replica has failed (for example on an unreadable log), ctx ends, or closed is
 // closed.
-func (m *machine) wait(ctx context.Context, position uint64, closed <-chan struct{}) error {
+func (m *fsmAdapter) wait(ctx context.Context, position uint64, closed <-chan struct{}) error {
 	w := &waiter{position: position, done: make(chan struct{})}
 	m.mu.Lock()
 	switch {
@@ -339,7 +339,7 @@ func (m *machine) wait(ctx context.Context, position uint64, closed <-chan struc
 const snapshotMagic = "mraft\x01"
 
 // Snapshot implements raft.FSM.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
+func (m *fsmAdapter) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Lock()
 	applied := m.applied
 	failure := m.failErr
@@ -373,7 +373,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 }
 
 // Restore implements raft.FSM.
-func (m *machine) Restore(rc io.ReadCloser) error {
+func (m *fsmAdapter) Restore(rc io.ReadCloser) error {
 	defer func() { _ = rc.Close() }()
 
 	counter := &byteCounter{r: rc}
@@ -467,7 +467,7 @@ type capture struct {
 	coveredCost int64 // the cost of the log that the snapshot replaces: see snapshotSchedule.currentCost
 
 	checkpoint  Checkpoint    // state, if it is a Checkpoint
-	sharedFiles *[]sharedFile // see machine.sharedFiles
+	sharedFiles *[]sharedFile // see fsmAdapter.sharedFiles
 }
 
 // Persist implements raft.FSMSnapshot.

@@ -19,7 +19,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
-// Open assembles a replica: transport, storage, the adapter of the FSM (machine), raft itself, and the queue of proposals. It
+// Open assembles a replica: transport, storage, the adapter of the FSM (fsmAdapter), raft itself, and the queue of proposals. It
 // then starts the background goroutines, and Close stops them. This file also has Config, and the calls that propose and read.
 
 // Server identifies one replica.
@@ -133,7 +133,7 @@ type Config struct {
 
 	// wrapLog lets tests make the log's storage fail or wait.
 	wrapLog  func(raft.LogStore) raft.LogStore
-	disabled switches
+	disabled safetySwitches
 	// skipFirstElection lets tests keep a new group without a leader: see triggerFirstElection.
 	skipFirstElection bool
 }
@@ -252,7 +252,7 @@ type Group struct {
 	cfg           Config
 	log           *slog.Logger
 	raft          *raft.Raft
-	machine       *machine
+	fsmAdapter    *fsmAdapter
 	memberTracker *memberTracker
 	queue         *queue
 	storage       *storage
@@ -320,7 +320,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 
 	g := &Group{
 		cfg: cfg, log: log, storage: store, transport: trans,
-		machine: newMachine(cfg.FSM), memberTracker: memberTracker,
+		fsmAdapter: newFSMAdapter(cfg.FSM), memberTracker: memberTracker,
 		changeLock:  make(chan struct{}, 1),
 		changed:     make(chan struct{}),
 		failed:      make(chan struct{}),
@@ -334,13 +334,13 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		store.log = async
 		store.asyncLog = async
 		trans.asyncLog = async
-		g.machine.asyncLog = async
+		g.fsmAdapter.asyncLog = async
 	}
 
 	if onDisk, ok := store.snapshots.(*diskSnapshots); ok {
-		onDisk.onDamage = g.machine.fail
+		onDisk.onDamage = g.fsmAdapter.fail
 		trans.snapshots.Store(onDisk)
-		g.machine.checkpointer, _ = cfg.FSM.(Checkpointer)
+		g.fsmAdapter.checkpointer, _ = cfg.FSM.(Checkpointer)
 	}
 
 	// From here on the member tracker is notified of each configuration that is stored.
@@ -359,8 +359,8 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		return nil, errors.Join(err, trans.Close(), store.Close())
 	}
 
-	g.machine.attachTracker(memberTracker, snapshots)
-	g.machine.schedule = newSnapshotSchedule(cfg.SnapshotAfter)
+	g.fsmAdapter.attachTracker(memberTracker, snapshots)
+	g.fsmAdapter.schedule = newSnapshotSchedule(cfg.SnapshotAfter)
 
 	// Raft blocks on this channel when it is full; watchLeadership never blocks.
 	leaderCh := make(chan bool, 16)
@@ -379,13 +379,13 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	conf.NoLegacyTelemetry = true
 	conf.ShutdownOnRemove = false // a removed replica stays up, to report its removal
 
-	g.raft, err = newRaft(conf, g.machine, store, trans)
+	g.raft, err = newRaft(conf, g.fsmAdapter, store, trans)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("consensus: starting replica %s: %w", cfg.Self.ID, err), trans.Close(), store.Close())
 	}
 
 	trans.raft.Store(g.raft)
-	g.machine.startFrom(end, restored)
+	g.fsmAdapter.startFrom(end, restored)
 
 	g.queue = &queue{
 		apply:   g.apply,
@@ -403,14 +403,14 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 
 	g.queue.runner.Add(1)
 	go g.queue.run()
-	g.machine.setFailureHandler(g.fail)
+	g.fsmAdapter.setFailureHandler(g.fail)
 
 	if cfg.Halt != nil {
 		g.tasks.Go(g.awaitHalt)
 	}
 
 	if store.disk != nil {
-		store.disk.setFailureHandler(g.machine.fail)
+		store.disk.setFailureHandler(g.fsmAdapter.fail)
 		store.asyncLog.raft.Store(g.raft)
 	}
 
@@ -442,7 +442,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 }
 
 // newRaft starts raft. Raft panics if it cannot read its log, and newRaft turns that panic into an error.
-func newRaft(conf *raft.Config, m *machine, s *storage, trans *transport) (r *raft.Raft, err error) {
+func newRaft(conf *raft.Config, m *fsmAdapter, s *storage, trans *transport) (r *raft.Raft, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%v", p)
@@ -458,7 +458,7 @@ func newRaft(conf *raft.Config, m *machine, s *storage, trans *transport) (r *ra
 func (g *Group) awaitHalt() {
 	select {
 	case <-g.cfg.Halt.Done():
-		g.machine.fail(context.Cause(g.cfg.Halt))
+		g.fsmAdapter.fail(context.Cause(g.cfg.Halt))
 	case <-g.closed:
 	}
 }
@@ -569,17 +569,17 @@ func (g *Group) Barrier(ctx context.Context) error {
 func (g *Group) ClusterID() string { return g.cfg.ClusterID }
 
 // AppliedIndex is the position of the last entry that this replica applied.
-func (g *Group) AppliedIndex() uint64 { return g.machine.appliedPosition() }
+func (g *Group) AppliedIndex() uint64 { return g.fsmAdapter.appliedPosition() }
 
 // WaitApplied returns when this replica has applied position.
 func (g *Group) WaitApplied(ctx context.Context, position uint64) error {
-	return g.machine.wait(ctx, position, g.closed)
+	return g.fsmAdapter.wait(ctx, position, g.closed)
 }
 
 // Ready returns a channel that is closed when the state covers everything that this replica's log held when it was opened. From
 // then on the state is not older than before the restart. It may still be older than the leader's; use ReadIndex to rule that
 // out. A joining store is ready once it has applied its own addition.
-func (g *Group) Ready() <-chan struct{} { return g.machine.caughtUp }
+func (g *Group) Ready() <-chan struct{} { return g.fsmAdapter.caughtUp }
 
 // Snapshot takes a snapshot now and truncates the log behind it, retaining TrailingLogs entries. If the replica has failed, it
 // returns the failure.
@@ -596,7 +596,7 @@ func (g *Group) Snapshot() error {
 		}
 		return err
 	case <-g.failed:
-		return g.machine.failure()
+		return g.fsmAdapter.failure()
 	}
 }
 
@@ -612,7 +612,7 @@ type Stats struct {
 
 // Stats returns the current statistics.
 func (g *Group) Stats() Stats {
-	s := Stats{Applied: g.machine.appliedPosition(), LogIndex: g.raft.LastIndex()}
+	s := Stats{Applied: g.fsmAdapter.appliedPosition(), LogIndex: g.raft.LastIndex()}
 	s.Leadership, _ = g.Leadership()
 	g.queue.mu.Lock()
 	defer g.queue.mu.Unlock()

@@ -57,7 +57,7 @@ func (g *Group) AwaitLeader(ctx context.Context) (Leadership, error) {
 func (g *Group) knownLeader() Server {
 	addr, id := g.raft.LeaderWithID()
 	switch {
-	case id == "" || g.memberTracker.status() == Removed || g.machine.failure() != nil:
+	case id == "" || g.memberTracker.status() == Removed || g.fsmAdapter.failure() != nil:
 		return Server{}
 	case string(id) == g.cfg.Self.ID:
 		return g.cfg.Self
@@ -77,8 +77,8 @@ func (g *Group) checkProposable() error {
 	switch {
 	case g.storage.disk != nil && g.storage.disk.failure() != nil:
 		return &NotLeader{} // the other replicas will elect a leader
-	case g.machine.failure() != nil:
-		return g.machine.failure()
+	case g.fsmAdapter.failure() != nil:
+		return g.fsmAdapter.failure()
 	case g.memberTracker.status() == Removed:
 		return g.removedError()
 	case g.raft.State() != raft.Leader:

@@ -78,7 +78,7 @@ func (l *asyncLog) StoreLogs(entries []*raft.Log) error {
 	}
 
 	// An open pipeline means that a follower can be sent the entries during the sync. Only batches are written asynchronously: a
-	// configuration has effects as soon as it is stored (trackedLog.StoreLogs). Tests can turn this off with SendAhead.
+	// configuration has effects as soon as it is stored (trackedLog.StoreLogs). Tests can turn this off with tuning.Values.SendAhead.
 	async := tuning.Get().SendAhead && l.isLeader() && l.transport.pipelines.Load() > 0
 	if len(entries) == 0 || !async || slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand }) {
 		return l.LogStore.StoreLogs(entries)

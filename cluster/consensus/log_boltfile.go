@@ -71,13 +71,13 @@ func encodeBolt(contents buckets, txID uint64) []byte {
 		}
 
 		byteOrder.PutUint64(record[48:], recordTxID)
-		byteOrder.PutUint64(record[56:], boltSum(record))
+		byteOrder.PutUint64(record[56:], boltChecksum(record))
 	}
 
 	return file
 }
 
-func boltSum(record []byte) uint64 {
+func boltChecksum(record []byte) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write(record[:boltMetaSize-8])
 	return h.Sum64()
@@ -127,7 +127,7 @@ func decodeBolt(file []byte) (buckets, uint64, error) {
 	var root, txID uint64
 	for i := range uint64(2) {
 		record := file[i*pageSize+boltHeaderSize:][:boltMetaSize]
-		if byteOrder.Uint32(record) != boltMagic || byteOrder.Uint32(record[4:]) != boltVersion || byteOrder.Uint64(record[56:]) != boltSum(record) {
+		if byteOrder.Uint32(record) != boltMagic || byteOrder.Uint32(record[4:]) != boltVersion || byteOrder.Uint64(record[56:]) != boltChecksum(record) {
 			return nil, 0, fmt.Errorf("%w: the checksum of record %d", errBolt, i)
 		}
 

@@ -14,7 +14,7 @@ import (
 // Raft-wal reads a full file through its writer until the file is deleted. A writer keeps the file offset of each entry and a
 // buffer for its largest append. So a reader takes its place when the file is full.
 type checkedWriter struct {
-	checksums   entrySums // the checksum of each entry, in memory (log_segments.go)
+	checksums   entryChecksums // the checksum of each entry, in memory (log_segments.go)
 	info        types.SegmentInfo
 	filer       *segment.Filer
 	sealRequest *sealRequest
@@ -25,7 +25,7 @@ type checkedWriter struct {
 }
 
 func (s *segments) newCheckedWriter(w types.SegmentWriter, info types.SegmentInfo, sums []uint32) *checkedWriter {
-	return &checkedWriter{checksums: entrySums{base: info.BaseIndex, sums: sums}, info: info, filer: s.Filer, sealRequest: &s.files.sealRequest, file: w}
+	return &checkedWriter{checksums: entryChecksums{base: info.BaseIndex, sums: sums}, info: info, filer: s.Filer, sealRequest: &s.files.sealRequest, file: w}
 }
 
 // Append appends entries. Nothing is appended after an append has failed.

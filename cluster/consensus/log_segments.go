@@ -18,8 +18,8 @@ import (
 )
 
 // This file is the layer between raft-wal and the disk. logFiles gives raft-wal the silo's file system, and after each sync
-// records a mark of how much of a file is durable (disk.Marks). segments opens the log's files, and distinguishes corruption
-// before that mark from a torn append (one that a crash left incomplete) after it. Corruption is an error, and a torn append is
+// records a watermark of how much of a file is durable (disk.Marks). segments opens the log's files, and distinguishes corruption
+// before that watermark from a torn append (one that a crash left incomplete) after it. Corruption is an error, and a torn append is
 // erased. log_segment_writer.go implements the file that is appended to.
 
 // The log's files have raft-wal's format. Raft-wal writes a checksum after each append, but when it opens a file it verifies only
@@ -64,8 +64,8 @@ func (s *segments) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 }
 
 // RecoverTail implements types.SegmentFiler. It opens the log's last file, which a crash may have torn. It checks the file
-// against its sync mark (see syncedFile), lets raft-wal recover it, and erases everything after the last complete append. If that
-// erased anything, raft-wal recovers the file again.
+// against its sync watermark (see syncedFile), lets raft-wal recover it, and erases everything after the last complete append. If
+// that erased anything, raft-wal recovers the file again.
 func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
 	content, err := s.files.check(info)
 	if err != nil {
@@ -125,17 +125,17 @@ func (s *segments) Open(info types.SegmentInfo) (types.SegmentReader, error) {
 		return nil, err
 	}
 
-	return &checkedReader{file: r, checksums: entrySums{base: info.BaseIndex, sums: content.sums}}, nil
+	return &checkedReader{file: r, checksums: entryChecksums{base: info.BaseIndex, sums: content.sums}}, nil
 }
 
-// entrySums holds the checksums of a file's entries.
-type entrySums struct {
+// entryChecksums holds the checksums of a file's entries.
+type entryChecksums struct {
 	base uint64 // the index of the file's first entry
 	mu   sync.RWMutex
 	sums []uint32
 }
 
-func (c *entrySums) read(reader types.SegmentReader, index uint64) (*types.PooledBuffer, error) {
+func (c *entryChecksums) read(reader types.SegmentReader, index uint64) (*types.PooledBuffer, error) {
 	raw, err := reader.GetLog(index)
 	if err != nil {
 		return nil, err
@@ -154,7 +154,7 @@ func (c *entrySums) read(reader types.SegmentReader, index uint64) (*types.Poole
 
 type checkedReader struct {
 	file      types.SegmentReader
-	checksums entrySums
+	checksums entryChecksums
 	reads     openReads
 }
 
@@ -180,9 +180,9 @@ type logFiles struct {
 	sealRequest sealRequest // a purge's request to seal the last file early (purge.go)
 }
 
-// syncedFile holds the marks of the log's files. A mark is the offset up to which a file was synced. Invalid bytes before the
-// mark are corruption, and after it they may be a torn append. Release 0.1 ignores this file, and its writes leave the marks
-// valid.
+// syncedFile holds the watermarks of the log's files. A watermark is the offset up to which a file was synced. Invalid bytes
+// before the watermark are corruption, and after it they may be a torn append. Release 0.1 ignores this file, and its writes
+// leave the watermarks valid.
 const syncedFile = "synced"
 
 func (l *logFiles) path(name string) string { return l.fsys.PathJoin(l.dir, name) }
@@ -228,7 +228,7 @@ var zeros [256 << 10]byte
 
 // zeroTail overwrites a file with zeros from offset on, and reports whether anything else was there. It syncs the whole file,
 // because a process that was killed may have left entries unsynced, and the replica is about to report that it has them. It does
-// not move the file's mark.
+// not move the file's watermark.
 func (l *logFiles) zeroTail(name string, offset int64) (erased bool, err error) {
 	f, err := l.fsys.OpenReadWrite(l.path(name), disk.Category)
 	if err != nil {

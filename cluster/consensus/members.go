@@ -14,7 +14,7 @@ import (
 )
 
 // The memberTracker tracks the members of the group as one replica knows them, and whether this store is one. It has three
-// sources. trackedLog and trackedSnapshots wrap raft's storage, and report configurations as they are stored. machine (fsm.go)
+// sources. trackedLog and trackedSnapshots wrap raft's storage, and report configurations as they are stored. fsmAdapter (fsm.go)
 // reports them when they are committed. A peer's response to the hello message (transport.go) may report this store's removal.
 // The tracker saves in the Store that the log has begun, and that the store has joined or was removed. members_change.go changes
 // the members.
@@ -195,7 +195,7 @@ func (g *Group) pingMembers(members []Member) {
 type memberTracker struct {
 	self     string
 	store    *Store // nil if the membership is not persisted
-	disabled switches
+	disabled safetySwitches
 	// canRejoin is Config.Returns: a removed store may be added again. Then joinedAt is the version passed to the last
 	// Store.Recall, if that is later than the configuration that first listed this store.
 	canRejoin bool
@@ -404,8 +404,8 @@ func (r *memberTracker) wasRemoved(id string, version uint64) bool {
 	return !member && (version < r.committed.Version || r.disabled.removals.On())
 }
 
-// switches disable individual safety rules, for the tests that show that each rule is needed.
-type switches struct{ removals, versions, promotions, votes faults.Switch }
+// safetySwitches disable individual safety rules, for the tests that show that each rule is needed.
+type safetySwitches struct{ removals, versions, promotions, votes faults.Switch }
 
 func membersOf(conf raft.Configuration) []Member {
 	out := make([]Member, 0, len(conf.Servers))

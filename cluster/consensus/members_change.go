@@ -154,9 +154,9 @@ func (g *Group) Remove(ctx context.Context, id string, baseVersion uint64) error
 // the wait for raft to accept it.
 type changeRequest func(prev uint64, timeout time.Duration) raft.IndexFuture
 
-// changeMembers makes one membership change. plan receives the members at baseVersion, and returns the request, or nil if nothing
-// needs to change. Raft accepts whatever plan accepts, unless the log has a newer configuration.
-func (g *Group) changeMembers(ctx context.Context, baseVersion uint64, plan func(Members) (changeRequest, error)) error {
+// changeMembers makes one membership change. buildRequest receives the members at baseVersion, and returns the request, or nil if
+// nothing needs to change. Raft accepts whatever buildRequest accepts, unless the log has a newer configuration.
+func (g *Group) changeMembers(ctx context.Context, baseVersion uint64, buildRequest func(Members) (changeRequest, error)) error {
 	if err := ctx.Err(); err != nil {
 		return &NotSubmitted{Cause: err}
 	}
@@ -182,7 +182,7 @@ func (g *Group) changeMembers(ctx context.Context, baseVersion uint64, plan func
 		return &MembersChanged{Decided: baseVersion, Now: members.Version}
 	}
 
-	submit, err := plan(members)
+	submit, err := buildRequest(members)
 	if err != nil || submit == nil {
 		return err
 	}
@@ -214,7 +214,7 @@ func (g *Group) submitChange(ctx context.Context, baseVersion uint64, submit cha
 		return err
 	case <-ctx.Done():
 	case <-g.failed:
-		return &InDoubt{Cause: g.machine.failure()}
+		return &InDoubt{Cause: g.fsmAdapter.failure()}
 	case <-g.done:
 		return &InDoubt{Cause: raft.ErrRaftShutdown}
 	}

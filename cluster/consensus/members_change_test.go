@@ -20,7 +20,7 @@ func TestDecisionsFromTheSameVersion(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
 
-	for name, off := range map[string]switches{"guarded": {}, "unguarded": {versions: true}} {
+	for name, off := range map[string]safetySwitches{"guarded": {}, "unguarded": {versions: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -69,7 +69,7 @@ func TestOnlyWhoHasCaughtUpIsGivenAVote(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
 
-	for name, off := range map[string]switches{"guarded": {}, "unguarded": {promotions: true}} {
+	for name, off := range map[string]safetySwitches{"guarded": {}, "unguarded": {promotions: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {

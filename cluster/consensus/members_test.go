@@ -345,7 +345,7 @@ func TestMemberThatLagsDismissesNobody(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
 
-	for name, off := range map[string]switches{"guarded": {}, "unguarded": {removals: true}} {
+	for name, off := range map[string]safetySwitches{"guarded": {}, "unguarded": {removals: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -462,7 +462,7 @@ func TestStoreWhoseLogIsLostDoesNotVote(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
 
-	for name, off := range map[string]switches{"guarded": {}, "unguarded": {votes: true}} {
+	for name, off := range map[string]safetySwitches{"guarded": {}, "unguarded": {votes: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {

@@ -56,7 +56,7 @@ func (g *Group) guardSnapshot() error {
 			if !newest.isOverwrittenBy(rpc, term) {
 				return false
 			}
-			g.machine.fail(NewerCopy(g.cfg.Dir, "it has a snapshot of entries that the leader of the log lacks"))
+			g.fsmAdapter.fail(NewerCopy(g.cfg.Dir, "it has a snapshot of entries that the leader of the log lacks"))
 			return true
 		}))
 	}

@@ -286,6 +286,6 @@ func TestALeaderThatLacksTheSnapshotEndsTheReplica(t *testing.T) {
 		}
 		require.NoError(p.t, send(3), "a deposed leader proves nothing")
 		require.Error(p.t, send(5))
-		require.ErrorAs(p.t, p.c.groups[follower].machine.failure(), new(*MixedCopies))
+		require.ErrorAs(p.t, p.c.groups[follower].fsmAdapter.failure(), new(*MixedCopies))
 	})
 }

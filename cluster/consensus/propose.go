@@ -99,7 +99,7 @@ type batch struct {
 // batch waits only if maxDistantBatches are in flight.
 type queue struct {
 	apply  func(data []byte, timeout time.Duration) raft.ApplyFuture
-	ready  func() error // returns nil to submit, errUnconfirmed to wait for a wake, or the error to fail waiting entries with
+	ready  func() error // returns nil to submit, errUnconfirmed to wait for a wake-up, or the error to fail waiting entries with
 	leader func() Server
 
 	amend       func(entries [][]byte, first int) bool // Config.Amend
@@ -108,7 +108,7 @@ type queue struct {
 	commits *commitFeed  // nil without Config.Prompt
 	distant *atomic.Bool // points to transport.distant; nil if followers are never distant
 
-	wake    chan struct{} // capacity 1: a pending wake covers all that came before it
+	wake    chan struct{} // capacity 1: a pending wake-up covers all that came before it
 	stopped chan struct{}
 	busy    atomic.Bool // the last batch had several entries
 
@@ -278,7 +278,7 @@ func (q *queue) amendBatch(b *batch, ahead []*batch) {
 	q.amendBuffer = entries
 }
 
-// awaitBatch waits for raft's response, and resolves the batch with it. The response is the batchOutcome that machine.Apply
+// awaitBatch waits for raft's response, and resolves the batch with it. The response is the batchOutcome that fsmAdapter.Apply
 // returned (fsm.go): the results of the entries, and the position of the first.
 func (q *queue) awaitBatch(b *batch, future raft.ApplyFuture) {
 	err := classify(future.Error(), q.leader())

@@ -54,7 +54,7 @@ func (g *Group) Purge(ctx context.Context, advance func(context.Context) error) 
 	}
 
 	seal := &log.files.sealRequest
-	snapshots := g.machine.snapshots.SnapshotStore.(*diskSnapshots)
+	snapshots := g.fsmAdapter.snapshots.SnapshotStore.(*diskSnapshots)
 
 	// Have the last file sealed. Every entry so far is then in a file that can be deleted whole.
 	seal.last.Store(0)
@@ -137,4 +137,4 @@ func (l *raftLog) purge(snapshots *diskSnapshots, upTo uint64) error {
 }
 
 // Restores counts the snapshots that have replaced this replica's state since it was opened.
-func (g *Group) Restores() uint64 { return g.machine.restores.Load() }
+func (g *Group) Restores() uint64 { return g.fsmAdapter.restores.Load() }

@@ -304,7 +304,7 @@ func TestUnreadableLogStopsTheReplica(t *testing.T) {
 	t.Parallel()
 
 	j := &journal{}
-	m := newMachine(j)
+	m := newFSMAdapter(j)
 	good := appendEntry([]byte{batchVersion}, []byte("a"))
 	m.Apply(&raft.Log{Index: 2, Term: 1, Data: good})
 	out := m.Apply(&raft.Log{Index: 3, Term: 1, Data: []byte{9}}).(batchOutcome)

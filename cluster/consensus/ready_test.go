@@ -97,7 +97,7 @@ func TestReplicaThatWasAwayCatchesUpAtOnce(t *testing.T) {
 // moment at which it was captured.
 func TestSnapshotIsWrittenBesideApplies(t *testing.T) {
 	t.Parallel()
-	m := newMachine(&journal{})
+	m := newFSMAdapter(&journal{})
 	m.fsm.Apply(1, []byte("a"))
 	m.advance(logPoint{position: 1, index: 7, term: 2})
 	snapshot, err := m.Snapshot()
@@ -108,7 +108,7 @@ func TestSnapshotIsWrittenBesideApplies(t *testing.T) {
 
 	j := &journal{}
 	j.Apply(1, []byte("to be replaced"))
-	again := newMachine(j)
+	again := newFSMAdapter(j)
 	_, data, err := sink.store.Open("")
 	require.NoError(t, err)
 	require.NoError(t, again.Restore(data))

@@ -47,9 +47,9 @@ type diskSnapshots struct {
 	fsys disk.FS
 	dir  string
 	log  *slog.Logger
-	// marks are the log's sync marks, which record how much of each log file is durable, plus one for the newest snapshot (see
-	// newestMark). If it is nil, nothing is recorded.
-	marks *disk.Marks
+	// watermarks record how much of each log file is durable. One more watermark is for the newest
+	// snapshot (see newestWatermark). If it is nil, nothing is recorded.
+	watermarks *disk.Marks
 	// onDamage is called when sending a snapshot to another replica (a transfer) reveals damage in the files of a Checkpoint,
 	// which the FSM shares. It is set before raft runs.
 	onDamage func(error)
@@ -284,9 +284,9 @@ func (s *diskSnapshots) check(first, last uint64) error {
 	switch {
 	case err != nil:
 		return err
-	// The mark remembers the newest snapshot that was ever stored, so it shows that one is lost.
-	case max(newest, last) < s.markedIndex():
-		return &Damaged{Dir: s.dir, Cause: fmt.Errorf("the snapshot up to entry %d is missing, and the log does not make up for it", s.markedIndex())}
+	// The watermark remembers the newest snapshot that was ever stored, so it shows that one is lost.
+	case max(newest, last) < s.watermarkIndex():
+		return &Damaged{Dir: s.dir, Cause: fmt.Errorf("the snapshot up to entry %d is missing, and the log does not make up for it", s.watermarkIndex())}
 	case len(names) > 0 && first > newest+1:
 		return &Damaged{Dir: s.dir, Cause: fmt.Errorf("the log begins with entry %d, and the newest snapshot ends with entry %d", first, newest)}
 	case len(names) == 0 && first > 1:
@@ -327,22 +327,22 @@ func (s *diskSnapshots) check(first, last uint64) error {
 	return &Damaged{Dir: s.dir, Cause: damage}
 }
 
-// newestMark is the name of the mark whose End is the last entry of the newest snapshot. A snapshot that came from the leader may
-// be the replica's only copy of entries that it has acknowledged.
-const newestMark = "snapshot"
+// newestWatermark is the name of the watermark whose End is the last entry of the newest snapshot. A snapshot that came from the
+// leader may be the replica's only copy of entries that it has acknowledged.
+const newestWatermark = "snapshot"
 
-func (s *diskSnapshots) markedIndex() uint64 {
-	if s.marks == nil {
+func (s *diskSnapshots) watermarkIndex() uint64 {
+	if s.watermarks == nil {
 		return 0
 	}
-	return uint64(s.marks.Of(newestMark).End)
+	return uint64(s.watermarks.Of(newestWatermark).End)
 }
 
-// mark records that the snapshot up to index is durable.
-func (s *diskSnapshots) mark(index uint64) {
-	if s.marks != nil {
-		s.marks.Drop(newestMark) // Marks.Set syncs only the first mark of a name
-		s.marks.Set(newestMark, disk.Mark{End: int64(index)})
+// setWatermark records that the snapshot up to index is durable.
+func (s *diskSnapshots) setWatermark(index uint64) {
+	if s.watermarks != nil {
+		s.watermarks.Drop(newestWatermark) // Marks.Set syncs only the first watermark of a name
+		s.watermarks.Set(newestWatermark, disk.Mark{End: int64(index)})
 	}
 }
 
@@ -433,7 +433,7 @@ func (s *diskSink) Close() error {
 		return errors.Join(fmt.Errorf("writing snapshot %s: %w", s.meta.ID, err), s.store.fsys.RemoveAll(s.dir))
 	}
 
-	s.store.mark(s.meta.Index)
+	s.store.setWatermark(s.meta.Index)
 
 	// The files kept for resuming a transfer (snapshots_resume.go) are of no more use once a snapshot this new is stored.
 	if receiving := s.store.receivingIndex.Load(); receiving > 0 && s.meta.Index >= receiving {

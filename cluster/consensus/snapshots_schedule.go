@@ -13,7 +13,7 @@ import (
 // snapshot. This keeps the size of the directory and the duration of a restart proportional to the state, whatever the size of
 // entries. It also avoids rewriting a large state repeatedly for a few changes.
 //
-// machine.Apply calls add for each batch, which wakes Group.takeSnapshots. Raft's own threshold is turned off.
+// fsmAdapter.Apply calls add for each batch, which wakes Group.takeSnapshots. Raft's own threshold is turned off.
 type snapshotSchedule struct {
 	minCost int64 // Config.SnapshotAfter
 
@@ -28,7 +28,7 @@ type snapshotSchedule struct {
 const batchCost = 1 << 10
 
 func newSnapshotSchedule(minCost int64) *snapshotSchedule {
-	return &snapshotSchedule{minCost: minCost, jitter: rand.Float64() / 2, wake: make(chan struct{}, 1)} // one pending wake is enough
+	return &snapshotSchedule{minCost: minCost, jitter: rand.Float64() / 2, wake: make(chan struct{}, 1)} // one pending wake-up is enough
 }
 
 // add counts a batch that was applied.
@@ -57,7 +57,7 @@ func (d *snapshotSchedule) isDueLocked() bool {
 	return float64(d.logCost) >= float64(max(d.minCost, d.lastSize))*(1+d.jitter)
 }
 
-// isDue reports whether a snapshot is due now. A wake may be left over from before the last snapshot.
+// isDue reports whether a snapshot is due now. A wake-up may be left over from before the last snapshot.
 func (d *snapshotSchedule) isDue() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -104,12 +104,12 @@ func (g *Group) takeSnapshots() {
 
 	for {
 		select {
-		case <-g.machine.schedule.wake:
+		case <-g.fsmAdapter.schedule.wake:
 		case <-g.closed:
 			return
 		}
 
-		if !g.machine.schedule.isDue() {
+		if !g.fsmAdapter.schedule.isDue() {
 			continue
 		}
 

@@ -51,8 +51,8 @@ func TestSnapshotsAreDueByBytes(t *testing.T) {
 		for i := range c.entries {
 			_, err := g.Propose(t.Context(), make([]byte, c.entry))
 			require.NoError(t, err)
-			if g.machine.schedule.isDue() { // on a busy machine the entries would outrun the snapshot
-				require.Eventually(t, func() bool { return !g.machine.schedule.isDue() }, patienceOfTests, time.Millisecond, "%+v: entry %d", c, i)
+			if g.fsmAdapter.schedule.isDue() { // on a busy machine the entries would outrun the snapshot
+				require.Eventually(t, func() bool { return !g.fsmAdapter.schedule.isDue() }, patienceOfTests, time.Millisecond, "%+v: entry %d", c, i)
 			}
 
 			require.GreaterOrEqual(t, fsm.taken.Load(), int64(i+1)*cost/(due*3/2+cost), "%+v: entry %d", c, i)

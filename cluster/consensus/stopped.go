@@ -127,7 +127,7 @@ func ReadStoppedLog(dir string) (*StoppedLog, error) {
 	}
 
 	l := &StoppedLog{dir: dir, log: log, snapshots: &diskSnapshots{
-		fsys: disk.OS, dir: filepath.Join(dir, snapshotDir), log: slog.New(slog.DiscardHandler), marks: log.files.synced, checkResults: map[string]error{},
+		fsys: disk.OS, dir: filepath.Join(dir, snapshotDir), log: slog.New(slog.DiscardHandler), watermarks: log.files.synced, checkResults: map[string]error{},
 	}}
 	if err := l.inspect(); err != nil {
 		return nil, errors.Join(classifyDiskError(dir, err), l.Close())

@@ -104,7 +104,7 @@ func (s *storage) open(cfg Config, logger hclog.Logger) error {
 
 	snapshots, err := openSnapshots(cfg.FS, cfg.Dir, cfg.Logger)
 	if err == nil {
-		snapshots.marks = log.files.synced
+		snapshots.watermarks = log.files.synced
 		var first, last uint64
 		first, err = log.FirstIndex()
 		if err == nil {

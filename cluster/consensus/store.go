@@ -59,7 +59,7 @@ type storeState struct {
 	// and acknowledgements.
 	Begun   bool `json:"begun,omitempty"`
 	Removed bool `json:"removed,omitempty"` // permanently removed from its cluster
-	// Settings is set by Settle, and Parts by KeptPart.
+	// Settings is set by Settle. Parts names the sub-stores that KeptPart has created.
 	Settings string   `json:"settings,omitempty"`
 	Parts    []string `json:"parts,omitempty"`
 	// Zoned is set by SetZoned. The file then has at least zonesFormat as its Format, so that builds without support for zones

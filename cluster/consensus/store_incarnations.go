@@ -16,26 +16,26 @@ import (
 
 // This file detects a data directory that was restored from an old copy, or copied and used twice. The store's id cannot reveal
 // that, so each opening of the directory is an incarnation with its own number (Run). The silo periodically saves a progress
-// mark, which is an increasing timestamp, in runs.json, and only then reports it to other silos (Store.Advance).
+// timestamp, which always increases, in runs.json, and only then reports it to other silos (Store.Advance).
 //
-// When two silos connect, each passes the other's Run to Store.Meet, which remembers the newest mark of each store. A directory
-// that lacks a mark that other stores know is an OldCopy. They refuse it, and it learns of that through Store.Outdate. A
-// directory that has lost only marks that no other store knows is not refused.
+// When two silos connect, each passes the other's Run to Store.Meet, which remembers the newest timestamp of each store. A directory
+// that lacks a timestamp that other stores know is an OldCopy. They refuse it, and it learns of that through Store.Outdate. A
+// directory that has lost only timestamps that no other store knows is not refused.
 //
-// Every start saves a mark, including the start of a copy. So marks saved while serving (Run.Served) are compared first. A
+// Every start saves a timestamp, including the start of a copy. So timestamps saved while serving (Run.Served) are compared first. A
 // refused copy never serves, and so cannot displace the real directory by starting again.
 
 // Run is one incarnation of a store, that is, one opening of its directory, as it is reported to other stores.
 type Run struct {
 	Store string `json:"store"`
-	// Number identifies the incarnation. It is greater than every mark that the directory held before.
+	// Number identifies the incarnation. It is greater than every timestamp that the directory held before.
 	Number uint64 `json:"run,omitempty"`
-	// After is the newest mark that the directory held when the incarnation began.
+	// After is the newest timestamp that the directory held when the incarnation began.
 	After uint64 `json:"after,omitempty"`
-	// Mark is the newest progress mark that the directory holds now, and is at least Number. A mark is a Unix time in
-	// nanoseconds, or greater if that is needed to keep marks increasing.
+	// Mark is the newest progress timestamp that the directory holds now, and is at least Number. It is a Unix time in
+	// nanoseconds, or greater if that is needed to keep timestamps increasing.
 	Mark uint64 `json:"mark,omitempty"`
-	// Served is the newest mark that was saved while the silo was serving. ServedBefore is the value of Served when this
+	// Served is the newest timestamp that was saved while the silo was serving. ServedBefore is the value of Served when this
 	// incarnation began. Both are 0 if the build does not record them.
 	Served       uint64 `json:"served,omitempty"`
 	ServedBefore uint64 `json:"servedBefore,omitempty"`
@@ -46,8 +46,8 @@ type Run struct {
 }
 
 // continues reports whether r is the same incarnation as known, or a successor that remembers everything that known has reported
-// to other stores. If both record Served and those marks differ, the directory that served later wins. Otherwise r must have
-// begun with the newest known mark.
+// to other stores. If both record Served and those timestamps differ, the directory that served later wins. Otherwise r must have
+// begun with the newest known timestamp.
 func (r Run) continues(known Run) bool {
 	switch {
 	case r.Number == known.Number:
@@ -78,7 +78,7 @@ func (e *OldCopy) Error() string {
 		where, e.Copy.Store, e.Known.Addr, time.Unix(0, int64(e.Known.Mark)).UTC().Format(time.DateTime), e.Copy.Store)
 }
 
-// incarnations is what a store remembers of its own incarnation and of those of other stores. A store shares it with its parts
+// incarnations is what a store remembers of its own incarnation and of those of other stores. A store shares it with its sub-stores
 // (see Store.Part).
 type incarnations struct {
 	fsys disk.FS
@@ -101,7 +101,7 @@ type incarnations struct {
 
 const (
 	incarnationsFile = "runs.json"
-	// maxIncarnations bounds how many other stores are remembered. The stores with the newest marks are kept.
+	// maxIncarnations bounds how many other stores are remembered. The stores with the newest timestamps are kept.
 	maxIncarnations = 1 << 10
 )
 
@@ -197,8 +197,8 @@ func (s *Store) Begin(number, after uint64, addr string) (Run, error) {
 	number = max(number, after+1)
 	served := r.self.Served
 
-	// A new directory, or one of an older build, has no Served. Take the last incarnation's newest mark, unless that incarnation
-	// saved none after its start: it may have been a refused copy. Then take the mark that it began with.
+	// A new directory, or one of an older build, has no Served. Take the last incarnation's newest timestamp, unless that incarnation
+	// saved none after its start: it may have been a refused copy. Then take the timestamp that it began with.
 	if served == 0 {
 		served = r.self.After
 		if r.self.Mark > r.self.Number {
@@ -211,7 +211,7 @@ func (s *Store) Begin(number, after uint64, addr string) (Run, error) {
 	return r.self, DiskError(r.dir, err)
 }
 
-// Advance saves a new progress mark, for a silo that is serving. Send the returned Run to the other stores: they then refuse any
+// Advance saves a new progress timestamp, for a silo that is serving. Send the returned Run to the other stores: they then refuse any
 // earlier copy of the directory.
 func (s *Store) Advance(now time.Time) (Run, error) { return s.incarnations.advance(now, true) }
 
@@ -252,14 +252,14 @@ func (s *Store) Meet(other Run) error {
 		defer func() { <-r.saveLock }()
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		_ = r.save(r.self) // if this fails, it is saved with the next mark
+		_ = r.save(r.self) // if this fails, it is saved with the next timestamp
 	}
 
 	return err
 }
 
 // checkPeer checks and remembers another store's incarnation. isNew is set if the incarnation is new, and so must be saved now. A
-// new mark of a known incarnation is saved with this store's next mark.
+// new timestamp of a known incarnation is saved with this store's next timestamp.
 func (r *incarnations) checkPeer(other Run) (isNew bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -308,11 +308,11 @@ func (s *Store) Seen(id, addr string) {
 	if known := r.others[id]; id != s.id && id != "" && len(id) <= maxStoreID && known.Addr != addr {
 		known.Store = id
 		known.Addr = addr
-		r.remember(known) // the next mark saves it
+		r.remember(known) // the next timestamp saves it
 	}
 }
 
-// remember remembers another store's incarnation, and forgets the store with the oldest mark if there are too many. The caller
+// remember remembers another store's incarnation, and forgets the store with the oldest timestamp if there are too many. The caller
 // holds mu.
 func (r *incarnations) remember(other Run) {
 	r.others[other.Store] = other
@@ -335,7 +335,7 @@ func (s *Store) Where(id string) string {
 	return s.incarnations.others[id].Addr
 }
 
-// SetWitnesses records which other stores would recognise an older copy of this one, best first. The next mark saves them.
+// SetWitnesses records which other stores would recognise an older copy of this one, best first. The next timestamp saves them.
 func (s *Store) SetWitnesses(ids []string) {
 	s.incarnations.mu.Lock()
 	defer s.incarnations.mu.Unlock()
@@ -343,7 +343,7 @@ func (s *Store) SetWitnesses(ids []string) {
 }
 
 // Places returns the addresses of up to n witnesses (see SetWitnesses). If there are none, it uses the stores with the newest
-// marks instead.
+// timestamps instead.
 func (s *Store) Places(n int) (addrs []string) {
 	r := s.incarnations
 	r.mu.Lock()

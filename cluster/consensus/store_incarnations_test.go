@@ -18,7 +18,7 @@ import (
 )
 
 // A directory that remembers all that others were told of is the newest, whatever it lost besides. A copy from
-// before the newest mark is refused, and so is a second one.
+// before the newest timestamp is refused, and so is a second one.
 func TestRunsFollowEachOther(t *testing.T) {
 	t.Parallel()
 	dir, copied := t.TempDir(), t.TempDir()
@@ -58,7 +58,7 @@ func TestRunsFollowEachOther(t *testing.T) {
 	require.ErrorAs(t, second.OldCopy(), &old)
 	require.Equal(t, copied, old.Dir)
 
-	// A copy that was made while the store ran is older than its next mark.
+	// A copy that was made while the store ran is older than its next timestamp.
 	live := t.TempDir()
 	require.NoError(t, os.CopyFS(live, os.DirFS(dir)))
 	told, err := s.Advance(time.Unix(0, 100))
@@ -90,7 +90,7 @@ func TestRunsFollowEachOther(t *testing.T) {
 	require.False(t, Run{Number: 500, After: s.Run().Mark}.continues(old.Known))
 }
 
-// The starts of a copy make marks too. They must not make it the newest directory.
+// The starts of a copy make timestamps too. They must not make it the newest directory.
 func TestTheStartsOfACopyDoNotCount(t *testing.T) {
 	t.Parallel()
 	dir, copied := t.TempDir(), t.TempDir()
@@ -130,12 +130,12 @@ func TestTheStartsOfACopyDoNotCount(t *testing.T) {
 		require.NoError(t, errors.Join(told.Meet(run), away.Meet(run)))
 	}
 
-	// A run that waits votes, so its marks count among those of the same history.
+	// A run that waits votes, so its timestamps count among those of the same history.
 	waiting, err := s.AdvanceWaiting(time.Unix(0, 55))
 	require.NoError(t, errors.Join(err, told.Meet(waiting)))
 	require.ErrorAs(t, told.Meet(Run{Store: s.ID(), Number: 56, After: 51, Mark: 56, Served: 30, ServedBefore: 30}), new(*OldCopy))
 
-	// An earlier build runs in between, which knows only marks.
+	// An earlier build runs in between, which knows only timestamps.
 	require.NoError(t, told.Meet(Run{Store: s.ID(), Number: 60, After: 55, Mark: 60}))
 	require.NoError(t, told.Meet(Run{Store: s.ID(), Number: 70, After: 60, Mark: 70, Served: 30, ServedBefore: 30}))
 }
@@ -387,8 +387,8 @@ func TestAStartAsksTheWitnessesOfTheLastRun(t *testing.T) {
 	dir := t.TempDir()
 	s, err := OpenStore(dir)
 	require.NoError(t, err)
-	for mark, id := range []string{"voter", "member", "removed"} {
-		require.NoError(t, s.Meet(Run{Store: id, Number: 1, Mark: uint64(1 + mark), Addr: id + ":1"}))
+	for timestamp, id := range []string{"voter", "member", "removed"} {
+		require.NoError(t, s.Meet(Run{Store: id, Number: 1, Mark: uint64(1 + timestamp), Addr: id + ":1"}))
 	}
 	require.Equal(t, []string{"removed:1", "member:1"}, s.Places(2), "an earlier release has noted no witnesses")
 	s.SetWitnesses([]string{"voter", "never met", "member"})

@@ -7,11 +7,11 @@ import (
 )
 
 // A silo hosts several Raft groups, each with its own log and members. The silo's Store is its identity in the first group. For
-// each additional group it has a part, which is a sub-store: another Store with the same id, in a subdirectory. A part has its
-// own store.json, and shares the silo's lock and record of incarnations.
+// each additional group it has a sub-store, which the API calls a part: another Store with the same id, in a subdirectory. A
+// sub-store has its own store.json, and shares the silo's lock and record of incarnations.
 
 // Part opens or creates the sub-store with the given name, in a subdirectory of the same name. The store must stay open while the
-// part is in use.
+// sub-store is in use.
 func (s *Store) Part(name string) (*Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -21,15 +21,15 @@ func (s *Store) Part(name string) (*Store, error) {
 	}
 
 	p := &Store{fsys: s.fsys, id: s.id, incarnations: s.incarnations, unlock: func() error { return nil }}
-	fresh := storeState{Format: storeFormat, StoreID: s.id}
+	initial := storeState{Format: storeFormat, StoreID: s.id}
 	if s.dir == "" {
-		p.state = fresh
+		p.state = initial
 	} else {
 		p.dir = s.files().PathJoin(s.dir, name)
 		if err := makeDir(s.files(), p.dir); err != nil {
 			return nil, err
 		}
-		if err := p.load(fresh); err != nil {
+		if err := p.load(initial); err != nil {
 			return nil, err
 		}
 		if p.state.StoreID != s.id {
@@ -45,9 +45,9 @@ func (s *Store) Part(name string) (*Store, error) {
 	return p, nil
 }
 
-// FoundPart bootstraps the named part as an initial member of its group, and returns the part and the id of the group. Only an
-// initial member of the first group may call it. The members need no promises here, because they have already agreed on the
-// cluster. It may be called repeatedly.
+// FoundPart bootstraps the named sub-store as an initial member of its group, and returns the sub-store and the id of the group.
+// Only an initial member of the first group may call it. The members need no promises here, because they have already agreed on
+// the cluster. It may be called repeatedly.
 func (s *Store) FoundPart(name string, members []Server) (*Store, string, error) {
 	first, bootstrapped := s.Founded()
 	if !bootstrapped || len(first.Founders) == 0 {
@@ -72,8 +72,9 @@ func (s *Store) FoundPart(name string, members []Server) (*Store, string, error)
 // PartOf returns the id of the additional group with the given name in a cluster.
 func PartOf(cluster, name string) string { return cluster + "/" + name }
 
-// load reads the store's identity from its directory. If the directory has neither an identity nor any data, it saves fresh.
-func (s *Store) load(fresh storeState) error {
+// load reads the store's identity from its directory. If the directory has neither an identity nor any data, it saves initial as
+// the state.
+func (s *Store) load(initial storeState) error {
 	state, err := readState(s.files(), s.dir)
 	if err == nil {
 		s.state = state
@@ -87,5 +88,5 @@ func (s *Store) load(fresh storeState) error {
 		return err
 	}
 
-	return s.save(fresh)
+	return s.save(initial)
 }

@@ -48,7 +48,7 @@ func TestParts(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// A part whose identity is lost while its log remains, or that belongs to another store, is not recreated from scratch.
+// A sub-store whose identity is lost while its log remains, or that belongs to another store, is not recreated from scratch.
 func TestPartsThatAreDamaged(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -11,8 +11,8 @@ import (
 // such a group keeps its log, its term and its vote, and resumes from them when it is added again. If it started from scratch, a
 // replica that missed the removal could win its vote, and become a second leader.
 
-// KeptPart is like Part, for a group whose replicas move among the silos. The store records that it has the part, and KeptPart
-// returns *Damaged if the part is later lost.
+// KeptPart is like Part, for a group whose replicas move among the silos. The store records that it has the sub-store, and KeptPart
+// returns *Damaged if the sub-store is later lost.
 func (s *Store) KeptPart(name string) (*Store, error) {
 	if s.Keeps(name) && s.dir != "" {
 		dir := s.files().PathJoin(s.dir, name)
@@ -29,11 +29,11 @@ func (s *Store) KeptPart(name string) (*Store, error) {
 	return p, s.update(func(st *storeState) { st.Parts = append(slices.Clip(st.Parts), name) })
 }
 
-// Keeps reports whether KeptPart has created the named part.
+// Keeps reports whether KeptPart has created the named sub-store.
 func (s *Store) Keeps(name string) bool { return slices.Contains(s.currentState().Parts, name) }
 
-// Recall prepares a part to be opened as a replica of a group whose leader has added it, for the first time or again. version is
-// a Members.Version that lists the store; earlier removals are ignored. The part must not be open.
+// Recall prepares a sub-store to be opened as a replica of a group whose leader has added it, for the first time or again. version is
+// a Members.Version that lists the store; earlier removals are ignored. The sub-store must not be open.
 func (s *Store) Recall(group string, version uint64) error {
 	if own := s.Cluster(); own != "" && own != group {
 		return &Damaged{Dir: s.dir, Cause: fmt.Errorf("it belongs to cluster %q, not to %q", own, group)}

@@ -136,7 +136,7 @@ func (e *logEnd) wake() {
 	}
 }
 
-// await returns a channel that the next wake closes, or nil if the log does not end at the index.
+// await returns a channel that the next wake-up closes, or nil if the log does not end at the index.
 func (e *logEnd) await(index uint64) <-chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -102,12 +102,12 @@ func Read(fsys FS, path string, limit int64) ([]byte, error) {
 	return data, err
 }
 
-// sumPrefix begins the last line of the output of WithSum. JSON decoders have read the value before they reach it.
-const sumPrefix = "sum "
+// checksumPrefix begins the last line of the output of WithSum. JSON decoders have read the value before they reach it.
+const checksumPrefix = "sum "
 
 // WithSum appends a checksum, on a line of its own, to data that ends with a newline.
 func WithSum(data []byte) []byte {
-	return fmt.Appendf(data, "%s%016x\n", sumPrefix, xxh3.Hash(data))
+	return fmt.Appendf(data, "%s%016x\n", checksumPrefix, xxh3.Hash(data))
 }
 
 // ErrSum means that a file does not contain what was written to it.
@@ -116,12 +116,12 @@ var ErrSum = errors.New("it is not what was written: its checksum is wrong")
 // WithoutSum verifies and removes the checksum that WithSum appended. Data without a checksum is returned unchanged if it ends
 // with end, as the files of the first release do.
 func WithoutSum(data []byte, end string) ([]byte, error) {
-	const length = len(sumPrefix) + 16 + 1
+	const length = len(checksumPrefix) + 16 + 1
 	if bytes.HasSuffix(data, []byte(end)) {
 		return data, nil
 	}
-	if sumStart := len(data) - length; sumStart >= 0 && bytes.Equal(WithSum(data[:sumStart:sumStart]), data) {
-		return data[:sumStart], nil
+	if checksumStart := len(data) - length; checksumStart >= 0 && bytes.Equal(WithSum(data[:checksumStart:checksumStart]), data) {
+		return data[:checksumStart], nil
 	}
 
 	return nil, ErrSum

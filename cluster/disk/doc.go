@@ -6,8 +6,9 @@
 // fails, one that stalls ([Stalling]), or one in memory whose power can be cut ([Memory]). A silo monitors its file system for
 // operations that hang ([Watched]).
 //
-// Watched and Stalling both build on observed, which reports the beginning and the end of each operation. [Marks] let the owner
-// of a log distinguish damage from a write that a crash cut short. Package pebblefs adapts an FS for pebble.
+// Watched and Stalling both build on observed, which reports the beginning and the end of each operation. The watermarks in
+// [Marks] let the owner of a log distinguish damage from a write that a crash cut short. Package pebblefs adapts an FS for
+// pebble.
 //
 // Pebble is the key-value database that a silo uses, and FS is the interface of its package vfs. "The first release" is the
 // oldest release of Martinelli, whose data directories must still open.

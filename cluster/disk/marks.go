@@ -8,21 +8,22 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Mark records that the first End bytes of a file are durable, together with their checksum.
+// Mark is a watermark. It records that the first End bytes of a file are durable, together with their checksum.
 type Mark struct {
 	End int64
 	Sum uint64 // the checksum of those bytes, computed in whatever way their owner chooses
 }
 
-// Marks record how much of some append-only files is durable, in a small file of their own. They distinguish damage from a write
-// that a crash cut short.
+// Marks are watermarks, which record how much of some append-only files is durable, in a small file of their own. They
+// distinguish damage from a write that a crash cut short.
 //
 // A reader of a log stops at the first broken record, because the last write before a crash may be incomplete, and was never
 // acknowledged. But an acknowledged record may be damaged later, and the reader would silently drop everything after it. So the
-// code that writes the files calls Set after each sync, and compares the files with their marks when it opens them.
+// code that writes the files calls Set after each sync, and compares the files with their watermarks when it opens them.
 //
-// The first mark of a file is synced at once, so that a lost file is noticed. Later marks are synced only by [Marks.Close]. After
-// a power cut, marks may be older or gone. They then prove less, but are never wrong, because the files only grow.
+// The first watermark of a file is synced at once, so that a lost file is noticed. Later watermarks are synced only by
+// [Marks.Close]. After a power cut, watermarks may be older or gone. They then prove less, but are never wrong, because the files
+// only grow.
 type Marks struct {
 	fs   FS
 	path string
@@ -30,19 +31,19 @@ type Marks struct {
 	mu     sync.Mutex
 	file   File
 	byName map[string]Mark
-	// dirSynced means that the directory entry of the marks file is durable.
+	// dirSynced means that the directory entry of the watermarks file is durable.
 	dirSynced bool
 	encoded   []byte // the buffer that write reuses
 }
 
-// maxMarksBytes limits the size of the marks file that is read.
+// maxMarksBytes limits the size of the watermarks file that is read.
 const maxMarksBytes = 1 << 20
 
 // marksHeaderSize is the size of the header: a checksum of 8 bytes and a length of 4 bytes. The header is followed by one entry
 // per file: its End and Sum, 8 bytes each, the length of its name in one byte, and the name.
 const marksHeaderSize = 12
 
-// OpenMarks reads the marks that are stored in a file. If that file is missing or damaged, there are no marks.
+// OpenMarks reads the watermarks that are stored in a file. If that file is missing or damaged, there are no watermarks.
 func OpenMarks(fsys FS, path string) *Marks {
 	m := &Marks{fs: fsys, path: path, byName: map[string]Mark{}}
 	b, err := Read(fsys, path, maxMarksBytes)
@@ -65,14 +66,14 @@ func OpenMarks(fsys FS, path string) *Marks {
 	return m
 }
 
-// Of returns the mark of a file, or the zero Mark, which proves nothing, if it has none.
+// Of returns the watermark of a file, or the zero Mark, which proves nothing, if it has none.
 func (m *Marks) Of(name string) Mark {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.byName[name]
 }
 
-// All returns the names of the files that have a mark.
+// All returns the names of the files that have a watermark.
 func (m *Marks) All() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -85,7 +86,7 @@ func (m *Marks) All() []string {
 	return names
 }
 
-// Set notes that a file, whose name has at most 255 bytes, has been synced. It ignores a failure to write the mark.
+// Set notes that a file, whose name has at most 255 bytes, has been synced. It ignores a failure to write the watermark.
 func (m *Marks) Set(name string, mark Mark) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -93,14 +94,14 @@ func (m *Marks) Set(name string, mark Mark) {
 	_, known := m.byName[name]
 	m.byName[name] = mark
 
-	// Sync only a file's first mark, and the directory only once. Later marks cost no sync.
+	// Sync only a file's first watermark, and the directory only once. Later watermarks cost no sync.
 	if m.write() == nil && !known && m.file.SyncData() == nil && !m.dirSynced {
 		m.dirSynced = SyncDir(m.fs, m.fs.PathDir(m.path)) == nil
 	}
 }
 
-// Renew durably removes the mark of a file that is about to be rewritten from scratch. Otherwise a power cut could leave the old
-// mark with the new contents.
+// Renew durably removes the watermark of a file that is about to be rewritten from scratch. Otherwise a power cut could leave the old
+// watermark with the new contents.
 func (m *Marks) Renew(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -117,7 +118,7 @@ func (m *Marks) Renew(name string) error {
 	return m.file.SyncData()
 }
 
-// Drop removes the mark of a file that is about to be removed.
+// Drop removes the watermark of a file that is about to be removed.
 func (m *Marks) Drop(name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -128,7 +129,7 @@ func (m *Marks) Drop(name string) {
 	}
 }
 
-// write overwrites the file with all marks, without a sync. The caller holds mu.
+// write overwrites the file with all watermarks, without a sync. The caller holds mu.
 func (m *Marks) write() error {
 	if m.file == nil {
 		f, err := m.fs.OpenReadWrite(m.path, Category)
@@ -153,7 +154,7 @@ func (m *Marks) write() error {
 	return err
 }
 
-// Close makes the marks durable.
+// Close makes the watermarks durable.
 func (m *Marks) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

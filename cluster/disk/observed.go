@@ -12,31 +12,31 @@ import (
 // to detect operations that hang, and Stalling to make them hang or fail in tests. Large reads and writes are split into chunks,
 // with syncs between the writes, so that no single operation takes long on a working disk.
 
-// action is a kind of disk operation that may hang.
-type action struct {
+// opKind is a kind of disk operation that may hang.
+type opKind struct {
 	name  string // the name that errors use
 	class Ops
 }
 
 var (
-	opOpen   = action{"open", Everything}
-	opCreate = action{"open", Names}
-	opRead   = action{"read", Everything}
-	opWrite  = action{"write", Writes}
-	opSync   = action{"sync", Syncs}
-	opClose  = action{"close", Everything}
-	opRename = action{"rename", Names}
-	opList   = action{"list", Everything}
+	opOpen   = opKind{"open", Everything}
+	opCreate = opKind{"open", Names}
+	opRead   = opKind{"read", Everything}
+	opWrite  = opKind{"write", Writes}
+	opSync   = opKind{"sync", Syncs}
+	opClose  = opKind{"close", Everything}
+	opRename = opKind{"rename", Names}
+	opList   = opKind{"list", Everything}
 )
 
 // observer is notified of each operation, on the goroutine that performs it. end receives the value that begin has returned. If
 // begin fails, the operation fails without being performed, and end is not called.
 type observer interface {
-	begin(op action, name string) (int, error)
+	begin(op opKind, name string) (int, error)
 	end(int)
 }
 
-func observe(obs observer, op action, name string, do func() error) error {
+func observe(obs observer, op opKind, name string, do func() error) error {
 	token, err := obs.begin(op, name)
 	if err != nil {
 		return err
@@ -56,7 +56,7 @@ type observed struct {
 // Unwrap implements FS.
 func (o observed) Unwrap() FS { return o.FS }
 
-func (o observed) open(op action, name string, open func() (File, error)) (File, error) {
+func (o observed) open(op opKind, name string, open func() (File, error)) (File, error) {
 	var f File
 	err := observe(o.observer, op, name, func() (err error) {
 		f, err = open()
@@ -149,7 +149,7 @@ type observedFile struct {
 }
 
 // inChunks reads or writes b in chunks. It calls transfer with each chunk and the offset of that chunk in b.
-func (f *observedFile) inChunks(op action, b []byte, transfer func(b []byte, chunkOffset int64) (int, error)) (n int, err error) {
+func (f *observedFile) inChunks(op opKind, b []byte, transfer func(b []byte, chunkOffset int64) (int, error)) (n int, err error) {
 	for {
 		chunk := b[n:min(n+maxChunk, len(b))]
 		// Sync before more than maxChunk bytes are unsynced. The sync resets the count, so this chunk is counted again.

@@ -107,7 +107,7 @@ func asDir(path string) string {
 	return strings.TrimSuffix(filepath.Clean(path), separator) + separator
 }
 
-func (s *Stalling) begin(op action, name string) (int, error) {
+func (s *Stalling) begin(op opKind, name string) (int, error) {
 	s.mu.Lock()
 	stalls := s.stalls
 	if op == opSync {

@@ -41,7 +41,7 @@ func IsOS(fsys FS) bool {
 }
 
 // begin and end implement observer (observed.go). begin returns the operation's index in running, which end frees.
-func (w *Watched) begin(op action, name string) (int, error) {
+func (w *Watched) begin(op opKind, name string) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 

@@ -97,7 +97,7 @@ func TestAWatchAllocatesNothing(t *testing.T) {
 	require.NoError(t, f.Close())
 }
 
-// A file that is lost with a power cut can only be missed if its mark is not.
+// A file that is lost with a power cut can only be missed if its watermark is not.
 func TestTheFirstMarkOfAFileSurvivesAPowerCut(t *testing.T) {
 	t.Parallel()
 

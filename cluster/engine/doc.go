@@ -15,6 +15,6 @@
 //   - A copy is the state of a variable that a read-only transaction keeps at its coordinator; see link.Copies. The shared copies
 //     of the Door are unrelated: they are the decoded states that queries share (package copies).
 //   - A position is the index of an entry in the ledger.
-//   - A question (wire.Question) is a partial read of a variable, which a replica answers instead of sending the whole state.
-//   - A root is the id of a call from outside any grain, by which the call's outcome can be queried.
+//   - A partial read (wire.Question) is a read of a variable that a replica answers instead of sending the whole state.
+//   - A call id identifies a call from outside any grain, so that its outcome can be queried.
 package engine

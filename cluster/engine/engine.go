@@ -46,9 +46,9 @@ type Flows interface {
 // Engine serves the code of a silo or a client that runs outside any grain. Each of its components must be set before the first
 // call.
 type Engine struct {
-	// Route executes a call, either locally or at the silo that owns the grain. root is the id of the call, and retry reports
+	// Route executes a call, either locally or at the silo that owns the grain. callID is the id of the call, and retry reports
 	// whether the call has been sent before.
-	Route     func(ctx context.Context, to wire.ID, c wire.Invocation, root wire.BlockID, retry bool) error
+	Route     func(ctx context.Context, to wire.ID, c wire.Invocation, callID wire.BlockID, retry bool) error
 	Variables Variables
 	Flows     Flows
 	Blocks    *txnhost.Coordinator
@@ -100,7 +100,7 @@ func (e *Engine) call(ctx context.Context, target wire.ID, c wire.Invocation) er
 		return e.Route(ctx, target, c, wire.BlockID{}, false)
 	}
 
-	root, err := e.retries.Resolve(ctx, e, target, c)
+	callID, err := e.retries.Resolve(ctx, e, target, c)
 	if err != nil {
 		return err
 	}
@@ -109,22 +109,22 @@ func (e *Engine) call(ctx context.Context, target wire.ID, c wire.Invocation) er
 		return e.Route(ctx, target, c, wire.BlockID{}, false)
 	}
 
-	retry := !root.IsZero()
+	retry := !callID.IsZero()
 	earlier := calling.Known
 	if !retry {
-		root = e.Blocks.NextCall(ctx)
+		callID = e.Blocks.NextCall(ctx)
 		earlier = calling.None
 	}
 
-	err = e.Route(calling.WithID(ctx, traits, root), target, c, root, retry)
+	err = e.Route(calling.WithID(ctx, traits, callID), target, c, callID, retry)
 	if part, ok := err.(*grainhost.PartError); ok {
 		e.retries.PartFailed(part.Err)
-		earlier.Settle(e.Blocks, root, part.Err)
+		earlier.Settle(e.Blocks, callID, part.Err)
 		return part.Err
 	}
 
-	err = earlier.Judge(err, target, c, root)
-	return e.retries.Settle(ctx, e, e.Blocks, earlier, target, c, root, err)
+	err = earlier.Judge(err, target, c, callID)
+	return e.retries.Settle(ctx, e, e.Blocks, earlier, target, c, callID, err)
 }
 
 // Mutate implements wire.Engine. Inside a transaction, the operation becomes part of that transaction.
@@ -210,7 +210,7 @@ func (e *Engine) readWithChanges(ctx context.Context, read readFunc, branch *lin
 // readAndApply reads a variable, and applies changes to the state that it has read.
 func (e *Engine) readAndApply(ctx context.Context, read readFunc, variable wire.ID,
 	changes [][]byte, after uint64, use func(wire.Object)) (position uint64, err error) {
-	if len(changes) > 0 { // read the whole state: a replica's answer to a question (see wire.WithQuestion) would lack the changes
+	if len(changes) > 0 { // read the whole state: a replica's answer to a partial read (see wire.WithQuestion) would lack the changes
 		ctx = wire.WithQuestion(ctx, nil)
 	}
 

@@ -9,12 +9,12 @@ import (
 )
 
 // Some writes begin with a read that decides what they write, as the update of a struct in a collection does. In a transaction,
-// such a read must include all earlier commits, or the write could be overridden by one of those commits. The read's question
-// (see wire.QuestionOf) identifies such a read, so WebSocket clients and devices need not mark it.
+// such a read must include all earlier commits, or the write could be overridden by one of those commits. The engine recognizes
+// the read by its wire.Question (see wire.QuestionOf), so WebSocket clients and devices need not mark it.
 
 // latestLattice is a wire.Lattice that has such writes.
 type latestLattice interface {
-	NeedsLatest(question []byte) bool
+	NeedsLatest(partialRead []byte) bool
 }
 
 // latestReader is a Variables that can search for a replica which has reached a position. The implementations of silos and
@@ -26,13 +26,13 @@ type latestReader interface {
 // needsLatest reports whether the read under ctx must include all earlier commits.
 func (e *Engine) needsLatest(ctx context.Context, variable wire.ID) bool {
 	kind := e.Kinds[variable.Kind()].Variable()
-	question := wire.QuestionOf(ctx)
-	if kind == nil || question == nil {
+	partialRead := wire.QuestionOf(ctx)
+	if kind == nil || partialRead == nil {
 		return false
 	}
 
 	lattice, ok := kind.Lattice.(latestLattice)
-	return ok && lattice.NeedsLatest(question.Encode())
+	return ok && lattice.NeedsLatest(partialRead.Encode())
 }
 
 // readLatest is readWithChanges at a replica that has every commit from before the attempt. It marks the attempt as aborted if it

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// Order yields the indices from 0 to n-1 in the order of their keys. Compare must agree with that order, and breaks ties between
+// Order yields the indices from 0 to n-1 in the order of their keys. compare must agree with that order, and breaks ties between
 // equal keys.
 //
 // It sorts the first eight bytes in which the keys differ, which it keeps contiguous in memory, and calls compare only where

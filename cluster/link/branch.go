@@ -36,9 +36,8 @@ type Branch struct {
 	// Mode and Copies are also set before use. Copies is nil except at the coordinator.
 	Mode   Mode
 	Copies *Copies
-	// PassOwn is called before each call that the atomic block makes, and may release the lock of the transaction's own grain
-	// early. It is nil except in the first attempt of a transaction with a plan. The own grain is the grain that began the
-	// transaction.
+	// PassOwn is called before each call that the atomic block makes, and may release the lock of the grain that began the
+	// transaction early. It is nil except in the first attempt of a transaction with a plan.
 	PassOwn func(in *Branch, to wire.ID)
 	// Lane is the attempt's turn in the serial execution of conflicting transactions. Waits calls Leave when the attempt begins
 	// to wait for anything other than a CPU. It is nil except at the coordinator.

@@ -20,7 +20,7 @@ import (
 //
 //  1. An attempt keeps a copy of each variable that the coordinator reads (Keep).
 //  2. The coordinator sends their Positions with its checks. If a check fails, the ledger answers with the deltas that the
-//     copies lack (commit.Since), and Advance joins those. All copies are then at one position: they are settled.
+//     copies lack (commit.Since), and Advance joins those. All copies are then at one position.
 //  3. The next attempt reads the copies (ReadCopy). If it reads nothing else, it needs no validation (Settled).
 //
 // The state is in Branch.changes (branch_changes.go), under changes.mu.
@@ -40,7 +40,7 @@ const (
 	ModeValidated
 	// ModePass: the attempt may release a grain's lock early, when a call that has changed the grain returns.
 	ModePass
-	// ModePlanned: the attempt has reserved places in the queues of grains; see commit.Lines.
+	// ModePlanned: the attempt has reserved positions in the queues of grains; see commit.Lines.
 	ModePlanned
 	// ModeCut: a snapshot read. The attempt takes no lock, and reads the values that the leaders keep for its transaction; see
 	// commit.Cut. ModeLight is set too, for older silos that do not know ModeCut.

@@ -25,10 +25,10 @@ type DeadLetterReply[Page any] struct {
 	Status  AdminStatus `json:"status"`
 	Detail  string      `json:"detail,omitempty"`
 	Page    Page        `json:"page"`
-	Missing []string    `json:"missing,omitempty"` // the IDs that no letter has
+	Missing []string    `json:"missing,omitempty"` // the IDs that no dead letter has
 }
 
-// NoDeadLetters returns the error for IDs that no letter has, and nil if there are none.
+// NoDeadLetters returns the error for IDs that no dead letter has, and nil if there are none.
 func NoDeadLetters(ids []string) error {
 	if len(ids) == 0 {
 		return nil

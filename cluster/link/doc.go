@@ -59,12 +59,13 @@
 // The [glossary] defines the common terms. This package also uses these:
 //   - wire.ID: the kind and key of a grain. A wire.Invocation is a method with its arguments.
 //   - id of a transaction: the number of its coordinator (Client) and a sequence number (Seq). A call from outside any grain has
-//     such an id too, its root, which stays the same when the call is retried.
+//     an id of the same form (CallRequest.Root), which stays the same when the call is retried.
 //   - ledger: a Raft log that commits transactions. Ledger 0 is on all silos, and orders the changes that transactions make to
 //     variables. Ledgers 1 to view.Ledgers.Count, if any, are each on a subset of the silos. A position is the index of an entry,
 //     and a format is a version of the ledger's encoding.
 //   - version of a state: the attempt that has written it.
-//   - tuning: settings of the whole process, which tests vary. A faults.Switch breaks a rule on purpose, for tests.
+//   - tuning parameters (package tuning): settings of the whole process, which tests vary. A faults.Switch breaks a rule on
+//     purpose, for tests.
 //   - view: in this package nearly always a version of the membership, a view.Table.
 //   - store: a silo's data directory. Its id is the view.SiloID. A view.Run is one incarnation of a silo. A node is a silo or a
 //     client. A session is the connection of a device or a client through Silo.Edges or Silo.API.
@@ -77,7 +78,7 @@
 //   - check: a read of a variable that must still be valid when the attempt commits.
 //   - decision: the commit record of a transaction. A proposal is any entry on its way to the leader of a ledger. A prepare is
 //     one ledger's part of a transaction that spans several ledgers. It reserves states until the decision.
-//   - plan: the grains that a transaction declares in advance that it will call. The transaction reserves a place in the queue of
+//   - plan: the grains that a transaction declares in advance that it will call. The transaction reserves a position in the queue of
 //     each, which is ordered by timestamp: see commit.Lines.
 //
 // Some exported names use non-standard words:

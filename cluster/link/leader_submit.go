@@ -257,8 +257,8 @@ func (l *Leader) sendBatch(ledger int, batch []*Proposal) {
 	}
 }
 
-// deliverOutcomes gives proposals their outcomes, and returns those that are held. Each proposal that certainly was not executed
-// is retried individually.
+// deliverOutcomes gives proposals their outcomes, and returns those that the leader holds back. Each proposal that certainly was
+// not executed is retried individually.
 func (l *Leader) deliverOutcomes(ledger int, leader *LeaderAt, batch []*Proposal, reply *LeaderReply, start time.Time) (held []*Proposal) {
 	for i, p := range batch {
 		o := reply.Outcomes[i]

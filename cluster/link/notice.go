@@ -22,5 +22,5 @@ const (
 	NoticeWound                           // to the coordinator: an older transaction needs a lock that the attempt holds
 	NoticeRunning                         // the answer to a status request: neither submitted nor over
 	NoticeLost                            // the outcome, or what was stale, is not known: load again
-	NoticeUnplanned                       // from the coordinator: the attempt runs without its places in the queues of grains; see commit.Lines
+	NoticeUnplanned                       // from the coordinator: the attempt runs without its positions in the queues of grains; see commit.Lines
 )

@@ -8,10 +8,10 @@ import (
 )
 
 // A transaction with a plan declares in advance the grains that it will call, with one step for each. Before an attempt runs, it
-// reserves a place in the queue of each such grain, which is ordered by the transactions' timestamps. So planned transactions
+// reserves a position in the queue of each such grain, which is ordered by the transactions' timestamps. So planned transactions
 // visit all grains in the same order, and do not abort each other. This file has the messages for those reservations.
 
-// PlanRequest asks a silo for places in the queues of its grains, through ServicePlans. See commit.Lines.
+// PlanRequest asks a silo for positions in the queues of its grains, through ServicePlans. See commit.Lines.
 //
 //pb:options append=Append decode=DecodePlanRequest
 type PlanRequest struct {
@@ -37,7 +37,7 @@ func addStep(steps []commit.Step, f wire.Field) ([]commit.Step, error) {
 //
 //pb:options append=Append decode=DecodePlanReply
 type PlanReply struct {
-	// Late reports whether the attempt was refused its places. It may ask again with a timestamp later than After.
+	// Late reports whether the attempt was refused its positions. It may ask again with a timestamp later than After.
 	Late  bool  `pb:"1"`
 	After int64 `pb:"2"`
 }

@@ -19,7 +19,7 @@ type ReportRequest struct {
 	Flow   bool `pb:"2"` // describe the dataflow graph too
 
 	Schema bool `pb:"9"` // list the kinds, and count undeclared data
-	// Live asks for the metrics for the live page (package live) instead of everything else. Only silos may ask for them. Older
+	// Live asks for the metrics for the dashboard (package live) instead of everything else. Only silos may ask for them. Older
 	// builds answer as if it were not set.
 	Live bool        `pb:"3"`
 	Keys bool        `pb:"4"`                  // with Live: name grains by their keys

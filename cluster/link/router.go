@@ -26,9 +26,9 @@ import (
 // or backs off. Inside a transaction, each reply is merged into the Branch.
 //
 // A call that may have run is retried only if Repeats allows that: its method is idempotent or read-only, and it is not in a
-// transaction. An idempotent call keeps its Root, so that its transaction commits only once. routedCall.earlier remembers such an
-// attempt. If the last attempt is then not executed, callError reports wire.ErrUnknown, so that the caller does not conclude that
-// the call never ran.
+// transaction. An idempotent call keeps its id (Calling.Root), so that its transaction commits only once. routedCall.earlier
+// remembers such an attempt. If the last attempt is then not executed, callError reports wire.ErrUnknown, so that the caller does
+// not conclude that the call never ran.
 //
 // Background work (background.go) may carry a series: the arguments of further calls of the same method, of which the silo runs
 // as many as it chooses. The reply's Passed reports how many succeeded before the last one.
@@ -71,9 +71,9 @@ type Calling struct {
 	In       *Branch // nil outside any transaction
 	By       view.Grant
 	// Here runs the call on this silo, which holds the grain as far as the router knows. done is false if the call was not
-	// executed. refused is then a *view.Refusal, or another error that gives the reason. root and retry belong to the current
+	// executed. refused is then a *view.Refusal, or another error that gives the reason. callID and retry belong to the current
 	// attempt.
-	Here func(root wire.BlockID, retry bool) (done bool, refused, err error)
+	Here func(callID wire.BlockID, retry bool) (done bool, refused, err error)
 	// May is called before each attempt, and its error ends the call. It may be nil.
 	May func() error
 	// Effects records what the call has done outside of the transaction In. It may be nil.

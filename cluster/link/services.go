@@ -43,7 +43,7 @@ const (
 	ServiceLoad      = actor.OnCalls | 22         // how many activations a silo has
 	ServiceSignals   = actor.OnCalls | 23         // signalling between edge nodes, to connect by WebRTC
 	ServiceRecall    = actor.OnControl | 26       // tells a silo to open its replica of one of several ledgers
-	ServicePlans     = actor.OnCalls | 28         // places in the queues of grains, for a transaction with a plan
+	ServicePlans     = actor.OnCalls | 28         // positions in the queues of grains, for a transaction with a plan
 	ServiceChanges   = actor.OnCalls | 35         // the changes of variables that were too large to go with a call
 	ServicePast      = actor.OnControl | 37       // whether the cluster still has all that a client has seen
 	ServiceUptime    = actor.OnControl | 38       // for how long at least one silo of the cluster has been up without a gap

@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The reminder of a grain that is always active is a single tick that is never swept. So each new holder of the slot finds it overdue,
-// and activates the grain by delivering it. The entry then stays in memory, outside of its queue, until the host reports that the
-// activation has ended. Nothing is polled or written meanwhile.
+// The reminder of a grain that is always active is a one-shot reminder that is never swept. So each new holder of the slot finds
+// it overdue, and activates the grain by delivering it. The entry then stays in memory, outside of its queue, until the host
+// reports that the activation has ended. Nothing is polled or written meanwhile.
 
 // reactivationDelay is the wait before a grain is activated again. It keeps a grain that deactivates itself from causing a busy
 // loop.
@@ -71,23 +71,23 @@ func (s *Service) Deactivated(grain wire.ID) {
 	case e.busy: // the tick may have run in the activation that has ended
 		e.deactivated = true
 	case e.heapIndex < 0:
-		s.planActivation(e, reactivationDelay)
+		s.scheduleActivation(e, reactivationDelay)
 		s.changes.wake()
 	}
 }
 
-// planActivation queues the tick that activates the grain, to be due after delay. s.mu is held.
-func (s *Service) planActivation(e *entry, delay time.Duration) {
+// scheduleActivation queues the tick that activates the grain, to be due after delay. s.mu is held.
+func (s *Service) scheduleActivation(e *entry, delay time.Duration) {
 	e.deactivated = false
 	e.due = time.Now().Add(delay)
 	s.enqueue(e, e.due)
 }
 
-// settleActivation updates the entry after its tick has succeeded. s.mu is held.
-func (s *Service) settleActivation(e *entry) {
+// finishActivation updates the entry after its tick has succeeded. s.mu is held.
+func (s *Service) finishActivation(e *entry) {
 	e.due = time.Time{}
 	if e.deactivated {
-		s.planActivation(e, reactivationDelay)
+		s.scheduleActivation(e, reactivationDelay)
 	}
 }
 

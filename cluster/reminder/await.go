@@ -17,7 +17,7 @@ import (
 // the grain that stores it.
 
 // AwaitCalls waits until the replica l no longer has the durable calls to receiver that grains of the given kinds currently
-// store. It lists all those calls before it waits, so later calls do not prolong the wait.
+// store. It collects all those calls before it waits, so later calls do not prolong the wait.
 func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], receiver wire.ID) error {
 	owners := map[wire.ID][]uint64{receiver: nil} // findOwners cannot find the calls that a grain stores for itself
 	for kind := range kinds {
@@ -50,14 +50,15 @@ func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], r
 	return nil
 }
 
-// findOwners adds to owners each grain of kind that stores calls to grains of receiverKind. A query without Lists returns the
-// names of all lists. The name of a list of calls contains the receiver's kind, which sampleOf extracts.
+// findOwners adds to owners each grain of kind that stores calls to grains of receiverKind. A query with an empty field Lists
+// returns the names of all indexes (indexes.go). The name of an index of calls contains the receiver's kind, which
+// templateEntryOf extracts.
 func findOwners(ctx context.Context, l *commit.Ledger, kind, receiverKind string, owners map[wire.ID][]uint64) error {
 	q := commit.ListQuery{Kind: kind, State: wire.ReminderState, Size: 1024}
 	page, err := l.List(q)
-	for _, list := range page.Lengths {
-		if sampleOf(kind, list.List).To.Kind() == receiverKind {
-			q.Lists = append(q.Lists, list.List)
+	for _, index := range page.Lengths {
+		if templateEntryOf(kind, index.List).To.Kind() == receiverKind {
+			q.Lists = append(q.Lists, index.List)
 		}
 	}
 

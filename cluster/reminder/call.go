@@ -19,8 +19,8 @@ import (
 
 // This file makes one attempt to deliver a tick or a durable call, on a goroutine that startDueAttempts has started. The steps of
 // call are: deliver calls the method, classify turns its error into an outcome, and giveUp stores a dead letter if no attempts
-// are left. Then settle updates the entry under s.mu, and schedules its next attempt or tick. A finished durable call or single
-// tick is then removed from the ledger (sweep.go).
+// are left. Then recordResult updates the entry under s.mu, and schedules its next attempt or tick. A finished durable call or
+// one-shot reminder is then removed from the ledger (sweep.go).
 
 const (
 	// minBackoff and maxBackoff bound the delay after a call that no grain has accepted. maxBackoff is also the timeout of
@@ -64,22 +64,22 @@ func (s *Service) call(e *entry, tick wire.Tick) {
 	if v == deadLettered {
 		v, err = s.giveUp(e, tick, err)
 	} else if v == delivered {
-		s.dropObsoleteLetter(e, tick)
+		s.dropObsoleteDeadLetter(e, tick)
 	}
 
 	s.log(e, tick, v, err)
-	_, single := e.plan.(oneShotPlan)
+	_, isOneShot := e.tickSchedule.(oneShotSchedule)
 	isFinished := v == delivered || v == deadLettered
-	mustSweep := single && isFinished && !e.IsAlwaysActive() && s.finished.add(e.grain, e.Reminder)
+	mustSweep := isOneShot && isFinished && !e.IsAlwaysActive() && s.finished.add(e.grain, e.Reminder)
 	release() // after finished.add, so that Service.Settle removes the work from the ledger before its slot moves
 
 	s.mu.Lock()
-	s.settle(e, tick, v, err)
+	s.recordResult(e, tick, v, err)
 	s.mu.Unlock()
 
 	s.changes.wake()
 	if mustSweep {
-		s.awaitSuccessor(e)
+		s.awaitSagaCommit(e)
 		s.sweep(e.grain)
 	}
 }
@@ -110,7 +110,7 @@ func (s *Service) mayAttempt(e *entry) bool {
 // isOutage reports whether a method has failed because a grain that it called lost its silo, and the work is within
 // wire.OutageTime of its first such failure. startView is the membership from when the attempt began.
 func (s *Service) isOutage(e *entry, err error, startView *view.Table) bool {
-	if e.maxAttempts >= unlimitedAttempts || !e.outageStart.IsZero() && time.Since(e.outageStart) >= wire.OutageTime { // only settle changes e.outageStart
+	if e.maxAttempts >= unlimitedAttempts || !e.outageStart.IsZero() && time.Since(e.outageStart) >= wire.OutageTime { // only recordResult sets outageStart
 		return false
 	}
 	return wire.Interrupted(err, func(callee wire.ID) bool { return s.LostSilo != nil && s.LostSilo(s.lifetime, callee, startView) })
@@ -232,32 +232,32 @@ func (s *Service) giveUp(e *entry, tick wire.Tick, cause error) (outcome, error)
 		return retryLater, cause
 	}
 
-	letter := s.letterOf(e, tick)
-	letter.Tries = int(tick.Try) + 1
-	letter.Error = cause.Error()
+	deadLetter := s.deadLetterOf(e, tick)
+	deadLetter.Tries = int(tick.Try) + 1
+	deadLetter.Error = cause.Error()
 
 	if e.Post {
-		letter.Args = s.argsOf(e)
-		letter.Values = wire.ValuesOf(wire.WithPost(context.Background(), e.grain, e.Reminder))
+		deadLetter.Args = s.argsOf(e)
+		deadLetter.Values = wire.ValuesOf(wire.WithPost(context.Background(), e.grain, e.Reminder))
 	} else {
 		tick.Try++
-		letter.Args = s.method(e).(*tickMethod).Args.Append(nil, tick)
+		deadLetter.Args = s.method(e).(*tickMethod).Args.Append(nil, tick)
 	}
 
-	err := s.GiveUp(s.lifetime, letter)
-	_, single := e.plan.(oneShotPlan)
+	err := s.GiveUp(s.lifetime, deadLetter)
+	_, isOneShot := e.tickSchedule.(oneShotSchedule)
 	switch {
 	case err == nil:
 		return deadLettered, cause
-	case !single && errors.Is(err, wire.ErrNoRoom):
+	case !isOneShot && errors.Is(err, wire.ErrNoRoom):
 		return skipped, errors.Join(cause, err)
 	}
 
 	return retryLater, errors.Join(cause, err)
 }
 
-// letterOf returns a dead letter with only the fields that identify the tick or the durable call.
-func (s *Service) letterOf(e *entry, tick wire.Tick) wire.Letter {
+// deadLetterOf returns a dead letter with only the fields that identify the tick or the durable call.
+func (s *Service) deadLetterOf(e *entry, tick wire.Tick) wire.Letter {
 	l := wire.Letter{
 		Source: wire.FromCall, Name: e.grain.String() + "/" + strconv.FormatUint(e.ID,
 			16), Grain: e.receiver(), Method: e.Name, Number: e.Method, Due: tick.Due,
@@ -273,10 +273,10 @@ func (s *Service) letterOf(e *entry, tick wire.Tick) wire.Letter {
 	return l
 }
 
-// dropObsoleteLetter drops the dead letter of work that has succeeded after all. Work is retried although it has a dead letter if
-// the write of the letter ended in doubt, or if the silo died before the sweep.
-func (s *Service) dropObsoleteLetter(e *entry, tick wire.Tick) {
-	l := s.letterOf(e, tick)
+// dropObsoleteDeadLetter drops the dead letter of work that has succeeded after all. Work is retried although it has a dead letter if
+// the write of that dead letter ended in doubt, or if the silo died before the sweep.
+func (s *Service) dropObsoleteDeadLetter(e *entry, tick wire.Tick) {
+	l := s.deadLetterOf(e, tick)
 	for s.HasLetter != nil && s.HasLetter(l) {
 		ran, err := s.hasRun(e)
 		if ran {
@@ -351,14 +351,14 @@ func (s *Service) log(e *entry, tick wire.Tick, v outcome, err error) {
 	}
 }
 
-// settle records the result of an attempt in the entry and its slot, and queues the entry for its next attempt or tick. s.mu is
+// recordResult records the result of an attempt in the entry and its slot, and queues the entry for its next attempt or tick. s.mu is
 // held.
-func (s *Service) settle(e *entry, tick wire.Tick, v outcome, err error) {
-	_, single := e.plan.(oneShotPlan)
+func (s *Service) recordResult(e *entry, tick wire.Tick, v outcome, err error) {
+	_, isOneShot := e.tickSchedule.(oneShotSchedule)
 	s.setBusy(e, false)
 
-	// The progress changes, unless this is a single tick that has succeeded and has no exception there.
-	if !single || v != delivered || e.mayHaveException {
+	// The progress changes, unless this is a one-shot reminder that has succeeded and has no exception there.
+	if !isOneShot || v != delivered || e.mayHaveException {
 		e.slot.dirty = true
 	}
 
@@ -372,7 +372,7 @@ func (s *Service) settle(e *entry, tick wire.Tick, v outcome, err error) {
 	if v != delivered && v != notReached && e.successor == nil { // A successor counts the failure itself.
 		e.queue.failures++
 	}
-	if !single && (v == delivered || v == deadLettered || v == skipped) {
+	if !isOneShot && (v == delivered || v == deadLettered || v == skipped) {
 		e.slot.recordDelivery(e, tick)
 	}
 
@@ -380,7 +380,7 @@ func (s *Service) settle(e *entry, tick wire.Tick, v outcome, err error) {
 	if _, isLoaded := e.slot.entries[e]; !isLoaded {
 		s.droppedTicks.forget(e)
 		if e.successor != nil {
-			s.settle(e.successor, tick, v, err)
+			s.recordResult(e.successor, tick, v, err)
 		}
 
 		return
@@ -403,7 +403,7 @@ func (s *Service) settle(e *entry, tick wire.Tick, v outcome, err error) {
 
 		s.enqueue(e, now.Add(backoff.Doubled(minBackoff, e.uncountedFailures, maxDelay)))
 		e.uncountedFailures++
-		e.markStuck()
+		e.markBlocked()
 
 		return
 	case interrupted:
@@ -417,7 +417,7 @@ func (s *Service) settle(e *entry, tick wire.Tick, v outcome, err error) {
 
 		s.enqueue(e, now.Add(backoff.Doubled(firstRetryDelay, e.uncountedFailures, maxBackoff)))
 		e.uncountedFailures++
-		e.markStuck()
+		e.markBlocked()
 
 		return
 	case retryLater:
@@ -428,7 +428,7 @@ func (s *Service) settle(e *entry, tick wire.Tick, v outcome, err error) {
 		e.uncountedFailures = 0
 		e.activationFailures = 0
 		s.enqueue(e, now.Add(e.retryDelay(tick.Try)))
-		e.markStuck()
+		e.markBlocked()
 
 		return
 	case skipped:
@@ -445,17 +445,17 @@ func (s *Service) settle(e *entry, tick wire.Tick, v outcome, err error) {
 	e.outageStart = time.Time{}
 
 	if e.IsAlwaysActive() {
-		s.settleActivation(e)
+		s.finishActivation(e)
 		return
 	}
 
-	e.done = single
-	if single {
+	e.done = isOneShot
+	if isOneShot {
 		s.releaseNextEvent(e)
 		return
 	}
 
-	e.deliveredUpTo, e.due = tick.Due, e.plan.next(tick.Due)
+	e.deliveredUpTo, e.due = tick.Due, e.tickSchedule.next(tick.Due)
 	s.enqueue(e, e.due)
 	s.trackAwaitingTick(e)
 }

@@ -61,13 +61,13 @@ func (s *Service) startDueAttempts(now time.Time) time.Duration {
 
 			// If too many calls are in flight to the receiver, enter parks this one.
 			if e.Post && !q.enter(e, s.limitPerGrain(e)) {
-				e.markStuck()
+				e.markBlocked()
 				continue
 			}
 
 			tick := wire.Tick{Due: e.due, Missed: e.missed, Try: e.failedAttempts}
 			if e.failedAttempts == 0 && e.outageStart.IsZero() { // a first attempt represents all ticks that are due by now; a retry repeats the same ticks
-				tick.Due, tick.Missed = lastDueTick(e.plan, e.due, now)
+				tick.Due, tick.Missed = lastDueTick(e.tickSchedule, e.due, now)
 				tick.Missed += e.missed
 			}
 

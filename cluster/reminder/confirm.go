@@ -13,7 +13,7 @@ import (
 )
 
 // A transaction may commit any time after it has set a recurring reminder. By then, silos that have never seen the reminder may
-// have moved the slot's progress past its first ticks. So the transaction stores the reminder as unconfirmed, and a progress
+// have moved the slot's progress past its first ticks. So the transaction stores the reminder as unconfirmed, and a progress record
 // covers such a reminder only through an exception. Its first tick represents all ticks that were due so far. After that tick,
 // this file rewrites the reminder as confirmed. The service's loop calls confirm twice a second.
 

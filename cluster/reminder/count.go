@@ -16,7 +16,7 @@ import (
 
 // This file counts the durable calls that this silo has to make and that are only in the ledger, for Backlog and so for the
 // metrics. The service's loop calls startCounting twice a second. The count runs on a goroutine of its own, and only while
-// there may be such calls. It reads the ledger's lists (lists.go), and not the grains' records.
+// there may be such calls. It reads the ledger's indexes (indexes.go), and not the grains' records.
 
 // The delay after a count is countInterval, or countIntervalFactor times the duration of the count if that is longer.
 const countInterval, countIntervalFactor = 10 * time.Second, 20
@@ -27,7 +27,7 @@ type unloadedCalls struct {
 	calls   atomic.Int64
 }
 
-// startCounting starts the goroutine if a call was postponed, or if a list of calls waits for capacity. The goroutine counts
+// startCounting starts the goroutine if a call was postponed, or if an index of calls waits for capacity. The goroutine counts
 // repeatedly, until it finds no such call or the service stops.
 func (s *Service) startCounting() {
 	wanted := s.horizon.postponed
@@ -67,8 +67,8 @@ func (s *Service) countUnloaded() (sum int64, errs error) {
 		errs = errors.Join(errs, err)
 	}
 
-	if r, ok := s.source.(*remote); ok && r.hasLostLedger() { // the calls in a ledger that does not answer were not counted
-		return sum, errLost
+	if r, ok := s.source.(*remote); ok && r.hasUnavailableLedger() { // the calls in a ledger that does not answer were not counted
+		return sum, errUnavailable
 	}
 
 	return sum, errs
@@ -80,15 +80,15 @@ func (s *Service) countIn(ledger int) (n int64, _ error) {
 			continue
 		}
 
-		lists, err := s.listIn(ledger, commit.ListQuery{Kind: kind, State: wire.ReminderState})
+		indexes, err := s.listIn(ledger, commit.ListQuery{Kind: kind, State: wire.ReminderState})
 		if err != nil {
 			return n, err
 		}
 
-		for _, l := range lists.Lengths {
+		for _, l := range indexes.Lengths {
 			q := commit.ListQuery{Kind: kind, State: wire.ReminderState, Lists: []string{l.List}, Order: math.MinInt64, Size: pageSize}
 
-			// Lists of ticks are skipped.
+			// Indexes of ticks are skipped.
 			for more := hasCalls(l.List); more && s.lifetime.Err() == nil; {
 				page, err := s.listIn(ledger, q)
 				if err != nil {
@@ -96,7 +96,7 @@ func (s *Service) countIn(ledger int) (n int64, _ error) {
 				}
 
 				for _, listed := range page.States {
-					if strings.HasPrefix(l.List, delayList) && listed.Order > time.Now().Unix() { // a delayed call is not pending before it is due
+					if strings.HasPrefix(l.List, delayIndex) && listed.Order > time.Now().Unix() { // a delayed call is not pending before it is due
 						page.More = false
 						break
 					}
@@ -113,8 +113,8 @@ func (s *Service) countIn(ledger int) (n int64, _ error) {
 	return n, nil
 }
 
-// listIn reads a page of a list in one ledger. It bypasses s.source, which would prefetch the listed grains, and would mark the
-// ledger as lost (see remote) after an error.
+// listIn reads a page of an index in one ledger. It bypasses s.source, which would prefetch the listed grains, and would mark the
+// ledger as unavailable (see remote) after an error.
 func (s *Service) listIn(ledger int, q commit.ListQuery) (commit.ListPage, error) {
 	if ledger == 0 {
 		return s.Ledger.List(q)
@@ -132,7 +132,7 @@ func (s *Service) listIn(ledger int, q commit.ListQuery) (commit.ListPage, error
 }
 
 // unloadedAt returns how many calls of a row this silo has to make, and does not have in memory.
-func (s *Service) unloadedAt(grain wire.ID, list string, listed commit.Listed) int64 {
+func (s *Service) unloadedAt(grain wire.ID, index string, listed commit.Listed) int64 {
 	if _, isLocal := s.Holds(grain); !isLocal {
 		return 0
 	}
@@ -143,7 +143,7 @@ func (s *Service) unloadedAt(grain wire.ID, list string, listed commit.Listed) i
 
 	for _, e := range s.byOwner[grain] {
 		// a call that was postponed in memory keeps its old row
-		if e.row.List == list && (e.row.Order == listed.Order || secondOf(e.Reminder) == listed.Order) {
+		if e.row.List == index && (e.row.Order == listed.Order || secondOf(e.Reminder) == listed.Order) {
 			n--
 		}
 	}

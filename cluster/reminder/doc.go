@@ -15,29 +15,31 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - A single tick is the tick of a reminder that does not recur.
+//   - A one-shot reminder has only one tick. Other reminders are recurring.
 //   - Work means ticks and durable calls. Both are stored as a wire.Reminder, and a durable call has Post set. Events that
 //     transactions publish are durable calls too.
 //   - The owner of a durable call is the grain that stores it (wire.Background.Keeper). The receiver may be another grain.
 //   - The holder of a grain is the silo that serves its slot. Config.Holds returns the slot's fencing token, which grows with
 //     each new holder.
-//   - An entry is a reminder or a durable call in memory. Other work is unloaded: it is only in the ledger. Most lists are loaded
+//   - An entry is a reminder or a durable call in memory. Other work is unloaded: it is only in the ledger. Most indexes are loaded
 //     lazily, when their work is nearly due.
 //   - A grain's record is its stored list of reminders and durable calls. The host is the silo's grain host (grains/host).
 //   - A grant (view.Grant) is this silo's right to serve a slot, with its fencing token. A view is one numbered membership.
-//   - A position is an index in a ledger's log, or, in a claim, a place in a list. To catch up is to wait until this silo has
-//     seen all commits so far.
-//   - A letter is a dead letter. To give up on work is to store it as a dead letter.
+//   - A position is the number of an entry in a ledger's log. A scan position is a sort key in an index. To catch up is to wait
+//     until this silo has seen all commits so far.
+//   - To give up on work is to store it as a dead letter.
 //   - A change notification names a grain whose stored reminders have changed. The loop then reloads them.
-//   - A list is an ordered index in the ledger, with rows (commit.Mark) for grains. A row's Order is the sort key, and its Brief
-//     is a short summary that can be read without the grain's record. A cursor reads one list up to the horizon, which is one
-//     minute ahead.
-//   - The progress of a slot is the record of which ticks were delivered. Its claims and exceptions are explained under Rounds.
+//   - An index orders the grains that have work for one method. The ledger keeps it, and package commit calls it a list. It has
+//     rows (commit.Mark) for grains. A row's Order is the sort key, and its Brief is a short summary that can be read without the
+//     grain's record. A cursor reads one index up to the horizon, which is one minute ahead.
+//   - The progress record of a slot says which ticks were delivered. Its watermarks and exceptions are explained under "Periodic
+//     scans".
 //   - A sweep removes finished work from the ledger.
-//   - A plan computes the times of a reminder's ticks (plan.go). A single tick or a durable call has a oneShotPlan.
-//   - The capacity of a list is the memory that it may fill: maxFetched entries. A durable call is stuck while it waits for a
+//   - A tickSchedule computes the times of a reminder's ticks (schedule.go). A one-shot reminder or a durable call has a
+//     oneShotSchedule.
+//   - The capacity of an index is the memory that it may fill: maxFetched entries. A durable call is blocked while it waits for a
 //     retry, or for a busy grain.
-//   - The source is where the service reads records and lists: this silo's replica of ledger 0 or, if view.Ledgers.Whole is set,
+//   - The source is where the service reads records and indexes: this silo's replica of ledger 0 or, if view.Ledgers.Whole is set,
 //     the leaders of the other ledgers.
 //   - Service.Blocks is the transaction coordinator. It writes to the ledger by compare-and-swap: a write fails with
 //     txnhost.ErrStale unless the versions read are current.
@@ -58,15 +60,15 @@
 // once the loop has loaded all reminders for which its progress has exceptions (completeSlots). It is frozen when the silo loses
 // it, and dirty while its progress has to be written.
 //
-// The invariant is that a progress never covers a tick that is still to be delivered. The section Rounds describes the one case
-// in which it may. A slot's coverage is the time up to which rounds have loaded all ticks, so each earlier tick was either
-// delivered or has its entry in memory. The stored progress therefore consists of the coverage, capped at the current time, and
-// an exception for each entry that is behind it (slot.go).
+// The invariant is that a progress record never covers a tick that is still to be delivered. The section "Periodic scans"
+// describes the one case in which it may. A slot's scan watermarks give the time up to which scans have loaded all ticks, so each
+// earlier tick was either delivered or has its entry in memory. The stored progress therefore consists of those watermarks,
+// capped at the current time, and an exception for each entry that is behind them (slot.go).
 //
 // # An attempt
 //
 // The reminders and durable calls of a grain are one transactional state. The silo that holds the grain has a queue for each
-// method. Other code changes that state by calling the grain. If a slow method or a backlog occupies the turn, a second
+// method. Code outside the grain changes that state by calling the grain. If a slow method or a backlog occupies the turn, a second
 // activation that has only this state serves the call, and the ledger rejects the transaction of whichever activation has an
 // outdated version.
 //
@@ -76,50 +78,50 @@
 // removes it: by a call, or by compare-and-swap if the grain is not in memory or does not answer within five seconds. Work that
 // has run out of attempts is first written as a dead letter, and then swept.
 //
-// # Lists
+// # Indexes
 //
-// The ledger keeps four ordered lists for each method:
+// The ledger keeps four ordered indexes for each method:
 //
-//   - Single ticks, by the second in which they are due. Each silo reads up to a minute ahead, and loads the ticks of its slots.
-//     It pauses while 16,384 of them wait for their first call. A membership change makes it read that minute again, and
+//   - One-shot reminders, by the second in which they are due. Each silo reads up to a minute ahead, and loads the ticks of its
+//     slots. It pauses while 16,384 of them wait for their first call. A membership change makes it read that minute again, and
 //     everything that is overdue (horizon.go).
 //   - Durable calls, by the second in which they were stored, or to which they were postponed. They are read the same way, but
 //     not ahead. While the silo pauses, new calls stay in the ledger too. A postponed call goes back there for five minutes at
 //     most, with one write for each grain (postpone.go).
 //   - Delayed calls, by the second in which they are due. They are read and postponed like other durable calls.
-//   - Reminders that recur, by period and phase, or by the hash of the crontab. They are read in rounds.
+//   - Reminders that recur, by period and phase, or by the hash of the crontab. They are read by periodic scans.
 //
-// A grain that is always active has a single tick that is never swept, and is delivered again after each deactivation
+// A grain that is always active has a one-shot reminder that is never swept, and is delivered again after each deactivation
 // (alwaysactive.go). Its entry stays in memory.
 //
-// # Rounds
+// # Periodic scans
 //
-// Only the first tick of a recurring reminder writes a state. About twice a minute, a round goes through its list, loads the
-// ticks of the next minute, and skips the other phases and crontabs (round.go). Rounds get shorter and more frequent if over
-// 16,384 ticks fall within one. After a start or a membership change, the first round reads the whole list. It compares each row
-// with the progress of its slot, and loads only what is overdue. A progress has:
+// Only the first tick of a recurring reminder writes a state. About twice a minute, a scan goes through its index, loads the
+// ticks of the next minute, and skips the other phases and crontabs (scan.go). Scans get shorter and more frequent if over
+// 16,384 ticks fall within one. After a start or a membership change, the first scan reads the whole index. It compares each row
+// with the progress of its slot, and loads only what is overdue. A progress record has:
 //
-//   - A time. All ticks up to that time were delivered.
-//   - Claims. A claim states that a late round has delivered the ticks before a position in its list. Earlier releases ignore
-//     claims, and repeat those ticks.
-//   - For the time and each claim, when the writer last caught up with the leader. They apply only to reminders that were set at
+//   - A slot-wide time. All ticks up to that time were delivered.
+//   - Watermarks, while a scan is behind schedule. Each gives a later time for the reminders before a scan position in one
+//     index. Earlier releases ignore watermarks, and repeat those ticks.
+//   - For the time and each watermark, when the writer last caught up with the leader. They apply only to reminders that were set at
 //     least 10 seconds before that, so a replica may lag by any amount.
-//   - Exceptions: the reminders to which the time and the claims do not apply, each with a time of its own.
+//   - Exceptions: the reminders to which the time and the watermarks do not apply, each with a time of its own.
 //
 // A reminder leaves memory when it needs no exception, and its next tick is more than a minute away.
 //
 // A transaction may commit after the progress has passed the first ticks of its reminder. It therefore stores the reminder as
-// unconfirmed, and a progress covers such a reminder only through an exception. After the first tick, the holder confirms the
+// unconfirmed, and a progress record covers such a reminder only through an exception. After the first tick, the holder confirms the
 // reminder, in one write for up to 256 grains (confirm.go). A transaction is retried if at that moment it is setting a reminder,
-// making a durable call or publishing at that grain. Rounds pause while confirmations fall behind.
+// making a durable call or publishing at that grain. Scans pause while confirmations fall behind.
 //
 // Earlier releases cannot confirm, so confirmation begins once all silos are upgraded. Until then, only the holder knows which
-// reminders are new (newcomers.go). A move of the grain then drops the ticks before a commit that is over 10 seconds late.
+// reminders are new (recent.go). A move of the grain then drops the ticks before a commit that is over 10 seconds late.
 //
 // # Several ledgers
 //
 // Each replica remembers which grains' reminders it has written, for about 10,000 writes. Every silo polls each leader for these
-// keys, and loads the reminders of its own slots in batches (remote.go). It merges the lists of all ledgers, and reads them again
+// keys, and loads the reminders of its own slots in batches (remote.go). It merges the indexes of all ledgers, and reads them again
 // if it has missed keys or a ledger has not answered. A reminder may be committed in its transaction's coordinating ledger while
 // it is only prepared in its own ledger. A silo therefore waits for such prepares before it records that it knows all reminders
 // up to a given time.
@@ -135,7 +137,8 @@
 //   - For longer, on this silo: 32,768 more.
 //   - On one other silo: 16 MiB, and 2,048 calls with the default silo.Config.PeerCalls.
 //
-// Several slow methods share twice the last three amounts, and each method leaves as much free as it uses.
+// Except for the limit per grain, each limit is half of a budget that all methods share. Each method leaves as much of that
+// budget free as it uses.
 //
 // # Memory
 //

@@ -11,7 +11,7 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The progress of a slot contains the keys of grains, in its exceptions and claims. This file removes those keys when an
+// The progress of a slot contains the keys of grains, in its exceptions and watermarks. This file removes those keys when an
 // administrator erases the grains. cluster/silo/internal/operations calls it.
 
 // Erase removes the keys of grains whose reminders were deleted from the progress of all slots. The holder of a slot does the
@@ -46,8 +46,8 @@ func Naming(l *commit.Ledger, grains []wire.ID) (keys []commit.StateKey) {
 	return keys
 }
 
-// withoutGrains returns the value of a record without the keys of grains, and reports whether it had any. Only a progress can have
-// them.
+// withoutGrains returns the value of a record without the keys of grains, and reports whether it had any. Only a progress record
+// can have them.
 func withoutGrains(record commit.Write, grains []wire.ID) (value []byte, found bool) {
 	if record.Key.State != progressState {
 		return record.Value, false
@@ -55,18 +55,18 @@ func withoutGrains(record commit.Write, grains []wire.ID) (value []byte, found b
 
 	p, err := decodeProgress(record.Value)
 	isErased := func(key string) bool { return slices.Contains(grains, wire.NewID(record.Key.Grain.Kind(), key)) }
-	for n := range p.after {
+	for n := range p.exceptionUpTo {
 		if isErased(n.key) {
-			delete(p.after, n)
+			delete(p.exceptionUpTo, n)
 			found = true
 		}
 	}
 
-	for i, c := range p.claims {
-		// The position after a grain in a list is its key and a zero byte. An empty key claims less, so ticks may repeat,
-		// but none is lost.
+	for i, c := range p.watermarks {
+		// The scan position after a grain in an index is its key and a zero byte. A watermark with an empty key covers less, so
+		// ticks may repeat, but none is lost.
 		if key, ok := strings.CutSuffix(c.key, "\x00"); ok && isErased(key) {
-			p.claims[i].key = ""
+			p.watermarks[i].key = ""
 			found = true
 		}
 	}

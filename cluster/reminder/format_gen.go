@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func putClaim(b []byte, v *claim) []byte {
+func putWatermark(b []byte, v *watermark) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.method))
 	b = wire.AppendInt(b, 2, int64(v.order))
 	b = wire.AppendString(b, 3, string(v.key))
@@ -16,7 +16,7 @@ func putClaim(b []byte, v *claim) []byte {
 	return b
 }
 
-func takeClaim(b []byte, v *claim) (err error) {
+func takeWatermark(b []byte, v *watermark) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -66,9 +66,9 @@ func putProgressRecord(b []byte, v *progressRecord) []byte {
 		b = wire.Sealed(putException(b, &v.exceptions[i]), len(b))
 	}
 	b = wire.AppendTime(b, 3, v.writerKnownUpTo)
-	for i := range v.claims {
+	for i := range v.watermarks {
 		b = append(b, 0x22, 0)
-		b = wire.Sealed(putClaim(b, &v.claims[i]), len(b))
+		b = wire.Sealed(putWatermark(b, &v.watermarks[i]), len(b))
 	}
 	return b
 }
@@ -106,9 +106,9 @@ func takeProgressRecord(b []byte, v *progressRecord) (err error) {
 			if bad != nil {
 				return bad
 			}
-			var x claim
-			err = takeClaim(raw, &x)
-			v.claims = append(v.claims, x)
+			var x watermark
+			err = takeWatermark(raw, &x)
+			v.watermarks = append(v.watermarks, x)
 		}
 	}
 	return err

@@ -12,9 +12,9 @@ import (
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
 	decodetest.Golden(t, "ProgressRecord", func(upTo, after time.Time, n name, failed tickAttempts) []byte {
-		return progress{upTo: upTo, after: map[name]time.Time{n: after}, tickAttempts: map[name]tickAttempts{n: failed}}.append(nil)
+		return progress{upTo: upTo, exceptionUpTo: map[name]time.Time{n: after}, tickAttempts: map[name]tickAttempts{n: failed}}.append(nil)
 	}, decodeProgress)
-	decodetest.Golden(t, "ProgressRecord/claims", func(writerKnownUpTo time.Time, c claim) []byte {
-		return progress{writerKnownUpTo: writerKnownUpTo, claims: []claim{c}}.append(nil)
+	decodetest.Golden(t, "ProgressRecord/claims", func(writerKnownUpTo time.Time, c watermark) []byte {
+		return progress{writerKnownUpTo: writerKnownUpTo, watermarks: []watermark{c}}.append(nil)
 	}, decodeProgress)
 }

@@ -131,7 +131,7 @@ func TestATickBehindAPausedCursorKeepsItsTries(t *testing.T) {
 	s := unstarted(maxFetched+pageSize, wire.Schedule{In: time.Second})
 	at := slotKey{kind: "Till"}
 	last := name{"999", 1, 1}
-	before := progress{after: map[name]time.Time{last: time.Now()}, tickAttempts: map[name]tickAttempts{last: {count: 3}}}
+	before := progress{exceptionUpTo: map[name]time.Time{last: time.Now()}, tickAttempts: map[name]tickAttempts{last: {count: 3}}}
 	create(s.Ledger, progressKey(at), before.append(nil))
 	s.syncEntries()
 	require.Equal(t, before.tickAttempts, s.slots[at].progressToStore(time.Now()).tickAttempts)
@@ -153,7 +153,7 @@ func TestANoteDoesNotCoverAReminderThatItsWriterMayNotKnow(t *testing.T) {
 		o, e := successor(progress{upTo: sealed})
 		require.Equal(t, time.Second, time.Until(e.due), "the first tick is not lost")
 
-		e.deliveredUpTo, e.due = e.due, e.plan.next(e.due)
+		e.deliveredUpTo, e.due = e.due, e.tickSchedule.next(e.due)
 		_, e = successor(o.progressToStore(sealed))
 		require.Equal(t, 2*time.Second, time.Until(e.due), "nor is it repeated")
 	})

@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file shows the ledger's lists (lists.go) to administrators.
+// This file shows the ledger's indexes (indexes.go) to administrators.
 
 // Group is the grains of one kind that have reminders or durable calls of one method.
 type Group struct {
@@ -19,7 +19,7 @@ type Group struct {
 	// Is is "once", "recurring" or "always active" for reminders, and otherwise "durable call" or "delayed call".
 	Is     string `json:"is"`
 	Method string `json:"method"`
-	// Count is the number of rows in the list. The durable calls that one grain has stored within a second count as one.
+	// Count is the number of rows in the index. The durable calls that one grain has stored within a second count as one.
 	Count int64 `json:"count"`
 }
 
@@ -40,27 +40,27 @@ func (s *Service) Groups(kind string) (all []Group, _ error) {
 		}
 	}
 
-	for _, list := range slices.Sorted(maps.Keys(counts)) {
-		category := map[string]string{tickList: "once", roundList: "recurring", callList: "durable call", delayList: DelayedCalls}[list[:1]]
-		if sampleOf(kind, list).IsAlwaysActive() {
+	for _, index := range slices.Sorted(maps.Keys(counts)) {
+		category := map[string]string{oneShotIndex: "once", recurringIndex: "recurring", callIndex: "durable call", delayIndex: DelayedCalls}[index[:1]]
+		if templateEntryOf(kind, index).IsAlwaysActive() {
 			category = "always active"
 		}
 
-		digits, receiver, _ := strings.Cut(list[1:], " ")
+		digits, receiver, _ := strings.Cut(index[1:], " ")
 		if receiver == "" {
 			receiver = kind
 		}
 
 		number, err := strconv.ParseUint(digits, 10, 32)
 		if k := s.Kinds[receiver].Grain(); err == nil && k != nil && k.Method(uint32(number)) != nil {
-			all = append(all, Group{Kind: kind, List: list, Is: category, Method: k.Method(uint32(number)).Info().Name, Count: counts[list]})
+			all = append(all, Group{Kind: kind, List: index, Is: category, Method: k.Method(uint32(number)).Info().Name, Count: counts[index]})
 		}
 	}
 
 	return all, nil
 }
 
-// Members returns a page of the grains in the lists that q names, in the whole cluster.
+// Members returns a page of the grains in the indexes that q names, in the whole cluster.
 func (s *Service) Members(q commit.ListQuery) (all commit.ListPage, _ error) {
 	q.State = wire.ReminderState
 	for _, ledger := range s.ledgersWithReminders() {

@@ -27,7 +27,7 @@ func remindersOf(grain wire.ID) commit.StateKey {
 // Kept reports whether the work of an attempt is still stored: a reminder, a durable call, or an administrator's request to retry
 // a dead letter. It sees all changes that were acknowledged before the call.
 func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
-	// isWanted is nil unless the attempt retries a dead letter. It then tests that letter's record, which is stored under key.
+	// isWanted is nil unless the attempt retries a dead letter. It then tests that dead letter's record, which is stored under key.
 	key, isWanted := deadletter.Wants(b)
 	if r, ok := s.source.(*remote); ok && isWanted == nil {
 		return r.isStored(ctx, b.Keeper, b.ID)

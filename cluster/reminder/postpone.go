@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A durable call is stuck while it waits for a retry, or for a busy grain. Such calls must neither fill the memory, nor keep
-// other calls out of it. So each list has capacity for maxFetched stuck calls. Twice a second, the service's loop postpones the
-// excess: it stores a time with each call, which then stays in the ledger like a single tick. It uses the call's Schedule for
+// A durable call is blocked while it waits for a retry, or for a busy grain. Such calls must neither fill the memory, nor keep
+// other calls out of it. So each index has capacity for maxFetched blocked calls. Twice a second, the service's loop postpones the
+// excess: it stores a time with each call, which then stays in the ledger like a one-shot reminder. It uses the call's Schedule for
 // that, which is otherwise empty: At is the time, and Tries is the negated number of failed attempts. Earlier releases preserve
 // both fields, and ignore them.
 
@@ -24,15 +24,15 @@ const (
 	maxPostponeWrites = 256
 )
 
-// markStuck records that a call is stuck. s.mu is held.
-func (e *entry) markStuck() {
-	if c := e.list; c != nil && e.Post {
-		c.stuck[e] = struct{}{}
-		c.stuckLoad += e.weight()
+// markBlocked records that a call is blocked. s.mu is held.
+func (e *entry) markBlocked() {
+	if c := e.cursor; c != nil && e.Post {
+		c.blocked[e] = struct{}{}
+		c.blockedLoad += e.weight()
 	}
 }
 
-// delayExcessCalls chooses the stuck calls that exceed the capacity of their list, and delays them in memory. It returns their
+// delayExcessCalls chooses the blocked calls that exceed the capacity of their index, and delays them in memory. It returns their
 // new schedules, by grain and ID.
 func (s *Service) delayExcessCalls(now time.Time) map[wire.ID]map[uint64]wire.Schedule {
 	s.mu.Lock()
@@ -56,20 +56,20 @@ func (s *Service) delayExcessCalls(now time.Time) map[wire.ID]map[uint64]wire.Sc
 
 // excessCallsOf chooses the youngest calls, so that the old ones keep their positions in their grainQueue. s.mu is held.
 func (s *Service) excessCallsOf(c *cursor) (calls []*entry) {
-	excess := c.stuckLoad - maxFetched
+	excess := c.blockedLoad - maxFetched
 	if excess <= 0 {
 		return nil
 	}
 
 	chosen := map[wire.ID]bool{}
-	for _, youngest := range slices.SortedFunc(maps.Keys(c.stuck), func(a, b *entry) int { return b.Set.Compare(a.Set) }) {
+	for _, youngest := range slices.SortedFunc(maps.Keys(c.blocked), func(a, b *entry) int { return b.Set.Compare(a.Set) }) {
 		if excess <= 0 || chosen[youngest.grain] {
 			continue
 		}
 
 		chosen[youngest.grain] = true
 		for _, e := range s.byOwner[youngest.grain] { // one write covers all calls of the grain
-			if _, stuck := c.stuck[e]; stuck {
+			if _, blocked := c.blocked[e]; blocked {
 				calls = append(calls, e)
 				excess = excess - e.weight()
 			}

@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file defines the progress of a slot and its stored form. claim.go interprets a progress, slot.go builds one, and progress_write.go
-// writes it.
+// This file defines the progress of a slot and its stored form. watermark.go interprets a progress record, slot.go builds one,
+// and progress_write.go writes it.
 
 // progressState is the number of the state that stores the progress of a slot, under a grain ID that represents the slot.
 const progressState = wire.ReminderState + 1
@@ -16,8 +16,8 @@ const progressState = wire.ReminderState + 1
 type progress struct {
 	upTo            time.Time
 	writerKnownUpTo time.Time // the silo that wrote it knew all reminders that were committed by this time
-	claims          []claim
-	after           map[name]time.Time    // the exceptions: the time up to which the ticks of each of these reminders were delivered
+	watermarks      []watermark
+	exceptionUpTo   map[name]time.Time    // the exceptions: the time up to which the ticks of each of these reminders were delivered
 	tickAttempts    map[name]tickAttempts // the failed attempts of their next tick; nil if there are none
 }
 
@@ -49,12 +49,12 @@ type name struct {
 	id     uint64
 }
 
-// progressRecord is a progress as it is stored.
+// progressRecord is the stored form of a progress.
 type progressRecord struct {
 	upTo            time.Time   `pb:"1"`
 	exceptions      []exception `pb:"2"`
 	writerKnownUpTo time.Time   `pb:"3"`
-	claims          []claim     `pb:"4"`
+	watermarks      []watermark `pb:"4"`
 }
 
 type exception struct {
@@ -64,8 +64,8 @@ type exception struct {
 }
 
 func (p progress) append(b []byte) []byte {
-	r := progressRecord{p.upTo, make([]exception, 0, len(p.after)), p.writerKnownUpTo, p.claims}
-	for n, deliveredUpTo := range p.after {
+	r := progressRecord{p.upTo, make([]exception, 0, len(p.exceptionUpTo)), p.writerKnownUpTo, p.watermarks}
+	for n, deliveredUpTo := range p.exceptionUpTo {
 		r.exceptions = append(r.exceptions, exception{n, deliveredUpTo, p.tickAttempts[n]})
 	}
 	return putProgressRecord(b, &r)
@@ -74,9 +74,9 @@ func (p progress) append(b []byte) []byte {
 func decodeProgress(b []byte) (progress, error) {
 	var r progressRecord
 	err := takeProgressRecord(b, &r)
-	p := progress{upTo: r.upTo, writerKnownUpTo: r.writerKnownUpTo, claims: r.claims, after: map[name]time.Time{}}
+	p := progress{upTo: r.upTo, writerKnownUpTo: r.writerKnownUpTo, watermarks: r.watermarks, exceptionUpTo: map[name]time.Time{}}
 	for _, e := range r.exceptions {
-		p.after[e.name] = e.after
+		p.exceptionUpTo[e.name] = e.after
 		p.setAttempts(e.name, e.tickAttempts)
 	}
 

@@ -38,7 +38,7 @@ func (s *Service) collectProgress() (writes []progressWrite) {
 			continue
 		}
 
-		if sl.hasClaims && len(sl.baseProgress(now).claims) == 0 { // stored claims contain keys of grains, so they are removed as soon as possible
+		if sl.hasWatermarks && len(sl.baseProgress(now).watermarks) == 0 { // stored watermarks contain keys of grains, so they are removed as soon as possible
 			sl.dirty = true
 		}
 
@@ -47,7 +47,7 @@ func (s *Service) collectProgress() (writes []progressWrite) {
 		}
 
 		p := sl.progressToStore(now)
-		sl.dirty, sl.hasClaims = sl.partial, len(p.claims) > 0 // a partial slot gets a shorter record once it is complete
+		sl.dirty, sl.hasWatermarks = sl.partial, len(p.watermarks) > 0 // a partial slot gets a shorter record once it is complete
 		writes = append(writes, progressWrite{sl, progressKey(key), p.append(nil)})
 	}
 	s.mu.Unlock()

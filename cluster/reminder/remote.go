@@ -24,20 +24,20 @@ import (
 // This file is the source of reminders in a cluster whose ledgers 1 to n keep the reminders of their own grains. A silo may have
 // no replica of those, so it reads at their leaders. One goroutine for each ledger (follow) asks which grains were written, and
 // forwards the answer as change notifications. The service's loop calls load and list. remote also wraps Config.Holds and
-// Config.View, so that a ledger that stops answering (is lost) or answers again (is regained) looks like a membership change to
-// the rest of the service.
+// Config.View, so that it looks like a membership change to the rest of the service when a ledger becomes unavailable, or available
+// again.
 
 // readTimeout is how long a ledger may take to answer. That is longer than an election.
 const readTimeout = 4 * time.Second
 
-// A failing read blocks the service's loop. If that happens again within stableTime after a ledger is regained, the ledger stays
-// lost for a time that doubles, up to maxPenalty.
-const stableTime, maxPenalty = 30 * time.Second, time.Minute
+// A failing read blocks the service's loop. If that happens again within stableTime after a ledger has become available, the
+// ledger stays unavailable for a time that doubles, up to maxLedgerBackoff.
+const stableTime, maxLedgerBackoff = 30 * time.Second, time.Minute
 
 // remote is the source if view.Ledgers.Whole is set.
 //
-// A ledger that does not answer counts as lost, so that it does not delay the others. holds is then false for its grains, as if
-// this silo did not serve them. When it answers again, the service reads them as after a membership change.
+// A ledger that does not answer counts as unavailable, so that it does not delay the others. holds is then false for its grains,
+// as if this silo did not serve them. When it answers again, the service reads them as after a membership change.
 type remote struct {
 	Config       // with the silo's own Holds and View
 	lifetime     context.Context
@@ -48,21 +48,21 @@ type remote struct {
 // followedLedger is what remote knows of one ledger.
 type followedLedger struct {
 	number      int
-	epoch       atomic.Uint64 // grows when the ledger is lost or regained; an even value means lost, as it is initially
+	epoch       atomic.Uint64 // grows when the ledger's availability changes; an even value means unavailable, as it is initially
 	reportedPos atomic.Uint64 // the service was notified of all writes up to this position
 	cache       prefetchCache
 	failing     wire.Failing
 	gap         atomic.Bool // changes were missed, and the service has not called missed since
-	stalled     atomic.Bool // a list or load has failed
+	stalled     atomic.Bool // a call of list or load has failed
 
 	// Only follow uses these.
-	regained time.Time
-	stalls   int // consecutive stalls
+	resumedAt time.Time
+	stalls    int // consecutive stalls
 }
 
-// penalty returns how long a lost ledger is not contacted. That is 0 unless it has blocked the service's loop twice or more in a
-// row.
-func (l *followedLedger) penalty() time.Duration {
+// retryBackoff returns how long an unavailable ledger is not contacted. That is 0 unless it has blocked the service's loop twice
+// or more in a row.
+func (l *followedLedger) retryBackoff() time.Duration {
 	if !l.stalled.Swap(false) {
 		return 0
 	}
@@ -72,12 +72,12 @@ func (l *followedLedger) penalty() time.Duration {
 		return 0
 	}
 
-	return backoff.Doubled(readTimeout, l.stalls-2, maxPenalty)
+	return backoff.Doubled(readTimeout, l.stalls-2, maxLedgerBackoff)
 }
 
-func (l *followedLedger) isLost() bool { return l.epoch.Load()%2 == 0 }
+func (l *followedLedger) isUnavailable() bool { return l.epoch.Load()%2 == 0 }
 
-var errLost = errors.New("the ledger of the grain does not answer")
+var errUnavailable = errors.New("the ledger of the grain does not answer")
 
 // followLedgers gives the service a remote source.
 func (s *Service) followLedgers(count int) {
@@ -99,20 +99,20 @@ func (r *remote) choosesSlot(grain wire.ID) bool {
 	return k != nil && k.ChoosesSlot()
 }
 
-// holds is Config.Holds for the service: it is false for the grains of a lost ledger. For some kinds, a grain's first call
+// holds is Config.Holds for the service: it is false for the grains of an unavailable ledger. For some kinds, a grain's first call
 // chooses its slot (wire.KindOptions.ChoosesSlot). The grains of such a slot share its progress, and may be in any ledger. So for
-// those it is false while any ledger is lost.
+// those it is false while any ledger is unavailable.
 func (r *remote) holds(grain wire.ID) (view.Grant, bool) {
 	g, ok := r.Holds(grain)
 	if ok && r.choosesSlot(grain) {
-		ok = !r.hasLostLedger()
+		ok = !r.hasUnavailableLedger()
 	}
-	return g, ok && !r.ledgerOf(grain).isLost()
+	return g, ok && !r.ledgerOf(grain).isUnavailable()
 }
 
-func (r *remote) hasLostLedger() bool {
+func (r *remote) hasUnavailableLedger() bool {
 	for i := range r.ledgers {
-		if r.ledgers[i].isLost() {
+		if r.ledgers[i].isUnavailable() {
 			return true
 		}
 	}
@@ -120,7 +120,7 @@ func (r *remote) hasLostLedger() bool {
 	return false
 }
 
-// view is Config.View for the service. It also changes whenever a ledger is lost or regained.
+// view is Config.View for the service. It also changes whenever a ledger becomes unavailable or available.
 func (r *remote) view() uint64 {
 	sum := r.View()
 	for i := range r.ledgers {
@@ -129,21 +129,21 @@ func (r *remote) view() uint64 {
 	return sum
 }
 
-// markLost marks a ledger as lost, after a read that has failed.
-func (r *remote) markLost(l *followedLedger, err error) {
+// markUnavailable marks a ledger as unavailable, after a read that has failed.
+func (r *remote) markUnavailable(l *followedLedger, err error) {
 	l.failing.Note(err)
 	if epoch := l.epoch.Load(); epoch%2 == 1 && l.epoch.CompareAndSwap(epoch, epoch+1) {
 		l.cache.clear() // the service's loop sees the new view within flushEvery
 	}
 }
 
-// markStalled is markLost for a read that the service has waited for.
+// markStalled is markUnavailable for a read that the service has waited for.
 func (r *remote) markStalled(l *followedLedger, err error) {
 	l.stalled.Store(true)
-	r.markLost(l, err)
+	r.markUnavailable(l, err)
 }
 
-// reportGap makes the service reload the grains of a ledger. The zero ID makes the loop call missed, and read all lists again.
+// reportGap makes the service reload the grains of a ledger. The zero ID makes the loop call missed, and read all indexes again.
 func (r *remote) reportGap(l *followedLedger) {
 	l.gap.Store(true)
 	r.reportChange(wire.ID{})
@@ -172,10 +172,10 @@ func (r *remote) follow(l *followedLedger) {
 	var limiter pollLimiter
 	for r.lifetime.Err() == nil {
 		step := r.readChanges
-		if l.isLost() {
-			backoff.Sleep(r.lifetime, l.penalty())
-			step = r.regain
-		} else if time.Since(l.regained) > stableTime {
+		if l.isUnavailable() {
+			backoff.Sleep(r.lifetime, l.retryBackoff())
+			step = r.resumeLedger
+		} else if time.Since(l.resumedAt) > stableTime {
 			l.stalls = 0
 		}
 
@@ -183,8 +183,8 @@ func (r *remote) follow(l *followedLedger) {
 		delay := limiter.next(time.Now(), tuning.Get().FollowPause)
 		if err == nil {
 			l.reportedPos.Store(pos)
-		} else if r.lifetime.Err() == nil { // during shutdown the ledger is not marked as lost, because Stop still writes the progress
-			r.markLost(l, err)
+		} else if r.lifetime.Err() == nil { // during shutdown the ledger is not marked as unavailable, because Stop still writes the progress
+			r.markUnavailable(l, err)
 			delay = minBackoff
 		}
 
@@ -210,15 +210,15 @@ func (p *pollLimiter) next(now time.Time, interval time.Duration) time.Duration 
 	return max(p.due.Sub(now), 0)
 }
 
-// regain makes the service reload a lost ledger, as of the returned position or later.
-func (r *remote) regain(l *followedLedger) (uint64, error) {
+// resumeLedger makes the service reload a ledger that was unavailable, as of the returned position or later.
+func (r *remote) resumeLedger(l *followedLedger) (uint64, error) {
 	ctx, cancel := context.WithTimeout(r.lifetime, readTimeout)
 	defer cancel()
 
 	pos, err := r.Blocks.Position(ctx, l.number)
 	if err == nil {
 		l.cache.clear()
-		l.regained = time.Now()
+		l.resumedAt = time.Now()
 		if l.stalls > 1 { // getting a position does not prove that reads work, so keep the health warning
 			l.failing.NoteFor(l.failing.Err(), stableTime)
 		} else {
@@ -256,10 +256,10 @@ func (r *remote) readChanges(l *followedLedger) (uint64, error) {
 
 // catchUp returns once the service has been notified of everything that was committed before the call. A transaction may be
 // committed in one ledger while it is only prepared (the first phase of two-phase commit) in the grain's ledger. So catchUp fails
-// while a ledger is lost, because that ledger may come back with such a prepare.
+// while a ledger is unavailable, because that ledger may come back with such a prepare.
 func (r *remote) catchUp(ctx context.Context) error {
-	if r.hasLostLedger() {
-		return errLost
+	if r.hasUnavailableLedger() {
+		return errUnavailable
 	}
 
 	var requests errgroup.Group
@@ -338,8 +338,8 @@ func (r *remote) prefetch(grains []wire.ID) {
 
 func (r *remote) load(ctx context.Context, grain wire.ID) (commit.Attempt, []byte, error) {
 	l := r.ledgerOf(grain)
-	if l.isLost() {
-		return commit.Attempt{}, nil, errLost
+	if l.isUnavailable() {
+		return commit.Attempt{}, nil, errUnavailable
 	}
 
 	stored, err := l.cache.load(grain, func(keys []commit.StateKey) ([]link.Stored, error) {
@@ -366,7 +366,7 @@ func (r *remote) list(q commit.ListQuery) (page commit.ListPage, _ error) {
 	q.Size = min(size, 2*size/len(parts)+1)
 	var requests sync.WaitGroup
 	for i := range parts {
-		if l := &r.ledgers[i]; !l.isLost() {
+		if l := &r.ledgers[i]; !l.isUnavailable() {
 			requests.Go(func() {
 				part, err := r.listAt(l, q)
 				if err != nil {

@@ -21,7 +21,7 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// atLeaders makes an unstarted service follow two ledgers. Their leaders load from s.Ledger, have no lists and no changes, and
+// atLeaders makes an unstarted service follow two ledgers. Their leaders load from s.Ledger, have no indexes and no changes, and
 // fail the reads that answers refuses.
 func atLeaders(t *testing.T, s *Service, answers func(ledger int, q link.ReadRequest) bool) *remote {
 	lead := func(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
@@ -68,7 +68,7 @@ func TestAServiceHasNotHeardAllWhileAPrepareMayBeOpen(t *testing.T) {
 
 		down.Store(true)
 		time.Sleep(readTimeout)
-		require.ErrorIs(t, r.catchUp(t.Context()), errLost)
+		require.ErrorIs(t, r.catchUp(t.Context()), errUnavailable)
 	})
 }
 
@@ -86,7 +86,7 @@ func TestALedgerThatIsBackCostsFewRequestsAndNoneToOthers(t *testing.T) {
 
 		s.syncEntries()
 		require.Equal(t, [3]int{0, 1, 1}, loads)
-		r.markLost(&r.ledgers[1], errLost)
+		r.markUnavailable(&r.ledgers[1], errUnavailable)
 		time.Sleep(readTimeout)
 		s.syncEntries()
 		require.Equal(t, [3]int{0, 1, 2}, loads)
@@ -114,8 +114,8 @@ func TestALedgerThatFailsOnlyItsListsIsAskedRarely(t *testing.T) {
 		}
 
 		require.Less(t, failed.Load(), int64(12))
-		time.Sleep(2 * maxPenalty)
-		require.False(t, l.isLost())
+		time.Sleep(2 * maxLedgerBackoff)
+		require.False(t, l.isUnavailable())
 		require.NoError(t, l.failing.Err())
 	})
 }
@@ -152,12 +152,12 @@ func TestATickThatOutlastsTheLossOfItsLedgerIsNotRepeated(t *testing.T) {
 			s.setBusy(running, true)
 
 			for range losses {
-				r.markLost(r.ledgerOf(grain), errLost)
+				r.markUnavailable(r.ledgerOf(grain), errUnavailable)
 				s.syncEntries()
 				require.Empty(t, s.byOwner)
 
 				time.Sleep(readTimeout)
-				s.reportChange(grain) // These leaders have no lists.
+				s.reportChange(grain) // These leaders have no indexes.
 				s.syncEntries()
 			}
 
@@ -165,7 +165,7 @@ func TestATickThatOutlastsTheLossOfItsLedgerIsNotRepeated(t *testing.T) {
 			require.NotSame(t, running, reloaded)
 			require.Negative(t, reloaded.heapIndex, "it must not start while the tick runs")
 
-			s.settle(running, tick, result, nil)
+			s.recordResult(running, tick, result, nil)
 			failures := 0
 			for _, q := range s.queues {
 				failures += int(q.failures)

@@ -79,7 +79,7 @@ type Service struct {
 	catchingUp, postponing, confirming atomic.Bool
 
 	changes       changeSet
-	view          uint64 // the membership in which the loop last began to read all lists
+	view          uint64 // the membership in which the loop last began to read all indexes
 	horizon       horizon
 	takeover      takeover
 	unloadedCalls unloadedCalls
@@ -152,7 +152,7 @@ type entry struct {
 	grain             wire.ID
 	slot              *slot
 	queue             *queue
-	plan              plan
+	tickSchedule      tickSchedule
 	maxAttempts       int64     // the work is given up after this many failed attempts
 	deliveredUpTo     time.Time // all ticks up to this time were delivered
 	due               time.Time // the first undelivered tick
@@ -170,9 +170,9 @@ type entry struct {
 	successor         *entry // takes the result of the attempt, if this entry was dropped meanwhile: see successor.go
 
 	row                commit.Mark // without its Brief
-	list               *cursor     // the cursor of its list; nil unless the list is loaded lazily
-	fetched            bool        // it counts against the capacity of its list until its first attempt
-	partlyLoaded       bool        // other calls of its grain and list wait in the ledger for capacity
+	cursor             *cursor     // the cursor of its index; nil unless the index is loaded lazily
+	fetched            bool        // it counts against the capacity of its index until its first attempt
+	partlyLoaded       bool        // other calls of its grain and index wait in the ledger for capacity
 	unconfirmed        bool        // as last read from the source
 	deactivated        bool        // its grain is always active, and was deactivated during an attempt
 	activationFailures int         // how many of the uncounted failures were failures to activate the grain
@@ -278,7 +278,7 @@ func (s *Service) run() {
 
 			// syncEntries must precede the progress writes, which count the ticks of unknown reminders as delivered.
 			s.syncEntries()
-			if !s.horizon.advanced { // otherwise the slots do not know yet how far the rounds are
+			if !s.horizon.advanced { // otherwise the slots do not know yet how far the scans are
 				s.evict()
 			}
 
@@ -299,12 +299,12 @@ func (s *Service) run() {
 		}
 
 		s.syncEntries()
-		due.Reset(min(s.startDueAttempts(time.Now()), s.untilFetch(), s.untilRound()))
+		due.Reset(min(s.startDueAttempts(time.Now()), s.untilFetch(), s.untilScan()))
 	}
 }
 
 // syncEntries brings the entries up to date: it reloads the grains that have changed, advances the cursors, and after a
-// membership change reads all lists again. See source for reads that fail.
+// membership change reads all indexes again. See source for reads that fail.
 func (s *Service) syncEntries() {
 	if knownUpTo := s.changes.knownUpTo.Swap(nil); knownUpTo != nil { // read first, so that the changes below include all commits before that time
 		s.horizon.knownUpTo, s.horizon.advanced = *knownUpTo, true
@@ -324,15 +324,15 @@ func (s *Service) syncEntries() {
 
 	s.refreshAll(changed)
 	if all {
-		s.fetch(false) // the lists that are not loaded lazily
+		s.fetch(false) // the indexes that are not loaded lazily
 	}
 	if all || s.untilFetch() <= 0 {
 		s.fetchLazy()
 	}
 
 	for _, c := range s.horizon.cursors {
-		if c.round != nil {
-			s.advanceRound(c)
+		if c.scan != nil {
+			s.advanceScan(c)
 		}
 	}
 
@@ -364,8 +364,8 @@ func (s *Service) addStale(dest map[wire.ID]struct{}, restored bool) {
 // recursInFrozenSlot reports whether a reminder recurs, and its slot is frozen, so that nothing records its ticks. refresh replaces such
 // an entry. s.mu is held.
 func (e *entry) recursInFrozenSlot() bool {
-	_, single := e.plan.(oneShotPlan)
-	return !single && e.slot.frozen != nil
+	_, isOneShot := e.tickSchedule.(oneShotSchedule)
+	return !isOneShot && e.slot.frozen != nil
 }
 
 // unreadExceptions returns the grains that have an exception in the progress of a new slot, and are not in memory yet. They must
@@ -376,7 +376,7 @@ func (s *Service) unreadExceptions() map[wire.ID]struct{} {
 
 	unread := map[wire.ID]struct{}{}
 	for _, sl := range s.partial {
-		for n := range sl.after {
+		for n := range sl.exceptionUpTo {
 			if id := wire.NewID(sl.grain.Kind(), n.key); s.byOwner[id] == nil {
 				unread[id] = struct{}{}
 			}
@@ -386,7 +386,7 @@ func (s *Service) unreadExceptions() map[wire.ID]struct{} {
 	return unread
 }
 
-// completeSlots ends a pass of syncEntries. It marks the slots as completely read, and tells them how far the rounds have come.
+// completeSlots ends a pass of syncEntries. It marks the slots as completely read, and tells them how far the scans have come.
 // It does nothing if slots may have come or gone meanwhile.
 func (s *Service) completeSlots() {
 	s.changes.mu.Lock()
@@ -404,10 +404,10 @@ func (s *Service) completeSlots() {
 		s.partial = slices.Collect(maps.Values(s.slots))
 	}
 
-	coverage := map[string][]claim{}
+	scanWatermarks := map[string][]watermark{}
 	for _, c := range s.horizon.cursors {
-		if c.round != nil && len(s.partial) > 0 {
-			coverage[c.Kind] = append(coverage[c.Kind], c.coverage()...)
+		if c.scan != nil && len(s.partial) > 0 {
+			scanWatermarks[c.Kind] = append(scanWatermarks[c.Kind], c.scanWatermarks()...)
 		}
 	}
 
@@ -416,13 +416,13 @@ func (s *Service) completeSlots() {
 		return !ok || g.Token != sl.token
 	})
 
-	if s.View() != s.view { // after Holds: the slots of a lost ledger come back with the same tokens
+	if s.View() != s.view { // after Holds: the slots of an unavailable ledger come back with the same tokens
 		return
 	}
 
 	for _, sl := range held {
-		sl.partial, sl.after, sl.tickAttempts = false, nil, nil
-		sl.coverage, sl.knownUpTo = coverage[sl.grain.Kind()], later(sl.knownUpTo, s.horizon.knownUpTo)
+		sl.partial, sl.exceptionUpTo, sl.tickAttempts = false, nil, nil
+		sl.scanWatermarks, sl.knownUpTo = scanWatermarks[sl.grain.Kind()], later(sl.knownUpTo, s.horizon.knownUpTo)
 	}
 
 	s.partial = nil
@@ -431,7 +431,7 @@ func (s *Service) completeSlots() {
 
 // refresh makes the entries of a grain match the ledger, leaving out work that stays unloaded. An entry stays if it is still
 // stored, and its slot has the same token. The other entries are dropped, and a slot that was lost is frozen first, while it
-// still has them. Then each stored reminder without an entry gets one, if its list has capacity. fetcher is the cursor that found
+// still has them. Then each stored reminder without an entry gets one, if its index has capacity. fetcher is the cursor that found
 // the grain, or nil.
 func (s *Service) refresh(id wire.ID, fetcher *cursor) {
 	var stored wire.Reminders
@@ -496,19 +496,19 @@ func (s *Service) refresh(id wire.ID, fetcher *cursor) {
 		e.row.Brief = ""
 
 		if err == nil && s.loadsLazily(id.Kind(), e.row.List) {
-			e.list = s.cursorOf(id.Kind(), e.row.List)
+			e.cursor = s.cursorOf(id.Kind(), e.row.List)
 		}
 
 		if s.admits(e, fetcher) {
-			entries = append(entries, s.adopt(e))
+			entries = append(entries, s.initEntry(e))
 			e.reserveCapacity(fetcher)
 		} else {
-			full[e.list] = true
+			full[e.cursor] = true
 		}
 	}
 
 	for _, e := range entries {
-		e.partlyLoaded = full[e.list]
+		e.partlyLoaded = full[e.cursor]
 	}
 
 	s.setEntries(id, entries)
@@ -524,45 +524,45 @@ func (s *Service) setEntries(id wire.ID, entries []*entry) {
 	}
 }
 
-// adopt finds the next tick of a new entry, and queues the entry. Ticks were delivered up to the entry's exception in the
-// progress of its slot, if it has one. Otherwise, if it was set recently and has never ticked (newcomers.go), no tick was
+// initEntry finds the next tick of a new entry, and queues the entry. Ticks were delivered up to the entry's exception in the
+// progress of its slot, if it has one. Otherwise, if it was set recently and has never ticked (recent.go), no tick was
 // delivered. For any other entry, the ticks that the progress covers were delivered. s.mu is held.
-func (s *Service) adopt(e *entry) *entry {
-	e.plan, e.queue, e.maxAttempts = s.storedPlan(e), s.queueOf(e), s.maxAttemptsOf(e)
+func (s *Service) initEntry(e *entry) *entry {
+	e.tickSchedule, e.queue, e.maxAttempts = s.storedSchedule(e), s.queueOf(e), s.maxAttemptsOf(e)
 	e.slot.entries[e] = struct{}{}
 	attempts := e.slot.tickAttempts[e.name()]
 	e.deliveredUpTo = e.Set
 	e.failedAttempts = attempts.count
 
 	if !e.slot.recentReminders.isNew(e) {
-		claimed := e.slot.baseProgress(time.Now())
-		e.deliveredUpTo = later(e.slot.covered(e), claimed.covered(e))
+		base := e.slot.baseProgress(time.Now())
+		e.deliveredUpTo = later(e.slot.covered(e), base.covered(e))
 	}
 
 	if e.Post { // it may have been postponed
 		e.failedAttempts = max(e.failedAttempts, -int64(e.Schedule.Tries))
 	}
 
-	if after, ok := e.slot.after[e.name()]; ok {
-		e.deliveredUpTo = after
+	if exceptionUpTo, ok := e.slot.exceptionUpTo[e.name()]; ok {
+		e.deliveredUpTo = exceptionUpTo
 		e.mayHaveException = true
 	}
 
-	dueAt, single := e.plan.(oneShotPlan)
-	if single { // it stays stored until it is delivered
+	dueAt, isOneShot := e.tickSchedule.(oneShotSchedule)
+	if isOneShot { // it stays stored until it is delivered
 		e.due = time.Time(dueAt)
 	} else if !attempts.due.IsZero() { // a retry is for the same ticks
 		e.due = attempts.due
 		e.missed = attempts.missed
 	} else {
-		e.due = e.plan.next(e.deliveredUpTo)
+		e.due = e.tickSchedule.next(e.deliveredUpTo)
 	}
 
 	e.done = s.Finished(e.grain, e.ID)
 	switch {
 	case e.done: // it waits for its sweep
-	case e.plan == unreadablePlan{}: // it stays undelivered, for a silo that can parse the schedule
-		_, err := planOf(e.Schedule, e.Set)
+	case e.tickSchedule == unreadableSchedule{}: // it stays undelivered, for a silo that can parse the schedule
+		_, err := tickScheduleOf(e.Schedule, e.Set)
 		e.recordFailure(noSchedule, err)
 	case !s.declares(e): // it stays undelivered, for a silo whose build has the method
 		s.warn(e, "this build lacks a method: its reminders and durable calls are kept for a build that has it")
@@ -572,12 +572,12 @@ func (s *Service) adopt(e *entry) *entry {
 		s.setBusy(e, true)
 	case e.IsAlwaysActive():
 		s.alwaysActive.add(e)
-		s.planActivation(e, 0)
+		s.scheduleActivation(e, 0)
 	case s.isEvent(e):
 		e.order = waitingEvent // releaseEvents queues it when the events before it have been delivered
 	default:
 		s.enqueue(e, e.due)
-		if !single {
+		if !isOneShot {
 			s.trackAwaitingTick(e)
 		}
 	}
@@ -636,8 +636,8 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 		s.Logger.Error("the progress of reminders cannot be read", slog.String("kind", key.kind), slog.Int("slot", key.slot), slog.Any("error", err))
 	}
 
-	sl.knownUpTo = later(sl.slotWideClaim(0).writerKnownUpTo, time.Unix(1, 0)) // the zero time stands for an earlier release
-	for _, c := range sl.claims {
+	sl.knownUpTo = later(sl.slotWideWatermark(0).writerKnownUpTo, time.Unix(1, 0)) // the zero time stands for an earlier release
+	for _, c := range sl.watermarks {
 		sl.knownUpTo = later(sl.knownUpTo, c.writerKnownUpTo)
 	}
 

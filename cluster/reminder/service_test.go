@@ -56,7 +56,10 @@ func TestASlotThatIsGivenAway(t *testing.T) {
 	began := time.Unix(1_800_000_000, 0)
 	o := &slot{entries: map[*entry]struct{}{}}
 	add := func(key string, due time.Duration, busy bool) *entry {
-		e := &entry{grain: wire.NewID("shop.Till", key), slot: o, plan: periodicPlan{began, time.Minute}, deliveredUpTo: began, due: began.Add(due), busy: busy}
+		e := &entry{
+			grain: wire.NewID("shop.Till", key), slot: o, tickSchedule: periodicSchedule{began, time.Minute},
+			deliveredUpTo: began, due: began.Add(due), busy: busy,
+		}
 		o.entries[e] = struct{}{}
 		return e
 	}
@@ -68,7 +71,7 @@ func TestASlotThatIsGivenAway(t *testing.T) {
 	o.freeze(began.Add(90 * time.Second))
 	o.freeze(began.Add(time.Hour)) // once
 	o.recordDelivery(returns, wire.Tick{Due: began.Add(time.Minute)})
-	require.Equal(t, progress{upTo: began.Add(90 * time.Second), after: map[name]time.Time{waits.name(): began, runs.name(): began}}, *o.frozen)
+	require.Equal(t, progress{upTo: began.Add(90 * time.Second), exceptionUpTo: map[name]time.Time{waits.name(): began, runs.name(): began}}, *o.frozen)
 }
 
 // A slot may move on before all its reminders were read. The ticks of the unread ones must not count as delivered.
@@ -77,12 +80,12 @@ func TestASlotThatIsGivenAwayHalfRead(t *testing.T) {
 
 	at := func(minutes int64) time.Time { return time.Unix(1_800_000_000+60*minutes, 0) }
 	unread := name{key: "unread"}
-	o := &slot{partial: true, progress: progress{upTo: at(2), after: map[name]time.Time{unread: at(1)}}, entries: map[*entry]struct{}{}}
+	o := &slot{partial: true, progress: progress{upTo: at(2), exceptionUpTo: map[name]time.Time{unread: at(1)}}, entries: map[*entry]struct{}{}}
 	add := func(key string, after int64, busy bool) *entry {
 		e := &entry{
 			grain:         wire.NewID("shop.Till", key),
 			slot:          o,
-			plan:          periodicPlan{at(0), time.Minute},
+			tickSchedule:  periodicSchedule{at(0), time.Minute},
 			deliveredUpTo: at(after),
 			due:           at(after + 1),
 			busy:          busy,
@@ -96,7 +99,7 @@ func TestASlotThatIsGivenAwayHalfRead(t *testing.T) {
 	returns := add("returns", 2, true)
 	o.freeze(at(5))
 	o.recordDelivery(returns, wire.Tick{Due: at(5)})
-	require.Equal(t, progress{upTo: at(2), after: map[name]time.Time{unread: at(1), delivered.name(): at(5), returns.name(): at(5)}}, *o.frozen)
+	require.Equal(t, progress{upTo: at(2), exceptionUpTo: map[name]time.Time{unread: at(1), delivered.name(): at(5), returns.name(): at(5)}}, *o.frozen)
 }
 
 func TestPausesAreBoundedWhereTriesAreNot(t *testing.T) {
@@ -112,7 +115,7 @@ func TestPausesAreBoundedWhereTriesAreNot(t *testing.T) {
 // holding returns a service that has one tick with one try, and holds its slot while *held.
 func holding(held *bool) (*Service, *entry) {
 	s := &Service{lifetime: context.Background(), Config: Config{Holds: func(wire.ID) (view.Grant, bool) { return view.Grant{}, *held }}}
-	e := &entry{grain: wire.NewID("shop.Till", "a"), plan: oneShotPlan{}, maxAttempts: 1, queue: &queue{failing: map[*entry]failure{}}}
+	e := &entry{grain: wire.NewID("shop.Till", "a"), tickSchedule: oneShotSchedule{}, maxAttempts: 1, queue: &queue{failing: map[*entry]failure{}}}
 	e.slot = &slot{entries: map[*entry]struct{}{e: {}}}
 	return s, e
 }
@@ -133,7 +136,7 @@ func TestAnOutageUsesUpNoActivations(t *testing.T) {
 	try := func(detail string) outcome {
 		err := &wire.CallError{Cause: wire.ErrNotExecuted, Detail: detail}
 		v := s.classify(e, wire.Tick{}, err)
-		s.settle(e, wire.Tick{}, v, err)
+		s.recordResult(e, wire.Tick{}, v, err)
 		e.queue.entries = nil
 		return v
 	}
@@ -158,14 +161,14 @@ func TestTheLaneOfABusyGrainIsNarrowForAWhile(t *testing.T) {
 		call := func() *entry {
 			return &entry{
 				grain: wire.NewID("Till", "a"), Reminder: wire.Reminder{Method: 1, Name: "Work", Post: true},
-				plan: oneShotPlan{}, slot: &slot{}, queue: q,
+				tickSchedule: oneShotSchedule{}, slot: &slot{}, queue: q,
 			}
 		}
 		enters := func(e *entry) bool { return q.enter(e, s.limitPerGrain(e)) }
 
 		s.mu.Lock()
 		require.True(t, enters(call()))
-		s.settle(call(), wire.Tick{}, notReached, &wire.CallError{Cause: wire.ErrNotExecuted, Detail: wire.NoTurn})
+		s.recordResult(call(), wire.Tick{}, notReached, &wire.CallError{Cause: wire.ErrNotExecuted, Detail: wire.NoTurn})
 		require.Equal(t, []bool{true, true, false, false}, []bool{enters(call()), enters(call()), enters(call()), enters(call())})
 		s.mu.Unlock()
 
@@ -182,7 +185,7 @@ func TestAnHeirJoinsTheOthersWhenTheEarlierTickHasEnded(t *testing.T) {
 	kind := wire.NewKind("Till", wire.KindOptions{}, func(*wire.Grain) *till { return &till{} })
 	s := &Service{Config: Config{Kinds: map[string]wire.Kind{"Till": kind}}, queues: map[queueKey]*queue{}, ticks: map[grainMethod]int{}}
 	reminder := func() *entry {
-		e := &entry{grain: wire.NewID("Till", "a"), Reminder: wire.Reminder{Method: 1, Name: "Close"}, plan: oneShotPlan{}}
+		e := &entry{grain: wire.NewID("Till", "a"), Reminder: wire.Reminder{Method: 1, Name: "Close"}, tickSchedule: oneShotSchedule{}}
 		e.queue = s.queueOf(e)
 		return e
 	}

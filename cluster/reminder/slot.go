@@ -35,9 +35,9 @@ type slot struct {
 	recentReminders *recentReminders
 
 	// These change only while the silo serves the slot.
-	coverage  []claim   // how far the rounds of its kind have loaded ticks; nil while the slot is partial
-	knownUpTo time.Time // all its reminders that were committed by then are known
-	hasClaims bool      // its last written progress has claims
+	scanWatermarks []watermark // how far the scans of its kind have loaded ticks; nil while the slot is partial
+	knownUpTo      time.Time   // all its reminders that were committed by then are known
+	hasWatermarks  bool        // its last written progress has watermarks
 }
 
 // maxStoredAttemptCounts limits for how many durable calls of a slot the ledger stores the number of attempts. The other calls
@@ -46,25 +46,25 @@ const maxStoredAttemptCounts = 2048
 
 // progressToStore returns baseProgress, with an exception for each entry that needs one. An entry needs one if its attempt is in
 // flight or has failed, or if baseProgress does not imply how far its ticks were delivered. A partial slot also keeps the
-// exceptions that it started from. A single tick stays stored until it is delivered, so its exception only keeps the count of its
-// attempts.
+// exceptions that it started from. A one-shot reminder stays stored until it is delivered, so its exception only keeps the count
+// of its attempts.
 func (sl *slot) progressToStore(now time.Time) progress {
 	p := sl.baseProgress(now)
-	p.after, p.tickAttempts = map[name]time.Time{}, maps.Clone(sl.tickAttempts)
-	maps.Copy(p.after, sl.after)
+	p.exceptionUpTo, p.tickAttempts = map[name]time.Time{}, maps.Clone(sl.tickAttempts)
+	maps.Copy(p.exceptionUpTo, sl.exceptionUpTo)
 
 	for e := range sl.entries {
-		_, single := e.plan.(oneShotPlan)
-		if single && (e.failedAttempts == 0 || len(p.tickAttempts) >= maxStoredAttemptCounts) {
+		_, isOneShot := e.tickSchedule.(oneShotSchedule)
+		if isOneShot && (e.failedAttempts == 0 || len(p.tickAttempts) >= maxStoredAttemptCounts) {
 			continue
 		}
 
 		if e.busy || e.failedAttempts > 0 || sl.partial && e.mayHaveException || !p.implies(e, e.deliveredUpTo, e.due) {
 			delete(p.tickAttempts, e.name())
-			p.after[e.name()] = e.deliveredUpTo
+			p.exceptionUpTo[e.name()] = e.deliveredUpTo
 			e.mayHaveException = true
 			t := tickAttempts{count: e.failedAttempts}
-			if !single {
+			if !isOneShot {
 				t.due = e.due
 				t.missed = e.missed
 			}
@@ -92,9 +92,9 @@ func (sl *slot) recordDelivery(e *entry, tick wire.Tick) {
 	}
 
 	delete(sl.frozen.tickAttempts, e.name())
-	if sl.frozen.implies(e, tick.Due, e.plan.next(tick.Due)) {
-		delete(sl.frozen.after, e.name())
+	if sl.frozen.implies(e, tick.Due, e.tickSchedule.next(tick.Due)) {
+		delete(sl.frozen.exceptionUpTo, e.name())
 	} else {
-		sl.frozen.after[e.name()] = tick.Due
+		sl.frozen.exceptionUpTo[e.name()] = tick.Due
 	}
 }

@@ -4,7 +4,7 @@ import "github.com/martinelli-go/martinelli/grains/wire"
 
 // While a ledger does not answer, as during an election, its grains leave memory although their slots stay on this silo. A tick
 // that is running then may still run when its reminder is loaded again. The new entry must not deliver that tick a second time.
-// So it becomes the successor of the old entry: it counts as busy, and settle gives it the result of the old entry's attempt.
+// So it becomes the successor of the old entry: it counts as busy, and recordResult gives it the result of the old entry's attempt.
 
 // reminderKey identifies a reminder among those of all grains.
 type reminderKey struct {

@@ -15,7 +15,7 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file removes finished durable calls and single ticks from the ledger. A grain drops them with each change of its
+// This file removes finished durable calls and one-shot reminders from the ledger. A grain drops them with each change of its
 // reminders: see wire.ReminderKeeper. For grains that make no such change, the attempt's goroutine sweeps, with at most one sweep
 // per grain at a time. Until then, the set Service.finished keeps this silo from delivering the work again.
 
@@ -23,7 +23,7 @@ import (
 // has read the reminders run again.
 const turnTimeout = 5 * time.Second
 
-// finished holds the durable calls and single ticks that need no more delivery, and that the ledger may still have. For each
+// finished holds the durable calls and one-shot reminders that need no more delivery, and that the ledger may still have. For each
 // grain in this set, one goroutine runs a sweep.
 type finished struct {
 	mu     sync.Mutex
@@ -80,10 +80,10 @@ func (s *Service) Finished(grain wire.ID, id uint64) bool {
 	return found
 }
 
-// awaitSuccessor waits briefly until the replica has the last transaction that a saga's tick has made. That transaction has
+// awaitSagaCommit waits briefly until the replica has the last transaction that a saga's tick has made. That transaction has
 // usually replaced the reminder, which leaves nothing to sweep. Other work is swept at once, because it would run again after a
 // crash.
-func (s *Service) awaitSuccessor(e *entry) {
+func (s *Service) awaitSagaCommit(e *entry) {
 	if _, local := s.source.(replica); local && e.isSaga() {
 		ctx, cancel := context.WithTimeout(s.lifetime, flushEvery)
 		defer cancel()

@@ -16,8 +16,8 @@ import (
 // One-way calls return early: see oneway.go.
 //
 // A caller who is told that a call did not run may make it again. So call.earlier remembers whether an earlier attempt may have
-// run, and its method Judge then turns "not executed" into wire.ErrUnknown. calling.Retries.Settle marks the call's id as
-// answered, unless the error tells the application to ask for its outcome.
+// run, and its method Judge then turns "not executed" into wire.ErrUnknown. calling.Retries.Settle lets the ledger forget
+// the call's outcome, unless the error tells the application to ask for it.
 
 // Call implements wire.Engine.
 func (e *engine) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
@@ -87,9 +87,9 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 		return c.result(ctx, reply)
 	}
 
-	root, err := e.deliver(ctx, c)
+	callID, err := e.deliver(ctx, c)
 	err = c.earlier.Judge(err, to, inv, c.ID)
-	err = e.retries.Settle(ctx, e, e.ids, c.earlier, to, inv, root, err)
+	err = e.retries.Settle(ctx, e, e.ids, c.earlier, to, inv, callID, err)
 
 	return recordChange(ctx, c.Method.Traits, err)
 }
@@ -107,13 +107,13 @@ func recordChange(ctx context.Context, t wire.Traits, err error) error {
 // deliver makes a call outside of a transaction, and returns the id that the call had. If the session ends, the call is sent
 // again in the next session, provided that it definitely was not executed, or that running it twice does no harm. The error is
 // that of the last attempt.
-func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ error) {
-	root = c.ID
+func (e *engine) deliver(ctx context.Context, c *call) (callID wire.BlockID, _ error) {
+	callID = c.ID
 	var first *siloSession
 	for {
-		sess, err := e.enter(ctx)
+		sess, err := e.acquireSession(ctx)
 		if err != nil {
-			return root, c.fail(ctx, err)
+			return callID, c.fail(ctx, err)
 		}
 
 		if first == nil {
@@ -122,31 +122,31 @@ func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ err
 
 		// The call and its id belong to one cluster and one principal.
 		if sess.Identity() != first.Identity() {
-			sess.exit()
-			return root, c.fail(ctx, fmt.Errorf("the next session is with another cluster or principal: %w", wire.ErrNotExecuted))
+			sess.endRequest()
+			return callID, c.fail(ctx, fmt.Errorf("the next session is with another cluster or principal: %w", wire.ErrNotExecuted))
 		}
 
-		if root.IsZero() && c.earlier == calling.None && calling.HasID(ctx, c.Method.Traits) {
-			root = e.ids.OfCall(ctx, sess)
-			c.ID = root
+		if callID.IsZero() && c.earlier == calling.None && calling.HasID(ctx, c.Method.Traits) {
+			callID = e.ids.OfCall(ctx, sess)
+			c.ID = callID
 		}
 
 		c.Answered = e.ids.Answered(c.ID)
 		reply, err := sess.request(ctx, session.ServiceCalls, session.Calls, &c.Request)
-		sess.exit()
+		sess.endRequest()
 
 		switch {
 		case err == nil:
-			return root, c.result(ctx, reply)
+			return callID, c.result(ctx, reply)
 			// The error was not caused by the end of the session.
 		case ctx.Err() != nil || sess.isUp():
-			return root, c.fail(ctx, err)
+			return callID, c.fail(ctx, err)
 		case errors.Is(err, wire.ErrNotExecuted): // Send it in the next session.
 		// It may have run, and a repetition does no harm.
 		case calling.Repeats(calling.WithID(ctx, c.Method.Traits, c.ID), c.Method.Traits):
 			c.earlier, c.ID, c.Retry = calling.Again(c.Method.Traits, c.ID)
 		default:
-			return root, c.fail(ctx, err)
+			return callID, c.fail(ctx, err)
 		}
 	}
 }

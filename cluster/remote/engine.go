@@ -13,8 +13,8 @@ import (
 )
 
 // On a client or a device, the application's calls, transactions, reads and writes all go through the engine. This file contains
-// what they share: getting a session from the link (enter), and repeating a request in the next session (request). The operations
-// themselves are in calls.go, transactions.go, variables.go and observers.go.
+// what they share: getting a session from the link (acquireSession), and repeating a request in the next session (request). The
+// operations themselves are in calls.go, transactions.go, variables.go and observers.go.
 
 // engine is the wire.Engine of a link.
 type engine struct {
@@ -59,16 +59,16 @@ func (e *engine) close() {
 	}
 }
 
-// enter returns the session for a request, and the caller must call its exit. While the link is offline, enter waits for up to
-// Config.Patience, unless the silos refuse this node with a permanent refusal. Its errors are wire.ErrNotExecuted.
-func (e *engine) enter(ctx context.Context) (*siloSession, error) {
+// acquireSession returns the session for a request, and the caller must call its endRequest. While the link is offline, it waits
+// for up to Config.Patience, unless the silos refuse this node with a permanent refusal. Its errors are wire.ErrNotExecuted.
+func (e *engine) acquireSession(ctx context.Context) (*siloSession, error) {
 	l := e.link
 	l.mu.Lock()
 	sess, _ := l.state()
 	roundAtStart := l.lastRound
 	l.mu.Unlock()
 
-	if sess != nil && sess.enter() {
+	if sess != nil && sess.beginRequest() {
 		return sess, nil
 	}
 
@@ -86,7 +86,7 @@ func (e *engine) enter(ctx context.Context) (*siloSession, error) {
 			return nil, err
 		}
 
-		if sess.enter() {
+		if sess.beginRequest() {
 			return sess, nil
 		}
 
@@ -102,18 +102,18 @@ func (e *engine) enter(ctx context.Context) (*siloSession, error) {
 // request sends a request outside of any transaction. A repeatable request is sent again if its session ends.
 func (e *engine) request(ctx context.Context, service session.Service, class session.Class, r *protocol.Request, repeatable bool) (*protocol.Reply, error) {
 	for {
-		sess, err := e.enter(ctx)
+		sess, err := e.acquireSession(ctx)
 		if err != nil {
 			return nil, err
 		}
 
 		if repeatable { // A silo that shuts down need not wait for it.
-			sess.exit()
+			sess.endRequest()
 		}
 
 		reply, err := sess.request(ctx, service, class, r)
 		if !repeatable {
-			sess.exit()
+			sess.endRequest()
 		}
 
 		// Retry only if the session has ended, and the request is repeatable or has definitely not run.

@@ -23,7 +23,7 @@ func (n *siloSession) Register(ctx context.Context) (wire.BlockID, error) {
 	return wire.BlockID{Client: reply.Number, Seq: reply.Trail}, reply.Error
 }
 
-// endIDs lets the ledger forget this node's client number, if all its ids are answered.
+// endIDs lets the ledger forget this node's client number, if nobody will query the outcome of any of its ids.
 func (e *engine) endIDs(sess *siloSession) {
 	number := e.ids.End(sess.Identity())
 	if number == 0 {

@@ -15,13 +15,13 @@ import (
 
 // Grains cannot reach a node that has no listening port. So each observer of this node has a proxy at the silo, and grains call
 // the proxy. The proxy's calls arrive as notifications. The silo keeps the proxies for some seconds after a session has ended.
-// The next session takes them over by presenting the random key under which they were registered (see claim). If that fails, the
-// observers end, and Config.ObserversLost is called.
+// The next session takes them over by presenting the random key under which they were registered (see reattachProxies). If that
+// fails, the observers end, and Config.ObserversLost is called.
 
 // observers holds this node's observers, by the numbers that the node has assigned to them.
 type observers struct {
-	// claimMu is held during requests about proxies, so that the silo receives them in order. It guards key and session.
-	claimMu sync.Mutex
+	// proxyMu is held during requests about proxies, so that the silo receives them in order. It guards key and session.
+	proxyMu sync.Mutex
 	key     string
 	session *siloSession // the session that has the proxies
 
@@ -35,17 +35,17 @@ func (e *engine) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), 
 	ctx, cancel := calling.Bounded(e.link.lifetime)
 	defer cancel()
 
-	sess, err := e.enter(ctx)
+	sess, err := e.acquireSession(ctx)
 	if err != nil {
 		return ref, nil, fmt.Errorf("observing: %w", err)
 	}
-	defer sess.exit()
+	defer sess.endRequest()
 
 	o := &e.observers
-	o.claimMu.Lock()
-	defer o.claimMu.Unlock()
+	o.proxyMu.Lock()
+	defer o.proxyMu.Unlock()
 
-	if err := e.claim(ctx, sess); err != nil {
+	if err := e.reattachProxies(ctx, sess); err != nil {
 		return ref, nil, fmt.Errorf("observing: %w", err)
 	}
 
@@ -117,7 +117,7 @@ func (e *engine) forget(number uint64) {
 	_, _ = e.request(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Forget, Observer: number}, true)
 }
 
-// resume claims the proxies for a new session, in the background.
+// resume reattaches the proxies to a new session, in the background.
 func (e *engine) resume(sess *siloSession) {
 	o := &e.observers
 	o.mu.Lock()
@@ -131,17 +131,17 @@ func (e *engine) resume(sess *siloSession) {
 		ctx, cancel := calling.Bounded(sess.Context())
 		defer cancel()
 
-		o.claimMu.Lock()
-		defer o.claimMu.Unlock()
+		o.proxyMu.Lock()
+		defer o.proxyMu.Unlock()
 
-		if err := e.claim(ctx, sess); err != nil {
+		if err := e.reattachProxies(ctx, sess); err != nil {
 			sess.Close(fmt.Errorf("claiming the observers: %w", err)) // The next session tries again.
 		}
 	}()
 }
 
-// claim transfers the proxies to a session. If the silo no longer has them, the observers end. The caller holds claimMu.
-func (e *engine) claim(ctx context.Context, sess *siloSession) error {
+// reattachProxies transfers the proxies to a session. If the silo no longer has them, the observers end. The caller holds proxyMu.
+func (e *engine) reattachProxies(ctx context.Context, sess *siloSession) error {
 	o := &e.observers
 	if o.session == sess {
 		return nil

@@ -30,8 +30,8 @@ func (n *siloSession) Identity() calling.Identity {
 	return calling.Identity{Cluster: n.Cluster, Principal: n.Principal}
 }
 
-// enter counts one more request in flight, and returns true, unless the silo is shutting down.
-func (n *siloSession) enter() bool {
+// beginRequest counts one more request in flight, and returns true, unless the silo is shutting down.
+func (n *siloSession) beginRequest() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
@@ -42,7 +42,7 @@ func (n *siloSession) enter() bool {
 	return !n.leaving
 }
 
-func (n *siloSession) exit() { n.inFlight.Done() }
+func (n *siloSession) endRequest() { n.inFlight.Done() }
 
 // leave is the handler of session.ServiceLeaving. It answers when the silo can end the session without leaving anything
 // in doubt.

@@ -116,11 +116,11 @@ func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
 
 // atomic runs a transaction under one id.
 func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, err error) {
-	sess, err := e.enter(ctx)
+	sess, err := e.acquireSession(ctx)
 	if err != nil {
 		return id, fmt.Errorf("beginning a transaction: %w: %w", wire.ErrAborted, err)
 	}
-	defer sess.exit()
+	defer sess.endRequest()
 
 	id, err = e.ids.Next(ctx, sess)
 	if err != nil {
@@ -170,7 +170,7 @@ func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, e
 			return id, &wire.InDoubt{ID: id}
 		case sessionErr != nil:
 			return id, abortedError(ctx, fmt.Sprintf("transaction %v", id), sessionErr)
-			// The caller gets the function's own error. Undone adds ErrAborted if the cause may be transient.
+			// The caller gets the function's own error. wire.Undone adds ErrAborted if the cause may be transient.
 		case reply.Status == protocol.Failed && funcErr != nil:
 			return id, wire.Undone(funcErr)
 		case reply.Status == protocol.Failed:

@@ -11,11 +11,11 @@ import (
 )
 
 // This node keeps no replica: each read and write of a variable is a request that the silo passes to replicas. The request
-// carries the options of the context (wire.Consistency). Session is the session token, whose entries (stamps) record what the
-// reader has seen. Tail is the position of a watcher, which gets the changes (novelties) after that position. Once is the id of a
+// carries the options of the context (wire.Consistency). Session is the session token, whose entries record what the
+// reader has seen. Tail is the cursor of a watcher, which gets the changes (novelties) after that cursor. Once is the id of a
 // write that must take effect only once.
 //
-// Such a write takes two requests. The first writes nothing, and gets the list of replicas (protocol.Choose). The second names
+// A write with an id takes two requests. The first writes nothing, and gets the list of replicas (protocol.Choose). The second names
 // one of them in Only. So this node knows which replica may have the write, even if no reply comes. It records that replica in
 // Once.Silo, and a retry goes only to that replica.
 
@@ -131,11 +131,11 @@ func (e *engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 
 	class := session.Changes // A state may be large, and must not keep calls waiting.
 
-	// A question (wire.Question) is a read that a replica may answer without sending the whole state. A question that is too
-	// large is not sent.
-	question := wire.QuestionOf(ctx)
-	if question != nil {
-		if b := question.Encode(); len(b) > 0 && e.link.checkSize(len(b)) == nil {
+	// A replica may answer a partial read (wire.Question) without sending the whole state. A partial read whose encoding is
+	// too large is not sent.
+	partialRead := wire.QuestionOf(ctx)
+	if partialRead != nil {
+		if b := partialRead.Encode(); len(b) > 0 && e.link.checkSize(len(b)) == nil {
 			r.Body = b
 			class = session.Calls
 		}
@@ -154,8 +154,8 @@ func (e *engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 	}
 
 	switch {
-	case reply.Status == protocol.Answer && question != nil:
-		err = question.Answered(reply.Body)
+	case reply.Status == protocol.Answer && partialRead != nil:
+		err = partialRead.Answered(reply.Body)
 	case reply.Status == protocol.State:
 		object := lattice.New()
 		if len(reply.Body) > 0 {

@@ -21,8 +21,8 @@ import (
 // them. It parses the flags and the single argument, asks for confirmation if the command destroys something, connects as an
 // administrator, executes the command while printing progress, and reports the result as text or JSON.
 
-// admin is the part of [cluster.Operator] that admin commands need. Other commands type-assert it to further interfaces, so that
-// a fake in a test implements only what its command calls.
+// admin is the part of [cluster.Operator] that admin commands need. Commands that need more type-assert it to further interfaces,
+// so that a fake in a test implements only what its command calls.
 type admin interface {
 	Drain(ctx context.Context, name string, progress func(cluster.Progress)) error
 	Remove(ctx context.Context, name string, force bool, progress func(cluster.Progress)) error

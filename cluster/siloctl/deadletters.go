@@ -23,8 +23,8 @@ import (
 // for those ids.
 
 const (
-	lettersAbout = "list the events, durable calls and ticks that ran out of attempts; show, retry or drop them"
-	lettersHelp  = `  siloctl dead-letters              list the dead letters, oldest first
+	deadLettersSummary = "list the events, durable calls and ticks that ran out of attempts; show, retry or drop them"
+	deadLettersHelp    = `  siloctl dead-letters              list the dead letters, oldest first
   siloctl dead-letters show ID      show one, with its arguments and its full error
   siloctl dead-letters retry ID…    request one more attempt. A dead letter is removed when its method succeeds
   siloctl dead-letters drop ID…     delete dead letters permanently; requires --yes
@@ -34,12 +34,12 @@ With --all instead of ids, retry and drop apply to all dead letters that match -
 When listing, the exit code is 1 if the cluster has any dead letter, even one that does not match.
 The command is for administrators, and needs a majority of the silos.
 `
-	// lettersTimeout is the default timeout with --all, which may write thousands of dead letters one after the other.
-	lettersTimeout = 10 * time.Minute
+	// deadLettersTimeout is the default timeout with --all, which may write thousands of dead letters one after the other.
+	deadLettersTimeout = 10 * time.Minute
 	// maxListedErrorLength is the maximum length of an error in a list, in characters.
 	maxListedErrorLength = 80
-	// noLetterLimit is a limit that no cluster reaches.
-	noLetterLimit = 1 << 20
+	// noDeadLetterLimit is a limit that no cluster reaches.
+	noDeadLetterLimit = 1 << 20
 )
 
 // deadLetterAdmin is the part of [cluster.Operator] that this command needs.
@@ -49,7 +49,7 @@ type deadLetterAdmin interface {
 	DropDeadLetters(ctx context.Context, ids ...string) error
 }
 
-type letterOptions struct {
+type deadLetterOptions struct {
 	adminOptions
 	query cluster.DeadLetterQuery
 	verb  string // show, retry or drop; "" to list
@@ -58,17 +58,17 @@ type letterOptions struct {
 	limit int
 }
 
-// letterResult is what retry and drop print as JSON.
-type letterResult struct {
+// deadLetterResult is what retry and drop print as JSON.
+type deadLetterResult struct {
 	Order   string   `json:"order"`
 	IDs     []string `json:"ids"`  // the dead letters that were retried or dropped
 	Done    bool     `json:"done"` // whether that succeeded for all that were named
 	Problem string   `json:"problem,omitempty"`
 }
 
-func (o *letterOptions) flags() *flag.FlagSet {
+func (o *deadLetterOptions) flags() *flag.FlagSet {
 	f := newFlags("dead-letters", &o.options, adminTimeout)
-	f.Lookup("timeout").Usage += "; with --all the default is " + lettersTimeout.String()
+	f.Lookup("timeout").Usage += "; with --all the default is " + deadLettersTimeout.String()
 	f.StringVar(&o.secretFile, "secret-file", "",
 		"`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretEnvVar+")")
 	f.StringVar(&o.query.Source, "source", "", "select dead letters from this `source`: event, call or tick")
@@ -82,7 +82,7 @@ func (o *letterOptions) flags() *flag.FlagSet {
 	return f
 }
 
-func (o *letterOptions) parse(f *flag.FlagSet, args []string) error {
+func (o *deadLetterOptions) parse(f *flag.FlagSet, args []string) error {
 	positional, err := parseArgs(f, args)
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ func (o *letterOptions) parse(f *flag.FlagSet, args []string) error {
 	hasTimeout := false
 	f.Visit(func(given *flag.Flag) { hasTimeout = hasTimeout || given.Name == "timeout" })
 	if o.all && !hasTimeout {
-		o.timeout = lettersTimeout
+		o.timeout = deadLettersTimeout
 	}
 
 	isChange := o.verb == "retry" || o.verb == "drop"
@@ -133,11 +133,11 @@ func (o *letterOptions) parse(f *flag.FlagSet, args []string) error {
 }
 
 func (p program) deadLetters(ctx context.Context, args []string) int {
-	var o letterOptions
+	var o deadLetterOptions
 	f := o.flags()
 	switch err := o.parse(f, args); {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(p.stdout, "siloctl dead-letters: %s.\n\n%s\n%s%s", lettersAbout, lettersHelp, flagUsage(f), exitCodesHelp)
+		fmt.Fprintf(p.stdout, "siloctl dead-letters: %s.\n\n%s\n%s%s", deadLettersSummary, deadLettersHelp, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
 		return p.reportUsageError("%v", err)
@@ -171,11 +171,11 @@ func (p program) deadLetters(ctx context.Context, args []string) int {
 
 		switch o.verb {
 		case "":
-			err = p.listLetters(ctx, operator.(deadLetterAdmin), o)
+			err = p.listDeadLetters(ctx, operator.(deadLetterAdmin), o)
 		case "show":
-			err = p.showLetter(ctx, operator.(deadLetterAdmin), o)
+			err = p.showDeadLetter(ctx, operator.(deadLetterAdmin), o)
 		default:
-			err = p.changeLetters(ctx, operator.(deadLetterAdmin), o)
+			err = p.changeDeadLetters(ctx, operator.(deadLetterAdmin), o)
 		}
 	}
 
@@ -191,8 +191,8 @@ func (p program) deadLetters(ctx context.Context, args []string) int {
 	return exitUnhealthy
 }
 
-// fetchLetters reads pages until it has limit dead letters or there are no more, and returns them as one page.
-func fetchLetters(ctx context.Context, operator deadLetterAdmin, q cluster.DeadLetterQuery, limit int) (cluster.DeadLetterPage, error) {
+// fetchDeadLetters reads pages until it has limit dead letters or there are no more, and returns them as one page.
+func fetchDeadLetters(ctx context.Context, operator deadLetterAdmin, q cluster.DeadLetterQuery, limit int) (cluster.DeadLetterPage, error) {
 	all := cluster.DeadLetterPage{Letters: []cluster.DeadLetter{}}
 	for {
 		q.After = all.Next
@@ -210,7 +210,7 @@ func fetchLetters(ctx context.Context, operator deadLetterAdmin, q cluster.DeadL
 // noMatchError is called when a query has selected nothing. It returns an error that summarizes the cluster's dead letters, or
 // nil if there are none.
 func noMatchError(ctx context.Context, operator deadLetterAdmin) error {
-	page, err := fetchLetters(ctx, operator, cluster.DeadLetterQuery{}, noLetterLimit)
+	page, err := fetchDeadLetters(ctx, operator, cluster.DeadLetterQuery{}, noDeadLetterLimit)
 	if err != nil || len(page.Letters) == 0 {
 		return err
 	}
@@ -230,8 +230,8 @@ func noMatchError(ctx context.Context, operator deadLetterAdmin) error {
 }
 
 // selectedIDs returns the ids of the dead letters that --all selects.
-func selectedIDs(ctx context.Context, operator deadLetterAdmin, o letterOptions) (ids []string, err error) {
-	page, err := fetchLetters(ctx, operator, o.query, noLetterLimit)
+func selectedIDs(ctx context.Context, operator deadLetterAdmin, o deadLetterOptions) (ids []string, err error) {
+	page, err := fetchDeadLetters(ctx, operator, o.query, noDeadLetterLimit)
 	if err != nil {
 		return nil, err
 	}
@@ -259,7 +259,7 @@ var idPrefixPattern = regexp.MustCompile(`^[0-9a-f]{4,}$`)
 // resolveIDs returns the full ids of the dead letters that args name. If some arguments match none, it returns the remaining ids
 // together with an error.
 func resolveIDs(ctx context.Context, operator deadLetterAdmin, args []string) (ids []string, err error) {
-	page, err := fetchLetters(ctx, operator, cluster.DeadLetterQuery{}, noLetterLimit)
+	page, err := fetchDeadLetters(ctx, operator, cluster.DeadLetterQuery{}, noDeadLetterLimit)
 	if err != nil {
 		return nil, err
 	}
@@ -293,9 +293,9 @@ func resolveIDs(ctx context.Context, operator deadLetterAdmin, args []string) (i
 	return ids, err
 }
 
-// changeLetters retries or drops dead letters. If some ids match no dead letter, it still changes the others, and then returns
+// changeDeadLetters retries or drops dead letters. If some ids match no dead letter, it still changes the others, and then returns
 // the error.
-func (p program) changeLetters(ctx context.Context, operator deadLetterAdmin, o letterOptions) (err error) {
+func (p program) changeDeadLetters(ctx context.Context, operator deadLetterAdmin, o deadLetterOptions) (err error) {
 	var ids []string
 	if o.all {
 		ids, err = selectedIDs(ctx, operator, o)
@@ -319,7 +319,7 @@ func (p program) changeLetters(ctx context.Context, operator deadLetterAdmin, o 
 	}
 
 	if o.json {
-		d := letterResult{Order: o.verb, IDs: append([]string{}, ids...), Done: err == nil}
+		d := deadLetterResult{Order: o.verb, IDs: append([]string{}, ids...), Done: err == nil}
 		if err != nil {
 			d.Problem = err.Error()
 		}
@@ -334,10 +334,10 @@ func (p program) changeLetters(ctx context.Context, operator deadLetterAdmin, o 
 	return cmp.Or(err, printErr)
 }
 
-// listLetters prints the selected dead letters. It returns an error if the cluster has any dead letter, so that the exit code is
+// listDeadLetters prints the selected dead letters. It returns an error if the cluster has any dead letter, so that the exit code is
 // 1.
-func (p program) listLetters(ctx context.Context, operator deadLetterAdmin, o letterOptions) error {
-	page, err := fetchLetters(ctx, operator, o.query, o.limit)
+func (p program) listDeadLetters(ctx context.Context, operator deadLetterAdmin, o deadLetterOptions) error {
+	page, err := fetchDeadLetters(ctx, operator, o.query, o.limit)
 	if err != nil {
 		return err
 	}
@@ -352,13 +352,13 @@ func (p program) listLetters(ctx context.Context, operator deadLetterAdmin, o le
 	if o.json {
 		err = p.printJSON(page)
 	} else if page.Total > 0 || foundErr == nil {
-		_, err = fmt.Fprintf(p.stdout, "dead letters: %d of %d shown\n%s", len(page.Letters), page.Total, lettersText(page.Letters))
+		_, err = fmt.Fprintf(p.stdout, "dead letters: %d of %d shown\n%s", len(page.Letters), page.Total, deadLettersText(page.Letters))
 	}
 
 	return cmp.Or(err, foundErr)
 }
 
-func (p program) showLetter(ctx context.Context, operator deadLetterAdmin, o letterOptions) error {
+func (p program) showDeadLetter(ctx context.Context, operator deadLetterAdmin, o deadLetterOptions) error {
 	ids, err := resolveIDs(ctx, operator, o.ids)
 	if err != nil {
 		return err
@@ -375,7 +375,8 @@ func (p program) showLetter(ctx context.Context, operator deadLetterAdmin, o let
 	}
 
 	l := page.Letters[0]
-	_, err = fmt.Fprintf(p.stdout, "%sarguments (%d bytes): %s\nlast error: %s\n", lettersText(page.Letters), l.Size, argumentsText(l.Args), printable(l.Error))
+	_, err = fmt.Fprintf(p.stdout, "%sarguments (%d bytes): %s\nlast error: %s\n",
+		deadLettersText(page.Letters), l.Size, argumentsText(l.Args), printable(l.Error))
 	return err
 }
 
@@ -385,7 +386,7 @@ func (p program) printJSON(document any) error {
 	return e.Encode(document)
 }
 
-func lettersText(letters []cluster.DeadLetter) string {
+func deadLettersText(letters []cluster.DeadLetter) string {
 	var out strings.Builder
 	t := newTable("id", "source", "grain", "method", "due (UTC)", "given up (UTC)", "tries", "last error")
 	for _, l := range letters {

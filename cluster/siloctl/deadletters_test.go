@@ -126,7 +126,7 @@ func TestDeadLetters(t *testing.T) {
 		require.NoError(t, json.Unmarshal([]byte(printed(exitHealthy, "show --json "+bob)), &page))
 		require.Equal(t, 3, page.Letters[0].Tries)
 
-		var order letterResult
+		var order deadLetterResult
 		require.NoError(t, json.Unmarshal([]byte(printed(exitUnhealthy, "retry --json nope "+bob[:12])), &order))
 		require.Equal(t, []string{bob}, order.IDs)
 		require.False(t, order.Done)

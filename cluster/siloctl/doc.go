@@ -50,7 +50,7 @@
 //	siloctl restore DIR DATADIR  creates the data directory of a new cluster's first silo from a backup
 //	siloctl recover DIR...       does the same from the directories of surviving silos, after a quorum is permanently lost
 //
-// The last three do not contact any silo. They accept the connection flags, and ignore them.
+// The commands verify, restore and recover do not contact any silo. They accept the connection flags, and ignore them.
 //
 // These commands show and change stored values and accounts, without the application's binary. They are for administrators:
 //
@@ -70,7 +70,7 @@
 //
 // One command manages background work that has run out of attempts, and is for administrators:
 //
-//	siloctl dead-letters         the events, durable calls and ticks; with show, retry or drop ID, those letters
+//	siloctl dead-letters         the events, durable calls and ticks; with show, retry or drop ID, those dead letters
 //
 // One command shows the progress of a schema change:
 //

@@ -7,8 +7,8 @@ import (
 )
 
 // This file positions the boxes and edges that drawFlow (flow_svg.go) draws. The caller adds a cell for each node in its column,
-// connects the cells, and calls arrange. arrange sweeps over the columns a few times, and moves each cell towards its neighbours,
-// so that edges are short and seldom cross.
+// connects the cells, and calls computePositions. computePositions sweeps over the columns a few times, and moves each cell
+// towards its neighbours, so that edges are short and seldom cross.
 
 // layout places a graph in columns, after Sugiyama, Tagawa and Toda (1981). An edge has a cell in each column that it
 // crosses, so it runs through no node and no label.
@@ -18,7 +18,7 @@ type layout struct{ columns [][]*cell }
 // in pixels.
 type cell struct {
 	column        int
-	width, height int     // arrange widens it to its column
+	width, height int     // computePositions widens it to its column
 	x, y          int     // the middle of its left side
 	left, right   []*cell // its neighbours along edges
 }
@@ -54,8 +54,8 @@ func (l *layout) connect(from, to *cell, width, height int) []*cell {
 	return path
 }
 
-// arrange positions all cells, starting at (0, 0), and returns the total size.
-func (l *layout) arrange() (width, height int) {
+// computePositions positions all cells, starting at (0, 0), and returns the total size.
+func (l *layout) computePositions() (width, height int) {
 	for range sweeps {
 		for _, column := range slices.Backward(l.columns) {
 			align(column, func(c *cell) []*cell { return c.right })

@@ -22,13 +22,13 @@ const (
 	margin     = 20
 )
 
-// nameShown is how many characters of a name its box shows. The tooltip shows the full name.
-const nameShown = 40
+// maxNameLength is how many characters of a name its box shows. The tooltip shows the full name.
+const maxNameLength = 40
 
 const textColour, grey, amber, red = "#1f2933", "#616e7c", "#b45309", "#c81e1e"
 
-// picture is an SVG document that is being written.
-type picture struct{ bytes.Buffer }
+// svgDocument is an SVG document that is being written.
+type svgDocument struct{ bytes.Buffer }
 
 // drawFlow returns the graph as SVG, in layers from left to right.
 func drawFlow(r *cluster.Report) []byte {
@@ -44,10 +44,10 @@ func drawFlow(r *cluster.Report) []byte {
 		paths = append(paths, l.connect(boxes[e.From], boxes[e.To], widthOf(edgeLines(e)), 2*lineHeight))
 	}
 
-	width, height := l.arrange()
+	width, height := l.computePositions()
 	notes := append(flowNotes(r), fmt.Sprintf("Dataflow of cluster %s. Above an edge: elements per second. Below it: lag.", r.Cluster))
 
-	var p picture
+	var p svgDocument
 	fmt.Fprintf(&p, `<svg xmlns="http://www.w3.org/2000/svg" width="%[1]d" height="%[2]d" viewBox="0 0 %[1]d %[2]d" font-family="monospace" font-size="%[3]d">
 <rect width="%[1]d" height="%[2]d" fill="white"/>
 <g transform="translate(%[4]d %[4]d)">
@@ -69,8 +69,8 @@ func drawFlow(r *cluster.Report) []byte {
 // nodeLines returns the text in a node's box. It omits why a node has failed, because pictures get shared, and the reason may
 // quote an element.
 func nodeLines(n cluster.FlowNode) []string {
-	if name := []rune(n.Name); len(name) > nameShown {
-		n.Name = string(name[:nameShown-1]) + "…"
+	if name := []rune(n.Name); len(name) > maxNameLength {
+		n.Name = string(name[:maxNameLength-1]) + "…"
 	}
 
 	kind := orNone(n.Kind)
@@ -100,7 +100,7 @@ func edgeLines(e cluster.FlowEdge) []string {
 	return []string{rateText(e) + ", " + string(e.State), lagText(e)}
 }
 
-func (p *picture) node(n cluster.FlowNode, c *cell) {
+func (p *svgDocument) node(n cluster.FlowNode, c *cell) {
 	fill := "#f5f7fa"
 	corner := 4
 	switch {
@@ -121,7 +121,7 @@ func (p *picture) node(n cluster.FlowNode, c *cell) {
 	p.WriteString("</g>\n")
 }
 
-func (p *picture) edge(e cluster.FlowEdge, path []*cell) {
+func (p *svgDocument) edge(e cluster.FlowEdge, path []*cell) {
 	const tip = 7 // the length of the arrowhead
 	colour, dashes := colourOf(e.State), "none"
 	if e.State != cluster.FlowRunning {
@@ -151,7 +151,7 @@ func (p *picture) edge(e cluster.FlowEdge, path []*cell) {
 	p.lines(label.x, label.y-lineHeight, colour, "normal", edgeLines(e))
 }
 
-func (p *picture) lines(x, top int, colour, weight string, lines []string) {
+func (p *svgDocument) lines(x, top int, colour, weight string, lines []string) {
 	for i, line := range lines {
 		fmt.Fprintf(p, `<text x="%d" y="%d" fill="%s" font-weight="%s">%s</text>`+"\n", x, top+i*lineHeight+fontSize, colour, weight, escaped(line))
 	}

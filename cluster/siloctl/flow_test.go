@@ -115,7 +115,7 @@ func TestLayout(t *testing.T) {
 			l.connect(boxes[rng.IntN(12)], boxes[rng.IntN(12)], 50, 32)
 		}
 
-		width, height := l.arrange()
+		width, height := l.computePositions()
 		all := slices.Concat(l.columns...)
 		for i, c := range all {
 			require.True(t, c.x >= 0 && c.x+c.width <= width && c.y >= c.height/2 && c.y+c.height/2 <= height, "seed %d", seed)

@@ -125,7 +125,7 @@ type importSummary struct {
 }
 
 const (
-	keptLinesShown = 10
+	maxListedKeptLines = 10
 	// maxBatchRows and maxBatchBytes bound the size of a batch, which is stored between two progress reports. With --entries, the
 	// limit on rows is records.MostEntries.
 	maxBatchRows, maxBatchBytes = 1024, 16 << 20
@@ -280,9 +280,9 @@ func (in *importer) explain(err error) error {
 	return nil
 }
 
-// reportKept prints why a line was not stored, for the first keptLinesShown such lines.
+// reportKept prints why a line was not stored, for the first maxListedKeptLines such lines.
 func (in *importer) reportKept(row files.Row, result cluster.PutResult, earlier lineStage) {
-	if len(in.summary.KeptLines) == keptLinesShown {
+	if len(in.summary.KeptLines) == maxListedKeptLines {
 		return
 	}
 
@@ -547,7 +547,7 @@ func (in *importer) storeAll(ctx context.Context) error {
 // checkBatch is called instead of importer.store in the dry run. The silos report one invalid line at a time, so it repeats the
 // request without that line.
 func (in *importer) checkBatch(ctx context.Context, rows []files.Row) error {
-	for in.errors.total < errorsShown {
+	for in.errors.total < maxListedErrors {
 		err := in.store(ctx, rows)
 		lineErr, ok := errors.AsType[*files.LineError](err)
 		if !ok {
@@ -557,7 +557,7 @@ func (in *importer) checkBatch(ctx context.Context, rows []files.Row) error {
 		in.errors.add(err)
 		rows = slices.DeleteFunc(rows, func(row files.Row) bool { return row.Line == lineErr.Line })
 	}
-	return fmt.Errorf("the check has stopped after the %d errors above", errorsShown)
+	return fmt.Errorf("the check has stopped after the %d errors above", maxListedErrors)
 }
 
 // send stores the rows that no earlier import has sent. The other rows get the tag cluster.Doubted, so that the silo only

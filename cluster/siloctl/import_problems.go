@@ -10,11 +10,11 @@ import (
 // This file reports what an import finds in its file before it stores anything: errors, and the lines above a CSV header.
 
 const (
-	// errorsShown bounds the errors that are printed per column, so that one wrong column does not hide the others. Errors of
+	// maxListedErrors bounds the errors that are printed per column, so that one wrong column does not hide the others. Errors of
 	// whole lines count as one more column.
-	errorsShown = 10
-	// skippedLinesShown bounds the lines above the header that are printed with their text.
-	skippedLinesShown = 10
+	maxListedErrors = 10
+	// maxListedSkippedLines bounds the lines above the header that are printed with their text.
+	maxListedSkippedLines = 10
 )
 
 // fileErrors collects the errors of one pass over the file.
@@ -35,7 +35,7 @@ func (e *fileErrors) add(err error) {
 
 	e.total++
 	e.perColumn[column]++
-	if e.perColumn[column] <= errorsShown {
+	if e.perColumn[column] <= maxListedErrors {
 		e.shown = append(e.shown, err)
 	}
 }
@@ -65,17 +65,17 @@ func (in *importer) summarizeErrors(lastErr error) error {
 	return fmt.Errorf("found the %d errors above", found.total)
 }
 
-// reportAboveHeader records a line above the header, and prints the first skippedLinesShown.
+// reportAboveHeader records a line above the header, and prints the first maxListedSkippedLines.
 func (in *importer) reportAboveHeader(line int, text string) {
 	in.summary.AboveHeader = append(in.summary.AboveHeader, line)
-	if len(in.summary.AboveHeader) <= skippedLinesShown {
+	if len(in.summary.AboveHeader) <= maxListedSkippedLines {
 		fmt.Fprintf(in.stderr, "siloctl: warning: line %d is skipped, because it is above the header: %.100q\n", line, text)
 	}
 }
 
 // warnOfMoreAboveHeader prints the range of the lines that reportAboveHeader has left out.
 func (in *importer) warnOfMoreAboveHeader() {
-	if lines := in.summary.AboveHeader; len(lines) > skippedLinesShown {
+	if lines := in.summary.AboveHeader; len(lines) > maxListedSkippedLines {
 		fmt.Fprintf(in.stderr, "siloctl: warning: %d lines are skipped in all, up to line %d. If they are rows, move the header to the top\n",
 			len(lines), lines[len(lines)-1])
 	}

@@ -383,15 +383,15 @@ func usage() string {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name, c.summary)
 	}
 
-	fmt.Fprintf(&b, "  %-20s %s\n", "migrations", migrationsAbout)
+	fmt.Fprintf(&b, "  %-20s %s\n", "migrations", migrationsSummary)
 	b.WriteString("\nCommands for administrators (siloctl COMMAND --help describes each):\n")
 
 	for _, c := range adminCommands {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.summary)
 	}
 
-	fmt.Fprintf(&b, "  %-20s %s\n", "sagas [SAGA]", sagasAbout)
-	fmt.Fprintf(&b, "  %-20s %s\n", "dead-letters", lettersAbout)
+	fmt.Fprintf(&b, "  %-20s %s\n", "sagas [SAGA]", sagasSummary)
+	fmt.Fprintf(&b, "  %-20s %s\n", "dead-letters", deadLettersSummary)
 	b.WriteString("\nCommands for stored values, also for administrators:\n")
 
 	for _, c := range dataCommands {
@@ -403,6 +403,6 @@ func usage() string {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.summary)
 	}
 
-	fmt.Fprintf(&b, "  %-20s %s\n", "recover "+recoverArguments, recoverAbout)
+	fmt.Fprintf(&b, "  %-20s %s\n", "recover "+recoverArguments, recoverSummary)
 	return b.String() + "\n" + flagUsage(newFlags("siloctl", new(options), readTimeout)) + exitCodesHelp
 }

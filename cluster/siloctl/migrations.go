@@ -23,8 +23,8 @@ import (
 // can wait for a migration.
 
 const (
-	migrationsAbout = "show the progress of converting or moving stored values, and whether old values remain"
-	migrationsHelp  = `Each line is a migration (//grain:migrate) in the silos' builds, or a kind that their state.Move applies to.
+	migrationsSummary = "show the progress of converting or moving stored values, and whether old values remain"
+	migrationsHelp    = `Each line is a migration (//grain:migrate) in the silos' builds, or a kind that their state.Move applies to.
 
   waiting  some silos still have an older build, or a different Config.States
   running  the silos are converting or moving the values that no grain has saved yet
@@ -53,7 +53,7 @@ func (p program) migrations(ctx context.Context, args []string) int {
 
 	switch err := f.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(p.stdout, "siloctl migrations: %s.\n\n%s\n%s%s", migrationsAbout, migrationsHelp, flagUsage(f), exitCodesHelp)
+		fmt.Fprintf(p.stdout, "siloctl migrations: %s.\n\n%s\n%s%s", migrationsSummary, migrationsHelp, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
 		return p.reportUsageError("%v", err)

@@ -18,7 +18,7 @@ import (
 
 const (
 	recoverArguments = "DIR..."
-	recoverAbout     = "start a new cluster from the surviving silos' directories, after a quorum is permanently lost"
+	recoverSummary   = "start a new cluster from the surviving silos' directories, after a quorum is permanently lost"
 )
 
 const recoverHelp = `Use it only if a majority of the voting silos is permanently lost. If they can be started again, start them.
@@ -85,7 +85,7 @@ func (p program) recoverCluster(ctx context.Context, args []string) int {
 	var o recoverOptions
 	switch err := o.parse(args); {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(p.stdout, "siloctl recover %s: %s.\n\n%s%s", recoverArguments, recoverAbout, recoverHelp, exitCodesHelp)
+		fmt.Fprintf(p.stdout, "siloctl recover %s: %s.\n\n%s%s", recoverArguments, recoverSummary, recoverHelp, exitCodesHelp)
 		return exitHealthy
 	case err != nil:
 		return p.reportUsageError("%v", err)
@@ -193,7 +193,7 @@ func printSurvey(w io.Writer, r *survivors.Report) {
 		silos.AppendRow(table.Row{printable(s.Addr), printable(s.Store), printable(s.Dir), timeText(s.LastContact)})
 		for _, replica := range s.Replicas {
 			replicas.AppendRow(table.Row{
-				printable(s.Dir), replica.Ledger, replica.Term, replica.Index, replica.Position, timeText(replica.Time), useOf(replica),
+				printable(s.Dir), replica.Ledger, replica.Term, replica.Index, replica.Position, timeText(replica.Time), replicaStatus(replica),
 			})
 		}
 	}
@@ -210,7 +210,7 @@ func printSurvey(w io.Writer, r *survivors.Report) {
 	}
 }
 
-func useOf(r survivors.Replica) string {
+func replicaStatus(r survivors.Replica) string {
 	switch {
 	case r.Chosen:
 		return "chosen"

@@ -23,8 +23,8 @@ import (
 // (list all sagas), SAGA (list one), or VERB SAGA ID.
 
 const (
-	sagasAbout = "list the runs of sagas, or show, resume, repair, cancel or abandon a run"
-	sagasHelp  = `  siloctl sagas [SAGA]           list the unfinished runs of one saga or of all sagas, oldest first
+	sagasSummary = "list the runs of sagas, or show, resume, repair, cancel or abandon a run"
+	sagasHelp    = `  siloctl sagas [SAGA]           list the unfinished runs of one saga or of all sagas, oldest first
   siloctl sagas show SAGA ID     show the status of one run
   siloctl sagas resume SAGA ID   retry the current step now, also if the run is paused
   siloctl sagas repair SAGA ID   replace the data or signals of a paused run, and then resume it
@@ -138,7 +138,7 @@ func (p program) sagas(ctx context.Context, args []string) int {
 	f := o.flags()
 	switch err := o.parse(f, args); {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(p.stdout, "siloctl sagas: %s.\n\n%s\n%s%s", sagasAbout, sagasHelp, flagUsage(f), exitCodesHelp)
+		fmt.Fprintf(p.stdout, "siloctl sagas: %s.\n\n%s\n%s%s", sagasSummary, sagasHelp, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
 		return p.reportUsageError("%v", err)

@@ -12,8 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// turnsShown is how many of the longest turns of all silos are printed. The output of --json includes more.
-const turnsShown = 10
+// maxListedTurns is how many of the longest turns of all silos are printed. The output of --json includes more.
+const maxListedTurns = 10
 
 // printTurns prints the calls that have run for the longest, if any run.
 func printTurns(w io.Writer, r *cluster.Report) {
@@ -37,7 +37,7 @@ func printTurns(w io.Writer, r *cluster.Report) {
 
 	slices.SortStableFunc(all, func(a, b turn) int { return cmp.Compare(b.Seconds, a.Seconds) })
 	t := newTable("longest turns", "method", "silo", "runs for", "since")
-	for _, longTurn := range all[:min(len(all), turnsShown)] {
+	for _, longTurn := range all[:min(len(all), maxListedTurns)] {
 		grain := longTurn.Kind + "/" + longTurn.Key
 		if longTurn.KeyHidden {
 			grain = longTurn.Kind + "/…"

@@ -12,7 +12,7 @@ import (
 // Round on the leader of the membership log, with the calls that all silos have counted. Planning is greedy bin packing: plan
 // raises a limit on the calls of each silo until fit can place all slots under it.
 
-// BalanceVersion returns the version entry with which a member advertises that it counts calls and allows load balancing.
+// BalanceVersion returns the metadata entry with which a member advertises that it counts calls and allows load balancing.
 func BalanceVersion() Pair { return Pair{"balance", "1"} }
 
 // Balances reports whether the member advertises [BalanceVersion].

@@ -68,11 +68,11 @@ func BenchmarkRenew(b *testing.B) {
 	}
 
 	b.ReportAllocs()
-	mark := uint64(time.Second)
+	timestamp := uint64(time.Second)
 	for b.Loop() {
-		mark++
+		timestamp++
 		for i := range renew.Renewals {
-			renew.Renewals[i].Mark = mark
+			renew.Renewals[i].Mark = timestamp
 		}
 
 		if _, err := l.Apply(EncodeCommands(renew)); err != nil {

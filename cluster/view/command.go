@@ -41,8 +41,8 @@ type (
 	//
 	//pb:options append=append decode=decodeLeft 1=Run.ID,max=maxName 2=Run.Incarnation
 	Left struct{ Run Run }
-	// Renew renews leases. A renewal takes effect if its incarnation is a live member and its mark is greater than that member's
-	// last mark. Renew does not create a new view.
+	// Renew renews leases. A renewal takes effect if its incarnation is a live member and its timestamp (Renewal.Mark) is greater
+	// than that member's last one. Renew does not create a new view.
 	//
 	//pb:options append=append decode=decodeRenew 1=Renewals,limit=maxMembers
 	Renew struct{ Renewals []Renewal }
@@ -62,8 +62,8 @@ type (
 		targets []memberNumber `pb:"5,limit=Slots"`
 	}
 	// Remove ends an incarnation that no longer renews its lease. The incarnation becomes Dead, and its slots go to their
-	// targets. The outcome is Renewed if its last mark is not Mark, which means that it has renewed since the leader decided to
-	// remove it.
+	// targets. The outcome is Renewed if the timestamp of its last renewal is not Mark, which means that it has renewed since the
+	// leader decided to remove it.
 	//
 	//pb:options append=append decode=decodeRemove
 	Remove struct {
@@ -96,7 +96,7 @@ func NewJoin(m Member) (Join, error) {
 }
 
 // Renewal is a silo's request to renew its lease. Mark is the reading of the silo's own clock at the time of the request, in
-// nanoseconds and at least 1. The silo reads the mark back from the logged entry, and counts its lease from that time.
+// nanoseconds and at least 1. The silo reads the timestamp back from the logged entry, and counts its lease from that time.
 type Renewal struct {
 	Run  Run    `pb:"inline"`
 	Mark uint64 `pb:"3"`

@@ -6,11 +6,11 @@ import (
 )
 
 // This file speeds up the restart after a crash. A removal usually waits for the lease, because the incarnation may only be
-// paused or cut off. A new incarnation that has proof of the old one's death advertises this in its Join, as a version entry. The
+// paused or cut off. A new incarnation that has proof of the old one's death advertises this in its Join, as a metadata entry. The
 // leader then removes the old one and admits the new one in a single entry. Fences refuse the dead incarnation's late messages,
-// as always. Leaders of earlier releases ignore that version entry, and wait.
+// as always. Leaders of earlier releases ignore that metadata entry, and wait.
 
-// OutlivedVersion returns the version entry with which a member advertises that the process of an earlier incarnation of its
+// OutlivedVersion returns the metadata entry with which a member advertises that the process of an earlier incarnation of its
 // store has exited. Having the store's directory is not proof of that.
 func OutlivedVersion(incarnation uint64) Pair {
 	return Pair{outlivedName, strconv.FormatUint(incarnation, 10)}

@@ -14,8 +14,8 @@
 //   - token: a slot's fencing token. A [Grant] is a slot with its token.
 //   - to seal, to drain, to release: to stop starting turns in a slot, to wait for its running turns to end, and to record in the
 //     log that the slot is free.
-//   - mark: the reading of a silo's clock when it requested a lease renewal. It identifies the renewal.
-//   - version entry: a name-value pair in Member.Versions. A member advertises its format, zone and other settings in such
+//   - renewal timestamp (Renewal.Mark): the reading of a silo's clock when it requested a lease renewal. It identifies the renewal.
+//   - metadata entry: a name-value pair in Member.Versions. A member advertises its format, zone and other settings in such
 //     entries, because older builds pass unknown entries on unchanged.
 //   - [Keeper]: the membership state machine of one silo. [Table.Keepers] is unrelated: it lists the members that store
 //     variables.
@@ -116,7 +116,7 @@
 //
 // The effects, and how the host handles them:
 //
-//	Ask        send the command to the leader of the log immediately, because a lease counts from its mark.
+//	Ask        send the command to the leader of the log immediately, because a lease counts from its request.
 //	           A recipient that is not the leader drops the command, and the Keeper retries
 //	SendProbe  send the probe on a connection where it cannot queue behind larger messages
 //	Verdict    send the vote to the leader

@@ -34,7 +34,7 @@ const CausalFormat = 8
 // table may list members with any format.
 const Oldest = 7
 
-// OldestVersion returns the version entry with which a member advertises that it does not run beside builds with a format before
+// OldestVersion returns the metadata entry with which a member advertises that it does not run beside builds with a format before
 // Oldest.
 //
 // Deprecated: Members no longer advertise it. A silo states its format in the handshake.
@@ -48,7 +48,7 @@ func (e *TooOld) Error() string {
 		"or stop all silos. If the others have this release already, stop only that silo"
 }
 
-// FormatVersion returns the version entry with which a member advertises its Format.
+// FormatVersion returns the metadata entry with which a member advertises its Format.
 func FormatVersion() Pair { return Pair{formatName, strconv.Itoa(Format)} }
 
 const formatName = "format"
@@ -142,5 +142,5 @@ func (t *Table) AdmitsAt(clusterFormat int, id SiloID, format int) error {
 	return e
 }
 
-// BuildVersion is the name of the version entry with which a member advertises its build.
+// BuildVersion is the name of the metadata entry with which a member advertises its build.
 const BuildVersion = "module"

@@ -66,7 +66,7 @@ func (Ended) effect()   {}
 
 // KeeperConfig configures the Keeper of one silo.
 type KeeperConfig struct {
-	// Member describes the joining silo: a new incarnation, with its address, kinds, labels and version entries. NewJoin
+	// Member describes the joining silo: a new incarnation, with its address, kinds, labels and metadata entries. NewJoin
 	// validates it.
 	Member Member
 	Times  Times
@@ -361,8 +361,8 @@ func (k *Keeper) beginMoves(out []Effect) (_ []Effect, sealed bool) {
 // requested immediately, and repeated after Times.Retry. The Join after a crash is repeated on every tick (isJoinUrgent).
 func (k *Keeper) tick(now time.Duration, out []Effect) []Effect {
 	if k.member.memberNumber != 0 {
-		if mark, due := k.lease.Due(now); due {
-			out = append(out, Ask{Renew{[]Renewal{{k.member.Run, mark}}}})
+		if timestamp, due := k.lease.Due(now); due {
+			out = append(out, Ask{Renew{[]Renewal{{k.member.Run, timestamp}}}})
 		}
 	}
 

@@ -85,7 +85,7 @@ func TestAsksAreRepeated(t *testing.T) {
 	require.Equal(t, []Effect{Serving{}}, k.step(k.put(Ready{k.run}))[:1])
 }
 
-// The lease runs from when it was asked for; a mark of the future, or of another run, counts nothing; a
+// The lease runs from when it was asked for; a timestamp of the future, or of another run, counts nothing; a
 // snapshot brings it as an entry does.
 func TestLease(t *testing.T) {
 	t.Parallel()

@@ -84,13 +84,13 @@ type Lead struct {
 
 // memberRecord is the leader's state for one member.
 type memberRecord struct {
-	lease             time.Duration         // the leader's own lease duration, or a longer one that the member advertises
-	mark              uint64                // the mark of its last applied renewal
-	renewedAt         time.Duration         // when its last renewal was applied, or its silence began to count
-	requestedMark     uint64                // the mark of its pending renewal request; 0 if there is none
-	evicted           bool                  // a later incarnation of its store wants to join, or it is being expelled
-	votes             map[Run]time.Duration // the members that report it dead, with the time of their last report
-	removalProposedAt time.Duration         // when its removal was last proposed; negative if never
+	lease              time.Duration         // the leader's own lease duration, or a longer one that the member advertises
+	timestamp          uint64                // the timestamp of its last applied renewal
+	renewedAt          time.Duration         // when its last renewal was applied, or its silence began to count
+	requestedTimestamp uint64                // the timestamp of its pending renewal request; 0 if there is none
+	evicted            bool                  // a later incarnation of its store wants to join, or it is being expelled
+	votes              map[Run]time.Duration // the members that report it dead, with the time of their last report
+	removalProposedAt  time.Duration         // when its removal was last proposed; negative if never
 
 	// inheritedAge is the age of its last renewal at the election (lead_renewal_ages.go). It is zero once the member has requested
 	// another renewal.
@@ -165,7 +165,7 @@ func (l *Lead) handleApplied(a Applied) {
 
 	for _, r := range a.Renewed {
 		if record := l.records[r.Run]; record != nil {
-			record.mark = r.Mark
+			record.timestamp = r.Mark
 			record.renewedAt = l.now
 			record.inheritedAge = 0
 		}
@@ -178,8 +178,8 @@ func (l *Lead) handleAsked(c Command, out []Effect) []Effect {
 	switch c := c.(type) {
 	case Renew:
 		for _, r := range c.Renewals {
-			if record := l.records[r.Run]; record != nil && r.Mark > record.mark {
-				record.requestedMark = max(record.requestedMark, r.Mark)
+			if record := l.records[r.Run]; record != nil && r.Mark > record.timestamp {
+				record.requestedTimestamp = max(record.requestedTimestamp, r.Mark)
 				record.inheritedAge = 0
 			}
 		}
@@ -215,7 +215,7 @@ func (l *Lead) handleAsked(c Command, out []Effect) []Effect {
 			return append(out, Reject{c.Member.Run, err})
 		}
 		if occupied {
-			return append(out, Propose{[]Command{Remove{m.Run, l.records[m.Run].mark}, c}})
+			return append(out, Propose{[]Command{Remove{m.Run, l.records[m.Run].timestamp}, c}})
 		}
 	}
 
@@ -264,10 +264,10 @@ func (l *Lead) proposeRenewals(out []Effect) []Effect {
 	var renew Renew
 	for _, r := range l.sortedRuns() {
 		record := l.records[r]
-		if record.requestedMark > record.mark && !l.isRenewalDenied(r) {
-			renew.Renewals = append(renew.Renewals, Renewal{r, record.requestedMark})
+		if record.requestedTimestamp > record.timestamp && !l.isRenewalDenied(r) {
+			renew.Renewals = append(renew.Renewals, Renewal{r, record.requestedTimestamp})
 		}
-		record.requestedMark = 0 // if the entry is lost, the member asks again
+		record.requestedTimestamp = 0 // if the entry is lost, the member asks again
 	}
 
 	if len(renew.Renewals) == 0 {
@@ -367,8 +367,8 @@ func (l *Lead) proposeRemovals(out []Effect) []Effect {
 		}
 
 		record.removalProposedAt = l.now
-		mark := record.mark
-		out = append(out, Propose{[]Command{Remove{r, mark}}})
+		timestamp := record.timestamp
+		out = append(out, Propose{[]Command{Remove{r, timestamp}}})
 	}
 
 	return out

@@ -16,8 +16,8 @@ import (
 //   - A follower that applies an entry late records a later time. That only delays the removal.
 //   - A snapshot, and the replay of the log after a restart, deliver old renewals. They are recorded with the time of that
 //     restore or replay. Ages are never stored or sent, so no two clocks are compared.
-//   - An age belongs to one mark. The Lead uses the age only if that mark is the member's last one, and names the mark in the
-//     removal. The log rejects the removal if it contains a later renewal.
+//   - An age belongs to one timestamp. The Lead uses the age only if that timestamp is the member's last one, and names the
+//     timestamp in the removal. The log rejects the removal if it contains a later renewal.
 //   - Like the Lead, RenewalAges counts at most Times.Stall between two steps. So neither a pause of this silo nor a jump of its
 //     clock, before or after the election, adds more than that to an age.
 //   - An age is independent of the duration of the lease. The Lead still waits for the longer lease that a member advertises with
@@ -41,8 +41,8 @@ type RenewalAges struct {
 
 // appliedRenewal is a member's last renewal, and the RenewalAges.now at which it was applied.
 type appliedRenewal struct {
-	mark uint64
-	at   time.Duration
+	timestamp uint64
+	at        time.Duration
 }
 
 // NewRenewalAges returns the RenewalAges of a silo that has applied nothing yet.
@@ -78,7 +78,7 @@ func (a *RenewalAges) handleApplied(entry Applied) {
 			recorded.at = a.now
 		}
 
-		recorded.mark = renewal.Mark
+		recorded.timestamp = renewal.Mark
 		a.renewals[renewal.Run] = recorded
 	}
 
@@ -97,7 +97,7 @@ func (l *Lead) Inherit(ages *RenewalAges) {
 	ages.advance(l.lastStep)
 
 	for run, record := range l.records {
-		if recorded, known := ages.renewals[run]; known && recorded.mark == record.mark {
+		if recorded, known := ages.renewals[run]; known && recorded.timestamp == record.timestamp {
 			record.inheritedAge = ages.now - recorded.at
 		}
 	}

@@ -215,7 +215,7 @@ func TestLateRemovalIsVoid(t *testing.T) {
 
 	r := newRig(t, 3, hooks{})
 	r.pass(time.Second, r.runs...)
-	late := Remove{r.runs[2], r.lead.records[r.runs[2]].mark} // decided, and not logged yet
+	late := Remove{r.runs[2], r.lead.records[r.runs[2]].timestamp} // decided, and not logged yet
 	r.pass(500*ms, r.runs...)
 	require.Equal(t, []Outcome{Renewed}, r.put(late).Outcomes)
 	require.False(t, r.removed(r.runs[2]))

@@ -67,9 +67,9 @@ type Lease struct {
 // NewLease returns an expired lease.
 func NewLease(t Times) *Lease { return &Lease{times: t.withDefaults(), askedAt: -1} }
 
-// Due reports whether it is time to request a renewal, and if so returns the mark for the request. The mark is the current
+// Due reports whether it is time to request a renewal, and if so returns the timestamp for the request. The timestamp is the current
 // reading of the clock, so the request must be sent immediately.
-func (l *Lease) Due(now time.Duration) (mark uint64, due bool) {
+func (l *Lease) Due(now time.Duration) (timestamp uint64, due bool) {
 	if l.askedAt >= 0 && now-l.askedAt < l.times.Renew {
 		return 0, false
 	}
@@ -77,15 +77,15 @@ func (l *Lease) Due(now time.Duration) (mark uint64, due bool) {
 	return uint64(max(now, 1)), true
 }
 
-// Granted extends the lease, given the mark of a logged renewal of this incarnation. The lease counts from the moment of the
+// Granted extends the lease, given the timestamp of a logged renewal of this incarnation. The lease counts from the moment of the
 // request and not from now, because the entry may have been delayed for any length of time, and the leader counts from when it
 // was logged.
-func (l *Lease) Granted(now time.Duration, mark uint64) {
-	if mark > uint64(max(now, 1)) {
-		return // not a mark of this incarnation's clock
+func (l *Lease) Granted(now time.Duration, timestamp uint64) {
+	if timestamp > uint64(max(now, 1)) {
+		return // not a timestamp of this incarnation's clock
 	}
 
-	from := time.Duration(mark)
+	from := time.Duration(timestamp)
 	if l.hooks.fromReceipt.On() {
 		from = now
 	}

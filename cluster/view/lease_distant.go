@@ -3,12 +3,12 @@ package view
 import "time"
 
 // An election across regions may take longer than the usual lease, so silos whose zones are far apart (silo.Config.DistantZones)
-// use a longer lease. That setting is rolled out one silo at a time. So each member advertises its lease duration in a version
+// use a longer lease. That setting is rolled out one silo at a time. So each member advertises its lease duration in a metadata
 // entry, and every leader waits for that duration before it removes the member.
 
 const distantName = "distant"
 
-// DistantVersion returns the version entry with which a member advertises that it is configured for distant zones, and its lease
+// DistantVersion returns the metadata entry with which a member advertises that it is configured for distant zones, and its lease
 // duration.
 func DistantVersion(lease time.Duration) Pair { return Pair{distantName, lease.String()} }
 

@@ -68,7 +68,7 @@ func (l Ledgers) String() string {
 	return fmt.Sprintf(ledgersSetting, l.Count, l.Replicas)
 }
 
-// Versions returns the version entries with which a member advertises l. There are none for a single ledger.
+// Versions returns the metadata entries with which a member advertises l. There are none for a single ledger.
 func (l Ledgers) Versions() []Pair {
 	if l.Count == 0 {
 		return nil

@@ -52,7 +52,7 @@ func (s State) String() string {
 	return fmt.Sprintf("State(%d)", uint8(s))
 }
 
-// Pair is a name with a value. It represents a label or a version entry.
+// Pair is a name with a value. It represents a label, or a metadata entry of Member.Versions.
 //
 //pb:options 1=Name 2=Value
 type Pair struct{ Name, Value string }
@@ -66,7 +66,8 @@ type Member struct {
 	Addr  string `pb:"3"`
 	// Kinds are the kinds that it hosts, sorted: grains, operators, processes.
 	Kinds []string `pb:"4"`
-	// Labels and Versions are sorted by name. Versions advertise its build and its settings: see "Terms" in the package comment.
+	// Labels and Versions are sorted by name. Versions are the metadata entries, which advertise its build and its settings: see
+	// "Terms" in the package comment.
 	Labels, Versions []Pair
 	// Voter reports whether its store votes in the membership log. It is informational, for administrators and tools. The log's
 	// own configuration is authoritative.
@@ -95,11 +96,11 @@ const (
 	maxDead    = 1 << 7  // dead members that stay listed, not counting voters
 	maxVoters  = 1 << 6  // far more than a cluster ever has
 	maxKinds   = 1 << 10 // kinds of one member
-	maxPairs   = 1 << 6  // labels, or version entries, of one member
+	maxPairs   = 1 << 6  // labels, or metadata entries, of one member
 	maxName    = 1 << 8  // bytes of an id, an address, a kind, a label
 )
 
-// MaxVersions is the maximum number of version entries that a member can advertise.
+// MaxVersions is the maximum number of metadata entries that a member can advertise.
 const MaxVersions = maxPairs
 
 // normalize returns m with sorted copies of its lists, and an error if m is invalid.

@@ -8,7 +8,7 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// This file computes which member should hold each slot of a pool. Registry.arrange calls place on every silo whenever the
+// This file computes which member should hold each slot of a pool. Registry.assignSlots calls place on every silo whenever the
 // members change, so the result must be deterministic. It works in three steps: remainingCapacities compares each member's slots with
 // its quota, shedExcess takes slots from members over their quota, and assignFree gives the free slots to members under their
 // quota.

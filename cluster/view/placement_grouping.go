@@ -12,17 +12,17 @@ import (
 )
 
 // A grouping (//grain:group) puts the grains of one tenant into one slot, and so on one silo and in one ledger: only a part of
-// the key is hashed. Members advertise the groupings of their kinds in version entries, and Table.index collects them for
+// the key is hashed. Members advertise the groupings of their kinds in metadata entries, and Table.index collects them for
 // Table.Slot.
 
-// With these version entries every node can find the slot and the ledger of a grouped grain, even a client or a silo whose build
+// With these metadata entries every node can find the slot and the ledger of a grouped grain, even a client or a silo whose build
 // lacks the kind. Silos ensure that a kind never changes its grouping.
 const (
-	// groupingName is the name prefix of the version entries that list groupings. A number follows the prefix. Each kind is
+	// groupingName is the name prefix of the metadata entries that list groupings. A number follows the prefix. Each kind is
 	// encoded as its hash and one letter.
 	groupingName = "grouped-"
 	groupingSize = HashText + 1
-	// groupedPerEntry is how many kinds fit into one version entry.
+	// groupedPerEntry is how many kinds fit into one metadata entry.
 	groupedPerEntry = 25
 	// MaxGrouped is the maximum number of grouped kinds that a member can advertise.
 	MaxGrouped = 4 * groupedPerEntry
@@ -53,7 +53,7 @@ func (t *Table) Knows(kind string) bool {
 	return t != nil && (t.kinds[kind] != nil || slices.ContainsFunc(t.Members, func(m Member) bool { return m.Hosts(kind) }))
 }
 
-// GroupingVersions returns the version entries with which a member advertises the groupings of its kinds. A wire.Grouping is the
+// GroupingVersions returns the metadata entries with which a member advertises the groupings of its kinds. A wire.Grouping is the
 // number of the key's field that names the tenant, or -1 for the whole key. It is written as one character: 'A' plus that number.
 func GroupingVersions(kinds map[string]wire.Kind) (pairs []Pair) {
 	var all []string

@@ -74,7 +74,7 @@ func (m Motive) String() string {
 	return fmt.Sprintf("of reason %d, which only a later release knows", uint32(m))
 }
 
-// FixedVersion returns the version entry with which a member advertises that kinds must not be relocated because of their
+// FixedVersion returns the metadata entry with which a member advertises that kinds must not be relocated because of their
 // transactions (silo.Config.FixedPlacement).
 func FixedVersion() Pair { return Pair{"fixed-placement", "1"} }
 

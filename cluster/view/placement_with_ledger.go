@@ -12,8 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file places grains on the silo that leads their ledger (//grain:place ledger). Members list such kinds in their version
-// entries. Once Gather is logged, these kinds get pools of their own, and Registry.arrange computes their targets with
+// This file places grains on the silo that leads their ledger (//grain:place ledger). Members list such kinds in their metadata
+// entries. Once Gather is logged, these kinds get pools of their own, and Registry.assignSlots computes their targets with
 // placeWithLedger.
 //
 // The targets are a function of the view, and the leaders of the ledgers transfer leadership to the same silos. So leadership
@@ -31,7 +31,7 @@ func (Gather) tag() protowire.Number { return tagGather }
 const (
 	// GatherFormat is the [Format] of the builds that support Gather.
 	GatherFormat = 7
-	// withLedgerName is the name prefix of the version entries that list the hashes of the kinds that are placed with their ledgers.
+	// withLedgerName is the name prefix of the metadata entries that list the hashes of the kinds that are placed with their ledgers.
 	// A number follows the prefix.
 	withLedgerName     = "with-ledger-"
 	withLedgerPerEntry = maxName / HashText
@@ -39,7 +39,7 @@ const (
 	MaxGathered = 4 * withLedgerPerEntry
 )
 
-// GatherVersions returns the version entries with which a member advertises which of its kinds are placed with their ledgers.
+// GatherVersions returns the metadata entries with which a member advertises which of its kinds are placed with their ledgers.
 func GatherVersions(kinds map[string]wire.Kind) (pairs []Pair) {
 	var hashes []string
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {

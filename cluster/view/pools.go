@@ -8,20 +8,20 @@ import (
 )
 
 // A pool is a set of kinds that the same members host, with one array of slots for them all: see Table. Registry.Apply calls
-// arrange for each new view. arrange splits pools whose kinds now have different hosts (regroupPools), computes the targets
+// assignSlots for each new view. assignSlots splits pools whose kinds now have different hosts (regroupPools), computes the targets
 // (placement.go), gives free slots to their targets (acquire), and joins pools that have the same hosts again (merge).
 // Earlier tables share the pools, so a changed pool is always a copy.
 
-// scratchRows holds scratch copies of rows for arrange. Most commands change no row, and then nothing is allocated for the rows.
+// scratchRows holds scratch copies of rows for assignSlots. Most commands change no row, and then nothing is allocated for the rows.
 var scratchRows = sync.Pool{New: func() any { return new([Slots]row) }}
 
-// arrange updates the pools, targets and holders of t to match its members. It is called once for each entry that changed members
+// assignSlots updates the pools, targets and holders of t to match its members. It is called once for each entry that changed members
 // or rows, while t is still being built. Unless membersChanged is set, the targets are kept, so the targets set by a Steer last
 // until the next membership change.
 //
 // With one ledger, the pools that are placed with the ledger go to the silo whose member number is leader, if it is suitable for
 // them. If leader is 0, the silo is chosen for the first of those pools.
-func (g *Registry) arrange(t *Table, membersChanged bool, leader memberNumber) {
+func (g *Registry) assignSlots(t *Table, membersChanged bool, leader memberNumber) {
 	hosts := t.hostsByKind()
 	if membersChanged {
 		t.pools = g.regroupPools(t.pools, hosts)

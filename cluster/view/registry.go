@@ -6,14 +6,14 @@ import (
 )
 
 // The Registry is the state machine of the membership log, and every silo has one. Apply runs an entry's commands on a
-// pendingView, which copies the members or pools when it first modifies them. If anything has changed, arrange (pools.go) updates
+// pendingView, which copies the members or pools when it first modifies them. If anything has changed, assignSlots (pools.go) updates
 // the slots, and the result is the next Table. Renewals alone do not create a new view. snapshot.go saves and restores the state.
 
 // Registry is the replicated state machine of the membership log, which derives views from the log's entries. One goroutine at a
 // time drives it, in log order. The same entries produce the same views on every silo.
 type Registry struct {
 	table            *Table
-	marks            map[SiloID]uint64 // the mark of each live member's last renewal, 0 before the first; so its length is the number of live members
+	lastRenewals     map[SiloID]uint64 // the timestamp of each live member's last renewal, 0 before the first; so its length is the number of live members
 	lastMemberNumber memberNumber      // the last member number that was assigned to an incarnation
 	lastPoolID       uint64            // the number of pools created so far
 
@@ -34,7 +34,7 @@ type Applied struct {
 func NewRegistry() *Registry {
 	t := &Table{}
 	t.index()
-	return &Registry{table: t, marks: map[SiloID]uint64{}}
+	return &Registry{table: t, lastRenewals: map[SiloID]uint64{}}
 }
 
 // NewRegistryAfter is like NewRegistry, but its views are numbered from number on. It is for a cluster that continues with the
@@ -54,8 +54,8 @@ func (g *Registry) Table() *Table { return g.table }
 func (g *Registry) Current() Applied {
 	a := Applied{Table: g.table}
 	for _, m := range g.table.Members {
-		if mark := g.marks[m.ID]; m.Alive() && mark > 0 {
-			a.Renewed = append(a.Renewed, Renewal{m.Run, mark})
+		if timestamp := g.lastRenewals[m.ID]; m.Alive() && timestamp > 0 {
+			a.Renewed = append(a.Renewed, Renewal{m.Run, timestamp})
 		}
 	}
 
@@ -79,7 +79,7 @@ func (g *Registry) Apply(entry []byte) (Applied, error) {
 
 	if next.membersChanged || next.rowsChanged {
 		next.pruneDead()
-		g.arrange(next.table, next.membersChanged, next.leader)
+		g.assignSlots(next.table, next.membersChanged, next.leader)
 		next.table.index()
 		g.table = next.table
 	}
@@ -158,7 +158,7 @@ func (c *pendingView) setState(i int, s State) {
 	m.Since = c.table.Number
 
 	if s == Dead {
-		delete(c.registry.marks, m.ID)
+		delete(c.registry.lastRenewals, m.ID)
 	}
 }
 
@@ -178,7 +178,7 @@ func (c *pendingView) join(m Member) Outcome {
 		m.Voter = previous.Voter // the vote belongs to the store, and outlasts the incarnation
 	} else {
 		m.Voter = false
-		if len(c.registry.marks) >= maxMembers {
+		if len(c.registry.lastRenewals) >= maxMembers {
 			return Full
 		}
 		c.table.Members = slices.Insert(c.editMembers(), i, Member{})
@@ -187,7 +187,7 @@ func (c *pendingView) join(m Member) Outcome {
 	c.registry.endAbsence(m.ID)
 	c.registry.lastMemberNumber++
 	m.memberNumber = c.registry.lastMemberNumber
-	c.registry.marks[m.ID] = 0
+	c.registry.lastRenewals[m.ID] = 0
 	c.editMembers()[i] = m
 	c.setState(i, Joining)
 
@@ -235,8 +235,9 @@ func (c *pendingView) remove(command Remove) Outcome {
 		return Unknown
 	}
 
-	// The leader has waited only for the lease of command.Mark to expire. A later renewal means that a lease may still be valid.
-	if c.registry.marks[command.Run.ID] != command.Mark {
+	// The leader has waited only for the lease of the renewal with the timestamp command.Mark to expire. A later renewal means
+	// that a lease may still be valid.
+	if c.registry.lastRenewals[command.Run.ID] != command.Mark {
 		return Renewed
 	}
 
@@ -248,8 +249,8 @@ func (c *pendingView) remove(command Remove) Outcome {
 func (c *pendingView) renew(renewals []Renewal) Outcome {
 	outcome := Already
 	for _, r := range renewals {
-		if c.liveMember(r.Run) != nil && c.registry.marks[r.Run.ID] < r.Mark {
-			c.registry.marks[r.Run.ID] = r.Mark
+		if c.liveMember(r.Run) != nil && c.registry.lastRenewals[r.Run.ID] < r.Mark {
+			c.registry.lastRenewals[r.Run.ID] = r.Mark
 			c.renewed = append(c.renewed, r)
 			outcome = Done
 		}
@@ -276,7 +277,7 @@ func (c *pendingView) release(command Release) Outcome {
 		r := &rows[h.Slot]
 		isRedirected := n < len(command.targets) && r.target != command.targets[n]
 		if r.holder == m.memberNumber && r.token == h.Token && !isRedirected {
-			r.holder = 0 // arrange gives the slot to its target, in this same view
+			r.holder = 0 // assignSlots gives the slot to its target, in this same view
 			released++
 		}
 	}

@@ -119,7 +119,7 @@ func drawCommand(t *rapid.T, g *Registry) Command {
 	case "release":
 		return drawRelease(t, g, run)
 	case "remove":
-		return Remove{run, g.marks[id]}
+		return Remove{run, g.lastRenewals[id]}
 	}
 
 	return Promote{id}

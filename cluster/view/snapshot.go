@@ -179,7 +179,7 @@ func (g *Registry) decode(b []byte) (err error) {
 		}
 
 		if m.Alive() {
-			g.marks[m.ID] = 0
+			g.lastRenewals[m.ID] = 0
 		}
 	}
 
@@ -193,7 +193,7 @@ func (g *Registry) decode(b []byte) (err error) {
 		if _, ok := g.table.Has(r.Run); !ok {
 			return fmt.Errorf("%v is not a member", r.Run)
 		}
-		g.marks[r.Run.ID] = r.Mark
+		g.lastRenewals[r.Run.ID] = r.Mark
 	}
 
 	return nil

@@ -27,7 +27,7 @@ func Frozen(number uint64, kinds []string, members ...Member) *Table {
 	}
 
 	slices.SortFunc(t.Members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
-	NewRegistry().arrange(t, true, 0)
+	NewRegistry().assignSlots(t, true, 0)
 	t.index()
 
 	return t

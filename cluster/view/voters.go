@@ -93,7 +93,7 @@ type Electorate struct {
 // permanently down (Gone). If it comes back before that, it still has its log, catches up, and may be promoted again.
 func (e Electorate) Next() (VoterChange, bool) {
 	s := e.serverStates()
-	for _, step := range []func(serverStates) (VoterChange, bool){e.add, e.drop, e.promote, e.demoteDead, e.demote, e.exchange, e.promoteWanted} {
+	for _, step := range []func(serverStates) (VoterChange, bool){e.add, e.drop, e.promote, e.demoteDead, e.demote, e.swapVoter, e.promoteWanted} {
 		if c, ok := step(s); ok {
 			return c, true
 		}
@@ -191,10 +191,10 @@ func (e Electorate) promote(s serverStates) (VoterChange, bool) {
 }
 
 // promoteWanted gives the silo that should lead an extra vote, beyond serverStates.want. It waits until the set of voters is
-// complete and all of them respond (mayExchange). Once that silo leads, demote takes the vote from another voter.
+// complete and all of them respond (maySwapVoter). Once that silo leads, demote takes the vote from another voter.
 func (e Electorate) promoteWanted(s serverStates) (VoterChange, bool) {
 	i := slices.IndexFunc(s.ready, func(v Server) bool { return v.ID == e.Wanted })
-	if i < 0 || !e.mayExchange(s) {
+	if i < 0 || !e.maySwapVoter(s) {
 		return VoterChange{}, false
 	}
 	return VoterChange{PromoteVoter, e.Wanted, s.ready[i].Addr}, true

@@ -16,7 +16,7 @@ const (
 	withoutDisk = "no"
 )
 
-// DiskVersion returns the version entry with which a member advertises whether it has a data directory.
+// DiskVersion returns the metadata entry with which a member advertises whether it has a data directory.
 func DiskVersion(hasDisk bool) Pair {
 	if hasDisk {
 		return Pair{diskName, withDisk}

@@ -94,10 +94,10 @@ func (e Electorate) nextToPromote(s serverStates) Server {
 	return slices.MinFunc(s.ready, func(a, b Server) int { return cmp.Compare(e.zoneVoters(s, a.ID, 1), e.zoneVoters(s, b.ID, 1)) })
 }
 
-// exchange promotes one more server if that spreads the voters better. There are then too many voters, so demote takes the vote
+// swapVoter promotes one more server if that spreads the voters better. There are then too many voters, so demote takes the vote
 // from one in the zone with the most voters.
-func (e Electorate) exchange(s serverStates) (VoterChange, bool) {
-	if !e.Table.Zoned() || len(s.ready) == 0 || !e.mayExchange(s) {
+func (e Electorate) swapVoter(s serverStates) (VoterChange, bool) {
+	if !e.Table.Zoned() || len(s.ready) == 0 || !e.maySwapVoter(s) {
 		return VoterChange{}, false
 	}
 
@@ -112,8 +112,8 @@ func (e Electorate) exchange(s serverStates) (VoterChange, bool) {
 	return VoterChange{PromoteVoter, promoted.ID, promoted.Addr}, true
 }
 
-// mayExchange reports whether the set of voters is complete and all of them respond.
-func (e Electorate) mayExchange(s serverStates) bool {
+// maySwapVoter reports whether the set of voters is complete and all of them respond.
+func (e Electorate) maySwapVoter(s serverStates) bool {
 	silent := func(v Server) bool { return !e.responds(v.ID) }
 	return len(s.serving) == s.want && len(s.dead)+len(s.leaving) == 0 && s.allJoined(e.Table) && !slices.ContainsFunc(s.serving, silent)
 }

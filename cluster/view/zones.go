@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// A member advertises its zone in a version entry, which earlier builds pass on without reading it. A member without a zone
+// A member advertises its zone in a metadata entry, which earlier builds pass on without reading it. A member without a zone
 // advertises an empty entry, to indicate that its build supports zones.
 
 const zoneName = "zone"
 
-// ZoneVersion returns the version entry with which a member advertises its own zone and its preferred leader zone. Either may be
+// ZoneVersion returns the metadata entry with which a member advertises its own zone and its preferred leader zone. Either may be
 // "". Neither may contain a space.
 func ZoneVersion(zone, leaderZone string) Pair {
 	return Pair{zoneName, strings.TrimRight(zone+" "+leaderZone, " ")}

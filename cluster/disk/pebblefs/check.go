@@ -16,12 +16,12 @@ import (
 )
 
 // Open calls check before pebble sees the directory. Pebble would silently lose data after some kinds of damage: a broken end of
-// a log or manifest, a missing log, or a missing marker file. check compares the logs and manifests with the marks that were
+// a log or manifest, a missing log, or a missing marker file. check compares the logs and manifests with the watermarks that were
 // recorded at each sync (pebblefs.go), and looks for the files that must be there.
 
-// SyncedFile is the name of the file that holds the marks of pebble's logs and manifests. Pebble itself mistakes a damaged record
-// at their end for one that a crash cut short. It drops that record, and in the case of a manifest also the tables that the
-// record names.
+// SyncedFile is the name of the file that holds the watermarks of pebble's logs and manifests. Pebble itself mistakes a damaged
+// record at their end for one that a crash cut short. It drops that record, and in the case of a manifest also the tables that
+// the record names.
 const SyncedFile = "synced"
 
 func isLog(name string) bool { return strings.HasSuffix(name, ".log") }
@@ -50,9 +50,9 @@ func (d *FS) check() error {
 		return err
 	}
 
-	// Compare each marked file with its mark. The missing files are examined below.
+	// Compare each file that has a watermark with that watermark. The missing files are examined below.
 	var missing []string
-	for _, name := range slices.Sorted(slices.Values(d.marks.All())) {
+	for _, name := range slices.Sorted(slices.Values(d.watermarks.All())) {
 		if err := d.compare(name); errors.Is(err, fs.ErrNotExist) {
 			missing = append(missing, name)
 		} else if err != nil {
@@ -84,7 +84,7 @@ func (d *FS) check() error {
 			}
 		}
 
-		// A missing log whose number is below first is not a loss: pebble has removed it, and the power was cut before its mark
+		// A missing log whose number is below first is not a loss: pebble has removed it, and the power was cut before its watermark
 		// was dropped.
 		for _, name := range missing {
 			if numberOf(name) >= first {
@@ -93,7 +93,7 @@ func (d *FS) check() error {
 		}
 	}
 
-	// Earlier releases left no marks, so if a directory has no log, its other files must show whether it had one. When pebble
+	// Earlier releases left no watermarks, so if a directory has no log, its other files must show whether it had one. When pebble
 	// opens a database, it creates in this order: a new manifest, a log, an options file. An options file that is newer than the
 	// manifest shows that there was a log.
 	if !hasLog && numberOf(d.FS.PathBase(found.OptionsFilename)) > numberOf(d.FS.PathBase(found.ManifestFilename)) {
@@ -103,21 +103,21 @@ func (d *FS) check() error {
 	return nil
 }
 
-// compare compares a file with its mark.
+// compare compares a file with its watermark.
 func (d *FS) compare(name string) error {
 	f, err := d.FS.Open(d.FS.PathJoin(d.dir, name))
 	if err != nil {
 		return err
 	}
 
-	mark := d.marks.Of(name)
+	watermark := d.watermarks.Of(name)
 	h := xxh3.New()
-	n, err := io.CopyN(h, f, mark.End)
+	n, err := io.CopyN(h, f, watermark.End)
 	err = errors.Join(err, f.Close())
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	if n < mark.End || h.Sum64() != mark.Sum {
+	if n < watermark.End || h.Sum64() != watermark.Sum {
 		return fmt.Errorf("%s is not what was written", name)
 	}
 

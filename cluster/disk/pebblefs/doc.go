@@ -11,7 +11,7 @@
 //   - log: a write-ahead log of pebble, *.log.
 //   - table: an immutable sorted file, *.sst.
 //   - manifest: pebble's record of which tables make up the database.
-//   - mark: how much of a log or manifest was synced, with a checksum (disk.Marks).
+//   - watermark: how much of a log or manifest was synced, with a checksum (disk.Marks).
 //   - marker: an empty file of pebble, marker.*, whose name says which manifest or format is the current one.
 //   - span: a range of keys.
 //   - tombstone: the record that deletes a key. A compaction merges tables, and drops the values that tombstones cover.

@@ -29,19 +29,19 @@ import (
 // Failures to read, to lock and to create the directory are returned to pebble, which handles them.
 type FS struct {
 	vfs.FS
-	inner     vfs.FS // the file system that was passed to Open
-	dir       string
-	memory    vfs.FS      // holds the files that are created after the failure
-	marks     *disk.Marks // set after each sync of a log or manifest, and compared by check at the next Open
-	failure   atomic.Pointer[error]
-	onFailure func(error)
-	purges    atomic.Int32 // the running calls of Purge.Run; no log is reused while there are any
+	inner      vfs.FS // the file system that was passed to Open
+	dir        string
+	memory     vfs.FS      // holds the files that are created after the failure
+	watermarks *disk.Marks // set after each sync of a log or manifest, and compared by check at the next Open
+	failure    atomic.Pointer[error]
+	onFailure  func(error)
+	purges     atomic.Int32 // the running calls of Purge.Run; no log is reused while there are any
 }
 
 // Open returns the file system for the database in a directory, which must exist. It fails if a file is damaged or missing, and
 // changes nothing. From then on, onFailure is called with the first failure.
 func Open(fsys vfs.FS, dir string, onFailure func(error)) (*FS, error) {
-	d := &FS{FS: fsys, inner: fsys, dir: dir, memory: vfs.NewMem(), marks: disk.OpenMarks(fsys, fsys.PathJoin(dir, SyncedFile)), onFailure: onFailure}
+	d := &FS{FS: fsys, inner: fsys, dir: dir, memory: vfs.NewMem(), watermarks: disk.OpenMarks(fsys, fsys.PathJoin(dir, SyncedFile)), onFailure: onFailure}
 	if err := d.check(); err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func Open(fsys vfs.FS, dir string, onFailure func(error)) (*FS, error) {
 }
 
 // Close must be called after the database has been closed.
-func (d *FS) Close() error { return d.marks.Close() }
+func (d *FS) Close() error { return d.watermarks.Close() }
 
 // Fail records an error after which nothing more becomes durable. Only the first error is kept.
 func (d *FS) Fail(err error) {
@@ -76,7 +76,8 @@ func isTable(name string) bool {
 // tableRetryDelay is the delay between two attempts to create a table.
 const tableRetryDelay = 100 * time.Millisecond
 
-// wrapForWriting wraps a file that pebble will write from its beginning. For a log or a manifest it starts a checksum for its marks.
+// wrapForWriting wraps a file that pebble will write from its beginning. For a log or a manifest it starts a checksum for its
+// watermarks.
 func (d *FS) wrapForWriting(f vfs.File, name string) *writableFile {
 	w := &writableFile{File: f, disk: d, name: name}
 	if base := d.FS.PathBase(name); hasRecords(base) {
@@ -85,10 +86,11 @@ func (d *FS) wrapForWriting(f vfs.File, name string) *writableFile {
 	return w
 }
 
-// dropMark forgets the mark of a file that pebble rewrites from scratch, as after a crash during the creation of a database.
-func (d *FS) dropMark(name string) {
+// dropWatermark forgets the watermark of a file that pebble rewrites from scratch, as after a crash during the creation of a
+// database.
+func (d *FS) dropWatermark(name string) {
 	if !d.failed() {
-		if err := d.marks.Renew(d.FS.PathBase(name)); err != nil {
+		if err := d.watermarks.Renew(d.FS.PathBase(name)); err != nil {
 			d.noteFailure("drop the mark of", name, err)
 		}
 	}
@@ -106,7 +108,7 @@ func (d *FS) Unwrap() vfs.FS { return d.inner }
 
 // Create implements vfs.FS.
 func (d *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	d.dropMark(name)
+	d.dropWatermark(name)
 	if !d.failed() {
 		f, err := d.FS.Create(name, c)
 		if err == nil {
@@ -133,9 +135,9 @@ func (d *FS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File,
 		return d.Create(name, c)
 	}
 
-	d.dropMark(name)
+	d.dropWatermark(name)
 	if !d.failed() {
-		d.marks.Drop(d.FS.PathBase(old))
+		d.watermarks.Drop(d.FS.PathBase(old))
 		f, err := d.FS.ReuseForWrite(old, name, c)
 		if err == nil {
 			return d.wrapForWriting(f, name), nil
@@ -238,7 +240,7 @@ func (d *FS) Remove(name string) error {
 		return nil
 	}
 
-	d.marks.Drop(d.FS.PathBase(name))
+	d.watermarks.Drop(d.FS.PathBase(name))
 	return d.FS.Remove(name)
 }
 
@@ -308,16 +310,16 @@ func (f *writableFile) WriteAt(b []byte, offset int64) (int, error) {
 }
 
 func (f *writableFile) Sync() error {
-	return f.do("sync", func() error { return f.updateMark(f.File.Sync()) })
+	return f.do("sync", func() error { return f.updateWatermark(f.File.Sync()) })
 }
 func (f *writableFile) SyncData() error {
-	return f.do("sync", func() error { return f.updateMark(f.File.SyncData()) })
+	return f.do("sync", func() error { return f.updateWatermark(f.File.SyncData()) })
 }
 
-// updateMark records how much of the file is durable after a sync. It returns err, the result of that sync.
-func (f *writableFile) updateMark(err error) error {
+// updateWatermark records how much of the file is durable after a sync. It returns err, the result of that sync.
+func (f *writableFile) updateWatermark(err error) error {
 	if err == nil && f.sum != nil {
-		f.disk.marks.Set(f.log, disk.Mark{End: f.end, Sum: f.sum.Sum64()})
+		f.disk.watermarks.Set(f.log, disk.Mark{End: f.end, Sum: f.sum.Sum64()})
 	}
 	return err
 }
@@ -326,7 +328,7 @@ func (f *writableFile) SyncTo(n int64) (full bool, err error) {
 	err = f.do("sync", func() (err error) {
 		full, err = f.File.SyncTo(n)
 		if full {
-			err = f.updateMark(err)
+			err = f.updateWatermark(err)
 		}
 		return err
 	})

@@ -2,8 +2,9 @@ package faults
 
 import "sync/atomic"
 
-// Points mark rare branches of the engines, like BUGGIFY and CODE_PROBE in FoundationDB. The simulator finds them in the source, so
-// a name must be a string literal that no other point has, such as "variables/handover-refused".
+// Calls of Probe and Pause, together called points, mark rare branches of the engines, like BUGGIFY and CODE_PROBE in
+// FoundationDB. The simulator finds them in the source, so a name must be a string literal that no other point has, such as
+// "variables/handover-refused".
 
 // Probe records that a rare branch was reached. A build without the tag faults compiles the call away.
 func Probe(name string) {

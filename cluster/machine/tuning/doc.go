@@ -17,8 +17,8 @@
 //   - The timeout and the delay with which a silo tells the ledger what it has stored.
 //   - The upper limits of backoffs and streaks, the size from which a value is sent as a patch, and the heartbeat interval, which
 //     the election timeout bounds.
-//   - The bits of link.Mode that define the semantics of a transaction: checks, read-only, validated and deletes. Tunings can
-//     turn off the effects of the other four bits.
+//   - The bits of link.Mode that define the semantics of a transaction: checks, read-only, validated and deletes. Tuning
+//     parameters can turn off the effects of the other four bits.
 //
 // A new mechanism gets a field, and must show its benefit: see integration/bench/README.md.
 //

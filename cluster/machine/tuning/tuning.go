@@ -5,8 +5,8 @@ import "time"
 // Variable is the environment variable whose value is given to [Set] when a process starts.
 const Variable = "MARTINELLI_TUNINGS"
 
-// Values are the tunings. Each field's comment explains what the tuning gains, and then why any value is safe. A save is a write
-// of a grain's state outside any transaction. The age of a transaction is its priority in conflicts.
+// Values are the tuning parameters. Each field's comment explains what the parameter gains, and then why any value is safe. A
+// save is a write of a grain's state outside any transaction. The age of a transaction is its priority in conflicts.
 //
 // The struct tag "try" lists the extremes that tests use. A bool, or a field whose first extreme is 0, controls an optimization:
 // its zero value turns it off. The others are timeouts and limits.

@@ -43,7 +43,7 @@ type Request struct {
 	Op Op `pb:"1"`
 	// To is a grain, a variable, or a family with an empty key.
 	To wire.ID `pb:"2=Kind,get=nameOf 3=Key"`
-	// Body is the arguments of a call, an operation, a question, or an encoded wire.Told.
+	// Body is the arguments of a call, an operation, a partial read (wire.Question), or an encoded wire.Told.
 	Body []byte `pb:"4"`
 	// Block is the transaction attempt that the request belongs to, by the number that the silo gave it in this session, or 0.
 	Block uint64 `pb:"5"`
@@ -71,7 +71,7 @@ type Request struct {
 	// and lists the replicas. So the client knows where to repeat the write, even if it gets no answer.
 	Only string `pb:"25,get=nameOf"`
 
-	// Observer is the client's number of an observer, and Key the secret by which a later session claims it.
+	// Observer is the client's number of an observer, and Key the secret by which a later session takes it over.
 	Observer uint64 `pb:"26"`
 	Key      string `pb:"27,get=nameOf"`
 }
@@ -103,7 +103,7 @@ type Status uint8
 const (
 	MethodError Status = 1 // Body is the error of a method, encoded by the wire.ErrorTable of its grain interface
 	State       Status = 2 // Body is the state of a variable
-	Answer      Status = 3 // Body is the answer to the question
+	Answer      Status = 3 // Body is the answer to the partial read
 	Choose      Status = 4 // Texts are the replicas for Request.Only
 	Failed      Status = 5 // the function of a transaction has returned an error, which stays with the client
 	Gone        Status = 6 // the silo does not have the observers of that key
@@ -127,12 +127,12 @@ type Reply struct {
 	// Error is the failure that the silo reports. In a reply from a client, it is the reason why an attempt must not commit.
 	Error error  `pb:"2,once,put=appendError,dec=decodeError,type=wire.Error"`
 	Body  []byte `pb:"3"`
-	// Number is a client number, a wire.Outcome, or together with Trail the position of a tail. With a client number, the
-	// sequence numbers begin after Trail.
+	// Number is a client number, a wire.Outcome, or together with Trail the cursor of a watcher (wire.Tail). With a client
+	// number, the sequence numbers begin after Trail.
 	Number    uint64   `pb:"4"`
 	Trail     uint64   `pb:"5"`
 	Novelties [][]byte `pb:"6,counted"`
-	// Stamps are the stamps to add to the session token of a variable.
+	// Stamps are the entries to add to the session token of a variable.
 	Stamps []wire.Stamp `pb:"7,put=wire.AppendStamps,add=addStamp,type=bytes"`
 	// Texts are keys, or replicas.
 	Texts []string `pb:"8,counted"`

@@ -39,7 +39,7 @@ func TestWhenTicksAreDue(t *testing.T) {
 		"a word":          {wire.Schedule{Cron: "@monthly"}, []string{"2026-04-01 00:00:00", "2026-05-01 00:00:00"}},
 		"a word and more": {wire.Schedule{Cron: "@every 90m"}, []string{"2026-03-27 11:30:30", "2026-03-27 13:00:30"}},
 	} {
-		p, err := planOf(c.schedule, set)
+		p, err := tickScheduleOf(c.schedule, set)
 		require.NoError(t, err, name)
 		due := set
 		for _, want := range c.want {
@@ -97,7 +97,7 @@ func TestAStoredScheduleThatIsRefusedNow(t *testing.T) {
 		for _, key := range []string{"a", "b"} {
 			e := &entry{grain: wire.NewID("shop.Till", key), Reminder: wire.Reminder{Name: text, Set: set, Schedule: wire.Schedule{Cron: text}}}
 			require.Error(t, Check(e.Schedule))
-			require.Equal(t, set.Add(period), s.storedPlan(e).next(set))
+			require.Equal(t, set.Add(period), s.storedSchedule(e).next(set))
 		}
 
 		require.Equal(t, 1, strings.Count(log.String(), "no longer accepted"))
@@ -111,7 +111,7 @@ func TestMissedTicks(t *testing.T) {
 	set := at("2026-03-27 10:00:00")
 	now := at("2026-03-30 10:00:00")
 	for name, s := range map[string]wire.Schedule{"period": {Period: time.Hour}, "cron": {Cron: "@hourly"}} {
-		p, err := planOf(s, set)
+		p, err := tickScheduleOf(s, set)
 		require.NoError(t, err)
 		due, missed := lastDueTick(p, p.next(set), now)
 		require.Equal(t, now, due.UTC(), name)
@@ -126,7 +126,7 @@ func TestMissedTicks(t *testing.T) {
 func TestProgressIsReadAsItWasWritten(t *testing.T) {
 	t.Parallel()
 
-	p := progress{upTo: at("2026-03-27 10:00:00"), after: map[name]time.Time{
+	p := progress{upTo: at("2026-03-27 10:00:00"), exceptionUpTo: map[name]time.Time{
 		{"a", 1, 1 << 60}: at("2026-03-27 09:00:00"), {"", 2, 3}: at("1970-01-01 00:00:00"),
 	}}
 	got, err := decodeProgress(p.append(nil))

@@ -13,28 +13,28 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The ledger keeps ordered lists of the grains that have reminders, so that a silo finds due work without reading each record.
-// Each replica calls Marks with each record of reminders that it writes, and lists the grain under the rows that it returns.
-// horizon.go and round.go read the lists. Checkpoints contain these lists, so a change requires a new version of the
-// commit.Lister.
+// The ledger keeps ordered indexes (lists, in package commit) of the grains that have reminders, so that a silo finds due work
+// without reading each record. Each replica calls Marks with each record of reminders that it writes, and adds the grain under
+// the rows that it returns. horizon.go and scan.go read the indexes. Checkpoints contain these indexes, so a change requires a
+// new version of the commit.Lister.
 
-// unreadableList is the list of grains whose reminders cannot be read. Its work is loaded at once.
-const unreadableList = "awake"
+// unreadableIndex is the index of grains whose reminders cannot be read. Its work is loaded at once.
+const unreadableIndex = "awake"
 
-// The name of each other list begins with one of these, and the number of a method.
+// The name of each other index begins with one of these, and the number of a method.
 const (
-	tickList  = "t" // single ticks, by the second in which they are due
-	callList  = "c" // durable calls, likewise. A space and the receiver's kind follow, which is empty for the grain itself
-	delayList = "d" // delayed calls, likewise. The space follows too
-	roundList = "r" // recurring reminders: see orderOf. The summary (Brief) holds the schedule and the unconfirmed flag
+	oneShotIndex   = "t" // one-shot reminders, by the second in which they are due
+	callIndex      = "c" // durable calls, likewise. A space and the receiver's kind follow, which is empty for the grain itself
+	delayIndex     = "d" // delayed calls, likewise. The space follows too
+	recurringIndex = "r" // recurring reminders: see orderOf. The summary (Brief) holds the schedule and the unconfirmed flag
 )
 
-// hasCalls reports whether a list has durable calls, delayed or not.
-func hasCalls(list string) bool {
-	return strings.HasPrefix(list, callList) || strings.HasPrefix(list, delayList)
+// hasCalls reports whether an index has durable calls, delayed or not.
+func hasCalls(index string) bool {
+	return strings.HasPrefix(index, callIndex) || strings.HasPrefix(index, delayIndex)
 }
 
-// Marks returns the rows that a grain's encoded reminders have in the ledger's lists. Durable calls with the same method, kind of
+// Marks returns the rows that a grain's encoded reminders have in the ledger's indexes. Durable calls with the same method, kind of
 // receiver and second share one row, whose summary holds their count.
 func Marks(record []byte) (rows []commit.Mark) {
 	var previous wire.Reminder
@@ -65,7 +65,7 @@ func Marks(record []byte) (rows []commit.Mark) {
 		return err
 	})
 	if err != nil {
-		return []commit.Mark{{List: unreadableList}}
+		return []commit.Mark{{List: unreadableIndex}}
 	}
 
 	for m, n := range calls {
@@ -128,26 +128,26 @@ func rowOf(r wire.Reminder) commit.Mark {
 	method := strconv.FormatUint(uint64(r.Method), 10)
 	schedule := r.Schedule
 	if r.IsDelayed() {
-		return commit.Mark{List: delayList + method + " " + r.To.Kind(), Order: secondOf(r)}
+		return commit.Mark{List: delayIndex + method + " " + r.To.Kind(), Order: secondOf(r)}
 	}
 	if r.Post {
-		return commit.Mark{List: callList + method + " " + r.To.Kind(), Order: secondOf(r)}
+		return commit.Mark{List: callIndex + method + " " + r.To.Kind(), Order: secondOf(r)}
 	}
 
-	var p plan
+	var p tickSchedule
 	if schedule.Cron == "" || strings.HasPrefix(schedule.Cron, "@every") { // a crontab depends on the silo's zones
-		p, _ = planOf(schedule, r.Set)
+		p, _ = tickScheduleOf(schedule, r.Set)
 		if p == nil {
-			return commit.Mark{List: unreadableList}
+			return commit.Mark{List: unreadableIndex}
 		}
 	}
 
-	if at, single := p.(oneShotPlan); single {
-		return commit.Mark{List: tickList + method, Order: at.second()}
+	if at, isOneShot := p.(oneShotSchedule); isOneShot {
+		return commit.Mark{List: oneShotIndex + method, Order: at.second()}
 	}
 
 	summary := wire.ReminderCodec.Append(nil, wire.Reminders{{Set: r.Set, Args: r.Args, Schedule: wire.Schedule{Cron: schedule.Cron, Period: schedule.Period}}})
-	return commit.Mark{List: roundList + method, Order: orderOf(p, schedule.Cron), Brief: string(summary)}
+	return commit.Mark{List: recurringIndex + method, Order: orderOf(p, schedule.Cron), Brief: string(summary)}
 }
 
 // phaseBits is how many low bits of an order hold the phase. The period is above them: see orderOf.
@@ -156,8 +156,8 @@ const phaseBits = 31
 // orderOf returns a sort key that groups reminders that tick together. For a crontab it is the crontab's hash, which is negative.
 // For a period of whole seconds it is that number of seconds, followed by the second within the period at which the reminder
 // ticks. For other periods it is 0.
-func orderOf(p plan, crontab string) int64 {
-	s, periodic := p.(periodicPlan)
+func orderOf(p tickSchedule, crontab string) int64 {
+	s, periodic := p.(periodicSchedule)
 	if !periodic {
 		sum := sha256.Sum256([]byte(crontab))
 		return int64(binary.BigEndian.Uint64(sum[:]) | 1<<63)
@@ -172,24 +172,24 @@ func orderOf(p plan, crontab string) int64 {
 
 func modulo(a, b int64) int64 { return (a%b + b) % b }
 
-// sampleOf returns a dummy entry with the fields that the name of a list encodes: the method, and for durable calls the
+// templateEntryOf returns a dummy entry with the fields that the name of an index encodes: the method, and for durable calls the
 // receiver's kind.
-func sampleOf(kind, list string) *entry {
-	number, receiverKind, post := strings.Cut(list[1:], " ")
+func templateEntryOf(kind, index string) *entry {
+	number, receiverKind, post := strings.Cut(index[1:], " ")
 	method, _ := strconv.ParseUint(number, 10, 32)
 	return &entry{grain: wire.NewID(kind, ""), Reminder: wire.Reminder{Method: uint32(method), Post: post, To: wire.NewID(receiverKind, "")}}
 }
 
-// loadsLazily reports whether the work of a list is left in the ledger until it is nearly due. Work for a method that this build
+// loadsLazily reports whether the work of an index is left in the ledger until it is nearly due. Work for a method that this build
 // lacks is loaded at once, so that administrators are warned in time. So are the events of transactions, which wait for each
 // other.
-func (s *Service) loadsLazily(kind, list string) bool {
-	e := sampleOf(kind, list)
-	return list != unreadableList && s.declares(e) && !s.isEvent(e)
+func (s *Service) loadsLazily(kind, index string) bool {
+	e := templateEntryOf(kind, index)
+	return index != unreadableIndex && s.declares(e) && !s.isEvent(e)
 }
 
-// listsOf returns the lists of a kind, or none if the ledger has halted.
-func (s *Service) listsOf(kind string) []commit.ListLength {
+// indexesOf returns the indexes of a kind, or none if the ledger has halted.
+func (s *Service) indexesOf(kind string) []commit.ListLength {
 	page, _ := s.source.list(commit.ListQuery{Kind: kind, State: wire.ReminderState})
 	return page.Lengths
 }

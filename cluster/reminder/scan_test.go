@@ -42,9 +42,9 @@ func (s *Service) deliverSome(n int, each func(*entry, wire.Tick)) (made int) {
 			e.unqueue()
 			e.releaseCapacity()
 			var tick wire.Tick
-			tick.Due, tick.Missed = lastDueTick(e.plan, e.due, now)
+			tick.Due, tick.Missed = lastDueTick(e.tickSchedule, e.due, now)
 			each(e, tick)
-			s.settle(e, tick, delivered, nil)
+			s.recordResult(e, tick, delivered, nil)
 		}
 	}
 
@@ -81,14 +81,14 @@ func TestRoundsLoseNoTickAndRepeatNone(t *testing.T) {
 			s.Holds = func(id wire.ID) (view.Grant, bool) { return view.Grant{Kind: "Till", Slot: int(id.Key()[0])}, true }
 			check := func(e *entry, tick wire.Tick) {
 				require.True(t, want[e.grain].Equal(e.due), "seed %d: %v is due at %v, not %v", seed, e.grain, want[e.grain], e.due)
-				want[e.grain] = e.plan.next(tick.Due)
+				want[e.grain] = e.tickSchedule.next(tick.Due)
 			}
 
 			for step := range 600 {
 				switch n := r.IntN(40); {
 				case n < 8:
 					when := schedules[n]
-					p, _ := planOf(when, time.Now())
+					p, _ := tickScheduleOf(when, time.Now())
 					id := s.store(fmt.Sprint(step), time.Now(), when)
 					want[id] = p.next(time.Now())
 					s.reportChange(id)
@@ -124,7 +124,7 @@ func TestACrowdOfOneScheduleTakesLittleMemory(t *testing.T) {
 		early := s.store("early", time.Now().Add(-5*time.Second), wire.Schedule{Period: 24 * time.Hour})
 		s.syncEntries()
 		require.Empty(t, s.byOwner)
-		require.Equal(t, time.Hour, s.untilRound())
+		require.Equal(t, time.Hour, s.untilScan())
 
 		time.Sleep(24*time.Hour - 20*time.Second)
 		s.syncEntries()
@@ -169,7 +169,7 @@ func TestAReplicaThatLagsForLongLosesNoFirstTick(t *testing.T) {
 
 func TestErasingTakesAKeyOutOfAClaim(t *testing.T) {
 	t.Parallel()
-	noted := progress{claims: []claim{{key: "ada\x00"}}}.append(nil)
+	noted := progress{watermarks: []watermark{{key: "ada\x00"}}}.append(nil)
 	left, named := withoutGrains(commit.Write{Key: progressKey(slotKey{kind: "Till"}), Value: noted}, []wire.ID{wire.NewID("Till", "ada")})
 	require.True(t, named)
 	require.NotContains(t, string(left), "ada")
@@ -231,10 +231,10 @@ func TestTheYoungestCallsArePostponed(t *testing.T) {
 	to := wire.NewID("Till", "busy")
 	var all []*entry
 	for i := range int64(30) {
-		e := &entry{grain: wire.NewID("Till", fmt.Sprint(i)), queue: q, list: s.cursorOf("Till", "c1 Till"), heapIndex: -1}
+		e := &entry{grain: wire.NewID("Till", fmt.Sprint(i)), queue: q, cursor: s.cursorOf("Till", "c1 Till"), heapIndex: -1}
 		e.Post, e.To, e.Set = true, to, time.Unix(i, 0)
 		q.enter(e, 0)
-		e.markStuck()
+		e.markBlocked()
 		all = append(all, e)
 		s.byOwner[e.grain] = []*entry{e}
 	}

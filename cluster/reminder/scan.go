@@ -10,37 +10,37 @@ import (
 )
 
 // This file loads recurring reminders shortly before their ticks, and drops them from memory afterwards. It runs on the service's
-// loop. Only the first tick of such a reminder writes its record, so its list cannot be ordered by due time. A cursor scans the
-// list in rounds instead. Each round fetches the ticks of a span of time, and skips the crontabs and phases that have none. A
-// phase is the second within its period at which a reminder ticks (see orderOf). The first round after a membership change cannot
+// loop. Only the first tick of such a reminder writes its record, so its index cannot be ordered by due time. A cursor scans the
+// index periodically instead. Each scan fetches the ticks of a span of time, and skips the crontabs and phases that have none. A
+// phase is the second within its period at which a reminder ticks (see orderOf). The first scan after a membership change cannot
 // skip: it compares each row with the progress of its slot.
 
 // maxPagesPerPass is how many pages a cursor reads before the service turns to other work.
 const maxPagesPerPass = 128
 
-// round is the state of the cursor of a list of recurring reminders. Its times are Unix seconds.
-type round struct {
+// scan is the state of the cursor of an index of recurring reminders. Its times are Unix seconds.
+type scan struct {
 	method uint32
-	done   int64 // all ticks before it were fetched; 0 in the first round
-	until  int64 // the end of this round's span: ticks before it were fetched for the rows that the cursor has passed; 0 between rounds
-	first  int64 // between rounds, no unloaded tick is due before this
+	done   int64 // all ticks before it were fetched; 0 in the first scan
+	until  int64 // the end of this scan's span: ticks before it were fetched for the rows that the cursor has passed; 0 between scans
+	first  int64 // between scans, no unloaded tick is due before this
 	failed bool  // the last read of a page failed
 
-	// A round reads its list twice. First it counts the ticks, and shortens its span if they do not fit into memory. Otherwise
+	// A scan reads its index twice. First it counts the ticks, and shortens its span if they do not fit into memory. Otherwise
 	// late ticks could fill the memory before early ones are fetched.
-	counts  map[int64]int // ticks per second; nil once the round fetches
+	counts  map[int64]int // ticks per second; nil once the scan fetches
 	counted int
 
-	crontab string // the crontab that was parsed last, from which plan was built
-	plan    plan
+	crontab      string // the crontab that was parsed last, from which tickSchedule was built
+	tickSchedule tickSchedule
 }
 
-// untilRound returns for how long advanceRound has nothing to do for any cursor.
-func (s *Service) untilRound() time.Duration {
+// untilScan returns for how long advanceScan has nothing to do for any cursor.
+func (s *Service) untilScan() time.Duration {
 	now := time.Now()
 	next := now.Unix() + 3600
 	for _, c := range s.horizon.cursors {
-		switch r := c.round; {
+		switch r := c.scan; {
 		case r == nil || c.paused && !s.mayResume(c):
 		case r.failed:
 			next = min(next, now.Unix()+1)
@@ -54,11 +54,11 @@ func (s *Service) untilRound() time.Duration {
 	return time.Unix(next, 0).Sub(now)
 }
 
-// advanceRound continues the rounds of a cursor, for up to maxPagesPerPass pages. A round begins when r.done is at most
-// lookahead/2 from now. Its span goes from r.done to r.until. It reads the list once to count, and once to fetch, and then
-// r.until becomes r.done. The first round, which rewind sets up, only fetches.
-func (s *Service) advanceRound(c *cursor) {
-	r := c.round
+// advanceScan continues the scans of a cursor, for up to maxPagesPerPass pages. A scan begins when r.done is at most
+// lookahead/2 from now. Its span goes from r.done to r.until. It reads the index once to count, and once to fetch, and then
+// r.until becomes r.done. The first scan, which rewind sets up, only fetches.
+func (s *Service) advanceScan(c *cursor) {
+	r := c.scan
 	for pages := 0; pages < maxPagesPerPass && (!c.paused || s.mayResume(c)); pages++ {
 		now := time.Now().Unix()
 		if r.until == 0 && r.done > now+lookahead/2 {
@@ -67,7 +67,7 @@ func (s *Service) advanceRound(c *cursor) {
 
 		s.horizon.advanced = true
 		if r.until == 0 {
-			// No unloaded tick is due before r.first, so that time needs no round.
+			// No unloaded tick is due before r.first, so that time needs no scan.
 			r.done = max(r.done, min(r.first, now+lookahead))
 			if r.done > now+lookahead/2 {
 				return
@@ -84,7 +84,7 @@ func (s *Service) advanceRound(c *cursor) {
 			return
 		}
 
-		s.walk(c, page.States, now)
+		s.scanPage(c, page.States, now)
 		if c.paused || page.More {
 			continue
 		}
@@ -100,10 +100,10 @@ func (s *Service) advanceRound(c *cursor) {
 	}
 }
 
-// walk moves a cursor through a page, or jumps beyond it. It counts or fetches the reminders that tick within the round's
+// scanPage moves a cursor through a page, or jumps beyond it. It counts or fetches the reminders that tick within the scan's
 // span.
-func (s *Service) walk(c *cursor, page []commit.Listed, now int64) {
-	r := c.round
+func (s *Service) scanPage(c *cursor, page []commit.Listed, now int64) {
+	r := c.scan
 	c.paused = false
 	for _, listed := range page {
 		if listed.Order < c.Order {
@@ -142,7 +142,7 @@ func (s *Service) walk(c *cursor, page []commit.Listed, now int64) {
 
 // earliestTick returns a second, at or after r.done, before which the row has no tick. If jump is greater than the row's order,
 // the same holds for all following rows whose order is less than jump.
-func (r *round) earliestTick(listed commit.Listed) (due, jump int64) {
+func (r *scan) earliestTick(listed commit.Listed) (due, jump int64) {
 	if r.done == 0 {
 		return 0, listed.Order
 	}
@@ -159,35 +159,35 @@ func (r *round) earliestTick(listed commit.Listed) (due, jump int64) {
 		return due, (period + 1) << phaseBits
 	}
 
-	p, _ := r.planOf(listed)
+	p, _ := r.tickScheduleOf(listed)
 
 	// All rows with this order have the same crontab.
-	if _, shared := p.(crontabPlan); shared {
+	if _, shared := p.(crontabSchedule); shared {
 		listed.Order++
 	}
 
 	return secondAfter(p, justBefore(r.done)), listed.Order
 }
 
-// planOf returns the plan of a row, and the fields of the reminder that the row's summary holds.
-func (r *round) planOf(listed commit.Listed) (plan, wire.Reminder) {
+// tickScheduleOf returns the tickSchedule of a row, and the fields of the reminder that the row's summary holds.
+func (r *scan) tickScheduleOf(listed commit.Listed) (tickSchedule, wire.Reminder) {
 	all, _ := wire.ReminderCodec.Decode([]byte(listed.Brief)) // rowOf has encoded it
 	schedule := all[0].Schedule
 	setAt := all[0].Set
-	if _, shared := r.plan.(crontabPlan); !shared || schedule.Cron != r.crontab {
+	if _, shared := r.tickSchedule.(crontabSchedule); !shared || schedule.Cron != r.crontab {
 		r.crontab = schedule.Cron
-		r.plan, _ = planOf(schedule, setAt)
-		if r.plan == nil {
-			r.plan = unreadablePlan{}
+		r.tickSchedule, _ = tickScheduleOf(schedule, setAt)
+		if r.tickSchedule == nil {
+			r.tickSchedule = unreadableSchedule{}
 		}
 	}
 
-	return r.plan, all[0]
+	return r.tickSchedule, all[0]
 }
 
-// needsFetch reports whether this silo has to fetch a reminder that may tick in the round.
+// needsFetch reports whether this silo has to fetch a reminder that may tick in the scan.
 func (s *Service) needsFetch(c *cursor, id wire.ID, listed commit.Listed) bool {
-	r := c.round
+	r := c.scan
 	grant, isLocal := s.Holds(id)
 	if !isLocal || s.hasEntry(id, c.Lists[0], listed.Order) {
 		return false
@@ -196,10 +196,10 @@ func (s *Service) needsFetch(c *cursor, id wire.ID, listed commit.Listed) bool {
 		return true
 	}
 
-	// In the first round, the slot's progress determines up to when the ticks were delivered. e has only the fields needed for
+	// In the first scan, the slot's progress determines up to when the ticks were delivered. e has only the fields needed for
 	// that.
 	s.awaitProgress(grant)
-	p, summary := r.planOf(listed)
+	p, summary := r.tickScheduleOf(listed)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -215,7 +215,7 @@ func (s *Service) needsFetch(c *cursor, id wire.ID, listed commit.Listed) bool {
 
 // count counts a tick, and shortens the span while the span has too many ticks. It returns false if the span is too full, and
 // cannot get shorter.
-func (r *round) count(due, now int64) bool {
+func (r *scan) count(due, now int64) bool {
 	r.counts[due]++
 	for r.counted++; r.counted > maxFetched && r.until > max(r.done, now)+1; {
 		r.until--
@@ -225,16 +225,16 @@ func (r *round) count(due, now int64) bool {
 	return r.counted <= maxFetched
 }
 
-// coverage returns, as claims, the times up to which the cursor has fetched ticks: one for the whole list, and during a round one
+// scanWatermarks returns the times up to which the cursor has fetched ticks: one for the whole index, and during a scan one
 // for the rows that the cursor has passed.
-func (c *cursor) coverage() []claim {
-	r := c.round
-	all := []claim{{method: r.method, order: wholeList}}
+func (c *cursor) scanWatermarks() []watermark {
+	r := c.scan
+	all := []watermark{{method: r.method, order: wholeIndex}}
 	if r.done != 0 {
 		all[0].upTo = justBefore(r.done)
 	}
 	if r.until != 0 && r.counts == nil {
-		all = append(all, claim{method: r.method, order: c.Order, key: c.Key, upTo: justBefore(r.until)})
+		all = append(all, watermark{method: r.method, order: c.Order, key: c.Key, upTo: justBefore(r.until)})
 	}
 
 	return all
@@ -243,7 +243,7 @@ func (c *cursor) coverage() []claim {
 func justBefore(second int64) time.Time { return time.Unix(second, -1) }
 
 // secondAfter returns the second of the first tick after t, or math.MaxInt64.
-func secondAfter(p plan, t time.Time) int64 {
+func secondAfter(p tickSchedule, t time.Time) int64 {
 	if next := p.next(t); !next.IsZero() {
 		return next.Unix()
 	}
@@ -259,12 +259,12 @@ func (s *Service) trackAwaitingTick(e *entry) {
 	if e.deliveredUpTo.After(e.Set) && e.unconfirmed {
 		s.toConfirm[e] = struct{}{}
 	}
-	if e.list != nil && time.Until(e.due) > lookahead*time.Second {
+	if e.cursor != nil && time.Until(e.due) > lookahead*time.Second {
 		s.awaitingTick[e] = struct{}{}
 	}
 }
 
-// evict drops from memory the entries that wait for their next tick, if a later round can reload them from the progress of their
+// evict drops from memory the entries that wait for their next tick, if a later scan can reload them from the progress of their
 // slots without losing information.
 func (s *Service) evict() {
 	now := time.Now()
@@ -272,8 +272,8 @@ func (s *Service) evict() {
 	defer s.mu.Unlock()
 
 	for e := range s.awaitingTick {
-		r := e.list.round // the round extends beyond the horizon if syncEntries was slow
-		// The entry stays if its tick is near, or in a span that no later round reads. It also stays if it is not queued, or
+		r := e.cursor.scan // the scan extends beyond the horizon if syncEntries was slow
+		// The entry stays if its tick is near, or in a span that no later scan reads. It also stays if it is not queued, or
 		// has counts of failures that the progress would lose.
 		if e.due.Unix() < max(s.horizon.at+2, r.done, r.until) || e.heapIndex < 0 || e.failedAttempts > 0 || e.missed > 0 || e.uncountedFailures > 0 {
 			delete(s.awaitingTick, e)

@@ -13,56 +13,56 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file turns a wire.Schedule into a plan, which computes the times of ticks. It also checks schedules when grains set
+// This file turns a wire.Schedule into a tickSchedule, which computes the times of ticks. It also checks schedules when grains set
 // them.
 
-// plan computes when ticks are due.
-type plan interface {
+// tickSchedule computes when ticks are due.
+type tickSchedule interface {
 	// next returns the time of the first tick after t, or the zero time if there is none.
 	next(t time.Time) time.Time
 }
 
-// periodicPlan is due once per period after a start time.
-type periodicPlan struct {
+// periodicSchedule is due once per period after a start time.
+type periodicSchedule struct {
 	from   time.Time
 	period time.Duration
 }
 
-func (s periodicPlan) next(t time.Time) time.Time {
+func (s periodicSchedule) next(t time.Time) time.Time {
 	if t.Before(s.from) {
 		return s.from.Add(s.period)
 	}
 	return s.from.Add((t.Sub(s.from)/s.period + 1) * s.period)
 }
 
-// oneShotPlan is due at one time.
-type oneShotPlan time.Time
+// oneShotSchedule is due at one time.
+type oneShotSchedule time.Time
 
-func (o oneShotPlan) second() int64 { return time.Time(o).Unix() }
+func (o oneShotSchedule) second() int64 { return time.Time(o).Unix() }
 
-func (o oneShotPlan) next(t time.Time) time.Time {
+func (o oneShotSchedule) next(t time.Time) time.Time {
 	if t.Before(time.Time(o)) {
 		return time.Time(o)
 	}
 	return time.Time{}
 }
 
-// crontabPlan is due at the times of a crontab.
-type crontabPlan struct{ *cron.Schedule }
+// crontabSchedule is due at the times of a crontab.
+type crontabSchedule struct{ *cron.Schedule }
 
-func (f crontabPlan) next(t time.Time) time.Time { return f.Next(t) }
+func (f crontabSchedule) next(t time.Time) time.Time { return f.Next(t) }
 
-// unreadablePlan is the plan of a stored schedule that this silo cannot parse. The reminder counts as due from its last tick on,
+// unreadableSchedule stands for a stored schedule that this silo cannot parse. The reminder counts as due from its last tick on,
 // but its method is not called. So it shows as overdue, and a silo that can parse the schedule learns which ticks were missed.
-type unreadablePlan struct{}
+type unreadableSchedule struct{}
 
-func (unreadablePlan) next(t time.Time) time.Time { return t.Add(time.Nanosecond) }
+func (unreadableSchedule) next(t time.Time) time.Time { return t.Add(time.Nanosecond) }
 
 // MinPeriod is the shortest time between two ticks.
 const MinPeriod = time.Second
 
-// planOf returns the plan of a schedule that was set at a time. The error is a *wire.Invalid.
-func planOf(s wire.Schedule, setAt time.Time) (plan, error) {
+// tickScheduleOf parses a schedule that was set at the time setAt. The error is a *wire.Invalid.
+func tickScheduleOf(s wire.Schedule, setAt time.Time) (tickSchedule, error) {
 	invalid := func(value, reason, example string) error {
 		return &wire.Invalid{What: "the schedule of a reminder", Value: value, Reason: reason, Example: example}
 	}
@@ -84,13 +84,13 @@ func planOf(s wire.Schedule, setAt time.Time) (plan, error) {
 	case s.Period != 0 && s.Period < MinPeriod:
 		return nil, invalid(fmt.Sprintf("Each(%v)", s.Period), "a period is a second or more", "grains.Each(time.Minute)")
 	case s.Period != 0:
-		return periodicPlan{setAt, s.Period}, nil
+		return periodicSchedule{setAt, s.Period}, nil
 	case s.In < 0:
 		return nil, invalid(fmt.Sprintf("In(%v)", s.In), "it must be positive", "grains.In(time.Hour)")
 	case s.In > 0:
-		return oneShotPlan(setAt.Add(s.In)), nil
+		return oneShotSchedule(setAt.Add(s.In)), nil
 	case s.Cron == "":
-		return oneShotPlan(s.At), nil
+		return oneShotSchedule(s.At), nil
 	}
 
 	parsed, err := cron.Parse(s.Cron)
@@ -98,12 +98,12 @@ func planOf(s wire.Schedule, setAt time.Time) (plan, error) {
 	case err != nil:
 		return nil, invalidCron(s, err.Error())
 	case parsed.Every != 0:
-		return periodicPlan{setAt, parsed.Every}, nil
+		return periodicSchedule{setAt, parsed.Every}, nil
 	case parsed.Next(setAt).IsZero():
 		return nil, invalidCron(s, "there is no such date")
 	}
 
-	return crontabPlan{parsed}, nil
+	return crontabSchedule{parsed}, nil
 }
 
 func invalidCron(s wire.Schedule, reason string) error {
@@ -115,11 +115,11 @@ func invalidCron(s wire.Schedule, reason string) error {
 	}
 }
 
-// cronOf returns the parsed Cron of a schedule whose plan is p. Its Doubt field explains why it may not tick as its author
+// cronOf returns the parsed Cron of a schedule whose tickSchedule is p. Its Doubt field explains why it may not tick as its author
 // expects. Its Recent field is a part of the text that the first releases cannot read. Both are empty if the schedule has no
 // Cron.
-func cronOf(s wire.Schedule, p plan) *cron.Schedule {
-	if f, ok := p.(crontabPlan); ok {
+func cronOf(s wire.Schedule, p tickSchedule) *cron.Schedule {
+	if f, ok := p.(crontabSchedule); ok {
 		return f.Schedule
 	}
 
@@ -142,7 +142,7 @@ func Check(s wire.Schedule) error { return CheckIn(nil, s) }
 // CheckIn is Check for a schedule that any silo of the membership t may have to run. It also refuses crontab syntax that a silo
 // with an older release cannot read, because that silo would drop the ticks.
 func CheckIn(t *view.Table, s wire.Schedule) error {
-	p, err := planOf(s, time.Now())
+	p, err := tickScheduleOf(s, time.Now())
 	if err != nil {
 		return err
 	}
@@ -162,19 +162,20 @@ func CheckIn(t *view.Table, s wire.Schedule) error {
 	return nil
 }
 
-// storedPlan returns the plan of a reminder that is stored in the ledger. A schedule that Check now rejects keeps ticking.
-func (s *Service) storedPlan(e *entry) plan {
-	if strings.HasPrefix(e.row.List, delayList) {
-		return oneShotPlan(later(e.Set, e.Schedule.At))
+// storedSchedule returns the tickSchedule of a reminder that is stored in the ledger. A schedule that Check now rejects keeps
+// ticking.
+func (s *Service) storedSchedule(e *entry) tickSchedule {
+	if strings.HasPrefix(e.row.List, delayIndex) {
+		return oneShotSchedule(later(e.Set, e.Schedule.At))
 	}
 	if e.Post {
-		return oneShotPlan(e.Set)
+		return oneShotSchedule(e.Set)
 	}
 
-	p, err := planOf(e.Schedule, e.Set)
+	p, err := tickScheduleOf(e.Schedule, e.Set)
 	if err != nil {
 		s.warn(e, "this silo cannot read the schedule of a reminder: its ticks wait for a silo that can, or for a restart", slog.Any("error", err))
-		return unreadablePlan{}
+		return unreadableSchedule{}
 	}
 
 	if doubt := cronOf(e.Schedule, p).Doubt; doubt != "" {
@@ -189,8 +190,8 @@ func (s *Service) storedPlan(e *entry) plan {
 const maxMissedTicks = 100_000
 
 // lastDueTick returns the last tick that is due by now, and how many ticks were due before it. due is the first undelivered tick.
-func lastDueTick(p plan, due, now time.Time) (at time.Time, missed int64) {
-	if s, ok := p.(periodicPlan); ok {
+func lastDueTick(p tickSchedule, due, now time.Time) (at time.Time, missed int64) {
+	if s, ok := p.(periodicSchedule); ok {
 		missed = int64(now.Sub(due) / s.period)
 		return due.Add(time.Duration(missed) * s.period), missed
 	}

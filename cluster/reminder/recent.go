@@ -34,7 +34,7 @@ func (n *recentReminders) isNew(e *entry) bool {
 
 // remember is called for an entry that leaves memory. It records the entry if it was set recently and has ticked, or is ticking now.
 func (n *recentReminders) remember(e *entry) {
-	if !strings.HasPrefix(e.row.List, roundList) || isKnownAt(n.since, e) || !e.busy && !e.deliveredUpTo.After(e.Set) {
+	if !strings.HasPrefix(e.row.List, recurringIndex) || isKnownAt(n.since, e) || !e.busy && !e.deliveredUpTo.After(e.Set) {
 		return
 	}
 
