@@ -120,11 +120,11 @@ func (s *Set[E]) closeGaps(w *gapWalk) *Set[E] {
 	return orNil(&Set[E]{ctx: w.visit(s.Context())})
 }
 
-func (s *RWSet[E]) closeGaps(w *gapWalk) *RWSet[E] { return (*RWSet[E])(s.marks().closeGaps(w)) }
+func (s *RWSet[E]) closeGaps(w *gapWalk) *RWSet[E] { return (*RWSet[E])(s.inner().closeGaps(w)) }
 
-func (f *EWFlag) closeGaps(w *gapWalk) *EWFlag { return (*EWFlag)(f.marks().closeGaps(w)) }
+func (f *EWFlag) closeGaps(w *gapWalk) *EWFlag { return (*EWFlag)(f.inner().closeGaps(w)) }
 
-func (f *DWFlag) closeGaps(w *gapWalk) *DWFlag { return (*DWFlag)(f.marks().closeGaps(w)) }
+func (f *DWFlag) closeGaps(w *gapWalk) *DWFlag { return (*DWFlag)(f.inner().closeGaps(w)) }
 
 func (r *MVRegister[V]) closeGaps(w *gapWalk) *MVRegister[V] { return r.wrap(r.inner().closeGaps(w)) }
 

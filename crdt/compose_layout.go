@@ -16,9 +16,9 @@ import (
 // encoded deltas of fields that only another build has (compose_opaque.go). The struct has no field to store them in, so a side table
 // holds them by the struct's address. They form a set: a join adds the parts that the receiver lacks.
 //
-// A build that has the field joins such parts into the field when it decodes them (absorb). If it receives a digest without the
-// field, it answers with a summary: one opaque part that replaces all parts that the other build has for the field. In an
-// encoding, an opaque part that is the only one of its field is written under that field's number. Summaries, and multiple parts
+// A build that has the field joins such parts into the field when it decodes them (joinEncoded). If it receives a digest without
+// the field, it answers with a snapshot: one opaque part that replaces all parts that the other build has for the field. In an
+// encoding, an opaque part that is the only one of its field is written under that field's number. Snapshots, and multiple parts
 // of one field, have the number opaqueField.
 
 // Layout turns a struct whose fields are lattices into a lattice. The struct is their product: each field is joined
@@ -62,29 +62,29 @@ type Layout[S any] struct {
 // StructField is a field of a Layout. Field creates it. It consists of closures that apply each method of the field's lattice
 // type to that field of a struct.
 type StructField[S any] struct {
-	num         protowire.Number
-	name        string
-	init        func(s *S)
-	join        func(s, delta, novelty *S)
-	lessOrEqual func(s, o *S) bool
-	clone       func(s, dest *S)
-	isEmpty     func(s *S) bool
-	size        func(s *S) int
-	hash        func(s *S) uint64
-	digest      func(s *S, fine bool) []byte
-	since       func(s *S, message string, digest []byte, dest *S) error
-	parts       func(s *S, each func() *S)
-	text        func(s *S) string
-	json        func(s *S) ([]byte, error)
-	append      func(b []byte, s *S) []byte
-	decode      func(r *reader, dest *S)
-	observe     func(s, draft *S, now int64, dest *S)
-	effect      func(draft *S, m *Minter, own, dest *S) (commit func(), err error)
-	admit       func(draft, state *S, a *Admission)
-	closeGaps   func(s *S, w *gapWalk, dest *S)
-	walkFields  func(s *S, w fieldWalk)
-	absorb      func(dest *S, delta []byte) error      // decodes a delta of the field, and joins it
-	summarise   func(s *S, theirs opaqueParts) *opaque // answers a build that lacks the field; see compose_opaque.go
+	num          protowire.Number
+	name         string
+	init         func(s *S)
+	join         func(s, delta, novelty *S)
+	lessOrEqual  func(s, o *S) bool
+	clone        func(s, dest *S)
+	isEmpty      func(s *S) bool
+	size         func(s *S) int
+	hash         func(s *S) uint64
+	digest       func(s *S, fine bool) []byte
+	since        func(s *S, message string, digest []byte, dest *S) error
+	parts        func(s *S, each func() *S)
+	text         func(s *S) string
+	json         func(s *S) ([]byte, error)
+	append       func(b []byte, s *S) []byte
+	decode       func(r *reader, dest *S)
+	observe      func(s, draft *S, now int64, dest *S)
+	effect       func(draft *S, m *Minter, own, dest *S) (commit func(), err error)
+	admit        func(draft, state *S, a *Admission)
+	closeGaps    func(s *S, w *gapWalk, dest *S)
+	walkFields   func(s *S, w fieldWalk)
+	joinEncoded  func(dest *S, delta []byte) error      // decodes a delta of the field, and joins it
+	makeSnapshot func(s *S, theirs opaqueParts) *opaque // answers a build that lacks the field; see compose_opaque.go
 }
 
 // Field describes a field of S. num is its number in the encoding: 2 or more, and never used for another field later. name is for
@@ -135,14 +135,14 @@ func Field[S any, L Lattice[L]](num int, name string, addressOf func(*S) *L, cod
 		admit:      func(draft, state *S, a *Admission) { Admit(get(draft), get(state), a) },
 		closeGaps:  func(s *S, w *gapWalk, dest *S) { *addressOf(dest) = closePart(get(s), w) },
 		walkFields: func(s *S, w fieldWalk) { walkFields(get(s), w) },
-		absorb: func(dest *S, delta []byte) error {
+		joinEncoded: func(dest *S, delta []byte) error {
 			part, err := codec.Decode(delta)
 			if err == nil {
 				joinPart(addressOf(dest), part)
 			}
 			return err
 		},
-		summarise: func(s *S, remoteParts opaqueParts) *opaque { return summarise(n, get(s), codec, remoteParts) },
+		makeSnapshot: func(s *S, remoteParts opaqueParts) *opaque { return makeSnapshot(n, get(s), codec, remoteParts) },
 	}
 }
 
@@ -205,11 +205,11 @@ func (l *Layout[S]) LessOrEqual(s, o *S) bool {
 	}
 
 	for _, p := range l.sideTable.get(s).missingFrom(l.sideTable.get(o)) {
-		// s may be a result of Since, with a summary of a field that this build has. Compare the summary as a value of that
+		// s may be a result of Since, with a snapshot of a field that this build has. Compare the snapshot as a value of that
 		// field.
 		f := l.field(p.field)
 		part := new(S)
-		if f == nil || f.absorb(part, p.state) != nil || !f.lessOrEqual(part, o) {
+		if f == nil || f.joinEncoded(part, p.state) != nil || !f.lessOrEqual(part, o) {
 			return false
 		}
 	}
@@ -279,7 +279,7 @@ func (l *Layout[S]) digest(s *S, fine bool) []byte {
 	for _, f := range l.fields {
 		b = appendBytes(b, f.num, f.digest(s, fine))
 	}
-	return l.sideTable.get(s).append(b, 2*maxSummaryBytes) // the digest includes the opaque parts themselves, up to this many bytes
+	return l.sideTable.get(s).append(b, 2*maxSnapshotBytes) // the digest includes the opaque parts themselves, up to this many bytes
 }
 
 // Since implements Lattice.Since. The answer is as exact as those of the fields. Bytes that are not the digest of
@@ -312,7 +312,7 @@ func (l *Layout[S]) Since(s *S, digest []byte) (*S, error) {
 			if err := f.since(s, message, d, out); err != nil {
 				return nil, err
 			}
-		} else if p := f.summarise(s, remoteParts.ofField(f.num)); p != nil { // the digest's build lacks the field
+		} else if p := f.makeSnapshot(s, remoteParts.ofField(f.num)); p != nil { // the digest's build lacks the field
 			l.sideTable.add(out, opaqueParts{p.id(): p})
 		}
 	}
@@ -448,7 +448,7 @@ func (l *Layout[S]) readOpaque(r *reader, s *S) *opaque {
 		return p
 	}
 
-	if err := f.absorb(s, p.state); err != nil {
+	if err := f.joinEncoded(s, p.state); err != nil {
 		r.failWith(err, fmt.Sprintf("a part of field %d", p.field))
 	}
 

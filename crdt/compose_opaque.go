@@ -23,8 +23,8 @@ import (
 // both problems:
 //
 //   - The build that lacks the field puts its parts into its digest.
-//   - The build that has the field joins them with its own state of the field, and answers with the result: a summary.
-//   - The first build drops the parts that the summary covers. The summary also carries the field's hash. So while it is the
+//   - The build that has the field joins them with its own state of the field, and answers with the result: a snapshot.
+//   - The first build drops the parts that the snapshot covers. The snapshot also carries the field's hash. So while it is the
 //     field's only part, both builds have the same hash.
 //
 // Silos list the fields of such structs in the membership, and the ledger accepts a change to a field only when all silos have
@@ -33,17 +33,17 @@ import (
 const (
 	// opaqueField is the field number under which states and digests encode their opaque parts.
 	opaqueField = protowire.MaxValidNumber
-	// maxSummaryBytes is the maximum size of a summary in bytes. A digest has up to twice as many bytes of parts.
-	maxSummaryBytes = 1 << 20
+	// maxSnapshotBytes is the maximum size of a snapshot in bytes. A digest has up to twice as many bytes of parts.
+	maxSnapshotBytes = 1 << 20
 )
 
 // opaque is an encoded delta of a field that this build lacks. It is immutable.
 type opaque struct {
-	field   protowire.Number
-	state   []byte
-	summary bool
-	hash    uint64   // only in a summary: the Hash of its state
-	covers  []uint64 // only in a summary: the sorted ids of the other parts that its state contains
+	field      protowire.Number
+	state      []byte
+	isSnapshot bool
+	hash       uint64   // only in a snapshot: the Hash of its state
+	covers     []uint64 // only in a snapshot: the sorted ids of the other parts that its state contains
 }
 
 func (p *opaque) id() uint64 { return xxh3.HashSeed(p.state, uint64(p.field)) }
@@ -52,10 +52,10 @@ func (p *opaque) id() uint64 { return xxh3.HashSeed(p.state, uint64(p.field)) }
 type opaqueParts map[uint64]*opaque
 
 // lacks reports whether adding the part p would change anything. If the set has a part with the same bytes, this is the case if p
-// turns it into a summary, or covers parts that are still present. Otherwise it is the case unless a summary covers p.
+// turns it into a snapshot, or covers parts that are still present. Otherwise it is the case unless a snapshot covers p.
 func (parts opaqueParts) lacks(id uint64, p *opaque) bool {
 	if existing := parts[id]; existing != nil {
-		return p.summary && !existing.summary || slices.ContainsFunc(p.covers, func(id uint64) bool { return parts[id] != nil })
+		return p.isSnapshot && !existing.isSnapshot || slices.ContainsFunc(p.covers, func(id uint64) bool { return parts[id] != nil })
 	}
 
 	for _, existing := range parts {
@@ -108,7 +108,7 @@ func (parts opaqueParts) counts() map[protowire.Number]int {
 	return counts
 }
 
-// split divides the parts for encoding. sole has each part that is the only one of its field and is not a summary, sorted by
+// split divides the parts for encoding. sole has each part that is the only one of its field and is not a snapshot, sorted by
 // field. Such a part is encoded under the field's own number, as its writer encoded it. rest has the other parts.
 func (parts opaqueParts) split() (sole []*opaque, rest opaqueParts) {
 	if len(parts) == 0 {
@@ -118,7 +118,7 @@ func (parts opaqueParts) split() (sole []*opaque, rest opaqueParts) {
 	counts := parts.counts()
 	rest = opaqueParts{}
 	for id, p := range parts {
-		if !p.summary && counts[p.field] == 1 {
+		if !p.isSnapshot && counts[p.field] == 1 {
 			sole = append(sole, p)
 		} else {
 			rest[id] = p
@@ -129,12 +129,12 @@ func (parts opaqueParts) split() (sole []*opaque, rest opaqueParts) {
 	return sole, rest
 }
 
-// hash returns the contribution of the parts to the hash of their struct. A summary that is its field's only part contributes
+// hash returns the contribution of the parts to the hash of their struct. A snapshot that is its field's only part contributes
 // what the field contributes in a build that has the field. Any other part contributes its id.
 func (parts opaqueParts) hash() (sum uint64) {
 	counts := parts.counts()
 	for id, p := range parts {
-		if p.summary && counts[p.field] == 1 {
+		if p.isSnapshot && counts[p.field] == 1 {
 			id = mixHash(int(p.field), p.hash)
 		}
 		sum += id
@@ -144,7 +144,7 @@ func (parts opaqueParts) hash() (sum uint64) {
 }
 
 // append appends the parts, largest first, each as a message OpaquePart of crdt.proto. If budget is not negative, it omits the
-// parts that are too large for a summary, or that do not fit into budget bytes.
+// parts that are too large for a snapshot, or that do not fit into budget bytes.
 func (parts opaqueParts) append(b []byte, budget int) []byte {
 	if len(parts) == 0 {
 		return b
@@ -158,7 +158,7 @@ func (parts opaqueParts) append(b []byte, budget int) []byte {
 	for _, id := range ids {
 		p := parts[id]
 		if size := len(p.state) + 8*len(p.covers) + 32; budget >= 0 {
-			if size > budget || len(p.state) > maxSummaryBytes {
+			if size > budget || len(p.state) > maxSnapshotBytes {
 				continue
 			}
 			budget -= size
@@ -166,7 +166,7 @@ func (parts opaqueParts) append(b []byte, budget int) []byte {
 
 		b = appendNested(b, opaqueField, func(b []byte) []byte {
 			b = appendBytes(appendUint(b, 1, uint64(p.field)), 2, p.state)
-			if p.summary {
+			if p.isSnapshot {
 				b = appendFixed64(b, 3, p.hash)
 			}
 			if len(p.covers) > 0 {
@@ -191,7 +191,7 @@ func (r *reader) opaque() *opaque {
 		case 2:
 			p.state = in.bytes()
 		case 3:
-			p.summary, p.hash = true, in.fixed64()
+			p.isSnapshot, p.hash = true, in.fixed64()
 		case 4:
 			p.covers = in.words()
 		}
@@ -205,22 +205,22 @@ func (r *reader) opaque() *opaque {
 	return p
 }
 
-// summarise runs in a build that has the field, whose state is localState. remoteParts has the opaque parts of that field in a
-// build that lacks it. summarise joins them all into one summary, which replaces remoteParts. It returns nil if localState is
-// empty, the other build has that summary already, or it would exceed maxSummaryBytes.
-func summarise[L Lattice[L]](field protowire.Number, localState L, codec Codec[L], remoteParts opaqueParts) *opaque {
+// makeSnapshot runs in a build that has the field, whose state is localState. remoteParts has the opaque parts of that field in a
+// build that lacks it. makeSnapshot joins them all into one snapshot, which replaces remoteParts. It returns nil if localState is
+// empty, the other build has that snapshot already, or it would exceed maxSnapshotBytes.
+func makeSnapshot[L Lattice[L]](field protowire.Number, localState L, codec Codec[L], remoteParts opaqueParts) *opaque {
 	if localState.IsEmpty() {
 		return nil
 	}
 
 	for _, p := range remoteParts {
-		if len(remoteParts) == 1 && p.summary && p.hash == localState.Hash() {
+		if len(remoteParts) == 1 && p.isSnapshot && p.hash == localState.Hash() {
 			return nil
 		}
 	}
 
 	joined := localState.Clone()
-	p := &opaque{field: field, summary: true}
+	p := &opaque{field: field, isSnapshot: true}
 	for id, part := range remoteParts {
 		if delta, err := codec.Decode(part.state); err == nil {
 			joined.Join(delta)
@@ -233,7 +233,7 @@ func summarise[L Lattice[L]](field protowire.Number, localState L, codec Codec[L
 	p.covers = slices.DeleteFunc(p.covers, func(other uint64) bool { return other == id })
 	slices.Sort(p.covers)
 
-	if len(p.state) > maxSummaryBytes || !remoteParts.lacks(id, p) {
+	if len(p.state) > maxSnapshotBytes || !remoteParts.lacks(id, p) {
 		return nil
 	}
 

@@ -28,8 +28,8 @@ import (
 // The zero BoundedCounter is empty and ready for use, and nil reads as empty. It is not safe for concurrent use while it is being
 // changed. Memory is 24 bytes for each number that is not zero.
 type BoundedCounter struct {
-	rows               tally   // sub is the actor itself for increments, 0 for decrements, or the receiver of a transfer
-	incremented, spent uint128 // the sums of all increments, and of all decrements
+	rows               countVector // sub is the actor itself for increments, 0 for decrements, or the receiver of a transfer
+	incremented, spent uint128     // the sums of all increments, and of all decrements
 }
 
 // NoRights means that a replica does not have enough rights for a decrement or a transfer.
@@ -59,7 +59,7 @@ func (e *NoRights) Error() string {
 // NewBoundedCounter returns a counter at zero, to which nobody has rights.
 func NewBoundedCounter() *BoundedCounter { return &BoundedCounter{} }
 
-func (c *BoundedCounter) rowList() tally {
+func (c *BoundedCounter) rowList() countVector {
 	if c == nil {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (c *BoundedCounter) rowList() tally {
 }
 
 // addToSums updates the sums when the number k grows.
-func (c *BoundedCounter) addToSums(k tallyKey, increase uint64) {
+func (c *BoundedCounter) addToSums(k countKey, increase uint64) {
 	switch k.sub {
 	case uint64(k.actor):
 		c.incremented.add(increase)
@@ -174,7 +174,7 @@ func (c *BoundedCounter) Own(actor Actor) *BoundedCounter {
 	for _, r := range c.rowList() {
 		if r.actor == actor || r.sub == uint64(actor) {
 			own.rows = append(own.rows, r)
-			own.addToSums(r.tallyKey, r.n)
+			own.addToSums(r.countKey, r.n)
 		}
 	}
 
@@ -199,14 +199,14 @@ func (c *BoundedCounter) Join(delta *BoundedCounter) *BoundedCounter {
 	return boundedOf(c.rows.join(delta.rows, c.addToSums))
 }
 
-func boundedOf(rows tally) *BoundedCounter {
+func boundedOf(rows countVector) *BoundedCounter {
 	if len(rows) == 0 {
 		return nil
 	}
 
 	c := &BoundedCounter{rows: rows}
 	for _, r := range rows {
-		c.addToSums(r.tallyKey, r.n)
+		c.addToSums(r.countKey, r.n)
 	}
 
 	return c
@@ -235,7 +235,7 @@ func (c *BoundedCounter) Hash() uint64 { return c.rowList().hash() }
 func (c *BoundedCounter) Parts() []*BoundedCounter {
 	var parts []*BoundedCounter
 	for _, r := range c.rowList() {
-		parts = append(parts, boundedOf(tally{r}))
+		parts = append(parts, boundedOf(countVector{r}))
 	}
 	return parts
 }
@@ -261,11 +261,11 @@ func (c *BoundedCounter) MarshalJSON() ([]byte, error) {
 // Append appends the canonical encoding, message BoundedCounter of crdt.proto.
 func (c *BoundedCounter) Append(b []byte) []byte {
 	b = appendVersion(b)
-	c.rowList().eachActor(func(a Actor, row tally) bool {
+	c.rowList().eachActor(func(a Actor, row countVector) bool {
 		b = appendNested(b, 2, func(b []byte) []byte {
 			b = appendUint(b, 1, uint64(a))
-			b = appendUint(b, 2, row.get(tallyKey{a, uint64(a)}))
-			b = appendUint(b, 3, row.get(tallyKey{a, 0}))
+			b = appendUint(b, 2, row.get(countKey{a, uint64(a)}))
+			b = appendUint(b, 3, row.get(countKey{a, 0}))
 			for _, r := range row {
 				if r.sub != 0 && r.sub != uint64(a) {
 					b = appendNested(b, 4, func(b []byte) []byte {
@@ -303,7 +303,7 @@ func DecodeBoundedCounter(b []byte) (*BoundedCounter, error) {
 
 		for _, a := range row {
 			c.rows = append(c.rows, a)
-			c.addToSums(a.tallyKey, a.n)
+			c.addToSums(a.countKey, a.n)
 		}
 	}
 
@@ -311,10 +311,10 @@ func DecodeBoundedCounter(b []byte) (*BoundedCounter, error) {
 }
 
 // boundedRow reads fields 2 to 4 as the row of an actor. The encoding and its error messages call a transfer a gift.
-func (r *reader) boundedRow(a Actor) (row tally) {
+func (r *reader) boundedRow(a Actor) (row countVector) {
 	var receiver Actor
 	for r.next(4) {
-		k := tallyKey{actor: a}
+		k := countKey{actor: a}
 		var n uint64
 		switch r.num {
 		case 2:
@@ -345,7 +345,7 @@ func (r *reader) boundedRow(a Actor) (row tally) {
 		}
 
 		if r.err == nil {
-			row = push(r, row, tallyEntry{k, n}, 4)
+			row = push(r, row, countEntry{k, n}, 4)
 		}
 	}
 
@@ -353,7 +353,7 @@ func (r *reader) boundedRow(a Actor) (row tally) {
 		r.fail("a row without counts")
 	}
 
-	order.By(row, func(a, b tallyEntry) int { return a.compare(b.tallyKey) })
+	order.By(row, func(a, b countEntry) int { return a.compare(b.countKey) })
 	return row
 }
 
@@ -383,9 +383,9 @@ func (op BoundedCounterOp) Effect(actor Actor, own *BoundedCounter) (*BoundedCou
 		mustBeReplica(op.To)
 	}
 
-	self := tallyKey{actor, uint64(actor)}
-	spent := tallyKey{actor, 0}
-	transferKey := tallyKey{actor, uint64(op.To)}
+	self := countKey{actor, uint64(actor)}
+	spent := countKey{actor, 0}
+	transferKey := countKey{actor, uint64(op.To)}
 	rows := own.rowList()
 	if (CounterRow{P: rows.get(self)}).overflows(actor, CounterRow{P: op.Inc}) {
 		return own.Inc(overflowActor, 1), nil // marks the draft as overflowed; see draft_overflow.go
@@ -407,7 +407,7 @@ func (op BoundedCounterOp) Effect(actor Actor, own *BoundedCounter) (*BoundedCou
 		return nil, &NoRights{Actor: actor, Have: available, Want: addSaturated(op.Dec, op.Give)}
 	}
 
-	var delta tally
+	var delta countVector
 	delta.raise(self, incremented)
 	delta.raise(spent, rows.get(spent)+op.Dec)
 

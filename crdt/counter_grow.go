@@ -17,14 +17,14 @@ import (
 // The zero GCounter is empty and ready for use, and nil reads as empty. It is not safe for concurrent use while it is being
 // changed. Memory is 24 bytes for each replica.
 type GCounter struct {
-	rows tally // one number per actor, so tallyKey.sub is always 0
+	rows countVector // one number per actor, so countKey.sub is always 0
 	sum  uint128
 }
 
 // NewGCounter returns a counter at zero.
 func NewGCounter() *GCounter { return &GCounter{} }
 
-func (c *GCounter) rowList() tally {
+func (c *GCounter) rowList() countVector {
 	if c == nil {
 		return nil
 	}
@@ -42,7 +42,7 @@ func (c *GCounter) Add(actor Actor, n uint64) *GCounter {
 }
 
 // Row returns how much a replica has added, or 0 if nothing.
-func (c *GCounter) Row(actor Actor) uint64 { return c.rowList().get(tallyKey{actor: actor}) }
+func (c *GCounter) Row(actor Actor) uint64 { return c.rowList().get(countKey{actor: actor}) }
 
 // Value returns the sum of all additions, or the largest uint64 if that is more. It only grows. O(1).
 func (c *GCounter) Value() uint64 {
@@ -84,12 +84,12 @@ func (c *GCounter) Join(delta *GCounter) *GCounter {
 	return &GCounter{rows: novelty, sum: sum}
 }
 
-func (c *GCounter) joinRows(rows tally, sum *uint128) tally {
+func (c *GCounter) joinRows(rows countVector, sum *uint128) countVector {
 	if len(rows) == 0 {
 		return nil
 	}
 
-	novelty := c.rows.join(rows, func(_ tallyKey, increase uint64) { c.sum.add(increase) })
+	novelty := c.rows.join(rows, func(_ countKey, increase uint64) { c.sum.add(increase) })
 	for _, r := range novelty {
 		sum.add(r.n)
 	}
@@ -118,7 +118,7 @@ func (c *GCounter) Hash() uint64 { return c.rowList().hash() }
 func (c *GCounter) Parts() []*GCounter {
 	var parts []*GCounter
 	for _, r := range c.rowList() {
-		parts = append(parts, &GCounter{rows: tally{r}, sum: uint128{lo: r.n}})
+		parts = append(parts, &GCounter{rows: countVector{r}, sum: uint128{lo: r.n}})
 	}
 	return parts
 }
@@ -164,7 +164,7 @@ func DecodeGCounter(b []byte) (*GCounter, error) {
 
 		r.inner(&in)
 		if r.err == nil {
-			c.rows = push(&r, c.rows, tallyEntry{tallyKey{actor: last}, n}, 4)
+			c.rows = push(&r, c.rows, countEntry{countKey{actor: last}, n}, 4)
 			c.sum.add(n)
 		}
 	}
@@ -201,7 +201,7 @@ func (op GCounterOp) Effect(actor Actor, row *CounterRow) *GCounter {
 	}
 
 	row.P = p
-	return &GCounter{rows: tally{{tallyKey{actor: actor}, p}}, sum: uint128{lo: p}}
+	return &GCounter{rows: countVector{{countKey{actor: actor}, p}}, sum: uint128{lo: p}}
 }
 
 // mustBeReplica panics if actor is 0, which cannot own a counter row.

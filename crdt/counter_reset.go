@@ -21,7 +21,7 @@ import (
 // The zero ResetCounter is empty and ready for use, and nil reads as empty. It is not safe for concurrent use while it is being
 // changed. Memory is 24 bytes for each number, up to four for each replica. A reset does not free it.
 type ResetCounter struct {
-	rows tally // tallyKey.sub is one of the four constants below
+	rows countVector // countKey.sub is one of the four constants below
 }
 
 const (
@@ -40,7 +40,7 @@ type ObservedRow struct {
 // NewResetCounter returns a counter at zero.
 func NewResetCounter() *ResetCounter { return &ResetCounter{} }
 
-func (c *ResetCounter) rowList() tally {
+func (c *ResetCounter) rowList() countVector {
 	if c == nil {
 		return nil
 	}
@@ -70,7 +70,7 @@ func (c *ResetCounter) Row(actor Actor) CounterRow {
 }
 
 // rowsOf splits the numbers of one actor into what it has added, and what resets have observed of that.
-func rowsOf(t tally) (total, observed CounterRow) {
+func rowsOf(t countVector) (total, observed CounterRow) {
 	for _, a := range t {
 		switch a.sub {
 		case resetP:
@@ -91,7 +91,7 @@ func rowsOf(t tally) (total, observed CounterRow) {
 // counter during the iteration.
 func (c *ResetCounter) All() iter.Seq2[Actor, CounterRow] {
 	return func(yield func(Actor, CounterRow) bool) {
-		c.rowList().eachActor(func(a Actor, t tally) bool {
+		c.rowList().eachActor(func(a Actor, t countVector) bool {
 			total, observed := rowsOf(t)
 			remaining := CounterRow{P: total.P - min(total.P, observed.P), N: total.N - min(total.N, observed.N)}
 			return remaining == (CounterRow{}) || yield(a, remaining)
@@ -149,7 +149,7 @@ func (c *ResetCounter) Hash() uint64 { return c.rowList().hash() }
 func (c *ResetCounter) Parts() []*ResetCounter {
 	var parts []*ResetCounter
 	for _, r := range c.rowList() {
-		parts = append(parts, &ResetCounter{rows: tally{r}})
+		parts = append(parts, &ResetCounter{rows: countVector{r}})
 	}
 	return parts
 }
@@ -165,7 +165,7 @@ func (c *ResetCounter) MarshalJSON() ([]byte, error) { return json.Marshal(c.Val
 // Append appends the canonical encoding, message ResetCounter of crdt.proto.
 func (c *ResetCounter) Append(b []byte) []byte {
 	b = appendVersion(b)
-	c.rowList().eachActor(func(a Actor, t tally) bool {
+	c.rowList().eachActor(func(a Actor, t countVector) bool {
 		b = appendNested(b, 2, func(b []byte) []byte {
 			b = appendUint(b, 1, uint64(a))
 			for _, r := range t {
@@ -202,7 +202,7 @@ func DecodeResetCounter(b []byte) (*ResetCounter, error) {
 				c.rows = ensureCapacity(&r, c.rows, func() int {
 					return countVarints(in.b[in.off:])/2 + r.countAhead(func(row []byte) int { return countVarints(row)/2 - 1 })
 				})
-				c.rows = append(c.rows, tallyEntry{tallyKey{last, uint64(in.num) - 2}, n})
+				c.rows = append(c.rows, countEntry{countKey{last, uint64(in.num) - 2}, n})
 			}
 		}
 
@@ -269,8 +269,8 @@ func (op ResetCounterOp) Effect(actor Actor, row *CounterRow) *ResetCounter {
 	delta := &ResetCounter{}
 	if op.Reset {
 		for _, o := range op.Observed {
-			delta.rows.raise(tallyKey{o.Actor, observedP}, o.P)
-			delta.rows.raise(tallyKey{o.Actor, observedN}, o.N)
+			delta.rows.raise(countKey{o.Actor, observedP}, o.P)
+			delta.rows.raise(countKey{o.Actor, observedN}, o.N)
 		}
 	}
 
@@ -284,10 +284,10 @@ func (op ResetCounterOp) Effect(actor Actor, row *CounterRow) *ResetCounter {
 		}
 
 		if row.P > before.P {
-			delta.rows.raise(tallyKey{actor, resetP}, row.P)
+			delta.rows.raise(countKey{actor, resetP}, row.P)
 		}
 		if row.N > before.N {
-			delta.rows.raise(tallyKey{actor, resetN}, row.N)
+			delta.rows.raise(countKey{actor, resetN}, row.N)
 		}
 	}
 

@@ -220,11 +220,11 @@ func (s *Set[E]) divide(n func() int) iter.Seq[*Set[E]] {
 
 // divide implements divisible.
 func (s *RWSet[E]) divide(n func() int) iter.Seq[*RWSet[E]] {
-	return convertSeq(s.marks().divide(n), func(p *Set[rwMark[E]]) *RWSet[E] { return (*RWSet[E])(p) })
+	return convertSeq(s.inner().divide(n), func(p *Set[rwEntry[E]]) *RWSet[E] { return (*RWSet[E])(p) })
 }
 
 func (s *RWSet[E]) splitSince(digest []byte) (added, removed *RWSet[E], err error) {
-	a, r, err := s.marks().splitSince(digest)
+	a, r, err := s.inner().splitSince(digest)
 	return (*RWSet[E])(a), (*RWSet[E])(r), err
 }
 

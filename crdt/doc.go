@@ -190,7 +190,6 @@ package crdt
 //	overlay      the actor of changes that never leave a device
 //	principal    the user or service on whose behalf a client or a device acts
 //	build        one compiled version of an application. Builds may differ in the fields of their types
-//	mark         the element of the Set inside a flag or an RWSet. It records whether its dot adds or removes
 //	digest       a summary of a state, which a replica sends to learn what it lacks (Lattice.Digest)
 //	answer       the delta that Since returns for a digest. It is exact if it has only what the digest's sender lacks
 //	repair       sending a digest and joining the answer, to make up for lost deltas (anti-entropy)
@@ -247,7 +246,7 @@ package crdt
 //
 // # Shared structures
 //
-// Most types have an accessor such as rowList, entryMap, marks, inner, items or core. It returns the structure that the type
+// Most types have an accessor such as rowList, entryMap, inner, items or core. It returns the structure that the type
 // wraps, and works on a nil receiver. emptyLike returns an empty state with the same codecs.
 //
 //	Context      runs is sorted. push appends a run, within visits the dots inside a run, and minus subtracts a context
@@ -257,7 +256,7 @@ package crdt
 //	preserved    v is the value. raw is its original bytes, or nil if it is plain. raw.hides() reports whether it is hidden
 //	keyMap       a map with preserved keys. plain has the plain keys, and nonPlain has the others or is nil. variants yields
 //	             the entries that decode to one key. isFirstVariant is true for the first of them, unless it is hidden
-//	tally        the sorted numbers of a counter. Each entry has an actor, a selector among that actor's numbers (sub),
+//	countVector  the sorted numbers of a counter. Each entry has an actor, a selector among that actor's numbers (sub),
 //	             and a value (n). raise increases a number to at least a given value, and returns the increase
 //	phases       a keyMap from each element that was ever added to whether it is removed
 //	spans        a sorted map from runs of ids to values (v). at finds the span of an id, and firstOverlap the first span
@@ -298,7 +297,7 @@ package crdt
 //	sets                 set*.go. Set is stored by set_store.go, set_indexed.go and set_hashtable.go.
 //	                     RWSet, Graph, EWFlag, DWFlag and MVRegister wrap a Set.
 //	                     set_phases.go has the state of the grow-only and two-phase types
-//	counters             counter*.go; counter_tally.go has a state that several of them share
+//	counters             counter*.go; counter_vector.go has a state that several of them share
 //	registers and flags  register.go, register_*.go, flag*.go; register_extreme.go has the state of MaxRegister and MinRegister
 //	maps                 ormap*.go, gmap*.go, registermap*.go, mergingmap*.go
 //	graphs               graph*.go

@@ -6,9 +6,9 @@ import (
 )
 
 // This file has the admit method of each type, which Admit calls. The receiver is a draft, and state is the replica's state,
-// which may be nil. a.Maker is the actor under which the draft will take effect, and a.Stranger is set if the writer is
-// untrusted. A refusal is recorded in the Admission. Some methods correct the draft in place, and set Changed. They use these
-// checks from draft_admit.go:
+// which may be nil. a.Maker is the actor under which the draft will take effect. a.Stranger is set if the writer is untrusted,
+// and a.Handed if a device is pushing the write. A refusal is recorded in the Admission. Some methods correct the draft in place,
+// and set Changed. They use these checks from draft_admit.go:
 //
 //	checkObserved  An untrusted writer may remove only dots that are known to be minted
 //	Mints          Records Maker's last dot, so that new dots come after it
@@ -25,11 +25,11 @@ func (s *Set[E]) admit(state *Set[E], a *Admission) {
 	}
 }
 
-func (s *RWSet[E]) admit(state *RWSet[E], a *Admission) { s.marks().admit(state.marks(), a) }
+func (s *RWSet[E]) admit(state *RWSet[E], a *Admission) { s.inner().admit(state.inner(), a) }
 
-func (f *EWFlag) admit(state *EWFlag, a *Admission) { f.marks().admit(state.marks(), a) }
+func (f *EWFlag) admit(state *EWFlag, a *Admission) { f.inner().admit(state.inner(), a) }
 
-func (f *DWFlag) admit(state *DWFlag, a *Admission) { f.marks().admit(state.marks(), a) }
+func (f *DWFlag) admit(state *DWFlag, a *Admission) { f.inner().admit(state.inner(), a) }
 
 func (r *MVRegister[V]) admit(state *MVRegister[V], a *Admission) { r.inner().admit(state.inner(), a) }
 
@@ -84,11 +84,11 @@ func (s *Set[E]) AdmitObserved(observed []Dot, codec Codec[E], a *Admission) (el
 
 // AdmitObserved is like [Set.AdmitObserved].
 func (s *RWSet[E]) AdmitObserved(observed []Dot, codec Codec[E], a *Admission) []string {
-	elements := s.marks().AdmitObserved(observed, markCodec(codec), a)
-	texts := markCodec(StringCodec[string]())
+	elements := s.inner().AdmitObserved(observed, rwEntryCodec(codec), a)
+	texts := rwEntryCodec(StringCodec[string]())
 	for i, b := range elements {
-		mark, _ := texts.Decode([]byte(b)) // cannot fail: markCodec has encoded or decoded these bytes
-		elements[i] = mark.e
+		entry, _ := texts.Decode([]byte(b)) // cannot fail: rwEntryCodec has encoded or decoded these bytes
+		elements[i] = entry.e
 	}
 
 	return elements
@@ -175,7 +175,7 @@ func (c *ResetCounter) admit(state *ResetCounter, a *Admission) {
 		return
 	}
 
-	c.rows.eachActor(func(actor Actor, t tally) bool {
+	c.rows.eachActor(func(actor Actor, t countVector) bool {
 		total, observed := rowsOf(t)
 		if actor != draftActor {
 			a.checkRepeatedRow(actor, total, state.Row(actor))
@@ -215,7 +215,7 @@ func (c *ResetCounter) admit(state *ResetCounter, a *Admission) {
 		}
 	}
 
-	c.rows = slices.DeleteFunc(c.rows, func(r tallyEntry) bool { return r.n == 0 })
+	c.rows = slices.DeleteFunc(c.rows, func(r countEntry) bool { return r.n == 0 })
 }
 
 // In a BoundedCounter, sub is the actor itself for increments, 0 for decrements, and the receiver for a transfer.
@@ -228,17 +228,17 @@ func (c *BoundedCounter) admit(state *BoundedCounter, a *Admission) {
 		switch receiver := Actor(r.sub); {
 		case r.actor != draftActor || receiver == 0: // another actor's number, checked below; or a decrement, which Effect checks
 		case receiver == draftActor:
-			a.checkAmount(r.n, math.MaxUint64-max(state.Value(), current.get(tallyKey{a.Maker, uint64(a.Maker)})))
+			a.checkAmount(r.n, math.MaxUint64-max(state.Value(), current.get(countKey{a.Maker, uint64(a.Maker)})))
 		case a.Stranger && !a.Member(receiver):
 			a.Refuse(Hopeless, "rights that go to replica %d would be lost: give them to a silo of the cluster", receiver)
 		case a.Stranger:
-			a.checkAmount(r.n, math.MaxUint64-current.get(tallyKey{a.Maker, r.sub}))
+			a.checkAmount(r.n, math.MaxUint64-current.get(countKey{a.Maker, r.sub}))
 		}
 	}
 
-	isForged := func(r tallyEntry) bool {
+	isForged := func(r countEntry) bool {
 		isTransfer := r.sub != 0 && r.sub != uint64(r.actor)
-		return r.actor != draftActor && (isTransfer || a.inLexFirst) && r.n > current.get(r.tallyKey)
+		return r.actor != draftActor && (isTransfer || a.inLexFirst) && r.n > current.get(r.countKey)
 	}
 	if a.Stranger && slices.ContainsFunc(c.rowList(), isForged) {
 		rest := &BoundedCounter{}

@@ -117,21 +117,21 @@ func (s *Set[E]) Effect(m *Minter, own *Set[E]) (*Set[E], error) {
 // Effect implements Operation, as Set.Effect.
 func (s *RWSet[E]) Effect(m *Minter, own *RWSet[E]) (*RWSet[E], error) {
 	m.noteDependent(true)
-	out, err := setEffect(s.marks(), own.marks(), m)
+	out, err := setEffect(s.inner(), own.inner(), m)
 	return (*RWSet[E])(out), err
 }
 
 // Effect implements Operation, as Set.Effect.
 func (f *EWFlag) Effect(m *Minter, own *EWFlag) (*EWFlag, error) {
 	m.noteDependent(!f.On()) // an enable wins regardless of what it has observed
-	out, err := setEffect(f.marks(), own.marks(), m)
+	out, err := setEffect(f.inner(), own.inner(), m)
 	return (*EWFlag)(out), err
 }
 
 // Effect implements Operation, as Set.Effect.
 func (f *DWFlag) Effect(m *Minter, own *DWFlag) (*DWFlag, error) {
 	m.noteDependent(true)
-	out, err := setEffect(f.marks(), own.marks(), m)
+	out, err := setEffect(f.inner(), own.inner(), m)
 	return (*DWFlag)(out), err
 }
 
@@ -246,7 +246,7 @@ func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
 
 	m.noteRowAddition()
 	for _, r := range c.rowList() {
-		if err := m.checkRow(r.actor, r.n <= own.rowList().get(r.tallyKey)); err != nil {
+		if err := m.checkRow(r.actor, r.n <= own.rowList().get(r.countKey)); err != nil {
 			return nil, err
 		}
 	}
@@ -259,9 +259,9 @@ func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
 	for _, r := range c.rowList() {
 		if r.actor == draftActor {
 			mustBeReplica(m.Actor)
-			r = tallyEntry{tallyKey{actor: m.Actor}, m.add(own.Row(m.Actor), r.n)}
+			r = countEntry{countKey{actor: m.Actor}, m.add(own.Row(m.Actor), r.n)}
 		}
-		delta.sum.add(delta.rows.raise(r.tallyKey, r.n))
+		delta.sum.add(delta.rows.raise(r.countKey, r.n))
 	}
 
 	own.Join(delta)
@@ -309,7 +309,7 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 		return nil, nil
 	}
 
-	resets := slices.ContainsFunc(c.rowList(), func(a tallyEntry) bool { return a.sub == observedP || a.sub == observedN })
+	resets := slices.ContainsFunc(c.rowList(), func(a countEntry) bool { return a.sub == observedP || a.sub == observedN })
 	m.noteDependent(resets)
 	m.noteRowAddition()
 
@@ -325,14 +325,14 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 	}
 
 	delta := &ResetCounter{}
-	c.rowList().eachActor(func(a Actor, t tally) bool {
+	c.rowList().eachActor(func(a Actor, t countVector) bool {
 		total, observed := rowsOf(t)
 		if a == BlockActor { // resets the transaction's earlier additions, which are the latest in the row of m's actor
 			if observed.P > 0 {
-				delta.rows.raise(tallyKey{m.Actor, observedP}, own.rows.get(tallyKey{m.Actor, resetP}))
+				delta.rows.raise(countKey{m.Actor, observedP}, own.rows.get(countKey{m.Actor, resetP}))
 			}
 			if observed.N > 0 {
-				delta.rows.raise(tallyKey{m.Actor, observedN}, own.rows.get(tallyKey{m.Actor, resetN}))
+				delta.rows.raise(countKey{m.Actor, observedN}, own.rows.get(countKey{m.Actor, resetN}))
 			}
 
 			return true
@@ -346,7 +346,7 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 		mustBeReplica(m.Actor)
 		add := func(sub, n uint64) {
 			if n > 0 {
-				k := tallyKey{m.Actor, sub}
+				k := countKey{m.Actor, sub}
 				delta.rows.raise(k, m.add(own.rows.get(k), n))
 			}
 		}
@@ -363,7 +363,7 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 // checkActors refuses additions under any identity other than the draft's. It allows the amounts of other actors that a reset has
 // observed.
 func (c *ResetCounter) checkActors(m *Minter, own *ResetCounter) (err error) {
-	c.rowList().eachActor(func(a Actor, t tally) bool {
+	c.rowList().eachActor(func(a Actor, t countVector) bool {
 		row, ownRow := c.Row(a), own.Row(a)
 		total, _ := rowsOf(t)
 		if a == m.Actor || total != (CounterRow{}) {
@@ -382,7 +382,7 @@ func (c *BoundedCounter) Observe(draft *BoundedCounter, _ int64) *BoundedCounter
 	out := draft.Clone()
 	for _, r := range c.rowList() {
 		if r.sub != 0 && r.sub != uint64(r.actor) {
-			out.rows.raise(r.tallyKey, r.n)
+			out.rows.raise(r.countKey, r.n)
 		}
 	}
 
@@ -400,7 +400,7 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 	mustBeReplica(m.Actor)
 
 	// A device may only increment, and only if the draft refers to no rights of a device.
-	spends := func(r tallyEntry) bool {
+	spends := func(r countEntry) bool {
 		return r.actor == draftActor && r.sub != uint64(draftActor) || m.observesDevice(r.actor) || m.observesDevice(Actor(r.sub))
 	}
 	m.noteRowAddition()
@@ -414,7 +414,7 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 
 	ownCopy := own.Clone() // work on a copy, so that the change is all or nothing
 	delta := &BoundedCounter{}
-	var transfers tally
+	var transfers countVector
 
 	// In the draft's row, sub is draftActor for increments, 0 for decrements, and the receiver for a transfer. Numbers of
 	// other rows stay as they are, and count towards the rights if they concern m's actor.
@@ -422,9 +422,9 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 	for _, r := range c.rowList() {
 		switch {
 		case r.actor != draftActor:
-			delta.rows.raise(r.tallyKey, r.n)
+			delta.rows.raise(r.countKey, r.n)
 			if r.actor == m.Actor || r.sub == uint64(m.Actor) {
-				ownCopy.addToSums(r.tallyKey, ownCopy.rows.raise(r.tallyKey, r.n))
+				ownCopy.addToSums(r.countKey, ownCopy.rows.raise(r.countKey, r.n))
 			}
 		case r.sub == uint64(draftActor):
 			op.Inc = r.n
@@ -435,7 +435,7 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 		}
 	}
 
-	m.add(ownCopy.rows.get(tallyKey{m.Actor, uint64(m.Actor)}), op.Inc) // only records an overflow; see Clipped
+	m.add(ownCopy.rows.get(countKey{m.Actor, uint64(m.Actor)}), op.Inc) // only records an overflow; see Clipped
 	opDelta, err := op.Effect(m.Actor, ownCopy)
 	if err != nil {
 		return nil, err
@@ -462,7 +462,7 @@ func (c *BoundedCounter) checkActors(m *Minter, own *BoundedCounter) error {
 		if isTransfer && r.actor != m.Actor && r.sub != uint64(draftActor) && !m.rules.checkOnly {
 			continue
 		}
-		if err := m.checkRow(r.actor, r.n <= own.rowList().get(r.tallyKey)); err != nil {
+		if err := m.checkRow(r.actor, r.n <= own.rowList().get(r.countKey)); err != nil {
 			return err
 		}
 	}

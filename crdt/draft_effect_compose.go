@@ -1,8 +1,9 @@
 package crdt
 
 // This file has the Effect and Observe methods of compositions, which pass each part of a draft on to that part's type; see
-// draft.go. Effect is all or nothing. effectPart calls Effect with a copy of a part of own, and leaves that copy in its last
-// argument. The copies are stored in own only after every part has succeeded.
+// draft.go. Effect's argument own is the part of the state that the applying replica stores for itself. Effect is all or nothing.
+// effectPart calls Effect with a copy of a part of own, and leaves that copy in its last argument. The copies are stored in own
+// only after every part has succeeded.
 
 // Observe implements Observer.
 func (p *Pair[A, B]) Observe(draft *Pair[A, B], now int64) *Pair[A, B] {

@@ -111,8 +111,8 @@ func appendFlag(b []byte, s *Set[bool]) []byte {
 
 	b = appendNested(b, 2, s.ctx.Append)
 	var on, off []Dot
-	for d, mark := range s.AllDots() {
-		if mark {
+	for d, isEnable := range s.AllDots() {
+		if isEnable {
 			on = append(on, d)
 		} else {
 			off = append(off, d)
@@ -150,23 +150,23 @@ func decodeFlag(b []byte, message string, hasDisables bool) (*Set[bool], error) 
 	r.requireSeen(&s.ctx, on)
 	r.requireSeen(&s.ctx, off)
 	if r.err == nil {
-		marks := meter.Grow(b, []dotElement[bool](nil), len(on)+len(off))
+		dotValues := meter.Grow(b, []dotElement[bool](nil), len(on)+len(off))
 		for _, d := range on {
-			marks = append(marks, dotElement[bool]{d, true})
+			dotValues = append(dotValues, dotElement[bool]{d, true})
 		}
 
 		for _, d := range off {
-			marks = append(marks, dotElement[bool]{d, false})
+			dotValues = append(dotValues, dotElement[bool]{d, false})
 		}
 
-		order.By(marks, func(a, b dotElement[bool]) int { return a.dot.Compare(b.dot) })
-		for i, p := range marks {
-			if i > 0 && marks[i-1].dot == p.dot {
+		order.By(dotValues, func(a, b dotElement[bool]) int { return a.dot.Compare(b.dot) })
+		for i, p := range dotValues {
+			if i > 0 && dotValues[i-1].dot == p.dot {
 				r.fail("dot %v both enables and disables", p.dot)
 			}
 		}
 
-		s.live.setFlat(marks)
+		s.live.setFlat(dotValues)
 	}
 
 	return finished(&r, s)
@@ -176,8 +176,8 @@ func decodeFlag(b []byte, message string, hasDisables bool) (*Set[bool], error) 
 // untrusted writer could send one dot as an enable and as a disable, and a flag has so few dots that covering this costs nothing.
 func flagHash(s *Set[bool]) uint64 {
 	h := s.Hash()
-	for d, mark := range s.AllDots() {
-		if mark {
+	for d, isEnable := range s.AllDots() {
+		if isEnable {
 			h += d.hash() * 3
 		}
 	}

@@ -30,48 +30,48 @@ func (f *DWFlag) Enable(m *Minter) *DWFlag { return f.perform(m, true) }
 func (f *DWFlag) Disable(m *Minter) *DWFlag { return f.perform(m, false) }
 
 func (f *DWFlag) perform(m *Minter, on bool) *DWFlag {
-	return (*DWFlag)(f.marks().perform(SetOp[bool]{Add: []bool{on}, Remove: []bool{!on}}, m))
+	return (*DWFlag)(f.inner().perform(SetOp[bool]{Add: []bool{on}, Remove: []bool{!on}}, m))
 }
 
 // EffectDW returns the delta of op on a DWFlag under a fresh dot of m. It needs no state.
 func (op FlagOp) EffectDW(m *Minter) *DWFlag { return (*DWFlag)(op.effect(m, true)) }
 
-func (f *DWFlag) marks() *Set[bool] { return (*Set[bool])(f) }
+func (f *DWFlag) inner() *Set[bool] { return (*Set[bool])(f) }
 
 // Context returns the dots that the state has seen, live and dead. It belongs to the flag: do not change it, and do
 // not use it after the flag has changed.
-func (f *DWFlag) Context() *Context { return f.marks().Context() }
+func (f *DWFlag) Context() *Context { return f.inner().Context() }
 
 // Prepare returns op with a new Observed: the live dots of the flag.
 func (f *DWFlag) Prepare(op FlagOp) FlagOp {
-	op.Observed = f.marks().liveDots()
+	op.Observed = f.inner().liveDots()
 	return op
 }
 
 // Join implements Lattice. O(k · log n) for a delta of k dots and runs.
-func (f *DWFlag) Join(delta *DWFlag) *DWFlag { return (*DWFlag)(f.marks().Join(delta.marks())) }
+func (f *DWFlag) Join(delta *DWFlag) *DWFlag { return (*DWFlag)(f.inner().Join(delta.inner())) }
 
 // LessOrEqual implements Lattice.
-func (f *DWFlag) LessOrEqual(o *DWFlag) bool { return f.marks().LessOrEqual(o.marks()) }
+func (f *DWFlag) LessOrEqual(o *DWFlag) bool { return f.inner().LessOrEqual(o.inner()) }
 
 // Equal implements Lattice. Two flags that are both on are equal only if they have also seen the same dots.
-func (f *DWFlag) Equal(o *DWFlag) bool { return f.marks().Equal(o.marks()) }
+func (f *DWFlag) Equal(o *DWFlag) bool { return f.inner().Equal(o.inner()) }
 
 // Clone implements Lattice.
-func (f *DWFlag) Clone() *DWFlag { return (*DWFlag)(f.marks().Clone()) }
+func (f *DWFlag) Clone() *DWFlag { return (*DWFlag)(f.inner().Clone()) }
 
 // IsEmpty implements Lattice. It reports whether the state has seen no dot at all.
-func (f *DWFlag) IsEmpty() bool { return f.marks().IsEmpty() }
+func (f *DWFlag) IsEmpty() bool { return f.inner().IsEmpty() }
 
 // Size returns the number of live dots.
-func (f *DWFlag) Size() int { return f.marks().Size() }
+func (f *DWFlag) Size() int { return f.inner().Size() }
 
 // Hash implements Lattice. O(live dots and runs of the context).
-func (f *DWFlag) Hash() uint64 { return flagHash(f.marks()) }
+func (f *DWFlag) Hash() uint64 { return flagHash(f.inner()) }
 
 // Parts implements Lattice: one flag for each seen dot, live or dead. There may be very many: see Set.Parts.
 func (f *DWFlag) Parts() []*DWFlag {
-	return convert(f.marks().Parts(), func(p *Set[bool]) *DWFlag { return (*DWFlag)(p) })
+	return convert(f.inner().Parts(), func(p *Set[bool]) *DWFlag { return (*DWFlag)(p) })
 }
 
 // String prints the value and the context.
@@ -81,7 +81,7 @@ func (f *DWFlag) String() string { return fmt.Sprintf("DWFlag(%t)%v", f.On(), f.
 func (f *DWFlag) MarshalJSON() ([]byte, error) { return strconv.AppendBool(nil, f.On()), nil }
 
 // Append appends the canonical encoding, message DWFlag of crdt.proto.
-func (f *DWFlag) Append(b []byte) []byte { return appendFlag(b, f.marks()) }
+func (f *DWFlag) Append(b []byte) []byte { return appendFlag(b, f.inner()) }
 
 // EncodedSize returns how many bytes Append appends. It runs the encoder.
 func (f *DWFlag) EncodedSize() int { return len(f.Append(nil)) }
@@ -93,10 +93,10 @@ func DecodeDWFlag(b []byte) (*DWFlag, error) {
 }
 
 // Digest implements Lattice: context and live dots.
-func (f *DWFlag) Digest() []byte { return f.marks().digestDots() }
+func (f *DWFlag) Digest() []byte { return f.inner().digestDots() }
 
 // Since implements Lattice; the answer is exact.
 func (f *DWFlag) Since(digest []byte) (*DWFlag, error) {
-	delta, err := f.marks().sinceDots(digest)
+	delta, err := f.inner().sinceDots(digest)
 	return (*DWFlag)(delta), err
 }

@@ -69,7 +69,7 @@ func DecodeMergingMapOp[K comparable, V any](b []byte, keys Codec[K], values Cod
 }
 
 // updateReader reads one more update of an operation. It takes no pointers, which would make both arguments escape to the heap
-// for plain maps too.
+// even for maps that do not merge by field.
 type updateReader[K comparable, V any] = func(reader, RegisterMapOp[K, V]) (reader, RegisterMapOp[K, V])
 
 // readUpdate reads one more update of op. updated has the keys of those before it.

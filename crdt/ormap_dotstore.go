@@ -66,18 +66,18 @@ func reset[S DotStore[S]](s S) Change[S] {
 type SetStore[E comparable] struct{ set Set[E] }
 
 // Len returns the number of distinct elements.
-func (s *SetStore[E]) Len() int { return s.view().Len() }
+func (s *SetStore[E]) Len() int { return s.inner().Len() }
 
 // Contains reports whether e is in the set.
-func (s *SetStore[E]) Contains(e E) bool { return s.view().Contains(e) }
+func (s *SetStore[E]) Contains(e E) bool { return s.inner().Contains(e) }
 
 // All yields each element once, in the order of its oldest live dot.
-func (s *SetStore[E]) All() iter.Seq[E] { return s.view().All() }
+func (s *SetStore[E]) All() iter.Seq[E] { return s.inner().All() }
 
 // AllDots yields each live dot and its element, in order.
-func (s *SetStore[E]) AllDots() iter.Seq2[Dot, E] { return s.view().AllDots() }
+func (s *SetStore[E]) AllDots() iter.Seq2[Dot, E] { return s.inner().AllDots() }
 
-func (s *SetStore[E]) view() *Set[E] {
+func (s *SetStore[E]) inner() *Set[E] {
 	if s == nil {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (s *SetStore[E]) Clear() Change[*SetStore[E]] { return reset(s) }
 
 // Apply prepares a set operation here and returns its change. m may be nil if the operation adds nothing.
 func (s *SetStore[E]) Apply(m *Minter, op SetOp[E]) (c Change[*SetStore[E]]) {
-	delta := s.view().Prepare(op).Effect(m)
+	delta := s.inner().Prepare(op).Effect(m)
 	if delta == nil {
 		return c
 	}
@@ -116,12 +116,12 @@ func (s *SetStore[E]) Apply(m *Minter, op SetOp[E]) (c Change[*SetStore[E]]) {
 func (s *SetStore[E]) New() *SetStore[E] { return &SetStore[E]{} }
 
 // NumDots implements DotStore.
-func (s *SetStore[E]) NumDots() int { return s.view().Size() }
+func (s *SetStore[E]) NumDots() int { return s.inner().Size() }
 
 // Dots implements DotStore.
 func (s *SetStore[E]) Dots() iter.Seq[Dot] { return keysOf(s.allPreserved()) }
 
-func (s *SetStore[E]) allPreserved() iter.Seq2[Dot, preserved[E]] { return s.view().allPreserved }
+func (s *SetStore[E]) allPreserved() iter.Seq2[Dot, preserved[E]] { return s.inner().allPreserved }
 
 // Take implements DotStore.
 func (s *SetStore[E]) Take(src *SetStore[E], d, newDot Dot) {

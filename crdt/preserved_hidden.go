@@ -20,7 +20,7 @@ func (s *Set[E]) hides() bool {
 	return false
 }
 
-func (s *RWSet[E]) hides() bool    { return s.marks().hides() }
+func (s *RWSet[E]) hides() bool    { return s.inner().hides() }
 func (m *ORMap[K, S]) hides() bool { return m.keys().hides() }
 func (r *Register[V]) hides() bool { return r != nil && r.value.raw.hides() }
 

@@ -22,7 +22,7 @@ import (
 // An honest writer gives an id one anchor and one element. These orders make replicas agree if a writer does not. An id with two
 // anchors is attached to the root. So a join can only shorten a path to the root, and hides nothing that any replica has shown.
 type sequence[E element[E]] struct {
-	places  spans[anchor]   // maximal runs; the anchor is that of the first id, and the others are chained
+	places  spans[anchor]   // maximal runs; the anchor is that of the first id, and each later id is the right child of the one before (see chained)
 	live    spans[[]E]      // the elements, in slices (chunks) whose boundaries are arbitrary
 	dead    spans[struct{}] // the deleted ids, as maximal runs
 	numLive int             // how many ids are live
@@ -263,9 +263,9 @@ func (s *sequence[E]) join(delta *sequence[E], log *changeLog[E]) *sequence[E] {
 		s.overwrite(novelty.sequence)
 	case log != nil:
 		o := s.positionIndex()
-		o.trace = func(r Run, at offset, visible bool) { log.add(s, r, at, visible) }
+		o.onVisibilityChange = func(r Run, at offset, visible bool) { log.add(s, r, at, visible) }
 		s.apply(novelty.sequence)
-		o.trace = nil
+		o.onVisibilityChange = nil
 	default:
 		s.apply(novelty.sequence)
 	}
@@ -290,7 +290,7 @@ func (s *sequence[E]) overwrite(novelty *sequence[E]) {
 }
 
 // apply adds a novelty, which may be nil, and must not contradict s. It hides deleted ids before it erases their elements, so
-// that the callback positionIndex.trace can still read them.
+// that the callback positionIndex.onVisibilityChange can still read them.
 func (s *sequence[E]) apply(novelty *sequence[E]) {
 	if novelty == nil {
 		return

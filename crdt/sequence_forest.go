@@ -121,9 +121,9 @@ func (f *forest) prevSibling(d Dot, a anchor) Dot {
 	return f.runs[children[i-1]].head()
 }
 
-// branch is a part of a run that walk has yet to visit, or yields. left and right are the depths of its first id, that is, the
+// segment is a part of a run that walk has yet to visit, or yields. left and right are the depths of its first id, that is, the
 // numbers of left and right edges on the path to it; see positionIndex.
-type branch struct {
+type segment struct {
 	Run
 	left     int32
 	right    depth
@@ -134,13 +134,13 @@ type branch struct {
 // walk yields top and all its descendants, in reading order. top must have no place in the forest, so the walk encounters no
 // cycle.
 //
-// It keeps a stack of branches. A branch without further children is yielded whole. Otherwise it is cut at the first anchor
+// It keeps a stack of segments. A segment without further children is yielded whole. Otherwise it is cut at the first anchor
 // that has children. The part before the cut is yielded, and the children and the rest go on the stack. The rest comes after
 // all left children. Among right children it is a sibling, and is ordered by its id.
-func (f *forest) walk(top Dot, yield func(branch)) {
+func (f *forest) walk(top Dot, yield func(segment)) {
 	runs := f.runs
 	byParent := f.byParent
-	for stack := []branch{{Run: top.run(), children: f.searchParent(top)}}; len(stack) > 0; {
+	for stack := []segment{{Run: top.run(), children: f.searchParent(top)}}; len(stack) > 0; {
 		b := stack[len(stack)-1]
 		stack = stack[:len(stack)-1]
 		if b.children == len(runs) || b.endsBefore(runs[byParent[b.children]].v.parent) {
@@ -174,7 +174,7 @@ func (f *forest) walk(top Dot, yield func(branch)) {
 				restPending = false
 			}
 
-			stack = append(stack, branch{child.Run, left, rest.right, int(byParent[i]) + 1, int(f.children[byParent[i]])})
+			stack = append(stack, segment{child.Run, left, rest.right, int(byParent[i]) + 1, int(f.children[byParent[i]])})
 		}
 
 		if restPending {
@@ -191,7 +191,7 @@ func (s *sequence[E]) inserted() (runs []Run) {
 	f := forestOf(&s.places)
 	for p := range s.places.all {
 		if top := p.v.parent; s.places.at(top) == nil && seen.at(top) == nil {
-			f.walk(top, func(b branch) {
+			f.walk(top, func(b segment) {
 				seen.insert(b.Run, struct{}{})
 				s.live.inside(b.Run, func(r Run, _ *span[[]E]) { add(r) })
 			})

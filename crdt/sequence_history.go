@@ -130,8 +130,8 @@ func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], 
 		})
 	}
 
-	// Chained ids with nothing between them are restored as one run, directly before their old places. The runs must not depend
-	// on how this replica's positionIndex happens to be split into leaves.
+	// Ids that were typed consecutively (see chained), with nothing between them, are restored as one run, directly before their
+	// old places. The runs must not depend on how this replica's positionIndex happens to be split into leaves.
 	var last *indexNode
 	for d, element := range step.contents {
 		switch leaf := o.leaf(d); {

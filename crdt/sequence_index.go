@@ -6,10 +6,11 @@ import "math/bits"
 // (sequence.positionIndex). From then on sequence.apply updates it with each change: attach adds new ids to the order, and
 // setVisible shows or hides them. Edits query the index for the anchor of an insertion.
 //
-// sequence_index_btree.go has the B-tree. A leaf (indexNode) is a run of chained ids that are adjacent in the order. It has the two
-// depths of its first id, and a bit for each of its first 64 ids (leafBits) that records whether the id is visible. Along a leaf,
-// the left depth is constant, and the right depth grows by one per id. next finds the nearest leaf that meets a condition. split
-// and insert add leaves, which invalidates pointers to other nodes.
+// sequence_index_btree.go has the B-tree. A leaf (indexNode) is a run of ids that are adjacent in the order, and chained: each is
+// the right child of the id before it. A leaf has the two depths of its first id, and a bit for each of its first 64 ids
+// (leafBits) that records whether the id is visible. Along a leaf, the left depth is constant, and the right depth grows by one
+// per id. next finds the nearest leaf that meets a condition. split and insert add leaves, which invalidates pointers to other
+// nodes.
 
 // positionIndex holds the order of the ids of a sequence, and records which of them readers see. It is derived from the state,
 // and never encoded.
@@ -34,8 +35,8 @@ type positionIndex struct {
 	moved        map[Dot]*moveState // of a MovableList, by element
 	pendingMoves []Dot              // the elements for which resolveMoves has yet to choose where they are visible
 
-	// trace is called for ids that appear or disappear, while the sequence still has their elements. It may be nil.
-	trace func(r Run, at offset, visible bool)
+	// onVisibilityChange is called for ids that appear or disappear, while the sequence still has their elements. It may be nil.
+	onVisibilityChange func(r Run, at offset, visible bool)
 }
 
 // siblings holds the right children of an id at index 0, and the left children at index 1.
@@ -45,8 +46,8 @@ type siblings [2]spans[struct{}]
 // adds the inner nodes later. Leaves are split so that each live id is among the first leafBits ids of its leaf. So setVisible
 // need not split a leaf, and works before buildTree has run.
 func (s *sequence[E]) newPositionIndex() *positionIndex {
-	branches := 2*s.places.n + 1 // each run may split its parent's run, and the zero Dot has a leaf
-	leaves := branches + s.numLive/leafBits + 1
+	segments := 2*s.places.n + 1 // each run may split its parent's run, and the zero Dot has a leaf
+	leaves := segments + s.numLive/leafBits + 1
 	childLists := leaves/(initialFanOut-1) + 1
 	o := &positionIndex{
 		places:     &s.places,
@@ -55,11 +56,11 @@ func (s *sequence[E]) newPositionIndex() *positionIndex {
 		childLists: make([]childList, 0, childLists),
 	}
 
-	// The walk yields branches (parts of runs) in reading order, but o.leaves must be filled in the order of ids. So byID records
-	// the leaves of each branch, at an index that ascends with the ids. rooted marks the runs that the walk has reached.
-	byID := make([]struct{ from, to nodeID }, branches)
+	// The walk yields segments (parts of runs) in reading order, but o.leaves must be filled in the order of ids. So byID records
+	// the leaves of each segment, at an index that ascends with the ids. rooted marks the runs that the walk has reached.
+	byID := make([]struct{ from, to nodeID }, segments)
 	rooted := make([]bool, s.places.n+1)
-	o.initial.walk(Dot{}, func(b branch) {
+	o.initial.walk(Dot{}, func(b segment) {
 		leafRange := &byID[b.rank+b.children] // rank is 1 + the index of the run, and children the index of the next child
 		leafRange.from = nodeID(len(o.nodes))
 		rooted[b.rank] = true
@@ -239,8 +240,8 @@ func (o *positionIndex) setVisible(r Run, visible bool, chars []char) {
 			if chars != nil {
 				wide = wideBits(chars[part.From-r.From:part.To-r.From+1]) << skip
 			}
-			if o.trace != nil {
-				o.trace(part, o.offsetOf(leaf, part.From), visible)
+			if o.onVisibilityChange != nil {
+				o.onVisibilityChange(part, o.offsetOf(leaf, part.From), visible)
 			}
 
 			if visible {

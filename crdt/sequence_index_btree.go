@@ -15,8 +15,8 @@ import (
 // positionIndex that matter here are nodes and childLists (the storage), root, end (an empty last leaf), and leaves (the leaf of
 // each id).
 
-// indexNode is a node of the B-tree. A leaf is a run of chained ids that are adjacent in reading order. A deletion only clears
-// bits, so no node is ever removed.
+// indexNode is a node of the B-tree. A leaf is a run of ids that are adjacent in reading order, each the right child of the id
+// before it. A deletion only clears bits, so no node is ever removed.
 type indexNode struct {
 	total        offset // the visible ids in or below this node
 	right        depth  // the minimum right depth in or below this node; in a leaf, that of the first id

@@ -258,9 +258,9 @@ func (x items) prepareEdits(m *Minter, edits []itemEdit) (items, error) {
 	return itemsOf(delta), err
 }
 
-// join joins a delta and returns the novelty. It also returns the changes if trace is set.
-func (x *items) join(delta items, trace bool) (novelty items, changes []ListChange[string]) {
-	if !trace {
+// join joins a delta and returns the novelty. It also returns the changes if withChanges is set.
+func (x *items) join(delta items, withChanges bool) (novelty items, changes []ListChange[string]) {
+	if !withChanges {
 		return itemsOf(mutableSequence(x).join(sequenceIn(delta), nil)), nil
 	}
 

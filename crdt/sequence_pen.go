@@ -174,7 +174,8 @@ func (f *Findings) OwnedBy(owner [16]byte, allowSecret bool) bool {
 
 // checkSequence admits the draft of a sequence. stateHas reports whether the state has all ids of a run. contradicts is true if
 // the draft gives a known id a different anchor or element. The ids that the draft needs must already exist. Otherwise an
-// insertion would never become visible, and a deletion would remove text that is typed later.
+// insertion would never become visible, and a deletion would remove text that is typed later. a.InBlock is set if the write
+// belongs to a transaction, and a.Stranger if its writer is untrusted.
 func (a *Admission) checkSequence(f Footprint, stateHas func(Run) bool, contradicts bool) {
 	a.Depends = true
 	a.Work += f.Made.NumRuns() + f.Needs.NumRuns()

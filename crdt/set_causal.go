@@ -6,7 +6,8 @@ import (
 )
 
 // This file has helpers for the types that are built on a Set. The flags and the multi-value register store what each live dot
-// stands for (its mark) as an element of a Set. They have few live dots, so the digests of these types list all of them.
+// stands for (an enable, a disable or a value) as an element of a Set. They have few live dots, so the digests of these types
+// list all of them.
 
 // perform prepares op, creates its delta with m, and joins it. If m mints a dot that the set has already seen, it panics with
 // *DotReused before changing anything.

@@ -73,9 +73,10 @@ type result struct {
 	clientModels []*check.Model
 	// changes lists how the wire format and the stored data differ from what the lock files record.
 	changes []string
-	// transparencyOffers holds the lock files whose users have not been told about location transparency, each with an added
-	// comment that offers it. They replace the corresponding entries in files. A lock file without the comment is not stale.
-	transparencyOffers []file
+	// transparencyHints holds the lock files whose users have not been told about location transparency, each with an added
+	// comment that explains how to turn it on. They replace the corresponding entries in files. A lock file without the comment
+	// is not stale.
+	transparencyHints []file
 	// protoNameUpdates holds the lock files that lacked the protobuf name of a message, each with the name added. They replace
 	// the corresponding entries in files. A lock file from an earlier release has no such names, and is not stale.
 	protoNameUpdates []file
@@ -260,7 +261,7 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 
 	if len(m.Interfaces) > 0 && !numbers.Transparent && !numbers.Offered {
 		numbers.Offered = true
-		r.transparencyOffers = append(r.transparencyOffers, file{name, []byte(numbers.String())})
+		r.transparencyHints = append(r.transparencyHints, file{name, []byte(numbers.String())})
 	}
 	return nil
 }

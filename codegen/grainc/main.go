@@ -154,14 +154,14 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 		return 0
 	}
 
-	for _, f := range slices.Concat(stale, result.protoNameUpdates, result.transparencyOffers) {
+	for _, f := range slices.Concat(stale, result.protoNameUpdates, result.transparencyHints) {
 		if err := f.write(); err != nil {
 			fmt.Fprintln(stderr, "grainc:", err)
 			return 1
 		}
 	}
 
-	for _, f := range result.transparencyOffers {
+	for _, f := range result.transparencyHints {
 		fmt.Fprintf(stdout, transparencyNotice, relative(dir, f.name), lock.TransparentLine)
 	}
 

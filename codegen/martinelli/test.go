@@ -98,7 +98,7 @@ func (c *testCommand) run(ctx context.Context, out io.Writer) error {
 		tests, err := c.findTests(ctx, p, out)
 		failures = append(failures, err)
 		for _, name := range slices.Sorted(maps.Keys(tests)) {
-			s := search{options: c, pkg: p, test: name, out: out}
+			s := seedSearch{options: c, pkg: p, test: name, out: out}
 			failures = append(failures, s.run(ctx, tests[name]))
 			explored++
 		}

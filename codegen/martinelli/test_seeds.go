@@ -15,8 +15,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/replay"
 )
 
-// search runs one test for "martinelli test" with one random seed after another, each in its own process, until a seed fails.
-type search struct {
+// seedSearch runs one test for "martinelli test" with one random seed after another, each in its own process, until a seed fails.
+type seedSearch struct {
 	options *testCommand
 	pkg     testPackage
 	test    string
@@ -34,7 +34,7 @@ type outcome struct {
 
 const progressInterval = 5 * time.Second
 
-func (s search) run(ctx context.Context, requestedSeeds int) error {
+func (s seedSearch) run(ctx context.Context, requestedSeeds int) error {
 	start := time.Now()
 	passed, withoutFaults, failed := s.firstFailure(ctx, requestedSeeds)
 	if ctx.Err() != nil {
@@ -67,7 +67,7 @@ func (s search) run(ctx context.Context, requestedSeeds int) error {
 
 // firstFailure runs seeds in parallel, and prints the progress. It stops the other processes as soon as one fails. The result
 // withoutFaults counts the seeds that have passed without any injected fault.
-func (s search) firstFailure(ctx context.Context, requestedSeeds int) (passed, withoutFaults int, failed *outcome) {
+func (s seedSearch) firstFailure(ctx context.Context, requestedSeeds int) (passed, withoutFaults int, failed *outcome) {
 	var running sync.WaitGroup
 	defer running.Wait()
 
@@ -109,7 +109,7 @@ func (s search) firstFailure(ctx context.Context, requestedSeeds int) (passed, w
 	return passed, withoutFaults, nil
 }
 
-func (s search) runSeed(ctx context.Context, seed int) outcome {
+func (s seedSearch) runSeed(ctx context.Context, seed int) outcome {
 	ctx, cancel := context.WithTimeout(ctx, s.options.timeout)
 	defer cancel()
 
@@ -131,7 +131,7 @@ func (s search) runSeed(ctx context.Context, seed int) outcome {
 var exitLines = regexp.MustCompile(`(?m)^(` + replay.StepsPrefix + `|` + replay.OutOfMemory + `|panic: |fatal error: ).*`)
 
 // describeRerun returns a message that reports whether the second run of a seed reproduced the failure of the first.
-func (s search) describeRerun(first, second outcome) string {
+func (s seedSearch) describeRerun(first, second outcome) string {
 	const advice = " Check whether the test depends on something outside the simulation, such as a socket or another process."
 	same := first.timedOut == second.timedOut && slices.Equal(exitLines.FindAllString(first.output, -1), exitLines.FindAllString(second.output, -1))
 	switch {
@@ -149,11 +149,11 @@ func (s search) describeRerun(first, second outcome) string {
 }
 
 // pattern returns a -test.run pattern that matches only this test, which may be a subtest.
-func (s search) pattern() string {
+func (s seedSearch) pattern() string {
 	return "^" + strings.ReplaceAll(regexp.QuoteMeta(s.test), "/", "$/^") + "$"
 }
 
-func (s search) replayCommand(seed int) string {
+func (s seedSearch) replayCommand(seed int) string {
 	command := fmt.Sprintf("go tool martinelli test --run '%s' --seed %d", strings.ReplaceAll(s.pattern(), "'", `\x27`), seed)
 	if s.options.memory != replay.DefaultMemory {
 		command += fmt.Sprint(" --memory ", s.options.memory)

@@ -28,7 +28,7 @@ func TestTheVerdictOnASecondRun(t *testing.T) {
 		{false, failure(""), outcome{}, "Without exact replay"},
 		{false, failure(""), failure(""), "failed again."},
 	} {
-		require.Contains(t, search{pkg: testPackage{hasExactReplay: c.hasExactReplay}}.describeRerun(c.first, c.second), c.want)
+		require.Contains(t, seedSearch{pkg: testPackage{hasExactReplay: c.hasExactReplay}}.describeRerun(c.first, c.second), c.want)
 	}
 }
 
@@ -36,7 +36,7 @@ func TestTheReplayCommandKeepsTheLimits(t *testing.T) {
 	t.Parallel()
 	c, err := parse(strings.Fields("test --seeds 100 ./... --memory 500"))
 	require.NoError(t, err)
-	s := search{options: c.(*testCommand), pkg: testPackage{path: "example.com/shop"}, test: "TestPay/ada's_(1)"}
+	s := seedSearch{options: c.(*testCommand), pkg: testPackage{path: "example.com/shop"}, test: "TestPay/ada's_(1)"}
 	require.Equal(t, `go tool martinelli test --run '^TestPay$/^ada\x27s_\(1\)$' --seed 7 --memory 500 example.com/shop`, s.replayCommand(7))
 }
 

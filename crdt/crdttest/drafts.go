@@ -26,7 +26,7 @@ func Drafts[L crdt.Lattice[L]](t *testing.T, codec crdt.Codec[L], draw func(t *r
 	changed := false
 	rapid.Check(t, func(t *rapid.T) {
 		checkForeignActorRefused(t, codec, draw(t))
-		replicas := []*drafter[L]{newDrafter(codec, 5), newDrafter(codec, 95)}
+		replicas := []*testReplica[L]{newTestReplica(codec, 5), newTestReplica(codec, 95)}
 		for range rapid.IntRange(1, 25).Draw(t, "steps") {
 			i := rapid.IntRange(0, 1).Draw(t, "replica")
 			if rapid.IntRange(0, 3).Draw(t, "step") == 0 {
@@ -43,18 +43,18 @@ func Drafts[L crdt.Lattice[L]](t *testing.T, codec crdt.Codec[L], draw func(t *r
 	require.True(t, changed, "no mutation has changed anything")
 }
 
-// drafter is one replica with two states that must stay equal. direct is changed by mutators, which use minter. drafted is
+// testReplica is one replica with two states that must stay equal. direct is changed by mutators, which use minter. drafted is
 // changed by drafts, which take effect with draftMinter and with own, the encoded part of the state that the replica stores for
 // itself.
-type drafter[L crdt.Lattice[L]] struct {
+type testReplica[L crdt.Lattice[L]] struct {
 	codec               crdt.Codec[L]
 	direct, drafted     L
 	own                 []byte
 	minter, draftMinter crdt.Minter
 }
 
-func newDrafter[L crdt.Lattice[L]](codec crdt.Codec[L], a crdt.Actor) *drafter[L] {
-	return &drafter[L]{
+func newTestReplica[L crdt.Lattice[L]](codec crdt.Codec[L], a crdt.Actor) *testReplica[L] {
+	return &testReplica[L]{
 		codec, crdt.EmptyState(codec), crdt.EmptyState(codec), codec.Append(nil, crdt.EmptyState(codec)),
 		crdt.Minter{Actor: a}, crdt.Minter{Actor: a},
 	}
@@ -69,7 +69,7 @@ func roundTrip[L any](t *rapid.T, codec crdt.Codec[L], l L) L {
 
 // encodeWithoutGaps returns the encoding of state after closing the gaps that the dots of the given replicas leave in the causal
 // contexts of its parts; see crdt.CloseGaps.
-func encodeWithoutGaps[L crdt.Lattice[L]](codec crdt.Codec[L], state L, replicas ...*drafter[L]) []byte {
+func encodeWithoutGaps[L crdt.Lattice[L]](codec crdt.Codec[L], state L, replicas ...*testReplica[L]) []byte {
 	state = state.Clone()
 	for _, r := range replicas {
 		state.Join(crdt.CloseGaps(state, &r.minter))
@@ -78,7 +78,7 @@ func encodeWithoutGaps[L crdt.Lattice[L]](codec crdt.Codec[L], state L, replicas
 }
 
 // change applies one mutation to both states, and compares the results.
-func (r *drafter[L]) change(t *rapid.T, mutate Mutation[L], now int64, other *drafter[L]) {
+func (r *testReplica[L]) change(t *rapid.T, mutate Mutation[L], now int64, other *testReplica[L]) {
 	_, directErr := mutate(r.direct, &r.minter, now)
 
 	before := r.codec.Append(nil, r.drafted)
@@ -119,7 +119,7 @@ func (r *drafter[L]) change(t *rapid.T, mutate Mutation[L], now int64, other *dr
 	require.Equal(t, encodeWithoutGaps(r.codec, r.direct, r, other), encodeWithoutGaps(r.codec, r.drafted, r, other), "%v, by a draft %v", r.direct, r.drafted)
 }
 
-func (r *drafter[L]) decodeOwn(t *rapid.T) L {
+func (r *testReplica[L]) decodeOwn(t *rapid.T) L {
 	own, err := r.codec.Decode(r.own)
 	require.NoError(t, err)
 	return own

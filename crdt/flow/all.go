@@ -7,9 +7,10 @@ import (
 )
 
 // This file lets CountBy, SumBy and AverageBy count equal elements separately. All only marks a copy of its input's Spec.
-// When a fold is declared over a marked input, it traces the Maps, FlatMaps, Filters and Unions back to the nodes where they
-// begin. Those nodes become the fold's ports. At run time, bagFold applies the traced functions to each element itself, and
-// counts every result. Each result passes through the codec of its node, as it would on its way to any other operator.
+// When a fold is declared over a marked input, it follows the Maps, FlatMaps, Filters and Unions back to the nodes where they
+// begin. Those nodes become the fold's ports. At run time, bagFold itself applies the functions of those operators to each
+// element, and counts every result. Each result passes through the codec of its node, as it would on its way to any other
+// operator.
 
 // All makes a CountBy, SumBy or AverageBy count every contribution to in, even if several are equal:
 //
@@ -49,7 +50,7 @@ func allOf(in *Spec) *Spec {
 		port := func(from *Spec) int {
 			return slices.IndexFunc(s.ports, func(o *Spec) bool { return o.Name == from.Name })
 		}
-		in.trace(nil, nil, func(from *Spec, _ path) {
+		in.walkPaths(nil, nil, func(from *Spec, _ transform) {
 			if port(from) < 0 {
 				s.ports = append(s.ports, from)
 			}
@@ -61,11 +62,11 @@ func allOf(in *Spec) *Spec {
 		s.param = "all"
 
 		s.buildWith = func(codecOf func(*Spec) codec) builder {
-			paths := make([][]path, len(s.ports))
-			in.trace(codecOf, unchanged, func(from *Spec, p path) { paths[port(from)] = append(paths[port(from)], p) })
+			transforms := make([][]transform, len(s.ports))
+			in.walkPaths(codecOf, unchanged, func(from *Spec, p transform) { transforms[port(from)] = append(transforms[port(from)], p) })
 			contributions := codecOf(in)
 			return buildPerPort(func(inputs []codec) perPortCore {
-				t := &bagFold{fold: fold(), sources: s.ports, paths: paths}
+				t := &bagFold{fold: fold(), sources: s.ports, transforms: transforms}
 				t.fold.checks.codec = contributions
 
 				for _, c := range inputs {
@@ -108,13 +109,13 @@ func isSequence(handle any) bool {
 	return isList || isText
 }
 
-// path applies a chain of operators to e, and calls each for every result.
-type path func(e any, each func(any))
+// transform applies a chain of operators to e, and calls each for every result.
+type transform func(e any, each func(any))
 
-// trace calls found for each route by which elements reach s. found receives the node where the route begins, and a path that
-// applies the route's operators followed by next. codecOf may be nil if the paths are not used.
-func (s *Spec) trace(codecOf func(*Spec) codec, next path, found func(from *Spec, p path)) {
-	if !s.merges() {
+// walkPaths calls found for each path by which elements reach s. found receives the node where the path begins, and a transform
+// that applies the path's operators followed by next. codecOf may be nil if the transforms are not used.
+func (s *Spec) walkPaths(codecOf func(*Spec) codec, next transform, found func(from *Spec, p transform)) {
+	if !s.mayMergeElements() {
 		found(s, next)
 		return
 	}
@@ -126,15 +127,15 @@ func (s *Spec) trace(codecOf func(*Spec) codec, next path, found func(from *Spec
 
 	for _, in := range s.Inputs {
 		if in != nil {
-			in.trace(codecOf, func(e any, each func(any)) { s.yields(e, func(result any) { next(result, each) }) }, found)
+			in.walkPaths(codecOf, func(e any, each func(any)) { s.yields(e, func(result any) { next(result, each) }) }, found)
 		}
 	}
 }
 
-// throughCodec returns a path that passes each element to next as a reader would decode it. A time loses its zone that way, and
-// an empty slice may become nil. Only elements with slices, maps, pointers, times or floats can change; see record.go. If such an
-// element cannot be decoded, it has no other reader, and is passed on unchanged.
-func throughCodec(c codec, next path) path {
+// throughCodec returns a transform that passes each element to next as a reader would decode it. A time loses its zone that way,
+// and an empty slice may become nil. Only elements with slices, maps, pointers, times or floats can change; see keys.go. If such
+// an element cannot be decoded, it has no other reader, and is passed on unchanged.
+func throughCodec(c codec, next transform) transform {
 	if !keyedByEncoding(c) {
 		return next
 	}
@@ -155,21 +156,21 @@ func (s *Spec) unfiltered() *Spec {
 	return s
 }
 
-// merges reports whether s can merge several elements into one: it is a Map, FlatMap or Union, or a Filter of one of them. Only
+// mayMergeElements reports whether s can merge several elements into one: it is a Map, FlatMap or Union, or a Filter of one of them. Only
 // those three and Filter set Spec.yields, which produces the node's results for an element. Only a Filter sets Spec.keep.
-func (s *Spec) merges() bool {
+func (s *Spec) mayMergeElements() bool {
 	first := s.unfiltered()
 	return first.yields != nil && first.keep == nil
 }
 
-// bagFold is the logic (a perPortCore) of a fold over All, which treats its input as a bag, or multiset. sources, paths, inputs
-// and memos have one element for each port.
+// bagFold is the logic (a perPortCore) of a fold over All, which treats its input as a bag, or multiset. sources, transforms,
+// inputs and memos have one element for each port.
 type bagFold struct {
-	fold    *groupFold // used without its field seen, so that equal elements all count
-	sources []*Spec
-	paths   [][]path  // the paths that begin at the port
-	inputs  []weights // the elements that contribute
-	memos   []memo    // the contributions of each element
+	fold       *groupFold // used without its field seen, so that equal elements all count
+	sources    []*Spec
+	transforms [][]transform // one for each path that begins at the port
+	inputs     []weights     // the elements that contribute
+	memos      []memo        // the contributions of each element
 }
 
 func (t *bagFold) apply(port int, in []item, steps *int64) ([]item, error) {
@@ -180,22 +181,22 @@ func (t *bagFold) apply(port int, in []item, steps *int64) ([]item, error) {
 
 	// An element counts once, unless its weight says how often a list or a text has it.
 	maxCount := int64(1)
-	if t.sources[port].unfiltered().repeats {
+	if t.sources[port].unfiltered().weightIsCount {
 		maxCount = maxStoredWeight
 	}
 
 	var touched touchedGroups
 	var results []item
 
-	allPaths := func(e any, each func(any)) {
-		for _, p := range t.paths[port] {
+	applyAll := func(e any, each func(any)) {
+		for _, p := range t.transforms[port] {
 			p(e, each)
 		}
 	}
 
 	for _, it := range in {
 		*steps++
-		results = t.memos[port].add(results[:0], it, allPaths)
+		results = t.memos[port].add(results[:0], it, applyAll)
 		if len(results) == 0 {
 			continue
 		}

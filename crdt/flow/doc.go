@@ -30,12 +30,12 @@
 //
 // # Operators
 //
-// In the table, "cost" is the number of index accesses per changed element, where n is the size of its group. "Held" is what an
-// operator stores; this includes its output only where the table says so. Folds and operators with two different inputs count an
-// element once, however large its weight. Map, FlatMap, Filter and Union pass weights on. To make a count, a sum or an average
-// include equal contributions separately, wrap its input in All.
+// In the table, "cost" is the number of index accesses per changed element, where n is the size of its group. The column "stores"
+// includes an operator's output only where it says so. Folds and operators with two different inputs count an element once,
+// however large its weight. Map, FlatMap, Filter and Union pass weights on. To make a count, a sum or an average include equal
+// contributions separately, wrap its input in All.
 //
-//	operator                 its collection                            cost            held
+//	operator                 its collection                            cost            stores
 //	From, Each, Input        a variable, a family, a test's feed       1               the elements
 //	Map                      f(e)                                      1               the output, each f(e)
 //	FlatMap                  all that f(e) yields                      what f yields   the output, all that f yields
@@ -93,8 +93,8 @@
 // only on the sum of its input. A removal that overtakes its addition makes a weight negative until the addition arrives.
 // AppendState and Restore save and restore an operator's state. Page reads a part of a sorted group from an OrderBy.
 //
-// A program without a cluster can run a graph by hand, in one place. The example omits error handling. The last argument of Bind
-// distinguishes versions of a node's function, and may be 0 if only one version of the program runs:
+// A program without a cluster can run a graph by hand, in one goroutine. The example omits error handling. The last argument of
+// Bind distinguishes versions of a node's function, and may be 0 if only one version of the program runs:
 //
 //	stock := flow.Input[E]("stock")
 //	scarce := flow.Filter("scarce", stock, func(e E) bool { return e.Value < 6 })
@@ -114,7 +114,7 @@
 //
 // If two paths from one source meet again, an operator that applies each change at once shows collections that never
 // existed. For example, the difference between a collection and its own copy is then not always empty. A Gate makes
-// an operator wait until its inputs are at the same frontier. A Network does so for a whole graph in one place: the
+// an operator wait until its inputs are at the same frontier. A Network does so for a whole graph in one goroutine: the
 // view of a node at frontier F is the operator applied to the inputs at F. Each change carries the frontiers before
 // and after it. A change that was already applied is dropped, and a missing one is an error.
 //
@@ -145,7 +145,7 @@
 //	and show a state that never existed         fire at once, and detects the glitch
 //	a change is applied twice or skipped, or  TestGateTakesEachChangeOnceAndInOrder,
 //	an empty change is not passed on            TestNetworkDetectsRepetitionsAndGaps
-//	a state that other code made is restored  TestRestoreRefusesWhatIsNoState
+//	a state of another version is restored    TestRestoreRefusesWhatIsNoState
 //	an element that was added again counts    TestReaddedElementCountsOnce, and without the
 //	twice in a fold                             distinct TestFoldWithoutDistinctIsFoundOut
 //	a removal arrives before its addition     TestDeathThatOvertakesItsBirthComesRight
@@ -154,7 +154,7 @@
 //	                                            TestDecodersAllocateInProportion
 //	a function is called again when an        TestAnElementLeavesWithTheResultsThatItHad,
 //	element leaves, and its result differs      TestAChangedKeyOrAmountIsNoticed
-//	a state that is in doubt is still used    TestOperatorWhoseFunctionPanickedIsNotUsedAgain,
+//	a half-updated state is still used        TestOperatorWhoseFunctionPanickedIsNotUsedAgain,
 //	                                            TestImpureFunctionIsNotPassedOverInSilence,
 //	                                            TestNetworkWhoseFunctionPanickedSaysSo
 //	an operator makes an output that its      TestWeightsOutOfRangeAreRefusedWhole,
@@ -164,7 +164,7 @@
 //	stored
 //	work grows with the collection, not with  TestWorkIsProportionalToTheChange
 //	the change
-//	an index keeps elements that are gone     history, sameAs: "history leaves nothing behind"
+//	an index keeps elements that are gone     the helpers sameAs of the random histories
 //	views made by different code are mixed    TestFingerprintCoversWhatComesBefore
 package flow
 
@@ -174,7 +174,7 @@ package flow
 // Graph.New calls a builder to create an Operator. An Operator has three layers:
 //
 //	Operator              checks ports, and names the node in errors and panics     operator.go
-//	engine                decodes and encodes batches, saves and restores states    operator.go, pairing.go
+//	engine                decodes and encodes batches, saves and restores states    operator.go, operator_perport.go
 //	core or perPortCore   the operator's own logic, on decoded elements             linear.go, group.go, join.go, sets.go, top.go, …
 //
 // # What operators share
@@ -191,7 +191,7 @@ package flow
 // An operator that groups calls the application's functions again when an element leaves. If the element is not in the group that
 // those functions return, the operator panics with notPureMessage. memo.go explains why.
 //
-// mustEqualItself panics if a key does not equal itself. keyOf (record.go) returns the key that represents an element in a Go
+// mustEqualItself panics if a key does not equal itself. keyOf (keys.go) returns the key that represents an element in a Go
 // map, and elementOf reverses that. The key is the element's encoding if == cannot compare the elements as their encodings would.
 // A twoParts (boxed.go) builds and splits an Entry or a Pair.
 //

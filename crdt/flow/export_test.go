@@ -2,18 +2,18 @@ package flow
 
 // CountEverySupport switches off the distinct of a fold.
 func CountEverySupport(o *Operator) {
-	o.engine.(*coreEngine).core.(interface{ everySupport() }).everySupport()
+	o.engine.(*coreEngine).core.(interface{ skipDistinct() }).skipDistinct()
 }
 
-func (t *topBy) everySupport()        { t.seen.everySupport = true }
-func (t *cooccurrence) everySupport() { t.seen.everySupport = true }
-func (f *groupFold) everySupport()    { f.seen.everySupport = true }
+func (t *topBy) skipDistinct()        { t.seen.skipDistinct = true }
+func (t *cooccurrence) skipDistinct() { t.seen.skipDistinct = true }
+func (f *groupFold) skipDistinct()    { f.seen.skipDistinct = true }
 
 // Remembered returns how many elements the memo of a Map, a FlatMap or a Filter has.
 func Remembered(o *Operator) int { return len(o.engine.(*coreEngine).core.(*mapping).memo.entries) }
 
 // NeedBoth makes a join forget an element that meets nobody.
-func NeedBoth(o *Operator) { o.engine.(*perPortEngine).core.(*join).needBoth = true }
+func NeedBoth(o *Operator) { o.engine.(*perPortEngine).core.(*join).forgetUnpaired = true }
 
 // Eager makes every gate fire as soon as anything arrives.
 func (n *Network) Eager() {

@@ -23,7 +23,7 @@ type groupFold struct {
 	newGroup    func() group
 	entry       twoParts
 	indexed     bool // groups hold each of their elements. Otherwise they get only the amounts
-	encodedKeys bool // == cannot compare the entries (record.go), so only their encodings show whether a value has changed
+	encodedKeys bool // == cannot compare the entries (keys.go), so only their encodings show whether a value has changed
 
 	seen   weights // the input, so that an element counts once whatever its weight
 	groups map[any]group

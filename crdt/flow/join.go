@@ -46,7 +46,7 @@ type join struct {
 	pairs           int  // the size of the output
 	outputDiscarded bool // set by discardOutput: apply returns no pairs
 
-	needBoth faults.Switch // in tests: an element without a partner is forgotten
+	forgetUnpaired faults.Switch // in tests: an element without a partner is forgotten
 }
 
 func (j *join) apply(port int, in []item, steps *int64) (out []item, err error) {
@@ -63,7 +63,7 @@ func (j *join) apply(port int, in []item, steps *int64) (out []item, err error) 
 
 		*steps++
 		partners := other.groups[k]
-		if j.needBoth.On() && change > 0 && len(partners) == 0 {
+		if j.forgetUnpaired.On() && change > 0 && len(partners) == 0 {
 			own.addDistinct(item{it.Elem, -it.Weight}, steps)
 			continue
 		}

@@ -73,12 +73,12 @@ func buildFilter(s *Spec, keep func(any) bool) builder {
 }
 
 //go:noinline
-func buildFlat(s *Spec, f path) builder {
+func buildFlat(s *Spec, f transform) builder {
 	s.yields = f
 	return buildMapping(f, false)
 }
 
-func buildMapping(f path, isFilter bool) builder {
+func buildMapping(f transform, isFilter bool) builder {
 	return buildCore(func(in, out codec) core {
 		m := &mapping{linear: linear{weights{codec: out}}, memo: memo{digester: digester{codec: in}, onlyEmpty: isFilter}}
 		m.f = func(e any, each func(any)) { f(e, func(result any) { each(keyOf(out, result)) }) }
@@ -121,7 +121,7 @@ func (l *linear) entries() int        { return len(l.view.byKey) }
 // mapping is the core of Map, FlatMap and Filter. When an element leaves, the results that it produced on entering leave too.
 type mapping struct {
 	linear
-	f    path // yields the keyOf of each result, so that the memo and the view share its memory
+	f    transform // yields the keyOf of each result, so that the memo and the view share its memory
 	memo memo
 }
 

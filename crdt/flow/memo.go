@@ -52,7 +52,7 @@ type memoEntry struct {
 type resultList []any
 
 // add changes the weight of an element, and appends its results to out, each with that change. It calls f only if the weight was zero.
-func (m *memo) add(out []item, it item, f path) []item {
+func (m *memo) add(out []item, it item, f transform) []item {
 	id := m.digest(it.Elem)
 	first := len(out)
 	entry, known := m.entries[id]

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Network runs a whole graph in one place, without glitches (intermediate outputs that match no state of the sources). It takes
+// Network runs a whole graph in one goroutine, without glitches (intermediate outputs that match no state of the sources). It takes
 // numbered batches of the sources. Every node fires at the common frontier of its inputs (see [Gate]), and its output carries
 // that frontier. The caller of Step decides in which order changes travel; the views at equal frontiers do not depend on it. A
 // Network has no I/O and is not safe for concurrent use.
@@ -173,7 +173,7 @@ func (n *Network) Step(i int) ([]Fired, error) {
 // node has reached the numbers that were pushed to its sources, and nothing waits.
 //
 // The network breaks if a node refuses its input (an error that wraps a *WeightError or a *BatchError), or if a function of a
-// node panics (Run then panics with a *Panicked). Its contents are then in doubt, and every method except Restore returns
+// node panics (Run then panics with a *Panicked). Its contents may then be inconsistent, and every method except Restore returns
 // ErrBroken, wrapped. Create a new network and push everything again, or Restore a state.
 func (n *Network) Run() ([]Fired, error) {
 	if err := n.checkIntact(); err != nil {
@@ -243,7 +243,8 @@ func (n *Network) AppendState(b []byte) ([]byte, error) {
 }
 
 // Restore replaces everything that n holds by a state that AppendState produced. It also repairs a broken network. It refuses a
-// state that is malformed, or that another graph or other code produced, with a *StateError; nothing has changed then.
+// state that is malformed, or that another graph or a different version of its code produced, with a *StateError; nothing has
+// changed then.
 func (n *Network) Restore(state []byte) error {
 	r := reader{b: state}
 	if v := r.varint(1); v != stateVersion {

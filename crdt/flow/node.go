@@ -38,9 +38,9 @@ type Spec struct {
 	stored func(input, output codec) Stored // of a StoreBy
 	order  func(a, b any) int               // of an OrderBy or a StoreBy: compares two of its entries by their values
 
-	yields  path    // of a Map, FlatMap, Filter or Union: produces the results for an element
-	repeats bool    // of a source: a weight is the number of times that a list or a text contains the element
-	ports   []*Spec // of an operator over All: the nodes that it reads in place of Inputs
+	yields        transform // of a Map, FlatMap, Filter or Union: produces the results for an element
+	weightIsCount bool      // of a source: a weight is the number of times that a list or a text contains the element
+	ports         []*Spec   // of an operator over All: the nodes that it reads in place of Inputs
 	// all is set only in the Spec that All returns. It completes the declaration s of a fold over that Spec.
 	all func(s *Spec, fold func() *groupFold)
 	// buildWith replaces build in a fold over All, which needs the codecs of the nodes between its ports and itself.
@@ -122,7 +122,7 @@ func From[H Collection[E], E any](v source[H]) Node[E] {
 	s := declare("from", name)
 	s.addProblemIf(v == nil, "it reads no variable, but nil")
 	s.Source = name
-	s.repeats = isSequence(h)
+	s.weightIsCount = isSequence(h)
 
 	return node[E](s, buildSource)
 }
@@ -140,7 +140,7 @@ func Each[K comparable, H Collection[E], E any](f keyed[K, H]) Node[Entry[K, E]]
 	s.addProblemIf(f == nil, "it reads no family, but nil")
 	s.Source = name
 	s.Keyed = true
-	s.repeats = isSequence(h)
+	s.weightIsCount = isSequence(h)
 
 	return node[Entry[K, E]](s, buildSource)
 }

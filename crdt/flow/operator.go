@@ -7,11 +7,11 @@ import (
 )
 
 // This file has Operator, by which a host runs one node, and the layers below it. An engine decodes and encodes batches, and a
-// core has the operator's own logic. coreEngine is the engine of the operators that treat all ports alike; pairing.go has the
-// engine of the other operators. An engine sets broken while the application's functions run, so a panic leaves it set, and later
-// changes are refused.
+// core has the operator's own logic. coreEngine is the engine of the operators that treat all ports alike; operator_perport.go
+// has the engine of the other operators. An engine sets broken while the application's functions run, so a panic leaves it set,
+// and later changes are refused.
 
-// ErrBroken reports that an operator, a gate or a network stopped in the middle of a change, so its contents are in doubt. A
+// ErrBroken reports that an operator, a gate or a network stopped in the middle of a change, so its contents may be inconsistent. A
 // function panicked (Panicked), or a node in the middle of the graph refused its input. Create a new one and give it its inputs
 // again, or Restore a state.
 var ErrBroken = errors.New("a function panicked, or a change was refused, in the middle of a change; " +
@@ -81,8 +81,8 @@ func (o *Operator) Ports() int { return o.engine.ports() }
 // the change of the output, encoded with the node's codec, or nil if nothing changed. The output does not alias the
 // batch. It costs O(change) index accesses; see the function that declared the node.
 //
-// Errors wrap a *BatchError or a *WeightError; nothing has changed then. ErrBroken, wrapped, means that an earlier change has
-// left the state in doubt. If a function of the node panics, Apply panics with a *Panicked, and the operator is broken.
+// Errors wrap a *BatchError or a *WeightError; nothing has changed then. ErrBroken, wrapped, means that an earlier change was
+// only partly applied. If a function of the node panics, Apply panics with a *Panicked, and the operator is broken.
 func (o *Operator) Apply(port int, batch []byte) ([]byte, error) {
 	if port < 0 || port >= o.engine.ports() {
 		return nil, noPortError(o.node.Name, port, o.engine.ports())

@@ -61,7 +61,8 @@ func (o *Operator) AppendState(b []byte) ([]byte, error) {
 // applying each element of the state to the operator.
 //
 // A state is valid only for the functions that led to it, all the way from the sources, and only if they are deterministic.
-// Restore refuses a state that is malformed, or that other code produced, with a *StateError; nothing has changed then.
+// Restore refuses a state that is malformed, or that a different version of the code produced, with a *StateError; nothing has
+// changed then.
 func (o *Operator) Restore(state []byte) error {
 	r := reader{b: state}
 	if v := r.varint(1); v != stateVersion {

@@ -14,7 +14,7 @@ type weights struct {
 	positive int           // the number of elements that are in the collection
 	bound    weightBound
 
-	everySupport faults.Switch // in tests: addDistinct reports every change, as if there were no distinct
+	skipDistinct faults.Switch // in tests: addDistinct reports every change, as if there were no distinct
 }
 
 // checkRange returns a *WeightError if the changes would take a weight out of range. In that case the caller must not apply them.
@@ -69,7 +69,7 @@ func (s *weights) addKey(key any, change int64) (oldWeight, newWeight int64) {
 func (s *weights) addDistinct(e any, change int64) int {
 	oldWeight, newWeight := s.add(e, change)
 	switch {
-	case s.everySupport.On():
+	case s.skipDistinct.On():
 		return cmp.Compare(change, 0)
 	case oldWeight <= 0 && newWeight > 0:
 		return +1

@@ -87,7 +87,7 @@ func (s Scale) WeighValue(b []byte, typ reflect.Type, decode func([]byte)) error
 		safeBytes = min(safeBytes, Free)
 	}
 
-	if int64(len(b))*shapeOf(typ).maxPerByte <= safeBytes {
+	if int64(len(b))*allocBoundsOf(typ).maxPerByte <= safeBytes {
 		return nil
 	}
 

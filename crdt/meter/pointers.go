@@ -8,9 +8,9 @@ import (
 )
 
 // Generated decoders report their lists and maps, but not what they allocate for pointer fields. This file computes an upper
-// bound for those allocations from the Go type (see shape) and from the number of nested protobuf messages in the bytes. A target
-// is the value that a pointer points to. It also gives WeighValue the maximum cost of one byte, so that small values need no
-// dry run.
+// bound for those allocations from the Go type (see allocBounds) and from the number of nested protobuf messages in the bytes. A
+// target is the value that a pointer points to. It also gives WeighValue the maximum cost of one byte, so that small values need
+// no dry run.
 
 // Pointers counts the memory that the pointers of the T encoded in b may point to. Generated code allocates that memory without
 // reporting it. Lists and maps in the value report their own allocations, including those for the pointers in their elements.
@@ -24,7 +24,7 @@ func Pointers[T any](b []byte) {
 // callers that continue after an error.
 func Failed[T any](b []byte) {
 	if t := dryRunOf(b); t != nil {
-		t.charge(shapeOf(reflect.TypeOf((*T)(nil)).Elem()).largestTarget)
+		t.charge(allocBoundsOf(reflect.TypeOf((*T)(nil)).Elem()).largestTarget)
 	}
 }
 
@@ -32,7 +32,7 @@ func Failed[T any](b []byte) {
 // targets are counted.
 func chargePointers(b []byte, typ reflect.Type) {
 	if t := dryRunOf(b); t != nil {
-		s := shapeOf(typ)
+		s := allocBoundsOf(typ)
 		t.chargeMessages(b, s.largestTarget, s.targetBytes, 0)
 	}
 }
@@ -74,8 +74,8 @@ func (t *dryRun) chargeMessages(b []byte, size, remaining int64, depth int) (_ i
 	return remaining, isMessage || len(b) == 0
 }
 
-// shape describes how much memory the values of a type may allocate.
-type shape struct {
+// allocBounds describes how much memory the values of a type may allocate.
+type allocBounds struct {
 	targetBytes, largestTarget int64 // the total size of the targets of its pointers, and the size of the largest target
 	maxPerByte                 int64 // an upper bound on the bytes that are counted per byte of input
 }
@@ -83,23 +83,23 @@ type shape struct {
 // unbounded represents a size without a limit.
 const unbounded = 1 << 31
 
-var shapes sync.Map // caches a *shape for each reflect.Type
+var allocBoundsCache sync.Map // caches an *allocBounds for each reflect.Type
 
-func shapeOf(t reflect.Type) *shape {
-	if s, ok := shapes.Load(t); ok {
-		return s.(*shape)
+func allocBoundsOf(t reflect.Type) *allocBounds {
+	if s, ok := allocBoundsCache.Load(t); ok {
+		return s.(*allocBounds)
 	}
 
-	s := new(shape)
+	s := new(allocBounds)
 	s.targetBytes = s.sumTargets(t, map[reflect.Type]int64{})
 	s.measure(t, map[reflect.Type]bool{})
-	shapes.Store(t, s)
+	allocBoundsCache.Store(t, s)
 
 	return s
 }
 
 // sumTargets returns the total size of everything that is reachable through the pointers in t. Only exported fields are encoded.
-func (s *shape) sumTargets(t reflect.Type, known map[reflect.Type]int64) (sum int64) {
+func (s *allocBounds) sumTargets(t reflect.Type, known map[reflect.Type]int64) (sum int64) {
 	if sum, ok := known[t]; ok {
 		return sum
 	}
@@ -122,7 +122,7 @@ func (s *shape) sumTargets(t reflect.Type, known map[reflect.Type]int64) (sum in
 }
 
 // measure raises maxPerByte to the value that t and its parts require.
-func (s *shape) measure(t reflect.Type, seen map[reflect.Type]bool) {
+func (s *allocBounds) measure(t reflect.Type, seen map[reflect.Type]bool) {
 	if seen[t] {
 		return
 	}

@@ -18,7 +18,7 @@
 // recognises the wine, and writes Verdicts and Favorites. From there, the change propagates like a rating.
 //
 // When a customer rates a wine, User.Rate adds it to Favorites, and the change propagates through Likes and Together. The process
-// recommend then runs again and writes Recs: immediately for that customer, and in the next round for the others.
+// recommend then runs again and writes Recs: immediately for that customer, and at most once per [Round] for the others.
 //
 // A purchase is one transaction. It removes the wine from the buyer's recommendations, takes a bottle from the cellar and its
 // price from the wallet, and writes the order. Guests pay by card instead, through a saga: see package checkout.

@@ -77,7 +77,7 @@ var recommend = dataflow.ForEach("recommend", Favorites, func(ctx context.Contex
 	return Recs.At(t, u).Assign(ctx, wines(graph.Recommend(favorites, bought, Recommended)))
 }, dataflow.Round(Round))
 
-// likedTogether builds the graph from which the recommendations of a round are computed.
+// likedTogether builds the graph from which all customers' recommendations are computed.
 func likedTogether(ctx context.Context, t *dataflow.Turn) (*walk.Graph, error) {
 	likes, err := dataflow.On(t, Likes).All(ctx)
 	if err != nil {

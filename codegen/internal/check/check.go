@@ -36,7 +36,7 @@ type checker struct {
 	problems []load.Problem
 	inits    map[types.Object]ast.Expr // the initial values of package-level variables
 	structs  map[*types.Named]*LatticeStruct
-	// reportedFields are the fields that isPlain has reported. sawIncomparable is set if Go cannot compare one of the reported
+	// reportedFields are the fields that checkComparable has reported. sawIncomparable is set if Go cannot compare one of the reported
 	// types either, in which case an error of the type-checker may duplicate ours.
 	reportedFields  map[*types.Var]bool
 	sawIncomparable bool
@@ -324,8 +324,8 @@ func (c *checker) readMethod(i *Interface, f *types.Func) *Method {
 	}
 
 	element := c.iteratorElement(pos, fullName, results)
-	// An iterator with an invalid form has already been reported. Give the method the trait Stream, so that its results are not
-	// reported again.
+	// An iterator with an invalid signature has already been reported. Give the method the trait Stream, so that its results are
+	// not reported again.
 	if element != nil || len(c.problems) > problemsBefore && returnsIterator(results) {
 		traits.Stream = true
 	} else if results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {
@@ -498,22 +498,22 @@ func (c *checker) readErrors() {
 				continue
 			}
 
-			// With value receivers, both T and *T are errors. Each form gets an entry, and arrives as it was sent.
-			var forms []types.Type
+			// With value receivers, both T and *T are errors. Each of the two gets an entry, and arrives as it was sent.
+			var errorTypes []types.Type
 			if types.Implements(n, errorType) {
-				forms = append(forms, n)
+				errorTypes = append(errorTypes, n)
 			}
 			if ptr := types.NewPointer(n); types.Implements(ptr, errorType) {
-				forms = append(forms, ptr)
+				errorTypes = append(errorTypes, ptr)
 			}
 
-			for _, form := range forms {
-				def := &ErrorDef{Name: c.typeString(form), Pos: o.Pos()}
+			for _, errType := range errorTypes {
+				def := &ErrorDef{Name: c.typeString(errType), Pos: o.Pos()}
 				if formerName := c.directives.formerName(o.Pos()); formerName != "" {
 					def.Was = strings.TrimSuffix(def.Name, name) + formerName
 				}
 
-				def.Type = c.storedType(o.Pos(), "error "+name, form)
+				def.Type = c.storedType(o.Pos(), "error "+name, errType)
 				c.m.Errors = append(c.m.Errors, def)
 			}
 		}

@@ -10,9 +10,9 @@
 //     and JSON names to methods, fields, states and errors. They reject changes that would cause stored or sent data to be
 //     misread or lost.
 //   - [Model.Variants] splits the model by build constraints, and [Model.Schema] builds the table of types that silos read at run
-//     time. The methods of describer fill that table.
+//     time. The methods of schemaBuilder fill that table.
 //
-// Many files cover one feature, and hold the checker, numberer and describer methods for that feature.
+// Many files cover one feature, and hold the checker, numberer and schemaBuilder methods for that feature.
 //
 // # What the files share
 //
@@ -73,7 +73,7 @@
 //   - shape: the text by which the lock file describes the encoding of a type, such as "map[string]Order".
 //   - to lock: to record in the lock file, so that an incompatible change is refused later. A section of that file holds the
 //     entries of one declaration, under a title such as "struct Order".
-//   - derived type: a type that is neither stored nor sent in calls, like most elements of views. Its shape may change.
+//   - transient type: a type that is neither stored nor sent in calls, like most elements of views. Its shape may change.
 //   - stored call: a call of a durable or a reminder method. It waits in storage, so a later build must be able to read it.
 //   - migration: a function that converts a stored value to its next version. Its reverse migration converts in the opposite
 //     direction.

@@ -9,9 +9,9 @@ import (
 
 // This file warns of a trap in dataflow graphs. Views are sets, so a sum, a count or a fold sees equal elements only once. An
 // upstream Map, FlatMap or Union, or a list or a text as a source, can produce equal elements, and then contributions are lost.
-// The application states its intent by wrapping an input in a mark: flow.All (count each contribution) or flow.Once (count equal
-// elements once). checker.readNode calls warnOfDuplicates for each node. It searches upstream for such an operator with no mark
-// in between.
+// The application states its intent by wrapping an input in flow.All (count each contribution) or flow.Once (count equal
+// elements once). checker.readNode calls warnOfDuplicates for each node. It searches upstream for such an operator with neither
+// wrapper in between.
 
 // flowCall returns e and the name of the called function if e is a call to package flow. Otherwise it returns nil and "".
 func flowCall(info *types.Info, e ast.Expr) (*ast.CallExpr, string) {
@@ -24,17 +24,17 @@ func flowCall(info *types.Info, e ast.Expr) (*ast.CallExpr, string) {
 	return nil, ""
 }
 
-// acceptsFlowAll reports whether the input of the operator op may be marked with flow.All.
+// acceptsFlowAll reports whether the input of the operator op may be wrapped in flow.All.
 func acceptsFlowAll(op string) bool { return op == "CountBy" || op == "SumBy" || op == "AverageBy" }
 
 // unwrapAllOrOnce returns an input of the operator op without the flow.All or flow.Once around it.
 func (c *checker) unwrapAllOrOnce(op string, input ast.Expr) ast.Expr {
-	call, mark := flowCall(c.p.Info, input)
-	if mark != "All" && mark != "Once" {
+	call, wrapper := flowCall(c.p.Info, input)
+	if wrapper != "All" && wrapper != "Once" {
 		return input
 	}
 
-	if mark == "All" && !acceptsFlowAll(op) {
+	if wrapper == "All" && !acceptsFlowAll(op) {
 		c.report(input.Pos(), "flow.%s cannot take flow.All: write it at the input of a CountBy, SumBy or AverageBy", op)
 	}
 

@@ -8,23 +8,22 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file decides which types variables and views can hold. Elements of sets and keys are compared by ==, so they must be
-// plain: without floats, pointers, times, or anything else for which == does not compare the value (see elementTypeProblem). The
-// values of maps and registers, and the elements of views, are compared by their encodings, so all builds must encode them
-// identically. The methods that read variables and nodes call elementType and valueType, which return nil after reporting an
-// error.
+// This file decides which types variables and views can hold. Elements of sets and keys are compared by ==, so they must not
+// contain floats, pointers, times, or anything else for which == does not compare the value (see elementTypeProblem). The values
+// of maps and registers, and the elements of views, are compared by their encodings, so all builds must encode them identically.
+// The methods that read variables and nodes call elementType and valueType, which return nil after reporting an error.
 
 // elementType is typeOf for the elements of sets, and for keys.
 func (c *checker) elementType(pos token.Pos, subject string, t types.Type) *Type {
-	if !c.isPlain(pos, subject, t) {
+	if !c.checkComparable(pos, subject, t) {
 		return nil
 	}
 	return c.encodedType(pos, subject, t)
 }
 
-// isPlain reports whether == compares values of t reliably. If not, it reports an error with the reason. Each offending field is
+// checkComparable reports whether == compares values of t reliably. If not, it reports an error with the reason. Each offending field is
 // reported only once per package.
-func (c *checker) isPlain(pos token.Pos, subject string, t types.Type) bool {
+func (c *checker) checkComparable(pos token.Pos, subject string, t types.Type) bool {
 	reason, fix := elementTypeProblem(t, nil)
 	if reason == "" {
 		return true
@@ -48,7 +47,7 @@ func (c *checker) isPlain(pos token.Pos, subject string, t types.Type) bool {
 	return false
 }
 
-// isReported reports whether an error of the type-checker only duplicates an error that isPlain has reported.
+// isReported reports whether an error of the type-checker only duplicates an error that checkComparable has reported.
 func (c *checker) isReported(e load.Problem) bool {
 	return c.sawIncomparable && strings.Contains(e.Text, "not satisfy comparable")
 }
@@ -69,10 +68,10 @@ func (c *checker) valueType(pos token.Pos, subject string, t types.Type) *Type {
 	return typ
 }
 
-// viewElementType is valueType for the elements of a view. If they are of type flow.Entry, their key must also satisfy isPlain:
-// rows are grouped by it.
+// viewElementType is valueType for the elements of a view. If they are of type flow.Entry, their key must also pass
+// checkComparable: rows are grouped by it.
 func (c *checker) viewElementType(pos token.Pos, view string, t types.Type) *Type {
-	if args, isEntry := load.Is(types.Unalias(t), flowPath, "Entry"); isEntry && !c.isPlain(pos, "a key of "+view, args[0]) {
+	if args, isEntry := load.Is(types.Unalias(t), flowPath, "Entry"); isEntry && !c.checkComparable(pos, "a key of "+view, args[0]) {
 		return nil
 	}
 	return c.valueType(pos, "an element of "+view, t)

@@ -11,7 +11,7 @@ import (
 )
 
 // This file handles package-level file stores (files.Of, files.By) in all three passes. The checker reads the declaration, the
-// numberer locks its key, and the describer adds it to the schema table.
+// numberer locks its key, and the schemaBuilder adds it to the schema table.
 
 const filesPath = load.Module + "/grains/files"
 
@@ -58,7 +58,7 @@ func (n *numberer) lockFileStores() {
 
 // addFileStore adds a file store to the schema table, as a grain whose only state is the description of one file (Record in
 // package grains/files/seam). The tools that inspect stored values can then show those descriptions.
-func (d describer) addFileStore(f *FileStore) {
+func (d schemaBuilder) addFileStore(f *FileStore) {
 	const record = "files.Record"
 	d.table.Types[record] = wire.TypeSchema{Class: "struct", Fields: fieldsOf(
 		"Name", "string", "Size", "uint64", "Sum", "string", "Type", "string", "Owner", "string", "Time", "time", "Counted", "bool")}

@@ -71,7 +71,7 @@ func (s *shapeHashes) nextHash(t *Type) uint64 {
 	case Proto:
 		b = append(b, types.TypeString(t.Go, nil)...)
 	case Ref:
-		b = append(b, keyForm(t.Ref)...)
+		b = append(b, keyShape(t.Ref)...)
 	}
 
 	for _, part := range []*Type{t.Key, t.Elem} {
@@ -97,7 +97,7 @@ func hash64(b []byte) uint64 {
 }
 
 // fingerprint hashes an interface whose methods and types have their numbers: the methods by number, with names, traits and the
-// shapes of their parameters and results, and the form of the key.
+// shapes of their parameters and results, and the shape of the key.
 func (m *Model) fingerprint(i *Interface) uint64 {
 	var roots []*Type
 	for _, method := range i.Methods {
@@ -108,7 +108,7 @@ func (m *Model) fingerprint(i *Interface) uint64 {
 	methods := slices.Clone(i.Methods)
 	slices.SortFunc(methods, func(a, b *Method) int { return int(a.Number) - int(b.Number) })
 	var b strings.Builder
-	fmt.Fprintf(&b, "key %s\n", keyForm(i.Key))
+	fmt.Fprintf(&b, "key %s\n", keyShape(i.Key))
 
 	for _, method := range methods {
 		fmt.Fprintf(&b, "%d %s %v", method.Number, method.Name, method.Traits.Names())
@@ -144,16 +144,16 @@ func (m *Method) types() []*Type {
 	return all
 }
 
-// keyForm describes the text form of a key, whatever its Go type is called: "string", "int64", "bytes", or "(string int64)"
+// keyShape describes the text form of a key, whatever its Go type is called: "string", "int64", "bytes", or "(string int64)"
 // for a struct.
-func keyForm(t types.Type) string {
+func keyShape(t types.Type) string {
 	switch u := t.Underlying().(type) {
 	case *types.Array:
 		return "bytes"
 	case *types.Struct:
 		var all []string
 		for f := range u.Fields() {
-			all = append(all, keyForm(f.Type()))
+			all = append(all, keyShape(f.Type()))
 		}
 		return "(" + strings.Join(all, " ") + ")"
 	}

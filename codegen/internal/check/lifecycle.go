@@ -118,7 +118,7 @@ func (c *checker) checkHandOver(t *types.TypeName, iface *types.Named) {
 // isHandOverSignature reports whether s is that of HandOver or TakeOver.
 func isHandOverSignature(name string, s *types.Signature) bool {
 	params, results := s.Params(), s.Results()
-	if !isPlainSignature(s) || params.Len() == 0 || !isContext(params.At(0).Type()) || results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {
+	if !hasFixedSignature(s) || params.Len() == 0 || !isContext(params.At(0).Type()) || results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {
 		return false
 	}
 	if name == "HandOver" {
@@ -162,11 +162,11 @@ func closestLifecycleName(name string) string {
 
 // isLifecycleSignature reports whether s is func(context.Context) error.
 func isLifecycleSignature(s *types.Signature) bool {
-	return s.Params().Len() == 1 && s.Results().Len() == 1 && isPlainSignature(s) && isContext(s.Params().At(0).Type()) && isError(s.Results().At(0).Type())
+	return s.Params().Len() == 1 && s.Results().Len() == 1 && hasFixedSignature(s) && isContext(s.Params().At(0).Type()) && isError(s.Results().At(0).Type())
 }
 
-// isPlainSignature reports whether a method is neither variadic nor generic.
-func isPlainSignature(s *types.Signature) bool { return !s.Variadic() && s.TypeParams().Len() == 0 }
+// hasFixedSignature reports whether a method is neither variadic nor generic.
+func hasFixedSignature(s *types.Signature) bool { return !s.Variadic() && s.TypeParams().Len() == 0 }
 
 // checkImplementsEmbedding reports a struct field of type grains.Implements that is not embedded by value.
 func (c *checker) checkImplementsEmbedding(t *types.TypeName) {

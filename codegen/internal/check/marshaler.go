@@ -67,7 +67,7 @@ func marshalerOf(t types.Type) Class {
 func isMarshalMethod(method *types.Func) bool {
 	s := method.Signature()
 	params, results := s.Params(), s.Results()
-	if !isPlainSignature(s) || results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {
+	if !hasFixedSignature(s) || results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {
 		return false
 	}
 

@@ -45,7 +45,7 @@ func (c *checker) newNormalizer() *normalizer {
 
 func (n *normalizer) put(format string, args ...any) { fmt.Fprintf(&n.text, format+" ", args...) }
 
-// finish writes every declaration that was referred to, and returns the whole form. writeEscaped (exposure.go) adds the methods
+// finish writes every declaration that was referred to, and returns the whole form. writeEscaped (escape.go) adds the methods
 // that may be called through interfaces. Their bodies may refer to more, so both steps repeat until nothing is pending.
 func (n *normalizer) finish() string {
 	for n.writeEscaped(); len(n.pending) > 0; n.writeEscaped() {

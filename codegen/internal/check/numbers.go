@@ -97,7 +97,7 @@ type numberer struct {
 	// likelyRenames maps old names to new names for the structs and interfaces that were most likely renamed without //grain:was.
 	likelyRenames map[string]string
 	// stored are the types that are part of something stored, and sent are the types that are part of a call. All others are
-	// derived.
+	// transient.
 	stored, sent map[*Type]bool
 	// migrated are the stored types that a migration can change. inVariables are those that variables hold.
 	migrated, inVariables map[*Type]bool
@@ -127,8 +127,8 @@ type entrySpec struct {
 	method string
 	// onlySent is true if values are sent in calls but never stored.
 	onlySent bool
-	// derived is true if no value outlives a build, so the shape may change.
-	derived bool
+	// transient is true if no value outlives a build, so the shape may change.
+	transient bool
 	// versioned is set if migrations may change the shape.
 	versioned *versionedValue
 }
@@ -180,7 +180,7 @@ func (m *Model) position(pos token.Pos) token.Position {
 func (n *numberer) numberInterface(i *Interface) {
 	s := n.f.Section("interface " + i.Name)
 	n.lockKind(s, i)
-	key := keyForm(i.Key)
+	key := keyShape(i.Key)
 	if s.Key != "" && s.Key != key {
 		n.addError(breakageOf(n.hasStored(s, i.Kind)), i.Pos, "the key of %s was %s and is now %s, "+
 			"so neither callers nor what is stored would find its grains: keep the key, "+
@@ -250,7 +250,7 @@ func reordered(before, after []string) bool {
 // numberNamedType numbers the fields of a struct. For any other named recursive type, it locks the definition.
 func (n *numberer) numberNamedType(t *Type) {
 	title := n.m.Types.Title(t)
-	derived := !n.stored[t] && !n.sent[t]
+	transient := !n.stored[t] && !n.sent[t]
 	if t.Class != Struct && t.isNamedInLock() {
 		definition := entrySpec{
 			pos:        t.Pos,
@@ -259,7 +259,7 @@ func (n *numberer) numberNamedType(t *Type) {
 			bits:       bitsOf(t.Key, t.Elem),
 			fix:        addAnotherFix("type", title),
 			otherFixes: n.otherFixes(t),
-			derived:    derived,
+			transient:  transient,
 			onlySent:   !n.stored[t],
 		}
 
@@ -275,7 +275,7 @@ func (n *numberer) numberNamedType(t *Type) {
 	for _, f := range t.Fields {
 		fields = append(fields, jsonField{f.Pos, f.Name, &f.JSON})
 		specs = append(specs, entrySpec{
-			pos: f.Pos, name: f.Name, formerName: f.Was, shape: n.m.Types.Shape(f.Type), bits: bitsOf(f.Type), number: &f.Number, derived: derived,
+			pos: f.Pos, name: f.Name, formerName: f.Was, shape: n.m.Types.Shape(f.Type), bits: bitsOf(f.Type), number: &f.Number, transient: transient,
 			fix: addAnotherFix("field", f.Name), otherFixes: n.otherFixes(t), onlySent: !n.stored[t],
 		})
 	}
@@ -396,7 +396,7 @@ func (n *numberer) assignNumbers(s *lock.Section, prefix string, specs []entrySp
 }
 
 // assignNumber assigns the number of one declaration. It reports a changed shape or width, unless a migration covers the change
-// or the value is derived.
+// or the value is transient.
 func (n *numberer) assignNumber(s *lock.Section, prefix string, spec entrySpec) {
 	const unlessUnused = "(or, if nothing ever was, delete its line in " + lock.Name + ")"
 	if spec.versioned != nil {
@@ -414,10 +414,10 @@ func (n *numberer) assignNumber(s *lock.Section, prefix string, spec entrySpec) 
 			_, _ = s.Take(spec.name, spec.shape) // so that it does not count as removed
 			return
 		}
-	case spec.derived && spec.number == nil: // its number appears in no encoding, so the entry is overwritten
+	case spec.transient && spec.number == nil: // its number appears in no encoding, so the entry is overwritten
 		locked.Shape = spec.shape
 		locked.Bits = spec.bits
-	case spec.derived:
+	case spec.transient:
 		// The field gets another number: a variable with //grain:dropped may still hold the struct, and may be declared again.
 		if _, _, narrows := locked.Narrowed(spec.bits); locked.Shape != spec.shape || narrows && n.f.Format == lock.Format {
 			locked.Retired = true

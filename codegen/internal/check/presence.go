@@ -10,7 +10,7 @@ import (
 )
 
 // This file handles the rooms of package presence, in which clients show each other a value, such as a cursor. The checker
-// reads a declaration, and the numberer locks its key and value. The describer adds the room to the schema table as a grain
+// reads a declaration, and the numberer locks its key and value. The schemaBuilder adds the room to the schema table as a grain
 // interface. Its methods and messages are copied by hand from grains/presence/kind.go, and must stay equal to those.
 
 const presencePath = load.Module + "/grains/presence"
@@ -68,7 +68,7 @@ func (n *numberer) lockRooms() {
 
 // addRoom describes the grain of package presence as an interface that uses the application's value type. presence.News is the
 // update that Watch returns.
-func (d describer) addRoom(r *Room) {
+func (d schemaBuilder) addRoom(r *Room) {
 	listOf := func(element string) string {
 		d.table.Types["[]"+element] = wire.TypeSchema{Class: "slice", Of: []string{element}}
 		return "[]" + element
@@ -91,7 +91,7 @@ func (d describer) addRoom(r *Room) {
 	}}
 
 	if r.Key != nil {
-		s.Key = keyForm(r.Key)
+		s.Key = keyShape(r.Key)
 	}
 
 	d.table.Interfaces = append(d.table.Interfaces, s)

@@ -160,7 +160,7 @@ func (sr sagaReader) readVersion(s *Saga, number uint64, call *ast.CallExpr) {
 
 	sr.warnOfIgnoredTimeouts(steps)
 	sr.warnOfTimeoutsOfChildren(steps)
-	sr.warnOfForeignRounds(s, steps)
+	sr.warnOfUnawaitedRounds(s, steps)
 
 	if number > 0 && len(labels) > 0 && !slices.Contains(labels, "") {
 		s.Versions = append(s.Versions, SagaVersion{number, "(" + strings.Join(labels, ", ") + ")", call.Pos(), extended && !loopsOrChildren})

@@ -41,9 +41,9 @@ func (sr sagaReader) warnOfTimeoutsOfChildren(steps []sagaStep) {
 	}
 }
 
-// warnOfForeignRounds warns where a step calls the method Round of a signal that no step of the same version of the saga awaits.
+// warnOfUnawaitedRounds warns where a step calls the method Round of a signal that no step of the same version of the saga awaits.
 // A round is one iteration of a loop of steps. It warns only if it can determine all steps from the source.
-func (sr sagaReader) warnOfForeignRounds(saga *Saga, steps []sagaStep) {
+func (sr sagaReader) warnOfUnawaitedRounds(saga *Saga, steps []sagaStep) {
 	var awaited []string
 	for _, s := range steps {
 		if s.kind == "" {

@@ -14,7 +14,7 @@ import (
 
 // This file builds the schema table, a wire.Schema: a description, as data, of all that a package stores and sends. grainc calls
 // Model.Schema after Model.Number, and package emit prints the result as the function GrainSchema. Silos read it to convert
-// values to and from JSON, and to show stored values. The table refers to types by name. The describer adds a type to table.Types
+// values to and from JSON, and to show stored values. The table refers to types by name. The schemaBuilder adds a type to table.Types
 // when it first encounters it, and returns that name. A struct is named as in the lock file. Scalars have fixed names, such as
 // "int32", and no entry.
 //
@@ -25,7 +25,7 @@ import (
 // Schema returns the table of what the package stores and sends, without its Imports. f is the lock file that Number has
 // updated.
 func (m *Model) Schema(f *lock.File) *wire.Schema {
-	d := describer{m, f, &wire.Schema{Package: m.Package.Path, Types: map[string]wire.TypeSchema{}}}
+	d := schemaBuilder{m, f, &wire.Schema{Package: m.Package.Path, Types: map[string]wire.TypeSchema{}}}
 	for _, i := range m.Impls {
 		d.addGrain(i)
 	}
@@ -59,7 +59,7 @@ func (m *Model) Schema(f *lock.File) *wire.Schema {
 	}
 
 	for _, i := range m.Interfaces {
-		d.addInterface("interface ", i, wire.InterfaceSchema{Name: i.Kind, Is: wire.IsGrain, Ref: i.Name, Key: keyForm(i.Key), KeyFields: keyFields(i.Key)})
+		d.addInterface("interface ", i, wire.InterfaceSchema{Name: i.Kind, Is: wire.IsGrain, Ref: i.Name, Key: keyShape(i.Key), KeyFields: keyFields(i.Key)})
 	}
 
 	for _, o := range m.Observers {
@@ -126,24 +126,24 @@ func (m *Model) Queried() bool {
 	return len(m.Variables)+len(m.Nodes) > 0 && slices.ContainsFunc(m.Package.Types.Imports(), isQuery)
 }
 
-// describer fills the schema table from a numbered model and its lock file.
-type describer struct {
+// schemaBuilder fills the schema table from a numbered model and its lock file.
+type schemaBuilder struct {
 	m     *Model
 	f     *lock.File
 	table *wire.Schema
 }
 
 // addKind adds a kind of grains, a variable, a view or the like. parts describe what it stores. key is nil if it has none.
-func (d describer) addKind(name string, sort wire.Sort, key types.Type, parts ...wire.PartSchema) {
+func (d schemaBuilder) addKind(name string, sort wire.Sort, key types.Type, parts ...wire.PartSchema) {
 	k := wire.KindSchema{Name: name, Is: sort, KeyFields: keyFields(key), Parts: parts}
 	if key != nil {
-		k.Key = keyForm(key)
+		k.Key = keyShape(key)
 	}
 	d.table.Kinds = append(d.table.Kinds, k)
 }
 
 // fieldSchema describes a numbered entry of a section: a field, a state or a method.
-func (d describer) fieldSchema(title, name, typ string) wire.FieldSchema {
+func (d schemaBuilder) fieldSchema(title, name, typ string) wire.FieldSchema {
 	s := d.f.Peek(title)
 	e := s.Entry(name)
 	return wire.FieldSchema{Number: e.Number, Name: name, Type: typ, Was: e.Was, Retired: s.RetiredAs(name)}
@@ -157,7 +157,7 @@ func withJSONName(f wire.FieldSchema, json string) wire.FieldSchema {
 	return f
 }
 
-func (d describer) addInterface(section string, i *Interface, s wire.InterfaceSchema) {
+func (d schemaBuilder) addInterface(section string, i *Interface, s wire.InterfaceSchema) {
 	for _, m := range i.Methods {
 		method := wire.MethodSchema{Number: m.Number, Name: m.Name, Was: d.f.Peek(section + i.Name).Entry(m.Name).Was, Result: d.addType(m.Result)}
 		method.Traits = wire.Traits(m.Traits)
@@ -177,12 +177,12 @@ func (d describer) addInterface(section string, i *Interface, s wire.InterfaceSc
 }
 
 // partSchema describes the entry name of a section as a part of a kind, without its types.
-func (d describer) partSchema(sort wire.Sort, title, name string) wire.PartSchema {
+func (d schemaBuilder) partSchema(sort wire.Sort, title, name string) wire.PartSchema {
 	f := d.fieldSchema(title, name, "")
 	return wire.PartSchema{Is: sort, Number: f.Number, Name: name, Was: f.Was, Retired: f.Retired}
 }
 
-func (d describer) addGrain(i *Impl) {
+func (d schemaBuilder) addGrain(i *Impl) {
 	var parts []wire.PartSchema
 	for _, s := range i.States {
 		p := d.partSchema(wire.IsTxnState, "state "+i.ClusterKind, s.Name)
@@ -212,7 +212,7 @@ func (d describer) addGrain(i *Impl) {
 }
 
 // variablePart describes the value of a variable: its whole type, in each version.
-func (d describer) variablePart(v *Variable) wire.PartSchema {
+func (d schemaBuilder) variablePart(v *Variable) wire.PartSchema {
 	p := wire.PartSchema{Is: wire.IsValue, Back: v.History.Back()}
 	for _, step := range v.History.Steps {
 		// Value returns a new Lattice each time. Migrations change only its last argument, the type of the values.
@@ -231,7 +231,7 @@ func (d describer) variablePart(v *Variable) wire.PartSchema {
 }
 
 // withVersions returns p with the types of all its versions, oldest first. A version with //grain:dropped has the type "".
-func (d describer) withVersions(p wire.PartSchema, t *Type, h History) wire.PartSchema {
+func (d schemaBuilder) withVersions(p wire.PartSchema, t *Type, h History) wire.PartSchema {
 	p.Types = make([]string, h.Oldest-1)
 	p.Back = h.Back()
 
@@ -245,7 +245,7 @@ func (d describer) withVersions(p wire.PartSchema, t *Type, h History) wire.Part
 }
 
 // addType adds t to the table, and returns its name there. For nil it returns "", which is not the name of any type.
-func (d describer) addType(t *Type) string {
+func (d schemaBuilder) addType(t *Type) string {
 	if t == nil {
 		return ""
 	}
@@ -275,7 +275,7 @@ func (d describer) addType(t *Type) string {
 }
 
 // addTypeStructure is like addType, but describes the structure of a named recursive type.
-func (d describer) addTypeStructure(t *Type) string {
+func (d schemaBuilder) addTypeStructure(t *Type) string {
 	switch t.Class {
 	case Int:
 		return fmt.Sprint("int", t.Bits())
@@ -310,7 +310,7 @@ func (d describer) addTypeStructure(t *Type) string {
 
 // addComposite adds a type that is composed of the given components, and returns its name. The name consists of the components'
 // names, joined by separator and surrounded by prefix and suffix.
-func (d describer) addComposite(prefix, separator, suffix string, s wire.TypeSchema, components ...*Type) string {
+func (d schemaBuilder) addComposite(prefix, separator, suffix string, s wire.TypeSchema, components ...*Type) string {
 	for _, t := range components {
 		s.Of = append(s.Of, d.addType(t))
 	}
@@ -322,7 +322,7 @@ func (d describer) addComposite(prefix, separator, suffix string, s wire.TypeSch
 
 // addLattice is addType for a lattice. The names of the framework's lattices begin with "crdt.", so that no struct has the same
 // name.
-func (d describer) addLattice(l *Lattice) string {
+func (d schemaBuilder) addLattice(l *Lattice) string {
 	name := "crdt." + l.name
 	s := wire.TypeSchema{Class: l.name}
 	switch {

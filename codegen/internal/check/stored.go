@@ -297,11 +297,11 @@ func (n *numberer) lockSharedKinds() {
 		n.lockKey(stream.Pos, s, stream.Key, fix)
 		v := &versionedValue{typ: stream.Elem, history: &stream.History, dropName: stream.DeclaredName}
 		n.assignNumbers(s, "stream "+stream.DeclaredName+": its ", []entrySpec{n.versionedSpec(v, stream.Pos, "event", fix)})
-		n.checkPlainEvents(stream)
+		n.checkRawEvents(stream)
 	}
 
 	for _, node := range n.m.Nodes {
-		element := entrySpec{pos: node.Pos, name: "element", shape: n.m.Types.Shape(node.Elem), derived: true}
+		element := entrySpec{pos: node.Pos, name: "element", shape: n.m.Types.Shape(node.Elem), transient: true}
 		n.assignNumbers(n.f.Section("view "+node.DeclaredName), "", []entrySpec{element})
 	}
 
@@ -363,42 +363,42 @@ func (n *numberer) lockVariable(v *Variable) {
 	n.warnOfMissingMigration(v)
 }
 
-// checkPlainEvents rejects migrations of events that are strings or bytes. These are stored as they are, without a version
+// checkRawEvents rejects migrations of events that are strings or bytes. These are stored as they are, without a version
 // number.
-func (n *numberer) checkPlainEvents(s *Stream) {
+func (n *numberer) checkRawEvents(s *Stream) {
 	for _, step := range s.History.Steps {
-		if isPlainEvent(step.From) || isPlainEvent(step.To) {
+		if isRawEvent(step.From) || isRawEvent(step.To) {
 			n.reportBreaksData(step.Func.Pos(), "%s migrates the events of stream %s from or to a text or bytes, which are stored without a version: "+
 				"declare a stream with another name", step.Func.Name(), s.DeclaredName)
 		}
 	}
 }
 
-func isPlainEvent(t *Type) bool { return t.Class == String || t.Class == Bytes }
+func isRawEvent(t *Type) bool { return t.Class == String || t.Class == Bytes }
 
 // lockKey locks the key of a family of variables or of a stream. A single variable or stream has no key.
 func (n *numberer) lockKey(pos token.Pos, s *lock.Section, key types.Type, fix string) {
-	form := ""
+	keyType := ""
 	if key != nil {
-		form = keyForm(key)
+		keyType = keyShape(key)
 	}
 
 	// A section without entries is new, and accepts any key.
-	if len(s.Entries) > 0 && s.Key != form {
+	if len(s.Entries) > 0 && s.Key != keyType {
 		n.reportBreaksData(pos, "%s had %s and now has %s, so what is stored would not be found: keep the key, or %s (or, "+
-			"if nothing was ever stored, delete its section in %s)", s.Title, keyText(s.Key), keyText(form), fix, lock.Name)
+			"if nothing was ever stored, delete its section in %s)", s.Title, keyText(s.Key), keyText(keyType), fix, lock.Name)
 		return
 	}
 
-	s.Key = form
+	s.Key = keyType
 	n.lockKeyFields(pos, s.Title, s, key)
 }
 
-func keyText(form string) string {
-	if form == "" {
+func keyText(keyType string) string {
+	if keyType == "" {
 		return "no key"
 	}
-	return "keys of type " + form
+	return "keys of type " + keyType
 }
 
 // lockKeyFields locks the order of the fields of a struct key, because a key is stored as the sequence of their values.

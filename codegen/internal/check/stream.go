@@ -175,7 +175,7 @@ func objectOf(info *types.Info, e ast.Expr) types.Object {
 
 // isReceiverSignature reports whether a method takes a context, an event and its position, and returns an error.
 func (c *checker) isReceiverSignature(s *types.Signature, event types.Type) bool {
-	if s.Params().Len() != 3 || s.Results().Len() != 1 || !isPlainSignature(s) {
+	if s.Params().Len() != 3 || s.Results().Len() != 1 || !hasFixedSignature(s) {
 		return false
 	}
 	_, isPosition := load.Is(s.Params().At(2).Type(), streamPath, "Position")

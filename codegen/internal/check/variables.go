@@ -308,7 +308,7 @@ func (c *checker) readNode(v *types.Var, call *ast.CallExpr) string {
 		c.checkNodeArg(v, n, c.unwrapAllOrOnce(f.Name(), arg))
 	}
 
-	c.checkInnerKey(v.Name(), f.Name(), call)
+	c.checkIntermediateKey(v.Name(), f.Name(), call)
 	c.warnOfDuplicates(v, f.Name(), call)
 	c.m.Nodes = append(c.m.Nodes, n)
 

@@ -29,27 +29,27 @@ func protoTypesOf(program *load.Program, models []*check.Model) map[string]load.
 	return program.ProtoTypes(paths)
 }
 
-// plainJSON is the JSON of a scalar or of a well-known message, in TypeScript and as a JSON Schema. The schema is shared and must
+// builtinJSON is the JSON of a scalar or of a well-known message, in TypeScript and as a JSON Schema. The schema is shared and must
 // not be modified.
-type plainJSON struct {
+type builtinJSON struct {
 	typescript string
 	schema     object
 }
 
 var (
-	anyJSON    = plainJSON{"$.Json", object{}}
-	boolJSON   = plainJSON{"boolean", ofType("boolean")}
-	stringJSON = plainJSON{"string", ofType("string")}
-	bytesJSON  = plainJSON{"string", base64()}
-	int32JSON  = plainJSON{"number", object{"type": "integer", "format": "int32"}}
-	uint32JSON = plainJSON{"number", object{"type": "integer", "format": "int64", "minimum": 0}}
-	int64JSON  = plainJSON{"string", object{"type": "string", "pattern": "^-?[0-9]+$"}}
-	uint64JSON = plainJSON{"string", object{"type": "string", "pattern": "^[0-9]+$"}}
-	floatJSON  = plainJSON{`number | "NaN" | "Infinity" | "-Infinity"`, component("schemas", "Float")}
+	anyJSON    = builtinJSON{"$.Json", object{}}
+	boolJSON   = builtinJSON{"boolean", ofType("boolean")}
+	stringJSON = builtinJSON{"string", ofType("string")}
+	bytesJSON  = builtinJSON{"string", base64()}
+	int32JSON  = builtinJSON{"number", object{"type": "integer", "format": "int32"}}
+	uint32JSON = builtinJSON{"number", object{"type": "integer", "format": "int64", "minimum": 0}}
+	int64JSON  = builtinJSON{"string", object{"type": "string", "pattern": "^-?[0-9]+$"}}
+	uint64JSON = builtinJSON{"string", object{"type": "string", "pattern": "^[0-9]+$"}}
+	floatJSON  = builtinJSON{`number | "NaN" | "Infinity" | "-Infinity"`, component("schemas", "Float")}
 )
 
-// plainTypes holds the scalars by their names in a .proto file, and the types with a special JSON form by their full names.
-var plainTypes = map[string]plainJSON{
+// builtinTypes holds the scalars by their names in a .proto file, and the types with a special JSON form by their full names.
+var builtinTypes = map[string]builtinJSON{
 	"bool": boolJSON, "string": stringJSON, "bytes": bytesJSON, "float": floatJSON, "double": floatJSON,
 	"int32": int32JSON, "sint32": int32JSON, "sfixed32": int32JSON, "uint32": uint32JSON, "fixed32": uint32JSON,
 	"int64": int64JSON, "sint64": int64JSON, "sfixed64": int64JSON, "uint64": uint64JSON, "fixed64": uint64JSON,
@@ -74,9 +74,9 @@ var plainTypes = map[string]plainJSON{
 	"google.protobuf.Any":         {"Record<string, $.Json>", record(object{"@type": ofType("string")})},
 }
 
-// plainType returns the JSON of a type that needs no declaration. A type without a descriptor may be any JSON.
-func (a *App) plainType(name string) (json plainJSON, ok bool) {
-	if json, ok := plainTypes[name]; ok {
+// builtinType returns the JSON of a type that needs no declaration. A type without a descriptor may be any JSON.
+func (a *App) builtinType(name string) (json builtinJSON, ok bool) {
+	if json, ok := builtinTypes[name]; ok {
 		return json, true
 	}
 
@@ -144,15 +144,15 @@ func enumNames(enum *descriptorpb.EnumDescriptorProto) (all []string) {
 	return all
 }
 
-// messageForm returns the TypeScript form of a protobuf message that appears as JSON.
-func (s *tsFile) messageForm(t *check.Type) tsForm {
+// messageMapping returns the TypeScript type and codec of a protobuf message that appears as JSON.
+func (s *tsFile) messageMapping(t *check.Type) tsMapping {
 	typ := s.protoType(t.Message) + " | null"
-	return tsForm{typ, "$.json as $.Codec<" + typ + ">"}
+	return tsMapping{typ, "$.json as $.Codec<" + typ + ">"}
 }
 
 // protoType returns the TypeScript type of a protobuf type, and declares it first if necessary.
 func (s *tsFile) protoType(fullName string) string {
-	if json, ok := s.plainType(fullName); ok {
+	if json, ok := s.builtinType(fullName); ok {
 		return json.typescript
 	}
 
@@ -196,7 +196,7 @@ func (s *tsFile) protoDefinition(t load.ProtoType) string {
 
 // protoSchema returns the JSON Schema of a protobuf type, and adds it to the components first if necessary.
 func (d *document) protoSchema(fullName string) object {
-	if json, ok := d.app.plainType(fullName); ok {
+	if json, ok := d.app.builtinType(fullName); ok {
 		return json.schema
 	}
 

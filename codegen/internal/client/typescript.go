@@ -20,8 +20,8 @@ import (
 // which is imported as $, with codecs as its arguments. typescript_types.go provides the types and codecs, and declares a struct
 // when it is first used.
 
-// pureHint lets bundlers drop a declaration that a web page does not use.
-const pureHint = "/* @__PURE__ */ "
+// pureAnnotation lets bundlers drop a declaration that a web page does not use.
+const pureAnnotation = "/* @__PURE__ */ "
 
 // keywords are the words that cannot name a parameter in TypeScript, although Go allows them.
 var keywords = strings.Fields(`arguments await catch class debugger delete do enum eval export extends false finally function implements in
@@ -96,14 +96,14 @@ func (a *App) tsPass(previousNames exports, hasUnions bool) *tsFile {
 // declareInterfaces declares the grain interfaces and the observer interfaces of a package.
 func (s *tsFile) declareInterfaces(m *check.Model) {
 	for _, i := range m.Interfaces {
-		name, key, methods := s.interfaces[i.Type], keyForm(i.Key), s.declareInterface(i)
+		name, key, methods := s.interfaces[i.Type], keyMapping(i.Key), s.declareInterface(i)
 		fmt.Fprintf(&s.references, "export const %s: $.Grain<%s, %[1]s> = %[3]s$.grain(%s, %s, %s);\n",
-			name, key.typ, pureHint, quote(i.Kind), key.codec, methods)
+			name, key.typ, pureAnnotation, quote(i.Kind), key.codec, methods)
 	}
 
 	for _, o := range m.Observers {
 		name, methods := s.interfaces[o.Type], s.declareInterface(o)
-		fmt.Fprintf(&s.references, "export const %s: $.Observer<%[1]s> = %s$.observer(%s, %s);\n", name, pureHint, quote(o.Kind), methods)
+		fmt.Fprintf(&s.references, "export const %s: $.Observer<%[1]s> = %s$.observer(%s, %s);\n", name, pureAnnotation, quote(o.Kind), methods)
 	}
 }
 
@@ -116,7 +116,7 @@ func (s *tsFile) declareInterface(i *check.Interface) string {
 		name := property(taken.claim(transcode.LowerCamel(m.Name)))
 		var params, codecs []string
 		for n, p := range m.Params {
-			f := s.formOf(p.Type)
+			f := s.mappingOf(p.Type)
 			param := m.JSON[n]
 			if union := s.union(p.Type); union != "" && i.Key != nil {
 				f.typ = union + " | (string & {})"
@@ -130,9 +130,9 @@ func (s *tsFile) declareInterface(i *check.Interface) string {
 		}
 
 		descriptor := []string{"name: " + quote(m.Name), "params: " + braced(codecs, ", ")}
-		result := tsForm{typ: "void"}
+		result := tsMapping{typ: "void"}
 		if m.Result != nil {
-			result = s.formOf(m.Result)
+			result = s.mappingOf(m.Result)
 			descriptor = append(descriptor, "result: "+result.codec)
 		}
 
@@ -160,9 +160,9 @@ func (s *tsFile) declareInterface(i *check.Interface) string {
 func (s *tsFile) declareData(m *check.Model) {
 	export := func(pos token.Pos, name string, key types.Type, value string) {
 		if key != nil {
-			value = runtimeCall("by", keyForm(key).codec, value)
+			value = runtimeCall("by", keyMapping(key).codec, value)
 		}
-		fmt.Fprintf(&s.references, "\n%sexport const %s = %s(() => %s)();\n", s.comment("", pos), s.exporter.exportIn(s.taken, m, name), pureHint, value)
+		fmt.Fprintf(&s.references, "\n%sexport const %s = %s(() => %s)();\n", s.comment("", pos), s.exporter.exportIn(s.taken, m, name), pureAnnotation, value)
 	}
 
 	for _, v := range m.Variables {
@@ -174,11 +174,11 @@ func (s *tsFile) declareData(m *check.Model) {
 	}
 
 	for _, e := range m.Streams {
-		export(e.Pos, e.Name, e.Key, runtimeCall("stream", quote(e.DeclaredName), s.formOf(e.Elem).codec))
+		export(e.Pos, e.Name, e.Key, runtimeCall("stream", quote(e.DeclaredName), s.mappingOf(e.Elem).codec))
 	}
 
 	for _, r := range m.Rooms {
-		export(r.Pos, r.Name, r.Key, runtimeCall("presence", quote(r.DeclaredName), s.formOf(r.Value).codec))
+		export(r.Pos, r.Name, r.Key, runtimeCall("presence", quote(r.DeclaredName), s.mappingOf(r.Value).codec))
 	}
 
 	for _, f := range m.FileStores {
@@ -188,9 +188,9 @@ func (s *tsFile) declareData(m *check.Model) {
 	for _, saga := range m.Sagas {
 		var signals []string
 		for _, signal := range m.Signals {
-			signals = append(signals, property(signal.DeclaredName)+": "+s.formOf(signal.Value).codec)
+			signals = append(signals, property(signal.DeclaredName)+": "+s.mappingOf(signal.Value).codec)
 		}
-		export(saga.Pos, saga.Name, nil, runtimeCall("saga", quote(saga.DeclaredName), s.formOf(saga.Data).codec, braced(signals, ", ")))
+		export(saga.Pos, saga.Name, nil, runtimeCall("saga", quote(saga.DeclaredName), s.mappingOf(saga.Data).codec, braced(signals, ", ")))
 	}
 }
 
@@ -219,7 +219,7 @@ func (s *tsFile) variableExpr(v *check.Variable) string {
 	}
 
 	for _, t := range v.Codecs {
-		args = append(args, s.formOf(t).codec)
+		args = append(args, s.mappingOf(t).codec)
 	}
 
 	return runtimeCall(runtimeFunc, args...)
@@ -229,9 +229,9 @@ func (s *tsFile) variableExpr(v *check.Variable) string {
 // member group. A paged view can only be read by key.
 func (s *tsFile) viewExpr(n *check.Node) string {
 	byGroup := func(runtimeFunc string) string {
-		return runtimeCall("by", s.formOf(n.Elem.Key).codec, runtimeCall(runtimeFunc, quote(n.DeclaredName), s.formOf(n.Elem.Elem).codec))
+		return runtimeCall("by", s.mappingOf(n.Elem.Key).codec, runtimeCall(runtimeFunc, quote(n.DeclaredName), s.mappingOf(n.Elem.Elem).codec))
 	}
-	switch whole := runtimeCall("view", quote(n.DeclaredName), s.formOf(n.Elem).codec); {
+	switch whole := runtimeCall("view", quote(n.DeclaredName), s.mappingOf(n.Elem).codec); {
 	case n.Paged:
 		return byGroup("query")
 	case n.Elem.Class == check.Entry:
@@ -246,7 +246,7 @@ func (s *tsFile) declareErrors(m *check.Model) {
 	for _, e := range m.Errors {
 		var name, value string
 		if t := errorStruct(e); t != nil {
-			f := s.formOf(t)
+			f := s.mappingOf(t)
 			name = f.typ
 			value = runtimeCall("error", quote(e.JSON), f.codec)
 		} else {
@@ -254,7 +254,7 @@ func (s *tsFile) declareErrors(m *check.Model) {
 			value = runtimeCall("error", quote(e.JSON))
 		}
 
-		fmt.Fprintf(&s.references, "\n%sexport const %s = %s%s;\n", s.comment("", e.Pos), name, pureHint, value)
+		fmt.Fprintf(&s.references, "\n%sexport const %s = %s%s;\n", s.comment("", e.Pos), name, pureAnnotation, value)
 	}
 }
 

@@ -8,7 +8,7 @@ import "github.com/martinelli-go/martinelli/codegen/internal/check"
 // and remove. indent is the indentation for the lines of nested structs. document.latticeSchemas describes the same JSON for
 // OpenAPI.
 func (s *tsFile) latticeCodecs(l *check.Lattice, indent string) (value, change string) {
-	arg := func(i int) string { return s.formOf(l.Args[i].(*check.Type)).codec }
+	arg := func(i int) string { return s.mappingOf(l.Args[i].(*check.Type)).codec }
 	firstArgArray := func() string { return runtimeCall("array", arg(0)) }
 	entries := func(valueCodec string) string { return runtimeCall("entries", arg(0), valueCodec) }
 	someOf := func(members ...string) string { return runtimeCall("someOf", braced(members, ", ")) }

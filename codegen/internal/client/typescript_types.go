@@ -10,17 +10,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file maps Go types to TypeScript. For each type it produces a tsForm: the TypeScript type, and an expression for the
-// runtime's codec that converts it from and to JSON. typescript.go calls tsFile.formOf. A struct or a recursive type X is
+// This file maps Go types to TypeScript. For each type it produces a tsMapping: the TypeScript type, and an expression for the
+// runtime's codec that converts it from and to JSON. typescript.go calls tsFile.mappingOf. A struct or a recursive type X is
 // declared on first use, with its codec in the constant $X. typescript_unions.go declares string types with constants. All other
 // types are written inline where they are used.
 
-// tsForm is the TypeScript form of a Go type: the TypeScript type, and the expression for its codec.
-type tsForm struct{ typ, codec string }
+// tsMapping is what a Go type maps to: the TypeScript type, and the expression for its codec.
+type tsMapping struct{ typ, codec string }
 
-func (f tsForm) orNull() tsForm { return tsForm{f.typ + " | null", runtimeCall("nullable", f.codec)} }
+func (f tsMapping) orNull() tsMapping {
+	return tsMapping{f.typ + " | null", runtimeCall("nullable", f.codec)}
+}
 
-var basicForms = map[check.Class]tsForm{
+var basicMappings = map[check.Class]tsMapping{
 	check.Bool: {"boolean", "$.boolean"}, check.String: {"string", "$.string"}, check.Time: {"Date", "$.time"},
 	check.Float32: {"number", "$.float"}, check.Float64: {"number", "$.float"},
 	check.Bytes: {"Uint8Array", "$.bytes"}, check.ByteArray: {"Uint8Array", "$.bytes"},
@@ -28,13 +30,13 @@ var basicForms = map[check.Class]tsForm{
 	check.Error: {"$.ErrorValue | null", "$.errorValue"},
 }
 
-// formOf returns the form of t, and declares t first if it needs a declaration.
-func (s *tsFile) formOf(t *check.Type) tsForm {
+// mappingOf returns the mapping of t, and declares t first if it needs a declaration.
+func (s *tsFile) mappingOf(t *check.Type) tsMapping {
 	if union := s.union(t); union != "" {
-		return tsForm{union + " | string", "$.string"}
+		return tsMapping{union + " | string", "$.string"}
 	}
 	if _, ok := asDeclaredType(t); !ok {
-		return s.inlineForm(t)
+		return s.inlineMapping(t)
 	}
 
 	id := typeIdentity(t)
@@ -43,14 +45,14 @@ func (s *tsFile) formOf(t *check.Type) tsForm {
 		s.declare(s.declared[id], t)
 	}
 
-	return tsForm{s.declared[id], "$" + s.declared[id]}
+	return tsMapping{s.declared[id], "$" + s.declared[id]}
 }
 
 func (s *tsFile) declare(name string, t *check.Type) {
 	var typ, codec string
 	if t.Class == check.Struct {
 		for _, field := range members(t) {
-			f := s.formOf(field.Type)
+			f := s.mappingOf(field.Type)
 			typ += fmt.Sprintf("%s  %s: %s;\n", s.comment("  ", field.Pos), property(field.JSON), f.typ)
 			codec += fmt.Sprintf("  %s: %s,\n", property(field.JSON), f.codec)
 		}
@@ -58,109 +60,109 @@ func (s *tsFile) declare(name string, t *check.Type) {
 		typ = "interface " + name + " {\n" + typ + "}"
 		codec = runtimeCall("struct<"+name+">", "() => ({\n"+codec+"})")
 	} else {
-		f := s.inlineForm(t)
+		f := s.inlineMapping(t)
 		typ = "type " + name + " = " + f.typ + ";"
 		codec = runtimeCall("lazy<"+name+">", "() => "+f.codec)
 	}
 
-	fmt.Fprintf(&s.types, "\n%sexport %s\nconst $%s: $.Codec<%[3]s> = %s%s;\n", s.comment("", t.Pos), typ, name, pureHint, codec)
+	fmt.Fprintf(&s.types, "\n%sexport %s\nconst $%s: $.Codec<%[3]s> = %s%s;\n", s.comment("", t.Pos), typ, name, pureAnnotation, codec)
 }
 
-// inlineForm returns the form of t written inline, without a declaration of its own.
-func (s *tsFile) inlineForm(t *check.Type) tsForm {
+// inlineMapping returns the mapping of t written inline, without a declaration of its own.
+func (s *tsFile) inlineMapping(t *check.Type) tsMapping {
 	switch t.Class {
 	case check.Int, check.Uint:
 		// int64 and uint64 are always bigint, and integers of up to 32 bits always number. That leaves Go's int and uint.
 		if kind := t.Go.Underlying().(*types.Basic).Kind(); kind == types.Int64 || kind == types.Uint64 {
-			return tsForm{"bigint", "$.bigint"}
+			return tsMapping{"bigint", "$.bigint"}
 		}
 		if t.Bits() <= 32 {
-			return tsForm{"number", "$.smallInt"}
+			return tsMapping{"number", "$.smallInt"}
 		}
 
-		return tsForm{"$.Int", "$.int"}
+		return tsMapping{"$.Int", "$.int"}
 	case check.Proto:
 		if t.ProtoJSON {
-			return s.messageForm(t)
+			return s.messageMapping(t)
 		}
-		return basicForms[check.Bytes].orNull()
+		return basicMappings[check.Bytes].orNull()
 	case check.Ref:
 		if name := s.interfaces[t.Go]; name != "" {
-			return tsForm{"$.GrainRef<" + name + ", " + keyForm(t.Ref).typ + "> | null", runtimeCall("grainRef", "() => "+name)}
+			return tsMapping{"$.GrainRef<" + name + ", " + keyMapping(t.Ref).typ + "> | null", runtimeCall("grainRef", "() => "+name)}
 		}
 		// The file does not declare the interface, so the reference is only its key.
-		return keyForm(t.Ref).orNull()
+		return keyMapping(t.Ref).orNull()
 	case check.Pointer:
-		f := s.formOf(t.Elem)
+		f := s.mappingOf(t.Elem)
 		if isNullable(t.Elem) {
 			// null could stand for the pointer or for its target, so the target is wrapped in a one-element array.
-			return tsForm{"[" + f.typ + "] | null", runtimeCall("boxed", f.codec)}
+			return tsMapping{"[" + f.typ + "] | null", runtimeCall("boxed", f.codec)}
 		}
 
 		return f.orNull()
 	case check.Slice, check.Array:
-		f := s.formOf(t.Elem)
+		f := s.mappingOf(t.Elem)
 		if isNullable(t.Elem) || s.union(t.Elem) != "" {
 			f.typ = "(" + f.typ + ")"
 		}
-		return tsForm{f.typ + "[]", runtimeCall("array", f.codec)}
+		return tsMapping{f.typ + "[]", runtimeCall("array", f.codec)}
 	case check.Map:
-		return s.mapForm(t)
+		return s.mappingOfMap(t)
 	case check.Struct, check.Entry, check.Pair:
-		return s.objectForm(t)
+		return s.objectMapping(t)
 	}
 
-	return basicForms[t.Class]
+	return basicMappings[t.Class]
 }
 
-func (s *tsFile) mapForm(t *check.Type) tsForm {
-	key, value := s.formOf(t.Key), s.formOf(t.Elem)
+func (s *tsFile) mappingOfMap(t *check.Type) tsMapping {
+	key, value := s.mappingOf(t.Key), s.mappingOf(t.Elem)
 	switch typ := "Map<" + key.typ + ", " + value.typ + ">"; {
 	case isInteger(t.Key):
-		return tsForm{typ, runtimeCall("integerMap", key.codec, value.codec)}
+		return tsMapping{typ, runtimeCall("integerMap", key.codec, value.codec)}
 	case t.Key.Class != check.String:
-		return tsForm{typ, runtimeCall("entryMap", key.codec, value.codec)}
+		return tsMapping{typ, runtimeCall("entryMap", key.codec, value.codec)}
 	case t.Recursive: // an alias of a Record must not contain itself
-		return tsForm{"{ [key: string]: " + value.typ + " }", runtimeCall("record", value.codec)}
+		return tsMapping{"{ [key: string]: " + value.typ + " }", runtimeCall("record", value.codec)}
 	}
 
-	return tsForm{"Record<string, " + value.typ + ">", runtimeCall("record", value.codec)}
+	return tsMapping{"Record<string, " + value.typ + ">", runtimeCall("record", value.codec)}
 }
 
-// objectForm returns the form of an observer reference, or of an object without a declaration: an entry, a pair or an empty
+// objectMapping returns the mapping of an observer reference, or of an object without a declaration: an entry, a pair or an empty
 // struct.
-func (s *tsFile) objectForm(t *check.Type) tsForm {
+func (s *tsFile) objectMapping(t *check.Type) tsMapping {
 	if isObserverRef(t) {
 		name := "never"
 		if o := t.Observer(); o != nil {
 			name = cmp.Or(s.interfaces[o.Type()], "unknown")
 		}
-		return tsForm{"$.ObserverRef<" + name + "> | null", runtimeCall("observerRef<" + name + ">")}
+		return tsMapping{"$.ObserverRef<" + name + "> | null", runtimeCall("observerRef<" + name + ">")}
 	}
 
 	var fields, codecs []string
 	for _, field := range members(t) {
-		f := s.formOf(field.Type)
+		f := s.mappingOf(field.Type)
 		fields, codecs = append(fields, field.JSON+": "+f.typ), append(codecs, field.JSON+": "+f.codec)
 	}
 
-	return tsForm{braced(fields, "; "), runtimeCall("struct", "() => ("+braced(codecs, ", ")+")")}
+	return tsMapping{braced(fields, "; "), runtimeCall("struct", "() => ("+braced(codecs, ", ")+")")}
 }
 
-// keyForm is the form of the key of a grain or a family, which is sent as text.
-func keyForm(key types.Type) tsForm {
+// keyMapping returns the mapping of the key of a grain or a family, which is sent as text.
+func keyMapping(key types.Type) tsMapping {
 	f := keyPart(key)
 	if _, isStruct := key.Underlying().(*types.Struct); isStruct {
-		f.codec = pureHint + runtimeCall("structKey<"+f.typ+">", f.codec)
+		f.codec = pureAnnotation + runtimeCall("structKey<"+f.typ+">", f.codec)
 	}
 	return f
 }
 
-// keyPart is like keyForm, but for a struct it returns the list of fields in place of the codec.
-func keyPart(key types.Type) tsForm {
+// keyPart is like keyMapping, but for a struct it returns the list of fields in place of the codec.
+func keyPart(key types.Type) tsMapping {
 	switch u := key.Underlying().(type) {
 	case *types.Array:
-		return tsForm{"Uint8Array", "$.bytesKey"}
+		return tsMapping{"Uint8Array", "$.bytesKey"}
 	case *types.Struct:
 		var fields, codecs []string
 		taken := nameSet{}
@@ -171,12 +173,12 @@ func keyPart(key types.Type) tsForm {
 			codecs = append(codecs, "["+quote(name)+", "+f.codec+"]")
 		}
 
-		return tsForm{braced(fields, "; "), "[" + strings.Join(codecs, ", ") + "]"}
+		return tsMapping{braced(fields, "; "), "[" + strings.Join(codecs, ", ") + "]"}
 	case *types.Basic:
 		if u.Kind() == types.Int64 {
-			return tsForm{"bigint | number", "$.integerKey"}
+			return tsMapping{"bigint | number", "$.integerKey"}
 		}
 	}
 
-	return basicForms[check.String]
+	return basicMappings[check.String]
 }

@@ -13,7 +13,7 @@ import (
 // This file declares a string type that has constants as a union of their values. Go accepts any string for such a type, and
 // another build may have more constants. So a value has the type "Role | string", which TypeScript reduces to string. The
 // parameter of a grain's method has "Role | (string & {})", which also accepts any string, but makes editors suggest the values.
-// That form does not suit values that a program reads, because a comparison does not narrow it.
+// That type does not suit values that a program reads, because a comparison does not narrow it.
 
 // constants returns the quoted values of the exported constants of a string type, sorted. It looks only into the application's
 // own packages, because those of other modules may be only partially loaded.

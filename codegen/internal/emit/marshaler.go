@@ -13,11 +13,11 @@ func (e *emitter) marshaler(t *check.Type) string {
 
 // writeMarshalerFunctions writes the wire.Marshaler variable of t, and the functions for a standalone value of t.
 func (e *emitter) writeMarshalerFunctions(t *check.Type) {
-	form := "Text"
+	methodSuffix := "Text"
 	if t.Class == check.Binary {
-		form = "Binary"
+		methodSuffix = "Binary"
 	}
 
-	e.p("var %s = %s.Marshaler[%s]{Marshal: (*%[3]s).Marshal%[4]s, Unmarshal: (*%[3]s).Unmarshal%[4]s}\n", e.marshaler(t), e.wire(), e.typ(t.Go), form)
+	e.p("var %s = %s.Marshaler[%s]{Marshal: (*%[3]s).Marshal%[4]s, Unmarshal: (*%[3]s).Unmarshal%[4]s}\n", e.marshaler(t), e.wire(), e.typ(t.Go), methodSuffix)
 	e.writeValueFunctions(t)
 }

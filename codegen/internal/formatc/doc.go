@@ -26,7 +26,7 @@
 //
 //	//pb:package ...            options for all messages of the package
 //	//pb:options ...            in the comment of a struct
-//	//pb:message Name TYPE ...  a foreign type, or a second encoding; the type "-" only describes
+//	//pb:message Name TYPE ...  a foreign type, or a second encoding; with the type "-", it appears only in the .proto file
 //	//pb:fields ...             continues the directive before it
 //
 // The options of a message are listed below. A message may also set always, copy, cast and loose for all its fields, and
@@ -63,7 +63,7 @@
 //	counted        count the elements first, and allocate capacity for all of them
 //	roomy, meter   grow the list for each element with wire.Roomy, or with meter.Grow
 //	as=Name        the message for a struct, if it is not the first message of that type
-//	type=T         the type in the description, such as bytes, []uint64 or commit.HandIn; name=N is the name there
+//	type=T         the type in the .proto file, such as bytes, []uint64 or commit.HandIn; name=N is the name there
 //
 // The following options delegate a part of the work to handwritten code:
 //
@@ -76,11 +76,11 @@
 //
 // Formatc serves the framework's own formats; grainc is the generator for applications. "make generate" runs it. main.go
 // finds and loads the packages. schema.go parses the tags and directives of one package into a schema, which is its list of
-// messages. From that, codecs.go prints the Go file, and proto.go prints the description, which is the .proto file.
+// messages. From that, codecs.go prints the Go file, and proto.go prints the .proto file.
 //
-// A message has its Go type (nil if it is only described), its options, and its fields in the order in which they are written. A
-// field has its number, its options, and its path from the message's struct. Its typ is the type of one value, and isList and
-// isPointer report whether the Go field is a slice of such values, a pointer to one, or both. If the field is the kind or the key
-// of a wire.ID, its idExpr is the expression for that ID. field.kind names the encoding: a scalar type of protobuf, "array",
-// "time" or "message". schema.line prints a line, and schema.flush returns and clears everything that was printed.
+// A message has its Go type (nil if it appears only in the .proto file), its options, and its fields in the order in which they
+// are written. A field has its number, its options, and its path from the message's struct. Its typ is the type of one value, and
+// isList and isPointer report whether the Go field is a slice of such values, a pointer to one, or both. If the field is the kind
+// or the key of a wire.ID, its idExpr is the expression for that ID. field.kind names the encoding: a scalar type of protobuf,
+// "array", "time" or "message". schema.line prints a line, and schema.flush returns and clears everything that was printed.
 package main

@@ -53,7 +53,7 @@ func run(dirs []string, check bool) (err error) {
 		}
 
 		s := newSchema(l.sources[path])
-		files := map[string][]byte{goFile: s.codecs(), protoFile: s.description()}
+		files := map[string][]byte{goFile: s.codecs(), protoFile: s.protoText()}
 		if s.err != nil {
 			return s.err
 		}

@@ -10,12 +10,12 @@ import (
 	"strings"
 )
 
-// This file prints format_gen.proto, which describes a package's messages with their Go comments. run calls description once for
+// This file prints format_gen.proto, which describes a package's messages with their Go comments. run calls protoText once for
 // each package. The codecs do not depend on it. It documents the formats, and golden_test.go uses it to decode the recorded
 // sample encodings with the protobuf library.
 
-// description returns the .proto file, or nil. It is proto2, where a zero may be written and a string may hold any bytes.
-func (s *schema) description() []byte {
+// protoText returns the .proto file, or nil. It is proto2, where a zero may be written and a string may hold any bytes.
+func (s *schema) protoText() []byte {
 	imports := map[string]bool{}
 	for _, m := range s.messages {
 		if m.has("described") {
@@ -76,7 +76,7 @@ func (s *schema) protoType(f *field, imports map[string]bool) string {
 
 var wordEnd = regexp.MustCompile(`([a-z0-9])([A-Z])|\.`)
 
-// name returns the field's name in the description: its option name, or its path in snake case.
+// name returns the field's name in the .proto file: its option name, or its path in snake case.
 func (f *field) name() string {
 	return cmp.Or(f.options["name"], strings.ToLower(wordEnd.ReplaceAllString(f.path, "${1}_$2")))
 }

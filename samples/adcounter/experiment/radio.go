@@ -45,7 +45,7 @@ func (r *radio) dial(context.Context, string) (session.Conn, error) {
 		return nil, errNoSignal
 	}
 
-	r.conn = &channel{r.silo.EdgePipe(r.principal), r}
+	r.conn = &radioConn{r.silo.EdgePipe(r.principal), r}
 	return r.conn, nil
 }
 
@@ -74,13 +74,13 @@ func (r *radio) cut() {
 	r.conn = nil
 }
 
-// channel is the phone's end of a connection.
-type channel struct {
+// radioConn is the phone's end of a connection.
+type radioConn struct {
 	session.Conn
 	radio *radio
 }
 
-func (c *channel) Write(ctx context.Context, frame []byte) error {
+func (c *radioConn) Write(ctx context.Context, frame []byte) error {
 	r := c.radio
 	r.mu.Lock()
 	if r.loss != nil && bytes.Contains(frame, r.loss.variable) {
@@ -91,7 +91,7 @@ func (c *channel) Write(ctx context.Context, frame []byte) error {
 	return c.Conn.Write(ctx, frame)
 }
 
-func (c *channel) Read(ctx context.Context) ([]byte, error) {
+func (c *radioConn) Read(ctx context.Context) ([]byte, error) {
 	frame, err := c.Conn.Read(ctx)
 	r := c.radio
 	r.mu.Lock()

@@ -13,9 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/samples/adcounter"
 )
 
-// This file performs one run. book publishes the offers, play advances the logical clock, and finish reads the counters. In each
-// tick, synchronise waits for the cluster after every step, so that timing cannot change the counts. One goroutine drives all
-// phones.
+// This file performs one run. book publishes the offers, simulate advances the logical clock, and finish reads the counters. In
+// each tick, synchronise waits for the cluster after every step, so that timing cannot change the counts. One goroutine drives
+// all phones.
 
 // waitTimeout bounds each wait for the cluster.
 const waitTimeout = 30 * time.Second
@@ -59,7 +59,7 @@ func Run(ctx context.Context, cluster Cluster, s Setting) (_ Result, err error) 
 		r.users = append(r.users, u)
 	}
 
-	for _, step := range []func(context.Context) error{r.book, r.play, r.finish} {
+	for _, step := range []func(context.Context) error{r.book, r.simulate, r.finish} {
 		if err := step(ctx); err != nil {
 			return Result{}, fmt.Errorf("run with %+v: %w", s, err)
 		}
@@ -105,8 +105,8 @@ func (r *run) install(ctx context.Context, u *user) error {
 	})
 }
 
-// play advances the clock, until all pages have been empty for so long that every phone has synchronised in the meantime.
-func (r *run) play(ctx context.Context) error {
+// simulate advances the clock, until all pages have been empty for so long that every phone has synchronised in the meantime.
+func (r *run) simulate(ctx context.Context) error {
 	for tick, lastShown := 0, 0; tick <= lastShown+r.maxSyncGap(); tick++ {
 		if err := r.synchronise(ctx, r.due(tick)); err != nil {
 			return fmt.Errorf("tick %d: %w", tick, err)

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/samples/adcounter"
 )
 
-// user carries a phone. Its radio is on only while it synchronises.
+// user is a simulated user with a phone. The phone's radio is on only while it synchronises.
 type user struct {
 	*adcounter.Phone
 	node     *edge.Node

@@ -14,10 +14,10 @@ import (
 )
 
 // Each fault lasts long enough to be observed, and is followed by a period without faults.
-const faultTime, calmTime = 20 * time.Second, 15 * time.Second
+const faultTime, faultFreeTime = 20 * time.Second, 15 * time.Second
 
-// showLive runs a busy bank on several silos, and serves their dashboard.
-func showLive(ctx context.Context, args []string, out io.Writer) error {
+// runLiveDemo runs a busy bank on several silos, and serves their dashboard.
+func runLiveDemo(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("live", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	silos := flags.Int("silos", 5, "")
@@ -41,7 +41,7 @@ func showLive(ctx context.Context, args []string, out io.Writer) error {
 	defer l.Close()
 
 	fmt.Fprintf(out, "starting %d silos in this process\n", *silos)
-	b, err := openBranches(ctx, *silos)
+	b, err := startDemoCluster(ctx, *silos)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func showLive(ctx context.Context, args []string, out io.Writer) error {
 }
 
 // injectFaults injects one fault after another, until ctx ends.
-func injectFaults(ctx context.Context, b *branches, out io.Writer) error {
+func injectFaults(ctx context.Context, b *demoCluster, out io.Writer) error {
 	last := len(b.silos) - 1
 	steps := []struct {
 		description string
@@ -73,7 +73,7 @@ func injectFaults(ctx context.Context, b *branches, out io.Writer) error {
 		{nameOf(0) + ", which serves the page, is cut off", func() { b.cutOff(0) }},
 	}
 
-	for i := 0; sleep(ctx, calmTime); i++ {
+	for i := 0; sleep(ctx, faultFreeTime); i++ {
 		step := steps[i%len(steps)]
 		fmt.Fprintln(out, time.Now().Format(time.TimeOnly), step.description)
 		step.do()

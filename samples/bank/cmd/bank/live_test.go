@@ -21,7 +21,7 @@ import (
 )
 
 // shows looks at the page of the first silo once a second, until it shows something. That may take ten seconds.
-func shows(t *testing.T, b *branches, what string, is func(*live.Snapshot) bool) (s *live.Snapshot) {
+func shows(t *testing.T, b *demoCluster, what string, is func(*live.Snapshot) bool) (s *live.Snapshot) {
 	t.Helper()
 
 	for range 10 {
@@ -43,7 +43,7 @@ func shows(t *testing.T, b *branches, what string, is func(*live.Snapshot) bool)
 }
 
 // metric returns the sum of a metric over all silos.
-func metric(t *testing.T, b *branches, name string) (sum float64) {
+func metric(t *testing.T, b *demoCluster, name string) (sum float64) {
 	for i := range b.silos {
 		w := httptest.NewRecorder()
 		b.silo(i).Handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
@@ -58,7 +58,7 @@ func metric(t *testing.T, b *branches, name string) (sum float64) {
 	return sum
 }
 
-func leadsWith(t *testing.T, b *branches, text string) *live.Snapshot {
+func leadsWith(t *testing.T, b *demoCluster, text string) *live.Snapshot {
 	t.Helper()
 	return shows(t, b, text, func(s *live.Snapshot) bool { return len(s.Problems) > 0 && strings.HasPrefix(s.Problems[0].Text, text) })
 }
@@ -67,7 +67,7 @@ func leadsWith(t *testing.T, b *branches, text string) *live.Snapshot {
 func TestThePageNamesEachFault(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b, err := openBranches(t.Context(), 3)
+		b, err := startDemoCluster(t.Context(), 3)
 		require.NoError(t, err)
 		defer b.close()
 		well := func(s *live.Snapshot) bool { return s.Settled && len(s.Problems) == 0 }
@@ -123,7 +123,7 @@ func TestLivePageInChromium(t *testing.T) {
 	defer cancel()
 
 	const shop = `<img src=x onerror="window.ran=1">`
-	b, err := openBranches(ctx, 5, shop)
+	b, err := startDemoCluster(ctx, 5, shop)
 	require.NoError(t, err)
 	defer b.close()
 

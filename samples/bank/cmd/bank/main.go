@@ -82,7 +82,7 @@ func run(ctx context.Context, addr string, args []string, out io.Writer) error {
 	}
 
 	if len(args) > 0 && args[0] == "live" {
-		return showLive(ctx, args[1:], out)
+		return runLiveDemo(ctx, args[1:], out)
 	}
 
 	counts := map[string]int{"deposit": 3, "pay": 4, "order": 6, "statement": 2}

@@ -17,9 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/samples/chat"
 )
 
-// This file serves the plain page, whose browser does not talk to a silo itself. For each open page, a visit registers an
+// This file serves the plain page, whose browser does not talk to a silo itself. For each open page, a pageConn registers an
 // observer with the room, and passes the messages on as server-sent events. Calls of observers can be lost. So each call carries
-// the position of the previous message, and the visit fills a gap from the stream.
+// the position of the previous message, and the pageConn fills a gap from the stream.
 
 //go:embed page
 var files embed.FS
@@ -80,7 +80,7 @@ func (s site) follow(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	v := visit{site: s, room: name, out: w, flush: http.NewResponseController(w).Flush, incoming: make(chan notification, 64)} // absorbs bursts
+	v := pageConn{site: s, room: name, out: w, flush: http.NewResponseController(w).Flush, incoming: make(chan notification, 64)} // absorbs bursts
 	if last := r.Header.Get("Last-Event-ID"); last != "" {
 		seen, err := strconv.ParseUint(last, 10, 64)
 		if err != nil {
@@ -98,8 +98,8 @@ func (s site) follow(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// visit is the connection of one open page. It is a Guest of the room.
-type visit struct {
+// pageConn is the connection of one open page. It is a Guest of the room.
+type pageConn struct {
 	site
 	room     chat.RoomName
 	out      http.ResponseWriter
@@ -114,14 +114,14 @@ type notification struct {
 }
 
 // Said implements chat.Guest. If a slow page's buffer is full, the message is dropped here and read from the stream later.
-func (v *visit) Said(_ context.Context, m chat.Message, at, after stream.Position) {
+func (v *pageConn) Said(_ context.Context, m chat.Message, at, after stream.Position) {
 	select {
 	case v.incoming <- notification{m, at, after}:
 	default:
 	}
 }
 
-func (v *visit) run(ctx context.Context) error {
+func (v *pageConn) run(ctx context.Context) error {
 	room := chat.GetRoom(v.silos, v.room)
 	ref, stop, err := chat.ObserveGuest(v.silos, v)
 	if err != nil {
@@ -146,7 +146,7 @@ func (v *visit) run(ctx context.Context) error {
 }
 
 // catchUp sends the messages that the page is missing, up to the position target.
-func (v *visit) catchUp(ctx context.Context, target stream.Position) error {
+func (v *pageConn) catchUp(ctx context.Context, target stream.Position) error {
 	if v.seen >= target {
 		return v.flush()
 	}
@@ -167,7 +167,7 @@ func (v *visit) catchUp(ctx context.Context, target stream.Position) error {
 }
 
 // listen forwards new messages until it is time to renew the subscription with Enter.
-func (v *visit) listen(ctx context.Context) error {
+func (v *pageConn) listen(ctx context.Context) error {
 	renew := time.NewTimer(chat.Stay / 2)
 	defer renew.Stop()
 
@@ -194,7 +194,7 @@ func (v *visit) listen(ctx context.Context) error {
 	}
 }
 
-func (v *visit) send(m chat.Message, at stream.Position) error {
+func (v *pageConn) send(m chat.Message, at stream.Position) error {
 	b, err := json.Marshal(map[string]any{"who": m.Who, "text": m.Text, "time": m.Sent})
 	if err != nil {
 		return err

@@ -34,7 +34,7 @@ func (a album) upload(ctx context.Context, c grains.Caller, s *step) error {
 	return forEach(ctx, a, func(ctx context.Context, u *upload) error {
 		defer s.add(1)
 
-		return u.wrapError(pollUntilSettled(ctx, "its verdict", func(ctx context.Context) (string, error) {
+		return u.wrapError(pollUntilConverged(ctx, "its verdict", func(ctx context.Context) (string, error) {
 			v, found, err := wine.Verdicts.At(c, wine.UserID(u.user)).Get(ctx, u.id)
 			if !found {
 				return "there is none", err
@@ -46,8 +46,8 @@ func (a album) upload(ctx context.Context, c grains.Caller, s *step) error {
 	})
 }
 
-// retract removes every tenth photograph, and the favourites that came from another tenth.
-func (a album) retract(ctx context.Context, c grains.Caller) error {
+// removeSome removes every tenth photograph, and the favourites that came from another tenth.
+func (a album) removeSome(ctx context.Context, c grains.Caller) error {
 	for i, u := range a {
 		u.removed = i%10 == 0
 		u.dismissed = i%10 == 5 && u.verdict.Known
@@ -71,7 +71,7 @@ func (a album) retract(ctx context.Context, c grains.Caller) error {
 	})
 }
 
-// favorites returns each user's expected favourites, assuming that the ratings are loaded after retract.
+// favorites returns each user's expected favourites, assuming that the ratings are loaded after removeSome.
 func (a album) favorites(rated map[string][]string) map[string][]string {
 	all := maps.Clone(rated)
 	for _, u := range a {

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine/checkout"
 )
 
-// This file has the last step of the demonstration. It waits until views, recommendations and replicas have settled. Then it
+// This file has the last step of the demonstration. It waits until views, recommendations and replicas have converged. Then it
 // reads all wallets, shelves and orders, and checks that killing a silo has neither lost nor duplicated any money or bottles.
 
 // finalState holds the wallets, shelves, orders, recommendations and parcels at the end of the run.
@@ -30,15 +30,15 @@ type finalState struct {
 func (d *demo) checkAll(ctx context.Context) error {
 	want := d.expected.after(d.purchaseDriver.bought())
 	s := d.progress.startStep("check", len(want.recs))
-	d.report.check("views equal a recomputation from scratch", settleViews(ctx, d.client, want))
-	_, err := settleRecs(ctx, d.client, want, s)
+	d.report.check("views equal a recomputation from scratch", awaitViews(ctx, d.client, want))
+	_, err := awaitRecs(ctx, d.client, want, s)
 	d.report.check("recommendations equal a recomputation from scratch", err)
 
 	if err := d.guests.group.Wait(); err != nil {
 		return err
 	}
 
-	variables, err := settleReplicas(ctx, d.client)
+	variables, err := awaitReplicas(ctx, d.client)
 	d.report.check("the replicas of all variables are equal on all silos", err)
 	d.report.ReplicasEqual = err == nil
 	d.report.check("photographs can be fetched, unless they were removed", d.album.checkPictures(ctx, d.client))

@@ -143,7 +143,8 @@ func (d *demo) drive(ctx context.Context) (err error) {
 
 	s.finish("%s; logs in %s", d.fleet.list(), d.dir)
 
-	// Photographs come first. Later, their favourites would cost one more round of recommendations for all users.
+	// Photographs come first. If they came later, their favourites would make the silos recompute the recommendations of all
+	// users once more.
 	for _, part := range []func(context.Context) error{d.photographs, d.measure, d.rateRest, d.buy, d.checkAll} {
 		if err := part(ctx); err != nil {
 			return err
@@ -209,15 +210,15 @@ func (d *demo) rate(ctx context.Context, name string, ratings map[string][]wine.
 	return err
 }
 
-// settle waits until the views and the recommendations have caught up.
-func (d *demo) settle(ctx context.Context, name string, want *expectation) (map[string][]string, error) {
+// awaitConvergence waits until the views and the recommendations have caught up.
+func (d *demo) awaitConvergence(ctx context.Context, name string, want *expectation) (map[string][]string, error) {
 	s := d.progress.startStep(name, len(want.recs))
-	if err := settleViews(ctx, d.client, want); err != nil {
+	if err := awaitViews(ctx, d.client, want); err != nil {
 		return nil, err
 	}
 
 	views := time.Since(s.start)
-	recs, err := settleRecs(ctx, d.client, want, s)
+	recs, err := awaitRecs(ctx, d.client, want, s)
 	if err == nil {
 		s.finish("%d wines, %d pairs after %.1f s; %d users' recommendations", len(want.likes), len(want.together), views.Seconds(), len(recs))
 	}
@@ -234,7 +235,7 @@ func (d *demo) measure(ctx context.Context) error {
 	}
 
 	want := <-expected
-	recs, err := d.settle(ctx, "recommend", want)
+	recs, err := d.awaitConvergence(ctx, "recommend", want)
 	if err != nil {
 		return err
 	}
@@ -257,7 +258,7 @@ func (d *demo) rateRest(ctx context.Context) error {
 	}
 
 	d.expected = <-expected
-	_, err := d.settle(ctx, "recommend again", d.expected)
+	_, err := d.awaitConvergence(ctx, "recommend again", d.expected)
 	return err
 }
 
@@ -274,7 +275,7 @@ func (d *demo) photographs(ctx context.Context) (err error) {
 	}
 
 	d.report.recordPhotos(d.album.result())
-	if err := d.album.retract(ctx, d.client); err != nil {
+	if err := d.album.removeSome(ctx, d.client); err != nil {
 		return err
 	}
 

@@ -73,8 +73,8 @@ func (d *device) click(ctx context.Context, selector string) {
 	d.do(func() error { return d.page.Click(ctx, selector) })
 }
 
-// press clicks the button of an action in the row of a list.
-func (d *device) press(ctx context.Context, list, id, action string) {
+// clickInRow clicks the button of an action in the row of a list.
+func (d *device) clickInRow(ctx context.Context, list, id, action string) {
 	d.click(ctx, fmt.Sprintf("#%s [data-id=%s][data-action=%s]", list, quoted(id), action))
 }
 
@@ -96,7 +96,7 @@ func (d *device) awaitRows(ctx context.Context, list string, ids []string) {
 // addFavorite searches the catalogue for a wine, and adds it.
 func (d *device) addFavorite(ctx context.Context, id, title string) {
 	d.do(func() error { return d.page.Type(ctx, "#search", title) })
-	d.press(ctx, "found", id, "addFavorite")
+	d.clickInRow(ctx, "found", id, "addFavorite")
 	d.eval(ctx, `$("search").value = ""; $("search").dispatchEvent(new Event("input"))`, nil)
 }
 

@@ -15,7 +15,6 @@
 //
 //   - fleet: the three silo processes.
 //   - expectation: what the views and recommendations should be, computed without the cluster.
-//   - settle: to poll until the cluster has converged to the expected state.
 //   - held out: favourites that are loaded late, to measure how many of them are recommended (the hit rate).
 //   - album: the photographs that the demonstration uploads.
 //   - purchase: an order that purchaseDriver pays from a wallet. Guests order by card instead, through a saga.

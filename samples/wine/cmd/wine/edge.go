@@ -21,7 +21,7 @@ import (
 )
 
 // This file has "wine edge". It builds the page, starts three silos that serve it, and loads ratings, bottles and money.
-// Then headless browsers run the scenarios of story_friends.go and story_devices.go. With --serve you use your own browser
+// Then headless browsers run the scenarios of scenario_friends.go and scenario_devices.go. With --serve you use your own browser
 // instead.
 
 const (
@@ -79,7 +79,7 @@ func runEdge(ctx context.Context, o edgeOptions, stdin io.Reader, stdout io.Writ
 	}
 
 	if err == nil && !o.serve {
-		fmt.Fprintf(stdout, "ok in %.0f s; screenshots are in %s\n", time.Since(w.progress.start).Seconds(), o.shots)
+		fmt.Fprintf(stdout, "ok in %.0f s; screenshots are in %s\n", time.Since(w.progress.start).Seconds(), o.screenshotDir)
 	}
 
 	return err
@@ -88,10 +88,10 @@ func runEdge(ctx context.Context, o edgeOptions, stdin io.Reader, stdout io.Writ
 // runScenarios begins with the scenario "friends", because the other scenario changes what everybody is recommended.
 func (w *webShop) runScenarios(ctx context.Context, o edgeOptions) (err error) {
 	if o.scenario != "devices" {
-		err = runFriendsScenario(ctx, w, filepath.Join(o.shots, "friends"))
+		err = runFriendsScenario(ctx, w, filepath.Join(o.screenshotDir, "friends"))
 	}
 	if o.scenario != "friends" && err == nil {
-		err = runDevicesScenario(ctx, w, filepath.Join(o.shots, "devices"))
+		err = runDevicesScenario(ctx, w, filepath.Join(o.screenshotDir, "devices"))
 	}
 
 	return err
@@ -163,7 +163,7 @@ func (w *webShop) open(ctx context.Context) (err error) {
 	want := expectFor([]string{string(w.customer)}, w.in.favorites, nil)
 	w.graph = want.graph
 
-	if err := settleViews(ctx, w.client, want); err != nil {
+	if err := awaitViews(ctx, w.client, want); err != nil {
 		return err
 	}
 

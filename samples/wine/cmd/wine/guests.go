@@ -203,7 +203,7 @@ func (d *demo) checkGuests(ctx context.Context, sent []checkout.Parcel) {
 	d.report.check("each guest is charged exactly once, or refunded", err)
 	d.report.check("guests get a parcel exactly if they have paid", d.guests.parcelsMatch(sent))
 
-	d.report.check("no saga is left unfinished", pollUntilSettled(ctx, "the sagas", func(ctx context.Context) (string, error) {
+	d.report.check("no saga is left unfinished", pollUntilConverged(ctx, "the sagas", func(ctx context.Context) (string, error) {
 		page, err := checkout.Buy.List(ctx, d.client, txn.Unfinished, "", 1)
 		if err != nil || page.Total == 0 {
 			return "", err

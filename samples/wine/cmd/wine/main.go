@@ -111,18 +111,18 @@ func parseDemo(args []string, stderr io.Writer) (*demoOptions, int) {
 
 // edgeOptions are the flags of the demonstration in browsers.
 type edgeOptions struct {
-	data, shots string
-	scenario    string // "" for both
-	seed        uint64
-	users       int
-	serve, keep bool
+	data, screenshotDir string
+	scenario            string // "" for both
+	seed                uint64
+	users               int
+	serve, keep         bool
 }
 
 func parseEdge(args []string, stderr io.Writer) (*edgeOptions, int) {
 	var o edgeOptions
 	f := newFlags("wine edge", "wine edge [flags]", stderr)
 	f.StringVar(&o.data, "data", "", dataUsage)
-	f.StringVar(&o.shots, "screenshots", filepath.Join("bin", "demo-edge"), "`directory` for a screenshot of each step")
+	f.StringVar(&o.screenshotDir, "screenshots", filepath.Join("bin", "demo-edge"), "`directory` for a screenshot of each step")
 	f.Uint64Var(&o.seed, "seed", 1, "which of the photographs the silos know follows from this `number`")
 	f.IntVar(&o.users, "users", 1000, "take the ratings of only so many users; 0 takes all")
 

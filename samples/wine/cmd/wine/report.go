@@ -15,7 +15,7 @@ import (
 // Thresholds that a run on the real data must meet. maxOutage applies to all runs.
 const (
 	minLift       = 1.7  // the hit rate divided by that of recommending the most popular wines
-	minNamed      = 0.9  // the share of known labels that must be identified
+	minIdentified = 0.9  // the share of known labels that must be identified
 	minUnknown    = 0.8  // the share of other pictures that must be reported as unknown
 	slowOutage    = 5.0  // seconds; a longer outage gives a warning, because a busy machine can cause it
 	maxOutage     = 15.0 // seconds
@@ -86,7 +86,7 @@ func (r *report) recordHitRates(hits, popular walk.Rate) {
 func (r *report) recordPhotos(p photoResult) {
 	r.Photos = p
 	if r.hasThresholds {
-		r.require(fmt.Sprintf("at least %.0f %% of known labels are named", 100*minNamed), float64(p.Named) >= minNamed*float64(p.Known),
+		r.require(fmt.Sprintf("at least %.0f %% of known labels are named", 100*minIdentified), float64(p.Named) >= minIdentified*float64(p.Known),
 			"%d of %d", p.Named, p.Known)
 		r.require(fmt.Sprintf("at least %.0f %% of the rest are answered unknown", 100*minUnknown), float64(p.Unknown) >= minUnknown*float64(p.Others),
 			"%d of %d", p.Unknown, p.Others)

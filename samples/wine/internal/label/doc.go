@@ -6,12 +6,12 @@
 //
 // # How it works
 //
-// Every picture is reduced to 60 x 80 grey values, and each value is replaced by how far it lies above or below its surroundings,
-// in units of their contrast. That removes brightness, shadows and glass, and leaves edges and lettering.
+// Every picture is reduced to 60 x 80 grey values, and each value is replaced by how far it lies above or below its
+// neighbourhood, in units of the contrast there. That removes brightness, shadows and glass, and leaves edges and lettering.
 //
-//  1. Rough: a 20 x 26 version is correlated with 80 versions of each known photograph, which are rotated, cropped and shifted in
+//  1. Coarse: a 20 x 26 version is correlated with 80 versions of each known photograph, which are rotated, cropped and shifted in
 //     advance.
-//  2. Exact: for the best few, the rotation, the two scales and the shift that map the upload onto the known photograph are
+//  2. Fine: for the best few, the rotation, the two scales and the shift that map the upload onto the known photograph are
 //     refined by least squares, with a gain and an offset (Lucas and Kanade, "An Iterative Image Registration Technique", 1981),
 //     first at 30 x 40, then at 60 x 80.
 //  3. The result is the wine with the highest correlation after alignment. Alignments that are implausible for a hand-held camera

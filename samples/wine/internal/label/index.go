@@ -10,18 +10,18 @@ import (
 	"sync"
 )
 
-// The sizes at which pictures are compared: fine, half of fine, and rough.
+// The sizes at which pictures are compared: fine (full size), half of that, and coarse.
 const (
-	fineWidth, fineHeight   = 60, 80
-	roughWidth, roughHeight = 20, 26
-	// The best halfSizeCandidates wines of the rough comparison are aligned at half size. The best fullSizeCandidates of those
+	fineWidth, fineHeight     = 60, 80
+	coarseWidth, coarseHeight = 20, 26
+	// The best halfSizeCandidates wines of the coarse comparison are aligned at half size. The best fullSizeCandidates of those
 	// are then aligned at full size.
 	halfSizeCandidates, fullSizeCandidates = 12, 4
 	// maxStartViews is the maximum number of views of a wine from which the alignment starts. From a view that is slightly off,
 	// it may converge on a neighbouring line of text.
 	maxStartViews = 4
-	// Radius of the surroundings that a value is compared with.
-	fineRadius, middleRadius = 5, 4
+	// Radius of the neighbourhood that a value is compared with.
+	fineRadius, halfSizeRadius = 5, 4
 	// smoothingPasses is how often the half-size picture is blurred. Blurring widens the range from which the alignment
 	// converges.
 	smoothingPasses = 2
@@ -47,11 +47,11 @@ type Index struct {
 }
 
 type entry struct {
-	fine, middle level
-	rough        [][]float32 // by view: unit vectors
+	fine, halfSize level
+	coarse         [][]float32 // by view: unit vectors
 }
 
-// views are the warps that the rough comparison tries.
+// views are the warps that the coarse comparison tries.
 var views = func() []warp {
 	var out []warp
 	for _, degrees := range []float64{-7, -3.5, 0, 3.5, 7} {
@@ -111,34 +111,34 @@ func newEntry(photo []byte) (entry, error) {
 	}
 
 	g := thumbnail.plane()
-	e := entry{fine: newKnownLevel(fineNormal(g)), middle: newKnownLevel(middleNormal(g))}
+	e := entry{fine: newKnownLevel(normalizeFine(g)), halfSize: newKnownLevel(normalizeHalfSize(g))}
 	for _, w := range views {
-		e.rough = append(e.rough, e.roughVector(w))
+		e.coarse = append(e.coarse, e.coarseVector(w))
 	}
 
 	return e, nil
 }
 
-func fineNormal(g plane) plane { return g.normalized(fineRadius) }
-func middleNormal(g plane) plane {
-	p := g.half().normalized(middleRadius)
+func normalizeFine(g plane) plane { return g.normalized(fineRadius) }
+func normalizeHalfSize(g plane) plane {
+	p := g.half().normalized(halfSizeRadius)
 	for range smoothingPasses {
 		p = p.smoothed()
 	}
 	return p
 }
 
-// roughVector samples, at the rough size, what an upload with the given warp would show.
-func (e *entry) roughVector(mapping warp) []float32 {
+// coarseVector samples, at the coarse size, what an upload with the given warp would show.
+func (e *entry) coarseVector(mapping warp) []float32 {
 	w := mapping.affine()
-	p := e.middle.p
+	p := e.halfSize.p
 	scale := float64(p.h)
 	cx, cy := float64(p.w-1)/2, float64(p.h-1)/2
-	out := make([]float32, 0, roughWidth*roughHeight)
-	for y := range roughHeight {
-		v := (float64(y)+0.5)/roughHeight - 0.5
-		for x := range roughWidth {
-			u := ((float64(x)+0.5)/roughWidth - 0.5) * float64(p.w) / scale
+	out := make([]float32, 0, coarseWidth*coarseHeight)
+	for y := range coarseHeight {
+		v := (float64(y)+0.5)/coarseHeight - 0.5
+		for x := range coarseWidth {
+			u := ((float64(x)+0.5)/coarseWidth - 0.5) * float64(p.w) / scale
 			out = append(out, p.at(float32((w.a*u+w.b*v+w.dx)*scale+cx), float32((w.c*u+w.d*v+w.dy)*scale+cy)))
 		}
 	}
@@ -187,12 +187,12 @@ func (x *Index) Recognize(thumbnail Thumbnail) (Match, error) {
 	}
 
 	g := thumbnail.plane()
-	middle := newLevel(middleNormal(g))
-	fine := newLevel(fineNormal(g))
-	upload := entry{middle: middle}
+	halfSize := newLevel(normalizeHalfSize(g))
+	fine := newLevel(normalizeFine(g))
+	upload := entry{halfSize: halfSize}
 	var aligned []candidate
-	for _, c := range x.shortlist(upload.roughVector(newWarp(0, 1, 1, 0, 0))) {
-		if !c.align(middle, x.known[c.wine].middle) {
+	for _, c := range x.shortlist(upload.coarseVector(newWarp(0, 1, 1, 0, 0))) {
+		if !c.align(halfSize, x.known[c.wine].halfSize) {
 			continue
 		}
 
@@ -281,7 +281,7 @@ func topCandidates(all []candidate, n int) []candidate {
 	return all[:min(n, len(all))]
 }
 
-// shortlist returns the wines that are most similar to the upload in the rough comparison.
+// shortlist returns the wines that are most similar to the upload in the coarse comparison.
 func (x *Index) shortlist(upload []float32) []candidate {
 	all := make([]candidate, len(x.known))
 	for i := range x.known {
@@ -290,7 +290,7 @@ func (x *Index) shortlist(upload []float32) []candidate {
 			c.views[k].score = -2
 		}
 
-		for number, v := range x.known[i].rough {
+		for number, v := range x.known[i].coarse {
 			c.offerView(view{number, dot(upload, v)})
 		}
 

@@ -62,8 +62,8 @@ func (a *album) all() map[wine.PhotoID]entry {
 	return maps.Clone(a.entries)
 }
 
-// move durably replaces the entry of a photograph, but only if it is still in oldStage. Stage zero stands for no entry.
-func (a *album) move(ctx context.Context, id wine.PhotoID, oldStage stage, newEntry entry) error {
+// transition durably replaces the entry of a photograph, but only if it is still in oldStage. Stage zero stands for no entry.
+func (a *album) transition(ctx context.Context, id wine.PhotoID, oldStage stage, newEntry entry) error {
 	a.writeMu.Lock()
 	defer a.writeMu.Unlock()
 

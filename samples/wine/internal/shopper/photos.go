@@ -16,7 +16,7 @@ import (
 // AddPhoto returns when the photograph is on the device's disk. It is uploaded as soon as there is a connection.
 func (s *Shopper) AddPhoto(ctx context.Context, jpeg []byte) error {
 	defer signal(s.changed, s.syncNeeded)
-	return s.album.move(ctx, wine.PhotoIDOf(jpeg), 0, entry{waiting, slices.Clone(jpeg)})
+	return s.album.transition(ctx, wine.PhotoIDOf(jpeg), 0, entry{waiting, slices.Clone(jpeg)})
 }
 
 // JPEG returns a photograph, or nil if the device does not have it. Do not change the bytes.
@@ -33,7 +33,7 @@ func (s *Shopper) RemovePhoto(ctx context.Context, id wine.PhotoID) error {
 
 	current := s.album.all()[id].stage
 	if current == rejected || current == waiting && !s.shopHasPhoto(ctx, id) {
-		return s.album.move(ctx, id, current, entry{})
+		return s.album.transition(ctx, id, current, entry{})
 	}
 
 	err := s.call(ctx, func(ctx context.Context, u wine.User) error { return u.RemovePhoto(ctx, id) })
@@ -42,7 +42,7 @@ func (s *Shopper) RemovePhoto(ctx context.Context, id wine.PhotoID) error {
 	}
 
 	for _, current := range []stage{waiting, sent, listed} { // the upload's response may advance the stage in the meantime
-		if err := s.album.move(ctx, id, current, entry{}); err != nil {
+		if err := s.album.transition(ctx, id, current, entry{}); err != nil {
 			return err
 		}
 	}
@@ -76,9 +76,9 @@ func (s *Shopper) syncPhotos(ctx context.Context) error {
 	for id, e := range local {
 		switch isAtShop := slices.Contains(atShop, id); {
 		case isAtShop && (e.stage == waiting || e.stage == sent):
-			err = errors.Join(err, s.album.move(ctx, id, e.stage, entry{listed, e.data}))
+			err = errors.Join(err, s.album.transition(ctx, id, e.stage, entry{listed, e.data}))
 		case !isAtShop && e.stage == listed:
-			err = errors.Join(err, s.album.move(ctx, id, listed, entry{}))
+			err = errors.Join(err, s.album.transition(ctx, id, listed, entry{}))
 		case e.stage == waiting:
 			err = errors.Join(err, s.upload(ctx, id, e.data))
 		}
@@ -103,9 +103,9 @@ func (s *Shopper) upload(ctx context.Context, id wine.PhotoID, jpeg []byte) erro
 	_, notJPEG := errors.AsType[*wine.NotJPEG](err)
 	switch {
 	case err == nil:
-		return s.album.move(ctx, id, waiting, entry{sent, jpeg})
+		return s.album.transition(ctx, id, waiting, entry{sent, jpeg})
 	case notJPEG || errors.Is(err, wine.ErrPhotoSize) || errors.Is(err, grains.ErrTooLarge) || errors.Is(err, grains.ErrDenied):
-		return s.album.move(ctx, id, waiting, entry{rejected, []byte(err.Error())})
+		return s.album.transition(ctx, id, waiting, entry{rejected, []byte(err.Error())})
 	}
 
 	return err
@@ -115,7 +115,7 @@ func (s *Shopper) download(ctx context.Context, id wine.PhotoID) error {
 	return s.call(ctx, func(ctx context.Context, u wine.User) error {
 		jpeg, err := u.Photo(ctx, id)
 		if err == nil {
-			return s.album.move(ctx, id, 0, entry{listed, jpeg})
+			return s.album.transition(ctx, id, 0, entry{listed, jpeg})
 		}
 		if errors.Is(err, wine.ErrNoPhoto) { // it was removed just now
 			return nil

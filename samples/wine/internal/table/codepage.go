@@ -18,10 +18,10 @@ import (
 type codePage struct {
 	encoding.Encoding
 	name string
-	// cost is a penalty: how much better this page must fit than the first one. foreign holds letters that are rare in the page's
+	// penalty is how much better this page must fit than the first one. rareLetters holds letters that are rare in the page's
 	// languages.
-	cost    float64
-	foreign string
+	penalty     float64
+	rareLetters string
 }
 
 // latinPages lists the code pages in which spreadsheets save Latin letters: CSV, CSV (Macintosh) and CSV (MS-DOS), for Western
@@ -61,8 +61,8 @@ func findPage(words string) (codePage, bool) {
 	best, letters := 0, 0
 	for i, p := range latinPages {
 		texts[i], _ = p.NewDecoder().String(words)
-		implausible, total := countImplausible(texts[i], p.foreign)
-		costs[i] = float64(implausible)/float64(max(total, 1)) + p.cost
+		implausible, total := countImplausible(texts[i], p.rareLetters)
+		costs[i] = float64(implausible)/float64(max(total, 1)) + p.penalty
 		letters = total
 
 		if costs[i] < costs[best] {
@@ -104,12 +104,12 @@ func count(text string, matches func(rune) bool) (n int) {
 
 // countImplausible returns the number of non-ASCII characters that are implausible in their context, and the total number of
 // non-ASCII characters.
-func countImplausible(text, foreign string) (implausible, total int) {
+func countImplausible(text, rareLetters string) (implausible, total int) {
 	before, current := ' ', ' '
 	for _, after := range text + "\n" {
 		if current >= 0x80 {
 			total++
-			if isImplausible(before, current, after, foreign) {
+			if isImplausible(before, current, after, rareLetters) {
 				implausible++
 			}
 		}
@@ -121,7 +121,7 @@ func countImplausible(text, foreign string) (implausible, total int) {
 	return implausible, total
 }
 
-func isImplausible(before, r, after rune, foreign string) bool {
+func isImplausible(before, r, after rune, rareLetters string) bool {
 	letterBefore := unicode.IsLetter(before)
 	letterAfter := unicode.IsLetter(after)
 	switch {
@@ -148,7 +148,7 @@ func isImplausible(before, r, after rune, foreign string) bool {
 		return unicode.Is(unicode.Latin, before) || unicode.Is(unicode.Latin, after)
 	case !unicode.Is(unicode.Latin, r): // such as ˆ, which Unicode classifies as a letter
 		return true
-	case unicode.IsUpper(r) && unicode.IsLower(before), letterBefore && letterAfter && before >= 0x80 && after >= 0x80, strings.ContainsRune(foreign, r):
+	case unicode.IsUpper(r) && unicode.IsLower(before), letterBefore && letterAfter && before >= 0x80 && after >= 0x80, strings.ContainsRune(rareLetters, r):
 		return true
 	}
 

@@ -195,11 +195,11 @@ func (r Row) cellOr(column string, err error) string {
 }
 
 var numberNotations = []notation[float64]{
-	{parse: func(s string) (float64, bool) { return parseNumber(s, ".", ",") }, format: showNumber},
-	{parse: func(s string) (float64, bool) { return parseNumber(s, ",", ".") }, format: showNumber},
+	{parse: func(s string) (float64, bool) { return parseNumber(s, ".", ",") }, format: formatNumber},
+	{parse: func(s string) (float64, bool) { return parseNumber(s, ",", ".") }, format: formatNumber},
 }
 
-func showNumber(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
+func formatNumber(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 
 // parseNumber parses a number with the given decimal mark. Thousands may be separated by the other mark, spaces or apostrophes.
 func parseNumber(s, mark, other string) (float64, bool) {
@@ -248,7 +248,7 @@ var timeNotations = func() (all []notation[time.Time]) {
 		"2 Jan 2006", "2-Jan-2006", "Jan 2, 2006", "2 January 2006", "January 2, 2006",
 	} {
 		for _, clock := range []string{"", " 15:04:05", " 15:04", " 15:04:05Z07:00", " 3:04:05 PM", " 3:04 PM"} {
-			all = append(all, notation[time.Time]{parse: timeReader(date + clock), format: showTime})
+			all = append(all, notation[time.Time]{parse: timeReader(date + clock), format: formatTime})
 		}
 	}
 
@@ -270,7 +270,7 @@ func timeReader(layout string) func(string) (time.Time, bool) {
 	}
 }
 
-func showTime(v time.Time) string {
+func formatTime(v time.Time) string {
 	if v.Equal(v.Truncate(24 * time.Hour)) {
 		return v.Format(time.DateOnly)
 	}

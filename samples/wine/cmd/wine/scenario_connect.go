@@ -6,14 +6,14 @@ import (
 	"regexp"
 )
 
-// This file connects two browsers of a scenario without a silo. One shows an invitation and the other a reply. The script
-// carries each across as a person would: as a pasted message, or as a QR code in front of a simulated camera.
+// This file connects two browsers of a scenario without a silo. One shows an invitation and the other a reply. The scenario
+// copies each to the other browser as a person would: as a pasted message, or as a QR code in front of a simulated camera.
 
-// meet connects two browsers. carry transfers the invitation or the reply from one browser to the other.
-func meet(ctx context.Context, inviter, invited *device, carry func(ctx context.Context, from, to *device)) {
+// connectDirectly connects two browsers. transfer copies the invitation or the reply from one browser to the other.
+func connectDirectly(ctx context.Context, inviter, invited *device, transfer func(ctx context.Context, from, to *device)) {
 	inviter.click(ctx, "#invite")
-	carry(ctx, inviter, invited)
-	carry(ctx, invited, inviter)
+	transfer(ctx, inviter, invited)
+	transfer(ctx, invited, inviter)
 	awaitConnected(ctx, inviter, invited)
 }
 

@@ -18,11 +18,11 @@ func (s *devicesScenario) checkCustomer(ctx context.Context, want *expectation, 
 	}
 	defer disconnect()
 
-	if err := settleViews(ctx, s.client, want); err != nil {
+	if err := awaitViews(ctx, s.client, want); err != nil {
 		return err
 	}
 
-	err = pollUntilSettled(ctx, "the customer's data", func(ctx context.Context) (string, error) { return s.compareCustomer(ctx, want, bought) })
+	err = pollUntilConverged(ctx, "the customer's data", func(ctx context.Context) (string, error) { return s.compareCustomer(ctx, want, bought) })
 	if err != nil {
 		return err
 	}

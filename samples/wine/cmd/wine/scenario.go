@@ -32,9 +32,9 @@ func (s *scenarioRunner) newDevice(name string) *device {
 	return d
 }
 
-// execute runs the steps, and saves screenshots in the directory shots.
-func (s *scenarioRunner) execute(ctx context.Context, shots string, steps []scenarioStep) error {
-	if err := os.MkdirAll(shots, 0o755); err != nil {
+// execute runs the steps, and saves screenshots in screenshotDir.
+func (s *scenarioRunner) execute(ctx context.Context, screenshotDir string, steps []scenarioStep) error {
+	if err := os.MkdirAll(screenshotDir, 0o755); err != nil {
 		return err
 	}
 
@@ -49,7 +49,7 @@ func (s *scenarioRunner) execute(ctx context.Context, shots string, steps []scen
 		stepCtx, cancel := context.WithTimeout(ctx, scenarioStepTimeout)
 		note := current.execute(stepCtx)
 		cancel()
-		name := filepath.Join(shots, fmt.Sprintf("%02d-%s", i+1, strings.ReplaceAll(current.name, " ", "-")))
+		name := filepath.Join(screenshotDir, fmt.Sprintf("%02d-%s", i+1, strings.ReplaceAll(current.name, " ", "-")))
 		if err := errors.Join(s.err, s.capture(ctx, name)); err != nil {
 			return fmt.Errorf("%s: %w", current.name, err)
 		}

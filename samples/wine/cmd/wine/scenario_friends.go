@@ -47,7 +47,7 @@ func addFriends(in *input) error {
 	return errors.New("fewer than three users have three favourites: give more --users, or other --data")
 }
 
-// friendsScenario is the scenario of three customers who meet while all silos are stopped.
+// friendsScenario is the scenario of three customers whose browsers connect directly while all silos are stopped.
 type friendsScenario struct {
 	*scenarioRunner
 	alice, bob, carol *device
@@ -57,15 +57,15 @@ type friendsScenario struct {
 }
 
 // runFriendsScenario runs the friendsScenario. It changes nobody's own favourites, and leaves the silos running.
-func runFriendsScenario(ctx context.Context, w *webShop, shots string) error {
+func runFriendsScenario(ctx context.Context, w *webShop, screenshotDir string) error {
 	s := &scenarioRunner{webShop: w}
 	p := &friendsScenario{scenarioRunner: s, alice: s.newDevice(alice), bob: s.newDevice(bob), carol: s.newDevice(carol)}
-	return s.execute(ctx, shots, []scenarioStep{
+	return s.execute(ctx, screenshotDir, []scenarioStep{
 		{"three sign in", p.signIn},
 		{"Alice invites offline", p.invite},
 		{"Alice and Bob share a list", p.shareList},
 		{"Alice reloads", p.reload},
-		{"Carol sees nothing", p.meetCarol},
+		{"Carol sees nothing", p.connectCarol},
 		{"only Bob comes online", p.bobOnline},
 		{"Alice comes online", p.aliceOnline},
 	})
@@ -91,7 +91,7 @@ func (p *friendsScenario) awaitList(ctx context.Context, all ...*device) {
 	}
 }
 
-// share has a customer put the best recommendation on the list, and raise a glass.
+// share has a customer put the best recommendation on the list, and increment the list's counter of toasts.
 func (p *friendsScenario) share(ctx context.Context, d *device) {
 	best := p.recommended(d)
 	p.check(len(best) > 0, "too few wines are recommended: give more --users")
@@ -99,7 +99,7 @@ func (p *friendsScenario) share(ctx context.Context, d *device) {
 		return
 	}
 
-	d.press(ctx, "recs", best[0], "addShared")
+	d.clickInRow(ctx, "recs", best[0], "addShared")
 	p.shared = append(p.shared, best[0])
 	p.awaitList(ctx, d)
 	d.click(ctx, "#toast")
@@ -160,7 +160,7 @@ func (p *friendsScenario) shareList(ctx context.Context) string {
 	}
 
 	// If the silos applied Alice's addition twice, this wine would be back.
-	p.bob.press(ctx, "shared", p.shared[0], "removeShared")
+	p.bob.clickInRow(ctx, "shared", p.shared[0], "removeShared")
 	p.shared = p.shared[1:]
 	p.awaitList(ctx, p.alice, p.bob)
 
@@ -171,14 +171,14 @@ func (p *friendsScenario) reload(ctx context.Context) string {
 	p.alice.reload(ctx)
 	p.awaitList(ctx, p.alice)
 	p.share(ctx, p.alice)
-	meet(ctx, p.bob, p.alice, byMessage)
+	connectDirectly(ctx, p.bob, p.alice, byMessage)
 	p.awaitList(ctx, p.alice, p.bob)
 
 	return "she still has Bob's changes; they meet again by a pasted text, and he gets what she has done since"
 }
 
-func (p *friendsScenario) meetCarol(ctx context.Context) string {
-	meet(ctx, p.alice, p.carol, byMessage)
+func (p *friendsScenario) connectCarol(ctx context.Context) string {
+	connectDirectly(ctx, p.alice, p.carol, byMessage)
 	p.carol.awaitRows(ctx, "friends", []string{alice})
 	p.share(ctx, p.alice)
 	p.awaitList(ctx, p.alice, p.bob)
@@ -233,7 +233,7 @@ func (p *friendsScenario) awaitPush(ctx context.Context, d *device) {
 		}
 		defer disconnect()
 
-		return pollUntilSettled(ctx, "the list", p.compareList)
+		return pollUntilConverged(ctx, "the list", p.compareList)
 	})
 
 	p.awaitList(ctx, p.alice, p.bob)

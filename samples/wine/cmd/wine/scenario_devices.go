@@ -34,11 +34,11 @@ type devicesScenario struct {
 }
 
 // runDevicesScenario runs the devicesScenario.
-func runDevicesScenario(ctx context.Context, w *webShop, shots string) error {
+func runDevicesScenario(ctx context.Context, w *webShop, screenshotDir string) error {
 	s := &devicesScenario{scenarioRunner: &scenarioRunner{webShop: w}, favorites: slices.Clone(w.in.favorites[string(w.customer)])}
 	s.laptop, s.phone = s.newDevice("laptop"), s.newDevice("phone")
 
-	return s.execute(ctx, shots, []scenarioStep{
+	return s.execute(ctx, screenshotDir, []scenarioStep{
 		{"sign in", s.signIn},
 		{"stop all silos", s.stopSilos},
 		{"share favourites offline", s.shareFavorites},
@@ -46,7 +46,7 @@ func runDevicesScenario(ctx context.Context, w *webShop, shots string) error {
 		{"try to buy offline", s.buyOffline},
 		{"reload offline", s.reloadOffline},
 		{"reload in a burst of writes", s.reloadInBurst},
-		{"meet again offline", s.meetAgain},
+		{"meet again offline", s.reconnectDevices},
 		{"start the silos again", s.startSilos},
 		{"buy a bottle", s.buyOnline},
 		{"take a new build", s.loadNewBuild},
@@ -110,17 +110,17 @@ func (s *devicesScenario) shareFavorites(ctx context.Context) string {
 	}
 
 	kept := before[0]
-	regretted := before[1]
+	addedThenRemoved := before[1]
 	old := s.favorites[0]
 
-	for _, id := range []string{kept, regretted} {
+	for _, id := range []string{kept, addedThenRemoved} {
 		s.laptop.addFavorite(ctx, id, s.title(id))
 		s.favorites = append(s.favorites, id)
 		s.forEachDevice(func(d *device) { s.awaitFavorites(ctx, d) })
 	}
 
-	for _, id := range []string{regretted, old} {
-		s.phone.press(ctx, "favorites", id, "removeFavorite")
+	for _, id := range []string{addedThenRemoved, old} {
+		s.phone.clickInRow(ctx, "favorites", id, "removeFavorite")
 		s.favorites, s.removed = without(s.favorites, id), append(s.removed, id)
 		s.forEachDevice(func(d *device) { s.awaitFavorites(ctx, d) })
 	}
@@ -181,7 +181,7 @@ func (s *devicesScenario) reloadOffline(ctx context.Context) string {
 	s.awaitFavorites(ctx, s.laptop)
 	s.laptop.awaitText(ctx, "#pending", pending)
 	s.laptop.awaitText(ctx, "#photos", "Waits on this device")
-	s.laptop.awaitText(ctx, "#peers", "No other devices") // until they meet again
+	s.laptop.awaitText(ctx, "#peers", "No other devices") // until they reconnect
 
 	return fmt.Sprintf("first output after %.0f ms; the laptop has its favourites and its photograph, and %s", ms, pending)
 }
@@ -223,8 +223,8 @@ func (s *devicesScenario) reloadInBurst(ctx context.Context) string {
 	return fmt.Sprintf("%d writes were acknowledged, and none of those is lost", acknowledged)
 }
 
-func (s *devicesScenario) meetAgain(ctx context.Context) string {
-	meet(ctx, s.laptop, s.phone, byMessage)
+func (s *devicesScenario) reconnectDevices(ctx context.Context) string {
+	connectDirectly(ctx, s.laptop, s.phone, byMessage)
 	s.awaitFavorites(ctx, s.phone)
 	return "the laptop invites the phone, which then has those writes too"
 }
@@ -253,7 +253,7 @@ func (s *devicesScenario) buyOnline(ctx context.Context) string {
 		return ""
 	}
 
-	s.phone.press(ctx, "recs", recs[0], "buy")
+	s.phone.clickInRow(ctx, "recs", recs[0], "buy")
 	s.phone.awaitText(ctx, "#notice", "You have bought")
 	left := initialBalance - priceOf(recs[0])
 	s.forEachDevice(func(d *device) {

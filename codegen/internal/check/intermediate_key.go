@@ -9,18 +9,18 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file checks inner keys: keys that a dataflow operator computes, but that do not appear in the elements of any view. These
-// are the key of flow.Join, and the group of flow.CountTogether. They are compared by ==, so a pointer in such a key compares by
-// address. checker.readNode calls checkInnerKey for each node.
+// This file checks intermediate keys: keys that a dataflow operator computes, but that do not appear in the elements of any view.
+// These are the key of flow.Join, and the group of flow.CountTogether. They are compared by ==, so a pointer in such a key
+// compares by address. checker.readNode calls checkIntermediateKey for each node.
 
-// innerKeyArgs holds the positions of the arguments that compute such keys, by operator.
-var innerKeyArgs = map[string][]int{"Join": {2, 4}, "CountTogether": {2}}
+// intermediateKeyArgs holds the positions of the arguments that compute such keys, by operator.
+var intermediateKeyArgs = map[string][]int{"Join": {2, 4}, "CountTogether": {2}}
 
-// checkInnerKey rejects a key with a pointer if the input element from which it is computed has a pointer too: each decoding of
+// checkIntermediateKey rejects a key with a pointer if the input element from which it is computed has a pointer too: each decoding of
 // an element gives its pointers new addresses. Otherwise the pointer may come from elsewhere, such as a table of time zones. That
-// works, so checkInnerKey only warns, and only if the function seems to allocate a new pointer.
-func (c *checker) checkInnerKey(view, operator string, call *ast.CallExpr) {
-	for _, i := range innerKeyArgs[operator] {
+// works, so checkIntermediateKey only warns, and only if the function seems to allocate a new pointer.
+func (c *checker) checkIntermediateKey(view, operator string, call *ast.CallExpr) {
+	for _, i := range intermediateKeyArgs[operator] {
 		if i >= len(call.Args) {
 			return
 		}

@@ -7,38 +7,38 @@ import (
 	"slices"
 )
 
-// tallyKey identifies one number in a tally: the actor that owns it, and a selector (sub) among that actor's numbers. Each
+// countKey identifies one number in a countVector: the actor that owns it, and a selector (sub) among that actor's numbers. Each
 // counter type gives sub its own meaning.
-type tallyKey struct {
+type countKey struct {
 	actor Actor
 	sub   uint64
 }
 
-func (k tallyKey) compare(o tallyKey) int {
+func (k countKey) compare(o countKey) int {
 	if c := cmp.Compare(k.actor, o.actor); c != 0 {
 		return c
 	}
 	return cmp.Compare(k.sub, o.sub)
 }
 
-// tallyEntry is one entry of a tally: a key and its value.
-type tallyEntry struct {
-	tallyKey
+// countEntry is one entry of a countVector: a key and its value.
+type countEntry struct {
+	countKey
 	n uint64
 }
 
-// tally is the state of a GCounter, a BoundedCounter or a ResetCounter: numbers that only grow, and that a join raises to
+// countVector is the state of a GCounter, a BoundedCounter or a ResetCounter: numbers that only grow, and that a join raises to
 // the larger of each. It is sorted by key, and has no zero values.
-type tally []tallyEntry
+type countVector []countEntry
 
-func (t tally) find(k tallyKey) (int, bool) {
+func (t countVector) find(k countKey) (int, bool) {
 	if n := len(t); n == 0 || t[n-1].compare(k) < 0 {
 		return n, false
 	}
-	return slices.BinarySearchFunc(t, k, func(a tallyEntry, k tallyKey) int { return a.compare(k) })
+	return slices.BinarySearchFunc(t, k, func(a countEntry, k countKey) int { return a.compare(k) })
 }
 
-func (t tally) get(k tallyKey) uint64 {
+func (t countVector) get(k countKey) uint64 {
 	if i, ok := t.find(k); ok {
 		return t[i].n
 	}
@@ -46,13 +46,13 @@ func (t tally) get(k tallyKey) uint64 {
 }
 
 // raise makes the number at least n and returns by how much it grew.
-func (t *tally) raise(k tallyKey, n uint64) (increase uint64) {
+func (t *countVector) raise(k countKey, n uint64) (increase uint64) {
 	i, ok := t.find(k)
 	switch {
 	case n == 0:
 		return 0
 	case !ok:
-		*t = slices.Insert(*t, i, tallyEntry{k, n})
+		*t = slices.Insert(*t, i, countEntry{k, n})
 		return n
 	case n <= (*t)[i].n:
 		return 0
@@ -65,25 +65,25 @@ func (t *tally) raise(k tallyKey, n uint64) (increase uint64) {
 
 // join raises each number to that of delta, and returns the entries that grew. It calls onIncrease, which may be nil, with the
 // increase of each.
-func (t *tally) join(delta tally, onIncrease func(k tallyKey, increase uint64)) (novelty tally) {
+func (t *countVector) join(delta countVector, onIncrease func(k countKey, increase uint64)) (novelty countVector) {
 	for _, a := range delta {
-		increase := t.raise(a.tallyKey, a.n)
+		increase := t.raise(a.countKey, a.n)
 		if increase == 0 {
 			continue
 		}
 
 		novelty = append(novelty, a)
 		if onIncrease != nil {
-			onIncrease(a.tallyKey, increase)
+			onIncrease(a.countKey, increase)
 		}
 	}
 
 	return novelty
 }
 
-func (t tally) lessOrEqual(o tally) bool {
+func (t countVector) lessOrEqual(o countVector) bool {
 	for _, a := range t {
-		if a.n > o.get(a.tallyKey) {
+		if a.n > o.get(a.countKey) {
 			return false
 		}
 	}
@@ -91,7 +91,7 @@ func (t tally) lessOrEqual(o tally) bool {
 	return true
 }
 
-func (t tally) hash() uint64 {
+func (t countVector) hash() uint64 {
 	var h uint64
 	for _, a := range t {
 		h += Dot{Actor(Dot{a.actor, a.sub}.hash()), a.n}.hash()
@@ -100,8 +100,8 @@ func (t tally) hash() uint64 {
 }
 
 // ofActor returns the entries of one actor.
-func (t tally) ofActor(a Actor) tally {
-	start, _ := t.find(tallyKey{actor: a})
+func (t countVector) ofActor(a Actor) countVector {
+	start, _ := t.find(countKey{actor: a})
 	end := start
 	for end < len(t) && t[end].actor == a {
 		end++
@@ -111,7 +111,7 @@ func (t tally) ofActor(a Actor) tally {
 }
 
 // eachActor calls f with each actor's entries, in order of actors, until f returns false.
-func (t tally) eachActor(f func(Actor, tally) bool) {
+func (t countVector) eachActor(f func(Actor, countVector) bool) {
 	for len(t) > 0 {
 		n := 1
 		for n < len(t) && t[n].actor == t[0].actor {
@@ -127,7 +127,7 @@ func (t tally) eachActor(f func(Actor, tally) bool) {
 }
 
 // numActors counts the actors.
-func (t tally) numActors() (n int) {
+func (t countVector) numActors() (n int) {
 	for i := range t {
 		if i == 0 || t[i].actor != t[i-1].actor {
 			n++

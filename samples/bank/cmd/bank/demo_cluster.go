@@ -34,8 +34,8 @@ var (
 	Crowded = flow.Filter("crowded", Custom, func(e flow.Entry[string, int64]) bool { return e.Value >= 10 })
 )
 
-// branches is a bank on silos in this process, with customers who keep it busy.
-type branches struct {
+// demoCluster is a bank on silos in this process, with customers who keep it busy.
+type demoCluster struct {
 	network       *silo.Network
 	configs       []silo.Config
 	silos         []atomic.Pointer[silo.Silo] // nil while a silo is down
@@ -46,9 +46,9 @@ type branches struct {
 
 func nameOf(i int) string { return fmt.Sprintf("silo-%d:7000", i+1) }
 
-// openBranches starts silos and customers. close stops them.
-func openBranches(ctx context.Context, n int, shops ...string) (*branches, error) {
-	b := &branches{network: silo.NewNetwork(), silos: make([]atomic.Pointer[silo.Silo], n), shops: append(shops, "bakery", "grocer", "florist")}
+// startDemoCluster starts silos and customers. close stops them.
+func startDemoCluster(ctx context.Context, n int, shops ...string) (*demoCluster, error) {
+	b := &demoCluster{network: silo.NewNetwork(), silos: make([]atomic.Pointer[silo.Silo], n), shops: append(shops, "bakery", "grocer", "florist")}
 	var bootstrapSilos []string
 	for i := range min(n, 5) {
 		bootstrapSilos = append(bootstrapSilos, nameOf(i))
@@ -76,10 +76,10 @@ func openBranches(ctx context.Context, n int, shops ...string) (*branches, error
 	return b, nil
 }
 
-func (b *branches) silo(i int) *silo.Silo { return b.silos[i].Load() }
+func (b *demoCluster) silo(i int) *silo.Silo { return b.silos[i].Load() }
 
 // serve sends customers to a silo, at about a hundred per second across all silos.
-func (b *branches) serve(ctx context.Context, i int) {
+func (b *demoCluster) serve(ctx context.Context, i int) {
 	for sleep(ctx, rand.N(time.Duration(len(b.silos))*20*time.Millisecond)) {
 		if s := b.silo(i); s != nil {
 			b.customers.Go(func() { b.visit(ctx, s) })
@@ -87,8 +87,8 @@ func (b *branches) serve(ctx context.Context, i int) {
 	}
 }
 
-// visit simulates one customer. Some customers have no money, and faults make calls fail: the page shows both.
-func (b *branches) visit(ctx context.Context, s *silo.Silo) {
+// visit simulates one customer. Some customers have no money, and faults make calls fail: the dashboard shows both.
+func (b *demoCluster) visit(ctx context.Context, s *silo.Silo) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 
@@ -111,9 +111,9 @@ func (b *branches) visit(ctx context.Context, s *silo.Silo) {
 	}
 }
 
-func (b *branches) drop(from, to int) { b.network.Messages.Drop(nameOf(from), nameOf(to), true) }
+func (b *demoCluster) drop(from, to int) { b.network.Messages.Drop(nameOf(from), nameOf(to), true) }
 
-func (b *branches) cutOff(i int) {
+func (b *demoCluster) cutOff(i int) {
 	for other := range b.silos {
 		if other != i {
 			b.network.Cut(nameOf(i), nameOf(other))
@@ -121,7 +121,7 @@ func (b *branches) cutOff(i int) {
 	}
 }
 
-func (b *branches) kill(i int) {
+func (b *demoCluster) kill(i int) {
 	if s := b.silos[i].Swap(nil); s != nil {
 		b.network.Kill(nameOf(i))
 		cancelled, cancel := context.WithCancel(context.Background())
@@ -131,7 +131,7 @@ func (b *branches) kill(i int) {
 }
 
 // repair heals the network, and starts the silos that are not running.
-func (b *branches) repair(ctx context.Context) error {
+func (b *demoCluster) repair(ctx context.Context) error {
 	var starts errgroup.Group
 	for i := range b.silos {
 		for other := range b.silos {
@@ -151,7 +151,7 @@ func (b *branches) repair(ctx context.Context) error {
 	return starts.Wait()
 }
 
-func (b *branches) close() {
+func (b *demoCluster) close() {
 	b.stopCustomers()
 	b.customers.Wait()
 	var kills sync.WaitGroup

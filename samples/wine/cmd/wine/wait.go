@@ -20,11 +20,11 @@ import (
 )
 
 // This file has the helpers that retry and wait. Views, processes and replicas follow a write with a delay. So the functions
-// named settle… poll the cluster until it shows what expect.go has computed, or until they time out.
+// named await… poll the cluster until it shows what expect.go has computed, or until they time out.
 
 const (
-	// settleTimeout is how long derived data may take to catch up with its sources.
-	settleTimeout = 45 * time.Second
+	// convergenceTimeout is how long derived data may take to catch up with its sources.
+	convergenceTimeout = 45 * time.Second
 	// pollInterval is the delay between two polls.
 	pollInterval = 100 * time.Millisecond
 	// maxConcurrentCalls is the default limit on calls in flight.
@@ -83,9 +83,9 @@ func forEach[T any](ctx context.Context, items []T, f func(ctx context.Context, 
 	return g.Wait()
 }
 
-// settleViews waits until the views match the expectation. The error describes what still differs.
-func settleViews(ctx context.Context, c grains.Caller, want *expectation) error {
-	return pollUntilSettled(ctx, "the views", func(ctx context.Context) (string, error) { return compareViews(ctx, c, want) })
+// awaitViews waits until the views match the expectation. The error describes what still differs.
+func awaitViews(ctx context.Context, c grains.Caller, want *expectation) error {
+	return pollUntilConverged(ctx, "the views", func(ctx context.Context) (string, error) { return compareViews(ctx, c, want) })
 }
 
 func compareViews(ctx context.Context, c grains.Caller, want *expectation) (string, error) {
@@ -118,10 +118,10 @@ func compareView[K comparable](ctx context.Context, c grains.Caller, n flow.Node
 	return differences(got, want), nil
 }
 
-// pollUntilSettled polls until differs returns "", or settleTimeout expires. It also keeps polling after an error, which may be
+// pollUntilConverged polls until differs returns "", or convergenceTimeout expires. It also keeps polling after an error, which may be
 // transient, as when a silo is restarting.
-func pollUntilSettled(ctx context.Context, what string, differs func(ctx context.Context) (string, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+func pollUntilConverged(ctx context.Context, what string, differs func(ctx context.Context) (string, error)) error {
+	ctx, cancel := context.WithTimeout(ctx, convergenceTimeout)
 	defer cancel()
 
 	for {
@@ -130,19 +130,19 @@ func pollUntilSettled(ctx context.Context, what string, differs func(ctx context
 			return nil
 		}
 		if sleep(ctx, pollInterval) != nil {
-			return errors.Join(fmt.Errorf("%s did not settle within %v: %s", what, settleTimeout, diff), err)
+			return errors.Join(fmt.Errorf("%s did not settle within %v: %s", what, convergenceTimeout, diff), err)
 		}
 	}
 }
 
-// settleRecs waits until every user's recommendations match the expectation, and returns them. The error describes what still
+// awaitRecs waits until every user's recommendations match the expectation, and returns them. The error describes what still
 // differs.
-func settleRecs(ctx context.Context, c grains.Caller, want *expectation, s *step) (map[string][]string, error) {
+func awaitRecs(ctx context.Context, c grains.Caller, want *expectation, s *step) (map[string][]string, error) {
 	waiting := slices.Sorted(maps.Keys(want.recs))
 	rand.New(rand.NewPCG(1, 1)).Shuffle(len(waiting), func(i, j int) { waiting[i], waiting[j] = waiting[j], waiting[i] })
 	got := make(map[string][]string, len(waiting))
-	err := pollUntilSettled(ctx, "the recommendations", func(ctx context.Context) (string, error) {
-		// Check a few users first. There is no point in reading ten thousand before the round of recommendations has finished.
+	err := pollUntilConverged(ctx, "the recommendations", func(ctx context.Context) (string, error) {
+		// Check a few users first. There is no point in reading ten thousand before the silos have recomputed all recommendations.
 		var diffs []string
 		for _, part := range [][]string{waiting[:min(maxConcurrentCalls, len(waiting))], waiting[min(maxConcurrentCalls, len(waiting)):]} {
 			diff, err := readRecs(ctx, c, part, want, got)
@@ -196,9 +196,9 @@ func readRecs(ctx context.Context, c grains.Caller, users []string, want *expect
 	return diffs, err
 }
 
-// settleReplicas waits until all silos hold the same variables with the same contents, and returns the number of variables.
-func settleReplicas(ctx context.Context, audit auditor) (variables int, err error) {
-	err = pollUntilSettled(ctx, "the replicas", func(ctx context.Context) (diff string, err error) {
+// awaitReplicas waits until all silos hold the same variables with the same contents, and returns the number of variables.
+func awaitReplicas(ctx context.Context, audit auditor) (variables int, err error) {
+	err = pollUntilConverged(ctx, "the replicas", func(ctx context.Context) (diff string, err error) {
 		variables, diff, err = compareReplicas(ctx, audit)
 		return diff, err
 	})
