@@ -61,7 +61,7 @@ func (c *cuts) reset() {
 	c.lastLagging = nil
 }
 
-func (c *cuts) startOver() { c.meta.cut, c.meta.reach, c.meta.grouped = 0, 0, "" }
+func (c *cuts) startOver() { c.meta.cut, c.meta.lastFriendGroup, c.meta.grouped = 0, 0, "" }
 
 func (c *cuts) noteSilo(position uint64) { c.siloCut = position }
 
@@ -85,12 +85,12 @@ func (c *cuts) noteGrouped(kinds Kinds) bool {
 
 // lastGroup returns the ledger position after which no base contains a group. The first copy of a variable must be at least that
 // recent.
-func (c *cuts) lastGroup() uint64 { return max(c.meta.cut, c.meta.reach) }
+func (c *cuts) lastGroup() uint64 { return max(c.meta.cut, c.meta.lastFriendGroup) }
 
 // noteFriendGroup records that a base has received, from friends, the group at the given ledger position.
 func (c *cuts) noteFriendGroup(group uint64) {
 	if group > c.lastGroup() {
-		c.meta.reach = group
+		c.meta.lastFriendGroup = group
 		c.meta.store()
 	}
 }
@@ -101,7 +101,7 @@ func (c *cuts) behind() bool { return c.silo.online() && c.siloCut > c.meta.cut 
 // holdsBack reports whether the silo's data for v may contain part of a group whose other changes are missing from the other
 // bases.
 func (c *cuts) holdsBack(v *variable) bool {
-	return (!c.silo.online() || c.behind()) && c.meta.grouped.Has(v.id) && v.unsettled() && !c.config.faults.noCuts.On()
+	return (!c.silo.online() || c.behind()) && c.meta.grouped.Has(v.id) && v.hasUnmerged() && !c.config.faults.noCuts.On()
 }
 
 // includes reports whether v takes part in the cut, because the application would notice if v lacked its part of a group. That is
@@ -117,15 +117,15 @@ func (c *cuts) lags(v *variable) bool {
 		return false
 		// A fetch of v is due or in flight. The silo will not answer it if permission to read v has not been granted yet, or if the
 		// silo's build lacks the kind.
-	case !c.silo.follows(v):
+	case !c.silo.isSubscribed(v):
 		return !v.awaitsPermission && !c.vars.lacking(v.id)
 		// v is shared with friends, and waits for a statement (a snapshot that a silo has signed).
-	case c.friends.holdsBase(v):
+	case c.friends.blocksBase(v):
 		return c.friends.bases.lags(v)
 	}
 
-	// The staged deltas of v cannot settle until a change that the ledger may have applied has been answered.
-	return v.unsettled() && v.inDoubt(true)
+	// The staged deltas of v cannot be merged until a change that the ledger may have applied has been answered.
+	return v.hasUnmerged() && v.inDoubt(true)
 }
 
 // lags reports whether the keys of a prefix keep the bases from advancing to the silo's cut. A group may have added a key. So if

@@ -79,7 +79,7 @@ func TestStatementsInSeveralMessagesAreTakenTogether(t *testing.T) {
 
 	for i, id := range slices.Backward(forAll) {
 		require.Zero(t, filled(s.bob.Machine, forAll...))
-		s.tellBob(friend.Message{Stated: []friend.Stated{s.mallory.f.shared.byID[id].stated}, More: i > 0})
+		s.tellBob(friend.Message{Stated: []friend.Stated{s.mallory.f.shared.byID[id].signed}, More: i > 0})
 	}
 
 	require.Equal(t, 2, filled(s.bob.Machine, forAll...))
@@ -95,7 +95,7 @@ func TestAStatementThatWaitsKeepsNothingOfItsMessage(t *testing.T) {
 	s.tellBob(friend.Message{})
 
 	for i, id := range slices.Backward(forAll) {
-		sent := (&friend.Message{Stated: []friend.Stated{s.mallory.f.shared.byID[id].stated}, More: i > 0}).Append(nil)
+		sent := (&friend.Message{Stated: []friend.Stated{s.mallory.f.shared.byID[id].signed}, More: i > 0}).Append(nil)
 		require.NoError(t, s.bob.f.Receive(s.bob.f.links.all[0].id, must(friend.DecodeMessage(sent))))
 		clear(sent)
 	}

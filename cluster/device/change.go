@@ -92,7 +92,7 @@ func (m *Machine) addDraft(e *entry) {
 }
 
 // tryOperation prepares op on state at the time now, and computes its delta on behalf of actor. It does not change state. own and
-// newOwn are the actor's private state, such as its own total in a counter, before and after the operation: see variable.rows.
+// newOwn are the actor's private state, such as its own total in a counter, before and after the operation: see variable.actorStates.
 func (v *variable) tryOperation(state wire.Object, now int64, op []byte, actor crdt.Actor,
 	own []byte, n *crdt.Naming) (prepared, delta, newOwn []byte, err error) {
 	prepared, err = state.Prepare(now, op)
@@ -130,7 +130,7 @@ func (m *Machine) Stored(n int) {
 		// The sequence may have turned out to be forked while the draft was written. The ledger accepts no more of its changes.
 		if v := m.vars.get(e.Variable); m.openings.forked[e.Sequence()] {
 			e.done, e.Refusal = true, commit.CauseForked
-			m.bases.settle(v)
+			m.bases.mergeStaged(v)
 		} else {
 			m.peers.shareLog(v)
 		}

@@ -10,8 +10,8 @@ import (
 
 // An operation names the dots that it has observed: a removal, for example, names the additions that it removes. The name of a
 // dot, which is its actor and its counter, can change. The ledger replaces the dots of an opening with dots of its own, and a
-// change that is made again after a refusal, or is moved to a younger opening (renewed, see push_renewal.go), gets new dots. This
-// file maps old names to new ones, and rewrites operations with such a map. A crdt.Run is a range of dots of one actor.
+// change that is redone after a refusal, or is moved to a newer opening (renewed, see push_renewal.go), gets new dots. This file
+// maps old names to new ones, and rewrites operations with such a map. A crdt.Run is a range of dots of one actor.
 
 // dotMap maps the dots of one variable to their new names. Its keys are the old actors.
 type dotMap map[crdt.Actor][]move
@@ -84,9 +84,9 @@ func (v *variable) renamed(op []byte, rename crdt.Renaming) ([]byte, error) {
 	return op, nil
 }
 
-// observingAlso returns an operation that also observes its dots under other names. A renewed change refers to the dots of
+// withAlternateNames returns an operation that also observes its dots under other names. A renewed change refers to the dots of
 // answered changes by their ledger names, but those dots are shown under their old names until the base contains them.
-func (v *variable) observingAlso(op []byte, others dotMap) []byte {
+func (v *variable) withAlternateNames(op []byte, others dotMap) []byte {
 	both, err := v.renamed(op, func(observed crdt.Run, each func(crdt.Run)) {
 		each(observed)
 		others.resolve(observed, each)

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A pending change is first a draft, and then stays in variable.log until the base contains it. Other parts add and remove
+// A pending change is first a draft, and then stays in variable.log until the base contains it. Other components add and remove
 // entries through changeLogs, which assigns positions and ordinals, keeps the records and the totals consistent, and notifies queue
 // and groupOrder. The exported methods report those totals to the host.
 
@@ -89,7 +89,7 @@ func (m *Machine) Waits(id wire.ID, ordinal uint64) bool {
 	hasPending := func(v *variable) bool {
 		first := 0
 		if v != nil && id.IsZero() { // skip applied changes, because their base may take longer to arrive than the application runs
-			first = v.after(v.flushed)
+			first = v.after(v.appliedUpTo)
 		}
 		return v != nil && (len(v.resubmissions) > 0 || first < len(v.log) && v.log[first].ordinal <= ordinal && !v.onlyRelayed())
 	}
@@ -192,12 +192,12 @@ func (ls *changeLogs) load(e *entry) {
 	v := ls.vars.get(e.Variable)
 
 	// variable.flushed is the ordinal up to which all loaded entries are applied. Machine.Waits skips those.
-	flushed := v.after(v.flushed) == len(v.log)
+	appliedUpTo := v.after(v.appliedUpTo) == len(v.log)
 	ls.add(v, e)
 	ls.countApplied(e)
 
-	if e.applied && flushed {
-		v.flushed = e.ordinal
+	if e.applied && appliedUpTo {
+		v.appliedUpTo = e.ordinal
 	}
 
 	ls.bytes += e.Size() - len(e.Reason)
@@ -251,7 +251,7 @@ func (ls *changeLogs) countApplied(e *entry) {
 	}
 }
 
-// refuseLater gives the later changes of a sequence the same refusal as the entry refused, which the ledger has not counted. If
+// refuseLater gives the later changes of a sequence the same refusal as the entry refused, which the ledger has not processed. If
 // they were pushed, the ledger would find a gap before them, and mistake them for changes from a cloned device.
 func (ls *changeLogs) refuseLater(v *variable, refused *entry) {
 	for _, e := range v.log {
@@ -265,7 +265,7 @@ func (ls *changeLogs) refuseLater(v *variable, refused *entry) {
 // moveToEnd moves a log entry to the last position in the store.
 func (ls *changeLogs) moveToEnd(e *entry) {
 	ls.out.store(numberedKey(changePrefix, e.position), nil)
-	e.rank, e.position = e.order(), ls.nextPosition()
+	e.originalOrder, e.position = e.order(), ls.nextPosition()
 	ls.out.write(e.record())
 }
 

@@ -34,7 +34,7 @@ const openingLifetime = 30 * 24 * time.Hour
 // per device.
 const maxOpenings = 512
 
-// noteLoaded ensures that the next opening is younger than the openings of the loaded changes that this store has made.
+// noteLoaded ensures that the next opening is newer than the openings of the loaded changes that this store has made.
 func (o *openings) noteLoaded(entries []*entry) {
 	for _, e := range entries {
 		if e.own {
@@ -115,7 +115,7 @@ func (o *openings) startOver() {
 	clear(o.forked)
 }
 
-// applyReceipt marks e as answered if the receipt counts it, and copies its refusal. If the ledger has counted other changes
+// applyReceipt marks e as answered if the receipt covers it, and copies its refusal. If the ledger has processed other changes
 // under the same numbers, a clone of the device has made those. e is then refused with CauseForked.
 func (o *openings) applyReceipt(e *entry, r *commit.Receipt) {
 	if e.Number > r.Count {
@@ -125,7 +125,7 @@ func (o *openings) applyReceipt(e *entry, r *commit.Receipt) {
 	e.done = true
 	s := o.sequences[e.Sequence()]
 
-	// The signs of a clone: the ledger has counted more changes than this device has made, or its last change has a different
+	// The signs of a clone: the ledger has processed more changes than this device has made, or its last change has a different
 	// Sum.
 	if o.forked[e.Sequence()] || s != nil && r.Count > s.number || e.Number == r.Count && e.Sum != r.Sum {
 		e.Refusal = commit.CauseForked
@@ -145,12 +145,12 @@ func (o *openings) endSequence(e *entry) {
 	}
 }
 
-// outcome reports whether the ledger has counted c, a change of this principal, and whether it has refused it. It looks at the
-// receipts of v's base and, if v is shared with friends, those of its statement. A change counts as refused if a receipt counts
+// outcome reports whether the ledger has processed c, a change of this principal, and whether it has refused it. It looks at the
+// receipts of v's base and, if v is shared with friends, those of its statement. A change counts as refused if a receipt covers
 // it but may lack its refusal (Receipt.Untold).
-func (o *openings) outcome(v *variable, c *commit.Change) (counted, refused bool) {
+func (o *openings) outcome(v *variable, c *commit.Change) (processed, refused bool) {
 	if o.friends != nil {
-		counted, refused = o.friends.shared.outcome(c)
+		processed, refused = o.friends.shared.outcome(c)
 	}
 
 	if r := findReceipt(v.receipts, c.Opening.Name); r != nil && c.Number <= r.Count {
@@ -158,13 +158,13 @@ func (o *openings) outcome(v *variable, c *commit.Change) (counted, refused bool
 		return true, refused || listed || c.Number <= r.Untold
 	}
 
-	return counted, refused
+	return processed, refused
 }
 
-// known reports whether the device has a change, or has had it: the ledger has counted it, it was made here since the start, its
-// opening has resubmissions here, or the log has reached its number in its sequence.
+// known reports whether the device has a change, or has had it: the ledger has processed it, it was made here since the start,
+// its opening has resubmissions here, or the log has reached its number in its sequence.
 func (o *openings) known(v *variable, c commit.Change) bool {
-	if counted, _ := o.outcome(v, &c); counted || o.sequences[c.Sequence()] != nil || c.Opening.Name == o.current.Name {
+	if processed, _ := o.outcome(v, &c); processed || o.sequences[c.Sequence()] != nil || c.Opening.Name == o.current.Name {
 		return true
 	}
 	if slices.ContainsFunc(v.resubmissions, func(e *entry) bool { return e.Opening.Name == c.Opening.Name }) {

@@ -28,14 +28,14 @@ func (r Refused) Is(other Refused) bool {
 	return r.Place == other.Place && r.Sequence() == other.Sequence() && r.Number == other.Number
 }
 
-// refusals keeps the refused changes of this store until the application dismisses them, or makes them again. None is dropped.
+// refusals keeps the refused changes of this store until the application dismisses or redoes them. None is dropped.
 type refusals struct {
 	*env
 
 	all   map[uint64]*refusal // by position
 	bytes int
-	// redone maps the old dots of the changes that were made again to their new dots, for other refused changes that have
-	// observed the old ones. positions lists the positions of its records in the store.
+	// redone maps the old dots of the changes that were redone to their new dots, for other refused changes that have observed
+	// the old ones. positions lists the positions of its records in the store.
 	redone    map[wire.ID]dotMap
 	positions []uint64
 }
@@ -215,9 +215,9 @@ func (m *Machine) Removes(r Refused) bool {
 	return l != nil && !l.Blind(r.Op)
 }
 
-// Remake makes a refused change again, or its whole group, as Make does. The host writes all records together, and they count as
-// one for Stored and NotStored. They replace the refusal with the new change. There are no records if the change has no effect
-// now, and in that case the refusal is dismissed too.
+// Remake redoes a refused change, or its whole group: it creates a new change, as Make does. The host writes all records
+// together, and they count as one for Stored and NotStored. They replace the refusal with the new change. There are no records if
+// the change has no effect now, and in that case the refusal is dismissed too.
 //
 // Errors: those of Make, ErrDismissed, ErrPartOfGroup and ErrOtherCluster.
 func (m *Machine) Remake(refused Refused) ([]Record, error) {
@@ -275,7 +275,7 @@ func (e *entry) replace(r *refusal) []Record {
 }
 
 // operationOf returns the operation of r, with its observed dots under their current names. groupMoves contains the new dots of
-// the changes that are made again together with r.
+// the changes that are redone together with r.
 //
 // If the store has started over since r was made, those dots may now stand for other elements. An operation that names its
 // elements gets fresh dots when it is prepared. Any other operation fails with ErrOtherCluster.
@@ -292,8 +292,8 @@ func (m *Machine) operationOf(v *variable, r *refusal, groupMoves dotMap) ([]byt
 			applied = ledgerNames(v.receipts)
 		}
 
-		// An observed dot may have moved three times: its change was made again earlier, or is made again in this group, and
-		// the ledger may have applied it since.
+		// An observed dot may have moved three times: its change was redone earlier, or is redone in this group, and the ledger
+		// may have applied it since.
 		m.refused.redone[v.id].resolve(observed, func(run crdt.Run) {
 			groupMoves.resolve(run, func(run crdt.Run) { applied.resolve(run, each) })
 		})

@@ -10,8 +10,8 @@ import (
 // Config.Steady never jumps, so a change in the difference between the two clocks (skew) reveals a jump: somebody has set the
 // clock, or the device has slept. A backward jump is never sleep, so the offset usually compensates for it. A forward jump may be
 // either, so the corrected time usually follows it, and uncertainty records by how much that time may be ahead. See
-// clock.handleJump for the exceptions. change_timestamps.go uses uncertainty to check the timestamps of writes. A contact, which
-// here means that a silo tells the device its time, sets the offset and clears uncertainty.
+// clock.handleJump for the exceptions. change_timestamps.go uses uncertainty to check the timestamps of writes. Whenever a silo
+// tells the device its time, the device sets the offset, clears uncertainty, and records the time of that contact.
 
 // clock is the device's clock, corrected by its offset from the silos' clock. It measures the offset when a session begins, and
 // checks it every few minutes and after the device's clock has jumped. Without a silo it detects jumps by means of Config.Steady.

@@ -30,7 +30,7 @@
 //   - The header of a variable is its record in the store, apart from the deltas of its base. It holds the variable's flags and
 //     receipts.
 //   - A blind operation, such as an addition to a set, does not depend on the variable's state.
-//   - A refusal is a change that the silos will not apply. The refusal of a variable or a fetch is a denial of read access.
+//   - A refusal is a change that the silos will not apply. A denial is a silo's decision that the device may not read a variable.
 //   - A hook is a function of the application that a silo calls to allow or deny an access, in addition to the rules.
 //
 // Identifying changes:
@@ -40,14 +40,14 @@
 //   - A dot consists of an actor and a counter, and identifies one addition or write within a variable. A [crdt.Run] is a range
 //     of consecutive dots. An operation observes the dots that it removes or replaces. A dot is named after its opening until the
 //     ledger assigns it a dot of its own (change_dot_names.go).
-//   - The ledger has counted a change when it has applied the change or has recorded its refusal.
-//   - A receipt is the ledger's record of a sequence: how many changes it has counted, which of them it has refused, and which
+//   - The ledger has processed a change when it has applied the change or has recorded its refusal.
+//   - A receipt is the ledger's record of a sequence: how many changes it has processed, which of them it has refused, and which
 //     ledger dots it has assigned to their dots.
 //   - A no-op change ([Void]) is a placeholder that keeps the numbers of its sequence consecutive.
 //   - A tombstone ([commit.Tombstone]) is what the ledger keeps of a device whose openings it has forgotten after a long absence.
-//     A probe is a push that asks for it. To renew a change is to move it to a younger opening, which the ledger still accepts
+//     A probe is a push that asks for it. To renew a change is to move it to a newer opening, which the ledger still accepts
 //     (push_renewal.go).
-//   - An acknowledged change is one that the ledger has counted, and that the store keeps in case the cluster loses it
+//   - An acknowledged change is one that the ledger has processed, and that the store keeps in case the cluster loses it
 //     (restore_acknowledged.go).
 //
 // Synchronising with a silo:
@@ -57,8 +57,8 @@
 //   - A silo confirms a base when it allows the device to read the variable. The base is shown for [Config.Keep] after that.
 //   - A change is in doubt if it has no answer, and the ledger may have applied it without this device's knowledge
 //     (entry.maybeApplied), because it was sent, was loaded from the store, or came from a peer.
-//   - A delta from the silo is staged until the device knows which changes of the log it contains. Then the variable settles: the
-//     delta is joined into the base, and those changes are removed from the log.
+//   - A delta from the silo is staged until the device knows which changes of the log it contains. Then the delta is merged into
+//     the base, and those changes are removed from the log.
 //   - The cut ([Cut]) is the ledger position up to which all bases contain all groups. A kind is grouped if any group has changed
 //     a variable of that kind.
 //   - A variable that the silo has postponed is paused until the next attempt, and is parked while its changes are kept out of the
@@ -82,13 +82,14 @@
 //  1. requested: a hold has been requested ([Machine.Asked]). reason records whether that is because of Hold, or only because the
 //     variable was read.
 //  2. stale: a fetch is needed. fetch is the number of the fetch in flight. If neither is set, a connected silo sends every delta
-//     of v, and is said to follow v (session.follows).
+//     of v, because the device is subscribed to it (session.isSubscribed).
 //  3. staged and early contain the silo's deltas that the base lacks, and answered contains the receipts that it lacks. early is
-//     the older part of the deltas (bases.settlePart). arrived means that a fetch has ended, and that v has not settled since.
+//     the older part of the deltas (bases.tryMergeEarly). arrived means that a fetch has ended, and that the staged deltas have
+//     not been merged since.
 //  4. complete: the whole base has arrived, so v can be read. receipts are the receipts of the base, and confirmed is when a silo
 //     last allowed the device to read v.
 //
-// waitReason is why the silo has postponed v, and denied is why it has refused v. accessDenied stays set from a refusal until a
+// waitReason is why the silo has postponed v, and denied is why it has denied v. accessDenied stays set from a denial until a
 // silo allows v again. lattice is nil if this build lacks the kind. shown caches what the application sees, and invalidate drops
 // that cache. friendChanges counts the changes from friends that v shows. v.inDoubt(true) reports whether the log has a change
 // that is in doubt. With false it considers only changes from peers.
@@ -103,21 +104,21 @@
 //	hidden   the change is not shown, because it or its group is known to be refused
 //	removed  the entry has been removed from its log
 //
-// In a receipt, Count is the last number that the ledger has counted, and Dots is the last dot of the counted changes. Became
+// In a receipt, Count is the last number that the ledger has processed, and Dots is the last dot of the processed changes. Became
 // yields the ledger dots that were assigned to the applied dots of a run. It returns an error if some dots have no ledger dot,
 // which most callers expect. [commit.Actor] is the actor of the ledger's dots.
 //
-// In meta, cut is the cut of the bases, and grouped is the set of grouped kinds. reach is the position of the last group beyond
-// the cut that was received from friends. contact is the time of the last contact with a silo. ahead means that the cluster has
-// lost something that this store has seen.
+// In meta, cut is the cut of the bases, and grouped is the set of grouped kinds. lastFriendGroup is the position of the last
+// group beyond the cut that was received from friends. contact is the time of the last contact with a silo. ahead means that the
+// cluster has lost something that this store has seen.
 //
 // # The life of a change
 //
 //  1. [Machine.Make] numbers the change. When the host has stored it, it is appended to its log and becomes visible.
 //  2. The device pushes it. The silo checks rules, hooks and quotas, and turns the push into one ledger entry.
-//  3. The ledger applies the change under the ledger's own identity, unless the receipt already counts it. So a device, a copy of
+//  3. The ledger applies the change under the ledger's own identity, unless the receipt already covers it. So a device, a copy of
 //     its store and its peers may all push the same change. Silos never merge a device's state.
-//  4. The answer contains the receipt and the deltas, and the variable settles.
+//  4. The answer contains the receipt and the deltas, and the deltas are merged into the base.
 //
 // An operation may have observed the dots of an earlier change under the name of that change's opening. [crdt.Naming] uses the
 // receipts to translate such dots.
@@ -125,13 +126,14 @@
 // A silo keeps no copy of what devices hold. A device sends a digest of each base, and a replica answers with what the base
 // lacks. The replica then forwards every novelty, or tells a device that has fallen behind to compare again.
 //
-// # Parts
+// # Components
 //
-// Each part of a Machine has fields that only its own methods change. A part calls only the parts that are listed before it,
-// except that bases calls peerInput to read an inbox. The first five parts are in env, which all the others embed.
+// Each component of a Machine has fields that only its own methods change. A component calls only the components that are listed
+// before it, except that bases calls peerInput to read an inbox. The first five components are in env, which all the others
+// embed.
 //
 //	outbox         the effects of the current step (outbox.go)
-//	metaRecord     the device-wide record; each of its fields belongs to one part (store_records.go)
+//	metaRecord     the device-wide record; each of its fields belongs to one component (store_records.go)
 //	clock          the corrected time and the ticks (clock.go); timestamps of writes (change_timestamps.go)
 //	variableTable  the variables and their records (variable_table.go)
 //	session        whether a silo is connected, and whether it answers (silo_session.go)
@@ -149,30 +151,31 @@
 //	leftoverList   what the store contained when it started over (restore_leftover.go)
 //	history        cluster, principal and marks (restore_history.go)
 //	peerSet        the peers, and what is sent to them (peers.go)
-//	bases          staging and settling (base_settle.go)
-//	holds          which variables are held (hold.go); retries after a refusal (hold_retry.go)
+//	bases          staging and merging of deltas (base_merge.go)
+//	holds          which variables are held (hold.go); retries after a denial (hold_retry.go)
 //	peerInput      what peers have sent (peers_input.go)
 //	resubmitter    resubmission after a restore (restore_resubmit.go)
 //	pusher         the push in flight (push.go); batching of pushes (push_limiter.go)
 //
-// The parts pass each other records of the types variable, entry and peer, and several parts modify those records. Machine itself
-// creates changes (change.go, group.go), and dispatches each input to the parts that it concerns (machine.go, silo.go).
+// The components pass each other records of the types variable, entry and peer, and several components modify those records.
+// Machine itself creates changes (change.go, group.go), and dispatches each input to the components that it concerns (machine.go,
+// silo.go).
 //
 // # Why it is safe
 //
 //   - A change is shown and sent only after it has been stored.
 //   - A change is removed from the log in the same write that adds it to the base, so it is shown exactly once.
 //   - If a variable has changes that are in doubt, the silo's deltas of it may contain them. The deltas are staged until the
-//     receipts of those changes have arrived, or until an answer shows that the ledger lacks the changes (bases.settlePart).
-//   - The deltas that a fetch has staged are stored, so after a restart the device fetches only the rest (fetch_pieces.go).
+//     receipts of those changes have arrived, or until an answer shows that the ledger lacks the changes (bases.tryMergeEarly).
+//   - The deltas that a fetch has staged are stored, so after a restart the device fetches only the rest (fetch_chunks.go).
 //   - An answer is stored as soon as it arrives, so the device does not push that change again after a restart.
 //   - A change is renamed only if the ledger has not applied it under its first name, and never will (push_renewal.go).
 //   - A pending change blocks only later changes of its own variable, unless a group follows it (push_queue.go, group_order.go).
-//   - The changes of a group are stored, shown, sent and rolled back together (group.go). The ledger counts nothing of a group
+//   - The changes of a group are stored, shown, sent and rolled back together (group.go). The ledger processes nothing of a group
 //     that arrives incomplete. All changes of a device have a single order, in which a group is a barrier. That gives causal
 //     order without a vector of dependencies.
 //   - The bases contain either all of an applied group or none of it (base_cut.go).
-//   - A refused change is kept until the application dismisses it or makes it again.
+//   - A refused change is kept until the application dismisses or redoes it.
 //   - The device exchanges nothing with a cluster that lacks a state which the device has seen (restore_history.go), until it has started
 //     over.
 //
@@ -189,7 +192,7 @@
 //   - Only the application retries a refused change, because a refusal must stay true.
 //   - Only the author of a change withdraws it when its variable is unknown, because a device cannot tell whether a peer's build
 //     is older or newer than its own. The silo refuses such a change if no silo has the variable, and either all silos once had
-//     it, or the author has dropped it. The ledger counts that refusal like any other, so copies of the store and peers learn of
+//     it, or the author has dropped it. The ledger records that refusal like any other, so copies of the store and peers learn of
 //     it.
 //
 // # Peers
@@ -202,8 +205,8 @@
 //   - A share ([Share]) is a message to a peer about one variable, with deltas of its base, receipts or changes. It is unrelated
 //     to [Friends.Share].
 //   - To serve a base, or to offer a log, is to send a peer the part of it that the peer lacks.
-//   - An arrival is a share or a group that a peer has sent and the device has not applied yet. A batch is a series of such
-//     messages that takes effect only with the [Cut] that ends it (peers_cut.go).
+//   - An update is a share or a group that a peer has sent. It is queued until the device can apply it. A batch is a series of
+//     updates that takes effect only with the [Cut] that ends it (peers_cut.go).
 //   - The inbox of a variable holds the shares that wait for the silo's answer to a push.
 //
 // Changes are broadcast along trees, one per opening (peers_trees.go). Bases are sent over every link, because a change must not arrive
@@ -221,12 +224,12 @@
 //   - A link is a connection to a friend, or to a peer that may have friends too. Each side begins with a hello, which carries
 //     its certificate and its grants. An offer is a message with statements and units that the other side lacks.
 //   - A statement is a snapshot of a variable with its receipts, signed by a silo. The device knows which changes a base contains
-//     as long as its statement counts all of them (sharedSet.knowsBaseChanges).
+//     as long as its statement covers all of them (sharedSet.knowsBaseChanges).
 //   - A unit is one change or one group, which its author signs as a whole. Its dependencies ([friend.Need]) are the
 //     pending changes that it builds on.
 //   - Among friends, an alias stands for an opening, and a tag stands for a variable. Both are hashes, and that of an alias
 //     includes the opening's principal.
-//   - The layer of a variable consists of the changes from friends that its statement does not count yet.
+//   - The layer of a variable consists of the changes from friends that its statement does not cover yet.
 //   - A sweep drops the units that are no longer pending, and rebuilds the layers.
 //   - An inventory tells a friend what the device already has.
 //   - A series is a set of statements that a friend sends together. A group dependency ([commit.Tie]) names another variable that
@@ -244,15 +247,15 @@
 //
 // A unit, u, either comes from a friend (fromFriend) or is local, which means that it consists of log entries made by this device
 // or a peer. Its field order increases as the device shows units. For a friend's unit, owner is the hash of its principal,
-// counted means that a silo has reported it as counted, and abandoned means that the next sweep drops it. A member is one change
-// of a unit. It embeds the commit.Change, and its sequence is identified by a tag and an alias. unitIndex.bySequence contains the
-// pending members, by sequence and in the order of their numbers.
+// processed means that a silo has reported it as processed, and abandoned means that the next sweep drops it. A member is one
+// change of a unit. It embeds the commit.Change, and its sequence is identified by a tag and an alias. unitIndex.bySequence
+// contains the pending members, by sequence and in the order of their numbers.
 //
 // A sharedVariable, c, contains the statement and the layer of one variable. c.receipt(alias) looks up a receipt in that
 // statement. c.next is a later statement that waits for the cut. c.outdated means that a new statement must be requested, and
 // c.requestInFlight means that the request is in flight.
 //
-// The parts of Friends follow the same rules as those of a Machine. They share records of the types sharedVariable, unit and
+// The components of Friends follow the same rules as those of a Machine. They share records of the types sharedVariable, unit and
 // friendLink.
 //
 //	dueWork     what the next step has to do (friends.go)

@@ -22,10 +22,10 @@ var ErrUndismissed = errors.New("too many refused changes wait for the applicati
 // ErrDismissed means that a refused change is no longer kept.
 var ErrDismissed = errors.New("the refused change was dismissed, or has been made again")
 
-// ErrPartOfGroup means that a refused change cannot be made again, because the rest of its group is not among the refusals.
+// ErrPartOfGroup means that a refused change cannot be redone, because the rest of its group is not among the refusals.
 var ErrPartOfGroup = errors.New("the device no longer has all changes of the group. Look at the variables, make the group again, and dismiss the refusal")
 
-// ErrOtherCluster means that a refused change cannot be made again, because it would remove the wrong elements.
+// ErrOtherCluster means that a refused change cannot be redone, because it would remove the wrong elements.
 var ErrOtherCluster = errors.New("the change removes or replaces what another cluster has named. Look at the variable, " +
 	"make the change again, and dismiss the refusal")
 

@@ -815,7 +815,7 @@ func putStoredBatch(b []byte, v *storedBatch) []byte {
 	b = wire.AppendBytes(b, 2, v.dots)
 	b = wire.AppendInt(b, 3, int64(v.at))
 	b = wire.AppendBytes(b, 4, v.ahead)
-	b = wire.AppendBytes(b, 5, v.ranks)
+	b = wire.AppendBytes(b, 5, v.originalOrders)
 	return b
 }
 
@@ -852,7 +852,7 @@ func takeStoredBatch(b []byte, v *storedBatch) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.ranks = []byte(raw)
+			v.originalOrders = []byte(raw)
 		}
 	}
 	return err
@@ -964,14 +964,14 @@ func putMeta(b []byte, v *meta) []byte {
 		b = append(b, 0x6a, 0)
 		b = wire.Sealed(putMark(b, &v.marks[i]), len(b))
 	}
-	b = wire.AppendString(b, 14, string(v.former))
+	b = wire.AppendString(b, 14, string(v.formerCluster))
 	b = wire.AppendBool(b, 15, v.wasRolledBack)
 	b = wire.AppendUint(b, 16, uint64(v.firstLeftover))
-	b = wire.AppendBool(b, 17, v.whole)
+	b = wire.AppendBool(b, 17, v.ackedIntact)
 	b = wire.AppendBool(b, 18, v.ahead)
 	b = wire.AppendUint(b, 19, uint64(v.cut))
 	b = wire.AppendString(b, 20, string(v.grouped))
-	b = wire.AppendUint(b, 21, uint64(v.reach))
+	b = wire.AppendUint(b, 21, uint64(v.lastFriendGroup))
 	b = wire.AppendUint(b, 22, uint64(v.absenceEnd))
 	return b
 }
@@ -1053,7 +1053,7 @@ func takeMeta(b []byte, v *meta) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.former = string(raw)
+			v.formerCluster = string(raw)
 		case 15:
 			raw, bad := f.Bool()
 			if bad != nil {
@@ -1071,7 +1071,7 @@ func takeMeta(b []byte, v *meta) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.whole = bool(raw)
+			v.ackedIntact = bool(raw)
 		case 18:
 			raw, bad := f.Bool()
 			if bad != nil {
@@ -1095,7 +1095,7 @@ func takeMeta(b []byte, v *meta) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.reach = uint64(raw)
+			v.lastFriendGroup = uint64(raw)
 		case 22:
 			raw, bad := f.Uint()
 			if bad != nil {
@@ -1119,7 +1119,7 @@ func putStoredChange(b []byte, v *storedChange) []byte {
 	b = wire.AppendUint(b, 10, uint64(v.group.Index))
 	b = wire.AppendUint(b, 11, uint64(v.group.Size))
 	b = wire.AppendBool(b, 12, v.hidden)
-	b = wire.AppendUint(b, 13, uint64(v.rank))
+	b = wire.AppendUint(b, 13, uint64(v.originalOrder))
 	b = wire.AppendInt(b, 14, int64(v.notBefore))
 	return b
 }
@@ -1205,7 +1205,7 @@ func takeStoredChange(b []byte, v *storedChange) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.rank = uint64(raw)
+			v.originalOrder = uint64(raw)
 		case 14:
 			raw, bad := f.Int()
 			if bad != nil {
@@ -1324,7 +1324,7 @@ func takeHeader(b []byte, v *variable) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.resumes = bool(raw)
+			v.chunksValid = bool(raw)
 		case 8:
 			raw, bad := f.Bool()
 			if bad != nil {

@@ -15,9 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Package edge/friends drives Friends, under the same lock as the Machine. This file wires the parts of Friends together, loads
-// its records, and dispatches each message from a friend to the parts (Receive). The Machine calls step from each Take, through
-// friendHooks. doc.go defines statement, unit, layer and sweep, and lists the parts.
+// Package edge/friends drives Friends, under the same lock as the Machine. This file wires the components of Friends together,
+// loads its records, and dispatches each message from a friend to the components (Receive). The Machine calls step from each
+// Take, through friendHooks. doc.go defines statement, unit, layer and sweep, and lists the components.
 
 // FriendsConfig configures Friends. The device's key is generated with the machine's Config.Random, so that function must be
 // unpredictable.
@@ -41,7 +41,7 @@ type FriendsConfig struct {
 type Friends struct {
 	m *Machine
 
-	// A part uses only the parts that are listed before it, and parts of the machine.
+	// A component uses only the components that are listed before it, and components of the machine.
 	dueWork    dueWork
 	identity   identity
 	links      linkSet
@@ -167,7 +167,7 @@ func (f *Friends) Start() {
 	for _, c := range f.shared.sorted() {
 		// A statement tells which changes the base contains. That holds only if the loaded base includes the statement's whole
 		// state.
-		if v := f.m.vars.byID[c.id]; v == nil || !v.complete || len(c.stated.State) > 0 && !v.baseState().Covers(c.stated.State) {
+		if v := f.m.vars.byID[c.id]; v == nil || !v.complete || len(c.signed.State) > 0 && !v.baseState().Covers(c.signed.State) {
 			f.shared.dropStatement(c)
 		}
 	}
@@ -349,7 +349,7 @@ func (f *Friends) endSeries(l *friendLink) {
 
 	if l.peer { // the peer's bases may contain the rest of the groups
 		f.backlogs.readAll()
-		f.m.peerInput.retryArrivals()
+		f.m.peerInput.retryUpdates()
 	}
 }
 
@@ -395,7 +395,7 @@ func (f *Friends) idle() bool {
 	return len(f.links.all) == 0 && (f.statements.session == 0 || nothingToAsk)
 }
 
-// dueWork is what the next step of Friends has to do. Any part may add to it.
+// dueWork is what the next step of Friends has to do. Any component may add to it.
 type dueWork struct {
 	ticks    int    // the machine's tick count at the last step
 	progress uint64 // counts the events that may make a previously unusable change or message usable

@@ -50,7 +50,7 @@ func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
 			return false
 		}
 
-		if !x.identity.verifier.Passes(friend.UnitAdmission, x.relay.fits(v, mem, now)) {
+		if !x.identity.verifier.Passes(friend.UnitAdmission, x.relay.isSafeToShow(v, mem, now)) {
 			l.needsInventory = true // its author's base may be ahead of its statement
 			return false
 		}
@@ -92,13 +92,13 @@ func timeUntilValid(v *variable, mem member, now int64) (delay time.Duration) {
 	return delay
 }
 
-// fits reports whether a friend's change is safe to show in its variable. The type must admit it as a write from an untrusted
-// device, it must insert characters only under writer names (see textWriter) of its own principal, and counters must not
-// overflow. Above all, it must not remove what anybody adds later. fits adds the change's amount, which is what the change adds
-// to a counter or subtracts from it, to the amount of its unit.
-func (rl *relay) fits(v *variable, mem member, now int64) bool {
+// isSafeToShow reports whether a friend's change is safe to show in its variable. The type must admit it as a write from an
+// untrusted device, it must insert characters only under writer names (see textWriter) of its own principal, and counters must
+// not overflow. Above all, it must not remove what anybody adds later. isSafeToShow adds the change's amount, which is what the
+// change adds to a counter or subtracts from it, to the amount of its unit.
+func (rl *relay) isSafeToShow(v *variable, mem member, now int64) bool {
 	if base, ok := v.baseState().(admitter); ok {
-		// Stranger marks the writer as untrusted, and Handed marks the write as one that a device has made.
+		// The field Stranger marks the writer as untrusted, and the field Handed marks the write as one that a device has made.
 		a := crdt.Admission{Maker: mem.sequence.alias, Now: now, Stranger: true, Handed: true, Member: func(crdt.Actor) bool { return true }}
 		a.Earlier = rl.units.insertedBefore(mem)
 		if _, err := base.Admit(mem.Op, &a); err != nil || a.Refused != nil || !rl.units.ownedBy(mem, mem.unit.owner) {

@@ -9,8 +9,8 @@ import (
 )
 
 // A statement covers one variable, so it may contain only part of a group. While the silo is at a later cut (see cuts) than the
-// bases, a statement from the silo therefore waits in sharedVariable.next. bases.moveTo calls moved, which applies all such
-// statements in the same step in which the bases advance (base_cut.go). For the statements that friends send, see
+// bases, a statement from the silo therefore waits in sharedVariable.next. bases.advanceTo calls onCutAdvanced, which applies all
+// such statements in the same step in which the bases advance (base_cut.go). For the statements that friends send, see
 // friends_series.go.
 
 // pendingStatement is a statement that has been verified, but not applied yet.
@@ -32,7 +32,7 @@ func (c *sharedVariable) latest() *sharedVariable {
 	if c == nil || c.next == nil || c.statement != nil && c.statement.Version().After(c.next.statement.Version()) {
 		return c
 	}
-	return &sharedVariable{id: c.id, stated: c.next.Stated, statement: c.next.statement}
+	return &sharedVariable{id: c.id, signed: c.next.Stated, statement: c.next.statement}
 }
 
 // applyFromSilo applies a statement from the silo, or makes it wait for the cut. It returns false if the statement may contain
@@ -45,7 +45,7 @@ func (st *statements) applyFromSilo(v *variable, next *pendingStatement) bool {
 	c := st.shared.get(v.id)
 	maySplitGroup := st.meta.grouped.Has(v.id) && !v.awaitsPermission && !st.config.faults.noCuts.On() && (!v.complete || next.addsTo(v.baseState()))
 	switch {
-	case maySplitGroup && (!st.silo.follows(v) || next.addsTo(st.vars.joinStaged(v, v.base))):
+	case maySplitGroup && (!st.silo.isSubscribed(v) || next.addsTo(st.vars.joinStaged(v, v.base))):
 		return false
 	case maySplitGroup && st.cuts.behind():
 		c.next = next
@@ -90,8 +90,8 @@ func (c *sharedVariable) latestState(v *variable) wire.Copyable {
 	return c.next.joined
 }
 
-// moved applies the waiting statements once the bases have reached the silo's cut.
-func (st *statements) moved() {
+// onCutAdvanced applies the waiting statements once the bases have reached the silo's cut.
+func (st *statements) onCutAdvanced() {
 	if st.cuts.behind() || st.session != st.silo.number {
 		return
 	}
@@ -99,9 +99,9 @@ func (st *statements) moved() {
 	st.waitsSince = 0
 	for _, c := range st.shared.sorted() {
 		if v, next := st.vars.byID[c.id], c.next; next != nil {
-			c.next, v.arrived = nil, v.arrived && !c.outdated && !c.requestInFlight // a variable that keeps changing may never settle
+			c.next, v.arrived = nil, v.arrived && !c.outdated && !c.requestInFlight // a busy variable may always have staged deltas
 			st.apply(v, Silo, next.Stated, next.statement)
-			st.bases.settle(v)
+			st.bases.mergeStaged(v)
 		}
 	}
 }
@@ -116,13 +116,13 @@ func (st *statements) stopWaitingForCut(waiting []*sharedVariable) {
 	}
 }
 
-// nextStatementCovers reports whether the waiting statement, c.next, counts all changes from friends that a change in a log
+// nextStatementCovers reports whether the waiting statement, c.next, covers all changes from friends that a change in a log
 // depends on. If so, that change can already be pushed, because sharedSet.forSilo gets the ledger's names from that statement.
 func (us *unitIndex) nextStatementCovers(c *sharedVariable, mem member) bool {
-	isUncounted := func(in insertion) bool {
+	isUnprocessed := func(in insertion) bool {
 		return in.member.unit.fromFriend() && in.member.Number > c.latest().receipt(in.member.sequence.alias).Count
 	}
-	if c.next == nil || slices.ContainsFunc(us.earlierInsertions(mem), isUncounted) {
+	if c.next == nil || slices.ContainsFunc(us.earlierInsertions(mem), isUnprocessed) {
 		return false
 	}
 

@@ -71,7 +71,7 @@ func (x *exchange) addLink(id PeerID, cert *grant.Certificate) {
 func (x *exchange) identityChanged() {
 	x.identity.store()
 	x.identity.decode()
-	x.units.abandon(func(u *unit) bool { return !u.counted && x.identity.verifier.Revoked(u.Author) })
+	x.units.abandon(func(u *unit) bool { return !u.processed && x.identity.verifier.Revoked(u.Author) })
 	x.units.unsign()
 	x.endLinks()
 
@@ -130,8 +130,8 @@ func (x *exchange) sendHello(l *friendLink) {
 }
 
 // handleHello handles the other side's hello, and answers with an inventory. A newer revocation list in the hello affects all
-// links. The device sends its hello again if it would now show different grants: a grant hides the name of its scope until the
-// other side has shown a grant for a scope that contains it (identity.grantsFor).
+// links. The device sends its hello again if it would now present different grants: a grant hides the name of its scope until the
+// other side has presented a grant for a scope that contains it (identity.grantsFor).
 func (x *exchange) handleHello(l *friendLink, h *friend.Hello) {
 	l.hello = h
 	hasNewerRevocations := x.identity.learnRevocations(h.Bulletin)
@@ -288,8 +288,8 @@ func (x *exchange) offer(l *friendLink) {
 		c := x.shared.byID[l.statementsToOffer[0]]
 		if c.lineage() != nil && c.statement.Version().After(l.statements[c.id]) && x.mayReceive(l, c.id, now) {
 			l.statements[c.id] = c.statement.Version()
-			message.Stated = append(message.Stated, c.stated)
-			size = size + len(c.stated.Statement) + len(c.stated.State)
+			message.Stated = append(message.Stated, c.signed)
+			size = size + len(c.signed.Statement) + len(c.signed.State)
 		}
 	}
 

@@ -5,8 +5,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// friendHooks holds the callbacks that are the only access that the parts of a Machine have to Friends. Only NewFriends sets it,
-// so a web page that never calls NewFriends links none of the code of Friends.
+// friendHooks holds the callbacks that are the only access that the components of a Machine have to Friends. Only NewFriends sets
+// it, so a web page that never calls NewFriends links none of the code of Friends.
 type friendHooks struct {
 	lifecycle friendLifecycle
 	peers     friendPeers
@@ -31,25 +31,25 @@ type friendPeers interface {
 	// fromPeer calls peerInput.receive, now or later.
 	fromPeer(*peer, Message) error
 	// awaitsStatement reports whether a peer's base waits for its statement.
-	awaitsStatement(*peer, arrival) bool
-	// moveWith is called before the bases advance to the peer's cut. It returns false if a base would still lack its statement.
-	// Otherwise it applies the statements that fit that cut.
-	moveWith(*peer) bool
+	awaitsStatement(*peer, peerUpdate) bool
+	// advanceWithPeer is called before the bases advance to the peer's cut. It returns false if a base would still lack its statement.
+	// Otherwise it applies the statements that can be applied at that cut.
+	advanceWithPeer(*peer) bool
 }
 
 // friendBases keeps the statement of each shared variable consistent with its base.
 type friendBases interface {
 	// received is called before the machine handles a message from the silo.
 	received(Message)
-	// baseMoved is called after a delta has added something to a base.
-	baseMoved(v *variable, delta []byte)
+	// onBaseAdvanced is called after a delta has added something to a base.
+	onBaseAdvanced(v *variable, delta []byte)
 	baseDropped(*variable)
-	// holdsBase reports whether the silo's deltas of a variable are waiting for a statement.
-	holdsBase(*variable) bool
-	// lags reports whether a variable whose deltas wait for a statement keeps the bases from advancing to the silo's cut. moved
-	// is called when the bases have advanced.
+	// blocksBase reports whether the silo's deltas of a variable are waiting for a statement.
+	blocksBase(*variable) bool
+	// lags reports whether a variable whose deltas wait for a statement keeps the bases from advancing to the silo's cut.
+	// onCutAdvanced is called when the bases have advanced.
 	lags(*variable) bool
-	moved()
+	onCutAdvanced()
 }
 
 // friendShared answers questions about shared variables.
@@ -58,8 +58,9 @@ type friendShared interface {
 	layer(*variable)
 	// otherName calls each with the other names of dots that a change in a log has observed, if they have any.
 	otherName(v *variable, run crdt.Run, each func(crdt.Run))
-	// outcome reports whether a change of this principal is counted or refused according to the statement of its variable.
-	outcome(*commit.Change) (counted, refused bool)
+	// outcome reports whether a change of this principal is processed, and whether it is refused, according to the statement of
+	// its variable.
+	outcome(*commit.Change) (processed, refused bool)
 	// forSilo returns an operation from a log in the form in which it is pushed.
 	forSilo(v *variable, op []byte) []byte
 	// logNeedsFriend reports whether a log must be withheld from peers, which would push it without the friend's change that it
@@ -72,8 +73,8 @@ type friendShared interface {
 
 // friendLogs keeps the changes from friends and the changes in the logs in a single order.
 type friendLogs interface {
-	// logged is called when an entry has been appended to a log.
-	logged(*variable, *entry)
+	// onLogged is called when an entry has been appended to a log.
+	onLogged(*variable, *entry)
 	// isRelaying reports whether the device relays a friend's change that arrived at or before the given ordinal.
 	isRelaying(ordinal uint64) bool
 }
@@ -88,8 +89,8 @@ type friendPusher interface {
 
 // friendRemovals keeps the removals that may have reached the ledger before the friend's addition that they remove.
 type friendRemovals interface {
-	// unlogged is called when an entry has been removed from its log.
-	unlogged(*variable, *entry)
+	// onRemovedFromLog is called when an entry has been removed from its log.
+	onRemovedFromLog(*variable, *entry)
 }
 
 // loadFriendsRecord passes a record to Friends. Without Friends it deletes the record, because nothing else would delete it when
@@ -110,6 +111,6 @@ func (h *friendHooks) logNeedsFriend(v *variable) bool {
 
 func (h *friendHooks) isBlocked(e *entry) bool { return h != nil && h.pusher.isBlocked(e) }
 
-func (h *friendHooks) holdsBase(v *variable) bool { return h != nil && h.bases.holdsBase(v) }
+func (h *friendHooks) blocksBase(v *variable) bool { return h != nil && h.bases.blocksBase(v) }
 
 func (h *friendHooks) isRelaying(ordinal uint64) bool { return h != nil && h.logs.isRelaying(ordinal) }

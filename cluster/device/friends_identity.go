@@ -16,8 +16,8 @@ import (
 
 // The type requests (friends_silo.go) gets the certificate, the grants and the revocation list from the silo, and the type
 // exchange learns newer revocation lists from friends. Both modify identity.stored, and then call exchange.identityChanged, which
-// stores it and calls decode to derive the other fields. The other parts of Friends ask identity what the device may share, and
-// under which names.
+// stores it and calls decode to derive the other fields. The other components of Friends ask identity what the device may share,
+// and under which names.
 
 // identity is who the device is among friends, and what it may exchange with them. It contains the device's key, and what a silo
 // has signed for the device: a certificate, a grant for each shared scope, and the revocation list.
@@ -230,8 +230,8 @@ func (ident *identity) trimAliases() {
 }
 
 // grantsFor returns the device's grants for a hello. Each grant hides the name of its scope behind a hash (friend.Veil), which
-// the other side recognises only if it shares that scope or a scope within it. So if the other side has shown a grant for a wider
-// range, the device's grant is sent with the name in plain text.
+// the other side recognises only if it shares that scope or a scope within it. So if the other side has presented a grant for a
+// wider range, the device's grant is sent with the name in plain text.
 func (ident *identity) grantsFor(theirs []grant.Grant) (grants [][]byte) {
 	now := ident.clock.now()
 	ranges := slices.DeleteFunc(slices.Clone(theirs), func(g grant.Grant) bool { return !g.Scope.Prefix })

@@ -66,13 +66,13 @@ func (ss *sharedSet) effect(v *variable, mem member) []byte {
 		},
 	}
 
-	delta, own, err := v.lattice.EffectAs(alias, v.rows[alias], mem.Op, naming)
+	delta, own, err := v.lattice.EffectAs(alias, v.actorStates[alias], mem.Op, naming)
 	// The last condition requires the operation to create exactly as many dots as the change claims.
 	if found := naming.Found; err != nil || found.Online != "" || found.Last-found.First != mem.Last-mem.After {
 		return nil
 	}
 
-	v.rows[alias] = own
+	v.actorStates[alias] = own
 	return delta
 }
 

@@ -59,7 +59,7 @@ func (l *friendLink) invalidError(kind string, err error) error {
 	return fmt.Errorf("a device of %q has sent an invalid %s: %w", l.certificate.Principal, kind, err)
 }
 
-// linkSet contains the connections of Friends. Other parts tell it what must be sent again, or requested again, on all
+// linkSet contains the connections of Friends. Other components tell it what must be sent again, or requested again, on all
 // connections. For the messages, see exchange.
 type linkSet struct {
 	*env

@@ -102,7 +102,7 @@ func (us *unitIndex) declaredDependencies(u *unit) (declared []friend.Need) {
 		}
 	}
 
-	return us.shared.withCounted(u, declared)
+	return us.shared.withProcessed(u, declared)
 }
 
 // locate adds to a group, for each dependency, the locator of the shared scope that contains the dependency's variable. A
@@ -116,7 +116,7 @@ func (us *unitIndex) locate(body *friend.Unit) {
 
 	for i, n := range body.Needs {
 		changes := us.bySequence[sequenceID{n.Variable, n.Alias}]
-		if len(changes) == 0 { // withCounted added this dependency, so its variable is one of the group's own, which the friend knows
+		if len(changes) == 0 { // withProcessed added this dependency, so its variable is one of the group's own, which the friend knows
 			continue
 		}
 
@@ -152,9 +152,9 @@ func (us *unitIndex) dependenciesMet(u *unit) bool {
 	}))
 }
 
-// withCounted adds dependencies for the changes that u has observed under their aliases, and that are no longer pending because a
-// statement counts them. Without them, the unit would exceed its dependencies.
-func (ss *sharedSet) withCounted(u *unit, declared []friend.Need) []friend.Need {
+// withProcessed adds dependencies for the changes that u has observed under their aliases, and that are no longer pending because a
+// statement covers them. Without them, the unit would exceed its dependencies.
+func (ss *sharedSet) withProcessed(u *unit, declared []friend.Need) []friend.Need {
 	for _, e := range ss.uncoveredRuns(u, declared) {
 		r := ss.byTag[e.variable].receipt(e.Actor)
 		if !friend.Overreaches(e.Run, e.seen, r) {

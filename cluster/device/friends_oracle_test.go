@@ -159,7 +159,7 @@ func (p *party) knowsItsBase(g *friendDevice, v *variable) {
 	c, base := g.f.shared.byID[v.id], v.baseState().(*tracedState).ids
 	var stated ids
 	if c != nil {
-		stated, _ = untrace(c.stated.State)
+		stated, _ = untrace(c.signed.State)
 	}
 
 	if stated == base || v.id == forNobody {

@@ -123,20 +123,20 @@ func (bs *backlogs) statementOf(p *peer, s *Share) *pendingStatement {
 }
 
 // awaitsStatement reports whether a peer's base waits for its statement.
-func (bs *backlogs) awaitsStatement(p *peer, a arrival) bool {
+func (bs *backlogs) awaitsStatement(p *peer, a peerUpdate) bool {
 	return a.containsBase(p) && !bs.acceptsBase(a.share)
 }
 
-// moveWith is called before the bases advance to a peer's cut. It returns false if a base would still lack its statement, or if
-// the peer has not sent everything that the device holds. Otherwise it applies the statements that fit that cut.
-func (bs *backlogs) moveWith(p *peer) bool {
+// advanceWithPeer is called before the bases advance to a peer's cut. It returns false if a base would still lack its statement, or if
+// the peer has not sent everything that the device holds. Otherwise it applies the statements that can be applied at that cut.
+func (bs *backlogs) advanceWithPeer(p *peer) bool {
 	var applicable []*pendingStatement
 	l := bs.links.find(p.id)
 	if l != nil {
-		applicable = bs.exchange.applicableStatements(l, max(bs.meta.cut, p.arrivals.cut.Position))
+		applicable = bs.exchange.applicableStatements(l, max(bs.meta.cut, p.updateQueue.cut.Position))
 	}
 
-	for _, a := range p.arrivals.waiting {
+	for _, a := range p.updateQueue.waiting {
 		if bs.awaitsStatement(p, a) && !slices.Contains(applicable, bs.statementOf(p, a.share)) {
 			return false
 		}

@@ -16,7 +16,7 @@ import (
 // A change in the device's own logs that depends on a friend's change waits until the silos have the friend's change. The pusher
 // calls isBlocked for each entry.
 
-// nextPush returns a request with the oldest units of friends, or nil if none is due. It skips a unit that is counted, whose
+// nextPush returns a request with the oldest units of friends, or nil if none is due. It skips a unit that is processed, whose
 // author is postponed (authorRetryTick), or that would overtake a change on which it depends.
 func (rq *requests) nextPush() *Ask {
 	if !rq.dueWork.push || rq.vars.friendChanges == 0 {
@@ -31,7 +31,7 @@ func (rq *requests) nextPush() *Ask {
 			break
 		}
 
-		if u.fromFriend() && !u.counted && rq.dueWork.ticks >= rq.authorRetryTick[u.owner] && !rq.units.overtakes(u, inRequest) {
+		if u.fromFriend() && !u.processed && rq.dueWork.ticks >= rq.authorRetryTick[u.owner] && !rq.units.overtakes(u, inRequest) {
 			a.units, a.Request.Units = append(a.units, u), append(a.Request.Units, u.Signed)
 			inRequest[u] = true
 			size = size + len(u.Signed)
@@ -46,14 +46,14 @@ func (rq *requests) nextPush() *Ask {
 	return a
 }
 
-// handlePushAnswer handles the answer to a request from nextPush. A counted unit stays in its layers until statements count it,
+// handlePushAnswer handles the answer to a request from nextPush. A processed unit stays in its layers until statements cover it,
 // so those statements are requested. A unit with the outcome friend.Again, which asks for a retry, goes into the next request.
 func (rq *requests) handlePushAnswer(a *Ask, results []friend.Result) {
 	var postponed []commit.Owner
 	for i, u := range a.units {
 		switch result := results[i]; result.Outcome {
 		case friend.Done:
-			u.counted = true
+			u.processed = true
 			for _, mem := range u.members {
 				rq.statements.markOutdated(mem.Variable)
 			}
@@ -71,7 +71,7 @@ func (rq *requests) handlePushAnswer(a *Ask, results []friend.Result) {
 		rq.postpone(owner, rq.dueWork.ticks-a.tick+retryTicks)
 	}
 
-	if !slices.ContainsFunc(rq.units.all, func(u *unit) bool { return u.fromFriend() && !u.counted && !u.abandoned }) {
+	if !slices.ContainsFunc(rq.units.all, func(u *unit) bool { return u.fromFriend() && !u.processed && !u.abandoned }) {
 		rq.lastFailure = ""
 		clear(rq.authorRetryTick)
 	}
@@ -86,7 +86,7 @@ func (rq *requests) postpone(owner commit.Owner, ticks int) {
 	rq.authorRetryTick[owner] = rq.dueWork.ticks + retryTicks
 	var oldest *unit
 	for _, u := range rq.units.all {
-		if !u.fromFriend() || u.owner != owner || u.counted {
+		if !u.fromFriend() || u.owner != owner || u.processed {
 			continue
 		}
 
@@ -104,7 +104,7 @@ func (rq *requests) postpone(owner commit.Owner, ticks int) {
 
 // isBlocked reports whether an entry must not be pushed before a friend's change. That is the case if a change of its unit
 // depends on a friend's change (awaitsNames, awaitsReacquired). A group also waits for every earlier unit of a friend that is not
-// counted, because a group follows everything that its author saw. isBlocked records in blocked when the entry began to wait.
+// processed, because a group follows everything that its author saw. isBlocked records in blocked when the entry began to wait.
 func (rq *requests) isBlocked(e *entry) bool {
 	u := rq.units.byEntry[e]
 	if u == nil {
@@ -113,7 +113,7 @@ func (rq *requests) isBlocked(e *entry) bool {
 
 	waits := slices.ContainsFunc(u.members, rq.awaitsNames) || slices.ContainsFunc(u.members, rq.units.awaitsReacquired)
 	for i := 0; e.Grouped() && rq.vars.friendChanges > 0 && !waits && rq.units.all[i] != u; i++ {
-		waits = rq.units.all[i].fromFriend() && !rq.units.all[i].counted
+		waits = rq.units.all[i].fromFriend() && !rq.units.all[i].processed
 	}
 
 	if _, known := rq.blocked[e]; waits && !known {

@@ -9,10 +9,10 @@ import (
 )
 
 // exchange.handleUnit calls wants for each unit that a friend sends, and calls accept once the unit has passed all checks. The
-// Machine calls logged for each entry that is appended to a log, so that local changes and changes from friends have a single
-// order. Any part may request a sweep through dueWork, and Friends.step then runs it.
+// Machine calls onLogged for each entry that is appended to a log, so that local changes and changes from friends have a single
+// order. Any component may request a sweep through dueWork, and Friends.step then runs it.
 
-// relay keeps the changes from friends until a statement counts them. It accepts them, shows them, and limits their total size.
+// relay keeps the changes from friends until a statement covers them. It accepts them, shows them, and limits their total size.
 // It also signs the changes in the logs for friends.
 //
 // Units are never removed individually. After any event that may have made a unit obsolete, a sweep checks all units and rebuilds
@@ -53,15 +53,15 @@ const changeCost, noStatementCost = 256, 4 << 10
 func (rl *relay) start() {
 	rl.started = true
 	for _, e := range rl.logs.since(0) {
-		rl.logged(rl.vars.byID[e.Variable], e)
+		rl.onLogged(rl.vars.byID[e.Variable], e)
 	}
 
 	rl.units.sortLoaded()
 	rl.sweep()
 }
 
-// logged adds an entry that was appended to a log to a local unit.
-func (rl *relay) logged(v *variable, e *entry) {
+// onLogged adds an entry that was appended to a log to a local unit.
+func (rl *relay) onLogged(v *variable, e *entry) {
 	if !rl.started {
 		return
 	}
@@ -147,17 +147,17 @@ func (rl *relay) cost(u *unit) int {
 
 // wants reports whether the device can show a friend's unit now, and has capacity for it within FriendsConfig.MaxBytes. It
 // verifies no signatures. Each change must meet these conditions:
-//   - shown: the variable is a new key of a range, or it can be read and the device knows which changes its base contains.
-//   - based: the device's statement belongs to the same history as the author's (u.Bases), and is no older.
+//   - canShow: the variable is a new key of a range, or it can be read and the device knows which changes its base contains.
+//   - recentEnough: the device's statement belongs to the same history as the author's (u.Bases), and is no older.
 //   - The device has a grant for the variable, and the silo has not declined this change before.
 //
 // The unit must also be the next in each of its sequences, and its dependencies must be met.
 func (rl *relay) wants(u *unit, now int64) bool {
 	for i, mem := range u.members {
 		v := rl.vars.byID[mem.Variable]
-		shown := rl.shared.isNew(mem.Variable) || rl.display.unreadable(v) == nil && rl.shared.knowsBaseChanges(v)
-		based := rl.identity.verifier.Passes(friend.UnitNeeds, rl.shared.byID[mem.Variable].lineage().Has(u.Bases[i]))
-		if !shown || !based || !rl.identity.granted(mem.Variable, now) || rl.units.declined[mem.sequence].number == mem.Number {
+		canShow := rl.shared.isNew(mem.Variable) || rl.display.unreadable(v) == nil && rl.shared.knowsBaseChanges(v)
+		recentEnough := rl.identity.verifier.Passes(friend.UnitNeeds, rl.shared.byID[mem.Variable].lineage().Has(u.Bases[i]))
+		if !canShow || !recentEnough || !rl.identity.granted(mem.Variable, now) || rl.units.declined[mem.sequence].number == mem.Number {
 			return false
 		}
 	}
@@ -200,7 +200,7 @@ func (rl *relay) accept(u *unit) {
 	rl.dueWork.pushLater()
 }
 
-// addToLayers adds to their layers those changes of a friend's unit that no statement counts. It calls beforeAdd for each of
+// addToLayers adds to their layers those changes of a friend's unit that no statement covers. It calls beforeAdd for each of
 // them.
 func (rl *relay) addToLayers(u *unit, beforeAdd func(*variable, member)) {
 	for _, mem := range u.members {
@@ -231,10 +231,10 @@ func (rl *relay) survivesSweep(u *unit) bool {
 		pending = pending || !rl.shared.inBase(mem)
 	}
 
-	return pending && !u.abandoned && rl.units.continuesSequences(u) && (u.counted || rl.units.dependenciesMet(u)) && !rl.shared.exceedsDependencies(u)
+	return pending && !u.abandoned && rl.units.continuesSequences(u) && (u.processed || rl.units.dependenciesMet(u)) && !rl.shared.exceedsDependencies(u)
 }
 
-// sweepIfDue sweeps if any part has requested it.
+// sweepIfDue sweeps if any component has requested it.
 func (rl *relay) sweepIfDue() {
 	if rl.dueWork.sweep {
 		rl.sweep()
@@ -343,8 +343,8 @@ func (rl *relay) updateLayer(c *sharedVariable) {
 	}
 
 	c.logNeedsFriend = v.friendChanges > 0 && slices.ContainsFunc(v.log, func(e *entry) bool { return rl.units.observesFriend(rl.units.memberOf(e)) })
-	if !rl.shared.follows(v) {
+	if !rl.shared.keepsStatement(v) {
 		rl.shared.forget(c)
-		rl.bases.settle(v)
+		rl.bases.mergeStaged(v)
 	}
 }

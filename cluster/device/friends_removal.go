@@ -9,10 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// bases.absorb calls unlogged for each entry that is removed from a log. A change of this store that has observed dots under an
-// alias is kept as a removal. After a sweep, Friends.step calls review, which checks each removal against the variable's base,
-// and logs a new change if the base has an addition that the removal has missed, because the addition reached the ledger after
-// the removal.
+// bases.absorb calls onRemovedFromLog for each entry that is removed from a log. A change of this store that has observed dots
+// under an alias is kept as a removal. After a sweep, Friends.step calls review, which checks each removal against the variable's
+// base, and logs a new change if the base has an addition that the removal has missed, because the addition reached the ledger
+// after the removal.
 
 // removals completes the removals of this store that have missed an addition of a friend.
 //
@@ -92,8 +92,8 @@ func (ss *sharedSet) dropRemovals(c *sharedVariable) {
 	c.removals = nil
 }
 
-// unlogged keeps an entry that was removed from its log, if it may have missed an addition.
-func (rs *removals) unlogged(v *variable, e *entry) {
+// onRemovedFromLog keeps an entry that was removed from its log, if it may have missed an addition.
+func (rs *removals) onRemovedFromLog(v *variable, e *entry) {
 	c := rs.shared.byID[v.id]
 	if c == nil {
 		return

@@ -51,7 +51,7 @@ func (x *exchange) applySeries(l *friendLink) {
 func (x *exchange) applyStatements(l *friendLink, applicable []*pendingStatement) {
 	for _, next := range applicable {
 		s := next.statement
-		if x.shared.movesBase(next) {
+		if x.shared.advancesBase(next) {
 			x.bases.noteGrouped(Kinds(s.Grouped))
 			x.cuts.noteFriendGroup(s.Ties.Last())
 		}
@@ -69,8 +69,8 @@ func (l *friendLink) finishStatement(s *friend.Statement) {
 	}
 }
 
-// movesBase reports whether a statement would change what the device can read.
-func (ss *sharedSet) movesBase(next *pendingStatement) bool {
+// advancesBase reports whether a statement would change what the device can read.
+func (ss *sharedSet) advancesBase(next *pendingStatement) bool {
 	v := ss.vars.byID[next.statement.Variable]
 	return ss.display.unreadable(v) != nil || next.addsTo(v.baseState())
 }
@@ -84,7 +84,7 @@ func (x *exchange) usable(l *friendLink) (candidates []*pendingStatement) {
 		next.heldBack = false
 		if !x.shared.supersedes(next.statement) {
 			l.finishStatement(next.statement)
-		} else if !grouped || !x.silo.serves() || !x.shared.movesBase(next) {
+		} else if !grouped || !x.silo.serves() || !x.shared.advancesBase(next) {
 			candidates = append(candidates, next)
 		}
 	}
@@ -148,7 +148,7 @@ func (x *exchange) applicableStatements(l *friendLink, cut uint64) []*pendingSta
 	}
 
 	for _, next := range candidates {
-		if !x.identity.verifier.Passes(friend.StatementTies, t.fits(next)) {
+		if !x.identity.verifier.Passes(friend.StatementTies, t.canApply(next)) {
 			t.holdBack(next)
 		}
 	}
@@ -188,12 +188,12 @@ func (t *groupDepCheck) position(id wire.ID) uint64 {
 	return max(t.cut, t.shared.byID[id].lineage().Head().Position)
 }
 
-// fits reports whether a statement can be applied without showing part of a group. Only groups after the position of the device's
-// own copy matter. The list of group dependencies is bounded, and Forgotten is the last group that it omits. If that group
-// matters, the statement cannot be checked, and does not fit.
-func (t *groupDepCheck) fits(next *pendingStatement) bool {
+// canApply reports whether a statement can be applied without showing part of a group. Only groups after the position of the
+// device's own copy matter. The list of group dependencies is bounded, and Forgotten is the last group that it omits. If that
+// group matters, the statement cannot be checked, so the result is false.
+func (t *groupDepCheck) canApply(next *pendingStatement) bool {
 	groupDeps, position := &next.statement.Ties, t.position(next.statement.Variable)
-	if groupDeps.Last() <= position || !t.shared.movesBase(next) {
+	if groupDeps.Last() <= position || !t.shared.advancesBase(next) {
 		return true
 	}
 

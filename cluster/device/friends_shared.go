@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The other parts of Friends keep their per-variable state in a sharedVariable, which is called c throughout. This file looks up
-// those records, stores their statements, and uses a statement's receipts to tell which changes the base contains. It also
-// extends an operation with the ledger's names for the dots of friends that it has observed (translated).
+// The other components of Friends keep their per-variable state in a sharedVariable, which is called c throughout. This file
+// looks up those records, stores their statements, and uses a statement's receipts to tell which changes the base contains. It
+// also extends an operation with the ledger's names for the dots of friends that it has observed (translated).
 
 // sharedSet contains what the device knows about each shared variable besides its base: the statement, and the layer of changes
 // from friends.
@@ -30,16 +30,16 @@ type sharedSet struct {
 	byTag map[commit.Tag]*sharedVariable
 }
 
-// sharedVariable is what Friends knows about one variable. The parts of Friends share these records. Each group of fields begins
-// with the type whose comment explains it.
+// sharedVariable is what Friends knows about one variable. The components of Friends share these records. Each group of fields
+// begins with the type whose comment explains it.
 type sharedVariable struct {
 	id  wire.ID
 	tag commit.Tag // stands for the id where friends must not learn the id
 
 	// See statements.
-	stated           friend.Stated     // the statement in its signed encoding, with its state
+	signed           friend.Stated     // the statement in its signed encoding, with its state
 	statement        *friend.Statement // nil if the variable has none
-	unknownChanges   bool              // the base may contain changes that the statement does not count
+	unknownChanges   bool              // the base may contain changes that the statement does not cover
 	next             *pendingStatement // a newer statement, which waits until the bases reach the silo's cut
 	outdated         bool              // the silo has sent something since a statement was last requested
 	requestInFlight  bool              // that request has no answer yet
@@ -50,8 +50,8 @@ type sharedVariable struct {
 	noStatement      string            // why the silo issues no statement
 
 	// See relay.
-	layer          []member // the changes from friends that the statement does not count, in order
-	relayedUnit    bool     // a friend's unit contains a change of this variable, perhaps a counted one
+	layer          []member // the changes from friends that the statement does not cover, in order
+	relayedUnit    bool     // a friend's unit contains a change of this variable, perhaps a processed one
 	logNeedsFriend bool     // a change in the log has observed a change in the layer
 
 	removals []*removal // removals that may have missed an addition; see the type removals
@@ -110,10 +110,10 @@ func (c *sharedVariable) lineage() grant.Lineage {
 	return c.statement.Lineage
 }
 
-// follows reports whether the device keeps a statement for v, which may be nil. It does so while the variable is held and shared.
-// After Unshare it continues as long as something needs the statement's receipts: a friend's unit, a local change that may have
-// observed such a unit, or an unfinished removal.
-func (ss *sharedSet) follows(v *variable) bool {
+// keepsStatement reports whether the device keeps a statement for v, which may be nil. It does so while the variable is held and
+// shared. After Unshare it continues as long as something needs the statement's receipts: a friend's unit, a local change that
+// may have observed such a unit, or an unfinished removal.
+func (ss *sharedSet) keepsStatement(v *variable) bool {
 	if v == nil || !v.requested {
 		return false
 	}
@@ -139,13 +139,14 @@ func (ss *sharedSet) isNew(id wire.ID) bool {
 	return (v == nil || !v.requested && !v.accessDenied) && ss.ranges.covering(id) != nil && ss.vars.lattice(id) != nil
 }
 
-// inBase reports whether the statement counts a change.
+// inBase reports whether the statement covers a change.
 func (ss *sharedSet) inBase(mem member) bool {
 	return mem.Number <= ss.byID[mem.Variable].receipt(mem.sequence.alias).Count
 }
 
-// outcome reports whether a change of this principal is counted or refused according to the statement of its variable.
-func (ss *sharedSet) outcome(c *commit.Change) (counted, refused bool) {
+// outcome reports whether a change of this principal is processed, and whether it is refused, according to the statement of its
+// variable.
+func (ss *sharedSet) outcome(c *commit.Change) (processed, refused bool) {
 	sharedVariable := ss.byID[c.Variable]
 	if sharedVariable == nil {
 		return false, false
@@ -169,7 +170,7 @@ func (ss *sharedSet) loadStatement(value []byte) error {
 	s, err := friend.DecodeStatement(grant.Body(stated.Statement))
 	if err == nil {
 		c := ss.get(s.Variable)
-		c.stated = stated
+		c.signed = stated
 		c.statement = s
 	}
 
@@ -180,7 +181,7 @@ func (ss *sharedSet) loadStatement(value []byte) error {
 // rely on it after a restart.
 func (ss *sharedSet) storeStatement(c *sharedVariable) {
 	if !c.unknownChanges {
-		ss.out.store(statementKey(c.id), c.stated.Append(nil))
+		ss.out.store(statementKey(c.id), c.signed.Append(nil))
 	} else if c.statement != nil {
 		ss.out.store(statementKey(c.id), nil)
 	}
@@ -197,7 +198,7 @@ func (ss *sharedSet) dropStatement(c *sharedVariable) {
 		ss.out.store(statementKey(c.id), nil)
 	}
 
-	c.stated = friend.Stated{}
+	c.signed = friend.Stated{}
 	c.statement = nil
 	ss.dueWork.sweepLater()
 }
@@ -260,8 +261,8 @@ func (ss *sharedSet) forSilo(v *variable, op []byte) []byte {
 // The ledger's dots then belong to other elements, and silos would refuse an operation that removes those. So if op names its
 // elements, only the dots that the base has for these elements are added.
 func (c *sharedVariable) translated(v *variable, base func() wire.Copyable, op []byte) []byte {
-	counted := func(r crdt.Run) bool { return !r.Actor.IsOpening() && r.From <= c.receipt(r.Actor).Dots }
-	if c.lineage() == nil || !slices.ContainsFunc(v.observed(op, false), counted) {
+	processed := func(r crdt.Run) bool { return !r.Actor.IsOpening() && r.From <= c.receipt(r.Actor).Dots }
+	if c.lineage() == nil || !slices.ContainsFunc(v.observed(op, false), processed) {
 		return op
 	}
 

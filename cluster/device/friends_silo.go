@@ -77,7 +77,7 @@ type Ask struct {
 	fetches   uint64 // fetcher.last when the request was created
 	variables []*sharedVariable
 	states    [][]byte // the state that the device expects for each variable
-	units     []*unit  // the units that it pushes, or that its statements must count
+	units     []*unit  // the units that it pushes, or that its statements must cover
 }
 
 // changeSession is called after a session has begun or ended.
@@ -182,7 +182,7 @@ func (rq *requests) close(cause error) {
 	rq.lastFailure = ""
 	rq.statements.close(cause)
 	for _, u := range rq.units.all {
-		u.counted = false // no statement will remove it, so it must be abandoned after abandonTicks
+		u.processed = false // no statement will remove it, so it must be abandoned after abandonTicks
 	}
 }
 
@@ -262,7 +262,7 @@ func (rq *requests) reviewGrants(now int64) {
 	}
 
 	for _, v := range rq.vars.sorted() {
-		if !rq.shared.follows(v) {
+		if !rq.shared.keepsStatement(v) {
 			continue
 		}
 

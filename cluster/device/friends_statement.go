@@ -14,14 +14,14 @@ import (
 )
 
 // The method received sees each message from the silo before the Machine does, and marks variables as outdated. requests.send
-// calls nextRequest to build a request for those variables, and the answer goes to handleAnswer. Meanwhile holdsBase keeps the
-// variables from settling. Finally, apply joins a statement's state into the base, whether the statement came from the silo or
-// from a friend.
+// calls nextRequest to build a request for those variables, and the answer goes to handleAnswer. Meanwhile blocksBase keeps their
+// staged deltas from being merged. Finally, apply joins a statement's state into the base, whether the statement came from the
+// silo or from a friend.
 //
-// The invariant is that a variable shows changes from friends only while its statement counts everything that its base contains.
+// The invariant is that a variable shows changes from friends only while its statement covers everything that its base contains.
 // Otherwise a change could be shown twice, in the base and in the layer. A wait for a statement may time out
-// (sharedVariable.timedOut), so that the base still advances. baseMoved then sets unknownChanges, and abandons the
-// layer until a statement covers the base again.
+// (sharedVariable.timedOut), so that the base still advances. onBaseAdvanced then sets unknownChanges, and abandons the layer
+// until a statement covers the base again.
 
 // statements keeps the statement of each shared variable up to date. A statement is a snapshot of a variable with the receipts of
 // all changes that it contains, signed by a silo.
@@ -82,13 +82,13 @@ func (st *statements) changeSession() {
 	}
 
 	for _, v := range st.vars.sorted() {
-		if !st.shared.follows(v) {
+		if !st.shared.keepsStatement(v) {
 			continue
 		}
 
 		c := st.shared.get(v.id)
 		hasPending := len(v.early)+len(v.staged)+len(v.answered)+len(v.log)+v.friendChanges > 0
-		if hasPending || c.statement == nil || st.clock.now()-c.statement.At > int64(24*time.Hour) || !bytes.Equal(c.stated.State, v.baseState().State()) {
+		if hasPending || c.statement == nil || st.clock.now()-c.statement.At > int64(24*time.Hour) || !bytes.Equal(c.signed.State, v.baseState().State()) {
 			st.requireFreshStatement(v.id)
 		}
 	}
@@ -137,7 +137,7 @@ func (st *statements) markOutdated(id wire.ID) {
 		return
 	}
 
-	if !st.shared.follows(st.vars.byID[id]) {
+	if !st.shared.keepsStatement(st.vars.byID[id]) {
 		if st.shared.byID[id] != nil { // otherwise the cut would wait for a statement that nobody requests
 			st.dueWork.sweepLater()
 		}
@@ -178,8 +178,8 @@ func (st *statements) markGroupDepsOutdated(s *friend.Statement) {
 	}
 }
 
-// holdsBase reports whether the silo's deltas of a variable are waiting for a statement.
-func (st *statements) holdsBase(v *variable) bool {
+// blocksBase reports whether the silo's deltas of a variable are waiting for a statement.
+func (st *statements) blocksBase(v *variable) bool {
 	c := st.shared.byID[v.id]
 	return c != nil && (c.next != nil || (c.outdated || c.requestInFlight) && !c.timedOut)
 }
@@ -197,7 +197,7 @@ func (st *statements) tick(inFlight *Ask) {
 	}
 
 	for _, c := range waiting {
-		if v := st.vars.byID[c.id]; v != nil && !st.silo.follows(v) {
+		if v := st.vars.byID[c.id]; v != nil && !st.silo.isSubscribed(v) {
 			c.since = st.dueWork.ticks // the variable is still waiting for its fetch
 		} else if waited := st.dueWork.ticks - c.since; waited > abandonTicks || waited > statementTicks && len(c.layer) == 0 {
 			st.stopWaiting(c)
@@ -211,19 +211,19 @@ func (st *statements) tick(inFlight *Ask) {
 func (st *statements) stopWaiting(c *sharedVariable) {
 	if v := st.vars.byID[c.id]; !c.timedOut && st.shared.byID[c.id] == c && v != nil {
 		c.timedOut = true
-		st.bases.settle(v)
+		st.bases.mergeStaged(v)
 	}
 }
 
-// baseMoved abandons the changes from friends if the base has advanced without a statement, because the base may contain them
+// onBaseAdvanced abandons the changes from friends if the base has advanced without a statement, because the base may contain them
 // now. The device accepts no further changes from friends for v until the next statement.
-func (st *statements) baseMoved(v *variable, delta []byte) {
+func (st *statements) onBaseAdvanced(v *variable, delta []byte) {
 	c := st.shared.byID[v.id]
 	// A delta that equals the statement's own state comes from apply. A delta that this state covers changes nothing either.
-	if c == nil || bytes.Equal(delta, c.stated.State) {
+	if c == nil || bytes.Equal(delta, c.signed.State) {
 		return
 	}
-	if !c.unknownChanges && st.identity.verifier.Passes(friend.LooseBase, c.statement != nil && v.covers(c.stated.State, delta)) {
+	if !c.unknownChanges && st.identity.verifier.Passes(friend.LooseBase, c.statement != nil && v.covers(c.signed.State, delta)) {
 		return
 	}
 
@@ -265,7 +265,7 @@ func (st *statements) nextRequest() *Ask {
 		}
 
 		// Permission to read a new variable may be granted by a friend's change, or never.
-		fetched := st.silo.follows(v) || v.awaitsPermission && len(c.layer) > 0 && c.layer[0].unit.counted
+		fetched := st.silo.isSubscribed(v) || v.awaitsPermission && len(c.layer) > 0 && c.layer[0].unit.processed
 		if len(a.variables) == friend.MaxBatch || size > friend.MaxState || !fetched || st.dueWork.ticks < c.retry {
 			return false
 		}
@@ -285,7 +285,7 @@ func (st *statements) nextRequest() *Ask {
 	}
 
 	for _, u := range st.units.all {
-		if u.counted {
+		if u.processed {
 			a.units = append(a.units, u)
 		}
 	}
@@ -334,16 +334,16 @@ func (st *statements) handleAnswer(a *Ask, results []friend.Result) {
 		// The condition below holds if a statement was applied, the next one is already due, and no fetch has begun since the
 		// request. It clears arrived, because Machine.Current is false while arrived is set.
 		c.requestInFlight = false
-		if c.outdated && c.next == nil && len(result.Signed) > 0 && a.fetches == st.fetcher.last && st.silo.follows(v) {
-			v.arrived = false // the statement contains everything from the fetch, and a variable that keeps changing may never settle
+		if c.outdated && c.next == nil && len(result.Signed) > 0 && a.fetches == st.fetcher.last && st.silo.isSubscribed(v) {
+			v.arrived = false // the statement contains the whole fetch, and a busy variable may always have staged deltas
 		}
 
-		st.bases.settle(v)
+		st.bases.mergeStaged(v)
 	}
 }
 
 // noteStatement records that the silo has answered the request a with a statement for c. It abandons each unit that the silo had
-// counted before the request and that the statement lacks, because no later statement will contain it.
+// processed before the request and that the statement lacks, because no later statement will contain it.
 func (st *statements) noteStatement(c *sharedVariable, a *Ask) {
 	c.since = st.dueWork.ticks
 	c.timedOut = false
@@ -352,7 +352,7 @@ func (st *statements) noteStatement(c *sharedVariable, a *Ask) {
 	delete(st.noStatement, c.id)
 
 	for _, mem := range c.layer {
-		if mem.unit.counted && mem.Number > c.latest().receipt(mem.sequence.alias).Count && slices.Contains(a.units, mem.unit) {
+		if mem.unit.processed && mem.Number > c.latest().receipt(mem.sequence.alias).Count && slices.Contains(a.units, mem.unit) {
 			st.units.decline(mem.unit, true)
 		}
 	}
@@ -380,7 +380,7 @@ func (st *statements) apply(v *variable, from PeerID, stated friend.Stated, s *f
 		copied := *s // copied so that it shares no memory with a message
 		copied.Hash = slices.Clone(s.Hash)
 		copied.Past = nil
-		c.stated, c.statement = friend.Stated{Statement: slices.Clone(stated.Statement), State: slices.Clone(stated.State)}, &copied
+		c.signed, c.statement = friend.Stated{Statement: slices.Clone(stated.Statement), State: slices.Clone(stated.State)}, &copied
 	}
 
 	st.shared.storeStatement(c)

@@ -41,7 +41,8 @@ func (us *unitIndex) footprints(mem member) []crdt.Footprint {
 }
 
 // ownedBy reports whether a change uses only writer names that belong to the devices of owner. A friend's change with any other
-// name is forged, and a local change with such a name would reveal a secret.
+// name is forged. A local change may have a name without an owner. The seed of such a name is a secret between the writer and the
+// replicas, so friends must not get that change.
 func (us *unitIndex) ownedBy(mem member, owner commit.Owner) bool {
 	return (&crdt.Findings{Sequences: us.footprints(mem)}).OwnedBy(owner, false)
 }
@@ -70,7 +71,7 @@ func (us *unitIndex) earlierInsertions(mem member) []insertion {
 // avoid a deadlock, the local change waits only while some friend's unit can be pushed, and for at most abandonTicks.
 func (us *unitIndex) awaitsReacquired(mem member) bool {
 	local := mem.unit
-	isPending := func(u *unit) bool { return u.fromFriend() && !u.counted }
+	isPending := func(u *unit) bool { return u.fromFriend() && !u.processed }
 	isReacquired := func(in insertion) bool { return isPending(in.member.unit) && in.member.unit.order > local.order }
 	if us.vars.friendChanges == 0 || !slices.ContainsFunc(us.builtOn(mem), isReacquired) {
 		return false

@@ -11,8 +11,8 @@ import (
 )
 
 // unitIndex keeps one list of all pending changes: those in the logs (addEntry), and those from friends (relay.accept). The
-// other parts ask it how much of a sequence the device has, and whether a unit continues that sequence. To drop a friend's unit,
-// they only mark it as abandoned. The next relay.sweep removes it and rebuilds the indexes.
+// other components ask it how much of a sequence the device has, and whether a unit continues that sequence. To drop a friend's
+// unit, they only mark it as abandoned. The next relay.sweep removes it and rebuilds the indexes.
 
 // unit is what friends sign, send and push as a whole: one change, or one group. Its signed form is a friend.Unit.
 //
@@ -34,7 +34,7 @@ type unit struct {
 	owner          commit.Owner
 	ordinal        uint64
 	unknown        map[commit.Tag]bool // variables of its dependencies that the device lacked when it arrived; silos check those dependencies
-	counted        bool                // the silo has reported it as counted; it is kept until statements contain it
+	processed      bool                // the silo has reported it as processed; it is kept until statements contain it
 	abandoned      bool                // the next sweep removes it
 }
 
@@ -71,7 +71,7 @@ type unitIndex struct {
 	declined  map[sequenceID]decline
 
 	// Each sweep rebuilds these.
-	bySequence map[sequenceID][]member    // the changes that no statement counts, by number
+	bySequence map[sequenceID][]member    // the changes that no statement covers, by number
 	byEntry    map[*entry]*unit           // the local units
 	insertions map[textWriter][]insertion // what the pending changes insert into texts, sorted by the ends of the runs
 }
@@ -183,9 +183,9 @@ func (us *unitIndex) hasAll(u *unit) bool {
 	})
 }
 
-// continuesSequences reports whether each change of a friend's unit is either counted, or is the next in its sequence by both its
-// number and its first dot. So a layer has no gaps, and no two of its changes share a dot. A change that the statement lists as
-// refused fails the check. A change of this principal may be one that the device already has from a peer.
+// continuesSequences reports whether each change of a friend's unit is either processed, or is the next in its sequence by both
+// its number and its first dot. So a layer has no gaps, and no two of its changes share a dot. A change that the statement lists
+// as refused fails the check. A change of this principal may be one that the device already has from a peer.
 func (us *unitIndex) continuesSequences(u *unit) bool {
 	for i, mem := range u.members {
 		c := us.shared.byID[mem.Variable]
@@ -275,11 +275,11 @@ func (us *unitIndex) decline(u *unit, final bool) {
 		clear(us.declined)
 	}
 
-	// The ledger may have counted other changes under the numbers of a group's first changes, so record the first change that no
-	// statement counts.
+	// The ledger may have processed other changes under the numbers of a group's first changes, so record the first change that
+	// no statement covers.
 	first := u.members[max(0, slices.IndexFunc(u.members, func(mem member) bool { return !us.shared.inBase(mem) }))]
 	// Only the lowest declined number of a sequence is kept, because continuesSequences rejects the later changes. A number that
-	// the statement counts by now is replaced.
+	// the statement covers by now is replaced.
 	if earlier := us.declined[first.sequence].number; earlier <= us.shared.byID[first.Variable].receipt(first.sequence.alias).Count || first.Number < earlier {
 		us.declined[first.sequence] = decline{first.Number, final}
 	}
@@ -305,7 +305,7 @@ func (us *unitIndex) overtakes(u *unit, inRequest map[*unit]bool) bool {
 			return !earlier.entry.done
 		}
 
-		return !earlier.unit.counted && !inRequest[earlier.unit]
+		return !earlier.unit.processed && !inRequest[earlier.unit]
 	}
 
 	return slices.ContainsFunc(u.members, func(mem member) bool { return isUnpushed(mem.sequence, mem.Number-1) }) ||

@@ -34,7 +34,7 @@ type groupPreview struct {
 	state   wire.Copyable // nil until the group uses the variable again
 	hasBase bool          // the variable was readable when state was created
 	joined  int           // how many entries have been joined into state
-	own     []byte        // the private state of the group's actor; see variable.rows
+	own     []byte        // the private state of the group's actor; see variable.actorStates
 }
 
 // NewGroup returns an empty group. A group that is not passed to MakeGroup leaves no trace.
@@ -191,7 +191,7 @@ func (m *Machine) redoGroup(group commit.Group) ([]Record, error) {
 			moves[r.Variable] = dotMap{}
 		}
 
-		if err := m.addAgain(g, r, moves[r.Variable]); err != nil {
+		if err := m.addRedone(g, r, moves[r.Variable]); err != nil {
 			return nil, err
 		}
 	}
@@ -215,8 +215,8 @@ func (m *Machine) redoGroup(group commit.Group) ([]Record, error) {
 	return records, nil
 }
 
-// addAgain adds a refused change to a group. moves maps the dots of the group's earlier changes to that variable.
-func (m *Machine) addAgain(g *Group, r *refusal, moves dotMap) error {
+// addRedone adds a refused change to a group. moves maps the dots of the group's earlier changes to that variable.
+func (m *Machine) addRedone(g *Group, r *refusal, moves dotMap) error {
 	v, err := m.vars.declared(r.Variable)
 	if err != nil {
 		return err

@@ -47,7 +47,7 @@ func (gs *groupOrder) remove(e *entry) {
 	}
 }
 
-// hide stops showing the changes of a group that are still in logs. They stay there until the ledger has counted them.
+// hide stops showing the changes of a group that are still in logs. They stay there until the ledger has processed them.
 func (gs *groupOrder) hide(id uint64) {
 	for _, e := range gs.byID[id] {
 		if v := gs.vars.byID[e.Variable]; !e.hidden && !gs.config.faults.partialRollback.On() {

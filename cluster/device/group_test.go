@@ -60,7 +60,7 @@ func TestARefusedGroupIsMadeAgainAsOne(t *testing.T) {
 	}
 }
 
-// The ledger counts no refusal of a principal that has had too many. The later changes of that sequence cannot be applied then.
+// The ledger records no refusal of a principal that has had too many. The later changes of that sequence cannot be applied then.
 func TestAGroupAfterAnUncountedDenialBlamesNoClone(t *testing.T) {
 	t.Parallel()
 

@@ -27,7 +27,7 @@ type holds struct {
 // MaxHeld bounds the variables that a device holds.
 const MaxHeld = 1 << 14
 
-// Hold makes the device hold a variable until Release, or until a silo refuses it.
+// Hold makes the device hold a variable until Release, or until a silo denies it.
 func (m *Machine) Hold(id wire.ID) error { return m.holds.request(id, byHold) }
 
 // Borrow is like Hold for a variable that is only read. The device evicts such a variable when it needs the capacity; see Use.
@@ -60,7 +60,7 @@ func (h *holds) request(id wire.ID, holdReason reason) error {
 	case !h.ensureCapacity():
 		h.vars.forgetIfUnused(v)
 		return fmt.Errorf("%w: a device may hold %d variables. Release some", wire.ErrTooLarge, MaxHeld)
-	case v.reason != byHold: // byHold stays, even after the silos have refused the variable
+	case v.reason != byHold: // byHold stays, even after the silos have denied the variable
 		v.reason = holdReason
 	}
 
@@ -117,7 +117,7 @@ func (h *holds) release(id wire.ID) {
 	}
 }
 
-// drop stops holding a variable. denied is the reason why a silo has refused it, or "" if the device has released it.
+// drop stops holding a variable. denied is the reason why a silo has denied it, or "" if the device has released it.
 func (h *holds) drop(v *variable, denied string) {
 	if v.complete && denied != "" {
 		h.acked.forget(v.id) // the acknowledged changes contain data of the variable that the device may no longer read
@@ -143,7 +143,7 @@ func (h *holds) drop(v *variable, denied string) {
 	v.denied = denied
 	h.out.wake()
 	h.vars.setAccessDenied(v, denied != "")
-	h.bases.settle(v)
+	h.bases.mergeStaged(v)
 }
 
 // pinned reports whether v must not be released. Either a removal of a friend's addition is unfinished (friends_removal.go), or
@@ -170,7 +170,7 @@ func (h *holds) logChange(v *variable, e *entry) {
 	h.holdIfInRange(v)
 
 	if h.friends != nil {
-		h.friends.logs.logged(v, e)
+		h.friends.logs.onLogged(v, e)
 	}
 
 	h.out.changed(v)

@@ -84,8 +84,8 @@ func (fs *fetcher) awaitPermission(v *variable, fetch uint64) {
 // notePermission records that permission to read a variable may have been granted after all fetches so far were sent.
 func (fs *fetcher) notePermission() { fs.lastBeforePermission = fs.last }
 
-// retryRefused repeats the fetches of the variables in awaitingPermission.
-func (fs *fetcher) retryRefused() {
+// retryDenied repeats the fetches of the variables in awaitingPermission.
+func (fs *fetcher) retryDenied() {
 	for _, v := range fs.awaitingPermission {
 		v.awaitsPermission = false
 		fs.enqueue(v)
@@ -95,9 +95,9 @@ func (fs *fetcher) retryRefused() {
 	fs.notePermission()
 }
 
-// retryCreated requests again the variables and prefixes that the device has created and the silo has refused.
+// retryCreated requests again the variables and prefixes that the device has created and the silo has denied.
 func (rs *ranges) retryCreated() {
-	rs.fetcher.retryRefused()
+	rs.fetcher.retryDenied()
 	for _, p := range rs.all {
 		if p.created && p.current { // a listing that restarted with each push might never finish
 			rs.follow(p)

@@ -8,7 +8,7 @@ import (
 )
 
 // Missing reports whether the device has asked for a variable or a range of one of the given kinds, and cannot show all of it
-// yet. It ignores what the silos have refused. It also ignores a key that appeared after a silo had sent the list of its range's
+// yet. It ignores what the silos have denied. It also ignores a key that appeared after a silo had sent the list of its range's
 // keys, because that is a change in transit like any other.
 func (m *Machine) Missing(kinds []string) bool {
 	for _, p := range m.ranges.all {

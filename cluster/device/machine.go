@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file wires the parts of a Machine together, and contains the methods that drive it: Start, Receive, Tick and Take. These
-// methods only change memory and append to the outbox. Take, which ends each step, first lets the parts send whatever has become
-// due. doc.go lists the parts.
+// This file wires the components of a Machine together, and contains the methods that drive it: Start, Receive, Tick and Take.
+// These methods only change memory and append to the outbox. Take, which ends each step, first lets the components send whatever
+// has become due. doc.go lists the components.
 
 // Config configures a Machine. Only Steady and InUse may be nil.
 type Config struct {
@@ -49,14 +49,14 @@ type faults struct {
 	untranslated mutations.Switch // pending changes do not observe the ledger's names for the dots of earlier changes
 	overtaking   mutations.Switch // a change that must go to a peer now overtakes earlier, delayed ones (peers_trees.go)
 
-	lateDeltas      mutations.Switch // a base absorbs deltas that arrived during a push, although later changes have no answer
-	forgetsAnswers  mutations.Switch // answers are not stored while their changes stay in the log
-	uncounted       mutations.Switch // the change counts in a commit.Tombstone are ignored (push_renewal.go)
-	noMarks         mutations.Switch // the cluster states that the device has seen (Mark) are not kept
-	sameDots        mutations.Switch // dots are assumed to mean the same after the cluster has been rolled back
-	earlyTimestamps mutations.Switch // a write that only a peer's clock has confirmed is pushed before its timestamp
-	fixedOffset     mutations.Switch // jumps of the clock are ignored
-	prematureEdits  mutations.Switch // an edit is pushed together with the change of another opening that it builds on
+	lateDeltas        mutations.Switch // a base absorbs deltas that arrived during a push, although later changes have no answer
+	forgetsAnswers    mutations.Switch // answers are not stored while their changes stay in the log
+	noTombstoneCounts mutations.Switch // the change counts in a commit.Tombstone are ignored (push_renewal.go)
+	noMarks           mutations.Switch // the cluster states that the device has seen (Mark) are not kept
+	sameDots          mutations.Switch // dots are assumed to mean the same after the cluster has been rolled back
+	earlyTimestamps   mutations.Switch // a write that only a peer's clock has confirmed is pushed before its timestamp
+	fixedOffset       mutations.Switch // jumps of the clock are ignored
+	prematureEdits    mutations.Switch // an edit is pushed together with the change of another opening that it builds on
 
 	partialRollback mutations.Switch // a refusal rolls back only one change of a group
 	prematureGroups mutations.Switch // a group is pushed before earlier pending changes
@@ -86,7 +86,7 @@ const Silo PeerID = 0
 type Machine struct {
 	env
 
-	// A part uses only the parts that are listed before it. The one exception is bases.readInbox.
+	// A component uses only the components that are listed before it. The one exception is bases.readInbox.
 	openings    openings
 	groups      groupOrder
 	queue       queue
@@ -108,7 +108,7 @@ type Machine struct {
 	pusher      pusher
 }
 
-// env is what all parts of a Machine use. It has no pointer to the Machine, or to the parts that embed it.
+// env is what all components of a Machine use. It has no pointer to the Machine, or to the components that embed it.
 type env struct {
 	config  Config
 	out     outbox
@@ -189,7 +189,7 @@ func (m *Machine) Start() {
 		m.leftovers.discardOthers(m.meta.principal) // an earlier release may have connected as another principal
 	}
 
-	if !m.meta.whole {
+	if !m.meta.ackedIntact {
 		m.acked.trim(0)
 		m.ranges.resetAll()
 	}
@@ -198,11 +198,11 @@ func (m *Machine) Start() {
 	m.openings.reopen(m.meta.device == 0)
 
 	for _, v := range m.vars.sorted() {
-		if !v.resumes { // an earlier release has rewritten the header since the chunks were stored, perhaps for another cluster
+		if !v.chunksValid { // an earlier release has rewritten the header since the chunks were stored, perhaps for another cluster
 			m.vars.dropChunks(v)
 		}
 		v.audit.differs = v.audit.differs && !v.chunks.none()
-		m.bases.settle(v) // a variable that is not held may have answered changes
+		m.bases.mergeStaged(v) // a variable that is not held may have answered changes
 	}
 }
 
@@ -236,7 +236,7 @@ func (m *Machine) Idle() bool {
 func (m *Machine) Tick() {
 	m.clock.tick()
 	m.peers.maintainTrees()
-	m.peerInput.retryArrivals()
+	m.peerInput.retryUpdates()
 
 	if !m.silo.online() {
 		return

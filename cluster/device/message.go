@@ -78,7 +78,7 @@ const (
 	// it.
 	canWait
 
-	// Can is the set of capabilities of this build.
+	// Can is the set of capabilities of this build. It is sent in the field Can of a Message or a Past.
 	Can = CanGroup | CanFollow | canWait
 )
 

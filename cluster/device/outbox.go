@@ -25,7 +25,7 @@ type Effects struct {
 	Moved bool
 }
 
-// outbox collects the effects of all parts, in the order in which they arise, until [Machine.Take] returns them.
+// outbox collects the effects of all components, in the order in which they arise, until [Machine.Take] returns them.
 type outbox struct{ effects Effects }
 
 func (o *outbox) take() Effects {

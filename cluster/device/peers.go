@@ -11,8 +11,8 @@ import (
 
 // A connection begins with addPeer: the device asks for the bases that it holds, announces which changes it has (Counts), and ends
 // with a greeting (Message.Greeted). Once the peer has greeted too, serve sends each base that the peer has asked for, and offer
-// sends the changes that it lacks. Later, bases calls shareBase when a base advances, and other parts call shareLog when a log
-// grows. Changes are sent to peers only while no answer from the silo is expected for them.
+// sends the changes that it lacks. Later, bases calls shareBase when a base advances, and other components call shareLog when a
+// log grows. Changes are sent to peers only while no answer from the silo is expected for them.
 
 // peerSet contains the connections to peers, and sends each peer what it lacks: first the bases that it asks for, then the
 // changes of the logs. For what peers send, see peerInput.
@@ -53,7 +53,7 @@ type peer struct {
 
 	// What the peer has sent.
 	partial      *Share // a Share whose remaining chunks are yet to arrive
-	arrivals     arrivals
+	updateQueue  updateQueue
 	overCapacity bool             // one of its changes was dropped for lack of capacity
 	ignored      map[wire.ID]bool // variables that are ignored, because the device could not accept something that the peer sent for them
 }

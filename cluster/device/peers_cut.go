@@ -11,9 +11,9 @@ import (
 // This file keeps the bases from a peer from showing part of a group. base_cut.go does the same for the silo.
 //
 // The sender puts everything that its bases have received in one step into one batch, which ends with its Cut (endBatches). The
-// receiver queues each incoming Share or group, called an arrival, in peer.arrivals. If the peer is at a later cut, the receiver
-// advances to that cut only if the batches cover all variables of grouped kinds that it holds. Otherwise the batches, and
-// everything after them, wait until the receiver has those groups from elsewhere.
+// receiver queues each incoming update, which is a Share or a group, in peer.updateQueue. If the peer is at a later cut, the
+// receiver advances to that cut only if the batches cover all variables of grouped kinds that it holds. Otherwise the batches,
+// and everything after them, wait until the receiver has those groups from elsewhere.
 //
 // A first copy has the opposite risk: it may lack a group that the other bases show. Such a copy is rejected
 // (peerRequest.rejected), and the peer is asked again once the device has a base. In a Cut, Position is the sender's cut. Reach
@@ -22,31 +22,31 @@ import (
 const (
 	// unknownCut is the cut of a peer that does not support groups. Its bases may contain any part of any group.
 	unknownCut = math.MaxUint64
-	// maxArrivals limits the bytes that are queued for one peer. Each arrival is charged arrivalCost in addition to its size.
-	maxArrivals, arrivalCost = 256 << 20, 512
+	// maxQueuedBytes limits the bytes that are queued for one peer. Each update is charged updateCost in addition to its size.
+	maxQueuedBytes, updateCost = 256 << 20, 512
 )
 
-var errArrivalsFull = errors.New("too much data from a peer waits for groups that this device lacks: the peer must reconnect")
+var errUpdateQueueFull = errors.New("too much data from a peer waits for groups that this device lacks: the peer must reconnect")
 
 const reasonPeerAhead = "a peer has later groups of changes, and not all variables that they may have changed here. Go online, or hold the same on both"
 
-// arrivals is the queue of data that a peer has sent and the device has not applied yet.
-type arrivals struct {
-	waiting []arrival
-	open    int // how many arrivals at the end of waiting belong to an unfinished batch
+// updateQueue is the queue of data that a peer has sent and the device has not applied yet.
+type updateQueue struct {
+	waiting []peerUpdate
+	open    int // how many updates at the end of waiting belong to an unfinished batch
 	bytes   int
 	cut     Cut // the Cut of the last batch
 }
 
-// arrival is a Share (data of one variable) or a group of changes that a peer has sent, and that the device has not applied yet.
-// cut and reach come from the Cut that ended its batch.
-type arrival struct {
-	share     *Share
-	requested *peerRequest // the request that the share answers or follows; nil if the share has no base
-	group     *Grouped
-	cut       uint64
-	reach     uint64
-	bytes     int
+// peerUpdate is a Share (data of one variable) or a group of changes that a peer has sent, and that the device has not applied yet.
+// cut and lastFriendGroup come from Position and Reach of the Cut that ended its batch.
+type peerUpdate struct {
+	share           *Share
+	requested       *peerRequest // the request that the share answers or follows; nil if the share has no base
+	group           *Grouped
+	cut             uint64
+	lastFriendGroup uint64
+	bytes           int
 }
 
 // endBatches turns the messages to each peer in this step into one batch, if they include a base.
@@ -60,7 +60,7 @@ func (ps *peerSet) endBatches() {
 			continue
 		}
 
-		cut := &Cut{Position: ps.meta.cut, Grouped: ps.meta.grouped, Reach: ps.meta.reach}
+		cut := &Cut{Position: ps.meta.cut, Grouped: ps.meta.grouped, Reach: ps.meta.lastFriendGroup}
 		for _, id := range p.prefixes {
 			if ps.hasServed(p, id) {
 				cut.Ranges = append(cut.Ranges, prefixKey(id))
@@ -90,20 +90,20 @@ func (ps *peerSet) hasServed(p *peer, prefix wire.ID) bool {
 	return true
 }
 
-// arrive appends a share or a group to the peer's arrivals. The arrival is applied at once if it is not in a batch and nothing is
-// queued before it.
-func (pi *peerInput) arrive(p *peer, a arrival, inBatch bool) error {
-	in := &p.arrivals
+// enqueueUpdate appends a share or a group to the peer's update queue. The update is applied at once if it is not in a batch and
+// nothing is queued before it.
+func (pi *peerInput) enqueueUpdate(p *peer, a peerUpdate, inBatch bool) error {
+	in := &p.updateQueue
 	a.cut = unknownCut
 	in.waiting = append(in.waiting, a)
 	in.bytes = in.bytes + a.bytes
 	switch {
-	case in.bytes+len(in.waiting)*arrivalCost > maxArrivals:
-		return errArrivalsFull
+	case in.bytes+len(in.waiting)*updateCost > maxQueuedBytes:
+		return errUpdateQueueFull
 	case inBatch || in.open > 0:
 		in.open++
 	case len(in.waiting) == 1:
-		pi.applyArrivals(p)
+		pi.applyUpdates(p)
 	}
 
 	return nil
@@ -111,43 +111,43 @@ func (pi *peerInput) arrive(p *peer, a arrival, inBatch bool) error {
 
 // handleCut ends a batch.
 func (pi *peerInput) handleCut(p *peer, cut *Cut) {
-	in := &p.arrivals
+	in := &p.updateQueue
 	for ; in.open > 0; in.open-- {
 		a := &in.waiting[len(in.waiting)-in.open]
 		a.cut = cut.Position
-		a.reach = cut.Reach
+		a.lastFriendGroup = cut.Reach
 	}
 
 	in.cut = *cut
 	pi.out.wake()
 	pi.bases.noteGrouped(cut.Grouped)
-	pi.applyArrivals(p)
+	pi.applyUpdates(p)
 }
 
-// retryArrivals applies the data that is queued for any peer, as far as it no longer has to wait. It is called on each tick, and
+// retryUpdates applies the data that is queued for any peer, as far as it no longer has to wait. It is called on each tick, and
 // after other events that may end such a wait.
-func (pi *peerInput) retryArrivals() {
+func (pi *peerInput) retryUpdates() {
 	if !PeersLinked {
 		return
 	}
 
 	for _, p := range pi.peers.all {
-		pi.applyArrivals(p)
+		pi.applyUpdates(p)
 	}
 }
 
-// applyArrivals applies what a peer has sent, up to the first base that could show part of a group. If the device can advance to
+// applyUpdates applies what a peer has sent, up to the first base that could show part of a group. If the device can advance to
 // the peer's cut, it applies everything. A device that is being served by its silo never advances to a peer's cut, but waits for
 // the silo.
-func (pi *peerInput) applyArrivals(p *peer) {
-	in := &p.arrivals
+func (pi *peerInput) applyUpdates(p *peer) {
+	in := &p.updateQueue
 
 	// The device advances if no batch is unfinished, no silo serves it, the peer is further ahead, and the peer has sent
 	// everything that the device holds, including the statements of shared variables.
-	advancing := in.open == 0 && !pi.silo.serves() && pi.isFurther(p) && pi.covers(p) && (pi.friends == nil || pi.friends.peers.moveWith(p))
+	advancing := in.open == 0 && !pi.silo.serves() && pi.isFurther(p) && pi.covers(p) && (pi.friends == nil || pi.friends.peers.advanceWithPeer(p))
 	for len(in.waiting) > in.open && (advancing || !pi.ahead(p, in.waiting[0])) {
 		a := in.waiting[0]
-		in.waiting[0], in.waiting, in.bytes = arrival{}, in.waiting[1:], in.bytes-a.bytes
+		in.waiting[0], in.waiting, in.bytes = peerUpdate{}, in.waiting[1:], in.bytes-a.bytes
 		if a.group != nil {
 			pi.applyGroup(p, a.group, a.bytes)
 			continue
@@ -180,14 +180,14 @@ func (pi *peerInput) applyArrivals(p *peer) {
 	}
 
 	pi.cuts.noteFriendGroup(in.cut.Reach)
-	pi.bases.moveTo(max(pi.meta.cut, in.cut.Position))
+	pi.bases.advanceTo(max(pi.meta.cut, in.cut.Position))
 }
 
-// isFurther reports whether a peer has queued arrivals, and has groups that the device lacks.
+// isFurther reports whether a peer has queued updates, and has groups that the device lacks.
 func (pi *peerInput) isFurther(p *peer) bool {
-	in := &p.arrivals
+	in := &p.updateQueue
 	for _, a := range in.waiting {
-		if in.cut.Position > pi.meta.cut || a.reach > pi.meta.cut && pi.ahead(p, a) {
+		if in.cut.Position > pi.meta.cut || a.lastFriendGroup > pi.meta.cut && pi.ahead(p, a) {
 			return true
 		}
 	}
@@ -197,14 +197,14 @@ func (pi *peerInput) isFurther(p *peer) bool {
 
 // recentEnough reports whether a, as the first copy of its variable, contains every group that the other bases contain. advancing
 // means that the device is advancing to the peer's cut.
-func (pi *peerInput) recentEnough(p *peer, a arrival, advancing bool) bool {
+func (pi *peerInput) recentEnough(p *peer, a peerUpdate, advancing bool) bool {
 	v, minCut := pi.vars.byID[a.share.Variable], pi.cuts.lastGroup()
 	if pi.cuts.includes(v) { // no group from friends has changed v
 		minCut = pi.meta.cut
 	}
 
 	if advancing {
-		return pi.cuts.includes(v) || p.arrivals.cut.Position >= minCut
+		return pi.cuts.includes(v) || p.updateQueue.cut.Position >= minCut
 	}
 
 	return a.cut != unknownCut && (a.cut >= minCut || v.staysEmpty(a.share))
@@ -226,16 +226,16 @@ func (v *variable) staysEmpty(s *Share) bool {
 
 // containsBase reports whether joining the deltas of a gives the device's base everything that the peer's base had. That is the
 // case if a answers or follows the latest request for the variable, and the copy for that request was not rejected.
-func (a arrival) containsBase(p *peer) bool {
+func (a peerUpdate) containsBase(p *peer) bool {
 	return a.requested != nil && a.requested == p.requested[a.share.Variable] && !a.requested.rejected
 }
 
-// ahead reports whether an arrival may contain part of a group that the device lacks.
-func (pi *peerInput) ahead(p *peer, a arrival) bool {
+// ahead reports whether an update may contain part of a group that the device lacks.
+func (pi *peerInput) ahead(p *peer, a peerUpdate) bool {
 	if pi.friends != nil && pi.friends.peers.awaitsStatement(p, a) {
 		return true
 	}
-	if max(a.cut, a.reach) <= pi.meta.cut || !a.containsBase(p) || !pi.meta.grouped.Has(a.share.Variable) {
+	if max(a.cut, a.lastFriendGroup) <= pi.meta.cut || !a.containsBase(p) || !pi.meta.grouped.Has(a.share.Variable) {
 		return false
 	}
 
@@ -261,7 +261,7 @@ func (pi *peerInput) covers(p *peer) bool {
 	}
 
 	for _, heldPrefix := range pi.ranges.all {
-		if heldPrefix.confirmed != 0 && pi.meta.grouped.Has(heldPrefix.id) && !slices.Contains(p.arrivals.cut.Ranges, prefixKey(heldPrefix.id)) {
+		if heldPrefix.confirmed != 0 && pi.meta.grouped.Has(heldPrefix.id) && !slices.Contains(p.updateQueue.cut.Ranges, prefixKey(heldPrefix.id)) {
 			return false
 		}
 	}
@@ -286,7 +286,7 @@ func (pi *peerInput) covers(p *peer) bool {
 	return true
 }
 
-// anyAhead reports whether some peer's arrivals are waiting for groups that the device lacks.
+// anyAhead reports whether some peer's queued updates are waiting for groups that the device lacks.
 func (pi *peerInput) anyAhead() bool {
-	return PeersLinked && slices.ContainsFunc(pi.peers.all, func(p *peer) bool { return len(p.arrivals.waiting) > p.arrivals.open })
+	return PeersLinked && slices.ContainsFunc(pi.peers.all, func(p *peer) bool { return len(p.updateQueue.waiting) > p.updateQueue.open })
 }

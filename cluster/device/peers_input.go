@@ -13,10 +13,10 @@ import (
 // peerInput handles what peers send. A base, a change or a group passes through three stages:
 //
 //  1. It is reassembled and validated.
-//  2. It waits in the peer's queue of unapplied data (peer.arrivals) while it could show part of a group (peers_cut.go).
+//  2. It waits in the peer's queue of unapplied data (peer.updateQueue) while it could show part of a group (peers_cut.go).
 //  3. A base or a single change waits in the inbox of its variable while the silo is about to answer for that variable.
 //
-// peerInput maintains peer.arrivals and variable.inbox.
+// peerInput maintains peer.updateQueue and variable.inbox.
 type peerInput struct {
 	*env
 	openings *openings
@@ -125,7 +125,7 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 	return pi.handleGroup(p, message.Group, message.InBatch)
 }
 
-// handleShare reassembles the chunks of a Share, validates the result, and appends it to the peer's arrivals.
+// handleShare reassembles the chunks of a Share, validates the result, and appends it to the peer's update queue.
 func (pi *peerInput) handleShare(p *peer, s *Share, inBatch bool) error {
 	if first := p.partial; first != nil {
 		if first.Variable != s.Variable {
@@ -173,7 +173,7 @@ func (pi *peerInput) handleShare(p *peer, s *Share, inBatch bool) error {
 		a = nil
 	}
 
-	return pi.arrive(p, arrival{share: s, requested: a, bytes: bytes}, inBatch)
+	return pi.enqueueUpdate(p, peerUpdate{share: s, requested: a, bytes: bytes}, inBatch)
 }
 
 // checkShareSize returns an error if decoding s would take too much memory. The memory limit is generous, because one delta of a base
@@ -195,7 +195,7 @@ func checkShareSize(l wire.Lattice, s *Share) error {
 	return nil
 }
 
-// handleGroup checks a peer's group, and appends it to the peer's arrivals.
+// handleGroup checks a peer's group, and appends it to the peer's update queue.
 func (pi *peerInput) handleGroup(p *peer, g *Grouped, inBatch bool) error {
 	bytes, ignored := 0, len(p.ignored) > 0 || pi.logs.resubmitting > 0 // the group may depend on changes that the device lacks
 	for i, c := range g.Changes {
@@ -215,7 +215,7 @@ func (pi *peerInput) handleGroup(p *peer, g *Grouped, inBatch bool) error {
 		return nil
 	}
 
-	return pi.arrive(p, arrival{group: g, bytes: bytes}, inBatch)
+	return pi.enqueueUpdate(p, peerUpdate{group: g, bytes: bytes}, inBatch)
 }
 
 // applyGroup adds the changes of a peer's group to their logs, either all of them or none.
@@ -294,7 +294,7 @@ func (pi *peerInput) readInbox(v *variable) {
 	}
 
 	if len(inbox) > 0 && (v.arrived || len(v.early)+len(v.staged)+len(v.answered) > 0) {
-		pi.bases.settle(v) // a peer's receipt may have answered the change that the staged data was waiting for
+		pi.bases.mergeStaged(v) // a peer's receipt may have answered the change that the staged data was waiting for
 	}
 }
 
@@ -330,7 +330,7 @@ func (pi *peerInput) absorbShared(v *variable, s peerShare) {
 	}
 }
 
-// mayLackRefusal reports whether a peer's receipt counts a change of this store, but may not know that it was refused.
+// mayLackRefusal reports whether a peer's receipt covers a change of this store, but may not know that it was refused.
 func (r Receipt) mayLackRefusal(e *entry) bool {
 	return e.own && !e.done && e.Opening.Name == r.Opening && e.Number <= r.Untold
 }

@@ -11,7 +11,7 @@ import (
 
 // Machine.Take calls send in each step. send lets chooseChanges pick a batch, and puts it into the outbox as a push
 // (commit.HandIn). Machine.fromSilo passes the answer (commit.Handed) to handleAnswer, which marks the entries as done, stages
-// the deltas, and settles each variable. A variable that the silo cannot serve now is postponed, and is retried from tick.
+// the deltas, and merges them into the bases. A variable that the silo cannot serve now is postponed, and is retried from tick.
 // push_queue.go and group_order.go decide the order of the changes, and push_limiter.go decides when they are sent.
 //
 // The ledger answers once per sequence (commit.Answered). Before is the sequence's count before this push, and Receipt.Count is
@@ -111,7 +111,7 @@ func (pu *pusher) send() {
 		pu.openings.noteNothingPending()
 	}
 
-	// After a failure, wait for the next tick. Before old changes are moved to a younger opening (expiryState.renew), wait until no
+	// After a failure, wait for the next tick. Before old changes are moved to a newer opening (expiryState.renew), wait until no
 	// draft is left.
 	if !pu.silo.online() || pu.inFlight != nil || pu.failed && pu.sentAt == pu.clock.ticks || pu.expiryState.renewing && len(pu.logs.drafts) > 0 {
 		return
@@ -141,8 +141,8 @@ func (pu *pusher) send() {
 			MakeVoid(&h.Changes[i])
 		}
 
-		// The deltas that are staged now arrived before this push. Set them apart for bases.settlePart.
-		v.earlyComplete = pu.silo.follows(v)
+		// The deltas that are staged now arrived before this push. Set them apart for bases.tryMergeEarly.
+		v.earlyComplete = pu.silo.isSubscribed(v)
 		if v.earlyComplete {
 			v.early = v.compactDeltas(append(v.early, v.staged...))
 			v.staged = nil
@@ -310,9 +310,9 @@ func (pu *pusher) stall(reason string) {
 	}
 }
 
-// handleAnswer handles the answer to the push in flight. It records the outcome of each change, stages the deltas, and settles
-// the variables. Finally it stores the answers for the changes that are still in their logs. If the push was a probe, t is what
-// the ledger keeps of the forgotten device (push_renewal.go).
+// handleAnswer handles the answer to the push in flight. It records the outcome of each change, stages the deltas, and merges
+// them into the bases. Finally it stores the answers for the changes that are still in their logs. If the push was a probe, t is
+// what the ledger keeps of the forgotten device (push_renewal.go).
 func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 	answers := map[commit.Sequence]*commit.Answered{}
 	for i, a := range h.Sequences {
@@ -331,7 +331,7 @@ func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 
 	var touched []*entry // the first entry of each variable
 	seen := map[wire.ID]*variable{}
-	counted := map[*variable]bool{} // the ledger has counted a change of this store for the first time
+	processed := map[*variable]bool{} // the ledger has processed a change of this store for the first time
 	for _, e := range pushed {
 		a := answers[e.Sequence()]
 		v := pu.vars.byID[e.Variable]
@@ -355,7 +355,7 @@ func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 		case a.Stop == commit.CauseForgotten && pu.expiryState.mayRenew(e): // it stays unanswered, and is sent again as a probe
 		default:
 			pu.recordAnswer(v, e, a)
-			counted[v] = counted[v] || e.own && a.Before < e.Number && e.Number <= a.Receipt.Count
+			processed[v] = processed[v] || e.own && a.Before < e.Number && e.Number <= a.Receipt.Count
 		}
 	}
 
@@ -382,10 +382,10 @@ func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 	for _, e := range touched {
 		v := seen[e.Variable]
 		pu.fetcher.enqueue(v)
-		pu.bases.settle(v)
+		pu.bases.mergeStaged(v)
 
-		if counted[v] {
-			pu.bases.settlePart(v)
+		if processed[v] {
+			pu.bases.tryMergeEarly(v)
 		}
 		if v.requested && len(v.answered) > 0 {
 			pu.vars.storeHeader(v)
@@ -405,7 +405,7 @@ func (pu *pusher) recordAnswer(v *variable, e *entry, a *commit.Answered) {
 
 	pu.explainGap(e, a)
 
-	// A nonzero a.Stop refuses the changes that were not counted. It also refuses those that were counted before this push,
+	// A nonzero a.Stop refuses the changes that were not processed. It also refuses those that were processed before this push,
 	// because nobody knows at which change a clone's sequence began to differ.
 	if a.Stop != 0 && (e.Number > a.Receipt.Count || e.Number <= a.Before) {
 		e.done, e.Refusal, e.Reason = true, a.Stop, a.Reason
@@ -423,9 +423,9 @@ func (pu *pusher) recordAnswer(v *variable, e *entry, a *commit.Answered) {
 	}
 }
 
-// explainGap corrects the answer to a change whose group is refused already. The ledger does not count some refusals. It
-// then finds a gap in the group, and answers CauseForked, as it does to a cloned device. explainGap puts the group's real
-// refusal in its place.
+// explainGap corrects the answer to a change whose group is refused already. The ledger does not record some refusals. It then
+// finds a gap in the group, and answers CauseForked, as it does to a cloned device. explainGap puts the group's real refusal in
+// its place.
 func (pu *pusher) explainGap(e *entry, a *commit.Answered) {
 	if a.Stop != commit.CauseForked || !e.Grouped() || e.Number <= a.Receipt.Count {
 		return

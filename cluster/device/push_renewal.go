@@ -10,22 +10,22 @@ import (
 )
 
 // Machine.Connect calls noteAbsence and beginSession. The pusher then sends the probes (see the type expiryState), passes their
-// answers to handleProbeAnswer, and calls renew before its next push. Renewing a change moves it to a younger opening, which the
+// answers to handleProbeAnswer, and calls renew before its next push. Renewing a change moves it to a newer opening, which the
 // ledger still accepts.
 //
 // A tombstone (commit.Tombstone) is what the ledger keeps of a device whose openings it has forgotten. It contains two times. The
 // ledger has forgotten the openings that were created (Opening.Born) up to Horizon. For those created up to Unsure, it has also
-// lost how many of their changes it had counted. So only a change whose opening lies between the two times can be proved to be
-// uncounted, and can be renewed. session.aliveAt, the time at which the session was last known to be alive, serves as the current
-// time.
+// lost how many of their changes it had processed. So only a change whose opening lies between the two times can be proved to be
+// unprocessed, and can be renewed. session.aliveAt, the time at which the session was last known to be alive, serves as the
+// current time.
 
 // expiryState lets a device push changes after a very long absence. Its fields are reset with each session.
 //
 // The ledger forgets a device after commit.DeviceTime. It then refuses every change of an opening of that age, because it may
 // already have applied the change. So the first old change of a session is pushed alone, as a probe. A probe asks for the
 // tombstone of its device, which contains the counts of the receipts that the ledger has forgotten. The changes that the ledger
-// has never counted then get new names. A new name depends only on the old name and the tombstone. So all copies of a store
-// choose the same name, and the ledger counts each change once.
+// has never processed then get new names. A new name depends only on the old name and the tombstone. So all copies of a store
+// choose the same name, and the ledger processes each change once.
 type expiryState struct {
 	*env
 	openings *openings
@@ -77,7 +77,7 @@ func (es *expiryState) mayRenew(e *entry) bool {
 
 // mayBeForgotten reports whether the ledger may have forgotten e, or a change that e has observed. It considers only changes of
 // this store. It is true for all changes from before a long absence, because an opening that was created while the clock was
-// ahead looks young.
+// ahead looks recent.
 func (es *expiryState) mayBeForgotten(e *entry) bool {
 	return es.isOld(e) || e.own && e.position <= es.meta.absenceEnd
 }
@@ -132,14 +132,14 @@ type renewal struct {
 }
 
 // renew rewrites the unanswered changes of this store. If an operation has observed the dots of an applied change, they are
-// replaced by the ledger's dots. Changes that the ledger has never counted, and whose openings it has forgotten, begin new
+// replaced by the ledger's dots. Changes that the ledger has never processed, and whose openings it has forgotten, begin new
 // sequences. The caller ensures that there are no drafts, because the record of a draft cannot be changed.
 func (es *expiryState) renew() {
 	r := &renewal{device: es.tombstoneOf}
 	if es.tombstone != nil {
 		r.Tombstone, r.count = *es.tombstone, es.tombstone.Counts()
 	}
-	if es.config.faults.uncounted.On() {
+	if es.config.faults.noTombstoneCounts.On() {
 		r.count = func(commit.Sequence) uint64 { return 0 }
 	}
 
@@ -183,13 +183,13 @@ func (es *expiryState) renewLog(v *variable, r *renewal) (changed bool) {
 }
 
 // rename moves c from each opening to its successor (nextName), until it reaches an opening that the ledger has not forgotten, or
-// in which the ledger has counted c. The first moved change of a sequence gets the number 1, and the later changes follow it.
+// in which the ledger has processed c. The first moved change of a sequence gets the number 1, and the later changes follow it.
 // firstChanges contains that first change for each old opening of this log. rename records the moved dots in moves.
 func (r *renewal) rename(c *commit.Change, firstChanges map[crdt.Actor]commit.Change, moves dotMap) {
 	for o := &c.Opening; o.Device == r.device && r.Unsure < o.Born && o.Born <= r.Horizon; {
 		first, begun := firstChanges[o.Name]
 		if !begun {
-			// The move must begin with the first change that the ledger has not counted.
+			// The move must begin with the first change that the ledger has not processed.
 			if c.Number != r.count(c.Sequence())+1 {
 				return
 			}

@@ -11,11 +11,11 @@ import (
 )
 
 // A cluster is rolled back when it is restored from a backup, or is started from an old copy of its directories. It then lacks
-// changes that it has acknowledged, that is, reported to the device as counted. This file keeps the most recently acknowledged
+// changes that it has acknowledged, that is, reported to the device as processed. This file keeps the most recently acknowledged
 // changes, so that the device can resubmit them (restore_resubmit.go). bases.absorb passes each change here when it is removed
 // from its log, and Machine.startOver reads the kept changes.
 
-// acknowledged keeps the latest changes of this store after the ledger has counted them, up to Config.MaxAcknowledged bytes. If
+// acknowledged keeps the latest changes of this store after the ledger has processed them, up to Config.MaxAcknowledged bytes. If
 // the cluster is rolled back, HandBack resubmits them. They stay encoded until then.
 type acknowledged struct {
 	*env
@@ -34,7 +34,7 @@ type batch struct {
 }
 
 // noOpPayload is an operation without an effect. It replaces the operation of a change that must not be applied, but whose number
-// must be used. No type can decode it, so every ledger counts a refusal, and the sequence continues.
+// must be used. No type can decode it, so every ledger records a refusal, and the sequence continues.
 var noOpPayload = []byte{0xff}
 
 // Void reports whether c is a no-op change: a placeholder for a change that cannot be resubmitted. A silo refuses it with ErrLost,
@@ -67,10 +67,10 @@ func (a *acknowledged) keep(v *variable, removed []*entry, receipts []Receipt) {
 	}
 
 	var changes []commit.Change
-	var dots, ahead, ranks []byte
+	var dots, ahead, originalOrders []byte
 	for _, e := range removed {
 		c := e.Change
-		// Skip the changes from peers, and the refusals that the ledger does not count. Their causes have greater values than
+		// Skip the changes from peers, and the refusals that the ledger does not record. Their causes have greater values than
 		// CauseTooOld.
 		if !e.own && !e.isNoOp() || c.Refusal > commit.CauseTooOld {
 			continue
@@ -83,7 +83,7 @@ func (a *acknowledged) keep(v *variable, removed []*entry, receipts []Receipt) {
 			ahead = binary.AppendUvarint(ahead, uint64(len(changes)))
 		}
 
-		ranks = binary.AppendUvarint(ranks, e.order())
+		originalOrders = binary.AppendUvarint(originalOrders, e.order())
 		changes = append(changes, c)
 		dots = binary.AppendUvarint(dots, e.firstDot(receipts))
 	}
@@ -93,7 +93,7 @@ func (a *acknowledged) keep(v *variable, removed []*entry, receipts []Receipt) {
 	}
 
 	a.last++
-	b := batch{a.last, v.id, putStoredBatch(nil, &storedBatch{changes, dots, a.clock.now(), ahead, ranks})}
+	b := batch{a.last, v.id, putStoredBatch(nil, &storedBatch{changes, dots, a.clock.now(), ahead, originalOrders})}
 	a.out.store(numberedKey(acknowledgedPrefix, b.number), b.value)
 	a.add(b)
 	a.trim(a.config.MaxAcknowledged)
@@ -160,7 +160,7 @@ func (a *acknowledged) load(key string, value []byte) error {
 
 	if err == nil {
 		a.add(batch{binary.BigEndian.Uint64([]byte(key[1:])), entries[0].Variable, value})
-		a.logs.notePosition(entries[len(entries)-1].rank)
+		a.logs.notePosition(entries[len(entries)-1].originalOrder)
 	}
 
 	return err
@@ -168,11 +168,11 @@ func (a *acknowledged) load(key string, value []byte) error {
 
 // storedBatch is the stored form of a batch.
 type storedBatch struct {
-	changes []commit.Change `pb:"1,put=commit.AppendChanges,add=addChange,type=commit.Change"`
-	dots    []byte          `pb:"2"`        // entry.firstDot of each change, as varints
-	at      int64           `pb:"3,zigzag"` // when the changes were acknowledged
-	ahead   []byte          `pb:"4"`        // the indexes of the changes with entry.ahead, as varints
-	ranks   []byte          `pb:"5"`        // entry.order of each change, as varints
+	changes        []commit.Change `pb:"1,put=commit.AppendChanges,add=addChange,type=commit.Change"`
+	dots           []byte          `pb:"2"`        // entry.firstDot of each change, as varints
+	at             int64           `pb:"3,zigzag"` // when the changes were acknowledged
+	ahead          []byte          `pb:"4"`        // the indexes of the changes with entry.ahead, as varints
+	originalOrders []byte          `pb:"5"`        // entry.order of each change, as varints
 }
 
 // decodeBatch returns the changes of a stored batch, as entries that are marked as answered.
@@ -181,7 +181,7 @@ func decodeBatch(value []byte) (entries []*entry, err error) {
 	err = takeStoredBatch(value, &s)
 	dots := s.dots
 	ahead := s.ahead
-	ranks := s.ranks
+	originalOrders := s.originalOrders
 	for i, c := range s.changes {
 		dot, n := binary.Uvarint(dots)
 		e := &entry{Change: c, done: true, ledgerDot: dot, answeredAt: s.at}
@@ -190,9 +190,9 @@ func decodeBatch(value []byte) (entries []*entry, err error) {
 			ahead = ahead[n:]
 		}
 
-		if rank, n := binary.Uvarint(ranks); n > 0 {
-			e.rank = rank
-			ranks = ranks[n:]
+		if originalOrder, n := binary.Uvarint(originalOrders); n > 0 {
+			e.originalOrder = originalOrder
+			originalOrders = originalOrders[n:]
 		}
 
 		e.own, dots, entries = !e.isNoOp(), dots[max(n, 0):], append(entries, e)

@@ -15,7 +15,7 @@ import (
 //
 // The outcome is kept in meta. meta.ahead is set from the answer WentBack until the store starts over or a silo answers Same.
 // During that time the device connects to no peer or friend. meta.wasRolledBack stays set permanently. meta.cluster is "" in a new
-// store and after StartOver, and meta.former is then the cluster that the marks belong to.
+// store and after StartOver, and meta.formerCluster is then the cluster that the marks belong to.
 
 // history records the cluster and the principal of the store, and which states of that cluster the store has seen. It keeps the
 // device away from a silo that lacks any of those states.
@@ -143,7 +143,7 @@ func (m *Machine) Past() string { return m.history.encodePast() }
 func (h *history) encodePast() string {
 	h.helloVersion = h.marksVersion
 	h.startedOver = false
-	past := Past{Marks: h.meta.marks, Cluster: h.meta.cluster + h.meta.former}
+	past := Past{Marks: h.meta.marks, Cluster: h.meta.cluster + h.meta.formerCluster}
 	if len(past.Marks) == 0 {
 		// An empty mark keeps the encoding from being empty.
 		past.Marks = []Mark{{}}
@@ -189,11 +189,11 @@ func (h *history) admit(w Welcome, past Past) (epoch uint64, err error) {
 	case h.mismatch != nil:
 		return 0, h.mismatch
 	case first:
-		h.meta.marks, h.meta.former = nil, ""
+		h.meta.marks, h.meta.formerCluster = nil, ""
 	case past.Verdict == Same && h.helloVersion == h.marksVersion:
 		own := Past{Marks: h.meta.marks}
 		own.Confirm()
-		h.meta.marks, h.meta.former = own.Marks, ""
+		h.meta.marks, h.meta.formerCluster = own.Marks, ""
 	case past.Verdict == Same:
 		h.requestMarkCheck() // a peer has supplied more marks since the hello
 	}
@@ -218,7 +218,7 @@ func (h *history) startOver() {
 
 // leaveCluster lets the store join any cluster, as any principal. The next silo still checks the marks.
 func (h *history) leaveCluster() {
-	h.meta.former, h.meta.cluster, h.meta.principal = cmp.Or(h.meta.cluster, h.meta.former), "", ""
+	h.meta.formerCluster, h.meta.cluster, h.meta.principal = cmp.Or(h.meta.cluster, h.meta.formerCluster), "", ""
 }
 
 // enterCluster assigns the store to a cluster of which it has seen no state yet.

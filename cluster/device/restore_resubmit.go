@@ -15,11 +15,11 @@ import (
 // resubmitter resubmits the changes of this store to a cluster that has been rolled back and lacks them.
 //
 // A backup contains the receipts as of the time when it was taken. So changes are resubmitted under their old names, and the
-// ledger counts each change once, no matter which copies of the store resubmit it. But the restored ledger reuses its lost dots
-// for other elements, so no operation may refer to those dots. The changes therefore wait in variable.resubmissions, and block
-// the variable's log, until:
+// ledger processes each change once, no matter which copies of the store resubmit it. But the restored ledger reuses its lost
+// dots for other elements, so no operation may refer to those dots. The changes therefore wait in variable.resubmissions, and
+// block the variable's log, until:
 //
-//  1. receipt queries have shown how far the ledger has counted each sequence,
+//  1. receipt queries have shown how far the ledger has processed each sequence,
 //  2. the base has arrived, if the variable is held, and
 //  3. review has moved the changes that the ledger lacks to the front of the log, with their dots renamed for this ledger.
 type resubmitter struct {
@@ -60,7 +60,7 @@ func (rs *resubmitter) begin() {
 		v.resubmissions = nil
 
 		for _, e := range entries {
-			e.rank, e.position = max(1, e.order()), rs.logs.nextPosition()
+			e.originalOrder, e.position = max(1, e.order()), rs.logs.nextPosition()
 			rs.add(v, e)
 			rs.out.store(numberedKey(resubmissionPrefix, e.position), e.encode(rs.meta.owner()))
 		}
@@ -99,7 +99,7 @@ func (rs *resubmitter) queryReceipts(add func(*entry) bool) {
 	ready := 0
 	for i := 0; rs.logs.resubmitting > 0 && i < len(rs.queue.parked); i++ {
 		v := rs.queue.parked[i]
-		if len(v.resubmissions) == 0 || v.paused || v.requested && !rs.silo.follows(v) {
+		if len(v.resubmissions) == 0 || v.paused || v.requested && !rs.silo.isSubscribed(v) {
 			continue
 		}
 
@@ -121,7 +121,7 @@ func (rs *resubmitter) queryReceipts(add func(*entry) bool) {
 			ready++
 		default:
 			rs.review(v)
-			rs.bases.settle(v)
+			rs.bases.mergeStaged(v)
 		}
 	}
 
@@ -131,7 +131,7 @@ func (rs *resubmitter) queryReceipts(add func(*entry) bool) {
 }
 
 // receiptQuery returns a no-op change with the name of e and a wrong Previous, so that it follows no other change. A ledger of any
-// release answers it with the receipt, and does not count it.
+// release answers it with the receipt, and does not process it.
 func (e *entry) receiptQuery() *entry {
 	c := noOpFor(e.Change)
 	c.Previous = ^c.Previous
@@ -146,30 +146,30 @@ func (v *variable) recordReceiptQuery(e *entry, a *commit.Answered) {
 
 	v.receiptQueries[a.Opening] = a
 	mergeReceipt(&v.answered, Receipt{a.Opening, a.Receipt, e.Number - 1})
-	v.stale = v.requested // the base must contain what the receipt counts
+	v.stale = v.requested // the base must contain what the receipt covers
 }
 
 // review decides the outcome of each resubmission of a variable: either the ledger has it, or it is added to the log, or it is
-// lost. In the answer to the receipt query, Before is the number of changes of the sequence that this ledger has counted. A
+// lost. In the answer to the receipt query, Before is the number of changes of the sequence that this ledger has processed. A
 // resubmission that is done was acknowledged by the earlier ledger. lastNumber records, for each sequence, the last number that
 // was added to the log.
 func (rs *resubmitter) review(v *variable) {
 	resubmissions := rs.logs.takeResubmissions(v)
 	translate := rs.translation(v, resubmissions)
 	lastNumber := map[crdt.Actor]uint64{}
-	var log, counted []*entry
+	var log, processed []*entry
 	for _, e := range resubmissions {
 		name := e.Opening.Name
 		acknowledged := e.done
 		a := v.receiptQueries[name]
-		e.rank, e.position, e.done, e.maybeApplied = e.order(), rs.logs.nextPosition(), false, true
+		e.originalOrder, e.position, e.done, e.maybeApplied = e.order(), rs.logs.nextPosition(), false, true
 
 		switch forgotten := a.Stop == commit.CauseForgotten; {
 		case forgotten && acknowledged: // the ledger forgets a recent opening only when its device has received all answers
-		case e.Number <= a.Before: // the ledger has counted it
+		case e.Number <= a.Before: // the ledger has processed it
 			rs.openings.applyReceipt(e, &a.Receipt)
 			rs.refused.refuse(e, earlierCluster)
-			counted = append(counted, e)
+			processed = append(processed, e)
 		case !forgotten && e.Number != max(a.Before, lastNumber[name])+1: // the store has not kept all that the ledger lacks
 			rs.refused.addLost(e)
 		default:
@@ -185,7 +185,7 @@ func (rs *resubmitter) review(v *variable) {
 		}
 	}
 
-	rs.acked.keep(v, counted, slices.Concat(v.answered, v.receipts))
+	rs.acked.keep(v, processed, slices.Concat(v.answered, v.receipts))
 	v.log = append(log, v.log...)
 	v.receiptQueries = nil
 	rs.queue.retryParked()
@@ -211,7 +211,7 @@ func (rs *resubmitter) reviewAll() {
 	rs.queue.requeue()
 
 	for _, v := range reviewed {
-		rs.bases.settle(v)
+		rs.bases.mergeStaged(v)
 	}
 }
 

@@ -100,10 +100,10 @@ func (rs *resubmitter) drainChanges(v *variable, acknowledged []*entry, resubmit
 	leftover.More = slices.ContainsFunc(resubmissions, func(e *entry) bool { return !e.isNoOp() }) // another ledger has acknowledged these changes
 
 	// classify decides where one change goes. inBase means that the base of the leftover contains it. A refusal that the ledger
-	// has counted is resubmitted as a no-op change, to keep the numbers consecutive.
+	// has recorded is resubmitted as a no-op change, to keep the numbers consecutive.
 	classify := func(e *entry, inBase bool) {
 		switch {
-		// The ledger counts the refusals whose cause has a value up to CauseTooOld, and no others.
+		// The ledger records the refusals whose cause has a value up to CauseTooOld, and no others.
 		case e.done && e.Refusal != 0 && e.Refusal <= commit.CauseTooOld && resubmit && (e.own || e.isNoOp()):
 			placeholder := *e
 			placeholder.Change, placeholder.own, placeholder.hidden = noOpFor(e.Change), false, false
@@ -113,19 +113,19 @@ func (rs *resubmitter) drainChanges(v *variable, acknowledged []*entry, resubmit
 			rs.refused.refuse(e, "")
 		case resubmit && (e.own || e.isNoOp()):
 			v.resubmissions = append(v.resubmissions, &entry{
-				Change:     e.Change,
-				rank:       e.order(),
-				own:        e.own,
-				done:       e.done,
-				ahead:      e.ahead,
-				ledgerDot:  e.ledgerDot,
-				answeredAt: e.answeredAt,
+				Change:        e.Change,
+				originalOrder: e.order(),
+				own:           e.own,
+				done:          e.done,
+				ahead:         e.ahead,
+				ledgerDot:     e.ledgerDot,
+				answeredAt:    e.answeredAt,
 			})
 
 			if e.own && e.done && !inBase && e.Opening.Born < rs.clock.now()-oldAge { // the ledger may have forgotten the opening without having the change
 				leftover.Changes = append(leftover.Changes, e.Change)
 			}
-			// Without resubmission, an unanswered change of this store becomes a refusal, which the application can make again.
+			// Without resubmission, an unanswered change of this store becomes a refusal, which the application can redo.
 		case e.own && !e.done:
 			e.Refusal = commit.CauseWithdrawn
 			rs.refused.refuse(e, "")

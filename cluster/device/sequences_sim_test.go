@@ -64,7 +64,7 @@ func (w *world) dependenciesOf(of ids) (needed ids) {
 	return needed
 }
 
-// admitEdits plays a replica that has caught up. The rules allow a change whose refusal the ledger has counted, so only the
+// admitEdits plays a replica that has caught up. The rules allow a change whose refusal the ledger has recorded, so only the
 // ledger can refuse what builds on that.
 func (w *world) admitEdits(changes, sent []commit.Change) {
 	state := w.replicas[0].state.(*tracedState).Clone().(*tracedState)

@@ -5,7 +5,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file begins and ends sessions with a silo, and passes each field of the silo's messages to the part that it concerns.
+// This file begins and ends sessions with a silo, and passes each field of the silo's messages to the component that it concerns.
 
 const (
 	// MaxChanges bounds the changes of one push, and MaxWants the variables of one fetch.
@@ -88,10 +88,10 @@ func (m *Machine) Disconnect() {
 		m.peerInput.exchangeWithPeers(v)
 	}
 
-	m.peerInput.retryArrivals()
+	m.peerInput.retryUpdates()
 }
 
-// resetSession makes the parts forget their per-session state.
+// resetSession makes the components forget their per-session state.
 func (m *Machine) resetSession() {
 	m.fetcher.reset()
 	m.cuts.reset()
@@ -118,13 +118,13 @@ func (m *Machine) fromSilo(message Message) {
 		m.bases.noteGrouped(cut.Grouped)
 	}
 
-	// Deltas of a fetch that is in flight are stored below, if they are still staged then; see fetch_pieces.go.
+	// Deltas of a fetch that is in flight are stored below, if they are still staged then; see fetch_chunks.go.
 	var chunks []commit.Delta
 	for _, d := range message.Deltas {
 		m.holds.holdAgain(d.Variable)
 		if v := m.vars.byID[d.Variable]; v != nil && v.requested {
 			// In a cluster with groups, deltas without a Cut belong to a fetch. If v has no fetch in flight, they belong to a
-			// fetch from before v was released, and perhaps to a later cut. So fetch v again before they settle.
+			// fetch from before v was released, and perhaps to a later cut. So fetch v again before they are merged.
 			if message.Cut == nil && v.fetch == 0 && m.cuts.siloCut != 0 {
 				m.fetcher.refresh(v.id)
 			}
@@ -134,7 +134,7 @@ func (m *Machine) fromSilo(message Message) {
 				chunks = append(chunks, d)
 			}
 
-			m.bases.settle(v)
+			m.bases.mergeStaged(v)
 		}
 	}
 
@@ -161,7 +161,7 @@ func (m *Machine) fromSilo(message Message) {
 
 	for _, p := range message.Revoked {
 		if v := m.vars.byID[p.Variable]; v != nil && v.requested {
-			m.holds.refuse(v, p.Reason, 0)
+			m.holds.handleDenial(v, p.Reason, 0)
 		}
 	}
 
@@ -207,7 +207,7 @@ func (m *Machine) handleFetched(f *Fetched) {
 		case p.Denied && p.Reason != wire.ErrDeleted.Error() && m.expectsPermission(v, f.Number) && !m.config.faults.earlyDenial.On():
 			m.fetcher.awaitPermission(v, f.Number)
 		case p.Denied:
-			m.holds.refuse(v, p.Reason, f.Number)
+			m.holds.handleDenial(v, p.Reason, f.Number)
 		case failed:
 			v.stale = true
 			m.pusher.postpone(v, p.Reason)
@@ -224,7 +224,7 @@ func (m *Machine) handleFetched(f *Fetched) {
 			}
 
 			m.fetcher.enqueue(v)
-			m.bases.settle(v)
+			m.bases.mergeStaged(v)
 			if v.accessDenied {
 				m.vars.setAccessDenied(v, false)
 				m.peers.askAll(v)
@@ -233,10 +233,10 @@ func (m *Machine) handleFetched(f *Fetched) {
 	}
 }
 
-// confirm records that the silo lets the device read all variables whose deltas it sends (session.follows).
+// confirm records that the silo lets the device read all variables whose deltas it sends (session.isSubscribed).
 func (m *Machine) confirm() {
 	for _, v := range m.vars.sorted() {
-		if m.silo.follows(v) {
+		if m.silo.isSubscribed(v) {
 			m.vars.confirm(v, m.silo.aliveAt)
 		}
 	}
@@ -246,7 +246,7 @@ func (m *Machine) confirm() {
 // replica's deltas.
 func (m *Machine) Current(id wire.ID) bool {
 	v := m.vars.byID[id]
-	return v != nil && (m.silo.follows(v) && !v.arrived || v.awaitsPermission)
+	return v != nil && (m.silo.isSubscribed(v) && !v.arrived || v.awaitsPermission)
 }
 
 // Postponed reports whether the silo could not serve a variable when it was last asked.

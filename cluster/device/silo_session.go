@@ -61,8 +61,8 @@ func (s *session) stall(reason string) (newlyStalled bool) {
 // resume records that a push was answered.
 func (s *session) resume() { s.stalled = "" }
 
-// follows reports whether the silo sends the changes of a variable.
-func (s *session) follows(v *variable) bool {
+// isSubscribed reports whether the silo sends the changes of a variable.
+func (s *session) isSubscribed(v *variable) bool {
 	return s.online() && v.requested && !v.stale && v.fetch == 0
 }
 

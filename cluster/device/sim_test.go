@@ -511,7 +511,7 @@ func TestMutationsAreCaught(t *testing.T) {
 		"a change overtakes one that is held back":   {mutation{faults: faults{overtaking: true}, mesh: 4}, "which its maker saw"},
 		"a change is answered before it is stored":   {mutation{answersEarly: true}, "are lost"},
 		"answers are not stored":                     {mutation{faults: faults{forgetsAnswers: true}}, "whose answer it has had"},
-		"a change that was applied gets a new name":  {mutation{faults: faults{uncounted: true}}, "applies change"},
+		"a change that was applied gets a new name":  {mutation{faults: faults{noTombstoneCounts: true}}, "applies change"},
 		"a change that was never sent gets none":     {mutation{noTombstones: true}, "never had"},
 		"the clock is measured once in a session":    {mutation{faults: faults{fixedOffset: true}}, "stays off"},
 		"a silo that went back is not noticed":       {mutation{faults: faults{noMarks: true}, restores: true}, ", not "},

@@ -39,7 +39,7 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	for _, r := range records {
 		id, delta, ofVariable := VariableOf(r.Key)
 		switch expendable := r.Key[0] == chunkPrefix || r.Key[0] == acknowledgedPrefix; {
-		// The device can do without the stored chunks of a fetch (fetch_pieces.go) and the acknowledged changes
+		// The device can do without the stored chunks of a fetch (fetch_chunks.go) and the acknowledged changes
 		// (restore_acknowledged.go). Delete the key's current value, and write the record later.
 		case expendable && r.Value != nil:
 			batch = append(batch, Record{Key: r.Key})

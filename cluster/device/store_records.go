@@ -12,15 +12,15 @@ import (
 )
 
 // This file defines the layout of the device's store: its keys, the records of the device and of changes and bases, and
-// Machine.Load, which the host calls with each record before Start. The parts write records through the outbox. Earlier releases
-// may open the same store, and several fields exist to detect or survive that.
+// Machine.Load, which the host calls with each record before Start. The components write records through the outbox. Earlier
+// releases may open the same store, and several fields exist to detect or survive that.
 
 // Each key in the store begins with one of these prefixes. Numbers in keys are 8 bytes, big-endian.
 //
 //	a position     a resubmission: StoredChange
 //	b name         a variable to which access is denied: empty
 //	c position     a change: StoredChange
-//	d position     a refused change that was made again: StoredChange with the old and the new change, without operations
+//	d position     a refused change that was redone: StoredChange with the old and the new change, without operations
 //	f …            see friends.go
 //	k number       acknowledged changes: StoredBatch
 //	l number       a leftover: Share and LeftoverEnd
@@ -51,12 +51,12 @@ const (
 // Format is the version of the store format that this build writes.
 const Format = 1
 
-// meta is what the store remembers of the device and its silos. Each field is changed by one part:
+// meta is what the store remembers of the device and its silos. Each field is changed by one component:
 //
 //	openings      open, device, createdAt, openings
 //	clock         offset, contact
-//	history       cluster, principal, maxMessage, pos, marks, former, wasRolledBack, ahead
-//	cuts          cut, reach, grouped
+//	history       cluster, principal, maxMessage, pos, marks, formerCluster, wasRolledBack, ahead
+//	cuts          cut, lastFriendGroup, grouped
 //	leftoverList  firstLeftover
 //	expiryState   absenceEnd
 //
@@ -75,18 +75,18 @@ type meta struct {
 	pos        uint64 `pb:"8"` // the ledger position at the last push
 
 	// Earlier releases drop the following fields when they open the store.
-	openings      uint64 `pb:"11"`        // the number of openings since open
-	contact       int64  `pb:"12,zigzag"` // the silo's clock at the last contact
-	marks         []Mark `pb:"13,add=decodeMark"`
-	former        string `pb:"14"` // the cluster of the marks, from StartOver to the next contact
-	wasRolledBack bool   `pb:"15"` // a cluster of this store has been rolled back under its id
-	ahead         bool   `pb:"18"` // the store has seen more than its cluster has, and has not started over yet
-	firstLeftover uint64 `pb:"16"` // the number of the first leftover of the last StartOver
-	whole         bool   `pb:"17"` // as loaded: no earlier release has opened the store since the acknowledged changes were stored
-	cut           uint64 `pb:"19"` // the cut of the bases; see base_cut.go
-	reach         uint64 `pb:"21"` // see Cut.Reach
-	grouped       Kinds  `pb:"20"`
-	absenceEnd    uint64 `pb:"22"` // the last store position at the end of a long absence
+	openings        uint64 `pb:"11"`        // the number of openings since open
+	contact         int64  `pb:"12,zigzag"` // the silo's clock at the last contact
+	marks           []Mark `pb:"13,add=decodeMark"`
+	formerCluster   string `pb:"14"` // the cluster of the marks, from StartOver to the next contact
+	wasRolledBack   bool   `pb:"15"` // a cluster of this store has been rolled back under its id
+	ahead           bool   `pb:"18"` // the store has seen more than its cluster has, and has not started over yet
+	firstLeftover   uint64 `pb:"16"` // the number of the first leftover of the last StartOver
+	ackedIntact     bool   `pb:"17"` // as loaded: no earlier release has opened the store since the acknowledged changes were stored
+	cut             uint64 `pb:"19"` // the cut of the bases; see base_cut.go
+	lastFriendGroup uint64 `pb:"21"` // see Cut.Reach
+	grouped         Kinds  `pb:"20"`
+	absenceEnd      uint64 `pb:"22"` // the last store position at the end of a long absence
 }
 
 // metaRecord loads and stores the meta.
@@ -97,7 +97,7 @@ type metaRecord struct {
 
 func (r *metaRecord) store() {
 	stored := r.meta
-	stored.whole = true
+	stored.ackedIntact = true
 	r.out.store(string(metaPrefix), putMeta(wire.AppendUint(nil, 1, uint64(Format)), &stored))
 }
 
@@ -144,9 +144,9 @@ type storedChange struct {
 	answeredAt int64           `pb:"7,zigzag"`
 	ahead      bool            `pb:"8"`
 	// The group is a separate field, because earlier releases would report a store as damaged if the change contained it.
-	group  commit.Group `pb:"9=ID 10=Index 11=Size"`
-	hidden bool         `pb:"12"`
-	rank   uint64       `pb:"13"`
+	group         commit.Group `pb:"9=ID 10=Index 11=Size"`
+	hidden        bool         `pb:"12"`
+	originalOrder uint64       `pb:"13"`
 
 	notBefore int64 `pb:"14,zigzag"`
 }
@@ -155,7 +155,7 @@ func (e *entry) encode(owner string) []byte {
 	c := e.Change
 	c.Group = commit.Group{}
 	return putStoredChange(nil, &storedChange{
-		[]commit.Change{c}, e.own, e.done, owner, e.ledgerDot, e.answeredAt, e.ahead, e.Group, e.hidden, e.rank, e.notBefore,
+		[]commit.Change{c}, e.own, e.done, owner, e.ledgerDot, e.answeredAt, e.ahead, e.Group, e.hidden, e.originalOrder, e.notBefore,
 	})
 }
 
@@ -168,7 +168,7 @@ func deltaKey(id wire.ID, number uint64) string {
 }
 
 //pb:message Header variable 1=complete 2=confirmed,zigzag 3=receipts 4=answered 5=reason 6=used
-//pb:fields 7=resumes,write=.appendHasPieces,name=has_pieces 8=audit.differs 9=created 10=newKey
+//pb:fields 7=chunksValid,write=.appendHasPieces,name=has_pieces 8=audit.differs 9=created 10=newKey
 func (t *variableTable) storeHeader(v *variable) {
 	v.stored.confirmed = v.confirmed
 	v.stored.used = v.used
@@ -285,15 +285,15 @@ func (m *Machine) loadChange(key string, value []byte) error {
 	switch key[0] {
 	case resubmissionPrefix:
 		m.resubmitter.load(&entry{
-			Change:     changes[0],
-			position:   position,
-			rank:       s.rank,
-			own:        s.own,
-			done:       s.done,
-			ahead:      s.ahead,
-			ledgerDot:  s.ledgerDot,
-			answeredAt: s.answeredAt,
-			notBefore:  s.notBefore,
+			Change:        changes[0],
+			position:      position,
+			originalOrder: s.originalOrder,
+			own:           s.own,
+			done:          s.done,
+			ahead:         s.ahead,
+			ledgerDot:     s.ledgerDot,
+			answeredAt:    s.answeredAt,
+			notBefore:     s.notBefore,
 		}, s.cluster)
 	case refusedPrefix:
 		m.refused.add(&refusal{Refused: Refused{position, changes[0]}, cluster: s.cluster})
@@ -301,15 +301,15 @@ func (m *Machine) loadChange(key string, value []byte) error {
 		m.refused.noteRedone(position, changes[0], changes[len(changes)-1])
 	default:
 		m.logs.load(&entry{
-			Change:       changes[0],
-			position:     position,
-			rank:         s.rank,
-			own:          s.own,
-			maybeApplied: true,
-			hidden:       s.hidden,
-			done:         s.done,
-			ahead:        s.ahead,
-			notBefore:    s.notBefore,
+			Change:        changes[0],
+			position:      position,
+			originalOrder: s.originalOrder,
+			own:           s.own,
+			maybeApplied:  true,
+			hidden:        s.hidden,
+			done:          s.done,
+			ahead:         s.ahead,
+			notBefore:     s.notBefore,
 		})
 	}
 

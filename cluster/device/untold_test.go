@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A peer has pushed the second change. Its receipt counts the first too, and does not report whether that was refused.
+// A peer has pushed the second change. Its receipt covers the first too, and does not report whether that was refused.
 func TestAPartOfAReceiptHidesNoRefusal(t *testing.T) {
 	hear := func(t *testing.T, blind bool) (*world, *simDevice) {
 		w, add := calmWorld(t)
@@ -84,8 +84,8 @@ func TestAReceiptWithAGapKeepsTheRefusalsInIt(t *testing.T) {
 func TestAnUntoldChangeDoesNotShowTheRestOfItsGroup(t *testing.T) {
 	v := &variable{receipts: []Receipt{{Opening: 7, Receipt: commit.Receipt{Count: 3}, Untold: 2}}}
 	for number, want := range map[uint64]bool{2: true, 3: false} {
-		counted, refused := New(Config{}).openings.outcome(v, &commit.Change{Opening: commit.Opening{Name: 7}, Number: number})
-		require.True(t, counted)
+		processed, refused := New(Config{}).openings.outcome(v, &commit.Change{Opening: commit.Opening{Name: 7}, Number: number})
+		require.True(t, processed)
 		require.Equal(t, want, refused)
 	}
 }

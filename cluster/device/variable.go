@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// variable is a device's state for one variable: its base, its log, and what it shows. The parts of a Machine share these
+// variable is a device's state for one variable: its base, its log, and what it shows. The components of a Machine share these
 // records. Each group of fields points to the type or the file that explains it.
 type variable struct {
 	id      wire.ID
@@ -22,12 +22,12 @@ type variable struct {
 	used         uint64 // holds.uses at the last use of this variable
 	created      bool   // it was created empty here, and was onlyLocal at its last fetch; see hold_create.go
 	newKey       bool   // it was requested after its range was listed, so it was empty at the bases' cut at that time
-	denied       string // why a silo has refused it
-	accessDenied bool   // it was refused, and no silo has allowed it since, so peers are not asked for it
+	denied       string // why a silo has denied it
+	accessDenied bool   // it was denied, and no silo has allowed it since, so peers are not asked for it
 
-	// Whether a refusal is older than a request of the application. See hold_retry.go.
-	heldAt    uint64 // fetcher.last at the last Hold
-	refusedBy uint64 // the number of the last refused fetch; 0 if the silo revoked it without a fetch
+	// Whether a denial is older than a request of the application. See hold_retry.go.
+	heldAt        uint64 // fetcher.last at the last Hold
+	deniedByFetch uint64 // the number of the last denied fetch; 0 if the silo revoked it without a fetch
 
 	// The base. See bases.
 	base             wire.Copyable // nil means empty
@@ -44,22 +44,22 @@ type variable struct {
 	early         [][]byte   // also staged: the deltas that arrived before the last push was sent, and those in answers
 	earlyComplete bool       // the base joined with early contains every answered change
 	chunks        storedBase // the records of the staged deltas from a fetch
-	resumes       bool       // the loaded header relies on those records
+	chunksValid   bool       // the loaded header relies on those records
 	answered      []Receipt  // the receipts from answers that the base lacks
 	arrived       bool       // a fetch has ended
 
 	// The changes that the base lacks. See changeLogs.
 	log           []*entry
-	flushed       uint64 // the ordinal up to which the ledger had applied the log when the store was loaded
+	appliedUpTo   uint64 // the ordinal up to which the ledger had applied the log when the store was loaded
 	friendChanges int    // how many changes from friends it shows
 
 	// What the application sees. See display.
 	//
 	// shown is the base joined with the log and the overlay (a local layer: see Machine.Overlay), and is nil until it is needed.
-	// It keeps the removed dots that changes have left behind under the names of their openings. rows contains each opening's
-	// private state in shown, such as its own total in a counter.
+	// It keeps the removed dots that changes have left behind under the names of their openings. actorStates contains each
+	// opening's private state in shown, such as its own total in a counter.
 	shown       wire.Copyable
-	rows        map[crdt.Actor][]byte
+	actorStates map[crdt.Actor][]byte
 	overlay     *overlay
 	deltaBuffer *deltaBuffer // the latest deltas of shown, for watchers; nil until there is a watcher
 
@@ -67,7 +67,7 @@ type variable struct {
 	stale            bool   // a fetch is needed
 	queued           bool   // it waits to be fetched
 	fetch            uint64 // the number of the fetch in flight
-	awaitsPermission bool   // its fetch was refused, and is repeated after the next push; see hold_create.go
+	awaitsPermission bool   // its fetch was denied, and is repeated after the next push; see hold_create.go
 	audit            audit
 
 	// See pusher and queue.
@@ -87,7 +87,7 @@ type entry struct {
 	commit.Change
 	position      uint64        // in the store: the number in the key of its record
 	ordinal       uint64        // a sequence number that increases along a log; positions need not, because a peer's change may overtake a draft
-	rank          uint64        // its original position, if HandBack has assigned another
+	originalOrder uint64        // its original position, if HandBack has assigned another
 	own           bool          // this store made it
 	findings      crdt.Findings // what the last computation of its effect found out about the operation
 	holdBackUntil int           // for a peer's change: the tick until which sending it to other peers may be delayed; see peers_trees.go
@@ -109,7 +109,7 @@ type entry struct {
 }
 
 // order returns a number that increases with each change of a store, and that HandBack preserves.
-func (e *entry) order() uint64 { return cmp.Or(e.rank, e.position) }
+func (e *entry) order() uint64 { return cmp.Or(e.originalOrder, e.position) }
 
 // after returns the index of the first entry of the log that is later than an ordinal.
 func (v *variable) after(ordinal uint64) int {
@@ -153,8 +153,8 @@ func (v *variable) baseState() wire.Copyable {
 
 func isEmpty(v *variable) bool { return v.base == nil || v.base.Hash() == 0 }
 
-// sum joins deltas into one.
-func (v *variable) sum(deltas [][]byte) ([]byte, error) {
+// joinDeltas joins deltas into one.
+func (v *variable) joinDeltas(deltas [][]byte) ([]byte, error) {
 	deltas = slices.DeleteFunc(slices.Clone(deltas), func(d []byte) bool { return len(d) == 0 })
 	switch len(deltas) {
 	case 0:
@@ -186,35 +186,35 @@ func findReceipt(receipts []Receipt, opening crdt.Actor) *Receipt {
 // maxReceipts bounds the receipts that a base keeps. They are needed because peers may still send changes that the base contains.
 const maxReceipts = 64
 
-// mergeReceipt merges r into the receipt of the same opening, and moves that to the end of receipts. It reports whether r counts more
+// mergeReceipt merges r into the receipt of the same opening, and moves that to the end of receipts. It reports whether r covers more
 // changes than were known.
 //
-// A receipt may lack the refusals of the changes with numbers up to Receipt.Untold. If the known receipt counts that far, it
-// fills the gap. Otherwise the merged receipt keeps r's Untold.
+// A receipt may lack the refusals of the changes with numbers up to Receipt.Untold. If the known receipt's Count reaches that
+// far, it fills the gap. Otherwise the merged receipt keeps r's Untold.
 func mergeReceipt(receipts *[]Receipt, r Receipt) bool {
-	sum := Receipt{Opening: r.Opening}
+	merged := Receipt{Opening: r.Opening}
 	if old := findReceipt(*receipts, r.Opening); old != nil {
-		sum = *old
+		merged = *old
 	}
 
-	if r.Count <= sum.Count {
+	if r.Count <= merged.Count {
 		return false
 	}
 
-	if r.Untold > sum.Count {
-		sum.Untold = r.Untold
+	if r.Untold > merged.Count {
+		merged.Untold = r.Untold
 	}
 
 	// Merge assumes that the other receipt is complete from its first refusal onwards.
-	known := min(r.Untold, sum.Count)
+	known := min(r.Untold, merged.Count)
 	r.Refusals = slices.DeleteFunc(slices.Clone(r.Refusals), func(f commit.Refusal) bool { return f.Last <= known })
-	before := sum.Refusals
-	sum.Merge(r.Receipt)
+	before := merged.Refusals
+	merged.Merge(r.Receipt)
 
-	if len(before) > 0 && sum.Refusals[0].First > before[0].First { // Merge has dropped the oldest refusals
-		sum.Untold = max(sum.Untold, sum.Refusals[0].First-1)
+	if len(before) > 0 && merged.Refusals[0].First > before[0].First { // Merge has dropped the oldest refusals
+		merged.Untold = max(merged.Untold, merged.Refusals[0].First-1)
 	}
 
-	*receipts = append(slices.DeleteFunc(*receipts, func(old Receipt) bool { return old.Opening == r.Opening }), sum)
+	*receipts = append(slices.DeleteFunc(*receipts, func(old Receipt) bool { return old.Opening == r.Opening }), merged)
 	return true
 }

@@ -30,7 +30,7 @@ type display struct {
 }
 
 // Read returns the state that the device shows for a variable. The state is valid until the next call to the machine. The error
-// is an ErrNotHeld, a wire.ErrDenied if a silo has refused the variable, ErrDropped, or wire.ErrDeleted.
+// is an ErrNotHeld, a wire.ErrDenied if a silo has denied the variable, ErrDropped, or wire.ErrDeleted.
 func (m *Machine) Read(id wire.ID) (wire.Object, error) {
 	v := m.vars.byID[id]
 	if err := m.display.unreadable(v); err != nil {
@@ -60,7 +60,7 @@ func (m *Machine) Pull(id wire.ID, cursor *wire.Tail) (wire.Object, error) {
 	}
 
 	v := m.vars.byID[id]
-	if !m.silo.follows(v) && !v.onlyLocal() {
+	if !m.silo.isSubscribed(v) && !v.onlyLocal() {
 		m.display.oldest = min(m.display.oldest, v.confirmed)
 	}
 	if v.deltaBuffer == nil {
@@ -162,7 +162,7 @@ func (d *display) unreadable(v *variable) error {
 		return wrapReason(d.cuts.missingReason(v), ErrNotHeld)
 	case !v.complete:
 		return ErrNotHeld
-	case !d.silo.follows(v) && d.clock.tooOld(v.confirmed) && !v.onlyLocal(): // an onlyLocal variable has no data that a silo could confirm
+	case !d.silo.isSubscribed(v) && d.clock.tooOld(v.confirmed) && !v.onlyLocal(): // an onlyLocal variable has no data that a silo could confirm
 		return fmt.Errorf("no silo has confirmed it for %v: %w", time.Duration(d.clock.now()-v.confirmed).Round(time.Second), ErrNotHeld)
 	}
 
@@ -184,7 +184,7 @@ func (d *display) cached(v *variable) wire.Copyable {
 	}
 
 	v.shown = v.baseState().Clone()
-	v.rows = map[crdt.Actor][]byte{}
+	v.actorStates = map[crdt.Actor][]byte{}
 
 	// A change of this store may have been renewed (push_renewal.go), and then refers to the dots of answered changes by their ledger
 	// names. Those dots are still shown under their openings until the base contains them, so the change must observe both names.
@@ -192,7 +192,7 @@ func (d *display) cached(v *variable) wire.Copyable {
 	for _, e := range v.log {
 		observingBoth := *e
 		if e.own && len(shownAs) > 0 {
-			observingBoth.Op = v.observingAlso(e.Op, shownAs)
+			observingBoth.Op = v.withAlternateNames(e.Op, shownAs)
 		}
 
 		v.join(d.nextEffect(v, &observingBoth))
@@ -228,13 +228,13 @@ func (v *variable) join(delta []byte) []byte {
 
 // nextEffect returns the delta of e, which must be the next entry after those that are already shown.
 func (d *display) nextEffect(v *variable, e *entry) []byte {
-	delta, own := d.effect(v, e, v.rows[e.Opening.Name], false)
-	v.rows[e.Opening.Name] = own
+	delta, own := d.effect(v, e, v.actorStates[e.Opening.Name], false)
+	v.actorStates[e.Opening.Name] = own
 	return delta
 }
 
 // effect returns the delta that shows e, or, if withdraw is set, the delta that undoes e. own is the private state of e's
-// opening: see variable.rows. An entry that this build cannot apply shows nothing, and the ledger decides whether it is valid.
+// opening: see variable.actorStates. An entry that this build cannot apply shows nothing, and the ledger decides whether it is valid.
 //
 // The delta already names the ledger as the writer, so that a write equals the one that the ledger will make.
 func (d *display) effect(v *variable, e *entry, own []byte, withdraw bool) (delta, newOwn []byte) {
@@ -267,7 +267,7 @@ func (d *display) effect(v *variable, e *entry, own []byte, withdraw bool) (delt
 // must disappear that no delta can undo.
 func (v *variable) invalidate() {
 	v.shown = nil
-	v.rows = nil
+	v.actorStates = nil
 	v.deltaBuffer = nil
 }
 
@@ -295,8 +295,9 @@ func (d *display) advance(v *variable, novelty []byte, removed []*entry, renamed
 		withdrawn, _ := d.effect(v, e, nil, true)
 		hasDots := e.Last > e.After || e.findings.Observed
 
-		// No delta can undo a refused change, or an amount in a counter (Rows). The ledger may have given a write another
-		// timestamp (Stamps). An effect without dots cannot be withdrawn, so the base must contain it exactly as it was shown.
+		// No delta can undo a refused change, or an amount in a counter (findings.Rows). The ledger may have given a write
+		// another timestamp (findings.Stamps). An effect without dots cannot be withdrawn, so the base must contain it exactly as
+		// it was shown.
 		if e.Refusal != 0 || e.findings.Rows || hasDots && e.findings.Stamps || !hasDots && len(withdrawn) > 0 && !v.baseState().Covers(withdrawn) {
 			v.invalidate()
 			return
@@ -324,8 +325,8 @@ func (d *display) advance(v *variable, novelty []byte, removed []*entry, renamed
 	}
 
 	// Publish everything as one delta, so that no watcher sees an element disappear under one name and reappear under another.
-	sum, _ := v.sum(deltas)
-	v.deltaBuffer.add(v.join(sum))
+	joined, _ := v.joinDeltas(deltas)
+	v.deltaBuffer.add(v.join(joined))
 }
 
 // deltaBuffer holds the latest novelties of a variable's shown state for its watchers. id is random, so that a cursor into a

@@ -133,7 +133,7 @@ func (t *variableTable) setFriendChanges(v *variable, n int) {
 	v.friendChanges = n
 }
 
-// setAccessDenied records whether a silo has refused a variable. The flag is stored, because otherwise a peer would bring the
+// setAccessDenied records whether a silo has denied a variable. The flag is stored, because otherwise a peer would bring the
 // variable back after a restart.
 func (t *variableTable) setAccessDenied(v *variable, accessDenied bool) {
 	if v.accessDenied == accessDenied {

@@ -11,13 +11,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// This file connects the machine to sessions. The link calls attach for each new session with a silo, and package peer calls
-// servePeer for each new peer. Each session is wrapped in a connection. Incoming messages are decoded and given to the machine in
-// one step. Node.applyEffects puts outgoing messages on the connection's queue, and a goroutine of the connection sends them.
+// This file connects the state machine to sessions. The link calls attach for each new session with a silo, and package peer
+// calls servePeer for each new peer. Each session is wrapped in a connection. Incoming messages are decoded and given to the
+// state machine in one step. Node.applyEffects puts outgoing messages on the connection's queue, and a goroutine of the
+// connection sends them.
 //
-// The machine has one session for each device.PeerID, and all sessions with silos have the id device.Silo. A session may still
-// deliver a message, or end, after its connection was dropped or replaced. So both events are ignored unless Node.connections
-// still has that same connection.
+// The state machine has one session for each device.PeerID, and all sessions with silos have the id device.Silo. A session may
+// still deliver a message, or end, after its connection was dropped or replaced. So both events are ignored unless
+// Node.connections still has that same connection.
 
 // maxQueued limits the bytes that are queued for a silo or a peer. The copy of a variable that is larger than this cannot be sent
 // to a peer.
@@ -25,7 +26,7 @@ const maxQueued = 256 << 20
 
 var errLagging = errors.New("the other side takes messages more slowly than they are made")
 
-// connection is a session with a queue of outgoing messages, so that the machine never waits for the network. If the queue
+// connection is a session with a queue of outgoing messages, so that the state machine never waits for the network. If the queue
 // exceeds maxBytes, the session is closed.
 type connection struct {
 	session  *session.Session
@@ -76,8 +77,8 @@ func (c *connection) send() {
 	}
 }
 
-// connect creates the connection for a session that has not started yet, and routes the session's messages to the machine. The
-// caller holds mu. disconnect drops the connection, and locks mu itself.
+// connect creates the connection for a session that has not started yet, and routes the session's messages to the state machine.
+// The caller holds mu. disconnect drops the connection, and locks mu itself.
 func (n *Node) connect(id device.PeerID, s *session.Session) (disconnect func()) {
 	conn := &connection{session: s, service: session.ServiceSync, maxBytes: maxQueued}
 	n.connections[id] = conn
@@ -92,7 +93,7 @@ func (n *Node) connect(id device.PeerID, s *session.Session) (disconnect func())
 	}
 }
 
-// receive gives the machine a message that has arrived on a connection.
+// receive gives the state machine a message that has arrived on a connection.
 func (n *Node) receive(id device.PeerID, conn *connection, b []byte) error {
 	decode := device.DecodeMessage
 	if device.PeersLinked && id != device.Silo { // PeersLinked is false in builds that leave out the code for peers
@@ -110,14 +111,14 @@ func (n *Node) receive(id device.PeerID, conn *connection, b []byte) error {
 		}
 	})
 
-	if message.Handed != nil { // the silo's answer to a push
+	if message.Handed != nil { // Handed is the silo's answer to a push
 		n.writer.onPushAnswered()
 	}
 
 	return err
 }
 
-// drop tells the machine that a connection has ended. The caller holds mu.
+// drop tells the state machine that a connection has ended. The caller holds mu.
 func (n *Node) drop(id device.PeerID) {
 	delete(n.connections, id)
 	if id == device.Silo {

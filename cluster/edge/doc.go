@@ -197,10 +197,10 @@ package edge
 
 // For maintainers.
 //
-// All decisions are made by a device.Machine, "the machine", which has no I/O and no locks. This package gives it a store,
-// connections and a clock. Each input goes to the machine under Node.mu, usually through Node.step. Node.applyEffects then passes
-// the machine's records to the writer and its messages to the connections, and wakes the waiting callers. Neither method waits
-// for the disk or the network.
+// All decisions are made by a state machine, device.Machine, which has no I/O and no locks. This package gives it a store,
+// connections and a clock. Each input goes to the state machine under Node.mu, usually through Node.step. Node.applyEffects then
+// passes the state machine's records to the writer and its messages to the connections, and wakes the waiting callers. Neither
+// method waits for the disk or the network.
 //
 //   - node.go: Open, Close, step and await.
 //   - engine.go: reads and writes through handles. transaction.go, group.go and local_views.go handle transactions, groups and local
@@ -208,7 +208,7 @@ package edge
 //   - hold.go, range.go: which variables the node holds, and fetching a missing one.
 //   - writer.go: the goroutine that writes the store.
 //   - push_batching.go: how a node in a browser batches its pushes.
-//   - connections.go, ticks.go: sessions with the silo and with peers, and the machine's ticks.
+//   - connections.go, ticks.go: sessions with the silo and with peers, and the state machine's ticks.
 //   - share.go, meeting.go: friends, and connecting devices without a silo.
 //   - embedded.go: what the worker of a web page needs beyond the public API.
 //
@@ -228,7 +228,7 @@ package edge
 //   - circle.Driver is the interface through which the node reaches package friends.
 //   - An embedded.Receipt is a record of package worker that is stored in the same write as a change. It has nothing to do with
 //     the ledger's receipts above.
-//   - The node is settled while it is online and no pending change is visible on it. A change is not visible if the node's build
+//   - The node is synced (local.Settled) while it is online and no pending change is visible on it. A change is not visible if the node's build
 //     lacks its variable.
 //   - A hook is Authorize or AuthorizeRead of silo.Config. The application supplies them to allow or deny access.
 //   - A range is all variables of a family whose keys share a prefix: see [Range].
@@ -238,22 +238,22 @@ package edge
 //   - An error shows whether the operation has taken effect: wire.ErrNotExecuted means that it has not, and
 //     wire.ErrUnknown that it may have.
 //
-// # A change in the machine
+// # A change in the state machine
 //
 //  1. Make, MakeGroup or Remake numbers the change, and returns its records. The change is now a draft, which is neither shown
 //     nor sent.
 //  2. The caller passes the records to writer.commit before it releases Node.mu. So changes are stored in the order of their
 //     numbers.
 //  3. The writer calls Stored, and the change becomes visible and is pushed. Or it calls NotStored, which drops all drafts.
-//  4. The silos answer. If they refuse the change, the machine rolls it back and lists it in Refused.
+//  4. The silos answer. If they refuse the change, the state machine rolls it back and lists it in Refused.
 //
 // GiveWay(true) delays pushes until GiveWay(false). Hurry pushes all changes made so far immediately, even during such a delay.
 //
-// # A variable in the machine
+// # A variable in the state machine
 //
 // Hold requests a copy, which stays until Release. Borrow requests a copy for a variable that is used without being held, and
-// Shed evicts such copies to free space. Refresh makes the machine compare a copy with a replica again. These methods report the
-// state of a variable:
+// Shed evicts such copies to free space. Refresh makes the state machine compare a copy with a replica again. These methods
+// report the state of a variable:
 //
 //	Asked      the variable has been requested, and has been neither released nor refused by the silos
 //	Read       fails with ErrNotHeld until a complete copy has arrived

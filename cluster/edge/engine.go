@@ -220,14 +220,14 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	return wrapErr(id, asErrFull(err))
 }
 
-// writesAtSilo reports whether a write must bypass the machine. Once.Silo is set when retrying a write that a replica may have
-// applied already. The retry must go to that replica.
+// writesAtSilo reports whether a write must bypass the state machine. Once.Silo is set when retrying a write that a replica may
+// have applied already. The retry must go to that replica.
 func writesAtSilo(ctx context.Context) bool {
 	consistency := wire.ConsistencyOf(ctx)
 	return needsReplicas(consistency) || wire.BlockOf(ctx) != nil || consistency.Once != nil && consistency.Once.Silo != ""
 }
 
-// Writer is called by wire.WriterOf. It returns the machine's wire.Writer, or the zero value if the write goes to a silo.
+// Writer is called by wire.WriterOf. It returns the state machine's wire.Writer, or the zero value if the write goes to a silo.
 func (e *engine) Writer(ctx context.Context) wire.Writer {
 	if writesAtSilo(ctx) {
 		return wire.Writer{}
@@ -267,8 +267,8 @@ type maxPendingError struct {
 func (e maxPendingError) Error() string        { return e.error.Error() + ": " + e.remedy }
 func (e maxPendingError) Is(target error) bool { return target == ErrFull }
 
-// mutateAtSilo sends a write to a replica, as a client does. needsSilo is set if the machine has refused to make the change on
-// the device, and is nil if the context requires the silo.
+// mutateAtSilo sends a write to a replica, as a client does. needsSilo is set if the state machine has refused to make the change
+// on the device, and is nil if the context requires the silo.
 func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needsSilo *device.NeedsSilo) error {
 	silo, err := e.siloAfterFlush(ctx, id)
 	switch {
@@ -330,7 +330,7 @@ func (e *engine) prepareViewRead(node string) error {
 		return fmt.Errorf("view %s: %w", node, ErrClosed)
 	}
 
-	if time.Duration(e.clockOffset.Load()).Abs() > time.Minute { // the device's clock may have been corrected, and the machine gets no ticks offline
+	if time.Duration(e.clockOffset.Load()).Abs() > time.Minute { // the device's clock may have been corrected, and the state machine gets no ticks offline
 		(*Node)(e).step(func(m *device.Machine) { m.Now() })
 	}
 
@@ -433,5 +433,5 @@ func (l *local) DropOverlay(id wire.ID) {
 func (l *local) Settled() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.settled
+	return l.synced
 }

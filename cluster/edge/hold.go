@@ -15,9 +15,9 @@ import (
 )
 
 // A node holds a variable because of Hold or Create, or because the application has used it. Reads and writes go through
-// whenHeld, which first tries the machine. If the copy is missing, whenHeld connects, waits in fetch for the silo or a peer to
-// send the copy, and tries once more. The machine decides what to fetch and to release. Ranges are in range.go, and package
-// mirror keeps the copies of views.
+// whenHeld, which first tries the state machine. If the copy is missing, whenHeld connects, waits in fetch for the silo or a peer
+// to send the copy, and tries once more. The state machine decides what to fetch and to release. Ranges are in range.go, and
+// package mirror keeps the copies of views.
 
 // Holdable is the handle of a variable, a [Range], a dataflow.View or a dataflow.Group.
 type Holdable interface{ ID() grains.ID }
@@ -31,7 +31,7 @@ type Holdable interface{ ID() grains.ID }
 // the variables.
 //
 // The error is an ErrNotHeld if a copy is missing and the node is offline; the copy is fetched when the node next connects. It is
-// a grains.ErrDenied if the silo's rules or hooks refuse access now: an earlier refusal does not count. It is ErrDropped if the
+// a grains.ErrDenied if the silo's rules or hooks refuse access now: an earlier denial does not count. It is ErrDropped if the
 // silos no longer declare a variable. A view of [Node.Local] cannot be held: hold its variables.
 func (n *Node) Hold(ctx context.Context, handles ...Holdable) error {
 	if err := n.hold(ctx, handles); err != nil || !n.writer.needsSync() {
@@ -264,8 +264,8 @@ func (n *Node) whenHeld(ctx context.Context, id wire.ID, use func() error) error
 	return n.whenHeldAfter(ctx, id, math.MaxUint64, use)
 }
 
-// whenHeldAfter is whenHeld for a caller that may have requested the variable already. The machine numbers its fetches, and
-// lastFetch is the number of the last one before that request. A silo's refusal of a fetch up to that number is ignored as
+// whenHeldAfter is whenHeld for a caller that may have requested the variable already. The state machine numbers its fetches, and
+// lastFetch is the number of the last one before that request. A silo's denial of a fetch up to that number is ignored as
 // outdated.
 func (n *Node) whenHeldAfter(ctx context.Context, id wire.ID, lastFetch uint64, use func() error) error {
 	err := n.ifHeld(ctx, id, use)
@@ -275,7 +275,7 @@ func (n *Node) whenHeldAfter(ctx context.Context, id wire.ID, lastFetch uint64, 
 
 	n.mu.Lock()
 	lastFetch = min(lastFetch, n.machine.LastFetch())
-	isFinal := isWithheld(err) && !n.machine.Asked(id) // The machine asks again after a refusal that may be outdated.
+	isFinal := isWithheld(err) && !n.machine.Asked(id) // The state machine asks again after a denial that may be outdated.
 	n.mu.Unlock()
 
 	connectErr := n.ensureOnline(ctx)
@@ -318,8 +318,7 @@ func (n *Node) inUse(id wire.ID) bool {
 
 // fetch requests a variable, and waits as long as a silo or a peer may still send it: without a limit while the silo is serving
 // it, for postponedTimeout if the silo cannot serve it at the moment, and for peerTimeout if there are peers. connectErr is the
-// reason why the caller could not reach a silo, or nil. A refusal counts only if it answers a fetch that was sent after
-// lastFetch.
+// reason why the caller could not reach a silo, or nil. A denial counts only if it answers a fetch that was sent after lastFetch.
 func (n *Node) fetch(ctx context.Context, id wire.ID, lastFetch uint64, connectErr error) (err error) {
 	n.step(func(m *device.Machine) { err = m.Borrow(id) })
 	if err != nil {
@@ -380,7 +379,7 @@ func (e *notHeldError) Error() string {
 }
 func (e *notHeldError) Unwrap() []error { return []error{e.missing, e.offline} }
 
-// refreshCopies makes the node show what it has just written at a silo, through Atomic or mutateAtSilo. It has the machine
+// refreshCopies makes the node show what it has just written at a silo, through Atomic or mutateAtSilo. It has the state machine
 // compare the copies of those variables with a replica, and waits for at most connectTimeout. Unlike CatchUp, it returns no
 // error, because the write has succeeded.
 func (n *Node) refreshCopies(ctx context.Context, ids ...wire.ID) {

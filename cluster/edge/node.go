@@ -23,9 +23,9 @@ import (
 )
 
 // A Node wraps a device.Machine, which has no I/O and no locks. Callers, connections, the ticker and the writer all reach the
-// machine under mu, usually through step. applyEffects then queues the machine's records and messages, and wakes the goroutines
-// that wait in await. Open loads the store into the machine, and starts the writer, the peers, the link to the silos and the
-// views.
+// state machine under mu, usually through step. applyEffects then queues the state machine's records and messages, and wakes the
+// goroutines that wait in await. Open loads the store into the state machine, and starts the writer, the peers, the link to the
+// silos and the views.
 
 type place = wire.AtPlace
 
@@ -43,7 +43,7 @@ type Node struct {
 	principal string
 	// derived runs the views and processes of the device. It is nil while the node opens.
 	derived     atomic.Pointer[derive.Host]
-	clockOffset atomic.Int64 // nanoseconds by which the machine corrects the device's clock; read without mu
+	clockOffset atomic.Int64 // nanoseconds by which the state machine corrects the device's clock; read without mu
 
 	lifetime   context.Context
 	cancel     context.CancelFunc
@@ -58,15 +58,15 @@ type Node struct {
 	closed         bool
 	connections    map[device.PeerID]*connection
 	lastPeer       device.PeerID             // the id of the peer that connected most recently
-	settled        bool                      // the node is online, and has no pending change that this build can show
+	synced         bool                      // the node is online, and has no pending change that this build can show
 	ticker         *time.Ticker              // the most recently started ticker
-	idle           bool                      // the machine is idle, so ticker runs at device.IdleTickTime
+	idle           bool                      // the state machine is idle, so ticker runs at device.IdleTickTime
 	event          chan struct{}             // closed at the next event that waiters may care about; nil while nobody waits
 	variableEvents map[wire.ID]chan struct{} // like event, but closed when one variable changes
 	waiterCounts   map[wire.ID]int           // how many callers wait for each variable
 }
 
-// The key prefix of the copies of views, and the key of the ticket for peers. The machine does not use these keys of the store.
+// The key prefix of the copies of views, and the key of the ticket for peers. The state machine does not use these keys of the store.
 const viewsPrefix, ticketKey = "w", "t"
 
 // Open loads the store and returns a node, without waiting for a silo. The node connects in the background, and reconnects
@@ -255,7 +255,7 @@ func (n *Node) start(ticket []byte) (err error) {
 	return nil
 }
 
-// step calls f with the machine under mu, and then carries out the machine's effects.
+// step calls f with the state machine under mu, and then carries out the state machine's effects.
 func (n *Node) step(f func(*device.Machine)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -263,8 +263,8 @@ func (n *Node) step(f func(*device.Machine)) {
 	n.applyEffects()
 }
 
-// applyEffects takes the machine's effects. It queues the records for the writer and the messages on the connections, and tells
-// watchers, views and waiting callers what has changed. It does not wait for disk or network. The caller holds mu.
+// applyEffects takes the state machine's effects. It queues the records for the writer and the messages on the connections, and
+// tells watchers, views and waiting callers what has changed. It does not wait for disk or network. The caller holds mu.
 func (n *Node) applyEffects() {
 	effects := n.machine.Take()
 	n.clockOffset.Store(int64(n.machine.Offset()))
@@ -283,10 +283,10 @@ func (n *Node) applyEffects() {
 
 	d := n.derived.Load()
 
-	// Report a change of n.settled before the changed variables, so that processes can tell when they run because of a change
-	// that this device has made. Showing reports whether a pending change is visible on this device.
-	if settled := n.connections[device.Silo] != nil && !n.machine.Showing(); settled != n.settled {
-		n.settled = settled
+	// Report a change of n.synced before the changed variables, so that processes can tell when they run because of a change that
+	// this device has made. Showing reports whether a pending change is visible on this device.
+	if synced := n.connections[device.Silo] != nil && !n.machine.Showing(); synced != n.synced {
+		n.synced = synced
 		if d != nil {
 			d.SettledChanged()
 		}

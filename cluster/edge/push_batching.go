@@ -14,31 +14,31 @@ import (
 // maxPushDelay. It needs no timer for that, which matters because browsers throttle the timers of hidden tabs. The last write of
 // a loop, or a single write, is pushed immediately.
 //
-// A stream of writes (unrelated to streams of events) has short pauses between them, as when the user drags something. Pushes are
-// delayed during a stream too. They are sent right after a write, so that the answer is processed and stored in the following
-// pause. Only a timer can detect the end of a stream.
+// A burst of writes has short pauses between them, as when the user drags something. Pushes are delayed during a burst too. They
+// are sent right after a write, so that the answer is processed and stored in the following pause. Only a timer can detect the
+// end of a burst.
 
 const (
-	// maxPushDelay is how long a loop or a stream may delay pushes. The answer to a larger push would delay a write for longer.
+	// maxPushDelay is how long a loop or a burst may delay pushes. The answer to a larger push would delay a write for longer.
 	maxPushDelay = device.TickTime
-	// streamGap is the shortest pause between two writes that ends a stream.
-	streamGap = 50 * time.Millisecond
-	// streamPauses is the number of consecutive pauses, each shorter than streamGap, after which writes count as a stream.
-	streamPauses = 4
+	// burstGap is the shortest pause between two writes that ends a burst.
+	burstGap = 50 * time.Millisecond
+	// burstPauses is the number of consecutive pauses, each shorter than burstGap, after which writes count as a burst.
+	burstPauses = 4
 )
 
-// writeLoop is the writer's state for detecting loops and streams of writes. Only the writer's goroutine uses it.
+// writeLoop is the writer's state for detecting loops and bursts of writes. Only the writer's goroutine uses it.
 type writeLoop struct {
 	enabled      bool        // never changes, so other goroutines may read it
 	delayedSince time.Time   // when the first delayed change was stored; zero outside a loop
 	lastStored   time.Time   // when the last change was stored
 	shortPauses  int         // number of consecutive short pauses
-	timer        *time.Timer // wakes the writer when a stream may have ended
+	timer        *time.Timer // wakes the writer when a burst may have ended
 }
 
-// onStored is called in the step that reports stored changes to the machine, before the callers of the writes are notified. Any
-// write may begin a loop, so the first case delays pushes until endLoop finds out whether another write follows. The second case
-// pushes the accumulated changes once every maxPushDelay.
+// onStored is called in the step that reports stored changes to the state machine, before the callers of the writes are notified.
+// Any write may begin a loop, so the first case delays pushes until endLoop finds out whether another write follows. The second
+// case pushes the accumulated changes once every maxPushDelay.
 func (l *writeLoop) onStored(m *device.Machine) {
 	if !l.enabled {
 		return
@@ -48,7 +48,7 @@ func (l *writeLoop) onStored(m *device.Machine) {
 	switch {
 	case l.delayedSince.IsZero():
 		l.shortPauses++
-		if now.Sub(l.lastStored) >= streamGap {
+		if now.Sub(l.lastStored) >= burstGap {
 			l.shortPauses = 0
 		}
 
@@ -73,7 +73,7 @@ func (l *writeLoop) onFailed(m *device.Machine) {
 }
 
 // endLoop is called after each write of the store. It yields, so that the callers of the last writes can run. If none of them
-// writes again and no stream is in progress, the loop has ended, and pushes resume.
+// writes again and no burst is in progress, the loop has ended, and pushes resume.
 func (w *writer) endLoop() {
 	l := &w.loop
 	if l.delayedSince.IsZero() {
@@ -87,23 +87,23 @@ func (w *writer) endLoop() {
 		}
 	}
 
-	isStream := l.shortPauses >= streamPauses
-	if remaining := streamGap - time.Since(l.lastStored); isStream && remaining > 0 {
-		w.scheduleStreamEnd(remaining)
+	isBurst := l.shortPauses >= burstPauses
+	if remaining := burstGap - time.Since(l.lastStored); isBurst && remaining > 0 {
+		w.scheduleBurstEnd(remaining)
 		return
 	}
 
 	l.delayedSince = time.Time{}
 	w.node.step(func(m *device.Machine) {
 		m.GiveWay(false)
-		if isStream {
+		if isBurst {
 			m.Hurry()
 		}
 	})
 }
 
-// scheduleStreamEnd wakes the writer after delay. The stream ends then, unless another write has arrived.
-func (w *writer) scheduleStreamEnd(delay time.Duration) {
+// scheduleBurstEnd wakes the writer after delay. The burst ends then, unless another write has arrived.
+func (w *writer) scheduleBurstEnd(delay time.Duration) {
 	l := &w.loop
 	if l.timer == nil {
 		l.timer = time.AfterFunc(delay, w.wakeUp)

@@ -136,8 +136,8 @@ func (p page) answer() {
 	}
 }
 
-// paced writes with a pause after each write. The silo answers at once, and the machine gets its ticks. It returns the 1-based
-// numbers of the writes that were immediately followed by a push. No push may be sent later in a pause.
+// paced writes with a pause after each write. The silo answers at once, and the state machine gets its ticks. It returns the
+// 1-based numbers of the writes that were immediately followed by a push. No push may be sent later in a pause.
 func (p page) paced(writes int, pause time.Duration) (followed []int) {
 	p.step(func(*device.Machine) { p.startTicks(p.lifetime) })
 	for i := 1; i <= writes; i++ {
@@ -162,11 +162,11 @@ func TestAStreamIsHandedInSeldomAndRightAfterAWrite(t *testing.T) {
 	for _, pause := range []time.Duration{3 * time.Millisecond, 16 * time.Millisecond, 45 * time.Millisecond} {
 		inPage(t, func(p page) {
 			held := int((maxPushDelay-1)/(pause+writeTime)) + 1
-			first := streamPauses + 1
+			first := burstPauses + 1
 			writes := first + 2*held + 1
 			require.Equal(t, []int{1, 2, 3, 4, first + held, first + 2*held}, p.paced(writes, pause))
 
-			time.Sleep(streamGap - pause)
+			time.Sleep(burstGap - pause)
 			synctest.Wait()
 			require.Equal(t, writes, p.pushedCount(), "the stream has ended")
 			p.answer()

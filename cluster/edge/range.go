@@ -25,7 +25,7 @@ import (
 //     appeared while the node was away.
 //   - A device is not told about a key that it may not read, and a read of that key fails with grains.ErrDenied after the next
 //     contact with a silo. The silos check access again when the key changes, every five minutes, and after Recheck of a key in
-//     the range. A refused range stays requested until Release. To revoke access to a whole range at once, call Revoke.
+//     the range. A denied range stays requested until Release. To revoke access to a whole range at once, call Revoke.
 //   - Release of the range deletes its copies, except those that are held individually or through another range. Until then the
 //     node drops only the variables that are in their initial state.
 //   - An emptied Set, ORMap, MVRegister, EWFlag, Counter or BoundedCounter is back in its initial state, and leaves the range.
@@ -127,15 +127,15 @@ func (p prefix) wrapErr(err error) error {
 	return fmt.Errorf("the keys of %s that begin with %.300q: %w", p.id.Kind(), p.id.Key(), err)
 }
 
-// request asks the machine for the range, and does not wait. It ignores the error, which hold gets again.
+// request asks the state machine for the range, and does not wait. It ignores the error, which hold gets again.
 func (p prefix) request(m *device.Machine) {
 	if p.err == nil {
 		_ = m.HoldPrefix(p.id, false)
 	}
 }
 
-// hold asks the machine for the range, and waits until each of its keys has a copy. If isNew is set, the range counts as empty,
-// so no silo has to list it first. hold tries to connect only if something is missing. See keyTexts for lastFetch.
+// hold asks the state machine for the range, and waits until each of its keys has a copy. If isNew is set, the range counts as
+// empty, so no silo has to list it first. hold tries to connect only if something is missing. See keyTexts for lastFetch.
 func (p prefix) hold(ctx context.Context, n *Node, isNew bool, lastFetch uint64) (err error) {
 	if p.err != nil {
 		return p.err
@@ -171,8 +171,8 @@ func (p prefix) release(n *Node) {
 
 // keyTexts returns the sorted keys whose variables are not empty. It waits while the silo is about to send the list of keys, or a
 // missing copy. If requireAll is set, as for Hold, any listed key without a copy is an error. Otherwise such a key is omitted,
-// unless that could hide part of a visible group. A refusal counts only if it answers a list request that was sent after the
-// fetch with the number lastFetch (see Node.whenHeldAfter).
+// unless that could hide part of a visible group. A denial counts only if it answers a list request that was sent after the fetch
+// with the number lastFetch (see Node.whenHeldAfter).
 func (p prefix) keyTexts(ctx context.Context, n *Node, requireAll bool, lastFetch uint64) (keys []string, err error) {
 	if p.err != nil {
 		return nil, p.err

@@ -15,10 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The machine keeps each refused change as a device.Refused. Its field Place is the change's position in the store, so older
-// changes have lower numbers. Its field Refusal is the cause, and Reason describes the cause as text. This file wraps those
-// values for the application, and forwards Redo and Dismiss to the machine. A change that belongs to a group has the group's id
-// in Group.ID, and the machine treats the group as a whole.
+// The state machine keeps each refused change as a device.Refused. Its field Place is the change's position in the store, so
+// older changes have lower numbers. Its field Refusal is the cause, and Reason describes the cause as text. This file wraps those
+// values for the application, and forwards Redo and Dismiss to the state machine. A change that belongs to a group has the
+// group's id in Group.ID, and the state machine treats the group as a whole.
 
 // Refusal is a change that was made with this store, and that the node has rolled back.
 //
@@ -132,7 +132,7 @@ func (n *Node) redo(ctx context.Context, r *Refusal) error {
 	}
 
 	var stored <-chan error
-	makeAgain := func() error {
+	remake := func() error {
 		records, err := n.machine.Remake(r.change)
 		n.applyEffects()
 		if len(records) > 0 {
@@ -142,18 +142,18 @@ func (n *Node) redo(ctx context.Context, r *Refusal) error {
 		return err
 	}
 
-	err := n.whenHeld(ctx, r.Variable, makeAgain)
+	err := n.whenHeld(ctx, r.Variable, remake)
 	if r.Group != 0 && needsFetch(err) { // the missing copy may be that of another variable of the group
 		for _, other := range n.Refused() {
 			if other.Group == r.Group && needsFetch(err) && !errors.Is(err, ErrOffline) {
-				err = n.whenHeld(ctx, other.Variable, makeAgain)
+				err = n.whenHeld(ctx, other.Variable, remake)
 			}
 		}
 	}
 
 	// The silos may refuse to send a copy of a map to a user who is still allowed to set its records. So retry without fetching.
 	if errors.Is(err, wire.ErrDenied) {
-		err = n.ifHeld(ctx, r.Variable, makeAgain)
+		err = n.ifHeld(ctx, r.Variable, remake)
 	}
 
 	if stored != nil {
@@ -178,8 +178,8 @@ func (n *Node) Dismiss(refusals ...*Refusal) {
 	})
 }
 
-// fixedEngine is the engine of a Refusal or a Leftover. It shows one state of one variable, and rejects writes and watches. state
-// returns nil if this build cannot show the variable.
+// fixedEngine is the engine of a Refusal, or of a Leftover (a state that StartOver has set aside). It shows one state of one
+// variable, and rejects writes and watches. state returns nil if this build cannot show the variable.
 type fixedEngine struct {
 	// Engine supplies the methods that fixedEngine lacks. It is the engine of a zero place, which rejects every call.
 	wire.Engine

@@ -28,8 +28,8 @@ func (n *Node) startTicks(ctx context.Context) {
 	})
 }
 
-// adjustTicker slows the ticker while the machine reports that it is idle, and speeds it up when it no longer is. It runs after
-// each step. The caller holds mu.
+// adjustTicker slows the ticker while the state machine reports that it is idle, and speeds it up when it no longer is. It runs
+// after each step. The caller holds mu.
 func (n *Node) adjustTicker() {
 	if n.ticker == nil || n.idle == n.machine.Idle() {
 		return

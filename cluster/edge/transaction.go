@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A transaction that a device begins runs at the silo, so its writes bypass the device's machine. engine.mutateAtSilo records
+// A transaction that a device begins runs at the silo, so its writes bypass the node's state machine. engine.mutateAtSilo records
 // each written variable in the transaction's context. After the commit, Atomic refreshes the node's copies of those variables.
 
 // writtenKey is the context key of a *sync.Map whose keys are the variables that a transaction has changed.

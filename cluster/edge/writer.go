@@ -16,15 +16,15 @@ import (
 )
 
 // The node gives the writer two kinds of work. commit queues the records of a change: a caller waits until they are durable, and
-// the writer then reports the result to the machine (Stored or NotStored). add queues all other records: nobody waits for them,
-// and they are written with the next batch, or after batchDelay. Node.mu is taken before writer.mu, and the writer's goroutine
-// holds neither while it writes.
+// the writer then reports the result to the state machine (Stored or NotStored). add queues all other records: nobody waits for
+// them, and they are written with the next batch, or after batchDelay. Node.mu is taken before writer.mu, and the writer's
+// goroutine holds neither while it writes.
 //
 // A change exists only in this store, but the copies of variables and views can be fetched again. So a full store must not reject
 // a change because of the space that copies take. If a batch fails with store.ErrFull, none of it is written, and write continues
 // as follows:
 //
-//  1. It deletes the copies that the machine has released, which are those whose deletion is queued, and requeues the other
+//  1. It deletes the copies that the state machine has released, which are those whose deletion is queued, and requeues the other
 //     records. They are retried after retryDelay, or when sync is called.
 //  2. It writes the changes alone.
 //  3. If that fails, freeSpace writes the queued deletions, and the changes are retried.
@@ -215,7 +215,7 @@ func (w *writer) run() {
 }
 
 // write writes records and changes in one batch. If the store is full, it tries the changes alone, and frees space for them. It
-// then reports the result for the changes to the machine and the callers. It returns the error of the first attempt.
+// then reports the result for the changes to the state machine and the callers. It returns the error of the first attempt.
 func (w *writer) write(records []store.Record, changes []change, durable bool) error {
 	if len(records)+len(changes) == 0 && !durable {
 		return nil

@@ -118,7 +118,7 @@ type build struct {
 	variables map[string]spread.Kind
 }
 
-// counterLatticeType is the Go type of the lattice of a GCounter. The machine sends such counters in a packed form.
+// counterLatticeType is the Go type of the lattice of a GCounter. The state machine sends such counters in a packed form.
 var counterLatticeType = reflect.TypeOf(variable.GCounterKind(variable.GCounter("counter")).Variable().Lattice)
 
 // newBuild indexes the kinds by name, and refuses the kinds that a mesh does not support.

@@ -93,9 +93,9 @@
 //
 // # Reasons
 //
-// A mesh synchronises by batches over one spanning tree. Lasp's scenario at 1,024 nodes has 188.6 million deliveries, and a
-// budget of 1 GB leaves 5.3 bytes for each. A broadcast for each change takes more. The cost is up to a period of delay at each
-// hop.
+// A mesh synchronises by batches over one spanning tree. The scenario with which the Lasp language was evaluated, at 1,024 nodes,
+// requires 188.6 million transfers of a change to a node, and a traffic budget of 1 GB leaves 5.3 bytes for each. A broadcast for
+// each change takes more. The cost is up to a period of delay at each hop.
 //
 // It routes by interest over that tree, and does not create an overlay group per interest, because prefixes overlap and each such
 // group costs six links. The cost is that intermediate nodes must forward variables.
@@ -106,16 +106,17 @@ package mesh
 // For maintainers.
 //
 // A Node (node.go) wraps one spread.Machine, which keeps the variables in memory and does no I/O. Each input takes Node.mu, calls
-// the machine, and applies the machine's effects: frames go to the overlay, and changes go to the journal, the change logs, the
-// views and the scheduler. Inputs are the reads and writes of handles (engine.go), the overlay's events, and a tick each period.
+// the state machine, and applies the state machine's effects: frames go to the overlay, and changes go to the journal, the change
+// logs, the views and the scheduler. Inputs are the reads and writes of handles (engine.go), the overlay's events, and a tick
+// each period.
 //
 // # Steps of a delivery
 //
-// The sender's machine keeps the variable in memory. The receiver's machine joins the variable's state, and emits a receipt. The
-// receiving node queues the receipt in journal.receipts, and flush confirms it only after the changes are in the store. The
-// sender's machine then reports the variable as delivered, and the journal records this, so that the next Open does not deliver
-// it again. Machine.HandOver starts delivering the variables that the node has forwarded. Machine.Leave does the same for the
-// variables that it has written or confirmed.
+// The sender's state machine keeps the variable in memory. The receiver's state machine joins the variable's state, and emits a
+// receipt. The receiving node queues the receipt in journal.receipts, and flush confirms it only after the changes are in the
+// store. The sender's state machine then reports the variable as delivered, and the journal records this, so that the next Open
+// does not deliver it again. Machine.HandOver starts delivering the variables that the node has forwarded. Machine.Leave does the
+// same for the variables that it has written or confirmed.
 //
 // # Processes
 //
@@ -131,10 +132,10 @@ package mesh
 //   - A novelty is the new part of a delta: the part that a state did not have before the join.
 //   - A dormant variable is in the store, but outside the interest or unknown to this build.
 //   - A receipt confirms a delivery.
-//   - A barrier is a sequence number that the machine passes when the node has caught up with its neighbours.
+//   - A barrier is a sequence number that the state machine passes when the node has caught up with its neighbours.
 //   - A node holds a kind completely if its interest covers all keys of the kind. Such a kind is complete on that node.
 //   - The journal tracks the records in the store, and buffers the unwritten ones. It is not the journal of a grain.
-//   - A change log has the recent novelties of one variable, for watches and views (trail.go).
+//   - A change log has the recent novelties of one variable, for watches and views (changelog.go).
 //   - A job is a process for one key. A run is one call of the process's function for that key.
 //   - An invariant's record is opaque data in which it remembers its threshold crossings. The node stores one for each invariant
 //     and key.

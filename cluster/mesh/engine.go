@@ -10,8 +10,8 @@ import (
 )
 
 // This file gives handles (the typed values through which applications use variables) and views access to a node's variables.
-// Handles call engine, on the application's goroutines or in a run of a process (turn.go). A write goes to the machine under
-// Node.mu, and then waits for the store. The host of the views, a derive.Host, reads their input through sources.
+// Handles call engine, on the application's goroutines or in a run of a process (run_engine.go). A write goes to the state
+// machine under Node.mu, and then waits for the store. The host of the views, a derive.Host, reads their input through sources.
 
 // engine implements wire.Engine, through which handles use the node.
 type engine struct {

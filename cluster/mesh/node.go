@@ -16,9 +16,9 @@ import (
 )
 
 // This file implements a node's lifecycle from Open to Close, and drives its spread.Machine. The world calls handle with the
-// overlay's events, and tick once per period. These two and the application's calls use the machine under mu. applyEffects then
-// sends the machine's frames, and passes its changes to the journal, the change logs, the views and the scheduler. The store is
-// written, and processes run, outside mu.
+// overlay's events, and tick once per period. These two and the application's calls use the state machine under mu. applyEffects
+// then sends the state machine's frames, and passes its changes to the journal, the change logs, the views and the scheduler. The
+// store is written, and processes run, outside mu.
 
 // place is embedded in Node, and makes it a variable.Place. The alias keeps the field unexported.
 type place = wire.AtPlace
@@ -55,7 +55,7 @@ type Node struct {
 	links           map[machine.NodeID]int // for each neighbour, the number of overlay groups in which it is linked to this node
 	joined          bool                   // whether the node has ever had a neighbour
 	lastTick        time.Time
-	passedBarrier   uint64 // the last barrier that the machine has passed
+	passedBarrier   uint64 // the last barrier that the state machine has passed
 	progress        signal // raised when a barrier is passed or a neighbour is gone, and at each tick
 	stats           Status
 	loggedWarnings  map[string]bool // the texts of the health warnings at the last tick, so that each is logged once
@@ -124,7 +124,7 @@ func OpenIn(ctx context.Context, c Config, w seam.World) (_ *Node, err error) {
 }
 
 func (n *Node) start(scope spread.Scope, stored []storedVariable) error {
-	n.mu.Lock() // makes events wait until the machine exists
+	n.mu.Lock() // makes events wait until the state machine exists
 	defer n.mu.Unlock()
 
 	o, incarnation, err := n.world.Start(n.config.Period, n.handle, n.tick)
@@ -140,10 +140,10 @@ func (n *Node) start(scope spread.Scope, stored []storedVariable) error {
 	})
 
 	n.scheduler.open(n, n.config.Join == "" && len(stored) == 0)
-	return n.applyInterest(scope, stored) // cannot fail: the machine is empty
+	return n.applyInterest(scope, stored) // cannot fail: the state machine is empty
 }
 
-// locked calls f under mu, and then applies the machine's effects. A closed node returns ErrClosed instead.
+// locked calls f under mu, and then applies the state machine's effects. A closed node returns ErrClosed instead.
 func (n *Node) locked(f func() error) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -168,7 +168,7 @@ func (n *Node) step(f func() error) error {
 
 func (n *Node) applyPending() { n.applyEffects(n.machine.Take()) }
 
-// applyEffects performs the effects that the machine has requested. The caller holds mu.
+// applyEffects performs the effects that the state machine has requested. The caller holds mu.
 func (n *Node) applyEffects(e spread.Effects) {
 	for _, s := range e.Sends {
 		n.stats.Sent += int64(len(s.Frame))
@@ -213,8 +213,8 @@ func (n *Node) applyEffects(e spread.Effects) {
 	}
 }
 
-// handle handles an event of the overlay. Two nodes may be linked in several overlay groups, and the machine has one link for all
-// of them. So the machine gets Down only when the last of these links ends. A repeated Up does nothing.
+// handle handles an event of the overlay. Two nodes may be linked in several overlay groups, and the state machine has one link
+// for all of them. So the state machine gets Down only when the last of these links ends. A repeated Up does nothing.
 func (n *Node) handle(e overlay.Event) {
 	_ = n.locked(func() error {
 		switch e := e.(type) {
@@ -364,8 +364,8 @@ const handOverTimeout, closeTimeout = 2 * time.Second, 30 * time.Second
 // without stores gets ErrUndelivered if it has such a write. Changes that a node has merely received are discarded with it.
 func (n *Node) Close() error { return n.close() }
 
-// shutDown implements Close, and runs once. It sends the last changes to the neighbours, stops the machine and the goroutines,
-// and then writes and closes the store.
+// shutDown implements Close, and runs once. It sends the last changes to the neighbours, stops the state machine and the
+// goroutines, and then writes and closes the store.
 func (n *Node) shutDown() error {
 	if !n.world.Simulated() {
 		n.mu.Lock()

@@ -14,9 +14,9 @@ import (
 )
 
 // This file decides when the node's processes and invariants run. Each key of a process is a job, and a run is one call of the
-// process's function for that key (turn.go). A run records what it reads. When one of those variables changes, requestRun queues
-// the job again, or delays it until a later tick. After the node has released mu, dispatch starts workers, which take jobs from
-// the queue. dispatch, startWorker and finish are called without Node.mu, and the other methods with it.
+// process's function for that key (run_engine.go). A run records what it reads. When one of those variables changes, requestRun
+// queues the job again, or delays it until a later tick. After the node has released mu, dispatch starts workers, which take jobs
+// from the queue. dispatch, startWorker and finish are called without Node.mu, and the other methods with it.
 
 const (
 	// runTimeout bounds the context of a run.

@@ -32,8 +32,8 @@ type Status struct {
 	// including the maintenance of the links.
 	Sent, Received int64
 	Overlay        overlay.Stats
-	// Entries counts the rows (one for each replica) of each GCounter that were sent, and the other deltas as Config.Entries
-	// says. Retransmissions count too.
+	// Entries counts the rows (one for each replica) of each GCounter that were sent, and the other deltas according to
+	// Config.Entries. Retransmissions count too.
 	Entries int64
 }
 

@@ -183,8 +183,8 @@ type loading struct {
 }
 
 // Load loads a record that Save has stored. Call it for each record whose key begins with "w", in the order of their keys, and
-// before any other method. It does not keep value. A copy that is damaged, or that other code has computed, is deleted and
-// fetched again. That is not an error: Load fails only if it is called wrongly.
+// before any other method. It does not keep value. A copy that is damaged, or that a different build of the view has computed, is
+// deleted and fetched again. That is not an error: Load fails only if it is called wrongly.
 func (c *Copies) Load(key string, value []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

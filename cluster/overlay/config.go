@@ -142,7 +142,7 @@ const (
 	MaxPacket = MaxPayload + 128<<10
 	// MaxAddr bounds the length of an address.
 	MaxAddr = 255
-	// MaxGroups bounds the groups that a node carries.
+	// MaxGroups bounds the groups that a node takes part in.
 	MaxGroups = 256
 	// MaxLinks bounds the neighbours of a node in one group, and its contacts.
 	MaxLinks = 4096

@@ -35,10 +35,10 @@
 //
 // The subscribers of a [Group] form a HyParView of their own, with its own trees, regardless of the membership. So no other node
 // sees their payloads. They find each other through small advertisements (adverts) that are broadcast to all nodes. Clients of
-// [ClientServer] link only to servers, so a server carries the groups of its clients.
+// [ClientServer] link only to servers, so a server relays the broadcasts of its clients' groups.
 //
 // An advert is sent every 15 seconds, and a new subscriber has its links after a few seconds. A server that subscribes to a group
-// which it has carried for clients does not deliver the earlier broadcasts.
+// whose broadcasts it has relayed for clients does not deliver the earlier broadcasts.
 //
 // # Faults and the monitor
 //
@@ -46,8 +46,8 @@
 // an [Alert] for each [Problem] that persists, initiates repairs, and keeps a [Snapshot] of each change.
 //
 // Set Monitor on one node or a few, and list their addresses in host.Config.Monitors on all nodes. Nodes report their
-// links of [Everybody] every three seconds. A problem that lasts for three rounds raises an Alert, and a warning in the
-// log. The monitor repairs it unless [MonitorConfig.AlertOnly] is set, and so may add links to a Static topology:
+// links of [Everybody] every three seconds. A problem that lasts for three of the monitor's scans raises an Alert, and a warning
+// in the log. The monitor repairs it unless [MonitorConfig.AlertOnly] is set, and so may add links to a Static topology:
 //
 //   - An [Isolated] node, or one node of a [Split], is told to link to the largest component.
 //   - For a [OneWay] link, the node that does not hear the other is told to link again. A fault of the network remains.
@@ -105,6 +105,6 @@ package overlay
 //   - An advert is a broadcast to Everybody that names the leader of one component of a group.
 //   - A client is a node with Config.Client. Its links do not count towards Config.Active.
 //   - A membership is the strategy that chooses a node's neighbours ([Membership]), not the glossary's table of silos.
-//   - A node carries a group if it forwards the group's broadcasts, as a subscriber or on behalf of its clients.
+//   - A node takes part in a group if it forwards the group's broadcasts, as a subscriber or on behalf of its clients.
 //   - A newcomer is a node that is joining. A shuffle is an exchange of samples of the nodes that two nodes know.
 //   - A span is a range of one sender's broadcast numbers ([Span]). Gossip is a message that carries a broadcast's payload.

@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// This file has the groups that a node takes part in: Everybody, those that it subscribes to, and at a server those that it
-// carries for its clients. It creates and drops them, and implements the adverts by which the subscribers of a group find each
-// other. The methods of a group for links are in link.go, and those for broadcasts in plumtree.go and repair.go.
+// This file has the groups that a node takes part in: Everybody, those that it subscribes to, and at a server those whose
+// broadcasts it relays for its clients. It creates and drops them, and implements the adverts by which the subscribers of a group
+// find each other. The methods of a group for links are in link.go, and those for broadcasts in plumtree.go and repair.go.
 
 // group is a node's state for one group: its links to neighbours, and its part of each sender's broadcast tree over those links.
 type group struct {
 	m          *Machine
 	id         Group
-	subscribed bool // false at a server that only carries the group for its clients
+	subscribed bool // false at a server that only relays the group's broadcasts for its clients
 
 	membership             membership
 	links                  []*link          // sorted by id
@@ -75,8 +75,8 @@ func (m *Machine) subscribe(id Group) error {
 	return nil
 }
 
-// handleUnknownGroup handles a message of a group that this node does not carry. If a client asks a server for a link, the server
-// begins to carry the group, and returns it. Otherwise the result is nil, and the link that the sender asks for or assumes is
+// handleUnknownGroup handles a message of a group that this node does not take part in. If a client asks a server for a link, the
+// server joins the group, and returns it. Otherwise the result is nil, and the link that the sender asks for or assumes is
 // disconnected.
 func (m *Machine) handleUnknownGroup(from Peer, msg *Message) *group {
 	if msg.Kind == KindRequest && msg.Client && m.cfg.Membership == ClientServer && !m.cfg.Client && len(m.groups) <= MaxGroups {

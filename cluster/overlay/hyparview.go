@@ -18,13 +18,13 @@ const (
 	// A shuffle lists the node itself, shuffleActive neighbours, and shufflePassive passive peers.
 	shuffleActive, shufflePassive = 3, 4
 
-	shuffleBeats  = 10
-	fillBeats     = 5  // the interval between requests for the last missing link
-	leaderBeats   = 20 // a leader with no sign of life for this long is forgotten
-	settledBeats  = 6  // how long a node must have had its leader before it treats a different leader as a sign of a partition
-	minProbeBeats = 4
-	maxProbeBeats = 32
-	minJoinQuota  = 4
+	shuffleBeats      = 10
+	fillBeats         = 5  // the interval between requests for the last missing link
+	leaderBeats       = 20 // a leader with no sign of life for this long is forgotten
+	stableLeaderBeats = 6  // how long a node must have had its leader before it treats a different leader as a sign of a partition
+	minProbeBeats     = 4
+	maxProbeBeats     = 32
+	minJoinQuota      = 4
 )
 
 // hyParView keeps Config.Active links, and passive peers to replace them. It adds three things to the paper.
@@ -205,7 +205,7 @@ func (h *hyParView) askContacts(alone bool) {
 	}
 
 	h.probeIn--
-	if h.probeIn > 0 || !h.settled() {
+	if h.probeIn > 0 || !h.hasStableLeader() {
 		return
 	}
 
@@ -229,8 +229,10 @@ func (h *hyParView) setLeader(leader machine.NodeID, seenAt time.Duration) {
 	h.leaderSeenAt = seenAt
 }
 
-// settled reports whether the node has had its leader for settledBeats.
-func (h *hyParView) settled() bool { return h.g.m.now-h.leaderSince >= h.g.m.inBeats(settledBeats) }
+// hasStableLeader reports whether the node has had its leader for stableLeaderBeats.
+func (h *hyParView) hasStableLeader() bool {
+	return h.g.m.now-h.leaderSince >= h.g.m.inBeats(stableLeaderBeats)
+}
 
 // samplePeers returns a random sample of this node's neighbours and passive peers.
 func (h *hyParView) samplePeers(except machine.NodeID) []Peer {
@@ -275,7 +277,7 @@ func (h *hyParView) handle(from Peer, msg *Message) {
 	case KindProbe:
 		// A different leader means a different component. Right after a change of leader, it may only mean that the change is
 		// still propagating.
-		if msg.Peer.ID != h.leader && h.settled() {
+		if msg.Peer.ID != h.leader && h.hasStableLeader() {
 			g.request(from, true)
 		}
 	}

@@ -10,16 +10,16 @@ import (
 )
 
 // This file watches the links of an overlay. Every reportBeats heartbeats, each node sends its links to its monitors (report),
-// and a node that is a monitor runs a round. A round builds a Snapshot of the latest reports, and analyses it (snapshot.go). It
+// and a node that is a monitor runs a scan. A scan builds a Snapshot of the latest reports, and analyses it (snapshot.go). It
 // raises an Alert for each problem that has persisted, orders links that repair it, and keeps the snapshot if it is new.
 
 const (
-	reportBeats  = 3       // the interval between reports, and between the monitor's rounds
-	silentRounds = 4       // the rounds without a report after which a node counts as silent
-	alertRounds  = 3       // the rounds that a problem must persist, because reports are from different moments and links change
-	forgetRounds = 200     // the rounds after which a silent node is forgotten
-	maxWatched   = 1 << 20 // the limit of nodes and links in the current reports, and separately in all snapshots
-	maxRepairs   = 64      // per round
+	reportBeats = 3       // the interval between reports, and between the monitor's scans
+	silentScans = 4       // the scans without a report after which a node counts as silent
+	alertScans  = 3       // the scans that a problem must persist, because reports are from different moments and links change
+	forgetScans = 200     // the scans after which a silent node is forgotten
+	maxWatched  = 1 << 20 // the limit of nodes and links in the current reports, and separately in all snapshots
+	maxRepairs  = 64      // per scan
 )
 
 type monitor struct {
@@ -27,7 +27,7 @@ type monitor struct {
 	cfg       MonitorConfig
 	nodes     map[machine.NodeID]*receivedReport
 	size      int       // the nodes and links in all reports
-	open      []finding // the problems of the last round
+	open      []finding // the problems of the last scan
 	snapshots []Snapshot
 }
 
@@ -37,10 +37,10 @@ type receivedReport struct {
 	at time.Duration
 }
 
-// finding is a problem, and the number of rounds for which it has lasted.
+// finding is a problem, and the number of scans for which it has lasted.
 type finding struct {
 	Problem
-	rounds int
+	scans int
 }
 
 func newMonitor(m *Machine, cfg MonitorConfig) *monitor {
@@ -65,7 +65,7 @@ func (m *Machine) report() {
 
 	if m.monitor != nil {
 		m.monitor.onReport(m.self, &msg)
-		m.monitor.round()
+		m.monitor.scan()
 	}
 }
 
@@ -93,15 +93,15 @@ func (o *monitor) forget(id machine.NodeID) {
 	}
 }
 
-func (o *monitor) round() {
+func (o *monitor) scan() {
 	m := o.m
 	snapshot := Snapshot{At: m.now}
 	var silent []Problem
 	for _, id := range slices.Sorted(maps.Keys(o.nodes)) {
 		switch w := o.nodes[id]; {
-		case m.now-w.at > m.inBeats(forgetRounds*reportBeats):
+		case m.now-w.at > m.inBeats(forgetScans*reportBeats):
 			o.forget(id)
-		case m.now-w.at > m.inBeats(silentRounds*reportBeats):
+		case m.now-w.at > m.inBeats(silentScans*reportBeats):
 			silent = append(silent, Problem{Trouble: Silent, Node: w.Peer})
 		default:
 			snapshot.Nodes = append(snapshot.Nodes, w.Report)
@@ -117,39 +117,39 @@ func (o *monitor) round() {
 	o.keepSnapshot(snapshot)
 }
 
-// alert raises and ends alerts, and returns the problems that have persisted. A problem is the same from round to round even if
-// its Size changes. The first loop removes the current problems from rounds, so those that remain there have ended.
+// alert raises and ends alerts, and returns the problems that have persisted. A problem is the same from scan to scan even if its
+// Size changes. The first loop removes the current problems from the map scans, so those that remain there have ended.
 func (o *monitor) alert(problems []Problem) (persistent []Problem) {
 	key := func(p Problem) Problem {
 		p.Size = 0
 		return p
 	}
 
-	rounds := make(map[Problem]int, len(o.open))
+	scans := make(map[Problem]int, len(o.open))
 	for _, f := range o.open {
-		rounds[key(f.Problem)] = f.rounds
+		scans[key(f.Problem)] = f.scans
 	}
 
 	open := make([]finding, len(problems))
 	for i, p := range problems {
-		open[i] = finding{p, rounds[key(p)]}
-		delete(rounds, key(p))
+		open[i] = finding{p, scans[key(p)]}
+		delete(scans, key(p))
 
-		// Only rounds with fresh reports count, because the last report of a node that has died proves nothing about its links.
+		// Only scans with fresh reports count, because the last report of a node that has died proves nothing about its links.
 		if p.Trouble == Silent || o.fresh(p.Node) && o.fresh(p.Other) {
-			open[i].rounds++
-			if open[i].rounds == alertRounds {
+			open[i].scans++
+			if open[i].scans == alertScans {
 				o.m.emit(Alert{Problem: p})
 			}
 		}
 
-		if open[i].rounds >= alertRounds {
+		if open[i].scans >= alertScans {
 			persistent = append(persistent, p)
 		}
 	}
 
 	for _, f := range o.open {
-		if rounds[key(f.Problem)] >= alertRounds {
+		if scans[key(f.Problem)] >= alertScans {
 			o.m.emit(Alert{f.Problem, true})
 		}
 	}
@@ -158,8 +158,7 @@ func (o *monitor) alert(problems []Problem) (persistent []Problem) {
 	return persistent
 }
 
-// fresh reports whether a node has reported since about the last round. It is also true of an unknown node, such as the zero
-// Peer.
+// fresh reports whether a node has reported since about the last scan. It is also true of an unknown node, such as the zero Peer.
 func (o *monitor) fresh(p Peer) bool {
 	w := o.nodes[p.ID]
 	return w == nil || o.m.now-w.at <= o.m.inBeats(reportBeats+1)

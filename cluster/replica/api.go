@@ -11,8 +11,9 @@ import (
 // This file is the contract between a Machine and its host. The host supplies the states (Object, Config), gives each Input
 // to Machine.Step, and carries out the Effects that Step returns.
 
-// Object is the state of one variable. The machine calls it only during Step, so other code that reads or changes it must hold
-// the lock that guards Step. No method may retain or change its argument, and returned slices are not changed afterwards.
+// Object is the state of one variable. The machine calls it only during Step, so any code of the host that reads or changes it
+// must hold the lock that guards Step. No method may retain or change its argument, and returned slices are not changed
+// afterwards.
 type Object interface {
 	// Join merges a delta and returns the novelty: the part of the delta that the state did not hold, or nil if it held
 	// everything. After an error, the state is unchanged. The delta comes from another node, so Join must be safe for any bytes.
@@ -67,11 +68,11 @@ type Config struct {
 	// Retry is how long the machine waits for an answer or an acknowledgement before it retransmits; the wait doubles up to 16
 	// times this while none comes. Announcements wait for half of it. Default 500 ms.
 	Retry time.Duration
-	// AntiEntropy is the time in which one slow pass over everything is made with each neighbour. It costs one Hash of every
-	// variable that has changed since the last one, and one message if nothing differs. Kinds that differ, or of which more than
-	// a few thousand variables have changed, cost half a byte of traffic for each variable. A variable whose novelties are
-	// travelling along trees is repaired only when two passes in a row find a difference, and with about two neighbours at a
-	// time. Default 10 s; negative: never.
+	// AntiEntropy is the time in which one pass over everything is made with each neighbour. It costs one Hash of every variable
+	// that has changed since the last one, and one message if nothing differs. Kinds that differ, or of which more than a few
+	// thousand variables have changed, cost half a byte of traffic for each variable. A variable whose novelties are travelling
+	// along trees is repaired only when two passes in a row find a difference, and with about two neighbours at a time. Default
+	// 10 s; negative: never.
 	AntiEntropy time.Duration
 }
 

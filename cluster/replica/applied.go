@@ -20,9 +20,9 @@ type Delta struct {
 	Bytes []byte
 }
 
-// reach is how far a node is in the common log. The node has every delta up to pos, except that it may lack the deltas of a kind
+// logProgress is how far a node is in the common log. The node has every delta up to pos, except that it may lack the deltas of a kind
 // for which it has skipped a delta (see Omitted), up to the position of that omission.
-type reach struct {
+type logProgress struct {
 	pos     uint64
 	omitted []omission // one for each kind at most
 }
@@ -33,7 +33,7 @@ type omission struct {
 	pos  uint64 `pb:"3"`
 }
 
-func (r *reach) omit(in Omitted) {
+func (r *logProgress) omit(in Omitted) {
 	if i := slices.IndexFunc(r.omitted, func(o omission) bool { return o.kind == in.Kind }); i >= 0 {
 		r.omitted[i].pos = max(r.omitted[i].pos, in.Pos)
 		return
@@ -41,13 +41,13 @@ func (r *reach) omit(in Omitted) {
 	r.omitted = append(r.omitted, omission{in.Kind, in.Pos})
 }
 
-func (r *reach) has(d Delta) bool {
+func (r *logProgress) has(d Delta) bool {
 	return d.Pos <= r.pos && !slices.ContainsFunc(r.omitted, func(o omission) bool { return d.Pos <= o.pos && o.kind == d.Key.Kind() })
 }
 
 // hasAll reports whether the node has all the given deltas, which are in the order of the log. It may return false although the
 // node has them.
-func (r *reach) hasAll(deltas []Delta) bool {
+func (r *logProgress) hasAll(deltas []Delta) bool {
 	return deltas[len(deltas)-1].Pos <= r.pos && !slices.ContainsFunc(r.omitted, func(o omission) bool { return deltas[0].Pos <= o.pos })
 }
 
@@ -74,7 +74,7 @@ func (m *Machine) onApplied(deltas []Delta) {
 		a.bytes += frame{key: d.Key, delta: d.Bytes}.size()
 	}
 
-	m.reach.pos = max(m.reach.pos, deltas[len(deltas)-1].Pos)
+	m.logProgress.pos = max(m.logProgress.pos, deltas[len(deltas)-1].Pos)
 	m.applied.push(a)
 
 	// Deltas do not wait if the queue is full, or if the setting tuning.Values.SendLate is off.
@@ -87,7 +87,7 @@ func (m *Machine) onApplied(deltas []Delta) {
 func (m *Machine) tickApplied() {
 	for _, p := range m.sortedPeers {
 		// Acknowledgements carry the position in the common log, and reportedPos is the position in the last one.
-		p.ackDue = p.ackDue || p.reportedPos != m.reach.pos
+		p.ackDue = p.ackDue || p.reportedPos != m.logProgress.pos
 	}
 
 	for m.applied.len() > 0 {
@@ -99,7 +99,7 @@ func (m *Machine) tickApplied() {
 }
 
 func (m *Machine) reachedByAll(deltas []Delta) bool {
-	return !slices.ContainsFunc(m.sortedPeers, func(p *peer) bool { return !p.reach.hasAll(deltas) })
+	return !slices.ContainsFunc(m.sortedPeers, func(p *peer) bool { return !p.logProgress.hasAll(deltas) })
 }
 
 // releaseApplied ends the wait of the oldest deltas. It forwards them as redundant novelties to the neighbours that lack them.
@@ -114,7 +114,7 @@ func (m *Machine) releaseApplied() {
 	for _, d := range a.deltas {
 		holders = holders[:0]
 		for _, p := range m.sortedPeers {
-			if p.reach.has(d) {
+			if p.logProgress.has(d) {
 				holders = append(holders, p.id)
 			}
 		}

@@ -13,14 +13,14 @@ import (
 // This file is the sender's side of broadcast trees; graft.go is the receiver's. disseminate gets each durable novelty, local or
 // received. It pushes the payload into the streams of some replica peers. The others get only its id, an announcement, which first
 // waits in Machine.announcements. The announcement is dropped if the root, the node where the novelty began, has the same replica
-// peers as this node, and meanwhile settles the novelty: declares that all of them have logged it. Otherwise a Tick sends it
-// (releaseDue), and answerGrafts answers a neighbour that asks for the payload.
+// peers as this node, and meanwhile declares the novelty stable, which means that all of them have logged it. Otherwise a Tick
+// sends it (releaseDue), and answerGrafts answers a neighbour that asks for the payload.
 
 const (
 	// maxFlooded is the number of replica peers up to which a node starts no tree. Among three nodes a tree would save two frames,
-	// cost two notes, and make the detour around a broken link slower.
+	// cost two control messages, and make the detour around a broken link slower.
 	maxFlooded = 2
-	// An announcement waits for Config.Retry/holdDivisor. Meanwhile the tree delivers the payload, or the root settles it.
+	// An announcement waits for Config.Retry/holdDivisor. Meanwhile the tree delivers the payload, or the root declares it stable.
 	holdDivisor = 2
 	// maxRoots is the number of roots whose trees are kept, at least.
 	maxRoots = 1 << 12
@@ -30,12 +30,12 @@ const (
 
 // broadcast is a delta that travels along a tree. It is forwarded whole, so that its id means the same everywhere.
 type broadcast struct {
-	id          uint64 // see broadcastID
-	root        uint64 // the tag of the node where it began
-	sharersHash uint64 // identifies the root and its replica peers, to all of which the root has sent it
+	id             uint64 // see broadcastID
+	root           uint64 // the incarnation hash of the node where it began
+	replicaSetHash uint64 // identifies the root and its replica peers, to all of which the root has sent it
 
-	entry   *entry
-	settled bool // the root has declared that all its replica peers have logged it
+	entry  *entry
+	stable bool // the root has declared that all its replica peers have logged it
 
 	pendingAcks  int     // at the root: how many acknowledgements are outstanding
 	replicaPeers []*peer // at the root: the neighbours to notify when all acknowledgements have arrived
@@ -45,17 +45,17 @@ type broadcast struct {
 // that equals it have the same id.
 func broadcastID(position uint64, delta []byte) uint64 { return mix(position, xxh3.Hash(delta)) }
 
-// tag identifies one incarnation of a node.
-func tag(id machine.NodeID, incarnation machine.Incarnation) uint64 {
+// incarnationHash identifies one incarnation of a node.
+func incarnationHash(id machine.NodeID, incarnation machine.Incarnation) uint64 {
 	return max(mix(uint64(id), uint64(incarnation)), rootless+1)
 }
 
-// sharersHash returns a hash of this node and its replica peers. It is the same on all nodes that share a variable with just each
+// replicaSetHash returns a hash of this node and its replica peers. It is the same on all nodes that share a variable with just each
 // other.
-func (m *Machine) sharersHash(replicaPeers []*peer) uint64 {
-	sum := m.tag
+func (m *Machine) replicaSetHash(replicaPeers []*peer) uint64 {
+	sum := m.incarnationHash
 	for _, p := range replicaPeers {
-		sum += p.tag
+		sum += p.incarnationHash
 	}
 	return sum
 }
@@ -70,7 +70,7 @@ type pendingAnnouncement struct {
 
 // isObsolete reports whether all replica peers are known to have the broadcast, or its variable was evicted.
 func (h *pendingAnnouncement) isObsolete() bool {
-	return h.covered && h.broadcast.settled || h.broadcast.entry.evicted
+	return h.covered && h.broadcast.stable || h.broadcast.entry.evicted
 }
 
 // announcementQueue holds the pending announcements, numbered in order.
@@ -98,21 +98,21 @@ func (m *Machine) disseminate(l unloggedNovelty, redundant bool) {
 	}
 
 	if f.broadcast != nil {
-		// For up to two periods of Config.Retry, slow passes expect this variable to differ: see shouldPostpone.
+		// For up to two periods of Config.Retry, periodic passes expect this variable to differ: see shouldPostpone.
 		e.busyUntil = m.retryPeriod() + 2
 	}
 
-	covered := t != nil && (f.broadcast.sharersHash == m.sharersHash(replicaPeers) || m.hooks.trustReplicaSetHash.On())
+	covered := t != nil && (f.broadcast.replicaSetHash == m.replicaSetHash(replicaPeers) || m.hooks.trustReplicaSetHash.On())
 	pending := pendingAnnouncement{frame: f, since: m.now, covered: covered}
 	for _, p := range replicaPeers {
 		switch {
-		case p.id == l.from || slices.Contains(l.otherHolders, p.id) || f.broadcast != nil && p.tag == f.broadcast.root:
+		case p.id == l.from || slices.Contains(l.otherHolders, p.id) || f.broadcast != nil && p.incarnationHash == f.broadcast.root:
 		case pending.lazy(t, p):
 			pending.recipients = append(pending.recipients, p)
 		default:
-			// This node is the root, and counts the acknowledgements that it needs to settle the broadcast.
+			// This node is the root, and counts the acknowledgements that it needs to declare the broadcast stable.
 			if f.broadcast != nil && t == nil && !redundant {
-				f.broadcast.pendingAcks++ // even if it does not enter the stream, in which case it is never settled
+				f.broadcast.pendingAcks++ // even if it does not enter the stream, in which case it never becomes stable
 			}
 			m.push(p, e, f, redundant)
 		}
@@ -143,7 +143,7 @@ func (h *pendingAnnouncement) lazy(t *tree.Tree[machine.NodeID], p *peer) bool {
 func (m *Machine) originate(e *entry, novelty []byte, redundant bool) *broadcast {
 	bc := &broadcast{id: broadcastID(e.position, novelty), root: rootless, entry: e}
 	if !redundant {
-		bc.root, bc.sharersHash, bc.replicaPeers = m.tag, m.sharersHash(e.replicaPeers), e.replicaPeers
+		bc.root, bc.replicaSetHash, bc.replicaPeers = m.incarnationHash, m.replicaSetHash(e.replicaPeers), e.replicaPeers
 	}
 
 	m.seen.Put(bc.id, bc)
@@ -151,21 +151,21 @@ func (m *Machine) originate(e *entry, novelty []byte, redundant bool) *broadcast
 	return bc
 }
 
-// countAck counts a neighbour that has logged a broadcast. When all have, the root settles it, so that none of its replica peers
-// needs to announce it.
+// countAck counts a neighbour that has logged a broadcast. When all have, the root declares it stable, so that none of its
+// replica peers needs to announce it.
 func (m *Machine) countAck(bc *broadcast) {
 	if bc.pendingAcks == 0 {
 		return
 	}
 
 	bc.pendingAcks--
-	if bc.pendingAcks > 0 && !m.hooks.settleEarly.On() {
+	if bc.pendingAcks > 0 && !m.hooks.stableEarly.On() {
 		return
 	}
 
 	for _, p := range bc.replicaPeers {
 		if p.up && p.trees {
-			p.note.settled = append(p.note.settled, bc.id)
+			p.treeControl.stable = append(p.treeControl.stable, bc.id)
 		}
 	}
 }
@@ -230,7 +230,7 @@ func (m *Machine) announce(p *peer, f frame) {
 	}
 }
 
-// answerGrafts replies with payloads from the window. It sends them in notes, outside the stream, because the stream's
+// answerGrafts replies with payloads from the window. It sends them in control messages, outside the stream, because the stream's
 // acknowledgements wait for exactly these payloads.
 func (m *Machine) answerGrafts(p *peer, ids []uint64) {
 	wanted := make(map[uint64]bool, len(ids))
@@ -250,7 +250,7 @@ func (m *Machine) answerGrafts(p *peer, ids []uint64) {
 		m.trees.Of(f.broadcast.root).Graft(p.id)
 		size += f.size()
 		if size > m.cfg.MaxMessage && len(frames) > 0 {
-			m.send(p, message{note: &note{graftAnswers: frames}})
+			m.send(p, message{treeControl: &treeControl{graftAnswers: frames}})
 			frames = nil
 			size = f.size()
 		}
@@ -260,6 +260,6 @@ func (m *Machine) answerGrafts(p *peer, ids []uint64) {
 	}
 
 	if len(frames) > 0 {
-		m.send(p, message{note: &note{graftAnswers: frames}})
+		m.send(p, message{treeControl: &treeControl{graftAnswers: frames}})
 	}
 }

@@ -176,7 +176,7 @@ func (k *kinds) appendFrame(b []byte, f frame) []byte {
 	p := payload{key: f.key, delta: f.delta}
 	if f.broadcast != nil {
 		p.root = f.broadcast.root
-		p.sharersHash = f.broadcast.sharersHash
+		p.replicaSetHash = f.broadcast.replicaSetHash
 	}
 
 	if len(f.delta) == 0 && f.key.Key() == "" && k.number(f.key.Kind()) == 0 { // without a field, it would be empty, and be decoded as an end marker
@@ -191,7 +191,7 @@ func (k *kinds) decodeFrame(b []byte) (frame, error) {
 	err := takePayload(b, &p, k)
 	f := frame{key: p.key, delta: p.delta}
 	if p.root != 0 {
-		f.broadcast = &broadcast{root: p.root, sharersHash: p.sharersHash}
+		f.broadcast = &broadcast{root: p.root, replicaSetHash: p.replicaSetHash}
 	}
 
 	return f, err

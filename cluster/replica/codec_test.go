@@ -28,7 +28,7 @@ func drawMessage(t *rapid.T) *message {
 	payload := rapid.Custom(func(t *rapid.T) frame {
 		f := frame{key: id.Draw(t, "key"), delta: append(data.Draw(t, "delta"), 1)}
 		if rapid.Bool().Draw(t, "news") {
-			f.broadcast = &broadcast{root: rapid.Uint64Min(1).Draw(t, "root"), sharersHash: number.Draw(t, "circle")}
+			f.broadcast = &broadcast{root: rapid.Uint64Min(1).Draw(t, "root"), replicaSetHash: number.Draw(t, "circle")}
 		}
 		return f
 	})
@@ -62,13 +62,13 @@ func drawMessage(t *rapid.T) *message {
 			m.sums.sums = append(m.sums.sums, number.Draw(t, "sum"))
 		}
 	case 3:
-		m.pages = &pages{id: number.Draw(t, "id"), last: number.Draw(t, "last"), stalled: rapid.Bool().Draw(t, "stalled")}
+		m.sumsReply = &sumsReply{id: number.Draw(t, "id"), last: number.Draw(t, "last"), stalled: rapid.Bool().Draw(t, "stalled")}
 		for range rapid.IntRange(0, 4).Draw(t, "segments") {
 			s := segment{lo: number.Draw(t, "lo"), last: number.Draw(t, "last")}
 			for range rapid.IntRange(0, 4).Draw(t, "entries") {
 				s.entries = append(s.entries, keyHash{id.Draw(t, "key"), number.Draw(t, "hash")})
 			}
-			m.pages.segments = append(m.pages.segments, s)
+			m.sumsReply.segments = append(m.sumsReply.segments, s)
 		}
 	case 4:
 		m.digests = &digests{id: number.Draw(t, "id")}
@@ -87,15 +87,15 @@ func drawMessage(t *rapid.T) *message {
 			m.totals.kinds = append(m.totals.kinds, kindSum{id.Draw(t, "kind").Kind(), number.Draw(t, "sum")})
 		}
 	case 8:
-		m.note = &note{}
-		for _, list := range []*[]uint64{&m.note.grafts, &m.note.prunes, &m.note.settled} {
+		m.treeControl = &treeControl{}
+		for _, list := range []*[]uint64{&m.treeControl.grafts, &m.treeControl.prunes, &m.treeControl.stable} {
 			*list = append(*list, rapid.SliceOfN(number, 0, 3).Draw(t, "numbers")...)
 		}
-		m.note.graftAnswers = append(m.note.graftAnswers, rapid.SliceOfN(payload, 0, 3).Draw(t, "supplies")...)
+		m.treeControl.graftAnswers = append(m.treeControl.graftAnswers, rapid.SliceOfN(payload, 0, 3).Draw(t, "supplies")...)
 	case 7:
-		m.unequal = &unequal{id: number.Draw(t, "id")}
+		m.totalsReply = &totalsReply{id: number.Draw(t, "id")}
 		for range rapid.IntRange(0, 4).Draw(t, "kinds") {
-			m.unequal.kinds = append(m.unequal.kinds, id.Draw(t, "kind").Kind())
+			m.totalsReply.kinds = append(m.totalsReply.kinds, id.Draw(t, "kind").Kind())
 		}
 	}
 
@@ -146,14 +146,15 @@ func FuzzReceive(f *testing.F) {
 	f.Add((&message{to: 1, batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{key: key(1), delta: []byte{1, 1, 0}}, {}}}}).encode())
 	f.Add((&message{to: 1, ack: &ack{stream: 1, next: 2, missing: 1}}).encode())
 	f.Add((&message{to: 1, sums: &sums{id: 1, shift: 64, sums: []uint64{7}}}).encode())
-	f.Add((&message{to: 1, pages: &pages{id: 1, last: math.MaxUint64, segments: []segment{{last: math.MaxUint64, entries: []keyHash{{key(2), 3}}}}}}).encode())
+	f.Add((&message{to: 1, sumsReply: &sumsReply{id: 1, last: math.MaxUint64,
+		segments: []segment{{last: math.MaxUint64, entries: []keyHash{{key(2), 3}}}}}}).encode())
 	f.Add((&message{to: 1, digests: &digests{id: 1, items: []keyDigest{{key(1), nil}}}}).encode())
 	f.Add((&message{to: 1, answers: &answers{id: 2, items: []answer{{key: key(1), delta: []byte{9}}}}}).encode())
 	f.Add((&message{to: 1, totals: &totals{id: 1, kinds: []kindSum{{"test.Var", 7}, {"other", 0}}}}).encode())
-	f.Add((&message{to: 1, unequal: &unequal{id: 1, kinds: []string{"test.Var", "other"}}}).encode())
+	f.Add((&message{to: 1, totalsReply: &totalsReply{id: 1, kinds: []string{"test.Var", "other"}}}).encode())
 	f.Add((&message{to: 1, sums: &sums{id: 1, kind: "other", shift: 64, sums: []uint64{7}}}).encode())
 	f.Add((&message{to: 1, trees: true, batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{broadcast: &broadcast{id: 7}, lazy: true}}}}).encode())
-	f.Add((&message{to: 1, note: &note{grafts: []uint64{7}, prunes: []uint64{0}, settled: []uint64{7},
+	f.Add((&message{to: 1, treeControl: &treeControl{grafts: []uint64{7}, prunes: []uint64{0}, stable: []uint64{7},
 		graftAnswers: []frame{{key: key(1), delta: []byte{2, 1, 0}, broadcast: &broadcast{root: 5}}}}}).encode())
 
 	f.Fuzz(func(t *testing.T, b []byte) {

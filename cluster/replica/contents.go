@@ -5,7 +5,7 @@ type Contents struct {
 	Deltas          [][]byte // they alias the message
 	Announcements   int
 	Acknowledgement bool
-	Note            bool // it grafts, prunes, settles, or answers a graft
+	Note            bool // it is a control message: it grafts, prunes, declares a broadcast stable, or answers a graft
 	Comparison      bool // it has sums, hashes or digests
 }
 
@@ -17,20 +17,20 @@ func ContentsOf(message []byte) (c Contents, err error) {
 	}
 
 	c.Acknowledgement = m.ack != nil
-	c.Note = m.note != nil
+	c.Note = m.treeControl != nil
 	var frames []frame
 	switch {
 	case m.batch != nil:
 		frames = m.batch.frames
-	case m.note != nil:
-		frames = m.note.graftAnswers
+	case m.treeControl != nil:
+		frames = m.treeControl.graftAnswers
 	case m.answers != nil:
 		for _, a := range m.answers.items {
 			frames = append(frames, frame{delta: a.delta})
 		}
 	}
 
-	c.Comparison = m.batch == nil && m.ack == nil && m.note == nil
+	c.Comparison = m.batch == nil && m.ack == nil && m.treeControl == nil
 	for _, f := range frames {
 		if f.lazy {
 			c.Announcements++

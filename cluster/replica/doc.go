@@ -29,14 +29,14 @@
 //
 // A payload carries the replica set hash of its root: a hash of the root and its replica peers. A node with the same hash knows
 // that the root sends directly to all of that node's replica peers, as in a full mesh. So its links start out lazy. When all
-// replica peers have acknowledged, the root settles the novelty, and no node announces it. A write then costs one payload and one
-// note for each other node, and their acknowledgements.
+// replica peers have acknowledged, the root declares the novelty stable, and no node announces it. A write then costs one payload
+// and one control message for each other node, and their acknowledgements.
 //
-// If the root has not settled a novelty within half of Config.Retry, 250 ms by default, the others announce it to each
+// If the root has not declared a novelty stable within half of Config.Retry, 250 ms by default, the others announce it to each
 // other.
 //
-// Three replicas do not use a tree. It would save two small frames, cost two notes, and make the detour around a broken link
-// slower.
+// Three replicas do not use a tree. It would save two small frames, cost two control messages, and make the detour around a
+// broken link slower.
 //
 // Each message reports whether its sender supports trees. A neighbour that does not is sent payloads instead of announcements.
 // Older builds skip that field, so trees do not require a new cluster format.
@@ -45,9 +45,9 @@
 //
 // Deltas that all nodes read from one log (Applied) need not be sent. Each node reports its position in that log in its
 // acknowledgements. A delta is sent only to a neighbour that has not reached the delta's position a little later: a neighbour
-// that lags, that has omitted the delta, or whose build does not report its position. The last kind gets the delta at once, and
-// the others after 250 ms. Deltas of that log for variables that not all nodes have are always sent. Under load, they are batched
-// for up to 75 ms (tuning.Values.SpareTime).
+// that lags, that has omitted the delta, or whose build does not report its position. A neighbour with such a build gets the
+// delta at once, and the others after 250 ms. Deltas of that log for variables that not all nodes have are always sent. Under
+// load, they are batched for up to 75 ms (tuning.Values.SpareTime).
 //
 // # Repair
 //
@@ -64,7 +64,7 @@
 // whole exchange, and repeats each request until it is answered. The other side keeps no state for it.
 //
 // A pass begins when a neighbour has a new incarnation, and when the set of shared variables changes (Replaced). If only one kind
-// has changed, the pass covers only that kind. A slow pass every Config.AntiEntropy is the safety net.
+// has changed, the pass covers only that kind. A periodic pass, once per Config.AntiEntropy, is the safety net.
 //
 // Both ends make a pass when they connect. The node with the lower id starts at once. The other starts when the first reports
 // that it is done, and so usually finds nothing.
@@ -80,18 +80,18 @@
 //     position in the common log or in a stream is a sequence number instead.
 //   - A frame is one numbered item of a stream: a novelty, an announcement or an end marker. An end marker is an empty frame,
 //     which signals that the sender's pass or repair has ended. The window holds the frames that are not acknowledged (stream.go).
-//   - A ticket is the sequence number of a Log effect. A tag is a hash of a node's id and incarnation.
-//   - A broadcast is a delta that travels along a tree. A note is a control message that grafts, prunes or settles (broadcast.go,
-//     graft.go).
+//   - A ticket is the sequence number of a Log effect. An incarnation hash is a hash of a node's id and incarnation.
+//   - A broadcast is a delta that travels along a tree. A control message carries grafts, prunes, and the ids of stable
+//     broadcasts (broadcast.go, graft.go).
 //   - A novelty is redundant (Local.Spare) if the neighbours usually get it another way too, so that it may wait.
-//   - The type reach is a node's position in the common log (applied.go).
-//   - The replica set hash (sharersHash) is a hash of a root and its replica peers: see Trees.
+//   - The type logProgress is a node's position in the common log (applied.go).
+//   - The replica set hash (replicaSetHash) is a hash of a root and its replica peers: see Trees.
 //   - A dirty variable may differ from a neighbour's, and waits for a request that carries its digest (repair.go).
 //   - A variable is unloaded while its object is not in memory, and the machine keeps only its key and hash (Machine.Rest).
 //   - A digest is a short description of a state, from which another replica computes the delta that the state lacks.
 //   - A bucket holds the variables in one of a pass's ranges of positions. An index is a list of buckets (index.go).
 //   - An eager link gets payloads, and a lazy link gets announcements. A graft requests a payload and makes the link eager. A
-//     prune makes it lazy. A root settles a broadcast by declaring that all its replica peers have logged it.
+//     prune makes it lazy. A broadcast is stable once all replica peers of its root have logged it.
 //   - Machine.hooks lets tests switch off individual safety measures. Outside tests, every On() is false.
 //
 // # State that the files share

@@ -81,8 +81,8 @@ func putPayload(b []byte, v *payload, c *kinds) []byte {
 	if v.root != 0 {
 		b = protowire.AppendFixed64(append(b, 0x21), uint64(v.root))
 	}
-	if v.sharersHash != 0 {
-		b = protowire.AppendFixed64(append(b, 0x29), uint64(v.sharersHash))
+	if v.replicaSetHash != 0 {
+		b = protowire.AppendFixed64(append(b, 0x29), uint64(v.replicaSetHash))
 	}
 	return b
 }
@@ -113,21 +113,21 @@ func takePayload(b []byte, v *payload, c *kinds) (err error) {
 			v.root = uint64(raw)
 		case 5:
 			raw, _ := f.Raw()
-			v.sharersHash = uint64(raw)
+			v.replicaSetHash = uint64(raw)
 		}
 	}
 	return err
 }
 
-func putNote(b []byte, v *note, c *kinds) []byte {
+func putNote(b []byte, v *treeControl, c *kinds) []byte {
 	for i := range v.grafts {
 		b = protowire.AppendFixed64(append(b, 0x09), uint64(v.grafts[i]))
 	}
 	for i := range v.prunes {
 		b = protowire.AppendFixed64(append(b, 0x11), uint64(v.prunes[i]))
 	}
-	for i := range v.settled {
-		b = protowire.AppendFixed64(append(b, 0x19), uint64(v.settled[i]))
+	for i := range v.stable {
+		b = protowire.AppendFixed64(append(b, 0x19), uint64(v.stable[i]))
 	}
 	for i := range v.graftAnswers {
 		b = append(b, 0x22, 0)
@@ -136,7 +136,7 @@ func putNote(b []byte, v *note, c *kinds) []byte {
 	return b
 }
 
-func takeNote(b []byte, v *note, c *kinds) (err error) {
+func takeNote(b []byte, v *treeControl, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -152,7 +152,7 @@ func takeNote(b []byte, v *note, c *kinds) (err error) {
 			v.prunes = append(v.prunes, uint64(raw))
 		case 3:
 			raw, _ := f.Raw()
-			v.settled = append(v.settled, uint64(raw))
+			v.stable = append(v.stable, uint64(raw))
 		case 4:
 			_, raw := f.Raw()
 			var x frame
@@ -168,10 +168,10 @@ func putAck(b []byte, v *ack, c *kinds) []byte {
 	b = wire.AppendUint(b, 2, uint64(v.next))
 	b = wire.AppendUint(b, 3, uint64(v.missing))
 	b = wire.AppendUint(b, 4, uint64(v.until))
-	b = wire.AppendUint(b, 5, uint64(v.reach.pos))
-	for i := range v.reach.omitted {
+	b = wire.AppendUint(b, 5, uint64(v.logProgress.pos))
+	for i := range v.logProgress.omitted {
 		b = append(b, 0x32, 0)
-		b = wire.Sealed(putOmission(b, &v.reach.omitted[i], c), len(b))
+		b = wire.Sealed(putOmission(b, &v.logProgress.omitted[i], c), len(b))
 	}
 	return b
 }
@@ -198,12 +198,12 @@ func takeAck(b []byte, v *ack, c *kinds) (err error) {
 			v.until = uint64(raw)
 		case 5:
 			raw, _ := f.Raw()
-			v.reach.pos = uint64(raw)
+			v.logProgress.pos = uint64(raw)
 		case 6:
 			_, raw := f.Raw()
 			var x omission
 			err = takeOmission(raw, &x, c)
-			v.reach.omitted = append(v.reach.omitted, x)
+			v.logProgress.omitted = append(v.logProgress.omitted, x)
 		}
 	}
 	return err
@@ -274,7 +274,7 @@ func takeKindSum(b []byte, v *kindSum, c *kinds) (err error) {
 	return err
 }
 
-func putUnequal(b []byte, v *unequal, c *kinds) []byte {
+func putUnequal(b []byte, v *totalsReply, c *kinds) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.id))
 	for i := range v.kinds {
 		b = append(b, 0x12, 0)
@@ -283,7 +283,7 @@ func putUnequal(b []byte, v *unequal, c *kinds) []byte {
 	return b
 }
 
-func takeUnequal(b []byte, v *unequal, c *kinds) (err error) {
+func takeUnequal(b []byte, v *totalsReply, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -349,7 +349,7 @@ func takeSums(b []byte, v *sums, c *kinds) (err error) {
 	return err
 }
 
-func putPages(b []byte, v *pages, c *kinds) []byte {
+func putPages(b []byte, v *sumsReply, c *kinds) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.id))
 	if v.last != 0 {
 		b = protowire.AppendFixed64(append(b, 0x11), uint64(v.last))
@@ -362,7 +362,7 @@ func putPages(b []byte, v *pages, c *kinds) []byte {
 	return b
 }
 
-func takePages(b []byte, v *pages, c *kinds) (err error) {
+func takePages(b []byte, v *sumsReply, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -654,9 +654,9 @@ func putMessage(b []byte, v *message, c *kinds) []byte {
 		b = append(b, 0x2a, 0)
 		b = wire.Sealed(putSums(b, v.sums, c), len(b))
 	}
-	if v.pages != nil {
+	if v.sumsReply != nil {
 		b = append(b, 0x32, 0)
-		b = wire.Sealed(putPages(b, v.pages, c), len(b))
+		b = wire.Sealed(putPages(b, v.sumsReply, c), len(b))
 	}
 	if v.digests != nil {
 		b = append(b, 0x3a, 0)
@@ -670,14 +670,14 @@ func putMessage(b []byte, v *message, c *kinds) []byte {
 		b = append(b, 0x4a, 0)
 		b = wire.Sealed(putTotals(b, v.totals, c), len(b))
 	}
-	if v.unequal != nil {
+	if v.totalsReply != nil {
 		b = append(b, 0x52, 0)
-		b = wire.Sealed(putUnequal(b, v.unequal, c), len(b))
+		b = wire.Sealed(putUnequal(b, v.totalsReply, c), len(b))
 	}
 	b = wire.AppendBool(b, 11, v.trees)
-	if v.note != nil {
+	if v.treeControl != nil {
 		b = append(b, 0x62, 0)
-		b = wire.Sealed(putNote(b, v.note, c), len(b))
+		b = wire.Sealed(putNote(b, v.treeControl, c), len(b))
 	}
 	return b
 }
@@ -715,9 +715,9 @@ func takeMessage(b []byte, v *message, c *kinds) (err error) {
 			v.sums = new(x)
 		case 6:
 			_, raw := f.Raw()
-			var x pages
+			var x sumsReply
 			err = takePages(raw, &x, c)
-			v.pages = new(x)
+			v.sumsReply = new(x)
 		case 7:
 			_, raw := f.Raw()
 			var x digests
@@ -735,17 +735,17 @@ func takeMessage(b []byte, v *message, c *kinds) (err error) {
 			v.totals = new(x)
 		case 10:
 			_, raw := f.Raw()
-			var x unequal
+			var x totalsReply
 			err = takeUnequal(raw, &x, c)
-			v.unequal = new(x)
+			v.totalsReply = new(x)
 		case 11:
 			raw, _ := f.Raw()
 			v.trees = raw != 0
 		case 12:
 			_, raw := f.Raw()
-			var x note
+			var x treeControl
 			err = takeNote(raw, &x, c)
-			v.note = new(x)
+			v.treeControl = new(x)
 		}
 	}
 	return err

@@ -7,7 +7,7 @@ import (
 // This file is the receiver's side of broadcast trees; broadcast.go is the sender's. A neighbour sends either a payload or only its
 // id, an announcement. recordPayload remembers the ids of payloads, and prunes a link that brings a duplicate. await delays the
 // stream's acknowledgement until an announced payload has arrived, from any neighbour. If none arrives, a Tick grafts: it asks an
-// announcer for the payload (tickTrees). Grafts and prunes travel in notes, outside the stream.
+// announcer for the payload (tickTrees). Grafts and prunes travel in control messages, outside the stream.
 
 const (
 	// maxSeen is the number of ids in each of the two generations of Machine.seen, which remembers recent broadcasts. An id that
@@ -57,11 +57,11 @@ func (m *Machine) recordPayload(p *peer, e *entry, f frame, fromGraft bool) *bro
 	// the same root.
 	switch root := f.broadcast.root; {
 	case root == rootless:
-	case root == p.tag || fromGraft && known == nil:
+	case root == p.incarnationHash || fromGraft && known == nil:
 		m.trees.Of(root).Adopt(p.id)
 	case m.trees.Of(root).Arrived(p.id, known != nil && known.root == root):
-		if n := len(p.note.prunes); p.up && (n == 0 || p.note.prunes[n-1] != root) {
-			p.note.prunes = append(p.note.prunes, root)
+		if n := len(p.treeControl.prunes); p.up && (n == 0 || p.treeControl.prunes[n-1] != root) {
+			p.treeControl.prunes = append(p.treeControl.prunes, root)
 		}
 	}
 
@@ -118,19 +118,19 @@ func (m *Machine) tickTrees() {
 	m.releaseDue()
 	m.missing.Due(m.now, func(id uint64, from machine.NodeID) {
 		if p := m.peers[from]; p.up {
-			p.note.grafts = append(p.note.grafts, id)
+			p.treeControl.grafts = append(p.treeControl.grafts, id)
 		}
 	})
 
 	for _, p := range m.sortedPeers {
 		m.releaseAcks(p)
-		m.sendNote(p)
+		m.sendTreeControl(p)
 	}
 }
 
-// sendNote sends the grafts, prunes and settlements that have accumulated for a neighbour. A lost note costs a duplicate, an
-// announcement or a second graft.
-func (m *Machine) sendNote(p *peer) {
+// sendTreeControl sends the grafts, prunes and ids of stable broadcasts that have accumulated for a neighbour. A lost control
+// message costs a duplicate, an announcement or a second graft.
+func (m *Machine) sendTreeControl(p *peer) {
 	limit := max(1, m.cfg.MaxMessage/32) // per list
 	takePart := func(list *[]uint64) []uint64 {
 		n := min(len(*list), limit)
@@ -139,21 +139,21 @@ func (m *Machine) sendNote(p *peer) {
 		return part
 	}
 
-	for n := &p.note; len(n.grafts)+len(n.prunes)+len(n.settled) > 0; {
-		m.send(p, message{note: &note{grafts: takePart(&n.grafts), prunes: takePart(&n.prunes), settled: takePart(&n.settled)}})
+	for n := &p.treeControl; len(n.grafts)+len(n.prunes)+len(n.stable) > 0; {
+		m.send(p, message{treeControl: &treeControl{grafts: takePart(&n.grafts), prunes: takePart(&n.prunes), stable: takePart(&n.stable)}})
 	}
 
-	p.note = note{}
+	p.treeControl = treeControl{}
 }
 
-func (m *Machine) onNote(p *peer, n *note) {
+func (m *Machine) onTreeControl(p *peer, n *treeControl) {
 	for _, root := range n.prunes {
 		m.trees.Of(root).Prune(p.id)
 	}
 
-	for _, id := range n.settled {
-		if known := m.recentBroadcast(id); known != nil && known.root == p.tag {
-			known.settled = true
+	for _, id := range n.stable {
+		if known := m.recentBroadcast(id); known != nil && known.root == p.incarnationHash {
+			known.stable = true
 		}
 	}
 

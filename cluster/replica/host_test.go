@@ -31,17 +31,17 @@ func (p packet) String() string {
 	}
 
 	switch {
-	case m.note != nil:
+	case m.treeControl != nil:
 		return fmt.Sprintf("%v→%v note: grafts %x prunes %x settled %x supplies %d",
-			p.incarnation, m.to, m.note.grafts, m.note.prunes, m.note.settled, len(m.note.graftAnswers))
+			p.incarnation, m.to, m.treeControl.grafts, m.treeControl.prunes, m.treeControl.stable, len(m.treeControl.graftAnswers))
 	case m.batch != nil:
 		return fmt.Sprintf("%v→%v batch s%d base %d first %d frames %d", p.incarnation, m.to, m.batch.stream, m.batch.base, m.batch.first, len(m.batch.frames))
 	case m.ack != nil:
 		return fmt.Sprintf("%v→%v ack %+v", p.incarnation, m.to, *m.ack)
 	case m.sums != nil:
 		return fmt.Sprintf("%v→%v sums %d from %x: %d", p.incarnation, m.to, m.sums.id, m.sums.lo, len(m.sums.sums))
-	case m.pages != nil:
-		return fmt.Sprintf("%v→%v pages %d to %x: %d", p.incarnation, m.to, m.pages.id, m.pages.last, len(m.pages.segments))
+	case m.sumsReply != nil:
+		return fmt.Sprintf("%v→%v pages %d to %x: %d", p.incarnation, m.to, m.sumsReply.id, m.sumsReply.last, len(m.sumsReply.segments))
 	case m.digests != nil:
 		return fmt.Sprintf("%v→%v digests %d: %d", p.incarnation, m.to, m.digests.id, len(m.digests.items))
 	}
@@ -49,8 +49,8 @@ func (p packet) String() string {
 	if m.totals != nil {
 		return fmt.Sprintf("%v→%v totals %d: %v", p.incarnation, m.to, m.totals.id, m.totals.kinds)
 	}
-	if m.unequal != nil {
-		return fmt.Sprintf("%v→%v unequal %d: %v", p.incarnation, m.to, m.unequal.id, m.unequal.kinds)
+	if m.totalsReply != nil {
+		return fmt.Sprintf("%v→%v unequal %d: %v", p.incarnation, m.to, m.totalsReply.id, m.totalsReply.kinds)
 	}
 
 	return fmt.Sprintf("%v→%v answers %d: %d", p.incarnation, m.to, m.answers.id, len(m.answers.items))
@@ -65,7 +65,7 @@ func packetType(p packet) string {
 	switch {
 	case err != nil:
 		return "malformed"
-	case m.note != nil:
+	case m.treeControl != nil:
 		return "note"
 	case m.batch != nil:
 		return "batch"
@@ -73,13 +73,13 @@ func packetType(p packet) string {
 		return "ack"
 	case m.sums != nil:
 		return "sums"
-	case m.pages != nil:
+	case m.sumsReply != nil:
 		return "pages"
 	case m.digests != nil:
 		return "digests"
 	case m.totals != nil:
 		return "totals"
-	case m.unequal != nil:
+	case m.totalsReply != nil:
 		return "unequal"
 	}
 

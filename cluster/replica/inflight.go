@@ -14,8 +14,8 @@ import (
 // them out of a delta. For that, peer.recentAcked holds the last frames that the neighbour has acknowledged, and
 // peer.recentJoined the last frames that it has sent.
 //
-// isPendingDuplicate and clearDuplicateFrames likewise avoid sending a neighbour a delta that it has itself sent to this node. Two
-// frames with the same delta that travel in opposite directions have crossed. All searches are bounded. A frame that they miss
+// isPendingDuplicate and clearDuplicateFrames likewise avoid sending a neighbour a delta that it has itself sent to this node.
+// That happens when two frames with the same delta travel in opposite directions. All searches are bounded. A frame that they miss
 // costs only a duplicate. Without Config.Empty, which creates empty objects, only isPendingDuplicate works.
 
 const (

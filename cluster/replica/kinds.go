@@ -212,7 +212,7 @@ func (m *Machine) onTotals(p *peer, t *totals) {
 
 	p.pass.wait = 0 // this node's requests may have been ignored while the neighbour was fetching, so repeat an open one at once
 	m.yieldToPeerPass(p)
-	answer := &unequal{id: t.id}
+	answer := &totalsReply{id: t.id}
 	isNamed := map[string]bool{}
 	for _, peerSum := range t.kinds {
 		isNamed[peerSum.kind] = true
@@ -238,11 +238,11 @@ func (m *Machine) onTotals(p *peer, t *totals) {
 	}
 
 	slices.Sort(answer.kinds)
-	m.send(p, message{unequal: answer})
+	m.send(p, message{totalsReply: answer})
 }
 
-// onUnequal handles the answer to askTotals. The pass continues with the kinds that may differ, one after the other.
-func (m *Machine) onUnequal(p *peer, u *unequal) {
+// onTotalsReply handles the answer to askTotals. The pass continues with the kinds that may differ, one after the other.
+func (m *Machine) onTotalsReply(p *peer, u *totalsReply) {
 	ps := &p.pass
 	// Ignore an answer that is late or a duplicate.
 	if ps.request == 0 || u.id != ps.request || ps.kindsAnswered {

@@ -41,15 +41,15 @@ type Machine struct {
 	ticket, logged uint64                // the ticket of the last Log effect; the last ticket that is durable
 	unlogged       fifo[unloggedNovelty] // novelties that wait for Logged
 
-	tag           uint64 // identifies this incarnation: see the function tag
-	trees         *tree.Forest[uint64, machine.NodeID]
-	announcements announcementQueue                    // announcements that wait to be sent: see broadcast.go
-	seen          tree.Recent[uint64, *broadcast]      // by id
-	seenUntil     time.Duration                        // when seen next forgets its older half
-	missing       tree.Missing[uint64, machine.NodeID] // announced payloads that have not arrived, and the neighbours that have them
+	incarnationHash uint64 // identifies this incarnation: see the function incarnationHash
+	trees           *tree.Forest[uint64, machine.NodeID]
+	announcements   announcementQueue                    // announcements that wait to be sent: see broadcast.go
+	seen            tree.Recent[uint64, *broadcast]      // by id
+	seenUntil       time.Duration                        // when seen next forgets its older half
+	missing         tree.Missing[uint64, machine.NodeID] // announced payloads that have not arrived, and the neighbours that have them
 
-	reach   reach // this node's position in the common log
-	applied appliedQueue
+	logProgress logProgress // this node's position in the common log
+	applied     appliedQueue
 
 	hooks hooks
 }
@@ -78,7 +78,7 @@ type hooks struct {
 	hash            func(Object) uint64 // instead of Object.Hash
 
 	ackAnnounced        faults.Switch // an announcement is acknowledged before its payload has arrived
-	settleEarly         faults.Switch // a root settles a broadcast at the first acknowledgement
+	stableEarly         faults.Switch // a root declares a broadcast stable at the first acknowledgement
 	trustReplicaSetHash faults.Switch // a root is assumed to reach all of this node's replica peers
 }
 
@@ -94,10 +94,10 @@ func New(cfg Config) *Machine {
 		index: newIndex(), kinds: map[string]*kind{}, emptyIndex: newIndex(),
 		peers: map[machine.NodeID]*peer{},
 
-		tag:     tag(cfg.Self, cfg.Incarnation),
-		trees:   tree.NewForest[uint64, machine.NodeID](maxRoots),
-		seen:    tree.Recent[uint64, *broadcast]{Limit: maxSeen},
-		missing: tree.Missing[uint64, machine.NodeID]{Wait: cfg.Retry / graftDivisor, Retry: cfg.Retry / regraftDivisor, Limit: maxAwaited},
+		incarnationHash: incarnationHash(cfg.Self, cfg.Incarnation),
+		trees:           tree.NewForest[uint64, machine.NodeID](maxRoots),
+		seen:            tree.Recent[uint64, *broadcast]{Limit: maxSeen},
+		missing:         tree.Missing[uint64, machine.NodeID]{Wait: cfg.Retry / graftDivisor, Retry: cfg.Retry / regraftDivisor, Limit: maxAwaited},
 	}
 }
 
@@ -149,7 +149,7 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 	case Applied:
 		m.onApplied(in.Deltas)
 	case Omitted:
-		m.reach.omit(in)
+		m.logProgress.omit(in)
 	case Received:
 		m.receive(in)
 	case Logged:
@@ -294,24 +294,24 @@ func (m *Machine) receive(in Received) {
 	p.trees = msg.trees
 
 	switch {
-	case msg.note != nil:
-		m.onNote(p, msg.note)
+	case msg.treeControl != nil:
+		m.onTreeControl(p, msg.treeControl)
 	case msg.batch != nil:
 		m.onBatch(p, msg.batch, len(in.Message))
 	case msg.ack != nil:
 		m.onAck(p, msg.ack)
 	case msg.sums != nil:
 		m.onSums(p, msg.sums)
-	case msg.pages != nil:
-		m.onPages(p, msg.pages)
+	case msg.sumsReply != nil:
+		m.onSumsReply(p, msg.sumsReply)
 	case msg.digests != nil:
 		m.onDigests(p, msg.digests)
 	case msg.answers != nil:
 		m.onAnswers(p, msg.answers)
 	case msg.totals != nil:
 		m.onTotals(p, msg.totals)
-	case msg.unequal != nil:
-		m.onUnequal(p, msg.unequal)
+	case msg.totalsReply != nil:
+		m.onTotalsReply(p, msg.totalsReply)
 	}
 }
 
@@ -406,7 +406,7 @@ func (m *Machine) send(p *peer, msg message) {
 	if p.up {
 		msg.to = p.incarnation
 		msg.trees = true
-		repair := msg.batch == nil && msg.ack == nil && msg.note == nil
+		repair := msg.batch == nil && msg.ack == nil && msg.treeControl == nil
 		m.effect(Send{To: p.id, Message: msg.encode(), Repair: repair, Stateless: !msg.hasDelta()})
 	}
 }

@@ -8,8 +8,8 @@ import (
 )
 
 // This file declares the messages between two machines. The pb tags generate format_gen.go, and codec.go has the handwritten
-// parts. A stream uses batch and ack, and trees add note. A pass makes three requests, each with its answer: totals and
-// unequal for kinds, sums and pages for ranges of variables, and digests and answers for single variables.
+// parts. A stream uses batch and ack, and trees add treeControl. A pass makes three requests, each with its answer: totals and
+// totalsReply for kinds, sums and sumsReply for ranges of variables, and digests and answers for single variables.
 
 //pb:package with=*kinds loose cast
 
@@ -37,17 +37,17 @@ type frame struct {
 //
 //pb:options before=c.first
 type payload struct {
-	key         wire.ID `pb:"1=Kind,put=c.put,get=c.get,type=uint64 2=Key"`
-	delta       []byte  `pb:"3"`
-	root        uint64  `pb:"4,fixed"`
-	sharersHash uint64  `pb:"5,fixed"`
+	key            wire.ID `pb:"1=Kind,put=c.put,get=c.get,type=uint64 2=Key"`
+	delta          []byte  `pb:"3"`
+	root           uint64  `pb:"4,fixed"`
+	replicaSetHash uint64  `pb:"5,fixed"`
 }
 
-// note is a control message for the broadcast trees. It belongs to no stream, and is not acknowledged.
-type note struct {
+// treeControl is a control message for the broadcast trees. It belongs to no stream, and is not acknowledged.
+type treeControl struct {
 	grafts       []uint64 `pb:"1,fixed"`                                            // ids of announced broadcasts that the sender lacks
 	prunes       []uint64 `pb:"2,fixed"`                                            // roots whose broadcasts the sender gets from another neighbour
-	settled      []uint64 `pb:"3,fixed"`                                            // ids of the sender's own broadcasts that all its replica peers have logged
+	stable       []uint64 `pb:"3,fixed"`                                            // ids of the sender's own broadcasts that all its replica peers have logged
 	graftAnswers []frame  `pb:"4,enc=c.appendFrame,dec=c.decodeFrame,type=Payload"` // the answers to grafts
 }
 
@@ -69,14 +69,14 @@ func (f frame) size() int {
 	return size
 }
 
-// ack says that all frames below next are durable at the receiver of the stream. If missing is not zero, the receiver lacks
+// ack reports that all frames below next are durable at the receiver of the stream. If missing is not zero, the receiver lacks
 // the frames from missing to until-1, and has later ones.
 type ack struct {
-	stream  uint64                 `pb:"1"`
-	next    uint64                 `pb:"2"`
-	missing uint64                 `pb:"3"`
-	until   uint64                 `pb:"4"`
-	reach   `pb:"5=pos 6=omitted"` // older builds skip it
+	stream      uint64                 `pb:"1"`
+	next        uint64                 `pb:"2"`
+	missing     uint64                 `pb:"3"`
+	until       uint64                 `pb:"4"`
+	logProgress `pb:"5=pos 6=omitted"` // older builds skip it
 }
 
 // totals asks which kinds differ. A listed kind differs if the receiver has a different sum. Unless only is set, so does each
@@ -93,8 +93,8 @@ type kindSum struct {
 	sum  uint64 `pb:"3,fixed"`
 }
 
-// unequal answers totals with the names of the kinds that may differ.
-type unequal struct {
+// totalsReply answers totals with the names of the kinds that may differ.
+type totalsReply struct {
 	id    uint64   `pb:"1"`
 	kinds []string `pb:"2,enc=c.appendKind,dec=c.decodeKind,type=KindSum"`
 }
@@ -118,10 +118,10 @@ func (s *sums) rangeEnd(i int) uint64 {
 	return (s.lo>>s.shift+uint64(i))<<s.shift | (1<<s.shift - 1)
 }
 
-// pages answers sums: all positions from the requested lo to last were compared, and differ at most within the listed segments.
+// sumsReply answers sums: all positions from the requested lo to last were compared, and differ at most within the listed segments.
 //
 //pb:options order=1-2,4
-type pages struct {
+type sumsReply struct {
 	id       uint64    `pb:"1"`
 	last     uint64    `pb:"2,fixed"`
 	segments []segment `pb:"3"`
@@ -166,9 +166,9 @@ type answers struct {
 	items         []answer        `pb:"2"`
 }
 
-// answer holds the delta that the requester lacks, and the responder's own digest. refused means that no delta will come. coming
-// means that the responder's host sends the delta in chunks. A build that cannot do that sets tooLarge to the delta's size
-// instead.
+// answer holds the delta that the requester lacks, and the responder's own digest. refused means that no delta will come.
+// inTransit means that the responder's host sends the delta in chunks. A build that cannot do that sets tooLarge to the delta's
+// size instead.
 //
 //pb:options before=c.first
 type answer struct {
@@ -185,17 +185,17 @@ type answer struct {
 //
 //pb:options before=oneBody 2=kinds,write=-,read=c.add,type=[]string
 type message struct {
-	to      machine.Incarnation `pb:"1"`
-	trees   bool                `pb:"11"` // the sender supports trees, and so accepts notes and announcements; older builds skip it
-	note    *note               `pb:"12"`
-	batch   *batch              `pb:"3"`
-	ack     *ack                `pb:"4"`
-	sums    *sums               `pb:"5"`
-	pages   *pages              `pb:"6"`
-	digests *digests            `pb:"7"`
-	answers *answers            `pb:"8"`
-	totals  *totals             `pb:"9"`
-	unequal *unequal            `pb:"10"`
+	to          machine.Incarnation `pb:"1"`
+	trees       bool                `pb:"11"` // the sender supports trees, and so accepts control messages and announcements; older builds skip it
+	treeControl *treeControl        `pb:"12"`
+	batch       *batch              `pb:"3"`
+	ack         *ack                `pb:"4"`
+	sums        *sums               `pb:"5"`
+	sumsReply   *sumsReply          `pb:"6"`
+	digests     *digests            `pb:"7"`
+	answers     *answers            `pb:"8"`
+	totals      *totals             `pb:"9"`
+	totalsReply *totalsReply        `pb:"10"`
 }
 
 // hasDelta reports whether the receiver may join a part of the message into a variable.
@@ -203,8 +203,8 @@ func (m *message) hasDelta() bool {
 	switch {
 	case m.batch != nil:
 		return slices.ContainsFunc(m.batch.frames, func(f frame) bool { return !f.lazy && !f.isEndMarker() })
-	case m.note != nil:
-		return len(m.note.graftAnswers) > 0
+	case m.treeControl != nil:
+		return len(m.treeControl.graftAnswers) > 0
 	default:
 		return m.answers != nil
 	}

@@ -16,7 +16,7 @@ import (
 //  2. For each of those kinds, compare sends sums of hashes over the next ranges of positions, from pass.cursor on.
 //  3. The neighbour lists its keys and hashes in the ranges that differ, one segment for each (onSums). It may stop early, and
 //     reports the position that it has reached.
-//  4. onPages marks the variables that differ as dirty, and moves the cursor. After the last kind it sets pass.allCompared.
+//  4. onSumsReply marks the variables that differ as dirty, and moves the cursor. After the last kind it sets pass.allCompared.
 //  5. repair.go repairs the dirty variables, and then calls finishPass.
 //
 // Both sides count the variables that they add up. That makes the sums of a kind valid again for step 1.
@@ -35,8 +35,8 @@ type pass struct {
 	wanted   bool          // a pass should begin at pass.at
 	at       time.Duration // when a wanted pass begins, or when a running pass may make its next comparison
 	complete bool          // a pass has ended with this incarnation of the neighbour, and since the last Replaced
-	slow     bool          // this is the periodic pass, which spreads its work over Config.AntiEntropy
-	routine  bool          // it is slow, and nothing was known to differ when it began
+	periodic bool          // the timer has started this pass, which spreads its work over Config.AntiEntropy
+	routine  bool          // it is periodic, and nothing was known to differ when it began
 	differed bool          // it has found that a busy variable differs: see shouldPostpone
 
 	only          []string // the kinds that it covers; nil for all
@@ -61,9 +61,9 @@ func (m *Machine) pumpPass(p *peer) {
 	}
 
 	if ps.wanted && !ps.running && m.now >= ps.at {
-		// While complete is set, only the timer has asked for this pass, so it is slow.
-		*ps = pass{running: true, at: m.now, complete: ps.complete, slow: ps.complete, only: ps.only}
-		ps.routine = ps.slow && len(p.stuck)+len(p.transferring) == 0
+		// While complete is set, only the timer has asked for this pass, so it is periodic.
+		*ps = pass{running: true, at: m.now, complete: ps.complete, periodic: ps.complete, only: ps.only}
+		ps.routine = ps.periodic && len(p.stuck)+len(p.transferring) == 0
 		p.passes++
 
 		if len(ps.only) == 0 {
@@ -100,7 +100,7 @@ func (m *Machine) pumpPass(p *peer) {
 }
 
 // restartPass begins a pass over one kind, or over all for "", because the set of shared variables has changed. It replaces an
-// unfinished pass, and so also covers that pass's kinds, unless it was only the slow pass.
+// unfinished pass, and so also covers that pass's kinds, unless it was only the periodic pass.
 func (m *Machine) restartPass(p *peer, kind string) {
 	ps := &p.pass
 	if kind == "" || !ps.complete && len(ps.only) == 0 {
@@ -129,7 +129,7 @@ func (m *Machine) compare(p *peer) {
 		return len(s.sums) < passRanges && compared < passEntries
 	})
 
-	if ps.slow {
+	if ps.periodic {
 		// Delay the next comparison in proportion, so that all variables together take Config.AntiEntropy.
 		part := float64(compared) / float64(max(1, m.Len()))
 		ps.at = m.now + time.Duration(part*float64(m.cfg.AntiEntropy))
@@ -168,7 +168,7 @@ func (m *Machine) yieldToPeerPass(p *peer) {
 }
 
 // onEndMarker handles an end marker: the neighbour's pass or repair has ended, and all its frames have arrived. The node with the
-// higher id then begins its first pass, or postpones its slow one.
+// higher id then begins its first pass, or postpones its periodic one.
 func (m *Machine) onEndMarker(p *peer) {
 	switch ps := &p.pass; {
 	case !ps.wanted || ps.running || m.cfg.Self < p.id: // no pass waits here for the neighbour's
@@ -187,7 +187,7 @@ func (m *Machine) onSums(p *peer, s *sums) {
 
 	m.yieldToPeerPass(p)
 	x := m.scope(s.kind)
-	answer := &pages{id: s.id, last: s.last(), stalled: m.stalled(p)}
+	answer := &sumsReply{id: s.id, last: s.last(), stalled: m.stalled(p)}
 	size, visited := 0, 0
 	lo := s.lo
 	for i, want := range s.sums {
@@ -237,7 +237,7 @@ func (m *Machine) onSums(p *peer, s *sums) {
 		lo = last + 1
 	}
 
-	m.send(p, message{pages: answer})
+	m.send(p, message{sumsReply: answer})
 }
 
 // differs reports whether the sum of a range differs from want. A range in which this side has far more variables than the other
@@ -257,8 +257,8 @@ func (m *Machine) differs(p *peer, x *index, lo, last, want uint64, visited *int
 	return sum != want
 }
 
-// onPages marks the variables that differ as dirty, and continues the pass.
-func (m *Machine) onPages(p *peer, pg *pages) {
+// onSumsReply marks the variables that differ as dirty, and continues the pass.
+func (m *Machine) onSumsReply(p *peer, pg *sumsReply) {
 	ps := &p.pass
 	if pg.id != ps.request || ps.request == 0 || !ps.kindsAnswered {
 		return
@@ -349,7 +349,7 @@ func (m *Machine) shouldPostpone(p *peer, e *entry, stalled bool) bool {
 
 	p.pass.differed = true
 	turns := uint64(len(e.replicaPeers)+1) / 2
-	return stalled || !p.differed || ((m.tag^p.tag)%turns+p.passes)%turns != 0
+	return stalled || !p.differed || ((m.incarnationHash^p.incarnationHash)%turns+p.passes)%turns != 0
 }
 
 // finishPass ends a pass that has compared everything, now that its repairs are done. It notifies the neighbour, and schedules

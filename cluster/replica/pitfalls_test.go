@@ -143,7 +143,7 @@ func TestRemovalsAreRepaired(t *testing.T) {
 	})
 }
 
-// The slow pass finds what got lost without anybody noticing.
+// The periodic pass finds what got lost without anybody noticing.
 func TestAntiEntropy(t *testing.T) {
 	t.Parallel()
 

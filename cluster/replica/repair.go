@@ -277,7 +277,7 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 	}
 }
 
-// onAnswer handles the answer about one variable. item.coming means that the neighbour's host sends the delta in chunks: the
+// onAnswer handles the answer about one variable. item.inTransit means that the neighbour's host sends the delta in chunks: the
 // variable is stuck until a later request finds it equal. item.tooLarge comes from builds that cannot send chunks. item.refused
 // means that the neighbour cannot compare the variable, so its digest is meaningless.
 func (m *Machine) onAnswer(p *peer, e *entry, item answer, inFlight inFlightDeltas) {

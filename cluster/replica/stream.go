@@ -33,13 +33,13 @@ type peer struct {
 	up          bool
 	touched     bool
 
-	tag       uint64 // of its incarnation
-	trees     bool   // its build supports trees, according to its messages
-	note      note   // what the next Tick sends it
-	announced uint64 // the entries of Machine.announcements below this number are already in its stream
+	incarnationHash uint64      // identifies its incarnation
+	trees           bool        // its build supports trees, according to its messages
+	treeControl     treeControl // what the next Tick sends it
+	announced       uint64      // the entries of Machine.announcements below this number are already in its stream
 
-	reach       reach  // the position in the common log that it has reported
-	reportedPos uint64 // the position in that log that this node has last reported to it
+	logProgress logProgress // the position in the common log that it has reported
+	reportedPos uint64      // the position in that log that this node has last reported to it
 
 	// The stream to it: window holds the frames base to next-1, of which those below sent have been sent.
 	stream           uint64
@@ -95,7 +95,7 @@ func (m *Machine) resetPeer(p *peer, incarnation machine.Incarnation) {
 	m.trees.Forget(p.id)
 	m.streams++
 	*p = peer{
-		id: p.id, incarnation: incarnation, up: true, touched: p.touched, tag: tag(p.id, incarnation),
+		id: p.id, incarnation: incarnation, up: true, touched: p.touched, incarnationHash: incarnationHash(p.id, incarnation),
 		stream: m.streams, base: 1, sent: 1, next: 1, wait: m.cfg.Retry,
 		repair: newRepair(),
 		pass:   pass{wanted: true, at: m.now},
@@ -213,8 +213,8 @@ func (m *Machine) pump(p *peer) {
 	lost := len(p.gaps) > 0 && m.now-p.gapSince >= m.cfg.Retry/reorderDivisor
 	if p.ackDue || lost && !p.gapReported {
 		a := &ack{stream: p.inStream, next: p.durable}
-		if p.reportedPos != m.reach.pos {
-			a.reach, p.reportedPos = m.reach, m.reach.pos
+		if p.reportedPos != m.logProgress.pos {
+			a.logProgress, p.reportedPos = m.logProgress, m.logProgress.pos
 		}
 
 		p.gapReported = lost
@@ -288,8 +288,8 @@ func (m *Machine) sendFrames(p *peer, first, end uint64) uint64 {
 
 func (m *Machine) onAck(p *peer, a *ack) {
 	// Acknowledgements may be reordered, and carry the position in the common log only when it has changed.
-	if a.pos > p.reach.pos {
-		p.reach = a.reach
+	if a.pos > p.logProgress.pos {
+		p.logProgress = a.logProgress
 	}
 
 	if a.stream != p.stream {

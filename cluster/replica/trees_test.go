@@ -35,10 +35,10 @@ func (c *cluster) sent(from machine.NodeID, s Send) []byte {
 		return s.Message
 	}
 
-	require.Nil(c.t, m.note, "an older build knows no notes")
+	require.Nil(c.t, m.treeControl, "an older build knows no notes")
 	m.trees = false
 	if m.ack != nil {
-		m.ack.reach = reach{}
+		m.ack.logProgress = logProgress{}
 	}
 
 	for i := 0; m.batch != nil && i < len(m.batch.frames); i++ {
@@ -78,8 +78,8 @@ func newMesh(t *testing.T, nodes int, edges func(a, b machine.NodeID) bool, cfg 
 		require.NoError(t, err)
 		m.payloads, m.announcements = m.payloads+len(c.Deltas), m.announcements+c.Announcements
 
-		if msg.note != nil {
-			m.grafts += len(msg.note.grafts)
+		if msg.treeControl != nil {
+			m.grafts += len(msg.treeControl.grafts)
 		}
 		if msg.digests != nil {
 			m.digests++
@@ -164,7 +164,7 @@ func TestGraftsMendTheTreesOfANodeThatHasDied(t *testing.T) {
 // A root dies when all but one have its write. Nobody compares anything afterwards.
 func TestAWriteOutlivesItsRoot(t *testing.T) {
 	t.Parallel()
-	broken(t, "a root settles what some lack", hooks{settleEarly: true}, func(h hooks) string {
+	broken(t, "a root settles what some lack", hooks{stableEarly: true}, func(h hooks) string {
 		m := newMesh(t, 6, nil, Config{}, h)
 		m.s.CutOneWay(1, 6)
 		m.add(1)
@@ -291,7 +291,7 @@ func TestAPayloadThatIsNotSharedHoldsNothingUp(t *testing.T) {
 	a := newPairOf(t, Config{Shares: func(wire.ID, machine.NodeID) bool { return false }}).a
 	f := frame{key: key(1), delta: newSet().add(dot{1, 1}, "x"), broadcast: &broadcast{root: 7}}
 	a.step(announcing(1, broadcastID(position(f.key), f.delta)))
-	a.step(Received{From: 2, Incarnation: 1, Message: message{to: 1, note: &note{graftAnswers: []frame{f}}}.bytes()})
+	a.step(Received{From: 2, Incarnation: 1, Message: message{to: 1, treeControl: &treeControl{graftAnswers: []frame{f}}}.bytes()})
 	require.EqualValues(t, 2, a.m.peers[2].durable)
 	require.Zero(t, a.m.Len())
 }

@@ -2,32 +2,32 @@ package session
 
 import "time"
 
-// A timer calls beat four times per Config.Silence, and each such interval is a beat. The session ends if nothing has arrived for
-// three beats, or a write has made no progress for stuckBeats. After a beat in which nothing arrived, the session sends a ping.
-// After a beat in which it received but did not send, it sends an unsolicited pong.
+// A timer calls onHeartbeatTimer at four equal intervals per Config.Silence. The session ends if nothing has arrived for three
+// intervals, or a write has made no progress for stuckIntervals. After an interval in which nothing arrived, the session sends a
+// ping. After an interval in which it received but did not send, it sends an unsolicited pong.
 
-// beatsPerSilence is how often a session checks its connection within Config.Silence.
-const beatsPerSilence = 4
+// checksPerSilence is how often a session checks its connection within Config.Silence.
+const checksPerSilence = 4
 
-// stuckBeats is for how many beats one write may wait. It is long, because a slow connection frees its send buffer only rarely,
-// in large steps.
-const stuckBeats = 6 * beatsPerSilence
+// stuckIntervals is for how many intervals one write may wait. It is long, because a slow connection frees its send buffer only
+// rarely, in large steps.
+const stuckIntervals = 6 * checksPerSilence
 
-// heartbeat detects a broken connection. It counts beats and not time: a browser may run the timers of a hidden tab once a
-// minute, and a laptop sleeps. Such a side stays connected, because its reader answers pings.
+// heartbeat detects a broken connection. It counts the timer's intervals, and not time: a browser may run the timers of a hidden
+// tab once a minute, and a laptop sleeps. Such a side stays connected, because its reader answers pings.
 type heartbeat struct {
 	timer          *time.Timer
-	sent, received uint64 // the byte counts at the last beat
-	silent, stuck  int    // beats in a row without a frame received, and without progress of the writer
+	sent, received uint64 // the byte counts when the timer last fired
+	silent, stuck  int    // intervals in a row without a frame received, and without progress of the writer
 }
 
-func (s *Session) beat() {
+func (s *Session) onHeartbeatTimer() {
 	if s.isDead() {
 		s.end(ErrSilent, nil)
 	}
 }
 
-// isDead counts one beat, and reports whether the link is dead. If not, it may queue a ping or a pong, and sets the timer
+// isDead counts one interval, and reports whether the link is dead. If not, it may queue a ping or a pong, and sets the timer
 // again.
 func (s *Session) isDead() bool {
 	s.mu.Lock()
@@ -52,7 +52,7 @@ func (s *Session) isDead() bool {
 	}
 
 	switch {
-	case p.silent >= beatsPerSilence-1 || p.stuck >= stuckBeats:
+	case p.silent >= checksPerSilence-1 || p.stuck >= stuckIntervals:
 		return true
 	case p.silent > 0:
 		s.sendUrgent(kindPing)
@@ -62,7 +62,7 @@ func (s *Session) isDead() bool {
 
 	p.sent = sent
 	p.received = received
-	p.timer.Reset(s.config.Silence / beatsPerSilence)
+	p.timer.Reset(s.config.Silence / checksPerSilence)
 
 	return false
 }

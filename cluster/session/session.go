@@ -134,12 +134,12 @@ func (s *Session) Start() {
 	s.started = true
 	s.wake()
 	if !s.ended {
-		s.heartbeat.timer = time.AfterFunc(s.config.Silence/beatsPerSilence, s.beat)
+		s.heartbeat.timer = time.AfterFunc(s.config.Silence/checksPerSilence, s.onHeartbeatTimer)
 		go s.read()
 	}
 }
 
-// Context ends with the session. context.Cause says why.
+// Context ends with the session. context.Cause returns the reason.
 func (s *Session) Context() context.Context { return s.ctx }
 
 // Bytes returns how many bytes of frames the session has sent and received.

@@ -260,7 +260,7 @@ func TestSilentCutEndsTheSession(t *testing.T) {
 
 		// The second has the timers of a hidden tab.
 		a := New(deaf{x, &cut}, Config{})
-		b := New(deaf{y, &cut}, Config{Silence: beatsPerSilence * time.Minute})
+		b := New(deaf{y, &cut}, Config{Silence: checksPerSilence * time.Minute})
 		start(a, b)
 		pass(time.Hour)
 		require.NoError(t, a.Context().Err())

@@ -115,8 +115,8 @@ func inspectPages(f *os.File, size int64) error {
 	return p.checkFreelist(freelist)
 }
 
-// claim records that a page is in use or free. It fails if the page was claimed before, or is out of range.
-func (p pageChecker) claim(id uint64) error {
+// markSeen records that a page is in use or free. It fails if the page was seen before, or is out of range.
+func (p pageChecker) markSeen(id uint64) error {
 	if id < 2 || id >= uint64(len(p.seen)) || p.seen[id] {
 		return fmt.Errorf("page %d is out of range or used twice", id)
 	}
@@ -124,9 +124,9 @@ func (p pageChecker) claim(id uint64) error {
 	return nil
 }
 
-// read claims and returns a page with its overflow pages. count is the number of its elements.
+// read marks a page and its overflow pages as seen, and returns them. count is the number of its elements.
 func (p pageChecker) read(id uint64) (page []byte, kind uint16, count int, err error) {
-	if err := p.claim(id); err != nil {
+	if err := p.markSeen(id); err != nil {
 		return nil, 0, 0, err
 	}
 
@@ -140,7 +140,7 @@ func (p pageChecker) read(id uint64) (page []byte, kind uint16, count int, err e
 
 	if overflow := nativeEndian.Uint32(page[12:]); overflow > 0 {
 		for i := range uint64(overflow) {
-			if err := p.claim(id + 1 + i); err != nil {
+			if err := p.markSeen(id + 1 + i); err != nil {
 				return nil, 0, 0, err
 			}
 		}
@@ -208,7 +208,7 @@ func (p pageChecker) checkLeaf(page []byte, count int) (first string, err error)
 	return first, err
 }
 
-// checkFreelist claims all pages in the free list, which is stored in page id.
+// checkFreelist marks as seen all pages in the free list, which is stored in page id.
 func (p pageChecker) checkFreelist(id uint64) error {
 	page, kind, headerCount, err := p.read(id)
 	if err != nil {
@@ -225,7 +225,7 @@ func (p pageChecker) checkFreelist(id uint64) error {
 	}
 
 	for i := range count {
-		if err := p.claim(nativeEndian.Uint64(ids[8*i:])); err != nil {
+		if err := p.markSeen(nativeEndian.Uint64(ids[8*i:])); err != nil {
 			return err
 		}
 	}

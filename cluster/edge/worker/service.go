@@ -94,7 +94,7 @@ func (s *service) serve(ctx context.Context, message []byte, changed func(value 
 		}
 		err = s.followAny(ctx, r, changed)
 	case "overtake":
-		err = s.overtake(ctx, r)
+		err = s.catchUp(ctx, r)
 	case "write":
 		err = s.receipts.once(ctx, r.Once, r.ID, func(ctx context.Context) error { return s.write(ctx, r.Body) })
 	case "forget":
@@ -266,8 +266,8 @@ func (s *service) followQuery(ctx context.Context, r *front.Request, changed fun
 	})
 }
 
-// overtake waits until the node's copy of a variable includes all that the silos have now.
-func (s *service) overtake(ctx context.Context, r *front.Request) error {
+// catchUp serves the operation "overtake". It waits until the node's copy of a variable includes all that the silos have now.
+func (s *service) catchUp(ctx context.Context, r *front.Request) error {
 	id, err := s.data.Target(r)
 	if err != nil {
 		return err

@@ -10,14 +10,15 @@ import (
 )
 
 // This file implements the silo's side of a request in which a device pushes the signed units of its friends. Notary.Answer calls
-// deliver. For each unit in order, process checks the signatures and the grants. prepare then checks that the ledger has counted
-// all changes that the unit depends on, and adds the ledger's names to the dots that the unit has observed. flush submits a batch
-// to the ledger on the author's behalf. A unit for which no time is left keeps the zero Result, whose Outcome is Again.
+// deliver. For each unit in order, process checks the signatures and the grants. prepare then checks that the ledger has
+// processed all changes that the unit depends on, and adds the ledger's names to the dots that the unit has observed. flush
+// submits a batch to the ledger on the author's behalf. A unit for which no time is left keeps the zero Result, whose Outcome is
+// Again (retry at once).
 //
 // The silo trusts neither the author nor the relaying device. That device may repeat, reorder or omit units, so the ledger's
-// receipts decide: the outcome is Done for a counted unit, and Later for a unit that depends on an uncounted change. The author
-// may name dots that it has never seen, so prepare checks them against the unit's dependencies (Overreaches). An error of type
-// Refusal results in Never.
+// receipts decide: the outcome is Done for a processed unit, and Later for a unit that depends on an unprocessed change. The
+// author may name dots that it has never seen, so prepare checks them against the unit's dependencies (Overreaches). An error of
+// type Refusal results in Never.
 
 var errMissingDependency = errors.New("it follows a change that the silos do not have yet")
 
@@ -72,7 +73,7 @@ func (d *delivery) process(i int, signed []byte) {
 		d.flush()
 	}
 
-	if d.isCounted(unit) {
+	if d.isProcessed(unit) {
 		d.results[i].Outcome = Done
 	} else if err := d.prepare(unit); err != nil {
 		d.results[i] = failureResult(err)
@@ -82,7 +83,7 @@ func (d *delivery) process(i int, signed []byte) {
 }
 
 // canJoinBatch reports whether unit can go into the same ledger entry as the batch: both are single changes of one device, and
-// the dependencies of unit are already counted. If they are not, they may be in the batch, so process flushes the batch first.
+// the dependencies of unit are already processed. If they are not, they may be in the batch, so process flushes the batch first.
 func (d *delivery) canJoinBatch(unit *Opened) bool {
 	if len(d.batch) == 0 {
 		return true
@@ -107,24 +108,24 @@ func (d *delivery) receipt(variable commit.Tag, alias crdt.Actor) commit.Receipt
 	return d.receipts[variable][alias]
 }
 
-// count returns how many changes the ledger has counted in the sequence of c.
+// count returns how many changes the ledger has processed in the sequence of c.
 func (d *delivery) count(unit *Opened, c *commit.Change) uint64 {
 	s := d.verifier.Scheme
 	return d.receipt(TagOf(s, c.Variable), Alias(s, OwnerOf(s, unit.Author.Principal), c.Opening.Name)).Count
 }
 
-func (d *delivery) isCounted(unit *Opened) bool {
+func (d *delivery) isProcessed(unit *Opened) bool {
 	return !slices.ContainsFunc(unit.Changes, func(c commit.Change) bool { return d.count(unit, &c) < c.Number })
 }
 
-// depsMet reports whether the ledger has counted all changes that unit depends on. The device that pushes unit may have
-// omitted them.
+// depsMet reports whether the ledger has processed all changes that unit depends on. The device that pushes unit may have omitted
+// them.
 func (d *delivery) depsMet(unit *Opened) bool {
 	isMissing := func(n Need) bool { return d.receipt(n.Variable, n.Alias).Count < n.Number }
 	return d.Faults.Passes(UnitNeeds, !slices.ContainsFunc(unit.Needs, isMissing))
 }
 
-// isNext reports whether the predecessor of a unit's i-th change is counted, or is about to be.
+// isNext reports whether the predecessor of a unit's i-th change is processed, or is about to be.
 func (d *delivery) isNext(unit *Opened, i int) bool {
 	c := &unit.Changes[i]
 	precedes := func(b commit.Change) bool { return b.Number+1 == c.Number && b.Sequence() == c.Sequence() }
@@ -154,7 +155,7 @@ func (d *delivery) prepare(unit *Opened) (err error) {
 			each(run) // the ledger ignores an alias, and some types cannot decode an operation that has observed nothing
 			r := d.receipt(tag, run.Actor)
 			exceedsDependencies = exceedsDependencies || Overreaches(run, Seen(unit.Needs, tag, run.Actor), r)
-			_ = r.Became(run, commit.Actor, each) // dots that the ledger has not applied are skipped; the author has done without them
+			_ = r.Became(run, commit.Actor, each) // dots that the ledger has not applied are skipped; the unit does not depend on them
 		})
 		if err != nil {
 			return Refusal{err}
@@ -198,7 +199,7 @@ func (d *delivery) flush() {
 }
 
 func (d *delivery) result(unit *Opened, stopped map[commit.Sequence]error) Result {
-	if d.isCounted(unit) {
+	if d.isProcessed(unit) {
 		return Result{Outcome: Done}
 	}
 

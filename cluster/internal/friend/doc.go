@@ -18,7 +18,7 @@
 //   - The revocation list (grant.Bulletin) is signed. A certificate or a grant carries the serial number that the list had when
 //     it was signed, and a revocation invalidates those with a lower serial number. The authority is the cluster's signing key.
 //   - An opening is the random id of one incarnation of a device. A sequence is the numbered changes of one opening to one
-//     variable. The ledger's receipt says how many of them it has counted, that is, applied or refused.
+//     variable. The ledger's receipt records how many of them it has processed, that is, applied or refused.
 //   - A [Unit] is one change or one group, signed as a whole. Its dependencies ([Need]) are the changes that must take effect
 //     before it.
 //   - A [Statement] is a silo's signature over a state of a variable and the receipts of the changes in that state. Its Ties

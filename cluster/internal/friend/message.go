@@ -234,7 +234,7 @@ type Outcome uint8
 const (
 	// Again asks the device to repeat the request immediately, because the silo ran out of time, or of space in the answer.
 	Again Outcome = iota
-	// Done means success. For a unit, it means that the ledger has counted the unit.
+	// Done means success. For a unit, it means that the ledger has processed the unit.
 	Done
 	// Later means that a retry may succeed after a delay.
 	Later

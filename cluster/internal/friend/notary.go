@@ -44,7 +44,7 @@ type Silo interface {
 	// Renamed returns op with the dots that it has observed renamed.
 	Renamed(id wire.ID, op []byte, by crdt.Renaming) ([]byte, error)
 	// Apply authorizes the changes of one device on behalf of their author, and submits the allowed ones to the ledger. It does
-	// not let the ledger count a refusal, because the author may have made an earlier change that allows them, and must receive
+	// not let the ledger record a refusal, because the author may have made an earlier change that allows them, and must receive
 	// the refusal itself. It returns the reason for each sequence that has stopped. Afterwards, Receipts shows the results for
 	// the other sequences.
 	Apply(author string, changes []commit.Change) (stopped map[commit.Sequence]error, err error)
@@ -140,8 +140,8 @@ var errChangedDuringRead = errors.New("the variable has changed too much while i
 // signStatements returns statements that all describe the same position of the ledger.
 //
 // The exact position of a replica's state is not known. But it lies between the ledger's position before the read, and its
-// position after the silo has caught up. So read records the deltas that the ledger produces in between (Silo.Tap), and
-// signStatement joins them into the state. That brings each state to the later position.
+// position after the silo has caught up. So the method read records the deltas that the ledger produces in between (Silo.Tap),
+// and signStatement joins them into the state. That brings each state to the later position.
 func (n *Notary) signStatements(wants []Want) ([]Result, error) {
 	states, tapped, err := n.read(wants)
 	if err != nil {
@@ -197,18 +197,18 @@ func TooLarge(size int) error {
 
 // signStatement signs the statement of one variable. It leaves the state out of the result if the device has that state already.
 func (n *Notary) signStatement(w Want, read replicaState, tapped commit.Tapped) Result {
-	trace := tapped.Variables[w.Variable]
-	// There is no trace if the variable's deltas were too large, or if the ledger was restored from a snapshot meanwhile.
-	if read.err != nil || trace == nil {
+	recorded := tapped.Variables[w.Variable]
+	// Nothing is recorded if the variable's deltas were too large, or if the ledger was restored from a snapshot meanwhile.
+	if read.err != nil || recorded == nil {
 		return failureResult(cmp.Or(read.err, errChangedDuringRead))
 	}
 
 	state := read.state
 	past := read.past
 	sum := read.hash
-	if !n.Faults.Passes(StatementCut, len(trace.Deltas) == 0) {
+	if !n.Faults.Passes(StatementCut, len(recorded.Deltas) == 0) {
 		var err error
-		state, past, err = n.Silo.Advance(w.Variable, state, past, trace.Deltas)
+		state, past, err = n.Silo.Advance(w.Variable, state, past, recorded.Deltas)
 		if err != nil {
 			return failureResult(err)
 		}
@@ -217,12 +217,12 @@ func (n *Notary) signStatement(w Want, read replicaState, tapped commit.Tapped) 
 	}
 
 	s := Statement{Variable: w.Variable, Lineage: n.Silo.Lineage(tapped.Position), At: n.Silo.Now(), Hash: sum[:], Past: past}
-	s.Ties = trace.Ties
+	s.Ties = recorded.Ties
 	if s.Ties.Last() > 0 {
 		s.Grouped = n.Silo.Grouped()
 	}
 
-	for _, r := range trace.Receipts {
+	for _, r := range recorded.Receipts {
 		if !r.Shared { // no other device can have its changes
 			continue
 		}

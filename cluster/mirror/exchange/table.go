@@ -12,8 +12,8 @@ import (
 
 // Two sets find their difference by a rateless invertible Bloom lookup table: Yang, Gilad and Alizadeh, "Practical Rateless Set
 // Reconciliation", SIGCOMM 2024. The id of an element is added to cell 0 of an infinite table, and to cell i with a probability
-// of 1/(1+i/2). About 1.4 cells per id that differs are enough to find them all. Our cells have no count, because the silo can
-// look up on which side an id is.
+// of 1/(1+i/2). About 1.4 cells per id that differs are enough to find them all. Unlike in the paper, cells have no count,
+// because the silo can look up on which side an id is.
 
 const (
 	// FirstCells is how many cells a client or device sends at first if both sets have the same size.

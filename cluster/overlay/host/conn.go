@@ -17,12 +17,12 @@ import (
 )
 
 // This file has the TCP connections of a node. The first packet for a peer dials it (transmit), and accept accepts incoming
-// connections. After the hellos (hello.go), serve starts a reader, which steps the machine with each packet, and a writer, which
-// sends the packets that transmit has queued. When the connection that is in use for a peer breaks, the machine is told that the
-// peer is unreachable.
+// connections. After the hellos (hello.go), serve starts a reader, which steps the state machine with each packet, and a writer,
+// which sends the packets that transmit has queued. When the connection that is in use for a peer breaks, the state machine is
+// told that the peer is unreachable.
 
 // After the hellos a connection carries packets, each prefixed with its length as a varint. Packets that do not fit into the
-// queue are dropped, which is safe because the machine tolerates packet loss.
+// queue are dropped, which is safe because the state machine tolerates packet loss.
 const (
 	maxConnQueue  = 8 << 20   // the bytes queued for one connection
 	maxNodeQueue  = 256 << 20 // the bytes queued for all connections
@@ -238,7 +238,7 @@ func (n *Node) read(c *conn, socket net.Conn) {
 	}
 }
 
-// receive steps the machine with a packet. It waits while OnEvent is behind, and so stops reading. If both ends have
+// receive steps the state machine with a packet. It waits while OnEvent is behind, and so stops reading. If both ends have
 // dialled, the peer sends over its own connection, so the packet also keeps this node's route from counting as silent.
 func (n *Node) receive(c *conn, packet []byte) {
 	n.mu.Lock()
@@ -296,7 +296,7 @@ func (n *Node) finish(c *conn) {
 	c.wake()
 }
 
-// handleBroken finishes a connection that has broken, and tells the machine if it was in use. The caller holds mu.
+// handleBroken finishes a connection that has broken, and tells the state machine if it was in use. The caller holds mu.
 func (n *Node) handleBroken(c *conn) {
 	inUse := n.routes[c.peer.ID] == c
 	n.finish(c)

@@ -12,9 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
-// The application names contacts and monitors by address, and the machine needs their ids. So for each address a goroutine dials
-// until a node sends its hello (resolve), and then gives that node to the machine. Start, Join and ReportTo start these
-// goroutines. Joined reports their errors.
+// The application names contacts and monitors by address, and the state machine needs their ids. So for each address a goroutine
+// dials until a node sends its hello (resolve), and then gives that node to the state machine. Start, Join and ReportTo start
+// these goroutines. Joined reports their errors.
 
 // contact is an address that the node was told to join. The id of the node at that address is known only when it answers.
 type contact struct {
@@ -76,8 +76,8 @@ func (n *Node) forgetContacts() {
 	clear(n.contacts)
 }
 
-// resolve dials until a node answers or ctx ends, and gives the machine an input about that node. It keeps the last error in
-// lastErr. It logs the first error, and each change between a refusal ([Foreign]) and another error.
+// resolve dials until a node answers or ctx ends, and gives the state machine an input about that node. It keeps the last error
+// in lastErr. It logs the first error, and each change between a refusal ([Foreign]) and another error.
 func (n *Node) resolve(ctx context.Context, addr string, lastErr *error, input func(overlay.Peer) overlay.Input) {
 	for delay := n.cfg.Overlay.Heartbeat / 8; ; delay = backoff.Next(delay, 2*n.cfg.Overlay.Heartbeat) {
 		socket, other, err := n.dial(ctx, addr)

@@ -148,7 +148,7 @@ func nextIncarnation(start time.Time) machine.Incarnation {
 	return machine.Incarnation(start.UnixMilli())
 }
 
-// now returns the machine's time. It is monotonic, and close to the time since 1970.
+// now returns the state machine's time. It is monotonic, and close to the time since 1970.
 func (n *Node) now() time.Duration {
 	return time.Duration(n.started.UnixNano()) + time.Since(n.started)
 }
@@ -202,7 +202,7 @@ func (n *Node) do(in overlay.Input) error {
 	return n.step(in)
 }
 
-// step runs the machine. The caller holds mu.
+// step runs the state machine. The caller holds mu.
 func (n *Node) step(in overlay.Input) (err error) {
 	if n.stopped {
 		return ErrStopped

@@ -18,8 +18,8 @@ type Option struct{ open func(Node) Driver }
 // NewOption returns an option that gives each node the Driver that open creates.
 func NewOption(open func(Node) Driver) *Option { return &Option{open} }
 
-// Open creates the Driver of a node, before the node's machine loads any record. It returns nil unless NewOption created the
-// option.
+// Open creates the Driver of a node, before the node's state machine loads any record. It returns nil unless NewOption created
+// the option.
 func Open(o *Option, n Node) Driver {
 	if o == nil || o.open == nil {
 		return nil
@@ -31,7 +31,7 @@ func Open(o *Option, n Node) Driver {
 type Node struct {
 	// Machine is the node's state machine. The node's lock guards it.
 	Machine *device.Machine
-	// Step calls f under the node's lock, and then carries out the machine's effects.
+	// Step calls f under the node's lock, and then carries out the state machine's effects.
 	Step func(f func(*device.Machine))
 	// Line creates an outgoing queue for a session. It returns a function that queues a notification of session.ServiceFriends on
 	// that session. That function does not block.
@@ -43,8 +43,8 @@ type Node struct {
 // has are documented there. A grant.Scope is a variable or a range of variables that may be shared.
 type Driver interface {
 	// These methods are called under the node's lock. Act carries out the effects of device.Friends, and is called each time the
-	// node has collected its machine's effects with Take. Attach registers a session with a silo, and Meet a session with a peer
-	// (another device of the same principal), before the session starts. The caller of leave must not hold the lock.
+	// node has collected its state machine's effects with Take. Attach registers a session with a silo, and Meet a session with a
+	// peer (another device of the same principal), before the session starts. The caller of leave must not hold the lock.
 	Start()
 	Act()
 	Attach(*session.Session)

@@ -18,9 +18,9 @@
 // # What a connection proves
 //
 // Outside browsers, a device of the same principal presents a key from its ticket. A friend presents its certificate, and signs a
-// secret of the TLS connection. After an invitation, DTLS uses the fingerprints of the two texts. A device of the same principal
-// then sends an HMAC of both fingerprints, under a key from its ticket, and a friend signs both. So a proof cannot be replayed on
-// another connection. Two devices of one principal always need valid tickets.
+// secret of the TLS connection. After an invitation, DTLS uses the fingerprints in the invitation and its reply. A device of the
+// same principal then sends an HMAC of both fingerprints, under a key from its ticket, and a friend signs both. So a proof cannot
+// be replayed on another connection. Two devices of one principal always need valid tickets.
 //
 // Any principal of the cluster can connect as a friend, and gets only the variables for which a silo has signed it a permission
 // (a grant). A device with friends reveals its principal to whoever answers when it dials or invites. A listening device reveals
@@ -43,27 +43,27 @@
 //   - A ticket (peering.Ticket) has one secret seed for each of seven days. Its Group identifies the principal and the cluster.
 //     Tickets of one Group have the same seed for the same day.
 //   - A node's id (peering.NodeID) is random, new at each start, and not secret. A day (peering.Day) is a calendar day in UTC.
-//   - A sibling is a device of the same principal. A friend is a device of another principal.
+//   - A peer is a device of the same principal. A friend is a device of another principal. [Peers] holds the connections to both.
 //   - Credentials (grant.Credentials) are the key and the certificate by which a node proves its principal to friends.
 //   - A binding (channel binding) is a byte string that is unique to one side of one connection. A proof is a signature or an
 //     HMAC of a binding.
 //   - A link is the entry of one connected node in Peers.links.
-//   - Of two nodes, the one with the lower id leads. It decides which of two connections between them stays.
+//   - Of two nodes, the one with the lower id decides which of two connections between them stays.
 //   - A signal is a message of WebRTC's signalling, which silos relay. A call is one WebRTC connection that is set up by signals.
 //   - A pairing is one WebRTC connection that is set up by an invitation and its reply. Both are texts that the users transfer
 //     between the devices.
 //
 // # What all three ways share
 //
-// An identity (identity.go) contains the name under which the other node is listed in Peers.links. For a sibling it also contains
-// the ticket, and the last day for which the proof is valid. For a friend it contains the certificate. Peers.admit keeps one link
-// per name. If the name already has a link, admit fails with errLinked if identity.keepExisting is set, and otherwise cancels the
-// old link. Except in a pairing, keepExisting is set on the node that leads. admit also fails with ErrTooMany at the connection
+// An identity (identity.go) contains the name under which the other node is listed in Peers.links. For a peer it also contains the
+// ticket, and the last day for which the proof is valid. For a friend it contains the certificate. Peers.admit keeps one link per
+// name. If the name already has a link, admit fails with errLinked if identity.keepExisting is set, and otherwise cancels the old
+// link. Except in a pairing, keepExisting is set on the node with the lower id. admit also fails with ErrTooMany at the connection
 // limits, and with ErrNoTicket if the node no longer has a ticket of that Group. Each node tells the other whether it has admitted
 // the connection, by one byte: the index of admit's result in admitResults. Each link must be passed to Peers.release, which is
 // idempotent.
 //
-// Peers.validTicket returns nil while the node cannot have siblings, and Peers.credentials while it cannot have friends. Close
+// Peers.validTicket returns nil while the node cannot have peers, and Peers.credentials while it cannot have friends. Close
 // cancels Peers.lifetime, and waits for Peers.workers. Peers.report(subject, err) logs a persistent failure only once, and a nil
 // error marks its end.
 //

@@ -12,8 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
-// This file authenticates the other browser of a pairing, once the data channel is open. The texts of the invitation prove
-// nothing, so each side sends a Greeting with proofs over both DTLS fingerprints: HMACs under its ticket for a sibling, and a
+// This file authenticates the other browser of a pairing, once the data channel is open. The invitation and its reply prove
+// nothing, so each side sends a Greeting with proofs over both DTLS fingerprints: HMACs under its ticket for a peer, and a
 // signature for a friend. Then both report whether they have admitted the connection. All of this runs on the pairing's goroutine.
 
 // bindingOf returns the bytes that one side signs. signer is the invitation or reply of that side, and verifier is that of the
@@ -62,7 +62,7 @@ func (m *pairing) exchangeFrame(ctx context.Context, frame []byte) ([]byte, erro
 }
 
 // identify exchanges greetings, and returns the identity of the other side. This side proves ownBinding, and expects a proof of
-// remoteBinding. The other side is a sibling if one of its HMACs matches, and must otherwise prove that it is a friend.
+// remoteBinding. The other side is a peer if one of its HMACs matches, and must otherwise prove that it is a friend.
 func (m *pairing) identify(ctx context.Context, ownBinding, remoteBinding []byte) (_ identity, err error) {
 	ticket, _ := m.validTicket()
 	credentials := m.credentials()
@@ -95,7 +95,7 @@ func (m *pairing) identify(ctx context.Context, ownBinding, remoteBinding []byte
 
 	for daysBeforeLast, mac := range expected { // Each binding is checked only once, so the timing of the comparison reveals nothing useful.
 		if slices.ContainsFunc(received.Days, func(day []byte) bool { return bytes.Equal(day, mac) }) {
-			return m.sibling(node, ticket, ticket.Last()-peering.Day(daysBeforeLast)), nil
+			return m.peerIdentity(node, ticket, ticket.Last()-peering.Day(daysBeforeLast)), nil
 		}
 	}
 

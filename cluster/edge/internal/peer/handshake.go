@@ -21,19 +21,19 @@ import (
 )
 
 // This file authenticates a native TCP connection, on both the dialling and the listening side (native.go). The steps are TLS, an
-// exchange of node ids, an exchange of proofs between friends (handshake_friend.go), and an exchange of admission results. Siblings
-// authenticate within TLS, by a key that both derive from their tickets. The protocol name (ALPN) tells the listener whether a
-// sibling or a friend has dialled.
+// exchange of node ids, an exchange of proofs between friends (handshake_friend.go), and an exchange of admission results. Peers
+// authenticate within TLS, by a key that both derive from their tickets. The protocol name (ALPN) tells the listener whether a peer
+// or a friend has dialled.
 
 var errSelf = errors.New("the node has dialled itself")
 
-// role is a node's side of a handshake: it has accepted the connection, or has dialled as a sibling (a device of the same
-// principal) or as a friend (a device of another principal).
+// role is a node's side of a handshake: it has accepted the connection, or has dialled as a peer (a device of the same principal)
+// or as a friend (a device of another principal).
 type role int
 
 const (
 	roleListener role = iota
-	roleSiblingDialler
+	rolePeerDialler
 	roleFriendDialler
 )
 
@@ -60,7 +60,7 @@ func (p *Peers) handshake(raw net.Conn, side role) (l *link, c session.Conn, pee
 	isFriend := side == roleFriendDialler
 	var tlsConn *tls.Conn
 	switch side {
-	case roleSiblingDialler:
+	case rolePeerDialler:
 		tlsConn = tls.Client(raw, keys.config())
 	case roleFriendDialler:
 		tlsConn = tls.Client(raw, friendTLS())
@@ -88,7 +88,7 @@ func (p *Peers) handshake(raw net.Conn, side role) (l *link, c session.Conn, pee
 	}
 
 	c = &stream{raw: raw, tlsConn: tlsConn}
-	remote := p.sibling(peer, ticket, keys.day) // TLS has proved this identity, unless the other node is a friend
+	remote := p.peerIdentity(peer, ticket, keys.day) // TLS has proved this identity, unless the other node is a friend
 	if isFriend {
 		remote, err = p.proveFriends(ctx, c, tlsConn.ConnectionState(), credentials, peer, side == roleFriendDialler)
 		if err != nil {
@@ -113,8 +113,8 @@ func handshakeError(err error) error {
 	return fmt.Errorf("%w (%w). Check that a node listens there, and has a valid ticket", ErrUnreachable, err)
 }
 
-// exchangeAdmitResults has both nodes admit the connection and tell each other the result. The node that leads goes first, so two
-// nodes that dial each other simultaneously keep the same connection.
+// exchangeAdmitResults has both nodes admit the connection and tell each other the result. The node with the lower id goes first,
+// so two nodes that dial each other simultaneously keep the same connection.
 func (p *Peers) exchangeAdmitResults(c io.ReadWriter, remote identity) (l *link, err error) {
 	sendAdmitResult := func() error {
 		var refusal error
@@ -139,7 +139,7 @@ func (p *Peers) exchangeAdmitResults(c io.ReadWriter, remote identity) (l *link,
 	}
 
 	first, second := receiveAdmitResult, sendAdmitResult
-	if remote.keepExisting { // this node leads
+	if remote.keepExisting { // this node has the lower id
 		first = sendAdmitResult
 		second = receiveAdmitResult
 	}
@@ -155,7 +155,7 @@ func (p *Peers) exchangeAdmitResults(c io.ReadWriter, remote identity) (l *link,
 	return l, err
 }
 
-// dayKeys is the state of one TLS 1.3 handshake between siblings. The dialler offers the days of its ticket from today on, as
+// dayKeys is the state of one TLS 1.3 handshake between peers. The dialler offers the days of its ticket from today on, as
 // protocol names (ALPN). The listener chooses the latest of those days that its own ticket covers, and that has not passed by its
 // own clock. Both sides then present the Ed25519 key derived from that day's seed, and accept no other key.
 type dayKeys struct {

@@ -59,6 +59,6 @@ func (p *Peers) proveFriends(ctx context.Context, c session.Conn, state tls.Conn
 		err = prove()
 	}
 
-	remote.keepExisting = p.leads(node)
+	remote.keepExisting = p.hasLowerID(node)
 	return remote, err
 }

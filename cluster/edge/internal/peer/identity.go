@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
-// This file defines the identity of a connection's other end, and the rules that differ between siblings and friends: how a
-// friend's proof is checked, how many connections each may have, and how long those connections stay valid. The native handshake
-// and the greeting after an invitation both use this file.
+// This file defines the identity of a connection's other end, and the rules that differ between peers and friends: how a friend's
+// proof is checked, how many connections each may have, and how long those connections stay valid. The native handshake and the
+// greeting after an invitation both use this file.
 
 // maxPerFriend limits the connections to the devices of one other principal, so that one principal cannot use up MaxPeers.
 const maxPerFriend = 4
@@ -30,7 +30,7 @@ type identity struct {
 	// keepExisting reports whether the new connection is refused if a link of that name exists. Otherwise it replaces that link.
 	keepExisting bool
 
-	// These fields are set for a sibling: the ticket that it was checked against, and the last day for which its proof is valid.
+	// These fields are set for a peer: the ticket that it was checked against, and the last day for which its proof is valid.
 	ticket  *peering.Ticket
 	lastDay peering.Day
 
@@ -62,7 +62,7 @@ func (p *Peers) checkFriend(own *grant.Credentials, node peering.NodeID, proof, 
 	return identity{name: peering.NodeID(name[:]), friend: &cert}, nil
 }
 
-// withinLimits reports whether the limits allow one more connection. Siblings and friends are counted separately. The caller holds
+// withinLimits reports whether the limits allow one more connection. Peers and friends are counted separately. The caller holds
 // mu.
 func (p *Peers) withinLimits(remote identity) bool {
 	sameKind, samePrincipal := 0, 0

@@ -132,7 +132,7 @@ func TestFriendsDisplaceNobody(t *testing.T) {
 	}
 
 	require.ErrorIs(t, admit("frank", 0), ErrTooMany)
-	_, err := alice.admit(alice.sibling(peering.NodeID{1}, ticketOf(1, today), today))
+	_, err := alice.admit(alice.peerIdentity(peering.NodeID{1}, ticketOf(1, today), today))
 	require.NoError(t, err)
 	require.Len(t, alice.links, MaxPeers+1)
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file limits the node to one connection per peer. However a connection was established, its goroutine calls admit for a
-// link, then serve, then release. Two nodes may connect to each other at the same time, so the node that leads decides which
-// connection stays.
+// This file limits the node to one connection per remote node. However a connection was established, its goroutine calls admit
+// for a link, then serve, then release. Two nodes may connect to each other at the same time, so the node with the lower id
+// decides which connection stays.
 
 // A link is the entry of one connected node in Peers.links. Its context ends when the connection must end. Whoever gets a link
 // from admit must release it.
@@ -27,14 +27,14 @@ type link struct {
 
 var errLinked = errors.New("the two nodes are connected already")
 
-// leads reports whether this node decides which connection to a peer is kept. Exactly one of any two nodes leads.
-func (p *Peers) leads(peer peering.NodeID) bool { return bytes.Compare(p.id[:], peer[:]) < 0 }
+// hasLowerID reports whether this node has a lower id than the other node, and so decides which connection between them is kept.
+func (p *Peers) hasLowerID(peer peering.NodeID) bool { return bytes.Compare(p.id[:], peer[:]) < 0 }
 
-// sibling returns the identity of a device of the same principal, which was checked against ticket. If a link to that device
-// exists, the node that leads keeps the link. The other node replaces it, because the leading node would not have chosen a new
-// connection if the old one worked.
-func (p *Peers) sibling(peer peering.NodeID, ticket *peering.Ticket, lastDay peering.Day) identity {
-	return identity{name: peer, keepExisting: p.leads(peer), ticket: ticket, lastDay: lastDay}
+// peerIdentity returns the identity of a device of the same principal, which was checked against ticket. If a link to that device
+// exists, the node with the lower id keeps the link. The other node replaces it, because the node with the lower id would not
+// have chosen a new connection if the old one worked.
+func (p *Peers) peerIdentity(peer peering.NodeID, ticket *peering.Ticket, lastDay peering.Day) identity {
+	return identity{name: peer, keepExisting: p.hasLowerID(peer), ticket: ticket, lastDay: lastDay}
 }
 
 // admit creates the link to a node. Its errors are all listed in admitResults.
@@ -71,7 +71,7 @@ func (p *Peers) release(l *link) {
 	}
 }
 
-// linkTo returns the link to a peer, or nil.
+// linkTo returns the link to a node, or nil.
 func (p *Peers) linkTo(peer peering.NodeID) *link {
 	p.mu.Lock()
 	defer p.mu.Unlock()

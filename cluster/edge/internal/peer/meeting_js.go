@@ -40,7 +40,7 @@ type pairing struct {
 
 	local      Invitation // this side's invitation or reply; set before localReady is closed
 	localReady chan struct{}
-	friend     string // the other side's principal, or "" for a sibling; like err, it is set before decided is closed
+	friend     string // the other side's principal, or "" for a peer; like err, it is set before decided is closed
 	err        error
 	decided    chan struct{} // closed when the two sides are connected, or the attempt has failed
 }

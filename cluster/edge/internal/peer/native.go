@@ -18,7 +18,7 @@ import (
 )
 
 // This file establishes connections outside browsers. One goroutine accepts on Config.Listen, and one goroutine per address keeps
-// dialling, with backoff. A dialler tries as a sibling first, and as a friend if it is refused. Each new connection goes through
+// dialling, with backoff. A dialler tries as a peer first, and as a friend if it is refused. Each new connection goes through
 // Peers.handshake (handshake.go), and is then served on the same goroutine.
 
 const (
@@ -203,7 +203,7 @@ func (p *Peers) awaitTicket(ctx context.Context) bool {
 
 // dial establishes one connection and serves it. It returns the name of the node at addr, if it has learnt it.
 func (p *Peers) dial(ctx context.Context, addr string) peering.NodeID {
-	l, c, remoteID, err := p.connect(ctx, addr, roleSiblingDialler)
+	l, c, remoteID, err := p.connect(ctx, addr, rolePeerDialler)
 	if errors.Is(err, ErrStranger) && p.credentials() != nil {
 		l, c, remoteID, err = p.connect(ctx, addr, roleFriendDialler)
 		if errors.Is(err, ErrStranger) {

@@ -278,7 +278,7 @@ func TestConnectionsEndWithThePrincipal(t *testing.T) {
 		require.Equal(t, c.saved, next(t, b.saved), name)
 		require.Error(t, atB.ctx.Err(), name)
 
-		_, err := b.admit(b.sibling(peering.NodeID{1}, ticketOf(1, today), today))
+		_, err := b.admit(b.peerIdentity(peering.NodeID{1}, ticketOf(1, today), today))
 		require.ErrorIs(t, err, ErrNoTicket, "%s: a handshake that began before", name)
 	}
 }

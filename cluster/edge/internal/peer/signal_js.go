@@ -18,8 +18,8 @@ import (
 // whose goroutine starts a call (call_js.go) for each peer and routes the peer's signals to that call.
 
 // A node broadcasts a hello, the signal that announces it to the others, when it gets a session, and when it has lost a peer. It
-// repeats the hello at growing intervals, because signals may be lost. When two nodes discover each other, the one that leads
-// makes the offer.
+// repeats the hello at growing intervals, because signals may be lost. When two nodes discover each other, the one with the lower
+// id makes the offer.
 const minHelloInterval, maxHelloInterval = 500 * time.Millisecond, 30 * time.Second
 
 // maxSignals limits the queued signals, both for the node and for each attempt. Further signals are dropped.
@@ -148,8 +148,8 @@ func (s *signaller) send(signal peering.Signal) {
 	}
 }
 
-// handleSignal handles one signal. On a hello from a node that has no link, this node makes an offer if it leads. Otherwise it
-// answers a broadcast hello with a hello of its own, so that the other node makes the offer.
+// handleSignal handles one signal. On a hello from a node that has no link, this node makes an offer if it has the lower id.
+// Otherwise it answers a broadcast hello with a hello of its own, so that the other node makes the offer.
 func (s *signaller) handleSignal(signal peering.Signal) {
 	peer := signal.From
 	isBroadcast := signal.To == peering.NodeID{}
@@ -161,13 +161,13 @@ func (s *signaller) handleSignal(signal peering.Signal) {
 	case peering.Hello:
 		switch {
 		case s.linkTo(peer) != nil: // already connected, or a call is in progress
-		case s.leads(peer):
+		case s.hasLowerID(peer):
 			s.begin(peer, s.attempts.Add(1), "")
 		case isBroadcast:
 			s.send(peering.Signal{Kind: peering.Hello, To: peer})
 		}
 	case peering.Offer:
-		if !s.leads(peer) && signal.Body != "" {
+		if !s.hasLowerID(peer) && signal.Body != "" {
 			s.begin(peer, signal.Attempt, signal.Body)
 		}
 	case peering.Answer, peering.Candidate:
@@ -185,7 +185,7 @@ func (s *signaller) begin(peer peering.NodeID, attempt uint32, offer string) {
 	}
 
 	// The silo has authenticated the peer, so there is no proof to check. The link lasts as long as this node's current ticket.
-	l, err := s.admit(s.sibling(peer, ticket, ticket.Last()))
+	l, err := s.admit(s.peerIdentity(peer, ticket, ticket.Last()))
 	if err != nil {
 		s.report("WebRTC", err)
 		return

@@ -83,8 +83,8 @@ func (p *Peers) fetch(ctx context.Context, s *session.Session) error {
 	return nil
 }
 
-// setTicket replaces the ticket. The connections to siblings end unless the new ticket has the Group of the old one. The
-// caller holds mu.
+// setTicket replaces the ticket. The connections to peers end unless the new ticket has the Group of the old one. The caller
+// holds mu.
 func (p *Peers) setTicket(t *peering.Ticket) {
 	if old := p.ticket; t == nil || old == nil || t.Group != old.Group {
 		for name, l := range p.links {

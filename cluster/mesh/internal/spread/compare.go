@@ -13,9 +13,9 @@ import (
 )
 
 // This file fetches the data that a node lacks when the scope of a link has grown. The node sends sums of hashes (compare). The
-// neighbour answers with the hashes of the variables in the buckets that differ (sendOffers). The node sends digests of the
+// neighbour answers with the hashes of the variables in the buckets that differ (sendHashes). The node sends digests of the
 // variables that differ (sendDigests). The neighbour queues these as pending answers, and turns them into deltas when the link
-// has capacity (sendPending). Machine.handleRecord calls sendOffers and sendDigests as the records arrive.
+// has capacity (sendPending). Machine.handleRecord calls sendHashes and sendDigests as the records arrive.
 
 const (
 	variablesPerBucket = 8
@@ -57,33 +57,33 @@ func (m *Machine) compare(l *link, s Scope) {
 	write(l, recordSums, msg)
 }
 
-// sendOffers answers a neighbour's sums.
-func (m *Machine) sendOffers(l *link, s Scope, sums []byte) error {
+// sendHashes answers a neighbour's sums.
+func (m *Machine) sendHashes(l *link, s Scope, sums []byte) error {
 	if len(sums) == 0 || len(sums)%sumSize != 0 {
 		return fmt.Errorf("%w: sums of %d bytes", spanning.ErrMalformed, len(sums))
 	}
 
 	variables := m.inScope(s.intersect(l.State.scope))
 	ours := sumsOf(variables, len(sums)/sumSize)
-	offers := batch{link: l, kind: recordOffers}
+	hashes := batch{link: l, kind: recordHashes}
 	for _, v := range variables {
 		switch bucket := bucketOf(v.id, len(ours)); binary.LittleEndian.Uint64(sums[bucket*sumSize:]) {
 		case ours[bucket]: // the bucket is equal at both ends
-		case 0: // the neighbour has nothing there, so it gets the whole state without an offer
+		case 0: // the neighbour has nothing there, so it gets the whole state without a comparison of hashes
 			l.State.pending = append(l.State.pending, pendingAnswer{id: v.id})
 		default:
-			offers.add(item{ID: v.id, Hash: v.state.Hash()})
+			hashes.add(item{ID: v.id, Hash: v.state.Hash()})
 		}
 	}
 
-	offers.flush()
+	hashes.flush()
 	return nil
 }
 
-// sendDigests answers offers with a digest of each variable that differs. An empty digest asks for the whole state.
-func (m *Machine) sendDigests(l *link, offers []item) {
+// sendDigests answers a neighbour's hashes with a digest of each variable that differs. An empty digest asks for the whole state.
+func (m *Machine) sendDigests(l *link, hashes []item) {
 	digests := batch{link: l, kind: recordDigests}
-	for _, o := range offers {
+	for _, o := range hashes {
 		switch v := m.find(o.ID); {
 		// Nothing to ask for: the variable has left the scope meanwhile, or is equal.
 		case !l.State.scope.Has(o.ID) || v != nil && v.state.Hash() == o.Hash:

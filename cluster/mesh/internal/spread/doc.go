@@ -22,7 +22,7 @@
 // When a scope grows, each end fetches what it lacks of the new part:
 //
 //	sums     →   of the hashes of its variables, in buckets
-//	         ←   offers: the hashes of the variables in the buckets that differ
+//	         ←   hashes of the variables in the buckets that differ
 //	digests  →   of those that differ
 //	         ←   deltas
 //

@@ -275,8 +275,8 @@ func (m *Machine) handleRecord(l *link, kind byte, body []byte) error {
 		l.State.usedByPeer, l.State.peerInterest, m.routesStale = kind == recordInterest, Union(msg.Regions), true
 		m.rescope(l)
 	case recordSums:
-		return m.sendOffers(l, Union(msg.Regions), msg.Sums)
-	case recordOffers:
+		return m.sendHashes(l, Union(msg.Regions), msg.Sums)
+	case recordHashes:
 		m.sendDigests(l, msg.Items)
 	case recordDigests:
 		for _, i := range msg.Items {

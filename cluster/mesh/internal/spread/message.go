@@ -15,7 +15,7 @@ const (
 	recordInterest                                       // Regions: what the sender's side of the tree wants
 	recordUnused                                         // the link has left the sender's tree
 	recordSums                                           // Sums of the variables in Regions
-	recordOffers                                         // Items with hashes
+	recordHashes                                         // Items with hashes
 	recordDigests                                        // Items with digests
 	recordDeltas                                         // Items with deltas
 	recordEcho                                           // Number: a barrier; Left: how many more times the echo is to be returned

@@ -23,7 +23,7 @@ func (t *variableTable) storeChunk(v *variable, chunk []byte) {
 	s.deltaBytes += len(chunk) + recordCost
 	if s.deltaBytes > s.stateBytes+compactionSlack {
 		t.deleteChunks(v)
-		chunk, _ = v.sum(slices.Concat(v.early, v.staged)) // settle reports any decoding error
+		chunk, _ = v.joinDeltas(slices.Concat(v.early, v.staged)) // mergeStaged reports any decoding error
 		s.stateBytes = len(chunk)
 	}
 
@@ -74,9 +74,9 @@ func (t *variableTable) withStaged(v *variable, state wire.Copyable) wire.Copyab
 
 // joinStaged returns a copy of state joined with the staged deltas. state may be nil.
 func (t *variableTable) joinStaged(v *variable, state wire.Copyable) wire.Copyable {
-	sum := v.empty()
+	joined := v.empty()
 	if state != nil {
-		sum = state.Clone()
+		joined = state.Clone()
 	}
 
 	for _, delta := range slices.Concat(v.early, v.staged) {
@@ -84,11 +84,11 @@ func (t *variableTable) joinStaged(v *variable, state wire.Copyable) wire.Copyab
 			continue
 		}
 
-		if _, err := sum.Join(delta); err != nil { // a build with a different type has stored the chunk
+		if _, err := joined.Join(delta); err != nil { // a build with a different type has stored the chunk
 			t.dropChunks(v)
 			return t.joinStaged(v, state)
 		}
 	}
 
-	return sum
+	return joined
 }

@@ -10,7 +10,7 @@ import (
 // bases advances the bases of the variables, and removes from the logs the changes that the bases then contain.
 //
 // A delta from the silo may contain a change that is still in a log, and that change would then be shown twice. So deltas are
-// staged first. Settling a variable joins the staged deltas into its base, as soon as the device knows which changes they
+// staged first. mergeStaged joins the staged deltas of a variable into its base, as soon as the device knows which changes they
 // contain.
 type bases struct {
 	*env
@@ -24,8 +24,8 @@ type bases struct {
 	leftovers *leftoverList
 	peers     *peerSet
 
-	// readInbox is peerInput.readInbox. It processes what peers sent for a variable while it could not settle. It is nil unless
-	// PeersLinked is true.
+	// readInbox is peerInput.readInbox. It processes what peers sent for a variable while its staged deltas could not be merged.
+	// It is nil unless PeersLinked is true.
 	readInbox func(*variable)
 }
 
@@ -50,49 +50,49 @@ func (v *variable) compactDeltas(deltas [][]byte) [][]byte {
 		return deltas
 	}
 
-	sum, err := v.sum(deltas)
+	joined, err := v.joinDeltas(deltas)
 	v.decodeErr = cmp.Or(err, v.decodeErr)
-	return [][]byte{sum}
+	return [][]byte{joined}
 }
 
-// unsettled reports whether the silo has sent data for v that the device does not show yet: staged deltas, or part of a first
+// hasUnmerged reports whether the silo has sent data for v that the device does not show yet: staged deltas, or part of a first
 // copy.
-func (v *variable) unsettled() bool {
+func (v *variable) hasUnmerged() bool {
 	return len(v.early)+len(v.staged) > 0 || !v.complete && !isEmpty(v)
 }
 
-// settle joins the staged deltas into the base, and removes from the log the changes that the ledger has answered. It does
+// mergeStaged joins the staged deltas into the base, and removes from the log the changes that the ledger has answered. It does
 // nothing while the staged deltas may contain an unanswered change, while a shared variable waits for its statement, or while the
 // deltas may contain part of a group (base_cut.go). It is called after each event that may end such a wait.
-func (b *bases) settle(v *variable) {
+func (b *bases) mergeStaged(v *variable) {
 	defer b.vars.forgetIfUnused(v)
 
 	// Wait while a fetch is due or in flight, while the first copy is missing, and while a change is in doubt (variable.inDoubt).
 	if v.requested && !b.config.faults.noStaging.On() && (v.stale || v.fetch != 0 || !v.complete && !v.arrived || v.inDoubt(true)) {
 		return
 	}
-	if b.friends.holdsBase(v) || b.cuts.holdsBack(v) {
+	if b.friends.blocksBase(v) || b.cuts.holdsBack(v) {
 		return
 	}
 
 	v.early = append(v.early, v.staged...)
 	v.staged = nil
-	b.settleEarly(v)
+	b.mergeEarly(v)
 
 	if PeersLinked {
 		b.readInbox(v)
 	}
 }
 
-// settlePart settles only variable.early, although later changes in the log have no answer yet. It lets a base advance in the
+// tryMergeEarly merges only variable.early, although later changes in the log have no answer yet. It lets a base advance in the
 // middle of a long log.
 //
-// The pusher calls it after a push in which the ledger counted a change of this store for the first time. Copies of the store and
-// peers push the changes of a store in order. So at that moment the ledger had none of the later changes, and the deltas that the
-// silo had sent before cannot contain them. early contains exactly those deltas and the deltas in the answer, and earlyComplete
-// means that none is missing. This argument does not hold for changes from peers, so none of those may be in doubt.
-func (b *bases) settlePart(v *variable) {
-	if !v.earlyComplete || !b.silo.follows(v) || v.inDoubt(false) || b.friends.holdsBase(v) || b.cuts.holdsBack(v) {
+// The pusher calls it after a push in which the ledger processed a change of this store for the first time. Copies of the store
+// and peers push the changes of a store in order. So at that moment the ledger had none of the later changes, and the deltas that
+// the silo had sent before cannot contain them. early contains exactly those deltas and the deltas in the answer, and
+// earlyComplete means that none is missing. This argument does not hold for changes from peers, so none of those may be in doubt.
+func (b *bases) tryMergeEarly(v *variable) {
+	if !v.earlyComplete || !b.silo.isSubscribed(v) || v.inDoubt(false) || b.friends.blocksBase(v) || b.cuts.holdsBack(v) {
 		return
 	}
 
@@ -101,11 +101,11 @@ func (b *bases) settlePart(v *variable) {
 		v.staged = nil
 	}
 
-	b.settleEarly(v)
+	b.mergeEarly(v)
 }
 
-// settleEarly settles the deltas in variable.early.
-func (b *bases) settleEarly(v *variable) {
+// mergeEarly merges the deltas in variable.early into the base.
+func (b *bases) mergeEarly(v *variable) {
 	deltas := v.early
 	receipts := v.answered
 	complete := v.arrived
@@ -154,7 +154,7 @@ func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Rece
 		removed = append(removed, e)
 		b.logs.remove(v, e)
 		if b.friends != nil {
-			b.friends.removals.unlogged(v, e)
+			b.friends.removals.onRemovedFromLog(v, e)
 		}
 
 		b.refused.refuse(e, "")
@@ -192,10 +192,10 @@ func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Rece
 
 // join joins deltas into the base, and stores and returns the novelty.
 func (b *bases) join(v *variable, deltas ...[]byte) []byte {
-	sum, err := v.sum(deltas)
+	joined, err := v.joinDeltas(deltas)
 	var novelty []byte
-	if len(sum) > 0 {
-		novelty, err = v.baseState().Join(sum)
+	if len(joined) > 0 {
+		novelty, err = v.baseState().Join(joined)
 	}
 
 	if err != nil {
@@ -206,7 +206,7 @@ func (b *bases) join(v *variable, deltas ...[]byte) []byte {
 	if len(novelty) > 0 {
 		b.vars.storeBase(v, novelty)
 		if b.friends != nil {
-			b.friends.bases.baseMoved(v, sum)
+			b.friends.bases.onBaseAdvanced(v, joined)
 		}
 	}
 
@@ -248,19 +248,19 @@ func (b *bases) drop(v *variable) {
 // followCut advances all bases to the silo's cut, if that is possible.
 func (b *bases) followCut() {
 	if b.cuts.canFollow() {
-		b.moveTo(b.cuts.siloCut)
+		b.advanceTo(b.cuts.siloCut)
 	}
 }
 
-// moveTo records that the bases are at a later cut when this step ends, and settles the variables that were waiting for that cut.
-func (b *bases) moveTo(cut uint64) {
+// advanceTo records that the bases are at a later cut when this step ends, and merges the staged deltas that were waiting for that cut.
+func (b *bases) advanceTo(cut uint64) {
 	b.cuts.noteBases(cut)
 	if b.friends != nil {
-		b.friends.bases.moved()
+		b.friends.bases.onCutAdvanced()
 	}
 
-	for _, v := range b.vars.matching((*variable).unsettled) {
-		b.settle(v)
+	for _, v := range b.vars.matching((*variable).hasUnmerged) {
+		b.mergeStaged(v)
 	}
 }
 
