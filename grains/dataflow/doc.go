@@ -22,9 +22,9 @@
 // # Processes
 //
 // A process is a function that reads variables and views, and writes variables. It runs on one silo at a time, and
-// again whenever something that it has read changes: immediately for a variable, in rounds for a view. When it assigns
-// a value, only the difference from its previous output is written. [Invariant], [Trigger], [Bind] and [Move] declare
-// processes, too.
+// again whenever something that it has read changes: immediately for a variable, and for a view in batches of runs (see [Round]).
+// When it assigns a value, only the difference from its previous output is written. [Invariant], [Trigger], [Bind] and [Move]
+// declare processes, too.
 //
 // The reads of [Process], [ForEach] and [Bind] are inflationary (monotonic), as in Lasp: no run sees an older variable, list of
 // keys or view than an earlier run for the same key. When a process's key moves, its new silo first catches up with all replicas
@@ -33,7 +33,8 @@
 // broken link does not stop it. An input can therefore only regress if a write was solely on silos that are down or cut off. All
 // this requires that no silo runs release 0.5.
 //
-// The actions of triggers and invariants read as a grain does. Their late writes are refused too.
+// The actions of triggers and invariants read as a grain does. Their writes, too, are refused once their key has moved to another
+// silo.
 //
 // Two inputs of a run are not read at one moment, so a run may see part of a transaction. A later run sees the rest.
 //

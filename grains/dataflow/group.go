@@ -66,7 +66,8 @@ func (g *Group[K, E]) All(ctx context.Context) (iter.Seq[E], error) {
 	var all []E
 	_, key := wire.SplitGroup(g.ID().Kind())
 
-	// An encoded entry begins with its key, as field 1. Narrowed may skip entries without that prefix, but need not.
+	// An encoded entry begins with its key, as field 1. The method Narrowed of the copy may skip entries without that prefix, but
+	// need not.
 	prefix := protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), key)
 	ctx, view := g.view(ctx)
 	err := view.use(ctx, func(m viewCopy) {

@@ -29,12 +29,12 @@ import (
 // Take joins a new delta, and returns the function that writes to the new variable. Timed reports whether those writes have fixed
 // timestamps: repeating them changes nothing, but a transaction would give them new timestamps.
 
-// An entry of the record consists of a mark (one character that gives the type of the entry), the number of its step in 16 hex
-// digits and, for a delta, the delta's bytes. These marks are stored, and must not change.
+// An entry of the record consists of a type tag (one character), the number of its step in 16 hex
+// digits and, for a delta, the delta's bytes. These tags are stored, and must not change.
 const (
-	markDelta   = "="
-	markHead    = "+"
-	markPending = "~" // a head whose step still has writes to make
+	tagDelta   = "="
+	tagHead    = "+"
+	tagPending = "~" // a head whose step still has writes to make
 )
 
 // entryOverhead is the size that is counted for an entry in addition to its bytes. compactSlack is how many bytes a record may
@@ -63,8 +63,8 @@ type progress struct {
 // recordName takes the place of a process's name in the keys of records. So a move that is renamed does not start from scratch.
 func (m *move) recordName() string { return fmt.Sprintf("move %q %q", m.source, m.dest) }
 
-func formatEntry(mark string, step int64, delta []byte) string {
-	return fmt.Sprintf("%s%0*x%s", mark, record.RunLength, step, delta)
+func formatEntry(tag string, step int64, delta []byte) string {
+	return fmt.Sprintf("%s%0*x%s", tag, record.RunLength, step, delta)
 }
 
 // load reads the record of a key, with all steps that were committed.
@@ -87,7 +87,7 @@ func (m *move) load(ctx context.Context, e wire.Engine, key string) (_ *progress
 	}
 
 	for _, entry := range slices.Sorted(entries) {
-		if mark, _, _ := record.Parse(entry); mark == markDelta {
+		if tag, _, _ := record.Parse(entry); tag == tagDelta {
 			p.trackDelta(entry)
 		} else {
 			p.head = entry
@@ -106,7 +106,7 @@ func (m *move) load(ctx context.Context, e wire.Engine, key string) (_ *progress
 	for _, entry := range p.deltas {
 		_, delta, _ := record.Parse(entry)
 		step, err := stepOf(entry)
-		if err == nil && p.head == formatEntry(markPending, step, nil) {
+		if err == nil && p.head == formatEntry(tagPending, step, nil) {
 			p.pending = []byte(delta)
 		} else if err == nil {
 			err = p.Load([]byte(delta), step)
@@ -192,12 +192,12 @@ func (p *progress) advance(ctx context.Context, delta []byte) error {
 		return err
 	}
 
-	add := []string{formatEntry(markDelta, p.step, delta)}
+	add := []string{formatEntry(tagDelta, p.step, delta)}
 	p.trackDelta(add[0])
 	if !p.Timed {
-		return p.commit(ctx, markHead, add, nil, write)
+		return p.commit(ctx, tagHead, add, nil, write)
 	}
-	if err := p.commit(ctx, markPending, add, nil, nil); err != nil {
+	if err := p.commit(ctx, tagPending, add, nil, nil); err != nil {
 		return err
 	}
 
@@ -209,12 +209,12 @@ func (p *progress) finish(ctx context.Context, write func(context.Context) error
 	if err := write(variable.WithLevel(ctx, variable.Majority)); err != nil {
 		return err
 	}
-	return p.commit(ctx, markHead, nil, nil, nil)
+	return p.commit(ctx, tagHead, nil, nil, nil)
 }
 
 // commit changes the record and sets its head to the current step, in one transaction with write, which may be nil.
-func (p *progress) commit(ctx context.Context, mark string, add, remove []string, write func(context.Context) error) error {
-	head := formatEntry(mark, p.step, nil)
+func (p *progress) commit(ctx context.Context, tag string, add, remove []string, write func(context.Context) error) error {
+	head := formatEntry(tag, p.step, nil)
 	add = append(add, head)
 	if p.head != "" {
 		remove = append(slices.Clip(remove), p.head)
@@ -281,10 +281,10 @@ func (p *progress) compact(ctx context.Context) error {
 
 	for chunk := range chunks {
 		p.step++
-		entry := formatEntry(markDelta, p.step, chunk)
+		entry := formatEntry(tagDelta, p.step, chunk)
 		p.trackDelta(entry)
 
-		if err := p.commit(ctx, markHead, []string{entry}, nil, nil); err != nil {
+		if err := p.commit(ctx, tagHead, []string{entry}, nil, nil); err != nil {
 			return err
 		}
 	}
@@ -296,7 +296,7 @@ func (p *progress) compact(ctx context.Context) error {
 		}
 
 		p.step++
-		if err := p.commit(ctx, markHead, nil, old[:n], nil); err != nil {
+		if err := p.commit(ctx, tagHead, nil, old[:n], nil); err != nil {
 			return err
 		}
 

@@ -17,7 +17,7 @@ import (
 type showRequest struct {
 	// Member is random, and other members never learn it.
 	Member string `pb:"1"`
-	// Number grows with each call of the member, so that a late call undoes nothing.
+	// Number grows with each call of the member, so that a call that a newer one has overtaken undoes nothing.
 	Number uint64 `pb:"2"`
 	Value  []byte `pb:"3,copy"`
 }

@@ -30,8 +30,8 @@ const (
 	maxWatchers = 1024
 	// fairShare is how many entries, or watchers, the sessions of one principal may have in a room that is half full.
 	fairShare = 4
-	// maxHeld limits the number of entries that one principal's sessions have in all rooms of a kind on a silo.
-	maxHeld = 4096
+	// maxEntriesPerPrincipal limits the number of entries that one principal's sessions have in all rooms of a kind on a silo.
+	maxEntriesPerPrincipal = 4096
 )
 
 var (
@@ -76,8 +76,8 @@ type sharedState struct {
 	// recode validates a value by decoding and encoding it. That drops any part of it that the rules have not seen.
 	recode func([]byte) ([]byte, error)
 
-	mu          sync.Mutex // taken after room.mu
-	heldEntries principalCounts
+	mu                sync.Mutex // taken after room.mu
+	entriesInAllRooms principalCounts
 }
 
 func (s *sharedState) newRoom(*wire.Grain) *room {
@@ -91,18 +91,18 @@ func (s *sharedState) acquireEntry(origin wire.Origin) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if origin.Session && s.heldEntries.byPrincipal[origin.Principal] >= maxHeld {
+	if origin.Session && s.entriesInAllRooms.byPrincipal[origin.Principal] >= maxEntriesPerPrincipal {
 		return false
 	}
 
-	s.heldEntries.add(origin.Principal, 1)
+	s.entriesInAllRooms.add(origin.Principal, 1)
 	return true
 }
 
 func (s *sharedState) releaseEntry(principal string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.heldEntries.add(principal, -1)
+	s.entriesInAllRooms.add(principal, -1)
 }
 
 // room is the grain of one key.
@@ -119,7 +119,7 @@ type room struct {
 }
 
 // memberEntry is what the room knows of one member. An entry without a value is a tombstone: it tells watchers that the member
-// has gone, and makes the room ignore the member's late calls.
+// has gone, and makes the room ignore the member's older calls that are still in flight.
 type memberEntry struct {
 	peer
 	number, version uint64 // the Number of the member's last call, and the room's version when the value last changed

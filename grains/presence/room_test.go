@@ -41,13 +41,13 @@ func TestSeatsAreBoundedAndFreed(t *testing.T) {
 		for range 40 {
 			held += fill(all.newRoom(nil), "greedy")
 		}
-		require.Equal(t, maxHeld, held)
+		require.Equal(t, maxEntriesPerPrincipal, held)
 
 		time.Sleep(2*valueLifetime + time.Second)
 		synctest.Wait()
 		require.Empty(t, r.entries)
 		require.Empty(t, r.entryCount.byPrincipal)
-		require.Empty(t, all.heldEntries.byPrincipal)
+		require.Empty(t, all.entriesInAllRooms.byPrincipal)
 	})
 }
 

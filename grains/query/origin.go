@@ -99,12 +99,12 @@ func (o origin) variablePage(ctx context.Context, q *eval.Query) (eval.Page, err
 	return live.Page(), nil
 }
 
-// watchVariable calls show after each update of a query of a set or a map, until show returns false. An update includes all
+// watchVariable calls emit after each update of a query of a set or a map, until emit returns false. An update includes all
 // changes since the previous update.
-func (o origin) watchVariable(ctx context.Context, q *eval.Query, w *watcher, show func(changed bool, err error) bool) {
+func (o origin) watchVariable(ctx context.Context, q *eval.Query, w *watcher, emit func(changed bool, err error) bool) {
 	r, err := o.follow(ctx, q)
 	if err != nil {
-		show(false, err)
+		emit(false, err)
 		return
 	}
 	defer r.Close()
@@ -117,7 +117,7 @@ func (o origin) watchVariable(ctx context.Context, q *eval.Query, w *watcher, sh
 		}
 
 		w.result = live.Result
-		if w.result != nil && !show(w.refreshPage(affected), nil) {
+		if w.result != nil && !emit(w.refreshPage(affected), nil) {
 			return
 		}
 
@@ -136,7 +136,7 @@ func (o origin) watchVariable(ctx context.Context, q *eval.Query, w *watcher, sh
 		})
 	}
 
-	show(false, err)
+	emit(false, err)
 }
 
 // follow returns a reader of the node's copy. It starts a private copy if the node has no shared copy for ctx, or if no replica
@@ -164,28 +164,28 @@ func entryOf(key, value []byte) []byte {
 
 // watcher remembers the page that a watch has yielded last.
 type watcher struct {
-	result   *eval.Result
-	shown    eval.Page
-	hasShown bool
+	result      *eval.Result
+	lastPage    eval.Page
+	hasLastPage bool
 }
 
-// applyChange applies a change of the source, and reports whether there is a new page to show.
+// applyChange applies a change of the source, and reports whether there is a new page to yield.
 func (w *watcher) applyChange(change []eval.Row) (changed bool, err error) {
 	affected, err := w.result.Apply(change, nil)
 	return err == nil && w.refreshPage(affected), err
 }
 
-// refreshPage fetches the page of the result after a change, and reports whether it differs from the page shown last. affected is
-// false if the change touched no matching row.
+// refreshPage fetches the page of the result after a change, and reports whether it differs from the page that was yielded last.
+// affected is false if the change touched no matching row.
 func (w *watcher) refreshPage(affected bool) (changed bool) {
-	if w.hasShown && !affected {
+	if w.hasLastPage && !affected {
 		return false
 	}
 
 	page := w.result.Page()
-	changed = !w.hasShown || !page.Equal(w.shown)
-	w.shown = page
-	w.hasShown = true
+	changed = !w.hasLastPage || !page.Equal(w.lastPage)
+	w.lastPage = page
+	w.hasLastPage = true
 
 	return changed
 }

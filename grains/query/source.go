@@ -148,10 +148,10 @@ func (s *Source[E]) Watch(ctx context.Context, q Query[E]) iter.Seq2[Page[E], er
 		}
 
 		var w watcher
-		show := func(changed bool, err error) bool {
+		emit := func(changed bool, err error) bool {
 			var page Page[E]
 			if changed {
-				page, err = s.decodePage(codec, w.shown)
+				page, err = s.decodePage(codec, w.lastPage)
 			}
 
 			if err != nil {
@@ -163,16 +163,16 @@ func (s *Source[E]) Watch(ctx context.Context, q Query[E]) iter.Seq2[Page[E], er
 		}
 
 		if s.all == nil {
-			s.watchVariable(ctx, compiled, &w, show)
+			s.watchVariable(ctx, compiled, &w, emit)
 			return
 		}
 
 		w.result = compiled.NewResult()
 		s.watch(ctx, func(added, removed []E, err error) bool {
 			if err != nil {
-				return show(false, err)
+				return emit(false, err)
 			}
-			return show(w.applyChange(appendRows(appendRows(nil, codec, removed, -1), codec, added, +1)))
+			return emit(w.applyChange(appendRows(appendRows(nil, codec, removed, -1), codec, added, +1)))
 		})
 	}
 }

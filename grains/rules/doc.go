@@ -39,7 +39,7 @@
 // cannot reach the ledger or a majority of the replicas, a device's change waits.
 //
 // A [Who] is also evaluated before a request of more than 1 KiB is decoded, and twice for a request with an idempotency
-// key. Its denial does not apply to a retry with that key.
+// key. A denial by the Who does not apply to a retry with that key.
 //
 // # Clients at the silos' port
 //

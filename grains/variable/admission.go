@@ -41,7 +41,7 @@ func (o *object[L, O]) Admit(op []byte, a *crdt.Admission) (prepared []byte, err
 		}
 	}
 
-	// A plain operation (see object.Plain) observes nothing, so there is nothing to check or prepare. It only needs a new dot.
+	// If object.Plain returns true, the operation observes nothing, so there is nothing to check or prepare. It only needs a new dot.
 	if set, ok := any(o.value).(dottedState); ok && o.Plain(op) {
 		a.Mints(set.Context())
 		return bytes.Clone(op), nil
@@ -60,7 +60,7 @@ func (r *typedOperations[L, D, O]) admitEncoded(state L, op []byte, a *crdt.Admi
 
 	r.admit(decodedOp, state, a)
 	if a.Stamps != nil {
-		a.Refused = nil // with Stamps, the state has only some deltas of the variable, so a refusal is meaningless
+		a.Refused = nil // this pass only visits timestamps, and the state has only some deltas of the variable, so a refusal is meaningless
 	}
 
 	if a.Refused != nil || a.Handed && !a.Changed {
@@ -131,7 +131,7 @@ var errRemovesUnmintedDots = errors.New("a change removes what its transaction h
 // operation than that operation has minted. The ledger would translate the excess into dots that it mints later, and the
 // additions that get those dots would count as removed.
 //
-// Until the commit, a transaction's dots are provisional. Each operation has a numeric name, which is a multiple of
+// Until the commit, a transaction's dots are provisional. Each operation has a numeric id, which is a multiple of
 // crdt.BlockDots, and its dots are the counters of crdt.BlockActor that follow that number. A first pass collects the provisional
 // dots that each operation has observed, which Admit reports in Admission.Block. If there are any, a second pass applies the
 // operations in order, as a trial run, to find the last dot of each. The ledger translates provisional dots only in drafts, and

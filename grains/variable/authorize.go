@@ -83,12 +83,12 @@ func Elements[E comparable](ctx context.Context) (added, removed []E, err error)
 // draftAs decodes the write as a D, if the variable's states are of the generic type crdt.<name>. It takes that name as a
 // string, because naming the type in code would compile it again in each package that has a rule.
 func draftAs[D any](request *wire.Asked, l wire.Lattice, name string) (draft D, ok bool, err error) {
-	drafter, ok := draftEngineAs(l, nil)
+	decoder, ok := draftEngineAs(l, nil)
 	if !ok || !strings.HasPrefix(stateType(l), "*crdt."+name+"[") {
 		return draft, false, nil
 	}
 
-	op, err := drafter.decode(request.Op)
+	op, err := decoder.decode(request.Op)
 	draft, ok = op.(D)
 	return draft, ok, err
 }
@@ -126,7 +126,7 @@ func describeSetWrite[S dottedState](ctx context.Context, request *wire.Asked,
 // checkObservedDots prepares the operation again on the current state. A device may also have seen dots that this state does not
 // know, and request.Admits decides about those.
 func checkObservedDots[S dottedState](ctx context.Context, request *wire.Asked, op crdt.SetOp[string]) (err error) {
-	// The state knows the dots of a device only under the names that the ledger has given them.
+	// The state knows the dots of a device only under the ids that the ledger has given them.
 	op.Rename(func(run crdt.Run, yield func(crdt.Run)) {
 		if !run.Actor.OnDevice() || request.Names == nil {
 			yield(run)
@@ -180,8 +180,8 @@ func checkObservedDots[S dottedState](ctx context.Context, request *wire.Asked, 
 		return err
 	}
 
-	// The operation unseen names no element. So it is admitted only if no element has one of these dots, and none can get one
-	// later.
+	// The operation in the variable unseen names no element. So it is admitted only if no element has one of these dots, and none
+	// can get one later.
 	return request.Admits(ctx, crdt.AppendSetOp(nil, unseen, verbatim))
 }
 

@@ -16,7 +16,8 @@ import (
 //
 // A silo that is down keeps its rights. They can be reclaimed once its data directory has left the cluster: after a restore,
 // siloctl remove or the automatic removal after silo.Config.Forget. The first Take that needs them reclaims them. That requires a
-// majority, and an answer from every remaining silo, because any of them may know the last amounts that the removed silo took.
+// majority, and an answer from every remaining silo, because any of them may be the only one to know of the removed silo's latest
+// calls of Take.
 //
 //   - The rights are reclaimed if the silo was drained or shut down gracefully, or belongs to the cluster from before a restore.
 //   - They are withheld if the silo was killed, lost or partitioned, because it may still be taking amounts. The error of Take
@@ -45,7 +46,7 @@ func BoundedCounterKindBy[K comparable](f Family[K, *BoundedCounterHandle]) wire
 }
 
 func newBounded() wire.LendingLattice {
-	l := newDrafts(crdt.CodecOf(crdt.DecodeBoundedCounter))
+	l := newDraftLattice(crdt.CodecOf(crdt.DecodeBoundedCounter))
 	l.hasContent = func(c *crdt.BoundedCounter) bool { return c.Value() > 0 }
 	l.answers = singleAnswer(askCount, uint64Codec, (*crdt.BoundedCounter).Value)
 	return boundedLattice{l}
@@ -53,10 +54,12 @@ func newBounded() wire.LendingLattice {
 
 // boundedLattice is the lattice of a bounded counter. It adds the methods of wire.LendingLattice, by which package host
 // moves rights between replicas.
-type boundedLattice struct{ *drafts[*crdt.BoundedCounter] }
+type boundedLattice struct {
+	*draftLattice[*crdt.BoundedCounter]
+}
 
 // inner returns the wrapped lattice, whose type the methods of BoundedCounterHandle assert; see hostedLattice.
-func (l boundedLattice) inner() wire.Lattice { return l.drafts }
+func (l boundedLattice) inner() wire.Lattice { return l.draftLattice }
 
 // Spends implements wire.LendingLattice.
 func (l boundedLattice) Spends(op []byte) bool {
@@ -127,7 +130,7 @@ func (h *BoundedCounterHandle) changeOnce(ctx context.Context, once *Once, op cr
 	if err != nil || draft.IsEmpty() {
 		return err
 	}
-	if _, err := latticeOf[*drafts[*crdt.BoundedCounter]](h.base); err != nil {
+	if _, err := latticeOf[*draftLattice[*crdt.BoundedCounter]](h.base); err != nil {
 		return err
 	}
 

@@ -40,13 +40,13 @@ var ErrDeleted = wire.ErrDeleted
 // Each deletion delays the transactions of ledger 0 while the silos search its recent changes and finish their current writes of
 // variables. So spread many deletions over time. A variable without keys cannot be deleted.
 func (f Family[K, H]) Delete(ctx context.Context, p Place, k K) error {
-	return deleteKey(ctx, p, f.Name, f.keys.Text(k), f.keys.problem)
+	return deleteKey(ctx, p, f.Name, f.keys.Text(k), f.keys.declarationErr)
 }
 
-// deleteKey implements [Family.Delete]. problem is the error in the family's declaration, if any.
-func deleteKey(ctx context.Context, p Place, family, key string, problem error) error {
-	if problem != nil {
-		return problem
+// deleteKey implements [Family.Delete]. declarationErr is the error in the family's declaration, if any.
+func deleteKey(ctx context.Context, p Place, family, key string, declarationErr error) error {
+	if declarationErr != nil {
+		return declarationErr
 	}
 	return wire.DeleteVariable(ctx, wire.Of(p), wire.NewID(family, key))
 }
@@ -61,12 +61,12 @@ func deleteKey(ctx context.Context, p Place, family, key string, problem error) 
 // Its cost grows with the number of matching keys, and not with the size of the family. The text of a struct key has commas
 // between its fields, as in "board1,card7", and a backslash before each comma or backslash within a field.
 func (f Family[K, H]) DeletePrefix(ctx context.Context, p Place, prefix string) error {
-	return deletePrefix(ctx, p, f.Name, prefix, f.keys.problem)
+	return deletePrefix(ctx, p, f.Name, prefix, f.keys.declarationErr)
 }
 
-func deletePrefix(ctx context.Context, p Place, family, prefix string, problem error) error {
-	if problem != nil {
-		return problem
+func deletePrefix(ctx context.Context, p Place, family, prefix string, declarationErr error) error {
+	if declarationErr != nil {
+		return declarationErr
 	}
 	if prefix == "" {
 		return fmt.Errorf("the empty prefix would delete all variables of %s. Pass the beginning of some keys: %w", family, wire.ErrUnsupported)

@@ -194,7 +194,7 @@ package variable
 //
 //   - An ordinary write is prepared and takes effect at one replica.
 //   - A write in a transaction is prepared first, and takes effect in the ledger at the commit. Other transactions may have
-//     committed in between. So the operation also observes their changes (origin.past), which is called late observation. If that
+//     committed in between. So the operation is rebased: it also observes their changes (origin.past). If that
 //     is not possible, the operation fails with wire.ErrMissed, and has to be prepared again.
 //   - A device prepares a write, and applies it at once under its own actor id. The ledger later applies the write under the
 //     ledger's actor id, and translates the dots that the write has observed (origin.naming).
@@ -228,7 +228,7 @@ package variable
 //	merging by field        map_update.go, map_patch.go, map_record.go, map_refused.go
 //	the replica's side      lattice.go, operations.go, draft_lattice.go, admission.go, naming.go, restamp.go
 //	reads                   question.go, watch.go, watch_handles.go, await.go, consistency.go
-//	texts and lists         sequence.go, pens.go, editor.go
+//	texts and lists         sequence.go, id_allocator.go, editor.go
 //	for hooks and rules     authorize.go, authorize_edits.go
 //	for package dataflow    feed.go, assign.go, move.go, move_targets.go
 //

@@ -14,8 +14,8 @@ import (
 
 // This is the caller's side of a [Handle], on whichever node the application runs. Mutate copies the state, runs the
 // application's change on the copy under a placeholder identity, checks the resulting draft, and sends it as the operation.
-// draft_lattice.go has the replica's side. The methods of Handle pass states as any, with their reflect.Type, and drafter restores
-// the type. So packages that use a Handle compile little generic code.
+// draft_lattice.go has the replica's side. The methods of Handle pass states as any, with their reflect.Type, and typedDraftEngine
+// restores the type. So packages that use a Handle compile little generic code.
 
 // draftEngine is the interface that a [Handle] calls. States and deltas are of the type that the handle exposes. The interface
 // names no lattice type, so that a package with a handle does not have to compile one: see encoding.go.
@@ -34,11 +34,11 @@ type draftEngine interface {
 // draftChange computes the delta of a change to a state. The minter allocates the dots of the change.
 type draftChange func(state any, as *crdt.Minter) (delta any, err error)
 
-func (t *typedLattice[L, O]) draftEngine() draftEngine { return t.drafting }
+func (t *typedLattice[L, O]) draftEngine() draftEngine { return t.handleEngine }
 
 // lacksEffect reports whether the type uses drafts that do not implement crdt.Operation, so that the ledger cannot apply its
 // changes.
-func (t *typedLattice[L, O]) lacksEffect() bool { return t.drafting != nil && !isOperation[L]() }
+func (t *typedLattice[L, O]) lacksEffect() bool { return t.handleEngine != nil && !isOperation[L]() }
 
 // handleState returns a state in the form that a [Handle] exposes.
 func (t *typedLattice[L, O]) handleState(state L) any {
@@ -159,14 +159,14 @@ func coversCondition(h base, states reflect.Type, least any) Condition {
 	return d.covers(h, least)
 }
 
-// drafter implements draftEngine.
-type drafter[L crdt.Lattice[L]] struct {
-	lattice *drafts[L]
+// typedDraftEngine implements draftEngine.
+type typedDraftEngine[L crdt.Lattice[L]] struct {
+	lattice *draftLattice[L]
 	// toStored converts a handle's delta to the type that the lattice stores. It is nil if both types are the same.
 	toStored func(typed any) L
 }
 
-func (d *drafter[L]) storedForm(typed any) L {
+func (d *typedDraftEngine[L]) storedForm(typed any) L {
 	if d.toStored != nil {
 		return d.toStored(typed)
 	}
@@ -174,33 +174,35 @@ func (d *drafter[L]) storedForm(typed any) L {
 }
 
 // adaptChange adapts a handle's change to states and deltas of type L.
-func (d *drafter[L]) adaptChange(change draftChange) func(L, *crdt.Minter) (L, error) {
+func (d *typedDraftEngine[L]) adaptChange(change draftChange) func(L, *crdt.Minter) (L, error) {
 	return func(state L, minter *crdt.Minter) (L, error) {
 		delta, err := change(d.lattice.handleState(state), minter)
 		return d.storedForm(delta), err
 	}
 }
 
-func (d *drafter[L]) empty() any { return d.lattice.handleState(crdt.EmptyState(d.lattice.states)) }
+func (d *typedDraftEngine[L]) empty() any {
+	return d.lattice.handleState(crdt.EmptyState(d.lattice.states))
+}
 
-func (d *drafter[L]) decode(op []byte) (any, error) {
+func (d *typedDraftEngine[L]) decode(op []byte) (any, error) {
 	draft, err := d.lattice.ops.Decode(op)
 	return d.lattice.handleState(draft), err
 }
 
-func (d *drafter[L]) edit(ctx context.Context, h base, prepare draftChange) error {
+func (d *typedDraftEngine[L]) edit(ctx context.Context, h base, prepare draftChange) error {
 	return edit(ctx, h, d.adaptChange(prepare))
 }
 
-func (d *drafter[L]) watch(ctx context.Context, h base, cursor *Cursor) iter.Seq2[any, error] {
+func (d *typedDraftEngine[L]) watch(ctx context.Context, h base, cursor *Cursor) iter.Seq2[any, error] {
 	return watch(ctx, h, cursor, valueStep(d.lattice.handleState))
 }
 
-func (d *drafter[L]) covers(h base, least any) Condition {
+func (d *typedDraftEngine[L]) covers(h base, least any) Condition {
 	return conditionOf(h, d.storedForm(least).Clone().LessOrEqual)
 }
 
-func (d *drafter[L]) mutate(ctx context.Context, h base, change draftChange) error {
+func (d *typedDraftEngine[L]) mutate(ctx context.Context, h base, change draftChange) error {
 	delta, err := d.draft(ctx, h, wire.WriterOf(ctx, h.engine), d.adaptChange(change))
 	if err != nil {
 		return err
@@ -222,7 +224,7 @@ func copyOf[L crdt.Lattice[L]](ctx context.Context, h base) (state L, err error)
 
 // draft calls change with a copy of the state and a minter for drafts. If the type may contain texts or lists, the minter has the
 // id allocator (crdt.Pen) of w, which provides the ids of insertions.
-func (d *drafter[L]) draft(ctx context.Context, h base, w wire.Writer, change func(L, *crdt.Minter) (L, error)) (delta L, _ error) {
+func (d *typedDraftEngine[L]) draft(ctx context.Context, h base, w wire.Writer, change func(L, *crdt.Minter) (L, error)) (delta L, _ error) {
 	state, err := copyOf[L](ctx, h)
 	if err != nil {
 		return delta, err
@@ -247,11 +249,11 @@ func (d *drafter[L]) draft(ctx context.Context, h base, w wire.Writer, change fu
 	return delta, err
 }
 
-func (d *drafter[L]) join(ctx context.Context, h base, delta any) error {
+func (d *typedDraftEngine[L]) join(ctx context.Context, h base, delta any) error {
 	return d.send(ctx, h, d.storedForm(delta))
 }
 
-func (d *drafter[L]) send(ctx context.Context, h base, delta L) error {
+func (d *typedDraftEngine[L]) send(ctx context.Context, h base, delta L) error {
 	if delta.IsEmpty() {
 		return nil
 	}
@@ -263,7 +265,7 @@ func (d *drafter[L]) send(ctx context.Context, h base, delta L) error {
 }
 
 // check refuses a draft that no replica could apply. It runs at the caller, so that the error keeps its type.
-func (d *drafter[L]) check(ctx context.Context, h base, draft L) error {
+func (d *typedDraftEngine[L]) check(ctx context.Context, h base, draft L) error {
 	inTransaction := wire.BlockOf(ctx) != nil
 	if !isOperation[L]() {
 		if inTransaction {

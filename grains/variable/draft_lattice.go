@@ -14,11 +14,11 @@ import (
 // crdt.Effect applies it, by replacing the placeholders with the actor's id and dots. For a type that is not a crdt.Operation,
 // the draft already is the delta.
 
-// drafts is the lattice of a type whose operations are drafts, and so have the type of its states.
-type drafts[L crdt.Lattice[L]] = typedLattice[L, L]
+// draftLattice is the lattice of a type whose operations are drafts, and so have the type of its states.
+type draftLattice[L crdt.Lattice[L]] = typedLattice[L, L]
 
 //go:noinline
-func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
+func newDraftLattice[L crdt.Lattice[L]](codec wire.Codec[L]) *draftLattice[L] {
 	operations := &typedOperations[L, L, L]{
 		ops: codec, deltas: codec, prepare: crdt.Observe[L], admit: crdt.Admit[L],
 		effect: func(draft L, actor crdt.Actor, own []byte, source origin) (delta L, newOwn []byte, err error) {
@@ -66,11 +66,11 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 
 			return delta, record.append(codec), nil
 		},
-		observeLate: lateDraft[L],
-		rename:      func(draft *L, renaming crdt.Renaming) { crdt.Rename(*draft, renaming) },
+		rebase: rebaseDraft[L],
+		rename: func(draft *L, renaming crdt.Renaming) { crdt.Rename(*draft, renaming) },
 	}
 
-	l := &drafts[L]{
+	l := &draftLattice[L]{
 		states: codec, ops: codec, hasContent: hasContent[L], operations: operations,
 		closeGaps: func(state L, actor crdt.Actor, own []byte) (zero L, err error) {
 			record, err := decodeOwnRecord(codec, actor, own)
@@ -81,13 +81,13 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 		},
 	}
 
-	l.drafting = &drafter[L]{lattice: l}
+	l.handleEngine = &typedDraftEngine[L]{lattice: l}
 	return l
 }
 
 // newOf returns the lattice for [Of]. Only its codec is known, so it assumes that the type contains dots, texts and lists.
-func newOf[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
-	l := newDrafts(codec).withChecksum(true)
+func newOf[L crdt.Lattice[L]](codec wire.Codec[L]) *draftLattice[L] {
+	l := newDraftLattice(codec).withChecksum(true)
 	l.hasSequences = true
 	l.fields = crdt.Fields[L]()
 
@@ -109,10 +109,10 @@ func (t *typedLattice[L, O]) withChecksum(mayHaveFields bool) *typedLattice[L, O
 	return t
 }
 
-// lateDraft updates the draft of a transaction with the changes that earlier transactions made after it was prepared. A draft
+// rebaseDraft updates the draft of a transaction with the changes that earlier transactions made after it was prepared. A draft
 // that is empty, or that removes or overrides what it has observed (crdt.Dependent), might have turned out differently on a later
 // state. Such a draft cannot be updated, and fails with wire.ErrMissed if the variable has changed.
-func lateDraft[L crdt.Lattice[L]](draft L, past wire.Past) (L, error) {
+func rebaseDraft[L crdt.Lattice[L]](draft L, past wire.Past) (L, error) {
 	if err := requireUnchanged(past, draft.IsEmpty() || crdt.Dependent(draft)); err != nil {
 		return draft, err
 	}

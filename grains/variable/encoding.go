@@ -130,16 +130,16 @@ const maxPrintedItems = 16
 
 // printItems formats at most maxPrintedItems of the items.
 func printItems[T any](items iter.Seq[T], print func(T) string) string {
-	var shown []string
+	var printed []string
 	for item := range items {
-		if len(shown) == maxPrintedItems {
-			shown = append(shown, "…")
+		if len(printed) == maxPrintedItems {
+			printed = append(printed, "…")
 			break
 		}
-		shown = append(shown, print(item))
+		printed = append(printed, print(item))
 	}
 
-	return "[" + strings.Join(shown, " ") + "]"
+	return "[" + strings.Join(printed, " ") + "]"
 }
 
 //go:noinline
@@ -199,8 +199,8 @@ type engine interface {
 	wire.Lattice
 	// declared returns the name of the type in package crdt, and the typed codecs: a wire.Codec, or an entryCodec.
 	declared() (name string, codecs any)
-	// trace implements MoveSource.trace (move.go).
-	trace(h base, dest wire.Object, delta []byte, report func(e encoding, weight int, timestamp int64)) error
+	// joinAndDiff implements MoveSource.joinAndDiff (move.go).
+	joinAndDiff(h base, dest wire.Object, delta []byte, report func(e encoding, weight int, timestamp int64)) error
 }
 
 // collectionEngine is the engine of a set or a map.

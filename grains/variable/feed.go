@@ -59,7 +59,7 @@ func sourceKind[H flow.Collection[E], E any](v Var[H], elem wire.Codec[E], sourc
 func sourceKindBy[K comparable, H flow.Collection[E], E any](f Family[K, H], elem wire.Codec[E], source sourceLattice) wire.Kind {
 	keys, check := keyCodec(f.keys.KeyCodec)
 	return f.options.kind(f.Name, wire.VariableKind{
-		Lattice: source.lattice, Values: source.values, Family: true, Parts: f.options.parts, Problem: f.keys.problem,
+		Lattice: source.lattice, Values: source.values, Family: true, Parts: f.options.parts, Problem: f.keys.declarationErr,
 		Source: wire.BindNode(flow.Each[K, H, E](f), flow.EntryCodec(keys, elem), 0), NewFeed: source.familyFeed(check),
 	})
 }

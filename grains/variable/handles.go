@@ -29,8 +29,8 @@ func EWFlagKind(v Var[*EWFlagHandle]) wire.Kind { return kindOf(v, newEWFlag()) 
 // code.
 func EWFlagKindBy[K comparable](f Family[K, *EWFlagHandle]) wire.Kind { return kindBy(f, newEWFlag()) }
 
-func newEWFlag() *drafts[*crdt.EWFlag] {
-	l := newDrafts(crdt.CodecOf(crdt.DecodeEWFlag))
+func newEWFlag() *draftLattice[*crdt.EWFlag] {
+	l := newDraftLattice(crdt.CodecOf(crdt.DecodeEWFlag))
 	l.hasContent, l.answers = (*crdt.EWFlag).On, singleAnswer(askOn, boolCodec, (*crdt.EWFlag).On)
 	return l
 }
@@ -65,8 +65,8 @@ func DWFlagKind(v Var[*DWFlagHandle]) wire.Kind { return kindOf(v, newDWFlag()) 
 // generated code.
 func DWFlagKindBy[K comparable](f Family[K, *DWFlagHandle]) wire.Kind { return kindBy(f, newDWFlag()) }
 
-func newDWFlag() *drafts[*crdt.DWFlag] {
-	l := newDrafts(crdt.CodecOf(crdt.DecodeDWFlag))
+func newDWFlag() *draftLattice[*crdt.DWFlag] {
+	l := newDraftLattice(crdt.CodecOf(crdt.DecodeDWFlag))
 	l.hasContent, l.answers = (*crdt.DWFlag).On, singleAnswer(askOn, boolCodec, (*crdt.DWFlag).On)
 	return l
 }
@@ -108,10 +108,10 @@ func MVRegisterKindBy[K comparable, V any](f Family[K, *MVRegisterHandle[V]], va
 	return withValues(kindBy(f, l), l.values)
 }
 
-func newMVRegister[V any](value wire.Codec[V]) *drafts[*crdt.MVRegister[V]] {
+func newMVRegister[V any](value wire.Codec[V]) *draftLattice[*crdt.MVRegister[V]] {
 	value = valueCodec(value)
 	t := elementTypeOf(value)
-	l := newDrafts(crdt.MVRegisterCodec(value)).withChecksum(!t.scalar)
+	l := newDraftLattice(crdt.MVRegisterCodec(value)).withChecksum(!t.scalar)
 	l.values = mvRegisterValues(t)
 	return l
 }
@@ -155,8 +155,8 @@ func GSetKindBy[K, E comparable](f Family[K, *GSetHandle[E]], elem wire.Codec[E]
 	return sourceKindBy(f, elem, asSource(newGSetLattice(elem), flow.GSetElements(elem)))
 }
 
-func newGSetLattice[E comparable](elem wire.Codec[E]) *drafts[*crdt.GSet[E]] {
-	l := newDrafts(crdt.GSetCodec(elem))
+func newGSetLattice[E comparable](elem wire.Codec[E]) *draftLattice[*crdt.GSet[E]] {
+	l := newDraftLattice(crdt.GSetCodec(elem))
 	elemType := elementTypeOf(elem)
 	l.answers = setAnswers(elemType, elem, (*crdt.GSet[E]).Encoded)
 	l.arguments = elem
@@ -233,7 +233,7 @@ func newORMapLattice[K comparable, S crdt.DotStore[S]](keys wire.Codec[K], value
 			rename:  (*crdt.ORMapOp[K, S]).Rename,
 			// The caller's function has produced the operation, so the ledger cannot update it. An operation that is empty, or
 			// has observed dots, fails with wire.ErrMissed if another transaction has changed the map since it was prepared.
-			observeLate: func(op crdt.ORMapOp[K, S], past wire.Past) (crdt.ORMapOp[K, S], error) {
+			rebase: func(op crdt.ORMapOp[K, S], past wire.Past) (crdt.ORMapOp[K, S], error) {
 				return op, requireUnchanged(past, op.IsZero() || op.Dependent())
 			},
 		},

@@ -26,16 +26,16 @@ type typedLattice[L crdt.Lattice[L], O any] struct {
 	name   string
 	codecs any
 	print  func(L) string
-	// drafting is the engine through which a [Handle] reaches the lattice. It is nil unless the operations are drafts.
-	drafting draftEngine
+	// handleEngine is the engine through which a [Handle] reaches the lattice. It is nil unless the operations are drafts.
+	handleEngine draftEngine
 	// toTyped converts a state to the form that a [Handle] exposes. It is nil if a Handle exposes the state itself.
 	toTyped func(L) any
 	// hasContent reports whether a reader would see anything in the state.
 	hasContent func(L) bool
 	// operations prepares and applies the operations that ops has encoded.
 	operations operations[L]
-	// answers answers questions instead of sending a state: see question.go. arguments is the codec of their arguments. Both may be
-	// nil.
+	// answers serves questions, the small reads that a replica answers without sending its state: see question.go. arguments is
+	// the codec of their arguments. Both may be nil.
 	answers   answerFunc[L]
 	arguments any
 	// mask returns this build's mask for the elements or keys in questions. It may be nil. See mask.go.
@@ -57,8 +57,8 @@ type typedLattice[L crdt.Lattice[L], O any] struct {
 	// fastEffect is a fast path of Effect and EffectAfter for the most common operations, which builds no delta in memory. It may
 	// be nil.
 	fastEffect func(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, ok bool)
-	// isPlain reports whether an encoded operation is valid, and observes nothing in the state. It may be nil.
-	isPlain func(state L, op []byte) bool
+	// needsNoPreparation reports whether an encoded operation is valid, and observes nothing in the state. It may be nil.
+	needsNoPreparation func(state L, op []byte) bool
 	// decodeAll returns the join of some deltas faster than joining them one by one. It may be nil.
 	decodeAll func(deltas [][]byte) (L, error)
 }
@@ -260,7 +260,7 @@ func (o *object[L, O]) Prepare(now int64, op []byte) ([]byte, error) {
 // Plain reports whether Prepare would return an operation unchanged, and its effect cannot fail. Such an operation also has the
 // same result for readers if the state lacks some deltas. A result of false is inconclusive.
 func (o *object[L, O]) Plain(op []byte) bool {
-	return o.lattice.isPlain != nil && o.lattice.isPlain(o.value, op)
+	return o.lattice.needsNoPreparation != nil && o.lattice.needsNoPreparation(o.value, op)
 }
 
 func (o *object[L, O]) Join(delta []byte) ([]byte, error) {
@@ -339,9 +339,9 @@ func (o *object[L, O]) CloseGaps(actor crdt.Actor, own []byte) ([]byte, error) {
 // prepareNothing is typedOperations.prepare for operations that observe nothing.
 func prepareNothing[L, O any](_ L, op O, _ int64) O { return op }
 
-// lateObserver returns a typedOperations.observeLate that calls observe with each state that earlier transactions have produced
+// rebaseWith returns a typedOperations.rebase that calls observe with each state that earlier transactions have produced
 // (wire.Past). If needed is set, it skips the operations for which needed returns false.
-func lateObserver[L, O any](observe func(L, O) O, needed func(O) bool) func(O, wire.Past) (O, error) {
+func rebaseWith[L, O any](observe func(L, O) O, needed func(O) bool) func(O, wire.Past) (O, error) {
 	return func(op O, past wire.Past) (O, error) {
 		if needed != nil && !needed(op) {
 			return op, nil

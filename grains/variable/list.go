@@ -127,12 +127,12 @@ func (h *listHandle[L, E]) edit(ctx context.Context, prepare func(list L, minter
 // has inserted.
 func (h *listHandle[L, E]) All(ctx context.Context) (iter.Seq[E], error) {
 	var all []E
-	show := L.Values
+	elementsOf := L.Values
 	if h.showsRefusedChange() {
-		show = L.Inserted
+		elementsOf = L.Inserted
 	}
 
-	err := h.Read(ctx, func(list L) { all = show(list) })
+	err := h.Read(ctx, func(list L) { all = elementsOf(list) })
 	return slices.Values(all), err
 }
 

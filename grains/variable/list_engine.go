@@ -20,7 +20,7 @@ import (
 //go:noinline
 func newList(codec any, elem *elementType, toTyped func(crdt.AnyList) any) sourceLattice {
 	toStored := func(l crdt.AnyList) *crdt.List[encoding] { return crdt.ListAs(l, elem.listCodec) }
-	l := &listDrafter[*crdt.List[encoding]]{typedCodec: codec, elem: elem, build: crdt.ListOf[encoding]}
+	l := &listDraftEngine[*crdt.List[encoding]]{typedCodec: codec, elem: elem, build: crdt.ListOf[encoding]}
 	// The operation is decoded only so that the given codec sees each value in it; see values.go.
 	values := elem.variableValues(func(op []byte, values wire.Codec[string]) { _, _ = crdt.ListCodec(values).Decode(op) })
 	return listSource(l.newLattice(crdt.ListCodec(elem.listCodec), values, toTyped, toStored), elem, flow.ListElements[encoding]).withValues(values)
@@ -33,30 +33,30 @@ func newMovableList(codec any, elem *elementType, toTyped func(crdt.AnyList) any
 	toStored := func(l crdt.AnyList) *crdt.MovableList[encoding] {
 		return (*crdt.MovableList[encoding])(crdt.ListAs(l, elem.listCodec))
 	}
-	l := &listDrafter[*crdt.MovableList[encoding]]{typedCodec: codec, elem: elem, build: crdt.MovableListOf[encoding]}
+	l := &listDraftEngine[*crdt.MovableList[encoding]]{typedCodec: codec, elem: elem, build: crdt.MovableListOf[encoding]}
 	values := elem.variableValues(func(op []byte, values wire.Codec[string]) { _, _ = crdt.MovableListCodec(values).Decode(op) })
 
 	return listSource(l.newLattice(crdt.MovableListCodec(elem.listCodec), values, toTyped, toStored),
 		elem, flow.MovableListElements[encoding]).withValues(values)
 }
 
-// listDrafter is the engine of a List or a MovableList.
-type listDrafter[L anyList[L, encoding]] struct {
-	drafter[L]
+// listDraftEngine is the engine of a List or a MovableList.
+type listDraftEngine[L anyList[L, encoding]] struct {
+	typedDraftEngine[L]
 	typedCodec any
 	elem       *elementType
 	build      func(crdt.Shape[encoding], wire.Codec[encoding]) (L, error)
 }
 
 // newLattice creates the list's lattice, and connects d to it. toTyped and toStored convert a state to the handle's type and
-// back. The lattice answers only askListEnd, and no question that contains an index into the list, because the replica's build
-// may show different elements than the caller's.
-func (d *listDrafter[L]) newLattice(states wire.Codec[L], values *wire.VariableValues,
-	toTyped func(crdt.AnyList) any, toStored func(crdt.AnyList) L) *drafts[L] {
+// back. The lattice answers only askListEnd, and no question (a read request, see question.go) that contains an index into the
+// list, because the replica's build may show different elements than the caller's.
+func (d *listDraftEngine[L]) newLattice(states wire.Codec[L], values *wire.VariableValues,
+	toTyped func(crdt.AnyList) any, toStored func(crdt.AnyList) L) *draftLattice[L] {
 	l := newSequence(states)
 	l.values = values
 	d.lattice, d.toStored = l, func(typed any) L { return toStored(typed.(crdt.AnyList)) }
-	l.drafting = d
+	l.handleEngine = d
 	l.toTyped = func(state L) any { return toTyped(state) }
 
 	l.answers = func(list L, q question, _ [][]byte, _ string) ([]byte, error) {
@@ -75,15 +75,15 @@ func (d *listDrafter[L]) newLattice(states wire.Codec[L], values *wire.VariableV
 	return l
 }
 
-func (d *listDrafter[L]) probeEnd(list L) (L, error) {
+func (d *listDraftEngine[L]) probeEnd(list L) (L, error) {
 	return list.Prepare(crdt.NewDraft(), list.Len(), 0, d.elem.zero())
 }
 
-func (d *listDrafter[L]) codec() any { return d.typedCodec }
+func (d *listDraftEngine[L]) codec() any { return d.typedCodec }
 
 // append inserts elements at the end. fetchProbe returns the shape of an insertion there, with an id for each element. append
 // fills in the contents, and signs the delta with the signature of the allocator that provided the ids.
-func (d *listDrafter[L]) append(ctx context.Context, h base, elements []encoding) error {
+func (d *listDraftEngine[L]) append(ctx context.Context, h base, elements []encoding) error {
 	if len(elements) == 0 {
 		return nil
 	}
@@ -106,6 +106,6 @@ func (d *listDrafter[L]) append(ctx context.Context, h base, elements []encoding
 	return sendEdit(ctx, h, delta.Signed(signature))
 }
 
-func (d *listDrafter[L]) watchEdits(ctx context.Context, h base, cursor *Cursor) iter.Seq2[[]crdt.ListChange[encoding], error] {
+func (d *listDraftEngine[L]) watchEdits(ctx context.Context, h base, cursor *Cursor) iter.Seq2[[]crdt.ListChange[encoding], error] {
 	return watchSequence[L](ctx, h, cursor)
 }

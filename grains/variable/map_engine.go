@@ -90,7 +90,7 @@ func newMapLattice(codecs any, elemType, valueType *elementType, states wire.Cod
 				return prepareMap(part, op, now)
 			},
 			// A transaction's writes get timestamps above those that earlier transactions have given the same keys.
-			observeLate: lateObserver(func(m *encodedMap, op mapOp) mapOp {
+			rebase: rebaseWith(func(m *encodedMap, op mapOp) mapOp {
 				return m.Encoded(key, value, slices.Concat(keysOf(op))...).ObserveLate(op)
 			}, nil),
 		},
@@ -263,7 +263,7 @@ func (l *mapLattice) watch(ctx context.Context, h base, cursor *Cursor) iter.Seq
 	})
 }
 
-func (l *mapLattice) trace(h base, dest wire.Object, delta []byte, report func(encoding, int, int64)) error {
+func (l *mapLattice) joinAndDiff(h base, dest wire.Object, delta []byte, report func(encoding, int, int64)) error {
 	return joinInto(h, dest, delta, func(m, d *encodedMap) {
 		reporter := func(weight int) func(k, v encoding) {
 			return func(k, v encoding) {

@@ -10,7 +10,7 @@ import (
 )
 
 // dataflow.Move fills a new variable from an old one, and keeps it up to date. This file is the reading half. A Carrier keeps a
-// copy of the old variable, and the move passes each delta to it. The source's trace method joins the delta and reports which
+// copy of the old variable, and the move passes each delta to it. The source's joinAndDiff method joins the delta and reports which
 // elements were added or removed. The Carrier converts those elements, and passes them to the target (move_targets.go), which
 // makes the writes.
 //
@@ -23,10 +23,10 @@ import (
 // GCounter. E is its element type, as in dataflow graphs.
 type MoveSource[E any] interface {
 	ID() wire.ID
-	// trace joins a delta into a copy of the variable. It calls report for each element that gains or loses weight; an element is
-	// present while its total weight is positive. timestamp is the time of the write, or 0 if the type has no timestamps. key
-	// identifies the element in a Go map.
-	trace(dest wire.Object, delta []byte, report func(e E, key any, weight int, timestamp int64)) error
+	// joinAndDiff joins a delta into a copy of the variable. It calls report for each element that gains or loses weight; an
+	// element is present while its total weight is positive. timestamp is the time of the write, or 0 if the type has no
+	// timestamps. key identifies the element in a Go map.
+	joinAndDiff(dest wire.Object, delta []byte, report func(e E, key any, weight int, timestamp int64)) error
 }
 
 // Carrier turns changes of one variable into writes to another. It is for package dataflow, and not safe for concurrent use.
@@ -63,7 +63,7 @@ func NewCarrier[A, B any](p Place, source MoveSource[A], dest MoveTarget[B], con
 		return nil, err
 	}
 
-	weights := map[any]int{} // by the keys that trace reports
+	weights := map[any]int{} // by the keys that joinAndDiff reports
 
 	// An element is converted only when it is added, so that its removal retracts the same converted value.
 	converted := map[any]any{}
@@ -71,7 +71,7 @@ func NewCarrier[A, B any](p Place, source MoveSource[A], dest MoveTarget[B], con
 	c.join = func(delta []byte, step int64, write bool) (func(context.Context) error, error) {
 		var touched []any
 		before := map[any]elementChange{} // change starts at -1 if the element was present, and otherwise at 0
-		err := source.trace(c.Copy, delta, func(element A, key any, weight int, timestamp int64) {
+		err := source.joinAndDiff(c.Copy, delta, func(element A, key any, weight int, timestamp int64) {
 			if !hasKey(before, key) {
 				if timestamp <= 0 {
 					timestamp = step
@@ -140,33 +140,33 @@ func joinInto[L any](h base, dest wire.Object, delta []byte, join func(state, de
 	return nil
 }
 
-// traceEncoded implements MoveSource.trace for a variable that holds encodings.
-func traceEncoded[E any](h base, l engine, elem wire.Codec[E], dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
-	return l.trace(h, dest, delta, func(e encoding, weight int, timestamp int64) { report(decode(elem, e), e, weight, timestamp) })
+// joinAndDiffEncoded implements MoveSource.joinAndDiff for a variable that holds encodings.
+func joinAndDiffEncoded[E any](h base, l engine, elem wire.Codec[E], dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
+	return l.joinAndDiff(h, dest, delta, func(e encoding, weight int, timestamp int64) { report(decode(elem, e), e, weight, timestamp) })
 }
 
-// traceNamed is traceEncoded for a set or a register. name is its type in package crdt.
-func traceNamed[E any](h base, name string, dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
+// joinAndDiffNamed is joinAndDiffEncoded for a set or a register. name is its type in package crdt.
+func joinAndDiffNamed[E any](h base, name string, dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
 	l, elem, err := engineOf[engine, wire.Codec[E]](h, name)
 	if err != nil {
 		return err
 	}
-	return traceEncoded(h, l, elem, dest, delta, report)
+	return joinAndDiffEncoded(h, l, elem, dest, delta, report)
 }
 
-func (s *SetHandle[E]) trace(dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
-	return traceNamed(s.base, "Set", dest, delta, report)
+func (s *SetHandle[E]) joinAndDiff(dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
+	return joinAndDiffNamed(s.base, "Set", dest, delta, report)
 }
 
-func (h *RWSetHandle[E]) trace(dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
-	return traceNamed(h.base, "RWSet", dest, delta, report)
+func (h *RWSetHandle[E]) joinAndDiff(dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
+	return joinAndDiffNamed(h.base, "RWSet", dest, delta, report)
 }
 
-func (h *GSetHandle[E]) trace(dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
+func (h *GSetHandle[E]) joinAndDiff(dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
 	return joinInto(h.base, dest, delta, func(set, d *crdt.GSet[E]) { set.JoinTrace(d, func(e E) { report(e, e, +1, 0) }) })
 }
 
-func (h *ORMapHandle[K, S]) trace(dest wire.Object, delta []byte, report func(K, any, int, int64)) error {
+func (h *ORMapHandle[K, S]) joinAndDiff(dest wire.Object, delta []byte, report func(K, any, int, int64)) error {
 	return joinInto(h.base, dest, delta, func(m, d *crdt.ORMap[K, S]) {
 		// Each affected key loses its weight before the join if it is present then, and gains it after the join if it is present
 		// then.
@@ -190,17 +190,17 @@ func (h *ORMapHandle[K, S]) trace(dest wire.Object, delta []byte, report func(K,
 	})
 }
 
-func (h *MapHandle[K, V]) trace(dest wire.Object, delta []byte, report func(flow.Entry[K, V], any, int, int64)) error {
+func (h *MapHandle[K, V]) joinAndDiff(dest wire.Object, delta []byte, report func(flow.Entry[K, V], any, int, int64)) error {
 	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return err
 	}
-	return traceEncoded(h.base, l, flow.EntryCodec(codec.key, codec.value), dest, delta, report)
+	return joinAndDiffEncoded(h.base, l, flow.EntryCodec(codec.key, codec.value), dest, delta, report)
 }
 
-// traceValue implements MoveSource.trace for a type with a single value, such as a counter. A change reports the old value as
-// removed and the new value as added. An empty state has no value. getValue returns the value and its timestamp.
-func traceValue[L crdt.Lattice[L], V any](h base, dest wire.Object, delta []byte, report func(V, any, int, int64), getValue func(L) (V, int64)) error {
+// joinAndDiffValue implements MoveSource.joinAndDiff for a type with a single value, such as a counter. A change reports the old
+// value as removed and the new value as added. An empty state has no value. getValue returns the value and its timestamp.
+func joinAndDiffValue[L crdt.Lattice[L], V any](h base, dest wire.Object, delta []byte, report func(V, any, int, int64), getValue func(L) (V, int64)) error {
 	return joinInto(h, dest, delta, func(state, d L) {
 		old, _ := getValue(state)
 		wasEmpty := state.IsEmpty()
@@ -217,14 +217,14 @@ func traceValue[L crdt.Lattice[L], V any](h base, dest wire.Object, delta []byte
 	})
 }
 
-func (h *RegisterHandle[V]) trace(dest wire.Object, delta []byte, report func(V, any, int, int64)) error {
-	return traceNamed(h.base, "Register", dest, delta, report)
+func (h *RegisterHandle[V]) joinAndDiff(dest wire.Object, delta []byte, report func(V, any, int, int64)) error {
+	return joinAndDiffNamed(h.base, "Register", dest, delta, report)
 }
 
-func (h *CounterHandle) trace(dest wire.Object, delta []byte, report func(int64, any, int, int64)) error {
-	return traceValue(h.base, dest, delta, report, func(c *crdt.Counter) (int64, int64) { return c.Value(), 0 })
+func (h *CounterHandle) joinAndDiff(dest wire.Object, delta []byte, report func(int64, any, int, int64)) error {
+	return joinAndDiffValue(h.base, dest, delta, report, func(c *crdt.Counter) (int64, int64) { return c.Value(), 0 })
 }
 
-func (h *GCounterHandle) trace(dest wire.Object, delta []byte, report func(uint64, any, int, int64)) error {
-	return traceValue(h.base, dest, delta, report, func(c *crdt.GCounter) (uint64, int64) { return c.Value(), 0 })
+func (h *GCounterHandle) joinAndDiff(dest wire.Object, delta []byte, report func(uint64, any, int, int64)) error {
+	return joinAndDiffValue(h.base, dest, delta, report, func(c *crdt.GCounter) (uint64, int64) { return c.Value(), 0 })
 }

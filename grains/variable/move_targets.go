@@ -11,33 +11,33 @@ import (
 )
 
 // This is the writing half of dataflow.Move. For each delta of the old variable, a Carrier (move.go) converts the added and
-// removed elements, and passes them to a receiver. There is one receiver for sets, one for counters, and one for maps and
-// registers. Several old elements may convert to the same new element, so receivers count them.
+// removed elements, and passes them to a targetWriter. There is one for sets, one for counters, and one for maps and
+// registers. Several old elements may convert to the same new element, so the writers count them.
 //
 // An elementChange holds the converted value, the timestamp of the old variable's write, and a change: +1 if the element was
 // added, -1 if it was removed, and 0 if it was written again. Sets and counters get differences, which must be written exactly
 // once. Maps and registers get writes with fixed timestamps, which may be repeated. Such a timestamp is sent negated, which tells
 // the replica to keep it instead of using its clock (chooseTimestamp). After a restart the move replays its steps, one for each
-// delta, without writing, to rebuild the receivers' counts.
+// delta, without writing, to rebuild the writers' counts.
 
 // MoveTarget is the handle of a variable that dataflow.Move can write: a Set, RWSet, Map, Register, Counter or GCounter. E is its
 // element type, as in dataflow graphs.
 type MoveTarget[E any] interface{ target() (target[E], error) }
 
-// target is a receiver whose values are of type E.
-type target[E any] struct{ receiver }
+// target is a targetWriter whose values are of type E.
+type target[E any] struct{ targetWriter }
 
-// receiver turns changes of the old variable into writes to the new one, and remembers what the move has written. It holds
+// targetWriter turns changes of the old variable into writes to the new one, and remembers what the move has written. It holds
 // values as any, so that it is compiled once.
-type receiver interface {
+type targetWriter interface {
 	hasFixedTimestamps() bool // see Carrier.Timed
 	// accumulate records the changes of one step, and returns a function that writes them. If write is false, they have already
 	// been written, and the function is not called.
 	accumulate(changes []elementChange, write bool) func(context.Context) error
 }
 
-// setReceiver keeps an element for as long as any element of the source converts to it.
-type setReceiver struct {
+// setWriter keeps an element for as long as any element of the source converts to it.
+type setWriter struct {
 	counts map[any]int // by element of the target: how many elements of the source convert to it
 	change func(ctx context.Context, add, remove []any) error
 }
@@ -46,7 +46,7 @@ func (s *SetHandle[E]) target() (target[E], error)   { return setTarget[E](s.bas
 func (h *RWSetHandle[E]) target() (target[E], error) { return setTarget[E](h.base, "RWSet"), nil }
 
 func setTarget[E any](h base, name string) target[E] {
-	return target[E]{&setReceiver{map[any]int{}, func(ctx context.Context, add, remove []any) error {
+	return target[E]{&setWriter{map[any]int{}, func(ctx context.Context, add, remove []any) error {
 		return changeSet(ctx, h, name, unboxAll[E](add), unboxAll[E](remove))
 	}}}
 }
@@ -59,9 +59,9 @@ func unboxAll[E any](boxed []any) []E {
 	return all
 }
 
-func (*setReceiver) hasFixedTimestamps() bool { return false }
+func (*setWriter) hasFixedTimestamps() bool { return false }
 
-func (r *setReceiver) accumulate(changes []elementChange, _ bool) func(context.Context) error {
+func (r *setWriter) accumulate(changes []elementChange, _ bool) func(context.Context) error {
 	var touched, add, remove []any
 	wasPresent := map[any]bool{}
 	for _, c := range changes {
@@ -84,15 +84,15 @@ func (r *setReceiver) accumulate(changes []elementChange, _ bool) func(context.C
 	return func(ctx context.Context) error { return r.change(ctx, add, remove) }
 }
 
-// sumReceiver writes a counter. It adds the values that were added to the source, and subtracts the values that were removed.
-type sumReceiver[N int64 | uint64] func(ctx context.Context, added, removed N) error
+// counterWriter writes a counter. It adds the values that were added to the source, and subtracts the values that were removed.
+type counterWriter[N int64 | uint64] func(ctx context.Context, added, removed N) error
 
 func (h *CounterHandle) target() (target[int64], error) {
-	return target[int64]{sumReceiver[int64](func(ctx context.Context, added, removed int64) error { return h.Add(ctx, added-removed) })}, nil
+	return target[int64]{counterWriter[int64](func(ctx context.Context, added, removed int64) error { return h.Add(ctx, added-removed) })}, nil
 }
 
 func (h *GCounterHandle) target() (target[uint64], error) {
-	return target[uint64]{sumReceiver[uint64](func(ctx context.Context, added, removed uint64) error {
+	return target[uint64]{counterWriter[uint64](func(ctx context.Context, added, removed uint64) error {
 		if removed > added {
 			return fmt.Errorf("variable %s only grows, and what is moved to it has shrunk by %d: move it to a Counter", h.id, removed-added)
 		}
@@ -100,9 +100,9 @@ func (h *GCounterHandle) target() (target[uint64], error) {
 	})}, nil
 }
 
-func (sumReceiver[N]) hasFixedTimestamps() bool { return false }
+func (counterWriter[N]) hasFixedTimestamps() bool { return false }
 
-func (r sumReceiver[N]) accumulate(changes []elementChange, _ bool) func(context.Context) error {
+func (r counterWriter[N]) accumulate(changes []elementChange, _ bool) func(context.Context) error {
 	var added, removed N
 	for _, c := range changes {
 		if c.change > 0 {
@@ -120,19 +120,19 @@ func (r sumReceiver[N]) accumulate(changes []elementChange, _ bool) func(context
 	}
 }
 
-// timedWrite is a write of a register, or of a key of a map, with a fixed timestamp.
-type timedWrite struct {
+// timestampedWrite is a write of a register, or of a key of a map, with a fixed timestamp.
+type timestampedWrite struct {
 	key, value encoding
 	isRemoval  bool
 	timestamp  int64
 }
 
-// timedReceiver writes registers with the timestamps of the source's writes. So the later write wins, whether the move or the
+// timestampedWriter writes registers with the timestamps of the source's writes. So the later write wins, whether the move or the
 // application has made it, and whichever arrives first.
-type timedReceiver struct {
+type timestampedWriter struct {
 	// split encodes an element as a key and a value. A register has only the empty key.
 	split func(element any) (key, value encoding)
-	write func(context.Context, []timedWrite) error
+	write func(context.Context, []timestampedWrite) error
 	keys  map[encoding]*candidates
 }
 
@@ -153,14 +153,14 @@ func (h *RegisterHandle[V]) target() (target[V], error) {
 	l, codec, err := h.open()
 	split := func(e any) (_, v encoding) { return "", encode(codec, e.(V)) }
 
-	write := func(ctx context.Context, all []timedWrite) error {
+	write := func(ctx context.Context, all []timestampedWrite) error {
 		if all[0].isRemoval { // a register keeps its last value
 			return nil
 		}
 		return l.set(ctx, h.base, all[0].value, -all[0].timestamp)
 	}
 
-	return target[V]{&timedReceiver{split, write, map[encoding]*candidates{}}}, err
+	return target[V]{&timestampedWriter{split, write, map[encoding]*candidates{}}}, err
 }
 
 func (h *MapHandle[K, V]) target() (target[flow.Entry[K, V]], error) {
@@ -170,7 +170,7 @@ func (h *MapHandle[K, V]) target() (target[flow.Entry[K, V]], error) {
 		return encode(codec.key, entry.Key), encode(codec.value, entry.Value)
 	}
 
-	write := func(ctx context.Context, all []timedWrite) error {
+	write := func(ctx context.Context, all []timestampedWrite) error {
 		writes := make([]mapWrite, len(all))
 		for i, w := range all {
 			writes[i] = mapWrite{w.key, w.value, w.isRemoval, -w.timestamp}
@@ -178,13 +178,13 @@ func (h *MapHandle[K, V]) target() (target[flow.Entry[K, V]], error) {
 		return l.write(ctx, h.base, writes...)
 	}
 
-	return target[flow.Entry[K, V]]{&timedReceiver{split, write, map[encoding]*candidates{}}}, err
+	return target[flow.Entry[K, V]]{&timestampedWriter{split, write, map[encoding]*candidates{}}}, err
 }
 
-func (*timedReceiver) hasFixedTimestamps() bool { return true }
+func (*timestampedWriter) hasFixedTimestamps() bool { return true }
 
-func (r *timedReceiver) accumulate(changes []elementChange, write bool) func(context.Context) error {
-	var writes []timedWrite
+func (r *timestampedWriter) accumulate(changes []elementChange, write bool) func(context.Context) error {
+	var writes []timestampedWrite
 	indexOf := map[encoding]int{} // by key: the index in writes
 
 	// Removals come first, so that a value which replaces another is the only candidate for its key.
@@ -202,7 +202,7 @@ func (r *timedReceiver) accumulate(changes []elementChange, write bool) func(con
 		}
 
 		if !hasKey(indexOf, k) {
-			indexOf[k], writes = len(writes), append(writes, timedWrite{key: k})
+			indexOf[k], writes = len(writes), append(writes, timestampedWrite{key: k})
 		}
 
 		w := &writes[indexOf[k]]
@@ -251,7 +251,7 @@ func (c *candidates) accumulate(v encoding, change int, timestamp int64) bool {
 }
 
 // writeAll sends the writes as one operation, or as several if one would be too large.
-func (r *timedReceiver) writeAll(ctx context.Context, writes []timedWrite) error {
+func (r *timestampedWriter) writeAll(ctx context.Context, writes []timestampedWrite) error {
 	if len(writes) == 0 {
 		return nil
 	}

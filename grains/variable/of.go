@@ -53,7 +53,7 @@ func kindOf[H any](v Var[H], l wire.Lattice) wire.Kind {
 }
 
 func kindBy[K comparable, H any](f Family[K, H], l wire.Lattice) wire.Kind {
-	return f.options.kind(f.Name, wire.VariableKind{Lattice: l, Family: true, Problem: f.keys.problem})
+	return f.options.kind(f.Name, wire.VariableKind{Lattice: l, Family: true, Problem: f.keys.declarationErr})
 }
 
 // Value returns a copy of the state at the nearest replica.

@@ -43,7 +43,7 @@ type Once struct {
 }
 
 // ErrTooLate means that a change was not retried, because its replica may have forgotten the id. The change may have been
-// applied. Its text reaches peers of other releases, so it must not change.
+// applied. Its text reaches nodes of other releases, so it must not change.
 var ErrTooLate = errors.New("the first try is more than an hour ago, and a repetition could count twice")
 
 // These two strings are carried in a write's id and in an error's text, so they pass through silos of earlier releases, which do
@@ -65,9 +65,9 @@ const (
 //     and goes only to that replica.
 //   - Done: the write was applied, and further attempts return nil.
 //
-// A bounded counter's refusal leads back to unsent only if no earlier attempt can still arrive: either the refusal answers the
-// first attempt, or the replica has logged it (finalRefusalText). A "not executed" error for a retry says nothing about the
-// earlier attempts, and so becomes an ErrUnknown.
+// A bounded counter's refusal returns o to the unsent state only if no earlier attempt can still arrive: either the refusal
+// answers the first attempt, or the replica has logged it (finalRefusalText). A "not executed" error for a retry says nothing
+// about the earlier attempts, and so becomes an ErrUnknown.
 func (h base) mutateOnce(ctx context.Context, o *Once, op []byte) error {
 	if o == nil {
 		return fmt.Errorf("variable %s: the Once is nil; declare one for each change, and pass it to every attempt", h.id)

@@ -36,9 +36,9 @@ type typedOperations[L any, D crdt.Lattice[D], O any] struct {
 	// observes reports whether an operation has a different meaning when it is prepared without the state. It is nil if no
 	// operation does.
 	observes func(O) bool
-	// observeLate updates the operation of a transaction with the changes that earlier transactions made after it was prepared.
+	// rebase updates the operation of a transaction with the changes that earlier transactions made after it was prepared.
 	// It is nil for operations that observe nothing.
-	observeLate func(op O, past wire.Past) (O, error)
+	rebase func(op O, past wire.Past) (O, error)
 	// rename translates the dots that an operation has observed. It is nil for operations that observe no dots.
 	rename func(op *O, renaming crdt.Renaming)
 }
@@ -55,8 +55,8 @@ func (r *typedOperations[L, D, O]) prepareEncoded(state L, op []byte, now int64)
 
 func (r *typedOperations[L, D, O]) applyEncoded(op []byte, actor crdt.Actor, own []byte, source origin) (delta, newOwn []byte, err error) {
 	o, err := r.ops.Decode(op)
-	if err == nil && source.past != nil && r.observeLate != nil {
-		o, err = r.observeLate(o, source.past)
+	if err == nil && source.past != nil && r.rebase != nil {
+		o, err = r.rebase(o, source.past)
 	}
 
 	if err != nil {

@@ -32,8 +32,8 @@ func newRegister(codec any, values *elementType) sourceLattice {
 func newRegisterLattice(codec any, values *elementType) *registerLattice {
 	type operation = crdt.RegisterOp[string]
 
-	// stampOnly returns a register with the same timestamp and actor, which is all that an operation observes.
-	stampOnly := func(r *encodedRegister) *crdt.Register[string] {
+	// timestampOnly returns a register with the same timestamp and actor, which is all that an operation observes.
+	timestampOnly := func(r *encodedRegister) *crdt.Register[string] {
 		if r.IsEmpty() {
 			return nil
 		}
@@ -57,10 +57,10 @@ func newRegisterLattice(codec any, values *elementType) *registerLattice {
 				a.Writes(op.Timestamp, r.Timestamp())
 			},
 			prepare: func(r *encodedRegister, op operation, now int64) operation {
-				return prepareRegister(stampOnly(r), op, now)
+				return prepareRegister(timestampOnly(r), op, now)
 			},
 			// A transaction's write gets a timestamp above those of earlier transactions.
-			observeLate: lateObserver(func(r *encodedRegister, op operation) operation { return stampOnly(r).ObserveLate(op) }, nil),
+			rebase: rebaseWith(func(r *encodedRegister, op operation) operation { return timestampOnly(r).ObserveLate(op) }, nil),
 		},
 	}}
 }
@@ -128,7 +128,7 @@ func (l *registerLattice) watch(ctx context.Context, h base, cursor *Cursor) ite
 	})
 }
 
-func (l *registerLattice) trace(h base, dest wire.Object, delta []byte, report func(encoding, int, int64)) error {
+func (l *registerLattice) joinAndDiff(h base, dest wire.Object, delta []byte, report func(encoding, int, int64)) error {
 	keyless := func(e encoding, _ any, weight int, timestamp int64) { report(e, weight, timestamp) }
-	return traceValue(h, dest, delta, keyless, func(r *encodedRegister) (encoding, int64) { return valueOf(r).value, r.Timestamp() })
+	return joinAndDiffValue(h, dest, delta, keyless, func(r *encodedRegister) (encoding, int64) { return valueOf(r).value, r.Timestamp() })
 }

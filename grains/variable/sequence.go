@@ -28,8 +28,8 @@ type sequence[L, V, C any] interface {
 
 // newSequence returns the lattice of a text or a list. Its ids come from id allocators (crdt.Pen) and not from the actor's
 // minter, so it has no gaps to close. Only a draft that deletes counts as depending on the state.
-func newSequence[L sequence[L, V, C], V, C any](codec wire.Codec[L]) *drafts[L] {
-	l := newDrafts(codec)
+func newSequence[L sequence[L, V, C], V, C any](codec wire.Codec[L]) *draftLattice[L] {
+	l := newDraftLattice(codec)
 	l.hasSequences = true
 	l.closeGaps = nil
 	l.operations.(*typedOperations[L, L, L]).observes = func(draft L) bool { return len(draft.Shape().Deleted) > 0 }
@@ -72,7 +72,7 @@ func editReadError(err error) error {
 // sendEdit writes the delta of an edit. Outside of transactions it retries the write once if the response is lost. The
 // application could not do that safely, because a new edit has new ids.
 func sendEdit[L crdt.Lattice[L]](ctx context.Context, h base, delta L) error {
-	l, err := latticeOf[*drafts[L]](h)
+	l, err := latticeOf[*draftLattice[L]](h)
 	if err != nil || delta.IsEmpty() {
 		return err
 	}
@@ -94,7 +94,7 @@ func sendEdit[L crdt.Lattice[L]](ctx context.Context, h base, delta L) error {
 // first of these ids, and the signature that the finished delta needs.
 func fetchProbe[L sequence[L, V, C], V, C any](ctx context.Context, h base, q question, arguments []int,
 	probe func(L) (L, error), n int) (shape crdt.Shape[V], first crdt.Dot, _ crdt.Signature, _ error) {
-	l, err := latticeOf[*drafts[L]](h)
+	l, err := latticeOf[*draftLattice[L]](h)
 	if err != nil {
 		return shape, first, crdt.Signature{}, err
 	}
@@ -148,7 +148,7 @@ func joinChanges[L sequence[L, V, C], V, C any](state, delta L) (all []C, change
 func watchSequence[L sequence[L, V, C], V, C any](ctx context.Context, h base, cursor *Cursor) iter.Seq2[[]C, error] {
 	return watchWith(ctx, h, cursor, joinChanges[L, V, C], func(l watchable[L], c *Cursor, fullState L) (L, []C, bool) {
 		changes := c.copy.(interface{ state() L }).state().Changes(fullState)
-		c.copy = &object[L, L]{l.(*drafts[L]), fullState}
+		c.copy = &object[L, L]{l.(*draftLattice[L]), fullState}
 		return fullState, changes, len(changes) > 0
 	})
 }

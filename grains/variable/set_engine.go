@@ -77,14 +77,14 @@ func newSetLattice(codec any, elemType *elementType) *setLattice {
 			},
 			// A transaction's removal also removes the dots that earlier transactions have added since it was prepared. An
 			// addition needs no update.
-			observeLate: lateObserver(func(s *crdt.Set[encoding], op operation) operation {
+			rebase: rebaseWith(func(s *crdt.Set[encoding], op operation) operation {
 				op.Observed = append(op.Observed, observed(s, op)...)
 				return op
 			}, removes),
 		},
 
-		isPlain:   func(s *crdt.Set[encoding], op []byte) bool { return addsOneNewElement(s, op, elem) },
-		decodeAll: func(deltas [][]byte) (*crdt.Set[encoding], error) { return crdt.DecodeSets(deltas, elem) },
+		needsNoPreparation: func(s *crdt.Set[encoding], op []byte) bool { return addsOneNewElement(s, op, elem) },
+		decodeAll:          func(deltas [][]byte) (*crdt.Set[encoding], error) { return crdt.DecodeSets(deltas, elem) },
 		// The delta of a single addition is written straight from the operation's bytes. It shares one allocation with
 		// newOwn.
 		fastEffect: func(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, ok bool) {
@@ -189,7 +189,7 @@ func (l *setLattice) watch(ctx context.Context, h base, cursor *Cursor) iter.Seq
 	})
 }
 
-func (l *setLattice) trace(h base, dest wire.Object, delta []byte, report func(encoding, int, int64)) error {
+func (l *setLattice) joinAndDiff(h base, dest wire.Object, delta []byte, report func(encoding, int, int64)) error {
 	return joinInto(h, dest, delta, func(set, d *crdt.Set[encoding]) {
 		set.JoinTrace(d, func(e encoding, _ crdt.Dot) { report(e, +1, 0) }, func(e encoding, _ crdt.Dot) { report(e, -1, 0) })
 	})
@@ -240,7 +240,7 @@ func newRWSetLattice(codec any, elemType *elementType) *rwSetLattice {
 				op.Remove = elemType.expandRemovals(mask, part.All(), removes)
 				return part.Prepare(op)
 			},
-			observeLate: lateObserver(func(s *crdt.RWSet[encoding], op operation) operation {
+			rebase: rebaseWith(func(s *crdt.RWSet[encoding], op operation) operation {
 				return s.Encoded(elem, slices.Concat(op.Add, op.Remove)...).ObserveLate(op)
 			}, nil),
 			// An addition counts only if it has observed the tombstones of earlier removals. A removal wins without that.
@@ -285,7 +285,7 @@ func (l *rwSetLattice) watch(ctx context.Context, h base, cursor *Cursor) iter.S
 	})
 }
 
-func (l *rwSetLattice) trace(h base, dest wire.Object, delta []byte, report func(encoding, int, int64)) error {
+func (l *rwSetLattice) joinAndDiff(h base, dest wire.Object, delta []byte, report func(encoding, int, int64)) error {
 	return joinInto(h, dest, delta, func(set, d *crdt.RWSet[encoding]) {
 		set.JoinTrace(d, func(e encoding) { report(e, +1, 0) }, func(e encoding) { report(e, -1, 0) })
 	})

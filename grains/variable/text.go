@@ -101,7 +101,8 @@ func newText() sourceLattice {
 	return asSource(l, flow.TextLines(wire.StringCodec[string]()))
 }
 
-// textAnswers answers the questions about a text: its length, or a probe (see sequence.go) at a position or at the end.
+// textAnswers answers the questions (read requests, see question.go) about a text: its length, or a probe (see sequence.go) at a
+// position or at the end.
 func textAnswers(t *crdt.Text, q question, arguments [][]byte, _ string) ([]byte, error) {
 	pos, remove := t.Len(), 0
 	switch {

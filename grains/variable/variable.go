@@ -146,7 +146,7 @@ type Family[K comparable, H any] struct {
 // keyType is the part of a family that does not depend on its handle, and so is compiled once for all families with such keys.
 type keyType[K comparable] struct {
 	wire.KeyCodec[K]
-	problem error
+	declarationErr error
 }
 
 //go:noinline
@@ -185,7 +185,7 @@ func allKeys[K comparable](ctx context.Context, p Place, family string, keys *ke
 	return func(yield func(K, error) bool) {
 		var zero K
 		var texts []string
-		err := keys.problem
+		err := keys.declarationErr
 		if err == nil {
 			texts, err = wire.Of(p).Keys(ctx, family)
 		}

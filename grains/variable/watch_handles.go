@@ -161,7 +161,7 @@ func (h *RWSetHandle[E]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[Ch
 
 // Watch yields the elements that enter the set; see [Cursor].
 func (h *GSetHandle[E]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[Change[E], error] {
-	l, err := latticeOf[*drafts[*crdt.GSet[E]]](h.base)
+	l, err := latticeOf[*draftLattice[*crdt.GSet[E]]](h.base)
 	if err != nil {
 		return failedWatch[Change[E]](err)
 	}

@@ -26,7 +26,7 @@ type Tapped interface {
 }
 
 // Watchers is the set of readers that watch one copy. The zero value is empty. The copy's owner calls Add and Tell while holding
-// the lock of the copy. No method blocks or calls back into other code.
+// the lock of the copy. No method blocks or calls a callback of the owner or of a reader.
 type Watchers struct {
 	// Of is the kind of the view, which is used to compare elements. It may be nil if they can be compared with ==.
 	Of *wire.NodeKind

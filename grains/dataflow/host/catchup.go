@@ -12,10 +12,10 @@ import (
 )
 
 // A job may have run on another silo before. This file makes the job continue where that silo left off, as far as variables are
-// concerned (refresh.go does the same for views). Each read and write carries the job's grant, so replicas reject late writes
-// from the previous silo. The job's first use of a variable also asks the replica to catch up with the other replicas. The job
-// therefore reads at least what the previous silo has read, and its writes replace the writes of that silo. Package variable/host
-// implements the replica's side.
+// concerned (refresh.go does the same for views). Each read and write carries the job's grant, so replicas reject the previous
+// silo's writes that arrive after the job has moved. The job's first use of a variable also asks the replica to catch up with the
+// other replicas. The job therefore reads at least what the previous silo has read, and its writes replace the writes of that
+// silo. Package variable/host implements the replica's side.
 //
 // The replica that serves a job can change too. If the job has written the variable, the new replica catches up in the same way.
 // Otherwise the job could miss its own write, and its next write would not replace the missed write.
@@ -35,13 +35,13 @@ const (
 // takeovers tracks which slots have moved to this silo recently, by their fencing tokens. A token is the number of the membership
 // version that moved the slot. The scheduler's lock guards it.
 type takeovers struct {
-	settled uint64 // tokens up to and including this value are older than takeoverTime
-	recent  []takeover
+	expiredUpTo uint64 // tokens up to and including this value are older than takeoverTime
+	recent      []takeover
 }
 
 type takeover struct {
 	token     uint64
-	settledAt time.Time
+	expiresAt time.Time
 }
 
 // add records that this silo has just learned of a membership version. leaseLeft is the remaining time of the silo's lease.
@@ -53,8 +53,8 @@ func (t *takeovers) add(version uint64, leaseLeft time.Duration) {
 }
 
 func (t *takeovers) expire() {
-	for len(t.recent) > 0 && time.Now().After(t.recent[0].settledAt) {
-		t.settled = t.recent[0].token
+	for len(t.recent) > 0 && time.Now().After(t.recent[0].expiresAt) {
+		t.expiredUpTo = t.recent[0].token
 		t.recent = t.recent[1:]
 	}
 }
@@ -63,7 +63,7 @@ func (t *takeovers) expire() {
 func (t *takeovers) level(token uint64) wire.Level {
 	t.expire()
 
-	if token > t.settled {
+	if token > t.expiredUpTo {
 		return wire.All
 	}
 
@@ -158,7 +158,7 @@ func (s *scheduler) needsCatchUp(j *job, subject catchUpSubject) bool {
 	switch {
 	case j.process.kind.Acts: // An action resumes from its own record, and may use any number of variables.
 		return false
-	case subject.write: // A record is read before it is written, and tolerates late writes (outputs.go).
+	case subject.write: // A record is read before it is written, and tolerates the previous silo's writes (outputs.go).
 		return subject.variable.Kind() != record.Name
 	case subject.family != "" || j.caughtUp.has(subject):
 		return true

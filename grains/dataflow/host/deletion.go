@@ -12,10 +12,10 @@ import (
 )
 
 // This file handles the deletion of a variable. The ingress removes the variable's elements from the views, and each process of
-// the variable's key retires: in a final run (turn.retire) it removes the elements that it has assigned, and deletes its records.
-// The record of its outputs is deleted last, which signals to all silos that the process has finished. After a crash, that record
-// still exists and contains the key, so the scheduler retries (retireIfDeleted). For a process with an action (ProcessKind.Acts),
-// a silo finds the other records of the process and repeats the deletion.
+// the variable's key is finalized: in a last run (turn.finalize) it removes the elements that it has assigned, and deletes its
+// records. The record of its outputs is deleted last, which signals to all silos that the process has finished. After a crash,
+// that record still exists and contains the key, so the scheduler retries (finalizeIfDeleted). For a process with an action
+// (ProcessKind.Acts), a silo finds the other records of the process and repeats the deletion.
 //
 // A variable that a process writes to may be deleted too. Then the job runs again, and drops that variable's entries from
 // its record (forgetDeleted).
@@ -53,8 +53,8 @@ func (s *operatorInstance) dropKey(key string) (batch []byte) {
 	return batch
 }
 
-// RecordsOf returns the records that the processes of a variable's key delete when they retire: the IDs of variables, and the IDs
-// under which the durable states of actions are stored (see turn.owner).
+// RecordsOf returns the records that the processes of a variable's key delete when they are finalized: the IDs of variables, and
+// the IDs under which the durable states of actions are stored (see turn.owner).
 func (h *Host) RecordsOf(id wire.ID) (variables, owners []wire.ID) {
 	for _, p := range h.scheduler.processesOf[id.Kind()] {
 		variables = append(variables, p.records(id.Key())...)
@@ -91,9 +91,9 @@ func (p *process) records(key string) (ids []wire.ID) {
 	return ids
 }
 
-// retireIfDeleted takes the ID of a record. If the variable of the record's key is deleted, it queues the jobs of that key, so
-// that they retire.
-func (s *scheduler) retireIfDeleted(id wire.ID) {
+// finalizeIfDeleted takes the ID of a record. If the variable of the record's key is deleted, it queues the jobs of that key, so
+// that they are finalized.
+func (s *scheduler) finalizeIfDeleted(id wire.ID) {
 	name, key, _ := record.Split(id.Key())
 	for _, p := range s.processes {
 		if variable := wire.NewID(p.kind.Of, key); (p.name == name || p.kind.Progress == name) && s.host.isDeleted(variable) {
@@ -102,9 +102,9 @@ func (s *scheduler) retireIfDeleted(id wire.ID) {
 	}
 }
 
-// dropRetired forgets the key of a deleted variable, if all its processes have retired, which means that their records are
+// dropFinalized forgets the key of a deleted variable, if all its processes have been finalized, which means that their records are
 // deleted. The caller holds the lock.
-func (s *scheduler) dropRetired(id wire.ID) {
+func (s *scheduler) dropFinalized(id wire.ID) {
 	if !s.host.isDeleted(id) {
 		return
 	}
@@ -120,9 +120,9 @@ func (s *scheduler) dropRetired(id wire.ID) {
 	}
 }
 
-// retire is the run of a job whose variable is deleted. It removes the elements that the job has assigned, clears the state of
+// finalize is the run of a job whose variable is deleted. It removes the elements that the job has assigned, clears the state of
 // its action, and deletes its records.
-func (t *turn) retire(ctx context.Context) error {
+func (t *turn) finalize(ctx context.Context) error {
 	p := t.job.process
 	key := t.job.key
 	records := slices.DeleteFunc(p.records(key), t.scheduler.host.isDeleted)

@@ -13,8 +13,8 @@
 //     a station. Each start of an instance has a unique number, its incarnation. The incarnation of a silo (view.Run) is that
 //     silo from one start until it stops or is removed.
 //   - A family is split if variable.Split spreads its keys over several instances, called parts.
-//   - A site identifies an instance: its node and, for a split node, the part.
-//   - A build (wire.Build) here identifies the code of one node and of all nodes upstream. A target is a site of one build.
+//   - An instance ID identifies an instance: its node and, for a split node, the part. Its text form is the name of the instance.
+//   - A build (wire.Build) here identifies the code of one node and of all nodes upstream. A target is an instance of one build.
 //   - An index (//grain:indexed) is a source with one element, a row, for each grain that has stored a certain state.
 //   - An ingress is the instance of a source. It turns the changes of variables, or of an index's states, into batches.
 //   - A novelty is the part of a delta that was new to this silo's replica. To join a delta is to merge it into a state.
@@ -27,7 +27,7 @@
 //   - The placed instance of a node is the one that the whole cluster uses. A local instance computes the same output from one
 //     silo's own replicas.
 //   - A substitute is a placed instance that does not run on the owner of its slot, because the owner's build lacks its code.
-//   - The role of a request says whether it addresses a silo as the owner of the instance's slot, or as a substitute.
+//   - The role of a request specifies whether it addresses a silo as the owner of the instance's slot, or as a substitute.
 //   - A relay is an instance that only forwards the output of another build's instance.
 //   - An output is partial if its source started while some variables were unreachable. Otherwise it is complete ("whole" in
 //     exported names).
@@ -50,7 +50,7 @@
 // the first subscriber requests it. It stops some time after the last subscriber has left, or when the membership assigns its
 // slot to another silo.
 //
-// A node over a split family has an instance for each part (site.go). If the sources of a node are on every silo, each
+// A node over a split family has an instance for each part (instance_id.go). If the sources of a node are on every silo, each
 // silo may have a local instance of it, for readers that are cut off (fallback.go).
 //
 // While several builds run side by side, an instance is also identified by its code, and runs on the first silo that has this

@@ -79,16 +79,16 @@ func (b *fallback) updateLocalLink(ctx context.Context, f *Follower) {
 	if b.closeLocal == nil && (b.copy.local || b.cutOff()) && !f.hooks.neverLocal.On() {
 		lifetime, cancel := context.WithCancel(ctx)
 		b.closeLocal = cancel
-		b.localLink = f.open(lifetime, f.target(site{node: b.copy.node, local: true}.name()), fallbackSink{b, lifetime, true})
+		b.localLink = f.open(lifetime, f.target(instanceID{node: b.copy.node, local: true}.name()), fallbackSink{b, lifetime, true})
 	}
 }
 
 // switchBackIfEqual switches back to the placed instance and closes the local link, if the placed instance is reachable and its
 // output equals the copy.
 func (b *fallback) switchBackIfEqual() {
-	// continueAt gives the copy the frontiers of the placed instance, if their hashes are equal. If the local link has not
+	// adoptFrontiersIfEqual gives the copy the frontiers of the placed instance, if their hashes are equal. If the local link has not
 	// fed the copy yet, there is nothing to compare.
-	if b.closeLocal == nil || b.cutOff() || b.copy.local && !b.copy.continueAt(b.placedFrontier) {
+	if b.closeLocal == nil || b.cutOff() || b.copy.local && !b.copy.adoptFrontiersIfEqual(b.placedFrontier) {
 		return
 	}
 
@@ -150,7 +150,7 @@ func (s fallbackSink) change(c *change) error {
 	return s.applyIfActive(c.frontier, func(bool) error { return s.copy.change(c) })
 }
 
-func (s fallbackSink) wanted() bool { return false }
+func (s fallbackSink) wantsSnapshot() bool { return false }
 
 func (s fallbackSink) failed(err error) {
 	if !s.local || err != nil { // only a success of the placed link may clear the copy's wire.BuildError

@@ -169,7 +169,7 @@ func (f *Follower) open(ctx context.Context, t target, s sink) *link {
 	if port, ok := s.(portSink); ok {
 		l.mailbox = port.instance.mailbox
 	}
-	if f.plan.everywhere[siteOf(t.name).node] && !l.isForeign() {
+	if f.plan.everywhere[parseInstanceID(t.name).node] && !l.isForeign() {
 		f.tasks.Go(func() { l.probe(ctx) })
 	}
 
@@ -281,7 +281,7 @@ func (f *Follower) routeToLink(m *message) {
 	l := f.links[m.Subscription]
 	f.mu.Unlock()
 
-	if l != nil && siteOf(l.node).node == siteOf(m.Node).node && (m.Type == notifyChange || m.Type == notifyUnknown) {
+	if l != nil && parseInstanceID(l.node).node == parseInstanceID(m.Node).node && (m.Type == notifyChange || m.Type == notifyUnknown) {
 		if m.Type == notifyChange {
 			l.reachability.recordMessage(m, f.messenger.now())
 		}

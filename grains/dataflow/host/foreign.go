@@ -19,8 +19,8 @@ import (
 
 // followForeign is Follow for a reader of another build. The copy is private to the caller, and ends with ctx.
 func (f *Follower) followForeign(ctx context.Context, t target) (wire.Followed, error) {
-	// A zero byte begins the suffix of a part or a local instance (site.go).
-	if strings.Contains(t.name, "\x00") { // such a name would address a site of a node without an authorization check for that node
+	// A zero byte begins the suffix of a part or a local instance (instance_id.go).
+	if strings.Contains(t.name, "\x00") { // such a name would address an instance of a node without an authorization check for that node
 		return nil, &wire.BuildError{View: t.name}
 	}
 	if q := wire.QueryOf(ctx); q != nil {
@@ -86,8 +86,8 @@ func (h *Host) answerOlderRelease(ctx context.Context, sender subscriber, t targ
 		if len(h.instances) >= maxInstances {
 			return nil, errors.New("the silo relays too many views of other builds")
 		}
-		instanceSite := siteOf(t.name)
-		return h.startInstance(&operatorInstance{key: key, node: flow.NodeInfo{Name: instanceSite.node}, site: instanceSite, relay: &t})
+		id := parseInstanceID(t.name)
+		return h.startInstance(&operatorInstance{key: key, node: flow.NodeInfo{Name: id.node}, instanceID: id, relay: &t})
 	})
 	if err != nil {
 		return refusalFor(err)

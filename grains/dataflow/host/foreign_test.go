@@ -191,7 +191,7 @@ func TestAReaderOfAnEarlierReleaseIsToldThatItsBuildIsGone(t *testing.T) {
 	})
 }
 
-// Silos are asked whether a reader with a session may read a view by its name. The name of a site would get past that.
+// Silos are asked whether a reader with a session may read a view by its name. The name of an instance would get past that.
 func TestAGuestCannotNameASite(t *testing.T) {
 	t.Parallel()
 
@@ -199,6 +199,6 @@ func TestAGuestCannotNameASite(t *testing.T) {
 	ctx := wire.WithBuild(t.Context(), wire.Build{})
 	_, err := h.Follow(ctx, "likes")
 	require.NoError(t, err)
-	_, err = h.Follow(ctx, site{node: "likes", local: true}.name())
+	_, err = h.Follow(ctx, instanceID{node: "likes", local: true}.name())
 	require.ErrorAs(t, err, new(*wire.BuildError))
 }

@@ -24,7 +24,7 @@ func (h *Host) Examine(f *wire.Findings) {
 	for name, b := range broken {
 		if s := instances[name]; (s == nil || !s.isHealthy()) && h.shouldReport(name, b) {
 			f.Trouble(wire.Trouble{
-				Area: wire.AreaView, Name: siteOf(name).node, What: "the operator has failed, so the views computed from it are not updated",
+				Area: wire.AreaView, Name: parseInstanceID(name).node, What: "the operator has failed, so the views computed from it are not updated",
 				Next: "Fix its function, or remove the element that it fails on", Cause: fmt.Sprint(b.cause), Since: b.since,
 			})
 		}
@@ -48,7 +48,7 @@ func (h *Host) Examine(f *wire.Findings) {
 
 	for _, l := range h.openLinks() {
 		l.failing.Report(f, wire.Trouble{
-			Area: wire.AreaView, Name: siteOf(l.node).node, What: "this silo cannot follow it, so its readers wait or see an old state",
+			Area: wire.AreaView, Name: parseInstanceID(l.node).node, What: "this silo cannot follow it, so its readers wait or see an old state",
 			Next: "Check with siloctl flow where it runs, and whether that silo is reachable and has the same build",
 		})
 	}
@@ -71,7 +71,7 @@ func isClosed(c chan struct{}) bool {
 // shouldReport reports whether this silo should still report a failure: either the instance is still placed here, or it is a
 // local instance that failed recently. A local instance is restarted only by its readers.
 func (h *Host) shouldReport(name string, b brokenNode) bool {
-	if siteOf(name).local {
+	if parseInstanceID(name).local {
 		return time.Since(b.retryAt) < h.timing.expire
 	}
 	return h.placedHere(name) != 0

@@ -24,9 +24,9 @@ import (
 // instances, and a membership change stops the instances that have moved.
 //
 // An instance is one source or operator of the graph as it runs on one silo, and a link is a subscription to an instance. The role
-// of a request says why it was sent to this silo (placement.go): the silo owns the instance's slot (asOwner), or it runs the
-// instance in place of the owner (asSubstitute), because the owner's build lacks the code or the instance is a local
-// fallback (fallback.go). doc.go defines the other terms.
+// of a request specifies why it was sent to this silo (placement.go): the silo owns the instance's slot (asOwner), or it runs the
+// instance in place of the owner (asSubstitute), because the owner's build lacks the code or the instance is a local fallback
+// (fallback.go). doc.go defines the other terms.
 
 // Variables gives access to a silo's replicas of variables. Its methods may be called from any goroutine.
 type Variables interface {
@@ -302,7 +302,7 @@ func (h *Host) endMovedInstances() {
 	defer h.instancesMu.Unlock()
 
 	for name, s := range h.instances {
-		if owner, err := h.messenger.owner(s.site.name()); err == nil && owner.ID != h.config.Self && !s.site.local && !s.substitute.Load() {
+		if owner, err := h.messenger.owner(s.instanceID.name()); err == nil && owner.ID != h.config.Self && !s.instanceID.local && !s.substitute.Load() {
 			delete(h.instances, name)
 			go s.close() // the goroutine that publishes the membership must not wait for a busy operator
 		}
@@ -319,9 +319,9 @@ func (h *Host) ownInstance(name string, role role) (*operatorInstance, error) {
 	}
 
 	s, err := h.instanceOf(name, func() (*operatorInstance, error) {
-		instanceSite := siteOf(name)
-		info, _ := h.graph.Node(instanceSite.node)
-		s, err := h.startInstance(&operatorInstance{key: name, node: info, site: instanceSite})
+		id := parseInstanceID(name)
+		info, _ := h.graph.Node(id.node)
+		s, err := h.startInstance(&operatorInstance{key: name, node: info, instanceID: id})
 		if err != nil && !errors.Is(err, ErrStopped) {
 			h.recordBroken(name, err, 0)
 		}
@@ -360,7 +360,7 @@ func (h *Host) instanceOf(key string, start func() (*operatorInstance, error)) (
 
 // checkOwner returns an error if an instance must not run on this silo.
 func (h *Host) checkOwner(name string) error {
-	if siteOf(name).local {
+	if parseInstanceID(name).local {
 		return nil
 	}
 
@@ -390,17 +390,17 @@ func (h *Host) findRunning(m *message) *operatorInstance {
 	return own
 }
 
-// startInstance starts an instance whose key, node and site are set. The caller holds instancesMu, under which Follower.mu may be
-// taken.
+// startInstance starts an instance whose key, node and instanceID are set. The caller holds instancesMu, under which Follower.mu
+// may be taken.
 func (h *Host) startInstance(s *operatorInstance) (_ *operatorInstance, err error) {
-	instanceSite := s.site
+	id := s.instanceID
 	s.host, s.lastUsed = h, h.messenger.now()
 	s.ready = make(chan struct{})
 	s.failed = make(chan struct{})
 	s.failureChanged = make(chan struct{})
 
 	s.out = publisher{
-		node: instanceSite.name(), limit: h.limit, timing: h.timing, send: h.messenger.notify,
+		node: id.name(), limit: h.limit, timing: h.timing, send: h.messenger.notify,
 		incarnation: xxh3.HashStringSeed(string(h.config.Self), h.config.Incarnation<<32+h.startCount.Add(1)) | 1, // never 0
 		subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
 	}
@@ -414,7 +414,7 @@ func (h *Host) startInstance(s *operatorInstance) (_ *operatorInstance, err erro
 
 	// The instance that merges the parts of a split source, and a relay, have no inputs in the graph either. They run as
 	// operators that pass their input on.
-	if len(s.node.Inputs) == 0 && !h.plan.mergesParts(instanceSite) && s.relay == nil {
+	if len(s.node.Inputs) == 0 && !h.plan.mergesParts(id) && s.relay == nil {
 		err = s.startIngress(ctx)
 	} else {
 		err = s.startOperator(ctx)
@@ -432,7 +432,7 @@ func (h *Host) startInstance(s *operatorInstance) (_ *operatorInstance, err erro
 func (s *operatorInstance) startOperator(ctx context.Context) (err error) {
 	h := s.host
 	newOperator := s.host.graph.New
-	if s.relay != nil || h.plan.mergesParts(s.site) {
+	if s.relay != nil || h.plan.mergesParts(s.instanceID) {
 		newOperator = newPassThrough
 	}
 
@@ -464,12 +464,12 @@ func (s *operatorInstance) inputs(yield func(int, target) bool) {
 		return
 	}
 
-	if h.plan.mergesParts(s.site) {
+	if h.plan.mergesParts(s.instanceID) {
 		names = []string{s.node.Name}
 	}
 
 	for i, name := range names {
-		for _, upstream := range h.plan.inputSites(s.site, name) {
+		for _, upstream := range h.plan.inputInstances(s.instanceID, name) {
 			if !yield(i, h.target(upstream.name())) {
 				return
 			}
@@ -503,25 +503,25 @@ func (h *Host) answer(ctx context.Context, sender subscriber, m *message) *messa
 		if t := (target{m.Node, m.Build}); !h.serves(t, h.messenger.isSilo(sender.addr)) {
 			// A request without a role is from a release whose readers ask only the owner of the slot (foreign.go). Any other
 			// reader asks the next silo when it sees Lacks (placement.go).
-			if instanceSite := siteOf(t.name); m.Role == 0 && !instanceSite.local && instanceSite.name() == t.name {
+			if id := parseInstanceID(t.name); m.Role == 0 && !id.local && id.name() == t.name {
 				return h.answerOlderRelease(ctx, sender, t, m)
 			}
 			return &message{Type: answerRefused, Lacks: true, Text: "this silo's build does not have the operator"}
 		}
 
 		if h.config.AwaitSources != nil {
-			if err := h.config.AwaitSources(ctx, siteOf(m.Node).node); err != nil {
+			if err := h.config.AwaitSources(ctx, parseInstanceID(m.Node).node); err != nil {
 				return refusalFor(err)
 			}
 		}
 
 		if m.Type == requestQuery && h.config.Unready != nil {
-			if err := h.config.Unready(siteOf(m.Node).node); err != nil {
+			if err := h.config.Unready(parseInstanceID(m.Node).node); err != nil {
 				return refusalFor(err)
 			}
 		}
 
-		if node := siteOf(m.Node).node; m.Type == requestQuery && h.config.Stored != nil && h.config.Stored.Has(node) {
+		if node := parseInstanceID(m.Node).node; m.Type == requestQuery && h.config.Stored != nil && h.config.Stored.Has(node) {
 			return h.storedPage(ctx, node, m)
 		}
 

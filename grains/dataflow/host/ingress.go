@@ -313,7 +313,7 @@ func (s *operatorInstance) sourceFrontiers(number uint64) frontiers {
 	if feed, ok := s.source.(flow.HashedFeed); ok {
 		current.Hash, current.Exact = feed.Hash()*(xxh3.HashString(s.node.Name)|1), true // the hashes of a source's parts add up to the hash of the source
 	}
-	return frontiers{s.site.name(): current}
+	return frontiers{s.instanceID.name(): current}
 }
 
 // variableOrigin is the origin of a variable, a family, or one part of a split family. It reads this silo's replicas.
@@ -323,10 +323,10 @@ type variableOrigin struct {
 }
 
 func variableOriginOf(s *operatorInstance) variableOrigin {
-	if s.site.part == 0 {
+	if s.instanceID.part == 0 {
 		return variableOrigin{s, nil}
 	}
-	share := s.site.share()
+	share := s.instanceID.share()
 	return variableOrigin{s, &share}
 }
 
@@ -365,7 +365,7 @@ func (r variableOrigin) all(_ context.Context, _ *changeQueue, join func(string,
 
 func (r variableOrigin) expectedKeys(ctx context.Context) (missing map[string]struct{}, complete bool) {
 	timeout := r.host.timing.request
-	if r.site.local { // some silos will not answer
+	if r.instanceID.local { // some silos will not answer
 		timeout = r.host.timing.silence / 4
 	}
 

@@ -22,17 +22,17 @@ import (
 
 // operatorInstance is one node of the graph, a source or an operator, as it runs on this silo.
 type operatorInstance struct {
-	host      *Host
-	node      flow.NodeInfo
-	site      site
-	key       string  // the key in Host.instances
-	relay     *target // the target that a relay forwards for readers of another build; nil if this is not a relay
-	mailbox   *mailbox
-	startedAt time.Time
-	lifetime  context.Context
-	cancel    context.CancelFunc
-	ready     chan struct{} // closed at the first output
-	failed    chan struct{} // closed when the instance stops; failure holds the error, if any
+	host       *Host
+	node       flow.NodeInfo
+	instanceID instanceID
+	key        string  // the key in Host.instances
+	relay      *target // the target that a relay forwards for readers of another build; nil if this is not a relay
+	mailbox    *mailbox
+	startedAt  time.Time
+	lifetime   context.Context
+	cancel     context.CancelFunc
+	ready      chan struct{} // closed at the first output
+	failed     chan struct{} // closed when the instance stops; failure holds the error, if any
 
 	counts     instanceCounts
 	queries    atomic.Int32 // number of queries that wait for an answer
@@ -120,9 +120,9 @@ func (i portSink) setUpstreamFailure(failure *wire.OperatorError) {
 	}
 }
 
-// wanted reports whether this port needs a snapshot because another port has one pending. The operator replaces all its inputs
+// wantsSnapshot reports whether this port needs a snapshot because another port has one pending. The operator replaces all its inputs
 // together.
-func (i portSink) wanted() bool {
+func (i portSink) wantsSnapshot() bool {
 	i.instance.mu.Lock()
 	defer i.instance.mu.Unlock()
 	return i.instance.ports[i.port].pending == nil && i.instance.anyPending()
@@ -412,7 +412,7 @@ func (s *operatorInstance) tickAndUnlock(now time.Time) (idle bool) {
 	s.out.tick(now)
 
 	// A paginated node keeps running without subscribers, as long as it is placed here.
-	alwaysOn := s.node.Op == flow.OpOrderBy && !s.site.local && !s.host.onDemand(s.node.Name)
+	alwaysOn := s.node.Op == flow.OpOrderBy && !s.instanceID.local && !s.host.onDemand(s.node.Name)
 	if len(s.out.subscribers) > 0 || s.queries.Load() > 0 || alwaysOn && s.host.placedHere(s.key) != 0 {
 		s.lastUsed = now
 	}

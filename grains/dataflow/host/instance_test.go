@@ -63,8 +63,8 @@ func TestStationAwaitsAllInputs(t *testing.T) {
 
 	require.NoError(t, portSink{s, 0}.replace([][]byte{one("a")}, at(1), false))
 	require.NoError(t, portSink{s, 0}.change(&change{batch: one("b"), frontier: at(2)}))
-	require.False(t, portSink{s, 0}.wanted())
-	require.True(t, portSink{s, 1}.wanted(), "the other's is awaited")
+	require.False(t, portSink{s, 0}.wantsSnapshot())
+	require.True(t, portSink{s, 1}.wantsSnapshot(), "the other's is awaited")
 	select {
 	case <-s.ready:
 		require.Fail(t, "an output without one of the inputs")
@@ -95,7 +95,7 @@ func TestStationAwaitsAllInputs(t *testing.T) {
 	require.NoError(t, portSink{s, 0}.replace(nil, at(13), false))
 	s.ports[0].pending.bytes = maxPendingBytes
 	require.ErrorIs(t, portSink{s, 0}.change(&change{batch: one("e"), frontier: at(14)}), errPendingOverflow)
-	require.False(t, portSink{s, 1}.wanted())
+	require.False(t, portSink{s, 1}.wantsSnapshot())
 }
 
 // A change of the view is acted on at once, not when the old owner has been silent for long.

@@ -26,7 +26,7 @@ func (f *Follower) Lags() map[string]time.Duration {
 		if l.isForeign() {
 			continue
 		}
-		node := siteOf(l.node).node
+		node := parseInstanceID(l.node).node
 		lags[node] = max(lags[node], time.Duration(now-l.upToDateAt.Load()))
 	}
 

@@ -25,13 +25,13 @@ import (
 // sink is the consumer that a link feeds: an input of an operator, or a copy for readers. The link holds its lock while it calls
 // replace, change and setUpstreamFailure.
 type sink interface {
-	// replace replaces the sink's content with a snapshot. The flag began is true if the instance has restarted, so elements may be
-	// missing although they were never removed.
-	replace(batches [][]byte, f frontiers, began bool) error
+	// replace replaces the sink's content with a snapshot. The flag restarted is true if the instance has restarted, so elements
+	// may be missing although they were never removed.
+	replace(batches [][]byte, f frontiers, restarted bool) error
 	// change applies a change. After an error the link fetches a snapshot.
 	change(c *change) error
-	// wanted reports whether the sink needs a new snapshot, although no change is missing.
-	wanted() bool
+	// wantsSnapshot reports whether the sink needs a new snapshot, although no change is missing.
+	wantsSnapshot() bool
 	// failed receives the result of each attempt to subscribe, which is nil for a success. After an error the link retries.
 	failed(err error)
 	// setUpstreamFailure informs the sink that the output has stopped following its inputs, because an operator has failed. Nil
@@ -39,9 +39,9 @@ type sink interface {
 	setUpstreamFailure(cause *wire.OperatorError)
 }
 
-// link follows the output of one site for one sink, wherever the instance is, until the context of run ends.
+// link follows the output of one instance for one sink, wherever the instance is, until the context of run ends.
 type link struct {
-	node       string   // the name of a site
+	node       string   // the name of an instance (instanceID.name)
 	mailbox    *mailbox // the mailbox of the instance that the link feeds; if nil, messages are handled on the goroutine on which they arrive
 	id, sender uint64   // together they identify the subscription; see Follower.sender
 	build      wire.Build
@@ -143,7 +143,7 @@ func (l *link) setUpstreamFailure(failure *wire.OperatorError) {
 func (l *link) apply(c *change, gap bool) {
 	if c != nil {
 		if err := l.sink.change(c); err != nil {
-			l.log.Warn("cannot apply a change of a view; fetching a snapshot", "node", siteOf(l.node).node, "error", err)
+			l.log.Warn("cannot apply a change of a view; fetching a snapshot", "node", parseInstanceID(l.node).node, "error", err)
 			l.rx.unsync()
 			l.rx.invalidate()
 			gap = true
@@ -186,7 +186,7 @@ func (l *link) run(ctx context.Context) {
 
 			if !failing && ctx.Err() == nil && delay > l.timing.backoff/4 {
 				failing = true
-				l.log.Warn("the output of an operator cannot be followed yet", "node", siteOf(l.node).node, "error", err)
+				l.log.Warn("the output of an operator cannot be followed yet", "node", parseInstanceID(l.node).node, "error", err)
 			}
 
 			l.sleep(ctx, delay)
@@ -224,7 +224,7 @@ func (l *link) sync(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	force := l.sink.wanted()
+	force := l.sink.wantsSnapshot()
 	l.upstreamMu.Lock()
 	l.at = owner
 	l.abort = cancel
@@ -333,7 +333,7 @@ func (l *link) await(ctx context.Context) {
 	defer ticker.Stop()
 
 	for {
-		needsSnapshot := l.sink.wanted()
+		needsSnapshot := l.sink.wantsSnapshot()
 		l.mu.Lock()
 		due := needsSnapshot || l.gap.Load() || l.messenger.now().Sub(l.lastContact) > l.timing.silence
 		l.mu.Unlock()

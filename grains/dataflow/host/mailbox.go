@@ -2,9 +2,9 @@ package host
 
 import "sync/atomic"
 
-// maxMailBytes limits the size of the messages that wait for one instance. Further messages are dropped, and the link detects the
+// maxMailboxBytes limits the size of the messages that wait for one instance. Further messages are dropped, and the link detects the
 // gap later.
-const maxMailBytes = 64 << 20
+const maxMailboxBytes = 64 << 20
 
 // mailbox queues the messages for an instance, so that a slow operator does not delay other operators.
 type mailbox struct {
@@ -20,7 +20,7 @@ func (b *mailbox) put(m *message, handle func()) {
 	}
 
 	size := int64(len(m.Batch) + 2*overhead)
-	if b.bytes.Load() > maxMailBytes {
+	if b.bytes.Load() > maxMailboxBytes {
 		return
 	}
 

@@ -83,7 +83,7 @@ func Asked(payload []byte) string {
 	if err != nil {
 		return ""
 	}
-	return siteOf(m.Node).node
+	return parseInstanceID(m.Node).node
 }
 
 // Denied returns the encoded answer to a request for a view that the sender is not allowed to follow.

@@ -116,8 +116,8 @@ func (f *outputCopy) change(c *change) error {
 	return err
 }
 
-// wanted implements sink.
-func (f *outputCopy) wanted() bool { return false }
+// wantsSnapshot implements sink.
+func (f *outputCopy) wantsSnapshot() bool { return false }
 
 // failed implements sink.
 func (f *outputCopy) failed(err error) {

@@ -22,9 +22,9 @@ import (
 //
 // The next run adds an uncertain element if it wants the element, and otherwise removes it if the set holds it. It does not add a
 // written element again, even if another writer has removed it. A removed element stays uncertain, because a replica may still
-// deliver an addition of it. outputs_doubtful.go decides when such an entry may be removed.
+// deliver an addition of it. outputs_uncertain.go decides when such an entry may be removed.
 //
-// An entry is a mark of one character (record.Written or record.Doubtful), the id of the run, and the variable with the
+// An entry is a type tag of one character (record.Written or record.Doubtful), the id of the run, and the variable with the
 // element (record.Output). Two silos may run a job at once while its key moves. The id keeps their entries apart, so a run
 // removes only entries that it has seen, and never one that the other run is just adding.
 
@@ -39,7 +39,7 @@ func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, uncertai
 		return nil, nil, err
 	}
 
-	// Start the waiting time of the uncertain entries that the job did not know (outputs_doubtful.go).
+	// Start the waiting time of the uncertain entries that the job did not know (outputs_uncertain.go).
 	t.job.uncertain.update(t.job.outputs, entries)
 	t.job.outputs = entries
 	t.hasReadRecord = true
@@ -63,25 +63,25 @@ func (t *turn) RecordOutputs(ctx context.Context, variable wire.ID, c wire.Outpu
 		t.runID = rand.Text()[:record.RunLength]
 	}
 
-	marksToRemove := map[string]string{} // by record.Output: the marks of the entries to remove
-	markToAdd := map[string]string{}     // by record.Output: the mark of the entry to add
-	mark := func(elems []string, add, remove string) {
+	tagsToRemove := map[string]string{} // by record.Output: the tags of the entries to remove
+	tagToAdd := map[string]string{}     // by record.Output: the tag of the entry to add
+	retag := func(elems []string, add, remove string) {
 		for _, e := range elems {
 			output := record.Output(variable, e)
-			marksToRemove[output] += remove
+			tagsToRemove[output] += remove
 
 			// A write of the element may be in flight again, so its entry must not be removed yet.
 			t.job.uncertain.renew(output)
 			if add != "" {
-				markToAdd[output] = add
+				tagToAdd[output] = add
 			}
 		}
 	}
 
-	// The arguments are the elements, the mark that they get, and the mark that they lose.
-	mark(c.Begun, record.Doubtful, "")
-	mark(c.Written, record.Written, record.Doubtful)
-	mark(c.Doubted, record.Doubtful, record.Written)
+	// The arguments are the elements, the tag that they get, and the tag that they lose.
+	retag(c.Begun, record.Doubtful, "")
+	retag(c.Written, record.Written, record.Doubtful)
+	retag(c.Doubted, record.Doubtful, record.Written)
 	entries := maps.Clone(t.job.outputs)
 	if entries == nil {
 		entries = map[string]struct{}{}
@@ -89,13 +89,13 @@ func (t *turn) RecordOutputs(ctx context.Context, variable wire.ID, c wire.Outpu
 
 	var added, removed []string
 	for e := range t.job.outputs {
-		if m, output, ok := record.Parse(e); ok && strings.Contains(marksToRemove[output], m) {
+		if m, output, ok := record.Parse(e); ok && strings.Contains(tagsToRemove[output], m) {
 			delete(entries, e)
 			removed = append(removed, e)
 		}
 	}
 
-	for output, m := range markToAdd {
+	for output, m := range tagToAdd {
 		e := m + t.runID + output
 		if _, exists := entries[e]; !exists {
 			entries[e] = struct{}{}

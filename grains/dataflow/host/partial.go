@@ -112,7 +112,7 @@ func unreachableError(kind string) error {
 }
 
 func (r variableOrigin) fetchMissing(ctx context.Context) bool {
-	if r.site.local { // a local instance substitutes for a placed instance that is cut off
+	if r.instanceID.local { // a local instance substitutes for a placed instance that is cut off
 		return true
 	}
 
@@ -168,7 +168,7 @@ func (f *outputCopy) UseWhole(use func(materialized any)) error {
 	partialSource := ""
 	for source, entry := range f.frontier {
 		if entry.Partial {
-			partialSource = max(partialSource, siteOf(source).node) // a deterministic choice keeps the log message stable
+			partialSource = max(partialSource, parseInstanceID(source).node) // a deterministic choice keeps the log message stable
 		}
 	}
 

@@ -24,11 +24,11 @@ import (
 // NodeKind is the kind of the ids by which operators are placed; all silos host it.
 const NodeKind = "dataflow.node"
 
-func instanceID(node string) wire.ID { return wire.NewID(NodeKind, node) }
+func placementID(node string) wire.ID { return wire.NewID(NodeKind, node) }
 
 // target is an instance of one build.
 type target struct {
-	name  string // the name of a site
+	name  string // the name of an instance (instanceID.name)
 	build wire.Build
 }
 
@@ -121,7 +121,7 @@ var errNoOwner = errors.New("no silo is up, as far as this node knows the member
 // owner returns the silo that holds the slot of an instance.
 func (p *messenger) owner(name string) (view.Member, error) {
 	if v := p.views.Current(); v != nil {
-		if silo, ok := v.Owner(instanceID(name)); ok {
+		if silo, ok := v.Owner(placementID(name)); ok {
 			return silo, nil
 		}
 	}
@@ -145,7 +145,7 @@ func (p *messenger) locate(t target) (location, error) {
 		}
 	}
 
-	return location{}, &wire.BuildError{View: siteOf(t.name).node}
+	return location{}, &wire.BuildError{View: parseInstanceID(t.name).node}
 }
 
 // locateLocal returns the silo that should run a local instance for this silo or client. A silo chooses itself. A client chooses
@@ -186,9 +186,9 @@ func ranked(v *view.Table, seed uint64) (members []*view.Member) {
 	return members
 }
 
-// target returns the target for a site name in the build of this silo or client.
+// target returns the target for the name of an instance, in the build of this silo or client.
 func (f *Follower) target(name string) target {
-	node := siteOf(name).node
+	node := parseInstanceID(name).node
 	b := f.builds[node]
 	if f.messenger.self != "" && f.kinds[node].Variable() != nil {
 		// A silo is requesting a source. A source encodes the elements with the types of its own silo, and its Fingerprint does
@@ -206,7 +206,7 @@ const noCode = 1
 // serves reports whether this silo's build has a target. fromSilo is true if the request comes from a silo. Silos may request the
 // parts of a family that their builds split differently.
 func (h *Host) serves(t target, fromSilo bool) bool {
-	own, ok := h.builds[siteOf(t.name).node]
+	own, ok := h.builds[parseInstanceID(t.name).node]
 	if t.build.Code == noCode {
 		ok = ok && own.Code == 0
 	}

@@ -136,7 +136,7 @@ func (h *Host) Idle() bool {
 	return true
 }
 
-// run calls the process's function once for j, or retires j if its variable is deleted. The lock is not held. A panic
+// run calls the process's function once for j, or finalizes j if its variable is deleted. The lock is not held. A panic
 // becomes an error.
 func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 	defer func() {
@@ -147,7 +147,7 @@ func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 
 	t := &turn{engine: s.host.config.Engine, scheduler: s, job: j}
 	if s.host.isDeleted(wire.NewID(j.process.kind.Of, j.key)) {
-		return t.retire(ctx)
+		return t.finalize(ctx)
 	}
 	if err := j.process.kind.Run(ctx, t, j.key); err != nil {
 		return err

@@ -32,7 +32,7 @@ func (r *reachability) silentFor(now time.Time) time.Duration {
 // upstream returns where the link's instance is.
 func (l *link) upstream() (location, error) {
 	t := target{l.node, l.build}
-	if siteOf(l.node).local {
+	if parseInstanceID(l.node).local {
 		return l.messenger.locateLocal(t, l.sender+l.reachability.seedOffset.Load())
 	}
 	return l.messenger.locate(t)

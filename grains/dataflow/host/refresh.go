@@ -88,7 +88,7 @@ type freshness struct {
 	token       uint64 // the last refresh began after the slots with tokens up to this value had moved here
 	regressions uint64 // how often the copy may have regressed
 
-	wanted      uint64    // the highest token for which a job has waited
+	wantedToken uint64    // the highest token for which a job has waited
 	wantedSince time.Time // when jobs started waiting or retrying; zero after a refresh
 	lastWanted  time.Time // when a job last waited or retried
 	lastErr     error     // the result of the last refresh
@@ -163,7 +163,7 @@ func (f *outputCopy) requestRefresh(token uint64, maxIdle time.Duration) (since 
 		return time.Time{}, false
 	}
 
-	f.fresh.wanted = max(f.fresh.wanted, token)
+	f.fresh.wantedToken = max(f.fresh.wantedToken, token)
 	now := time.Now()
 	if f.fresh.wantedSince.IsZero() || now.Sub(f.fresh.lastWanted) > maxIdle { // The earlier jobs have left.
 		f.fresh.wantedSince = now
@@ -191,11 +191,11 @@ func (f *Follower) refreshCopy(c *outputCopy) error {
 	before := c.fresh
 	c.mu.RUnlock()
 
-	if before.suffices(before.wanted) {
+	if before.suffices(before.wantedToken) {
 		return nil
 	}
 
-	token := max(before.wanted, f.messenger.views.Current().Number)
+	token := max(before.wantedToken, f.messenger.views.Current().Number)
 	progress := func(goal wire.Frontier) (reached, restarted bool) {
 		c.mu.RLock()
 		defer c.mu.RUnlock()
@@ -289,7 +289,7 @@ func (l *link) refresh(ctx context.Context, abandoned func() bool) (wire.Frontie
 
 	answer, err := l.messenger.call(ctx, upstream, message{Type: requestRefresh, Incarnation: incarnation})
 	if err != nil {
-		return wire.Frontier{}, fmt.Errorf("operator %s at silo %s: %w", siteOf(l.node).node, upstream.Addr, err)
+		return wire.Frontier{}, fmt.Errorf("operator %s at silo %s: %w", parseInstanceID(l.node).node, upstream.Addr, err)
 	}
 	if answer.Type != answerCurrent {
 		return wire.Frontier{}, answer.refusalError(upstream.Member)

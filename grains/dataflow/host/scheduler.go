@@ -19,8 +19,9 @@ import (
 // which a change looks up the jobs to queue.
 //
 // Two more events queue a job. A failed run sets the timer job.retry. A change of the job's record queues a check
-// (job.checkOnly), because a previous owner of the key may have written late. The check compares the record with job.outputs, and
-// queues a run if they differ. If the record changes while the job runs, job.recordChanged causes a check after the run.
+// (job.checkOnly), because a previous owner's write may arrive after the key has moved. The check compares the record with
+// job.outputs, and queues a run if they differ. If the record changes while the job runs, job.recordChanged causes a check after
+// the run.
 
 // scheduler runs the processes of a silo. A change removes the index entries that it has matched, because the job will run, and
 // that run registers its dependencies again.
@@ -97,7 +98,7 @@ func (s *scheduler) start() error {
 			func(id wire.ID, novelty []byte) {
 				if id.Kind() == record.Name {
 					s.outputsChanged(id)
-					s.retireIfDeleted(id)
+					s.finalizeIfDeleted(id)
 				} else {
 					s.variableChanged(id, novelty)
 				}
@@ -114,7 +115,7 @@ func (s *scheduler) start() error {
 			s.host.variables.Names(family, func(id wire.ID) { s.variableChanged(id, nil) })
 		}
 
-		s.host.variables.Names(record.Name, s.retireIfDeleted)
+		s.host.variables.Names(record.Name, s.finalizeIfDeleted)
 		s.unsubscribes = append(s.unsubscribes, s.host.config.Views.Subscribe(func(*view.Table) { s.membershipChanged() }))
 		s.membershipChanged()
 	}
@@ -248,8 +249,8 @@ func (s *scheduler) enqueue(j *job) {
 }
 
 // outputsChanged is called when the record of a job changes. It queues a comparison of the record with what the job's last run
-// left there. The job's own writes cause such calls too. The purpose of the comparison is to detect late writes of a silo that
-// ran the job before.
+// left there. The job's own writes cause such calls too. The purpose of the comparison is to detect a previous owner's writes that
+// arrive after the job has moved.
 func (s *scheduler) outputsChanged(id wire.ID) {
 	name, key, _ := record.Split(id.Key())
 	s.mu.Lock()
@@ -486,7 +487,7 @@ func (s *scheduler) variableChanged(id wire.ID, novelty []byte) {
 		}
 
 		if novelty == nil {
-			s.dropRetired(id)
+			s.dropFinalized(id)
 		}
 	}
 

@@ -26,8 +26,8 @@ const sessionWaitTimeout = 2 * time.Second
 // maxEarlierPositions bounds outputCopy.earlierPositions.
 const maxEarlierPositions = 8
 
-// continueAt gives the copy the frontiers of another instance, if their hash shows that the two outputs are equal.
-func (f *outputCopy) continueAt(next frontiers) bool {
+// adoptFrontiersIfEqual gives the copy the frontiers of another instance, if their hash shows that the two outputs are equal.
+func (f *outputCopy) adoptFrontiersIfEqual(next frontiers) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 

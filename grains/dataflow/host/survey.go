@@ -70,9 +70,9 @@ func (h *Host) Survey() (survey Survey) {
 
 	for name, b := range broken {
 		if instances[name] == nil && h.shouldReport(name, b) {
-			loc := siteOf(name)
-			survey.Stations = append(survey.Stations, SurveyedStation{Site: loc.describe(), Kind: h.kindAt(loc), Code: h.codeAt(loc), Failure: b.cause})
-			survey.Links = append(survey.Links, h.closedLinks(loc)...)
+			id := parseInstanceID(name)
+			survey.Stations = append(survey.Stations, SurveyedStation{Site: id.describe(), Kind: h.kindAt(id), Code: h.codeAt(id), Failure: b.cause})
+			survey.Links = append(survey.Links, h.closedLinks(id)...)
 		}
 	}
 
@@ -83,10 +83,10 @@ func (h *Host) Survey() (survey Survey) {
 
 		described := l.describe()
 		if port, ok := l.sink.(portSink); ok {
-			if instances[port.instance.site.name()] != port.instance {
+			if instances[port.instance.instanceID.name()] != port.instance {
 				continue // the instance has just started or stopped
 			}
-			described.To = port.instance.site.describe()
+			described.To = port.instance.instanceID.describe()
 		}
 
 		survey.Links = append(survey.Links, described)
@@ -95,12 +95,12 @@ func (h *Host) Survey() (survey Survey) {
 	return survey
 }
 
-func (s site) describe() Site {
+func (s instanceID) describe() Site {
 	return Site{Node: s.node, Part: s.part, Parts: s.parts, Local: s.local}
 }
 
 func (s *operatorInstance) describe() SurveyedStation {
-	surveyed := SurveyedStation{Site: s.site.describe(), Kind: s.host.kindAt(s.site), Code: s.host.codeAt(s.site)}
+	surveyed := SurveyedStation{Site: s.instanceID.describe(), Kind: s.host.kindAt(s.instanceID), Code: s.host.codeAt(s.instanceID)}
 	if isClosed(s.ready) {
 		surveyed.Ready, surveyed.Counted, surveyed.Elements = true, s.source == nil, s.counts.elements.Load()
 	}
@@ -110,7 +110,7 @@ func (s *operatorInstance) describe() SurveyedStation {
 func (l *link) describe() SurveyedLink {
 	upstream, _ := l.upstream() // without an owner there is no address
 	described := SurveyedLink{
-		ID: l.sender + l.id, From: siteOf(l.node).describe(), Silo: upstream.Addr, Cut: l.reachability.cutOff.Load(),
+		ID: l.sender + l.id, From: parseInstanceID(l.node).describe(), Silo: upstream.Addr, Cut: l.reachability.cutOff.Load(),
 		Elements: l.counts.elements.Load(), Delay: time.Duration(l.counts.delay.Load()),
 		Queued: l.mailbox != nil && l.mailbox.bytes.Load() > 0,
 	}
@@ -123,34 +123,34 @@ func (l *link) describe() SurveyedLink {
 }
 
 // closedLinks returns the inputs that a failed operator had, so that it keeps its place in the graph.
-func (h *Host) closedLinks(instanceSite site) (links []SurveyedLink) {
-	info, _ := h.graph.Node(instanceSite.node)
-	if h.plan.mergesParts(instanceSite) {
-		info.Inputs = []string{instanceSite.node}
+func (h *Host) closedLinks(id instanceID) (links []SurveyedLink) {
+	info, _ := h.graph.Node(id.node)
+	if h.plan.mergesParts(id) {
+		info.Inputs = []string{id.node}
 	}
 
 	for _, input := range info.Inputs {
-		for _, upstream := range h.plan.inputSites(instanceSite, input) {
+		for _, upstream := range h.plan.inputInstances(id, input) {
 			addr := h.messenger.selfAddr()
 			if !upstream.local {
 				owner, _ := h.messenger.locate(h.target(upstream.name())) // without an owner there is no address
 				addr = owner.Addr
 			}
 
-			links = append(links, SurveyedLink{From: upstream.describe(), To: instanceSite.describe(), Silo: addr})
+			links = append(links, SurveyedLink{From: upstream.describe(), To: id.describe(), Silo: addr})
 		}
 	}
 
 	return links
 }
 
-func (h *Host) codeAt(instanceSite site) uint64 {
-	return cmp.Or(h.builds[instanceSite.node].Code, h.builds[instanceSite.node].Fingerprint)
+func (h *Host) codeAt(id instanceID) uint64 {
+	return cmp.Or(h.builds[id.node].Code, h.builds[id.node].Fingerprint)
 }
 
-func (h *Host) kindAt(instanceSite site) string {
-	switch info, _ := h.graph.Node(instanceSite.node); {
-	case h.plan.mergesParts(instanceSite):
+func (h *Host) kindAt(id instanceID) string {
+	switch info, _ := h.graph.Node(id.node); {
+	case h.plan.mergesParts(id):
 		return "gather"
 	case len(info.Inputs) == 0:
 		return "source"

@@ -12,7 +12,7 @@ import (
 // A turn is the wire.Engine that a process's function gets for one run. scheduler.run creates it, and it wraps the silo's engine.
 // Each read is registered in the scheduler's indexes, so that a change runs the job again. Each write first checks that the silo
 // still holds the key. Grain calls and transactions are refused: turn_fenced.go has the engine for them. More methods of turn are in
-// outputs.go, outputs_doubtful.go and deletion.go.
+// outputs.go, outputs_uncertain.go and deletion.go.
 
 type engine = wire.Engine
 

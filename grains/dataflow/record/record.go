@@ -3,7 +3,7 @@
 // restarted, or on a device, a process writes only the difference to its record. Both silos and devices use this package. It is
 // an engine, and not for applications: see docs/stability.md.
 //
-// A record is a set of entries. An entry has a mark (written or uncertain), the id of the run of the process that created it, a
+// A record is a set of entries. An entry has a type tag (written or uncertain), the id of the run of the process that created it, a
 // variable, and an element that was written there. An element is uncertain (the constant Doubtful) if the variable may or may not
 // hold it. The record is a set, and not one value, so that the records of two silos that ran the process one after the other
 // merge in either order. Entries identify their runs, so that a run removes only the entries that it has seen, and never one that
@@ -28,7 +28,7 @@ import (
 // Name is the family's name.
 const Name = "dataflow.outputs"
 
-// The marks of entries. An entry begins with one.
+// The type tags of entries. An entry begins with one.
 const (
 	Written  = "+"
 	Doubtful = "~" // uncertain: a write was started, or the element is being removed
@@ -54,14 +54,14 @@ func Key(process, processKey string) string { return process + "\x00" + processK
 // Split is the inverse of Key. It returns false if key is not the key of a record.
 func Split(key string) (process, processKey string, ok bool) { return strings.Cut(key, "\x00") }
 
-// Output encodes a variable and one of its elements. The result is the last part of an entry, after the mark and the run ID.
+// Output encodes a variable and one of its elements. The result is the last part of an entry, after the type tag and the run ID.
 func Output(variable wire.ID, elem string) string {
 	b := wire.AppendText(wire.AppendText(nil, variable.Kind()), variable.Key())
 	return string(append(b, elem...))
 }
 
-// Parse returns the mark of an entry and its Output.
-func Parse(entry string) (mark, output string, ok bool) {
+// Parse returns the type tag of an entry and its Output.
+func Parse(entry string) (tag, output string, ok bool) {
 	if len(entry) < 1+RunLength {
 		return "", "", false
 	}
@@ -94,13 +94,13 @@ func Outputs(entries map[string]struct{}, variable wire.ID) (written, uncertain 
 	uncertain = map[string]struct{}{}
 	prefix := Output(variable, "")
 	for entry := range entries {
-		mark, output, ok := Parse(entry)
+		tag, output, ok := Parse(entry)
 		elem, matches := strings.CutPrefix(output, prefix)
 		switch {
 		case !ok || !matches:
-		case mark == Written:
+		case tag == Written:
 			written[elem] = struct{}{}
-		case mark == Doubtful:
+		case tag == Doubtful:
 			uncertain[elem] = struct{}{}
 		}
 	}

@@ -57,19 +57,19 @@ type Silo struct {
 	// Life ends with the incarnation.
 	Life  context.Context
 	Kinds map[string]wire.Kind
-	// Provider accepts the names that [NewName] returns, and keeps their bytes separate from those of other clusters.
+	// Provider accepts the object names that [NewName] returns, and keeps their bytes separate from those of other clusters.
 	Provider Provider
 	// Change runs f as an optimistic transaction: it commits the values that f has set if everything that f has read is still
 	// current. Otherwise it calls f again. An error from f is also returned only if its reads are current. After a
-	// wire.ErrUnknown the change may still commit.
+	// wire.ErrUnknown the transaction may still commit.
 	Change func(ctx context.Context, f func(Values) error) error
 	// Scan calls each with the values of a kind. It may return a value that has just been changed.
 	Scan func(ctx context.Context, kind string, each func(key string, value []byte)) error
-	// InUse returns those names that an upload, a download or a backup uses on any live silo.
+	// InUse returns those object names that an upload, a download or a backup uses on any live silo.
 	InUse func(ctx context.Context, names []string) ([]string, error)
 }
 
-// Values gives access to the ledger's states during one attempt of a change. An absent value is empty.
+// Values gives access to the ledger's states during one attempt of a transaction (Silo.Change). An absent value is empty.
 type Values interface {
 	Get(id wire.ID) ([]byte, error)
 	// Set requires a Get of the same id before it.
@@ -86,7 +86,7 @@ type Host interface {
 
 	// Erase deletes a file, and returns when the provider has deleted the bytes of all versions of the file.
 	Erase(ctx context.Context, id wire.ID) (existed bool, err error)
-	// InUse returns those names that an upload or a download uses on this silo.
+	// InUse returns those object names that an upload or a download uses on this silo.
 	InUse(names []string) []string
 	// Tidy is the cleanup loop that removes the bytes of the files that this silo replaces or deletes. It returns when Silo.Life
 	// ends.

@@ -1,9 +1,9 @@
 // Package eval, which is internal, evaluates queries that are built at run time: it filters, sorts and paginates encoded rows.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// Package query runs it for Go code, and package front for JSON. It knows a row's fields only from the schema table, so it is
-// compiled once for all row types. WebAssembly bundles link it, so it uses neither reflection nor encoding/json. docs/queries.md
-// has the JSON form.
+// Package query runs it for Go code, and package cluster/internal/front for JSON. It knows a row's fields only from the schema
+// table, so it is compiled once for all row types. WebAssembly bundles link it, so it uses neither reflection nor encoding/json.
+// docs/queries.md has the JSON form.
 //
 // # How it works
 //
@@ -29,7 +29,7 @@
 //   - An operator is the operator of a condition, such as "eq".
 //   - A page is a part of a result. A match is a row that meets the query's condition.
 //   - A copy is an in-memory copy of the rows of a set or a map, which package copies keeps up to date, and the queries on a node
-//     share. A copies.Form is the representation of such a copy.
+//     share. The interface copies.Form is the decoded state of such a copy.
 //   - A declared order is the order that flow.OrderBy or flow.StoreBy gives a view.
 //   - A hidden field is a field with the tag json:"-", which JSON leaves out.
 //   - A parameter named loc is the location in the query's JSON, such as "where.and[1]", for errors.

@@ -18,7 +18,7 @@ type phrase struct{ joined, split []byte }
 // NewPhrases splits a search into phrases. It leaves out the parts that have only punctuation.
 func NewPhrases(search string) (phrases Phrases) {
 	for part := range strings.FieldsSeq(search) {
-		p := phrase{joined: phraseForm(part, false), split: phraseForm(part, true)}
+		p := phrase{joined: normalizePhrase(part, false), split: normalizePhrase(part, true)}
 		if len(p.joined) > 0 {
 			phrases = append(phrases, p)
 		}
@@ -27,28 +27,28 @@ func NewPhrases(search string) (phrases Phrases) {
 	return phrases
 }
 
-func phraseForm(text string, splits bool) []byte {
+func normalizePhrase(text string, splits bool) []byte {
 	w := wordWriter{splits: splits}
 	w.writeText([]byte(text))
 
-	return bytes.TrimSpace(w.form)
+	return bytes.TrimSpace(w.normalized)
 }
 
 // AppendNormalized appends a text in the form that Phrases searches. No phrase matches across two texts.
-func AppendNormalized(form []byte, text string) []byte {
-	return append(appendWords(form, []byte(text)), endOfWord, endOfWord)
+func AppendNormalized(normalized []byte, text string) []byte {
+	return append(appendWords(normalized, []byte(text)), endOfWord, endOfWord)
 }
 
 // AllIn reports whether normalized texts have each phrase.
-func (all Phrases) AllIn(form []byte) bool {
-	return !slices.ContainsFunc(all, func(p phrase) bool { return !p.isIn(form) })
+func (all Phrases) AllIn(normalized []byte) bool {
+	return !slices.ContainsFunc(all, func(p phrase) bool { return !p.isIn(normalized) })
 }
 
 // AnyIn reports whether normalized texts have some phrase.
-func (all Phrases) AnyIn(form []byte) bool {
-	return slices.ContainsFunc(all, func(p phrase) bool { return p.isIn(form) })
+func (all Phrases) AnyIn(normalized []byte) bool {
+	return slices.ContainsFunc(all, func(p phrase) bool { return p.isIn(normalized) })
 }
 
-func (p phrase) isIn(form []byte) bool {
-	return bytes.Contains(form, p.joined) || bytes.Contains(form, p.split)
+func (p phrase) isIn(normalized []byte) bool {
+	return bytes.Contains(normalized, p.joined) || bytes.Contains(normalized, p.split)
 }

@@ -255,8 +255,8 @@ func (r *Result) JSON() (json []byte, err error) {
 	return append(transcode.AppendText(append(json, `,"next":`...), page.Next), '}'), nil
 }
 
-// appendJSON appends the JSON of a row. The value of a map may be wrapped with its version for migrations, a layer, which ToJSON
-// removes only from the outermost type.
+// appendJSON appends the JSON of a row. The value of a map may be wrapped with its version, for migrations. ToJSON removes that
+// wrapper only from the outermost type.
 func (q *Query) appendJSON(json, row []byte) ([]byte, error) {
 	t := q.filter.row
 	if !q.isMap {

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-// This file normalizes texts and searches to the same form (the variables named form hold it), in which a space comes before each
+// This file normalizes texts and searches in the same way, so that a space comes before each
 // word. A word of a search then begins a word of a text if the text contains it. To fold a character is to replace it by the
 // characters that a search compares, such as its lower case. doc.go has the rules.
 
@@ -42,21 +42,21 @@ type terms struct{ joined, split [][]byte }
 func searchTerms(search string) (t terms) {
 	joined := wordWriter{}
 	joined.writeText([]byte(search))
-	t.joined = termsOf(joined.form)
+	t.joined = termsOf(joined.normalized)
 
 	if joined.hasOptional {
 		split := wordWriter{splits: true}
 		split.writeText([]byte(search))
-		t.split = termsOf(split.form)
+		t.split = termsOf(split.normalized)
 	}
 
 	return t
 }
 
-// termsOf returns the words of a form. It leaves out symbols, unless there is nothing else.
-func termsOf(form []byte) [][]byte {
+// termsOf returns the words of a normalized text. It leaves out symbols, unless there is nothing else.
+func termsOf(normalized []byte) [][]byte {
 	var words, symbols [][]byte
-	for word := range bytes.SplitSeq(form, []byte{endOfWord}) {
+	for word := range bytes.SplitSeq(normalized, []byte{endOfWord}) {
 		if len(word) == 0 {
 			continue
 		}
@@ -77,14 +77,14 @@ func termsOf(form []byte) [][]byte {
 
 func (t terms) len() int { return max(len(t.joined), len(t.split)) }
 
-// match reports whether the form of a text has all words of the search.
-func (t terms) match(form []byte) bool {
-	return containsAll(form, t.joined) || t.split != nil && containsAll(form, t.split)
+// match reports whether a normalized text has all words of the search.
+func (t terms) match(normalized []byte) bool {
+	return containsAll(normalized, t.joined) || t.split != nil && containsAll(normalized, t.split)
 }
 
-func containsAll(form []byte, words [][]byte) bool {
+func containsAll(normalized []byte, words [][]byte) bool {
 	for _, word := range words {
-		if !bytes.Contains(form, word) {
+		if !bytes.Contains(normalized, word) {
 			return false
 		}
 	}
@@ -101,15 +101,15 @@ const (
 )
 
 // appendWords appends the normalized form of a text. A text with an optional boundary is appended twice: joined, and split.
-func appendWords(form, text []byte) []byte {
-	w := wordWriter{form: form}
+func appendWords(normalized, text []byte) []byte {
+	w := wordWriter{normalized: normalized}
 	w.writeText(text)
 	if w.hasOptional {
-		w = wordWriter{form: append(w.form, endOfWord), splits: true}
+		w = wordWriter{normalized: append(w.normalized, endOfWord), splits: true}
 		w.writeText(text)
 	}
 
-	return w.form
+	return w.normalized
 }
 
 // class is the role of a character in a text.
@@ -124,7 +124,7 @@ const (
 )
 
 type wordWriter struct {
-	form        []byte
+	normalized  []byte
 	last        class
 	halfFlag    bool // the last character is the first of the two that make a flag
 	splits      bool // an optional boundary ends a word
@@ -138,7 +138,7 @@ func (w *wordWriter) writeText(text []byte) {
 		}
 
 		if w.last == letter && 'a' <= r && r <= 'z' { // the usual case
-			w.form = append(w.form, byte(r))
+			w.normalized = append(w.normalized, byte(r))
 		} else if r < utf8.RuneSelf {
 			w.write(r)
 		} else if firstSyllable <= r && r <= lastSyllable {
@@ -175,7 +175,7 @@ func (w *wordWriter) write(r rune) {
 		return
 	case unicode.IsMark(r), isFlagTag(r):
 		if w.last != separator && !(unicode.IsMark(r) && isAccent(r)) {
-			w.form = utf8.AppendRune(w.form, r)
+			w.normalized = utf8.AppendRune(w.normalized, r)
 		}
 		return
 	default:
@@ -185,14 +185,14 @@ func (w *wordWriter) write(r rune) {
 	c := classOf(r)
 	endsFlag := w.halfFlag && isFlagLetter(r)
 	if w.last != separator && c != w.last && (c == separator || c >= emoji || w.last >= emoji) {
-		w.form = append(w.form, endOfWord)
+		w.normalized = append(w.normalized, endOfWord)
 	}
 
 	if c != separator {
 		if !endsFlag && (c != letter || w.last != letter) {
-			w.form = append(w.form, ' ')
+			w.normalized = append(w.normalized, ' ')
 		}
-		w.form = utf8.AppendRune(w.form, r)
+		w.normalized = utf8.AppendRune(w.normalized, r)
 	}
 
 	w.last, w.halfFlag = c, isFlagLetter(r) && !endsFlag

@@ -175,7 +175,7 @@ func (f fixture) open(name, payer string) *Reader {
 	return r
 }
 
-// next prints the changes of a reader, or the whole form after "=".
+// next prints the changes of a reader, or the whole decoded state after "=".
 func next(r *Reader) (got string) {
 	if err := r.Next(func(f Form, changes []any, complete bool) {
 		got = fmt.Sprint(changes)

@@ -4,10 +4,10 @@
 // Package cluster/internal/front uses it for reads, watches and queries as JSON, and package query for queries in Go. It is also
 // linked into programs for the browser.
 //
-// A [Set] holds the copies of a node. A copy keeps its variable in a [Form], a representation such as JSON or the rows of
-// queries. One goroutine per copy long-polls a replica, joins each delta into the form, and appends the resulting change to its
-// log, an in-memory list of recent changes. A [Reader] is a position in that log. The goroutine never waits for a reader: a
-// reader that is too far behind starts again from the whole form.
+// A [Set] holds the copies of a node. A copy keeps its variable as a decoded state, such as JSON or the rows of queries, behind
+// the interface [Form]. One goroutine per copy long-polls a replica, joins each delta into the decoded state, and appends the
+// resulting change to its log, an in-memory list of recent changes. A [Reader] is a position in that log. The goroutine never
+// waits for a reader: a reader that is too far behind starts again from the whole decoded state.
 //
 // # Freshness
 //

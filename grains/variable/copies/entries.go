@@ -6,9 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file counts the entries of sets and maps in their encoding (crdt/crdt.proto), so that forms can estimate their memory
-// without decoding. The parameter lattice is the name of the variable's CRDT type in its schema, such as "Set" or "Map". Types
-// other than sets and maps count as having no entries.
+// This file counts the entries of sets and maps in their encoding (crdt/crdt.proto), so that an implementation of Form can
+// estimate its memory without decoding. The parameter lattice is the name of the variable's CRDT type in its schema, such as "Set"
+// or "Map". Types other than sets and maps count as having no entries.
 
 // EntryBytes is the approximate memory that an element, an entry or a removed key takes in a decoded state, in addition to its
 // encoding.
@@ -71,7 +71,7 @@ func eachEntry(lattice string, state []byte, visit func(key []byte, removed bool
 		eachField(state, 3, func(row []byte) { eachField(row, 3, func(element []byte) { visit(element, false) }) })
 	case "RWSet":
 		eachField(state, 3, func(row []byte) {
-			eachField(row, 3, func(mark []byte) { visit(keyAndFlag(mark, 2, 1)) })
+			eachField(row, 3, func(flaggedElement []byte) { visit(keyAndFlag(flaggedElement, 2, 1)) })
 		})
 	case "Map":
 		eachField(state, 2, func(entry []byte) {

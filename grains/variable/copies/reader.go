@@ -25,9 +25,9 @@ type payer struct {
 	readers int
 	bytes   int // the amount that Request.Hold has granted, until release is called
 	release func()
-	// allotted is the payer's contribution to Set.used for this copy. It includes the copy's log of changes, which a stalled
+	// usage is the payer's contribution to Set.used for this copy. It includes the copy's log of changes, which a stalled
 	// reader can fill.
-	allotted int
+	usage int
 }
 
 func (c *sharedCopy) addReader(r *Reader, name string) {
@@ -47,21 +47,21 @@ func (c *sharedCopy) addReader(r *Reader, name string) {
 // isClose reports whether bytes is within 1/64 of charged.
 func isClose(charged, bytes int) bool { return max(bytes-charged, charged-bytes) <= charged/64 }
 
-// charge counts a form of the given size towards the payer's limit in the Set, which is half of the Set's capacity, and towards
-// its memory quota (Request.Hold). The caller holds the lock of the copy.
+// charge counts a decoded state of the given size towards the payer's limit in the Set, which is half of the Set's capacity, and
+// towards its memory quota (Request.Hold). The caller holds the lock of the copy.
 func (r *Reader) charge(bytes int) error {
 	if c := r.copy; r.reserveMemory != nil {
-		if err := c.set.allot(r.payer, c.key.Variable, bytes+c.chargedLog()); err != nil {
+		if err := c.set.setPayerUsage(r.payer, c.key.Variable, bytes+c.chargedLog()); err != nil {
 			return err
 		}
 	}
 
-	return r.pay(bytes)
+	return r.chargeQuota(bytes)
 }
 
-// pay adjusts the charge of the reader's payer to bytes, unless it is already within 1/64 of that. The caller holds the lock of
-// the copy.
-func (r *Reader) pay(bytes int) error {
+// chargeQuota adjusts the charge of the reader's payer to bytes, unless it is already within 1/64 of that. The caller holds the
+// lock of the copy.
+func (r *Reader) chargeQuota(bytes int) error {
 	p := r.payer
 	if r.reserveMemory == nil || isClose(p.bytes, bytes) {
 		return nil
@@ -120,10 +120,12 @@ func (r *Reader) catchUp(ctx context.Context) (requested bool, err error) {
 	return true, request.err
 }
 
-// Next charges the payer for the copy's current size, and calls use with the form and with the changes since the last call.
-// complete is false in the first call, and if the log no longer has all changes. The reader must then start again from the form.
+// Next charges the payer for the copy's current size, and calls use with the decoded state and with the changes since the last call.
+// complete is false in the first call, and if the log no longer has all changes. The reader must then start again from the decoded
+// state.
 //
-// Next does not call use before the copy is loaded. The copy is locked meanwhile, so use must not wait, and must not keep the form.
+// Next does not call use before the copy is loaded. The copy is locked meanwhile, so use must not wait, and must not keep the
+// decoded state.
 func (r *Reader) Next(use func(f Form, changes []any, complete bool)) error {
 	c := r.copy
 	c.mu.Lock()
@@ -133,7 +135,7 @@ func (r *Reader) Next(use func(f Form, changes []any, complete bool)) error {
 		return err
 	}
 
-	r.err = r.charge(c.form.Bytes())
+	r.err = r.charge(c.decoded.Bytes())
 	if r.err != nil {
 		return r.err
 	}
@@ -148,7 +150,7 @@ func (r *Reader) Next(use func(f Form, changes []any, complete bool)) error {
 
 	r.started = true
 	r.next = c.firstInLog + uint64(len(c.log))
-	use(c.form, changes, complete)
+	use(c.decoded, changes, complete)
 
 	return nil
 }
@@ -161,7 +163,7 @@ func (r *Reader) Close() {
 	r.payer.readers--
 	if r.payer.readers == 0 {
 		r.payer.release()
-		_ = c.set.allot(r.payer, c.key.Variable, 0) // Only growth is refused.
+		_ = c.set.setPayerUsage(r.payer, c.key.Variable, 0) // Only growth is refused.
 		delete(c.payers, r.payer.name)
 	}
 	c.mu.Unlock()

@@ -31,11 +31,11 @@ type Form interface {
 	// Flush returns what has changed since the last call, and the approximate size of that change. It returns nil if readers
 	// would notice nothing. All readers get the same value, so they must not change it.
 	Flush() (change any, bytes int)
-	// Bytes estimates the memory that the form takes.
+	// Bytes estimates the memory that the decoded state takes.
 	Bytes() int
 }
 
-// Key identifies a copy. Forms with the same name must be interchangeable.
+// Key identifies a copy. Implementations of [Form] with the same name must be interchangeable.
 type Key struct {
 	Variable wire.ID
 	Form     string
@@ -44,7 +44,7 @@ type Key struct {
 // Request specifies which copy a reader wants, and who pays for it.
 type Request struct {
 	Key
-	// New returns an empty form. The form may outlive the reader.
+	// New returns an empty decoded state, which may outlive the reader.
 	New func() Form
 	// Hold charges memory to Payer until release is called, or refuses the charge. It must not block. If it is nil, nothing is
 	// charged.
@@ -52,20 +52,20 @@ type Request struct {
 	Payer string
 }
 
-// Decode returns the form of a state for one read, outside any set. Like a copy, it first estimates and charges the state's
+// Decode decodes a state for one read, outside any set. Like a copy, it first estimates and charges the state's
 // memory. The payer is charged until release is called.
 func (req Request) Decode(state []byte) (_ Form, release func(), _ error) {
-	form := req.New()
+	decoded := req.New()
 	r := Reader{reserveMemory: req.Hold, payer: &payer{release: func() {}}}
-	bytes, err := form.Weigh(len(state), state)
+	bytes, err := decoded.Weigh(len(state), state)
 	if err == nil {
-		err = r.pay(bytes)
+		err = r.chargeQuota(bytes)
 	}
 	if err == nil {
-		err = form.Join(state, false)
+		err = decoded.Join(state, false)
 	}
 	if err == nil {
-		err = r.pay(form.Bytes())
+		err = r.chargeQuota(decoded.Bytes())
 	}
 
 	if err != nil {
@@ -73,7 +73,7 @@ func (req Request) Decode(state []byte) (_ Form, release func(), _ error) {
 		return nil, nil, err
 	}
 
-	return form, r.payer.release, nil
+	return decoded, r.payer.release, nil
 }
 
 // ReadFunc is the method Read of a wire.Engine.
@@ -128,7 +128,7 @@ func (s *Set) Has(key Key) bool {
 }
 
 // Open returns a reader of a copy that is as fresh as a read at the replica. It returns the errors of such a read, of
-// Request.Hold and of the form, and a wire.ErrOverloaded if the set is full, or the payer would exceed half of the set's
+// Request.Hold and of the [Form], and a wire.ErrOverloaded if the set is full, or the payer would exceed half of the set's
 // capacity. fetched is the total size of the states that Open has waited for. It is valid even if there is an error.
 func (s *Set) Open(ctx context.Context, req Request) (_ *Reader, fetched int, _ error) {
 	for mayRetire := true; ; {
@@ -278,23 +278,23 @@ func (s *Set) resize(c *sharedCopy, bytes int) error {
 	return nil
 }
 
-// allot sets the size with which a copy counts towards its payer's limit, which is half of the set's capacity, unless the current
-// size is within 1/64 of bytes. The caller holds the lock of the copy.
-func (s *Set) allot(p *payer, id wire.ID, bytes int) error {
-	if isClose(p.allotted, bytes) {
+// setPayerUsage sets the size with which a copy counts towards its payer's limit, which is half of the set's capacity, unless the
+// current size is within 1/64 of bytes. The caller holds the lock of the copy.
+func (s *Set) setPayerUsage(p *payer, id wire.ID, bytes int) error {
+	if isClose(p.usage, bytes) {
 		return nil
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	used := s.used[p.name] + int64(bytes-p.allotted)
-	if bytes > p.allotted && used > s.limit/2 {
+	used := s.used[p.name] + int64(bytes-p.usage)
+	if bytes > p.usage && used > s.limit/2 {
 		return fmt.Errorf("variable %.300v does not fit into the %d MiB that this node has for the watches and queries of one principal. "+
 			"Close some of them, or raise the silo's MemoryLimit: %w: %w", id, s.limit/2>>20, wire.ErrOverloaded, wire.ErrNotExecuted)
 	}
 
-	p.allotted = bytes
+	p.usage = bytes
 	s.used[p.name] = used
 	if used == 0 {
 		delete(s.used, p.name)

@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the goroutine that runs one copy. Only that goroutine changes the form and appends to the log.
+// This file has the goroutine that runs one copy. Only that goroutine changes the decoded state and appends to the log.
 
 const (
 	// maxLogBytes bounds the changes that a copy keeps for slow readers. The newest change is kept whatever its size.
@@ -30,7 +30,7 @@ type sharedCopy struct {
 	catchUpWanted chan struct{} // capacity one; signals that there is a pending catch-up request
 	done          chan struct{} // closed when the goroutine has ended, after endErr is set
 
-	position wire.Tail // how far the form has caught up; only the goroutine uses it
+	position wire.Tail // how far the decoded state has caught up; only the goroutine uses it
 
 	// Set.mu guards the following fields.
 	users        int
@@ -38,7 +38,7 @@ type sharedCopy struct {
 	expiry       *time.Timer // nil unless the copy is idle
 
 	mu           sync.Mutex
-	form         Form // nil once the copy has ended
+	decoded      Form // nil once the copy has ended
 	loaded       bool
 	retired      bool // the copy has switched to another replica, so new readers must not use it
 	endErr       error
@@ -48,7 +48,7 @@ type sharedCopy struct {
 	log          []logEntry // the changes that some reader has not received yet
 	firstInLog   uint64     // the number of log[0]
 	logBytes     int
-	chargedBytes int // the size of the form and the log when all readers were last charged
+	chargedBytes int // the size of the decoded state and the log when all readers were last charged
 }
 
 // chargedLog is the size of the log in whole KiB, so that a small change alters no charge. The caller holds mu.
@@ -70,7 +70,7 @@ var errNoReaders = errors.New("no reader wants the state")
 
 func newSharedCopy(s *Set, req Request) *sharedCopy {
 	c := &sharedCopy{
-		set: s, key: req.Key, form: req.New(), catchUpWanted: make(chan struct{}, 1), done: make(chan struct{}),
+		set: s, key: req.Key, decoded: req.New(), catchUpWanted: make(chan struct{}, 1), done: make(chan struct{}),
 		readers: map[*Reader]struct{}{}, payers: map[string]*payer{},
 	}
 
@@ -184,8 +184,8 @@ func (c *sharedCopy) serveCatchUp() (err error) {
 // admit charges the readers for the memory of a state before it is decoded. Readers that cannot pay are refused. It returns an
 // error if no reader is left. The caller holds mu.
 func (c *sharedCopy) admit(size int, state []byte) error {
-	bytes, refusal := c.form.Weigh(size, state)
-	bytes = max(bytes, c.form.Bytes())
+	bytes, refusal := c.decoded.Weigh(size, state)
+	bytes = max(bytes, c.decoded.Bytes())
 
 	for r := range c.readers {
 		r.fetched, r.err = r.fetched+size, cmp.Or(r.err, refusal)
@@ -198,8 +198,8 @@ func (c *sharedCopy) admit(size int, state []byte) error {
 	return c.set.resize(c, bytes)
 }
 
-// chargeAll charges each reader for a form of that size, and refuses those that cannot pay. It returns an error if no reader is
-// left. The caller holds mu.
+// chargeAll charges each reader for a decoded state of that size, and refuses those that cannot pay. It returns an error if no
+// reader is left. The caller holds mu.
 func (c *sharedCopy) chargeAll(bytes int) error {
 	err := errNoReaders
 	for r := range c.readers {
@@ -217,7 +217,7 @@ func (c *sharedCopy) chargeAll(bytes int) error {
 	return err
 }
 
-// applyAnswer joins an answer into the form, and wakes the readers if the form has changed.
+// applyAnswer joins an answer into the decoded state, and wakes the readers if that has changed.
 func (c *sharedCopy) applyAnswer(a Answer) (err error) {
 	if err := cmp.Or(context.Cause(c.ctx), a.Err); err != nil {
 		return err
@@ -225,7 +225,7 @@ func (c *sharedCopy) applyAnswer(a Answer) (err error) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	defer func() { c.endErr = err }() // set before unlocking, because the form may contain only a part of the answer
+	defer func() { c.endErr = err }() // set before unlocking, because the decoded state may contain only a part of the answer
 	defer recoverPanic(c.key.Variable, &err)
 
 	if a.State != nil {
@@ -239,19 +239,19 @@ func (c *sharedCopy) applyAnswer(a Answer) (err error) {
 		if err := c.admit(len(a.State), a.State); err != nil {
 			return err
 		}
-		if err := c.form.Join(a.State, a.At.Reset && c.loaded); err != nil {
+		if err := c.decoded.Join(a.State, a.At.Reset && c.loaded); err != nil {
 			return err
 		}
 	}
 
 	for _, delta := range a.At.Novelties {
-		if err := c.form.Join(delta, false); err != nil {
+		if err := c.decoded.Join(delta, false); err != nil {
 			return err
 		}
 	}
 
 	c.position = wire.Tail{Trail: a.At.Trail, Number: a.At.Number}
-	change, bytes := c.form.Flush()
+	change, bytes := c.decoded.Flush()
 	if change != nil && c.loaded {
 		c.log = append(c.log, logEntry{change, logEntryOverhead + bytes})
 		c.logBytes = c.logBytes + logEntryOverhead + bytes
@@ -261,7 +261,7 @@ func (c *sharedCopy) applyAnswer(a Answer) (err error) {
 		c.wakeReaders()
 	}
 
-	c.loaded, bytes = true, c.form.Bytes()
+	c.loaded, bytes = true, c.decoded.Bytes()
 	if size := bytes + c.chargedLog(); len(c.readers) > 0 && !isClose(c.chargedBytes, size) { // A reader that has stalled pays too.
 		c.chargedBytes = size
 		if err := c.chargeAll(bytes); err != nil {
@@ -288,7 +288,7 @@ func (c *sharedCopy) wakeReaders() {
 	}
 }
 
-// end releases the form, and reports the cause to the readers.
+// end releases the decoded state, and reports the cause to the readers.
 func (c *sharedCopy) end(cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -297,7 +297,7 @@ func (c *sharedCopy) end(cause error) {
 	c.set.mu.Unlock()
 
 	c.endErr = cause
-	c.form = nil
+	c.decoded = nil
 	c.log = nil
 	close(c.done)
 	c.wakeReaders()

@@ -378,8 +378,8 @@ func (h *Host) admitHere(ctx context.Context, t target, r request) (reply, error
 		answer, err = h.admitEach(t, r, minted, false)
 	}
 
-	// Orphan means that the state lacks a character or list element to which a change is attached. The element's id does not
-	// identify a replica that has it, so this replica fetches from the others before it refuses permanently.
+	// The fault crdt.Orphan means that the state lacks a character or list element to which a change is attached. The element's id
+	// does not identify a replica that has it, so this replica fetches from the others before it refuses permanently.
 	if refusal, ok := errors.AsType[*crdt.Inadmissible](err); ok && refusal.Orphan && r.resumed && h.catchUpFully(ctx, t) {
 		return h.admitEach(t, r, minted, true)
 	}
@@ -444,8 +444,8 @@ func (h *Host) admitEach(t target, r request, minted uint64, caughtUp bool) (ans
 			refusal = errors.New(crdt.Orphaned)
 		}
 
-		// The refusal is not permanent. Another replica may admit the change, and an Early change becomes valid once the clock
-		// has advanced.
+		// The refusal is not permanent. Another replica may admit the change, and a change with the fault crdt.Early becomes valid
+		// once the clock has advanced.
 		if notExecuted(refusal) || a.Refused != nil && a.Refused.Fault == crdt.Early {
 			if answer.version < MaxWork/64 { // otherwise the next replica would repeat a lot of work that is not accounted for
 				return reply{}, refusal

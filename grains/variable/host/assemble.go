@@ -7,12 +7,12 @@ import (
 )
 
 // assemble creates a host and connects its parts. Open calls it, and then starts the goroutines. The last four arguments come
-// from the store: settled has the storage silos with which this silo last caught up, epochHistory lists the earlier epochs that
-// levels still need (level_history.go), seen has the states on which its variables depend, and oldestLate is explained in
-// global_late.go.
+// from the store: caughtUpView has the storage silos with which this silo last caught up, epochHistory lists the earlier epochs that
+// levels still need (level_history.go), seen has the states on which its variables depend, and oldestLate is the ledger position
+// of the oldest delta of a global variable that may have to be republished (global_late.go).
 //
-// A part uses only parts that are created before it. Two callbacks lead back to the host: fail and readUnloaded.
-func assemble(config Config, store storeRef, settled *view.Table, epochHistory *history, seen Seen, oldestLate uint64) *Host {
+// A part uses only parts that are created before it. Parts call back into the host only through two callbacks: fail and readUnloaded.
+func assemble(config Config, store storeRef, caughtUpView *view.Table, epochHistory *history, seen Seen, oldestLate uint64) *Host {
 	h := &Host{
 		cfg: config, store: store, lifetime: newLifetime(), placement: &placementPointer{},
 		queue: newQueue(config.Self), position: &position{}, receipts: &receipts{}, watchers: &watchers{},
@@ -56,7 +56,7 @@ func assemble(config Config, store storeRef, settled *view.Table, epochHistory *
 	h.announcer = &announcer{cfg: cfg, placement: h.placement, remote: h.remote, due: newSignal()}
 	h.placer = &placer{
 		cfg: cfg, lifetime: h.lifetime, queue: h.queue, replicator: h.replicator, handoverDue: handoverDue, announce: h.announcer.due, fence: h.fence,
-		placement: h.placement, settled: settled, storageSilosChanged: newSignal(), installed: newSignal(), wanted: make(chan wire.ID, maxWanted),
+		placement: h.placement, caughtUpView: caughtUpView, storageSilosChanged: newSignal(), installed: newSignal(), wanted: make(chan wire.ID, maxWanted),
 	}
 	h.handover = &handover{
 		cfg: cfg, placement: h.placement, table: h.table, changed: changed, transfer: newTransfer(*h.exchange, bulkRequestTimeout), handoverDue: handoverDue,

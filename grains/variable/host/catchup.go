@@ -16,7 +16,7 @@ import (
 )
 
 // A new replica catches up with the earlier storage silos, and refuses to serve each variable until it has done so
-// (catchup_newcomer.go). A placementChange has the view before the change (from), the view after it (to), and a fetchState for
+// (catchup_new_replica.go). A placementChange has the view before the change (from), the view after it (to), and a fetchState for
 // each earlier storage silo. For each earlier storage silo that is up (placementChange.pendingSilos), a goroutine takes these
 // steps:
 //
@@ -379,7 +379,7 @@ func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *fetchBatch, r r
 
 		// The delta is too large, so the silo sends it in chunks. The variable stays in fetchState.behind, and is requested
 		// again.
-		if i.inPieces {
+		if i.inChunks {
 			faults.Probe("variables/catch-up-in-pieces")
 			b.retryDelay = max(b.retryDelay, chunkPollInterval)
 			continue
@@ -516,8 +516,8 @@ func (cu *catchUp) serveSinceMany(ctx context.Context, from view.SiloID, k *wire
 		i := item{key: requested.key, delta: result.body}
 
 		// serveSince returns a wire.ErrNotExecuted while it is sending the variable in chunks.
-		i.inPieces = err != nil && notExecuted(err)
-		if err != nil && !i.inPieces {
+		i.inChunks = err != nil && notExecuted(err)
+		if err != nil && !i.inChunks {
 			return reply{}, err
 		}
 

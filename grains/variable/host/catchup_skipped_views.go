@@ -8,7 +8,7 @@ import (
 )
 
 // A silo that restores a snapshot of the membership log skips views, and does not know who was a replica of a variable in them.
-// That affects catching up (catchup_newcomer.go) in two ways:
+// That affects catching up (catchup_new_replica.go) in two ways:
 //
 //   - The silo itself may have been a replica in a skipped view, without ever fetching the variable. Each reply to a new replica
 //     therefore states since which view the replying silo has seen every view (placement.consecutiveFrom). If that view is later

@@ -81,7 +81,7 @@ func (c *committer) run() {
 			err = fmt.Errorf("%w: %w", wire.ErrUnknown, err)
 		} else {
 			for _, e := range batch {
-				if e.ticket != 0 { // a novelty that the state machine has received
+				if e.noveltySeq != 0 { // a novelty that the state machine has received
 					c.progress.noteLogged()
 				}
 			}
@@ -215,7 +215,7 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 
 	// If the batch has a write that originated at this store, the Seen records that write. Other silos learn of it only after the
 	// fsync, when onDurable is called.
-	onDurable := writeSeen(b, c.dependencies, slices.ContainsFunc(batch, func(e *entry) bool { return e.original }))
+	onDurable := writeSeen(b, c.dependencies, slices.ContainsFunc(batch, func(e *entry) bool { return e.isLocalWrite }))
 	err := storeOf(c.store).sync(c.progress, b)
 	if err == nil {
 		onDurable()
@@ -231,7 +231,7 @@ func (c *committer) publish(batch []*entry) {
 
 	for _, e := range batch {
 		// Barriers have no delta. The state machine's novelties and deltas that were unlogged are joined already.
-		if e.variable == nil || e.ticket != 0 || e.wasUnlogged {
+		if e.variable == nil || e.noveltySeq != 0 || e.wasUnlogged {
 			continue
 		}
 
@@ -296,7 +296,7 @@ func (c *committer) compact(batch []*entry) error {
 			continue
 		}
 
-		rebase(b, v)
+		rewriteBase(b, v)
 	}
 
 	if b.Empty() {
@@ -307,9 +307,9 @@ func (c *committer) compact(batch []*entry) error {
 	return storeOf(c.store).commit(b, options)
 }
 
-// rebase replaces the stored base and log with the variable's state. The state includes the whole log, because every durable
+// rewriteBase replaces the stored base and log with the variable's state. The state includes the whole log, because every durable
 // delta is joined. It may also include queued deltas of other replicas, but no dot of this store that is not durable.
-func rebase(b *pebble.Batch, v *variable) {
+func rewriteBase(b *pebble.Batch, v *variable) {
 	state := v.State()
 	_ = b.Set(recordKey(v.id, partBase), state, nil) // a batch in memory cannot fail
 	if v.first < v.next {

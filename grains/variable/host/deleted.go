@@ -180,7 +180,7 @@ func (t *table) remove(id wire.ID) {
 			v.unloaded.Store(true)
 			f.byKey.Delete(id.Key())
 			// The sorted lists still have the variable. These counters make the table drop it from them.
-			f.moves++
+			f.residencyChanges++
 			f.stale++
 		}
 	}
@@ -244,22 +244,22 @@ func (h *Host) Purge(ctx context.Context, ids []wire.ID, kind string, families .
 	if len(ids)+len(families) == 0 {
 		return nil
 	}
-	if err := h.rebaseAll(ctx, kind); err != nil {
+	if err := h.rewriteAllBases(ctx, kind); err != nil {
 		return err
 	}
 
-	// The key ranges in Gone must have no records left. All of Pebble's table files that overlap the ranges in Replaced are
+	// The key ranges in p.Gone must have no records left. All of Pebble's table files that overlap the ranges in p.Replaced are
 	// rewritten, which drops old values.
-	for _, k := range append([]string{kind}, families...) { // not Purge.Mixed: a family in use always has new Pebble tombstones
+	for _, k := range append([]string{kind}, families...) { // not in p.Mixed, because a family in use always has new Pebble tombstones
 		p.Replaced = append(p.Replaced, pebble.KeyRange{Start: kindPrefix(k), End: kindEnd(k)})
 	}
 
 	return s.whileOpen(func() error { return p.Run(ctx) })
 }
 
-// rebaseAll replaces the stored records of all variables of a kind with their current states. It works in small batches, because
-// writers wait during each batch.
-func (h *Host) rebaseAll(ctx context.Context, kind string) error {
+// rewriteAllBases replaces the stored records of all variables of a kind with their current states. It works in small batches,
+// because writers wait during each batch.
+func (h *Host) rewriteAllBases(ctx context.Context, kind string) error {
 	var all []wire.ID
 	h.Names(kind, func(id wire.ID) { all = append(all, id) })
 
@@ -268,7 +268,7 @@ func (h *Host) rebaseAll(ctx context.Context, kind string) error {
 			b := storeOf(h.store).db.NewBatch()
 			for _, id := range batch {
 				if v := h.table.get(id); v != nil {
-					rebase(b, v)
+					rewriteBase(b, v)
 				}
 			}
 

@@ -22,7 +22,7 @@ import (
 //   - Frozen (HandOver). Once the silo has applied the marker (ledger_marks.go) of a view in which it is leaving, every delta
 //     that it gets from the ledger is also kept by an active silo. It refuses reads, writes and the handovers of other silos, and
 //     sends the last changes.
-//   - Left. The membership assigns other replicas, which fetch the variables from the silos that are up (catchup_newcomer.go).
+//   - Left. The membership assigns other replicas, which fetch the variables from the silos that are up (catchup_new_replica.go).
 //
 // Two silos never rely on each other. A silo copies only when its own view shows it as leaving, and only to silos that are active
 // in that view, so the receivers can only begin to leave later. If a receiver has already begun to leave, it passes the variable

@@ -26,8 +26,8 @@
 //   - To catch up is to fetch the changes that this silo lacks, above all when it has become a replica of a variable. To hand a
 //     variable over is to send it to the silos that keep it from now on. A leaving silo is frozen during its last handover, and
 //     then refuses reads and writes (departure.go).
-//   - The history lists the epochs whose replicas may have writes that this silo lacks. It is settled when only the current epoch
-//     is left (level_history.go).
+//   - The history lists the epochs whose replicas may have writes that this silo lacks. Earlier epochs are dropped from it once
+//     this silo has fetched their writes (level_history.go).
 //   - An epoch is divided into sub-epochs, each of which ends when a storage silo changes its state (ledger_marks.go).
 //   - A view marker ("mark" in exported names) is a ledger entry that holds the number of a view. It orders the two logs against
 //     each other (ledger_marks.go).
@@ -57,7 +57,7 @@
 //   - A packed variable is in memory, but encoded. An unloaded variable is only in the store, and has a stub in memory, which
 //     holds its hash and whether it is empty. A variable is large if its stored size exceeds largeBytes.
 //   - A position is an index in the ledger's log. A silo omits a delta of the ledger if it skips the delta because it does not
-//     hold the variable. In a [Progress], a position is a count of fsyncs.
+//     hold the variable. The field Position of a [Progress] is something else: a count of fsyncs.
 //   - A host is unverified ([Config.OnTrial]) from its start until its silo has checked that the directory is not an outdated
 //     copy, such as an old snapshot of the disk. A [Seen] is the record that this check uses.
 //
@@ -111,7 +111,7 @@
 //	watchers      the callbacks on this silo that are notified of novelties (watch.go)
 //	progress      the count of fsyncs of each incarnation (rollback_progress.go)
 //	dependencies  the states of the ledger and of other stores on which the variables depend (rollback_seen.go)
-//	watchBuffers  the latest novelties of the variables that remote callers watch (watch_trail.go)
+//	watchBuffers  the latest novelties of the variables that remote callers watch (watch_buffer.go)
 //	pagedReads    the encodings of large states that are being read (pagedread.go)
 //	unlogged      the deltas of the ledger that are not written yet (ledger_unlogged.go)
 //	exchange      compares and transfers single variables synchronously, also for levels (exchange.go, level.go)
@@ -204,10 +204,10 @@
 //	watchBuffers.publishing, replicator.mu, variable.mu
 //	watchBuffers.publishing, watchers.mu, watchBuffers.mu, unlogged.mu
 //
-// The ledger's goroutine holds the last three locks together, and meanwhile only calls TryLock on a variable. unlogged.mu may
-// also be taken under replicator.mu. The locks of the queue, the receipts, the idle lists and the deleted tags are leaves: no
-// other lock is taken under them. No goroutine holds any of these locks while it waits for an fsync or the network. If a peer's
-// message refers to an unloaded variable, the variable is read from the store under replicator.mu.
+// The ledger's goroutine holds watchers.mu, watchBuffers.mu and unlogged.mu together, and meanwhile only calls TryLock on a
+// variable. unlogged.mu may also be taken under replicator.mu. The locks of the queue, the receipts, the idle lists and the
+// deleted tags are leaves: no other lock is taken under them. No goroutine holds any of these locks while it waits for an fsync or
+// the network. If a peer's message refers to an unloaded variable, the variable is read from the store under replicator.mu.
 //
 // # Why it is safe
 //
@@ -218,8 +218,8 @@
 // A membership change loses no write. A silo that ceases to be a replica hands over the changes that the other replicas lack
 // (handover.go). A silo that leaves hands over everything before it ceases to be a replica (departure.go). A new replica refuses
 // to serve a variable until it has fetched it from a quorum of the earlier replicas, or from all of them that are up. If none is
-// up, it asks all storage silos (catchup_newcomer.go). A storage silo that moves to another zone also counts as a membership
-// change. Clients of earlier releases are not aware of zones, so silos forward their requests (serve_substitute.go).
+// up, it asks all storage silos (catchup_new_replica.go). A storage silo that moves to another zone also counts as a membership
+// change. Clients of earlier releases are not aware of zones, so silos forward their requests (serve_proxy.go).
 //
 // Levels are guaranteed because the nearest replica first fetches the changes of enough other replicas, and after a write waits
 // until enough of them have logged its state (level.go). After a change of the storage silos it also asks the earlier replicas, and

@@ -47,8 +47,8 @@ func (f *fence) onView(v *view.Table) {
 	f.tokens.Apply(v)
 }
 
-// ensureFresh remembers the token of a grant. It returns an error if a newer one is known. The zero grant always passes.
-func (f *fence) ensureFresh(grant view.Grant) error {
+// checkToken remembers the token of a grant. It returns an error if a newer one is known. The zero grant always passes.
+func (f *fence) checkToken(grant view.Grant) error {
 	if grant.Kind == "" {
 		return nil
 	}
@@ -76,5 +76,5 @@ func (f *fence) admit(grant view.Grant) error {
 		return fmt.Errorf("silo %s has no lease, so it cannot tell where process %s runs: %w", f.cfg.Self, grant.Kind, wire.ErrNotExecuted)
 	}
 
-	return f.ensureFresh(grant)
+	return f.checkToken(grant)
 }

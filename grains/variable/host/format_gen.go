@@ -438,7 +438,7 @@ func putItem(b []byte, v *item) []byte {
 	}
 	b = wire.AppendBytes(b, 3, v.digest)
 	b = wire.AppendBytes(b, 4, v.delta)
-	b = wire.AppendBool(b, 5, v.inPieces)
+	b = wire.AppendBool(b, 5, v.inChunks)
 	return b
 }
 
@@ -479,7 +479,7 @@ func takeItem(b []byte, v *item) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.inPieces = bool(raw)
+			v.inChunks = bool(raw)
 		}
 	}
 	return err

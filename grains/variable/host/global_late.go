@@ -17,15 +17,16 @@ import (
 
 // A region that has lost all replicas of a global variable can get the writes back much later: a silo that starts replays the
 // ledger, and so does a silo that is added. Meanwhile the region may have sent its states to other regions without those writes.
-// Their vectors count the writes, so no link would ever deliver them.
+// The version vectors of those regions count the writes as received, so no link between regions would ever deliver them.
 //
 // A delta of the ledger is called late if a silo applies it while it starts, from a snapshot, or after a change of the storage
 // silos that the delta precedes. The host remembers which global variables have had late deltas. If such a delta is from before
 // the region's last loss, the silo republishes its copy of the variable: it appends the copy to the region's log
 // (commit.Republish).
 //
-// The names are only in memory. The store has the position of the oldest late delta, under lateKey. A silo that finds that record
-// when it starts was stopped before it was done, and treats all its global variables as having had a late delta at that position.
+// The ids of those variables are only in memory. The store has the position of the oldest late delta, under lateKey. A silo that
+// finds that record when it starts was stopped before it was done, and treats all its global variables as having had a late delta
+// at that position.
 
 // maxRepublishBytes is approximately the size of one commit.Republish, unless messages must be smaller.
 const maxRepublishBytes = 128 << 10
@@ -36,7 +37,7 @@ const noPosition = math.MaxUint64
 // lateSet lists the global variables that have had late deltas.
 type lateSet struct {
 	byVariable map[wire.ID]uint64 // the position of the oldest late delta of each
-	all        uint64             // the position that applies to all variables after such a restart, or noPosition
+	all        uint64             // the position that applies to all variables if the store had lateKey at the start, or noPosition
 }
 
 func (s *lateSet) add(id wire.ID, pos uint64) {

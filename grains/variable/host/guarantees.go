@@ -159,7 +159,7 @@ func (h *Host) writeWithGuarantees(ctx context.Context, t target, d guarantees, 
 		return nil, err
 	}
 
-	equal, err := h.satisfy(ctx, t, d)
+	equal, err := h.fetchForGuarantees(ctx, t, d)
 	if err != nil {
 		return nil, err
 	}
@@ -218,7 +218,7 @@ func (h *Host) readWithGuarantees(ctx context.Context, t target, d guarantees, a
 	if err := h.catchUpForProcess(ctx, t, d); err != nil {
 		return nil, appliedPos, err
 	}
-	if _, err := h.satisfy(ctx, t, d); err != nil {
+	if _, err := h.fetchForGuarantees(ctx, t, d); err != nil {
 		return nil, appliedPos, err
 	}
 	if err := read(); err != nil {
@@ -241,9 +241,9 @@ func (h *Host) stamp(ctx context.Context, t target, d guarantees) ([]wire.Stamp,
 // would take a whole timeout, and leave the outcome of a write unknown.
 var errReplicasUnresponsive = errors.New("other replicas do not answer")
 
-// satisfy updates the local state until it meets a session and a level. It returns the replicas whose states were equal to the
-// local one. After a write, those replicas need only its delta.
-func (h *Host) satisfy(ctx context.Context, t target, d guarantees) (equal []view.SiloID, err error) {
+// fetchForGuarantees updates the local state until it meets a session and a level. It returns the replicas whose states were equal
+// to the local one. After a write, those replicas need only its delta.
+func (h *Host) fetchForGuarantees(ctx context.Context, t target, d guarantees) (equal []view.SiloID, err error) {
 	if !d.any() && len(d.stamps) == 0 || h.cfg.hooks.ignoreGuarantees.On() {
 		return nil, nil
 	}

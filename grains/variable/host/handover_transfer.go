@@ -111,7 +111,7 @@ func (p transferTransport) Request(ctx context.Context, dest view.SiloID, payloa
 // round makes one attempt for each pending variable, starting with those that have no other replica (route.sole). It returns nil
 // if none is left pending.
 func (t *transfer) round(ctx context.Context, p *placement, routeOf router) error {
-	sole, others, err := t.plan(p, routeOf)
+	sole, others, err := t.chooseReceivers(p, routeOf)
 
 	failed := map[destination]error{}
 	for _, byDestination := range []map[destination][]wire.ID{sole, others} {
@@ -144,9 +144,9 @@ func (t *transfer) round(ctx context.Context, p *placement, routeOf router) erro
 
 var errRefusedPermanently = errors.New("a receiver cannot take some variables: the log names them")
 
-// plan chooses a receiver for each pending variable: the first of those that have failed least often. It drops the variables that
-// need no transfer. The error names a variable that has no receiver.
-func (t *transfer) plan(p *placement, routeOf router) (sole, others map[destination][]wire.ID, err error) {
+// chooseReceivers chooses a receiver for each pending variable: the first of those that have failed least often. It drops the
+// variables that need no transfer. The error names a variable that has no receiver.
+func (t *transfer) chooseReceivers(p *placement, routeOf router) (sole, others map[destination][]wire.ID, err error) {
 	sole = map[destination][]wire.ID{}
 	others = map[destination][]wire.ID{}
 

@@ -90,12 +90,12 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 	var seen Seen
 	var epochHistory *history
 	var oldestLate uint64
-	settled, err := s.storageSilos()
+	caughtUpView, err := s.storageSilos()
 	if err == nil {
 		seen, err = s.seen()
 	}
 	if err == nil {
-		epochHistory, err = s.history(settled)
+		epochHistory, err = s.history(caughtUpView)
 	}
 	if err == nil {
 		oldestLate, err = s.oldestLate()
@@ -105,7 +105,7 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 		return nil, errors.Join(err, s.close())
 	}
 
-	h := assemble(cfg, storeRef{s}, settled, epochHistory, seen, oldestLate)
+	h := assemble(cfg, storeRef{s}, caughtUpView, epochHistory, seen, oldestLate)
 	if !cfg.OnTrial {
 		h.Trust()
 	}

@@ -152,7 +152,7 @@ func TestWritersThatRaceWithRestLoseNothing(t *testing.T) {
 		all.Wait()
 		w.synced()
 		w.rested(count.Name, len(keys), 0, 1)
-		require.Greater(t, w.host(0).table.kinds[count.Name].moves, 100)
+		require.Greater(t, w.host(0).table.kinds[count.Name].residencyChanges, 100)
 
 		w.silent(true)
 		for i := range 2 {

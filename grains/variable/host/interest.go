@@ -151,7 +151,7 @@ func (in *Interests) Lacks(ctx context.Context, c Comparison) (chunks [][]byte, 
 				return err
 			}
 
-			in.lose(func(other *interest) bool { return other == i }, id)
+			in.endInterests(func(other *interest) bool { return other == i }, id)
 		}
 
 		return err
@@ -228,7 +228,7 @@ func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest,
 	case err != nil:
 		return nil, err
 	case s.silo == h.cfg.Self:
-		return h.subscribers.lacks(ctx, k, c)
+		return h.subscribers.missingChanges(ctx, k, c)
 	}
 
 	client := h.remote
@@ -295,9 +295,9 @@ func (in *Interests) drop(id wire.ID) {
 	}
 }
 
-// lose ends the interests for which isLost returns true, and calls lost for each. It checks the variables in ids, or all
+// endInterests ends the interests for which isLost returns true, and calls lost for each. It checks the variables in ids, or all
 // variables if ids is empty.
-func (in *Interests) lose(isLost func(*interest) bool, ids ...wire.ID) {
+func (in *Interests) endInterests(isLost func(*interest) bool, ids ...wire.ID) {
 	in.mu.Lock()
 	if len(ids) == 0 {
 		for i := range in.byID.Values() {
@@ -356,7 +356,7 @@ func (in *Interests) listen(s *source) {
 					in.changed(n.id, n.novelty)
 				default:
 					// Without a novelty, the source has ended the interest in that variable.
-					in.lose(func(i *interest) bool { return i.source == s }, n.id)
+					in.endInterests(func(i *interest) bool { return i.source == s }, n.id)
 				}
 			})
 		}
@@ -367,7 +367,7 @@ func (in *Interests) listen(s *source) {
 	in.mu.Unlock()
 
 	// An open subscription may also have had interests in prefixes. reportMissed tells the gateway to renew them.
-	in.lose(func(i *interest) bool { return i.source == s })
+	in.endInterests(func(i *interest) bool { return i.source == s })
 	if s.err == nil {
 		in.reportMissed()
 	}
@@ -392,7 +392,7 @@ func (in *Interests) watchReplicas() {
 		if placement := in.host.placement.Load(); placement.since != since {
 			since = placement.since
 			in.reportMissed()
-			in.lose(func(i *interest) bool {
+			in.endInterests(func(i *interest) bool {
 				return !isReplica(placement.view, in.host.cfg.Kinds[i.id.Kind()].Variable(), i.id, i.source.silo)
 			})
 		}

@@ -332,7 +332,7 @@ const maxUnsorted = 4096
 // findWithPrefix returns the candidates for an opPrefix: the variables in memory, and the items of the unloaded ones. A family
 // keeps the former in a sorted and an unsorted list, and the latter as sorted stubs. The cost grows with the number of keys that
 // have the prefix, not with the size of the family.
-func (l list) findWithPrefix(t *table, r request) (found []*variable, unloaded []item) {
+func (l listingSpec) findWithPrefix(t *table, r request) (found []*variable, unloaded []item) {
 	t.mu.RLock()
 	f := t.kinds[r.kind]
 	needsSort := f != nil && len(f.unsorted) > maxUnsorted

@@ -260,7 +260,7 @@ func (subs *subscribers) serveMissingChanges(ctx context.Context, k *wire.Variab
 		c.Summary = &answer.summary
 	}
 
-	chunks, err := subs.lacks(ctx, k, c)
+	chunks, err := subs.missingChanges(ctx, k, c)
 	switch err {
 	case ErrLarge:
 		return reply{more: true}, nil
@@ -285,8 +285,8 @@ func (subs *subscribers) serveMissingChanges(ctx context.Context, k *wire.Variab
 	return subs.progress.withProgress(ctx, answer)
 }
 
-// lacks returns, in chunks, the changes of the local replica that the compared state lacks.
-func (subs *subscribers) lacks(ctx context.Context, k *wire.VariableKind, c Comparison) (chunks [][]byte, err error) {
+// missingChanges returns, in chunks, the changes of the local replica that the compared state lacks.
+func (subs *subscribers) missingChanges(ctx context.Context, k *wire.VariableKind, c Comparison) (chunks [][]byte, err error) {
 	id := c.Variable
 	if err := subs.placer.checkServes(target{subs.placer.placementFor(k, id), k, id}); err != nil {
 		return nil, err

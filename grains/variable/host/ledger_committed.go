@@ -12,7 +12,7 @@ import (
 
 // A replica's ledger position does not prove that a variable includes all commits up to that position. The silo has omitted the
 // deltas from before it became a replica, and it serves the level One even if all earlier replicas are down
-// (catchup_newcomer.go). Every operation that relies on the position therefore calls fetchCommitted first. Those are the reads on
+// (catchup_new_replica.go). Every operation that relies on the position therefore calls fetchCommitted first. Those are the reads on
 // which a transaction relies (guarantees.validated), a transaction's writes that replace or remove something, accesses to a
 // global variable with a session or a level, and exports to other regions.
 //
@@ -28,7 +28,7 @@ import (
 func (h *Host) fetchCommitted(ctx context.Context, t target) error {
 	for {
 		t.at = h.placement.Load()
-		if t.isSettled() || h.cfg.hooks.ignoreGuarantees.On() {
+		if t.canIgnoreEarlierEpochs() || h.cfg.hooks.ignoreGuarantees.On() {
 			return nil
 		}
 
@@ -111,7 +111,7 @@ func (ls *lister) mayLackCommits(kind string) bool {
 	placement := ls.placement.Load()
 	k := ls.cfg.Kinds[kind].Variable()
 	epochHistory := placement.history
-	if k == nil || epochHistory.isSettled() {
+	if k == nil || epochHistory.canIgnoreEarlierEpochs() {
 		return false
 	}
 	if placement.view == nil {

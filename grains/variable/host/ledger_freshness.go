@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A read or a write may have to see a commit that its nearest replica has not applied yet. There are three such commits:
+// A read or a write may have to see a commit that its nearest replica has not applied yet. That commit is one of these three:
 //
 //   - The latest commit by which this node has changed the variable (ledger_position.go). If no replica that has it is reachable,
 //     the caller gets an older state, so that variables stay available during a partition.
@@ -163,7 +163,7 @@ func (h *Host) requirePosition(ctx context.Context, t target, position uint64) e
 	}
 
 	t.at = h.placement.Load() // it may have changed during the wait
-	if t.isSettled() {
+	if t.canIgnoreEarlierEpochs() {
 		return nil
 	}
 

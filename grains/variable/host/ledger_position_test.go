@@ -13,7 +13,7 @@ func TestAShortDeadlineDoesNotHideTheCallersOwnCommit(t *testing.T) {
 	t.Parallel()
 	served := func(r request) func(context.Context, *Host) error {
 		return func(ctx context.Context, h *Host) error {
-			_, err := h.serveUser(ctx, target{h.placement.Load(), h.cfg.Kinds[theBag.Kind()].Variable(), theBag}, r)
+			_, err := h.serveApplication(ctx, target{h.placement.Load(), h.cfg.Kinds[theBag.Kind()].Variable(), theBag}, r)
 			return err
 		}
 	}

@@ -24,10 +24,10 @@ import (
 // unloggedOverhead is the number of bytes that an unlogged delta counts in addition to its length.
 const unloggedOverhead = 64
 
-// minLinksPerAlloc is the minimum number of list nodes (unloggedDelta) that are allocated together.
-const minLinksPerAlloc = 12
+// minNodesPerAlloc is the minimum number of list nodes (unloggedDelta) that are allocated together.
+const minNodesPerAlloc = 12
 
-// unloggedDelta is a link, that is, a node in a variable's linked list of unlogged deltas. The list begins with the newest.
+// unloggedDelta is a node in a variable's linked list of unlogged deltas. The list begins with the newest.
 type unloggedDelta struct {
 	variable *variable
 	delta    []byte
@@ -46,8 +46,8 @@ type unlogged struct {
 	handoverDue  signal
 
 	// Owned by the ledger's goroutine:
-	lastKind lastKind
-	links    []unloggedDelta // preallocated links, so that many share an allocation
+	lastKind  lastKind
+	freeNodes []unloggedDelta // preallocated list nodes, so that many share an allocation
 
 	mu             sync.Mutex
 	variables      []*variable // the variables with unlogged deltas, except while the committer writes them
@@ -60,7 +60,7 @@ type unlogged struct {
 	omitted map[string]uint64 // also for the next tick: by kind, the last position of a delta that this silo has omitted
 }
 
-// add counts a delta that was put into a variable's list. It gets a copy of the link, which the committer may have cleared
+// add counts a delta that was put into a variable's list. It gets a copy of the list node, which the committer may have cleared
 // already. The caller holds mu.
 func (u *unlogged) add(d unloggedDelta) {
 	if u.bytes == 0 {
@@ -118,15 +118,15 @@ func (u *unlogged) isIdle() bool {
 	return len(u.variables)+len(u.applied) == 0
 }
 
-// lastKind caches the last result of commonKind.
+// lastKind caches the last result of kindIfOnAllSilos.
 type lastKind struct {
 	at   *placement
 	name string
 	kind *wire.VariableKind
 }
 
-// commonKind returns the kind of a variable if all silos keep it, and nil otherwise. Only the ledger's goroutine calls it.
-func (u *unlogged) commonKind(p *placement, id wire.ID) *wire.VariableKind {
+// kindIfOnAllSilos returns the kind of a variable if all silos keep it, and nil otherwise. Only the ledger's goroutine calls it.
+func (u *unlogged) kindIfOnAllSilos(p *placement, id wire.ID) *wire.VariableKind {
 	last := &u.lastKind
 	if last.at != p || last.name != id.Kind() {
 		*last = lastKind{at: p, name: id.Kind()}
@@ -165,15 +165,15 @@ func (u *unlogged) deferDeltas(p *placement, deltas []Delta) (n int) {
 			break
 		}
 
-		link, ok := d.variable.tryAddUnlogged(d)
+		listNode, ok := d.variable.tryAddUnlogged(d)
 		if !ok {
 			break
 		}
 
-		u.add(link)
+		u.add(listNode)
 	}
 
-	clear(all[n:]) // the unused links share their allocation with links that are in use
+	clear(all[n:]) // the unused list nodes share their allocation with nodes that are in use
 	if u.placement.Load() != p {
 		u.handoverDue.raise() // the view has changed meanwhile
 	}
@@ -181,37 +181,38 @@ func (u *unlogged) deferDeltas(p *placement, deltas []Delta) (n int) {
 	return n
 }
 
-// variablesOf returns a link with its variable for each delta, up to the first delta that may not stay unlogged.
+// variablesOf returns a list node with its variable for each delta, up to the first delta that may not stay unlogged.
 func (u *unlogged) variablesOf(p *placement, deltas []Delta) []unloggedDelta {
 	if n := slices.IndexFunc(deltas, func(d Delta) bool {
-		return u.commonKind(p, d.Variable) == nil || len(d.Bytes) == 0 || CheckID(d.Variable) != nil
+		return u.kindIfOnAllSilos(p, d.Variable) == nil || len(d.Bytes) == 0 || CheckID(d.Variable) != nil
 	}); n >= 0 {
 		deltas = deltas[:n]
 	}
 
-	if len(u.links) < len(deltas) {
-		u.links = make([]unloggedDelta, max(len(deltas), minLinksPerAlloc))
+	if len(u.freeNodes) < len(deltas) {
+		u.freeNodes = make([]unloggedDelta, max(len(deltas), minNodesPerAlloc))
 	}
 
-	all := u.links[:len(deltas)]
-	u.links = u.links[len(deltas):]
+	all := u.freeNodes[:len(deltas)]
+	u.freeNodes = u.freeNodes[len(deltas):]
 
 	for i, d := range deltas {
-		all[i] = unloggedDelta{variable: u.table.getOrCreate(d.Variable, u.commonKind(p, d.Variable).Lattice), delta: d.Bytes}
+		all[i] = unloggedDelta{variable: u.table.getOrCreate(d.Variable, u.kindIfOnAllSilos(p, d.Variable).Lattice), delta: d.Bytes}
 	}
 
 	return all
 }
 
-// tryAddUnlogged puts a delta into the variable's list, unless the variable is in use or unloaded. It returns a copy of the link.
-func (v *variable) tryAddUnlogged(d *unloggedDelta) (link unloggedDelta, ok bool) {
+// tryAddUnlogged puts a delta into the variable's list, unless the variable is in use or unloaded. It returns a copy of the list
+// node.
+func (v *variable) tryAddUnlogged(d *unloggedDelta) (listNode unloggedDelta, ok bool) {
 	if !v.mu.TryLock() {
-		return link, false
+		return listNode, false
 	}
 	defer v.mu.Unlock()
 
 	if v.unloaded.Load() {
-		return link, false
+		return listNode, false
 	}
 
 	d.previous = v.unlogged
@@ -221,7 +222,7 @@ func (v *variable) tryAddUnlogged(d *unloggedDelta) (link unloggedDelta, ok bool
 	return *d, true
 }
 
-// dropUnlogged empties the variable's list. Links share allocations, so one that is not cleared would keep its predecessors in
+// dropUnlogged empties the variable's list. List nodes share allocations, so one that is not cleared would keep its predecessors in
 // memory. The caller holds mu.
 func (v *variable) dropUnlogged() {
 	for v.unlogged != nil {
@@ -239,7 +240,7 @@ func (u *unlogged) noteApplied(p *placement, pos uint64, deltas []Delta) {
 	defer u.mu.Unlock()
 
 	for _, d := range deltas {
-		if u.commonKind(p, d.Variable) != nil && len(d.Bytes) <= u.cfg.Limit-messageOverhead && CheckID(d.Variable) == nil {
+		if u.kindIfOnAllSilos(p, d.Variable) != nil && len(d.Bytes) <= u.cfg.Limit-messageOverhead && CheckID(d.Variable) == nil {
 			u.applied = append(u.applied, replica.Delta{Pos: pos, Key: d.Variable, Bytes: d.Bytes})
 		}
 	}
@@ -324,10 +325,10 @@ func (v *variable) lock() {
 	}
 }
 
-// isPlain reports whether a transaction's operation needs no preparation, and so does not need the unjoined deltas either. An
-// addition to a set may ignore up to MostOverlooked (package tuning) of those deltas, because each can only leave a redundant
-// dot.
-func (v *variable) isPlain(op []byte) bool {
+// needsNoPreparation reports whether a transaction's operation needs no preparation, and so does not need the unjoined deltas
+// either. An addition to a set may ignore up to MostOverlooked (package tuning) of those deltas, because each can only leave a
+// redundant dot.
+func (v *variable) needsNoPreparation(op []byte) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	o, ok := v.decoded.(interface{ Plain(op []byte) bool })

@@ -292,17 +292,17 @@ func TestWrittenLinksReferToNothing(t *testing.T) {
 	t.Parallel()
 
 	v := newVariable(theBag, kinds()[theBag.Kind()].Variable().Lattice)
-	links := make([]unloggedDelta, 2)
-	for i := range links {
+	listNodes := make([]unloggedDelta, 2)
+	for i := range listNodes {
 		delta, _, err := v.lattice.Effect(crdt.Actor(i+1), nil, add("element"))
 		require.NoError(t, err)
-		links[i] = unloggedDelta{variable: v, delta: delta}
-		_, ok := v.tryAddUnlogged(&links[i])
+		listNodes[i] = unloggedDelta{variable: v, delta: delta}
+		_, ok := v.tryAddUnlogged(&listNodes[i])
 		require.True(t, ok)
 	}
 
 	records, err := v.takeUnlogged(nil)
 	require.NoError(t, err)
 	require.NotEmpty(t, records)
-	require.Equal(t, make([]unloggedDelta, 2), links)
+	require.Equal(t, make([]unloggedDelta, 2), listNodes)
 }

@@ -231,7 +231,7 @@ type earlierCheck func(consulted []view.SiloID, completeBefore uint64) bool
 
 // fetchEarlierWrites pulls from more silos if those in pulledFrom may lack a write of an earlier epoch.
 func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, pulledFrom []view.SiloID, hasWrites earlierCheck) error {
-	if t.isSettled() {
+	if t.canIgnoreEarlierEpochs() {
 		return nil
 	}
 	if err := t.at.checkStarted(); err != nil {
@@ -292,7 +292,7 @@ func (h *Host) serveCompareHash(ctx context.Context, t target, r request) (reply
 	if !h.position.await(ctx, r.applied) {
 		return reply{}, fmt.Errorf("silo %s has not applied the ledger up to %d yet: %w", h.cfg.Self, r.applied, wire.ErrNotExecuted)
 	}
-	if err := h.fence.ensureFresh(r.grant); err != nil {
+	if err := h.fence.checkToken(r.grant); err != nil {
 		return reply{}, err
 	}
 

@@ -14,13 +14,13 @@ import (
 // After each change of the storage silos, the collector fetches from every store the changes to this silo's variables that are
 // missing here. It uses the same requests as a new replica (catchup.go), so a store answers only once it knows the current epoch.
 // From then on, that store is not counted towards any write of an earlier epoch. When all stores have answered, this silo has all
-// writes of earlier epochs, and its history is settled. A store that is down delays this until it returns or is retired. Nothing
-// waits for the collector: until it has finished, reads and writes with a level just ask more silos.
+// writes of earlier epochs, and drops those epochs from its history. A store that is down delays this until it returns or is
+// retired. Nothing waits for the collector: until it has finished, reads and writes with a level just ask more silos.
 
 // maxCollectDelay is the longest time between two attempts to fetch from a store.
 const maxCollectDelay = time.Second
 
-// collector fetches the writes of earlier epochs, so that the history becomes settled.
+// collector fetches the writes of earlier epochs, so that the history can drop those epochs.
 type collector struct {
 	cfg       *Config
 	placement *placementPointer
@@ -38,13 +38,13 @@ func (c *Config) storesWithData(v *view.Table) []view.Member {
 	return slices.DeleteFunc(slices.Clone(v.Members), func(m view.Member) bool { return !c.hasData(m) })
 }
 
-// run collects whenever the history is not settled, until ctx ends.
+// run collects whenever earlier epochs cannot be ignored yet, until ctx ends.
 func (co *collector) run(ctx context.Context) {
 	for ctx.Err() == nil && !co.cfg.hooks.ignoreGuarantees.On() {
 		// Catching up has priority, because callers wait for it.
 		placement := co.placement.Load()
 		own, _ := memberOf(placement.view, placement.self)
-		if own.Incarnation == co.cfg.Incarnation && own.Keeps() && len(placement.placementChanges) == 0 && !placement.history.isSettled() {
+		if own.Incarnation == co.cfg.Incarnation && own.Keeps() && len(placement.placementChanges) == 0 && !placement.history.canIgnoreEarlierEpochs() {
 			co.collect(ctx, placement)
 			continue
 		}
@@ -56,8 +56,8 @@ func (co *collector) run(ctx context.Context) {
 	}
 }
 
-// collect fetches from all stores, and settles the history. It gives up if the epoch ends. It also gives up if a store is retired
-// meanwhile, because that store may have handed its writes to a store that has already answered.
+// collect fetches from all stores, and then drops the earlier epochs from the history. It gives up if the epoch ends. It also
+// gives up if a store is retired meanwhile, because that store may have handed its writes to a store that has already answered.
 func (co *collector) collect(ctx context.Context, p *placement) {
 	var fetches sync.WaitGroup
 	defer fetches.Wait()
@@ -117,7 +117,8 @@ func (co *collector) fetchFrom(ctx context.Context, store view.SiloID, e epoch) 
 	}
 }
 
-// noteCollected records that the collector has fetched from a store in an epoch. After the last store, the history is settled.
+// noteCollected records that the collector has fetched from a store in an epoch. After the last store, it drops the earlier epochs
+// from the history.
 func (pl *placer) noteCollected(store view.SiloID, e epoch, isLast bool) {
 	pl.replicator.mu.Lock()
 	defer pl.replicator.mu.Unlock()

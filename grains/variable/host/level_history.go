@@ -37,8 +37,9 @@ func newHistory() *history { return &history{epochs: []epoch{{last: &view.Table{
 
 func (h *history) current() epoch { return h.epochs[len(h.epochs)-1] }
 
-// isSettled reports whether a quorum of the current replicas suffices for every variable of which this silo is a replica.
-func (h *history) isSettled() bool { return h.complete && len(h.epochs) == 1 }
+// canIgnoreEarlierEpochs reports whether a quorum of the current replicas suffices for every variable of which this silo is a
+// replica.
+func (h *history) canIgnoreEarlierEpochs() bool { return h.complete && len(h.epochs) == 1 }
 
 // with returns the history after the view v. Views that are replayed after a restart change nothing.
 func (h *history) with(v *view.Table) *history {
@@ -74,9 +75,11 @@ func (t target) hasAllUnlistedWrites() bool {
 	return h.complete && (first.first == 0 || isReplica(first.last, t.kind, t.id, t.at.self))
 }
 
-// isSettled reports whether earlier replicas can be ignored, because they have no writes to the variable that a level or a
-// transaction needs.
-func (t target) isSettled() bool { return t.at.history.isSettled() && t.hasAllUnlistedWrites() }
+// canIgnoreEarlierEpochs reports whether earlier replicas can be ignored, because they have no writes to the variable that a level
+// or a transaction needs.
+func (t target) canIgnoreEarlierEpochs() bool {
+	return t.at.history.canIgnoreEarlierEpochs() && t.hasAllUnlistedWrites()
+}
 
 // completeBefore returns a view number such that this silo has all writes to the variable at Majority from before that view's
 // epoch. It is 0 if there is no such view, and in the replies of earlier releases.

@@ -76,7 +76,7 @@ func TestALevelNeedsAMajorityOfTheEarlierReplicas(t *testing.T) {
 
 				removed.Store(true)
 				counts(t, w.on(4), lost, 0)
-				w.eventually("the history is settled", func() bool { return w.host(4).placement.Load().history.isSettled() })
+				w.eventually("the history is settled", func() bool { return w.host(4).placement.Load().history.canIgnoreEarlierEpochs() })
 			}, func(w *world) { w.retired = func(view.Member) bool { return removed.Load() } })
 		})
 	}

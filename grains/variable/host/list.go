@@ -14,21 +14,21 @@ import (
 // (table_stubs.go), so it reads nothing from the store. Other nodes receive a listing in pages, and each request carries the last
 // key that was received.
 
-// list selects the variables of a kind that a listing includes, and whether it has only their keys or also their hashes.
-type list struct {
-	itemOf  func(*variable) (i item, shown bool)
+// listingSpec selects the variables of a kind that a listing includes, and whether it has only their keys or also their hashes.
+type listingSpec struct {
+	itemOf  func(*variable) (i item, isListed bool)
 	hashes  bool               // if false, only non-empty variables are listed
 	include func(wire.ID) bool // filters the variables; nil accepts all
 }
 
 var (
 	// hashListing lists the hashes of all variables that were ever written.
-	hashListing = list{hashes: true, itemOf: func(v *variable) (item, bool) {
+	hashListing = listingSpec{hashes: true, itemOf: func(v *variable) (item, bool) {
 		hash := v.Hash()
 		return item{key: v.id.Key(), hash: hash}, hash != 0
 	}}
 	// keyListing lists the keys of the non-empty variables.
-	keyListing = list{itemOf: func(v *variable) (item, bool) { return item{key: v.id.Key()}, !v.empty() }}
+	keyListing = listingSpec{itemOf: func(v *variable) (item, bool) { return item{key: v.id.Key()}, !v.empty() }}
 )
 
 // lister lists the keys and hashes of the variables that this silo keeps. The table may have others too, which are stale.
@@ -51,9 +51,10 @@ func (ls *lister) filterHeld(k *wire.VariableKind, kind string) func(wire.ID) bo
 	return func(id wire.ID) bool { return placement.holds(k, id) }
 }
 
-// restrictToHeld restricts a list to the variables that this silo holds. If includeMoving is set, the list also has the variables
-// that the silo is still handing over, and those that it receives from leaving silos, because their replicas may lack them.
-func (ls *lister) restrictToHeld(l list, k *wire.VariableKind, kind string, includeMoving bool) list {
+// restrictToHeld restricts a listing to the variables that this silo holds. If includeMoving is set, the listing also has the
+// variables that the silo is still handing over, and those that it receives from leaving silos, because their replicas may lack
+// them.
+func (ls *lister) restrictToHeld(l listingSpec, k *wire.VariableKind, kind string, includeMoving bool) listingSpec {
 	filter := ls.filterHeld(k, kind)
 	l.include = filter
 	if filter == nil || !includeMoving {
@@ -71,10 +72,10 @@ func (ls *lister) restrictToHeld(l list, k *wire.VariableKind, kind string, incl
 	return l
 }
 
-// listHere calls each with the list's item for every variable of a kind that this silo holds, in key order.
-func (ls *lister) listHere(kind string, l list, each func(item)) {
+// listHere calls each with the listing's item for every variable of a kind that this silo holds, in key order.
+func (ls *lister) listHere(kind string, l listingSpec, each func(item)) {
 	if k := ls.cfg.Kinds[kind].Variable(); k != nil {
-		// A list of keys includes the variables that are being handed over. A list of hashes does not.
+		// A listing of keys includes the variables that are being handed over. A listing of hashes does not.
 		l = ls.restrictToHeld(l, k, kind, !l.hashes)
 		for i := range l.items(l.find(ls.table, request{kind: kind}, math.MaxInt)) {
 			each(i)
@@ -88,9 +89,9 @@ func (ls *lister) keysHere(kind string) (keys []string) {
 	return keys
 }
 
-// find returns the candidates for one page of the list: the variables in memory, and the items of the unloaded ones. It returns
+// find returns the candidates for one page of the listing: the variables in memory, and the items of the unloaded ones. It returns
 // no more items than fit into a message of limit bytes. If r.resumed is set, both results begin after r.key.
-func (l list) find(t *table, r request, limit int) (loaded []*variable, unloaded []item) {
+func (l listingSpec) find(t *table, r request, limit int) (loaded []*variable, unloaded []item) {
 	all := func() []*variable {
 		if r.resumed {
 			return t.after(r.kind, r.key)
@@ -122,7 +123,7 @@ func (l list) find(t *table, r request, limit int) (loaded []*variable, unloaded
 }
 
 // items merges the two results of find in key order. A variable that is in both is yielded once.
-func (l list) items(loaded []*variable, unloaded []item) iter.Seq[item] {
+func (l listingSpec) items(loaded []*variable, unloaded []item) iter.Seq[item] {
 	return func(yield func(item) bool) {
 		for _, v := range loaded {
 			if l.include != nil && !l.include(v.id) {
@@ -154,7 +155,7 @@ func (l list) items(loaded []*variable, unloaded []item) iter.Seq[item] {
 }
 
 // page returns a reply with as many variables of a kind as fit into a message, starting after the last key in the request.
-func (l list) page(t *table, r request, limit int) reply {
+func (l listingSpec) page(t *table, r request, limit int) reply {
 	loaded, unloaded := l.find(t, r, limit)
 	var answer reply
 	size := messageOverhead

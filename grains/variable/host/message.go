@@ -39,7 +39,7 @@ const (
 	opDiffer         = 15 // which of the given variables have different hashes: see exchange.go
 	opConfirmStamps  = 16 // confirms that the receiver has the states of a range of stamps: see session.go
 	opBorrow         = 17 // asks for rights to a bounded counter: see rights.go
-	opTail           = 18 // the novelties after a position in a watch buffer: see watch_trail.go
+	opTail           = 18 // the novelties after a position in a watch buffer: see watch_buffer.go
 	opMissingChanges = 19 // the changes that a device's state lacks: see subscribers.serveMissingChanges for the fields
 	opSubscription   = 20 // opens a subscription to novelties, or polls it: see interest_subscriber.go
 
@@ -133,7 +133,7 @@ type item struct {
 	hash     uint64 `pb:"2,fixed"` // for opHashes and opAll
 	digest   []byte `pb:"3"`       // in an opSinceMany request; for opAudit, a checksum
 	delta    []byte `pb:"4"`       // in an opSinceMany reply: the delta that the digest lacks
-	inPieces bool   `pb:"5"`       // in an opSinceMany reply: the delta is being sent in chunks instead
+	inChunks bool   `pb:"5"`       // in an opSinceMany reply: the delta is being sent in chunks instead
 }
 
 func (i item) size() int { return len(i.key) + len(i.digest) + len(i.delta) + 24 }

@@ -23,7 +23,7 @@ type placement struct {
 	// consecutiveFrom is the number of the view since which this host has not skipped any view. See catchup_skipped_views.go.
 	consecutiveFrom uint64
 
-	placementChanges []*placementChange // the changes with which this silo has yet to catch up: see catchup_newcomer.go
+	placementChanges []*placementChange // the changes with which this silo has yet to catch up: see catchup_new_replica.go
 	replacedViews    []replacedView     // oldest first
 	subEpochs        subEpochs          // for the view markers of the ledger: see ledger_marks.go
 	history          *history           // the epochs that levels still need; ahead of view while the membership log is replayed

@@ -29,8 +29,8 @@ type placer struct {
 	replicator *replicator
 	fence      *fence
 
-	placement *placementPointer
-	settled   *view.Table // the storage silos when this silo had last caught up; guarded by replicator.mu
+	placement    *placementPointer
+	caughtUpView *view.Table // the storage silos when this silo had last caught up; guarded by replicator.mu
 
 	handoverDue         signal       // to the handover: there may be something to hand over
 	announce            signal       // to the announcer: there may be something to announce
@@ -102,10 +102,10 @@ func (pl *placer) onView(v *view.Table) {
 // placementChangesAt returns the changes with which this silo has yet to catch up, as of a newer view.
 func (pl *placer) placementChangesAt(old *placement, v *view.Table) []*placementChange {
 	before := old.view
-	// After a start, the views may be older than the stored storage silos (pl.settled), because the membership log is replayed.
+	// After a start, the views may be older than the stored storage silos (pl.caughtUpView), because the membership log is replayed.
 	// Only changes since the stored storage silos count. A change with nothing left to fetch from silos that are up is dropped.
-	if before == nil || before.Number < pl.settled.Number {
-		before = pl.settled
+	if before == nil || before.Number < pl.caughtUpView.Number {
+		before = pl.caughtUpView
 	}
 
 	changes := slices.Clone(old.placementChanges)
@@ -128,8 +128,8 @@ func (pl *placer) placementChangesAt(old *placement, v *view.Table) []*placement
 func (pl *placer) install(next *placement) {
 	before := pl.placement.Load()
 
-	// Spreads reports whether the replicas differ from those that a build without zones would compute. See Config.Zoned.
-	if zoned := next.view.Spreads(); pl.cfg.Zoned != nil && next.view.Number >= pl.settled.Number && (zoned || len(next.placementChanges) == 0) {
+	// view.Table.Spreads reports whether the replicas differ from those that a build without zones would compute. See Config.Zoned.
+	if zoned := next.view.Spreads(); pl.cfg.Zoned != nil && next.view.Number >= pl.caughtUpView.Number && (zoned || len(next.placementChanges) == 0) {
 		pl.cfg.Zoned(zoned) // true from the first view with zones, until this silo has caught up after the last such view
 	}
 
@@ -141,12 +141,12 @@ func (pl *placer) install(next *placement) {
 	}
 
 	// Store the storage silos if a catch-up has just ended or if they have changed, but never those of an older view.
-	same := len(before.placementChanges) == 0 && next.view.SameKeepers(pl.settled)
-	if same || next.view.Number <= pl.settled.Number {
+	same := len(before.placementChanges) == 0 && next.view.SameKeepers(pl.caughtUpView)
+	if same || next.view.Number <= pl.caughtUpView.Number {
 		return
 	}
 
-	pl.settled = next.view
+	pl.caughtUpView = next.view
 	_ = pl.queue.put(&entry{storageSilos: appendStorageSilos(nil, next.view)}, false) // if this fails, the change is detected again after a restart
 }
 

@@ -35,7 +35,7 @@ func (h *Host) catchUpForProcess(ctx context.Context, t target, d guarantees) er
 	if t.at.view == nil || CheckID(t.id) != nil || h.IsDeleted(t.id) { // There is nothing to fetch.
 		return nil
 	}
-	if err := h.fence.ensureFresh(d.grant); err != nil {
+	if err := h.fence.checkToken(d.grant); err != nil {
 		return fmt.Errorf("variable %v: %w", t.id, err)
 	}
 
@@ -75,7 +75,7 @@ func (x *exchange) fetchFromAll(ctx context.Context, t target) error {
 	switch {
 	case len(silos) < wire.Majority.Of(len(replicas)): // Even a write at Majority may be left only in a follower's copy.
 		silos = liveMembers(t.at.view.Members)
-	case !t.isSettled():
+	case !t.canIgnoreEarlierEpochs():
 		silos = slices.DeleteFunc(liveMembers(t.at.view.Members), func(m view.Member) bool { return !t.isOrWasReplica(m.ID) })
 	}
 
@@ -131,8 +131,8 @@ func (h *Host) readForProcess(ctx context.Context, t target, after uint64, d gua
 	d.stamps = slices.Concat(d.stamps, h.followedStamp(consistency, t.id))
 	d.pin = new(string)
 
-	// The replica may answer a question instead of sending the state. In that case, only the replica can compare its state with
-	// the copy.
+	// The replica may answer a wire.Question (a partial read) instead of sending the state. In that case, only the replica can
+	// compare its state with the copy.
 	sameAsCopy := false
 	compareAndUse := func(o wire.Object) {
 		sameAsCopy = consistency.Raw == nil && h.table.hasHash(t.id, o.Hash())
@@ -198,22 +198,22 @@ func (h *Host) AwaitSpread(ctx context.Context) error {
 	rep := h.replicator
 
 	rep.mu.Lock()
-	var marks []replica.Mark
+	var sendPositions []replica.Mark
 	for node := range rep.peers {
-		marks = append(marks, rep.machine.Mark(node))
+		sendPositions = append(sendPositions, rep.machine.Mark(node))
 	}
 	rep.mu.Unlock()
 
 	for delay := time.Millisecond; ; delay = backoff.Next(delay, maxAckPollInterval) {
 		rep.mu.Lock()
-		marks = slices.DeleteFunc(marks, rep.machine.Delivered)
+		sendPositions = slices.DeleteFunc(sendPositions, rep.machine.Delivered)
 		rep.mu.Unlock()
 
-		if len(marks) == 0 {
+		if len(sendPositions) == 0 {
 			return nil
 		}
 		if !backoff.Sleep(ctx, delay) {
-			return fmt.Errorf("%d silos have not acknowledged the latest changes of variables: %w", len(marks), context.Cause(ctx))
+			return fmt.Errorf("%d silos have not acknowledged the latest changes of variables: %w", len(sendPositions), context.Cause(ctx))
 		}
 	}
 }

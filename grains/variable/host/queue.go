@@ -52,9 +52,9 @@ type entry struct {
 	packed       summary    // the summary of delta as a state, if it may stay encoded: see variable_packed.go
 	own          []byte     // the variable's new own record, or nil if it is unchanged
 	receipt      string     // the idempotency id of the write, or ""
-	ticket       uint64     // the state machine's number for a novelty that it has already joined; if 0, the delta is joined once it is durable
+	noveltySeq   uint64     // the state machine's number for a novelty that it has already joined; if 0, the delta is joined once it is durable
 	noRelay      bool       // other replicas are assumed to have the delta, so it is not sent to them; comparisons repair any that do not
-	original     bool       // the write originates here, so no other replica and no ledger has it
+	isLocalWrite bool       // the write originates here, so no other replica and no ledger has it
 	fromLedger   bool       // the delta is from the ledger, which the other replicas apply too
 	noSync       bool       // the entry needs no fsync of its own: see committer.write
 	flush        bool       // the unlogged deltas must be written with this entry
@@ -99,7 +99,7 @@ func (q *queue) put(e *entry, wait bool) error {
 	if q.closed != nil {
 		return q.closed
 	}
-	if q.frozen.Load() && e.original {
+	if q.frozen.Load() && e.isLocalWrite {
 		return &NotCounted{e.variable.id, q.self}
 	}
 

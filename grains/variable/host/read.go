@@ -76,7 +76,7 @@ func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, a
 			return err
 		}
 
-		// A wire.Tail (watch_trail.go) turns the read into a wait for the next novelties. advanceTail calls read only if the
+		// A wire.Tail (watch_buffer.go) turns the read into a wait for the next novelties. advanceTail calls read only if the
 		// watch buffer lacks the Tail's position.
 		if consistency.Tail == nil {
 			return read()

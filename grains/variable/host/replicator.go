@@ -50,7 +50,7 @@ type replicator struct {
 	machine  *replica.Machine
 	effects  []replica.Effect
 	changed  []change      // announced by the state machine since the last batch
-	logging  []replica.Log // the novelties that the state machine has joined but are not durable yet, in the order of their tickets (sequence numbers)
+	logging  []replica.Log // the novelties that the state machine has joined but are not durable yet, by sequence number (Log.Ticket)
 	peers    map[machine.NodeID]*peer
 	reported map[report]bool
 }
@@ -96,7 +96,7 @@ type report struct {
 
 // step passes one input to the state machine, and carries out the effects that it returns. The caller holds mu.
 func (rep *replicator) step(in replica.Input) {
-	rep.effects = rep.machine.Step(rep.age(), in, rep.effects[:0])
+	rep.effects = rep.machine.Step(rep.machineTime(), in, rep.effects[:0])
 	for _, e := range rep.effects {
 		switch e := e.(type) {
 		case replica.Send:
@@ -110,7 +110,7 @@ func (rep *replicator) step(in replica.Input) {
 			rep.progress.noteReceived()
 			rep.logging = append(rep.logging, e)
 			// If the queue is closed, the novelty is never acknowledged, and is sent again after a restart.
-			_ = rep.queue.put(&entry{variable: rep.table.get(e.Key), delta: e.Novelty, ticket: e.Ticket, bulk: true}, false)
+			_ = rep.queue.put(&entry{variable: rep.table.get(e.Key), delta: e.Novelty, noveltySeq: e.Ticket, bulk: true}, false)
 		case replica.Changed:
 			rep.changed = append(rep.changed, change{e.Key, e.Novelty})
 		case replica.Large:
@@ -125,8 +125,8 @@ func (rep *replicator) step(in replica.Input) {
 	clear(rep.effects)
 }
 
-// age returns the state machine's clock.
-func (rep *replicator) age() time.Duration { return rep.cfg.Views.Lull.Now().Sub(rep.start) }
+// machineTime returns the state machine's clock.
+func (rep *replicator) machineTime() time.Duration { return rep.cfg.Views.Lull.Now().Sub(rep.start) }
 
 // report logs a failure to synchronise a variable with a silo, once per pair of variable and silo.
 func (rep *replicator) report(f replica.Failed) {
@@ -256,7 +256,7 @@ func (rep *replicator) deliver(p *peer) {
 		switch message := m.Message; {
 		case !rep.dependencies.isTrusted(): // an unverified host sends nothing
 		case m.Repair && m.Stateless:
-			_ = rep.cfg.Repairs.Notify(p.silo, rep.dependencies.withPair(message, p.silo))
+			_ = rep.cfg.Repairs.Notify(p.silo, rep.dependencies.withSeenOfBothEnds(message, p.silo))
 		case m.Repair || len(message) > rep.cfg.Limit:
 			message, _ = rep.dependencies.withSeen(message, 0)
 			_ = rep.cfg.Repairs.Notify(p.silo, message)
@@ -311,15 +311,15 @@ func (rep *replicator) onBatch(batch []*entry) []change {
 		}
 
 		switch {
-		case e.ticket != 0: // the state machine has received this novelty; one Logged acknowledges all tickets up to its own
-			if i+1 == len(batch) || batch[i+1].ticket == 0 {
-				for len(rep.logging) > 0 && rep.logging[0].Ticket <= e.ticket {
+		case e.noveltySeq != 0: // the state machine has received this novelty; one replica.Logged acknowledges all sequence numbers up to its own
+			if i+1 == len(batch) || batch[i+1].noveltySeq == 0 {
+				for len(rep.logging) > 0 && rep.logging[0].Ticket <= e.noveltySeq {
 					rep.logging[0], rep.logging = replica.Log{}, rep.logging[1:]
 				}
-				rep.step(replica.Logged{Ticket: e.ticket})
+				rep.step(replica.Logged{Ticket: e.noveltySeq})
 			}
 		case e.variable == nil: // a barrier, or a deleted variable
-		case e.wasUnlogged: // watchers were notified, and tick reports the delta as Applied; Add only signals that the hash has changed
+		case e.wasUnlogged: // watchers were notified, and tick reports it as replica.Applied; Machine.Add only signals that the hash has changed
 			rep.machine.Add(e.variable.id, e.variable)
 		case len(e.novelty) > 0:
 			rep.machine.Add(e.variable.id, e.variable)
@@ -329,9 +329,9 @@ func (rep *replicator) onBatch(batch []*entry) []change {
 				rep.machine.Count(e.variable.id)
 			}
 
-			// Local sends the novelty to the other replicas, with three exceptions. A novelty that is too large came from Apply,
-			// which the other replicas call too. With noRelay, they already have it. With noSync, it is a delta of the ledger
-			// that all silos apply, which tick reports as Applied.
+			// replica.Local sends the novelty to the other replicas, with three exceptions. A novelty that is too large came from
+			// Apply, which the other replicas call too. With noRelay, they already have it. With noSync, it is a delta of the
+			// ledger that all silos apply, which tick reports as replica.Applied.
 			if len(e.novelty) <= rep.cfg.Limit-messageOverhead && !e.noRelay && !e.noSync {
 				rep.step(replica.Local{Key: e.variable.id, Novelty: e.novelty, Spare: e.fromLedger})
 			}
@@ -394,7 +394,7 @@ func (rep *replicator) unload(v *variable) bool {
 
 	s := summary{v.Hash(), !v.empty()}
 
-	// Rest makes the state machine keep only the key and the hash. If the table then refuses, Add undoes that.
+	// Machine.Rest makes the state machine keep only the key and the hash. If the table then refuses, Machine.Add undoes that.
 	if !rep.machine.Rest(v.id) {
 		return false
 	}
@@ -460,7 +460,7 @@ func (rep *replicator) lags() map[view.SiloID]replica.Lag {
 	defer rep.mu.Unlock()
 
 	for node, p := range rep.peers {
-		all[p.silo] = rep.machine.Lag(node, rep.age())
+		all[p.silo] = rep.machine.Lag(node, rep.machineTime())
 	}
 
 	return all

@@ -15,7 +15,7 @@ import (
 
 // A store is rolled back if its silo starts from an outdated copy of the directory. Writes outside of transactions leave no trace
 // in the ledger, so the ledger cannot detect that. A store therefore counts its fsyncs, writes the count in the same batch, and
-// keeps the last count of each incarnation. In this file, that count is called a position. An incarnation and a position form a
+// keeps the last count of each incarnation. An incarnation and a count of fsyncs form a
 // Progress, which permanently identifies one state of the store. Session tokens (as stamps) and devices carry such identifiers.
 // When one is presented again, hasLost reports whether the store no longer has that state.
 
@@ -23,31 +23,31 @@ import (
 type Progress struct{ Store, Run, Position uint64 }
 
 const (
-	// stampBits is the number of low bits of a stamp's number that count the stamps issued at one position. The remaining bits
-	// hold a position.
+	// stampBits is the number of low bits of a stamp's number that count the stamps issued between two fsyncs. The remaining bits
+	// hold the count of fsyncs.
 	stampBits = 24
-	// firstPosition is the position of a new incarnation. The stamps of earlier releases have smaller numbers.
-	firstPosition = 1 << 24
+	// firstSyncCount is the count of fsyncs with which a new incarnation starts. The stamps of earlier releases have smaller numbers.
+	firstSyncCount = 1 << 24
 	// maxIncarnations is how many incarnations a store remembers.
 	maxIncarnations = 1024
 )
 
-// Each key in this range holds an incarnation, and its value is that incarnation's last position.
+// Each key in this range holds an incarnation, and its value is that incarnation's last count of fsyncs.
 var incarnationsFrom, incarnationsTo = []byte{0, 'p'}, []byte{0, 'q'}
 
 func incarnationKey(incarnation uint64) []byte {
 	return binary.BigEndian.AppendUint64(slices.Clip(incarnationsFrom), incarnation)
 }
 
-// progress tracks the position of each incarnation of this store. Only the committer advances it.
+// progress tracks the count of fsyncs of each incarnation of this store. Only the committer advances it.
 type progress struct {
 	cfg   *Config
 	queue *queue
 
-	earlier  []Progress // oldest first
-	key      []byte     // the store key of this incarnation
-	position atomic.Uint64
-	received atomic.Int64 // the number of novelties from other replicas that are visible, but not durable yet
+	earlier   []Progress // oldest first
+	key       []byte     // the store key of this incarnation
+	syncCount atomic.Uint64
+	received  atomic.Int64 // the number of novelties from other replicas that are visible, but not durable yet
 }
 
 // beginIncarnation reads the earlier incarnations into p, and adds a new one.
@@ -73,18 +73,18 @@ func (s *store) beginIncarnation(p *progress, incarnation uint64) error {
 	}
 
 	p.key = incarnationKey(incarnation)
-	p.position.Store(firstPosition - 1)
+	p.syncCount.Store(firstSyncCount - 1)
 	return s.sync(p, b)
 }
 
-// sync commits a batch durably, together with the next position. Only one goroutine calls it at a time.
+// sync commits a batch durably, together with the next count of fsyncs. Only one goroutine calls it at a time.
 func (s *store) sync(p *progress, b *pebble.Batch) error {
 	var value [8]byte
-	binary.BigEndian.PutUint64(value[:], p.position.Load()+1)
+	binary.BigEndian.PutUint64(value[:], p.syncCount.Load()+1)
 	_ = b.Set(p.key, value[:], nil)
 	err := s.commit(b, pebble.Sync)
 	if err == nil {
-		p.position.Add(1)
+		p.syncCount.Add(1)
 	}
 
 	return err
@@ -95,7 +95,7 @@ func (h *Host) Progress() Progress { return h.progress.now() }
 
 // now identifies the state that is durable here.
 func (pr *progress) now() Progress {
-	return Progress{uint64(nodeOf(pr.cfg.Self)), pr.cfg.Incarnation, pr.position.Load()}
+	return Progress{uint64(nodeOf(pr.cfg.Self)), pr.cfg.Incarnation, pr.syncCount.Load()}
 }
 
 // noteReceived counts a novelty from another replica that is joined, but not durable yet.
@@ -141,7 +141,7 @@ func (pr *progress) hasLost(s wire.Stamp) bool {
 	earlier := pr.earlier
 	switch index := slices.IndexFunc(earlier, func(old Progress) bool { return old.Run == p.Run }); {
 	// The stamp is from another store, from an earlier release, or from this incarnation, which cannot have been rolled back.
-	case p.Store != now.Store || p.Position < firstPosition || p.Run == now.Run:
+	case p.Store != now.Store || p.Position < firstSyncCount || p.Run == now.Run:
 		return false
 	case index >= 0:
 		return p.Position > earlier[index].Position

@@ -24,8 +24,8 @@ import (
 // states, so a power failure causes no false alarm.
 //
 // A Seen grows with the number of stores, so only messages that can carry a delta include all of it. Comparisons include the
-// entries of their sender and their receiver (withPair), so two silos detect that one of them runs on an outdated copy even if
-// all their hashes are equal. Acknowledgements have no Seen.
+// entries of their sender and their receiver (withSeenOfBothEnds), so two silos detect that one of them runs on an outdated copy
+// even if all their hashes are equal. Acknowledgements have no Seen.
 //
 // mergeSeen compares a message's Seen with this host's, and stops the host in three cases:
 //
@@ -253,7 +253,7 @@ func (d *dependencies) record(hasOwnWrites bool) (record []byte, onDurable func(
 
 	currentProgress := d.progress.now()
 
-	// The record has the position that the batch's fsync will get. d.now, which is sent to other silos, gets that position only
+	// The record has the count of fsyncs that includes the batch's own. d.now, which is sent to other silos, gets that count only
 	// afterwards. The first write of an incarnation also records the last write that the incarnation has found in the store.
 	own := d.now.of(currentProgress.Store)
 	if own.Run != currentProgress.Run {
@@ -292,8 +292,8 @@ func (d *dependencies) withSeen(message []byte, after uint64) (_ []byte, version
 	return appendSeen(message, update), version
 }
 
-// withPair appends to a message the entries of the Seen for this store and for the receiver's store.
-func (d *dependencies) withPair(message []byte, dest view.SiloID) []byte {
+// withSeenOfBothEnds appends to a message the entries of the Seen for this store and for the receiver's store.
+func (d *dependencies) withSeenOfBothEnds(message []byte, dest view.SiloID) []byte {
 	sender := uint64(nodeOf(d.cfg.Self))
 	receiver := uint64(nodeOf(dest))
 
@@ -311,8 +311,8 @@ func (d *dependencies) withPair(message []byte, dest view.SiloID) []byte {
 
 // withSeenFor returns a request or a reply with as much of the Seen as its operation needs.
 func (d *dependencies) withSeenFor(op uint64, message []byte, dest view.SiloID) []byte {
-	if isStateless(op) {
-		return d.withPair(message, dest)
+	if carriesNoDelta(op) {
+		return d.withSeenOfBothEnds(message, dest)
 	}
 
 	message, _ = d.withSeen(message, 0)
@@ -323,8 +323,8 @@ func appendSeen(message []byte, seen Seen) []byte {
 	return wire.AppendElement(slices.Clip(message), seenField, seen, func(b []byte, s Seen) []byte { return s.Append(b) })
 }
 
-// isStateless reports whether neither the requests of an operation nor its replies carry a delta.
-func isStateless(op uint64) bool {
+// carriesNoDelta reports whether neither the requests of an operation nor its replies carry a delta.
+func carriesNoDelta(op uint64) bool {
 	switch op {
 	case opKeys, opHashes, opAll, opShared, opFollowing, opDigest, opCompareHash, opDiffer, opConfirmStamps, opAudit, opLost, opApplied:
 		return true

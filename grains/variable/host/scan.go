@@ -46,8 +46,8 @@ func (h *Host) Scan(kind, from string, each func(key string, state []byte) bool)
 	return h.table.err()
 }
 
-// keysAfter returns the next batch of keys, sorted. It may include variables that the list would filter out.
-func (l list) keysAfter(t *table, kind, after string) (keys []string) {
+// keysAfter returns the next batch of keys, sorted. It may include variables that the listing would filter out.
+func (l listingSpec) keysAfter(t *table, kind, after string) (keys []string) {
 	// A resumed listing may lack the newest variables. Those include old ones that another silo has just handed over.
 	newest := t.unsortedKeys(kind, after)
 

@@ -210,28 +210,28 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	case opBorrow:
 		return h.rightsManager.lend(ctx, from, t, r)
 	case opMutate, opPrepare, opRead, opReadNow, opTail, opAdmit:
-		// An older client is not aware of zones, and may ask a silo that is not a replica: see serve_substitute.go.
-		if from == "" && h.cfg.isSubstitute(t) {
-			return h.serveAsSubstitute(ctx, t, r)
+		// An older client is not aware of zones, and may ask a silo that is not a replica: see serve_proxy.go.
+		if from == "" && h.cfg.isProxy(t) {
+			return h.serveAsProxy(ctx, t, r)
 		}
-		return h.serveUser(ctx, t, r)
+		return h.serveApplication(ctx, t, r)
 	}
 
 	return reply{}, fmt.Errorf("request %d to a host of variables: %w: this silo's release does not know it", r.op, wire.ErrUnsupported)
 }
 
-// serveUser answers a read or a write of an application, if this silo serves the variable.
-func (h *Host) serveUser(ctx context.Context, t target, r request) (reply, error) {
+// serveApplication answers a read or a write of an application, if this silo serves the variable.
+func (h *Host) serveApplication(ctx context.Context, t target, r request) (reply, error) {
 	// A retried write is served even by a silo that has ceased to be a replica.
 	isRetry := r.op == opMutate && r.again && r.once != "" && t.at.view != nil // no other silo has its receipt
 	if err := h.placer.checkServes(t); err != nil && !isRetry {
 		return reply{}, err
 	}
-	return h.answerUser(ctx, t, r)
+	return h.answerApplication(ctx, t, r)
 }
 
-// answerUser answers a read or a write of an application, whether or not this silo is a replica.
-func (h *Host) answerUser(ctx context.Context, t target, r request) (answer reply, err error) {
+// answerApplication answers a read or a write of an application, whether or not this silo is a replica.
+func (h *Host) answerApplication(ctx context.Context, t target, r request) (answer reply, err error) {
 	if r.isUntrusted {
 		ctx = context.WithValue(ctx, untrustedKey{}, true)
 	}

@@ -285,7 +285,7 @@ func (ss *sessions) ensureIncludes(ctx context.Context, t target, s wire.Stamp) 
 	// suffice for a stamp without a count of fsyncs, and if the stamp's incarnation has confirmed stamps to this one. Otherwise the
 	// stamp's silo is asked whether it has lost the state. If it does not answer quickly, the equal hash is accepted.
 	equal := s.Hash != 0 && ss.table.hasHash(t.id, s.Hash)
-	if equal && (progressOf(s).Position < firstPosition || ss.ranConcurrently(s)) {
+	if equal && (progressOf(s).Position < firstSyncCount || ss.ranConcurrently(s)) {
 		return nil
 	}
 

@@ -20,8 +20,8 @@ import (
 )
 
 // The layout of the store. Keys that begin with 0 describe the store itself: its actor (metaKey), the storage silos with which it
-// has last caught up (storageSilosKey), the position of each incarnation (incarnationsFrom), its Seen (seenKey), and the tags of
-// deleted variables (deletedFrom).
+// has last caught up (storageSilosKey), the count of fsyncs of each incarnation (incarnationsFrom), its Seen (seenKey), and the
+// tags of deleted variables (deletedFrom).
 //
 // The variables follow. Under its prefix, each variable has a base (a state), a log of the later deltas by sequence number, and
 // its own record, which holds the data that is private to this store. Receipts come last.
@@ -178,15 +178,15 @@ func openStore(cfg Config) (*store, error) {
 	}
 
 	s.db = db
-	if err := firstError(s.claim(cfg.Actor), s.writeError()); err != nil {
+	if err := firstError(s.bindToActor(cfg.Actor), s.writeError()); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 
 	return s, nil
 }
 
-// claim writes the actor into a new store. For a store that belongs to another actor it returns a *ForeignStore.
-func (s *store) claim(actor crdt.Actor) error {
+// bindToActor writes the actor into a new store. For a store that belongs to another actor it returns a *ForeignStore.
+func (s *store) bindToActor(actor crdt.Actor) error {
 	b, closer, err := s.db.Get(metaKey)
 	if errors.Is(err, pebble.ErrNotFound) {
 		b := s.db.NewBatch()

@@ -42,10 +42,10 @@ type family struct {
 	sorted   []*variable // the variables of byKey, sorted by key; replaced, never modified
 	unsorted []*variable // the variables that are not in sorted yet; only appended to, or replaced
 
-	moves       int        // counts how often variables were unloaded or loaded
-	movesAtSort int        // the value of moves when sorted was built
-	stale       int        // an upper bound on the number of unloaded variables in sorted and unsorted
-	sorting     sync.Mutex // held while sorted is replaced; it comes before table.mu
+	residencyChanges       int        // counts how often variables were unloaded or loaded
+	residencyChangesAtSort int        // the value of residencyChanges when sorted was built
+	stale                  int        // an upper bound on the number of unloaded variables in sorted and unsorted
+	sorting                sync.Mutex // held while sorted is replaced; it comes before table.mu
 }
 
 // get returns a variable for use, or nil if there is none here. It loads an unloaded variable.
@@ -125,11 +125,11 @@ func (t *table) sortedOf(kind string) []*variable {
 	t.mu.RLock()
 	sorted := f.sorted
 	unsorted := f.unsorted
-	moves := f.moves
+	residencyChanges := f.residencyChanges
 	stale := f.stale
 
 	// Variables that are added during the sort come after the first n, and stay unsorted.
-	moved := f.movesAtSort != moves
+	moved := f.residencyChangesAtSort != residencyChanges
 	n := len(unsorted)
 	t.mu.RUnlock()
 
@@ -149,7 +149,7 @@ func (t *table) sortedOf(kind string) []*variable {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	f.sorted, f.unsorted, f.movesAtSort = sorted, slices.Clone(f.unsorted[n:]), moves
+	f.sorted, f.unsorted, f.residencyChangesAtSort = sorted, slices.Clone(f.unsorted[n:]), residencyChanges
 	if moved {
 		f.stale -= stale
 	}
@@ -162,7 +162,7 @@ func (t *table) sortedOf(kind string) []*variable {
 func (t *table) after(kind, key string) []*variable {
 	t.mu.RLock()
 	var all []*variable
-	if f := t.kinds[kind]; f != nil && f.movesAtSort == f.moves {
+	if f := t.kinds[kind]; f != nil && f.residencyChangesAtSort == f.residencyChanges {
 		all = f.sorted
 	}
 	t.mu.RUnlock()

@@ -16,11 +16,11 @@ import (
 // methods of the table that must also consider stubs.
 //
 // A family is the table's part for one kind. It has each variable either in byKey or in stubs. Its lists sorted and unsorted are
-// used for listings, and may still contain variables that were unloaded, which family.stale counts. family.moves counts every
-// load and unload, so a reader that has released table.mu can detect that one has happened.
+// used for listings, and may still contain variables that were unloaded, which family.stale counts. family.residencyChanges counts
+// every load and unload, so a reader that has released table.mu can detect that one has happened.
 type stub struct {
 	summary
-	serial int // family.moves at the time of unloading, so it differs each time
+	serial int // family.residencyChanges at the time of unloading, so it differs each time
 }
 
 func (s stub) encode() []byte {
@@ -56,11 +56,11 @@ func (t *table) unload(v *variable, s summary) bool {
 
 	f := t.family(v.id.Kind(), v.lattice)
 	v.unloaded.Store(true)
-	f.moves++
+	f.residencyChanges++
 	f.stale++
 
 	if s.hash != 0 {
-		f.stubs.put(v.id.Key(), stub{s, f.moves}.encode())
+		f.stubs.put(v.id.Key(), stub{s, f.residencyChanges}.encode())
 	}
 
 	f.byKey.Delete(v.id.Key())
@@ -107,7 +107,7 @@ func (t *table) lookUp(id wire.ID, load bool) *variable {
 		untouched := f.stubOf(id.Key()) == s // otherwise the state that was read may be outdated, or not durable
 		if untouched && load {
 			f.stubs.drop(id.Key())
-			f.moves++
+			f.residencyChanges++
 			t.put(f, v)
 
 			if !s.nonEmpty {
@@ -176,18 +176,18 @@ func (t *table) ids(yield func(wire.ID) bool) {
 // missing from both, but a few may be in both. The arguments of each are valid during the call, which must not use the
 // table.
 func (t *table) withStubs(kind, from string, each func(key []byte, s stub) bool, loaded func() []*variable) []*variable {
-	moves := func() int {
+	residencyChanges := func() int {
 		t.mu.RLock()
 		defer t.mu.RUnlock()
 
 		if f := t.kinds[kind]; f != nil {
-			return f.moves
+			return f.residencyChanges
 		}
 
 		return 0
 	}
 
-	before := moves()
+	before := residencyChanges()
 	all := loaded()
 	t.mu.RLock()
 	if f := t.kinds[kind]; f != nil {
@@ -195,7 +195,7 @@ func (t *table) withStubs(kind, from string, each func(key []byte, s stub) bool,
 	}
 	t.mu.RUnlock()
 
-	if moves() != before { // a variable that was loaded in between cannot be unloaded again this soon
+	if residencyChanges() != before { // a variable that was loaded in between cannot be unloaded again this soon
 		all = mergeSorted(loaded(), all, byKey)
 	}
 

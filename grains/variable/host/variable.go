@@ -37,7 +37,7 @@ type variable struct {
 	first, next uint64 // the log's sequence numbers: [first, next)
 	joinedOwn   []byte // the own record as of the last write that is joined into the object
 	touched     bool   // the current batch has written to its log
-	closing     bool   // closeGaps has queued a delta, and its log is rewritten after that: see variable_gaps.go
+	closingGaps bool   // closeGaps has queued a delta, and its log is rewritten after that: see variable_gaps.go
 }
 
 // largeBytes is the stored size above which a variable counts as large. For example, a large variable is not hashed for each

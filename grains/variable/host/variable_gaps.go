@@ -19,8 +19,8 @@ type gapCloser interface {
 // If so, the caller postpones its rewrite. The next call returns false immediately, so that the rewrite takes place. Only the
 // committer calls it.
 func (v *variable) closeGaps(cfg *Config, q *queue) bool {
-	v.closing = !v.closing
-	if !v.closing {
+	v.closingGaps = !v.closingGaps
+	if !v.closingGaps {
 		return false
 	}
 
@@ -36,6 +36,6 @@ func (v *variable) closeGaps(cfg *Config, q *queue) bool {
 		cfg.Logger.Error("variable: gaps are left in its state", "variable", v.id.String(), "error", err)
 	}
 
-	v.closing = err == nil && len(delta) > 0 && q.put(&entry{variable: v, delta: delta}, false) == nil
-	return v.closing
+	v.closingGaps = err == nil && len(delta) > 0 && q.put(&entry{variable: v, delta: delta}, false) == nil
+	return v.closingGaps
 }

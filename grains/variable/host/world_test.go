@@ -194,7 +194,7 @@ func (w *world) startAll() (hosts []*Host) {
 	// The collectors of a new cluster must not carry the first writes of a test, nor add to its counts of requests.
 	if w.nodes[0].incarnation == 1 && len(w.cut) == 0 && !w.hooks.ignoreGuarantees.On() {
 		w.eventually("all histories are settled", func() bool {
-			return !slices.ContainsFunc(hosts, func(h *Host) bool { return !h.placement.Load().history.isSettled() })
+			return !slices.ContainsFunc(hosts, func(h *Host) bool { return !h.placement.Load().history.canIgnoreEarlierEpochs() })
 		})
 
 		w.mu.Lock()

@@ -124,7 +124,7 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 
 	appliedPos = h.position.now()
 	t := target{h.placement.Load(), k, id}
-	if inTransaction && !t.isSettled() && observesPast(k.Lattice, op) {
+	if inTransaction && !t.canIgnoreEarlierEpochs() && observesPast(k.Lattice, op) {
 		if err := h.fetchCommitted(ctx, t); err != nil {
 			return nil, 0, err
 		}
@@ -136,7 +136,7 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 	}
 
 	// Some additions need no preparation. Skipping it leaves the variable's unlogged deltas unjoined.
-	if v != nil && v.isPlain(op) && h.table.err() == nil {
+	if v != nil && v.needsNoPreparation(op) && h.table.err() == nil {
 		return bytes.Clone(op), appliedPos, nil
 	}
 

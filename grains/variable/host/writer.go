@@ -95,7 +95,7 @@ func (w *writer) enqueue(v *variable, op []byte, p *placement, receipt string, a
 		return nil, err
 	}
 
-	e := &entry{variable: v, delta: delta, own: own, at: p, original: true, receipt: receipt, done: make(chan error, 1)}
+	e := &entry{variable: v, delta: delta, own: own, at: p, isLocalWrite: true, receipt: receipt, done: make(chan error, 1)}
 	e.handoverDue = !p.holds(w.cfg.Kinds[v.id.Kind()].Variable(), v.id) // even a former replica lends rights, and accepts retries
 	if bytes.Equal(own, v.own) {
 		e.own = nil

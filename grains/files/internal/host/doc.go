@@ -2,10 +2,10 @@
 //
 // The ledger holds four types of values for them:
 //
-//	record    one per file, under its store and key. It holds the random name of the bytes
-//	marker    one for each name that has bytes, or may get some, and that no record refers to
+//	record    one per file, under its store and key. It holds the random object name of the bytes
+//	marker    one for each object name that has bytes, or may get some, and that no record refers to
 //	account   one per owner and store: the total size of the owner's records and markers, as a varint
-//	checksum  one per file, over the names of its markers, stored like an account. An erasure checks with it that a scan found them all
+//	checksum  one per file, over the object names of its markers, stored like an account. With it an erasure checks that a scan found them all
 //
 // An upload commits a cleanup marker together with its quota reservation, and then writes the bytes. One transaction then
 // replaces the marker with the record, and creates a marker for the bytes of the old record. All stored bytes therefore always
@@ -15,8 +15,9 @@
 //
 //   - Before the bytes of an upload are removed, a transaction flags its marker as abandoned. The upload's own transaction reads
 //     that marker, so only one of the two commits.
-//   - A name with a marker is kept while any live silo uses it. An upload registers its name as in use before the marker
-//     exists. A download registers a name before the ledger confirms that the record is still current. A backup uses all names.
+//   - An object with a marker is kept while any live silo uses it. An upload registers its object name as in use before the marker
+//     exists. A download registers an object name before the ledger confirms that the record is still current. A backup uses all
+//     objects.
 //
 // The silo that creates a marker for old bytes removes them immediately if it can. One silo sweeps all markers once a minute.
 //
@@ -27,11 +28,12 @@
 //
 // The [glossary] defines the common terms. This package also uses these:
 //   - A store is a declared collection of files. The provider keeps their bytes, in a directory or a bucket.
-//   - A name is the random name of one upload's bytes at the provider, and not a file's key. Callers see it as the file's tag.
+//   - An object is the bytes of one upload at the provider. Its object name is random, and is not the file's key. Callers see it
+//     as the file's tag.
 //   - A cleanup marker, or marker (seam.Note), is a value in the ledger for bytes that no record refers to.
 //   - Bytes are released when their record is replaced or deleted.
-//   - A change is one transaction over the values above.
-//   - Tidy removes the bytes that this silo has just released. The sweep removes the bytes that any silo has left behind.
+//   - Tidy, the cleanup loop of a silo, removes the bytes that this silo has just released. The sweep removes the bytes that any
+//     silo has left behind.
 //   - A transaction commits only if everything that it has read is still current, and otherwise runs again. A read-only
 //     transaction is validated in the same way.
 //   - An incarnation is a silo from when it joins the cluster until it stops or joins again. seam.Silo.Life ends with it.

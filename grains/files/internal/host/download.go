@@ -15,16 +15,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Open marks the name of a file's bytes as in use before the ledger confirms the record, so that no silo removes the bytes while
-// the reader is open. The reader streams the bytes from the provider. If it has read from offset 0 without seeking, it verifies
-// the record's hash before it returns the last bytes.
+// Open marks the object name of a file's bytes as in use before the ledger confirms the record, so that no silo removes the bytes
+// while the reader is open. The reader streams the bytes from the provider. If it has read from offset 0 without seeking, it
+// verifies the record's hash before it returns the last bytes.
 
 // reader reads the bytes of one record. It contacts the provider only on the first Read.
 type reader struct {
 	*Host
 	ctx    context.Context
 	cancel context.CancelFunc
-	done   func() // marks the name as no longer in use
+	done   func() // marks the object as no longer in use
 	id     wire.ID
 	record seam.Record
 
@@ -46,7 +46,7 @@ func (h *Host) Open(ctx context.Context, id wire.ID) (io.ReadSeekCloser, seam.In
 func (h *Host) open(ctx context.Context, id wire.ID) (*reader, seam.Info, error) {
 	done := func() {}
 
-	// The transaction may run several times, and only the name from its last attempt stays in use.
+	// The transaction may run several times, and only the object from its last attempt stays in use.
 	record, err := h.find(ctx, id, func(r seam.Record) {
 		done()
 		done = h.markInUse(r.Name)

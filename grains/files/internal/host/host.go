@@ -12,9 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file contains the Host, the requests that transfer no bytes (Stat, Delete, Used), and the reference counts of the names
-// that uploads and downloads use on this silo. Before a silo removes bytes, it asks all silos through InUse whether the name is
-// in use (sweep.go). Only a failed upload removes its own bytes without asking. Any goroutine may call a Host.
+// This file contains the Host, the requests that transfer no bytes (Stat, Delete, Used), and the reference counts of the objects
+// that uploads and downloads use on this silo. An object is the bytes of one upload, under a random name at the provider. Before a
+// silo removes bytes, it asks all silos through InUse whether their object is in use (sweep.go). Only a failed upload removes its
+// own bytes without asking. Any goroutine may call a Host.
 
 const (
 	// maxKey is the maximum length of a key's text form, in bytes.
@@ -26,13 +27,13 @@ const (
 // Host implements seam.Host.
 type Host struct {
 	silo seam.Silo
-	// released queues the names whose bytes Tidy should remove. When it is full, further names are left to the sweep.
+	// released queues the objects that the cleanup loop (Tidy) should remove. When it is full, further objects are left to the sweep.
 	released chan removal
 
 	mu   sync.Mutex
-	uses map[string]int // how many uploads and downloads use each name
+	uses map[string]int // how many uploads and downloads use each object, by its name
 
-	corrupt              sync.Map // the names whose bytes had a wrong hash or were truncated; see reader.recheck
+	corrupt              sync.Map // the names of the objects that had a wrong hash or were truncated; see reader.recheck
 	failing              wire.Failing
 	damaged              atomic.Pointer[damage]
 	uploaded, downloaded atomic.Int64 // bytes
@@ -74,7 +75,7 @@ func (h *Host) storeOf(ctx context.Context, id wire.ID) (*seam.Store, error) {
 	return store, nil
 }
 
-// markInUse prevents the removal of a name's bytes until done is called. done may be called more than once.
+// markInUse prevents the removal of the named object until done is called. done may be called more than once.
 func (h *Host) markInUse(name string) (done func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -106,7 +107,7 @@ func (h *Host) InUse(names []string) (used []string) {
 }
 
 // withSiloLifetime returns a context that also ends with the silo's incarnation. A transfer must end then, because other silos
-// no longer ask that incarnation which names it uses.
+// no longer ask that incarnation which objects it uses.
 func (h *Host) withSiloLifetime(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stopWatching := context.AfterFunc(h.silo.Life, func() { cancel(errStopped) })

@@ -26,8 +26,8 @@ const idleTimeout = time.Minute
 func (h *Host) ServeFile(w http.ResponseWriter, r *http.Request, q seam.Request) error {
 	switch r.Method {
 	case http.MethodPut:
-		if r.Header[checkHeader] != nil {
-			return h.serveCheck(w, r, q)
+		if r.Header[dryRunHeader] != nil {
+			return h.serveDryRun(w, r, q)
 		}
 		return h.servePut(w, r, q)
 	case http.MethodDelete:
@@ -67,16 +67,16 @@ func conditionOf(header http.Header) condition {
 	}
 }
 
-// checkHeader turns a PUT into a dry run, which checks whether an upload of the given size would be accepted. This is useful
+// dryRunHeader turns a PUT into a dry run, which checks whether an upload of the given size would be accepted. This is useful
 // because a server closes the connection when it refuses a large body, and many clients then lose the response.
-const checkHeader = "Martinelli-Check-Size"
+const dryRunHeader = "Martinelli-Check-Size"
 
-// serveCheck serves a dry run. It stores nothing, and ignores preconditions. Clients send a precondition that always fails,
-// because release 0.4 ignores checkHeader.
-func (h *Host) serveCheck(w http.ResponseWriter, r *http.Request, q seam.Request) error {
-	size, err := strconv.ParseInt(r.Header.Get(checkHeader), 10, 64)
+// serveDryRun serves a dry run. It stores nothing, and ignores preconditions. Clients send a precondition that always fails,
+// because release 0.4 ignores dryRunHeader.
+func (h *Host) serveDryRun(w http.ResponseWriter, r *http.Request, q seam.Request) error {
+	size, err := strconv.ParseInt(r.Header.Get(dryRunHeader), 10, 64)
 	if err != nil || size < 0 {
-		return &wire.Invalid{What: "the header " + checkHeader, Value: "wrong", Reason: "it is not a number of bytes", Example: "1048576"}
+		return &wire.Invalid{What: "the header " + dryRunHeader, Value: "wrong", Reason: "it is not a number of bytes", Example: "1048576"}
 	}
 
 	params := seam.Upload{Size: size, Type: r.Header.Get("Content-Type"), Owner: q.Principal, Counted: true}
@@ -85,7 +85,7 @@ func (h *Host) serveCheck(w http.ResponseWriter, r *http.Request, q seam.Request
 		return err
 	}
 
-	u.isCheck = true
+	u.isDryRun = true
 	if _, err := u.reserve(r.Context(), 0); err != nil {
 		return err
 	}

@@ -18,13 +18,13 @@ import (
 
 // This file removes bytes that no longer belong to any file. There are three callers of remove. Tidy runs on one goroutine of
 // each silo, for the bytes that this silo has just released. Sweep runs periodically on one silo, over all markers. Erase runs for
-// one key. remove skips the names that any silo uses. For each other name it deletes the bytes at the provider, and only then the
-// cleanup marker that the ledger holds for those bytes.
+// one key. remove skips the objects (the bytes of one upload, under a random name) that any silo uses. It deletes each other
+// object at the provider, and only then the cleanup marker that the ledger holds for those bytes.
 
 const (
-	// Silos are asked about inUseBatchSize names at a time, and up to removeConcurrency names are removed in parallel.
+	// Silos are asked about inUseBatchSize objects at a time, and up to removeConcurrency objects are removed in parallel.
 	inUseBatchSize, removeConcurrency = 256, 8
-	// removeTimeout is the timeout for the removal of one name.
+	// removeTimeout is the timeout for the removal of one object.
 	removeTimeout = 30 * time.Second
 	// refundTime is how long a deletion or a replacement waits for the old bytes to be removed, which frees their part of the
 	// owner's quota.
@@ -36,7 +36,7 @@ const (
 	minScanDelay, maxScanDelay = 10 * time.Millisecond, 2 * time.Second
 )
 
-// removal asks Tidy to remove the bytes of a released name.
+// removal asks Tidy to remove an object whose record was replaced or deleted.
 type removal struct {
 	name        string
 	onAttempted func()
@@ -160,9 +160,9 @@ func (h *Host) scanMarkers(ctx context.Context, match func(seam.Note) bool) (map
 	return markers, cmp.Or(err, decodeErr)
 }
 
-// remove removes the bytes of the given markers, and then the markers. anyInUse is true if it has skipped names that are in use. No
+// remove removes the bytes of the given markers, and then the markers. anyInUse is true if it has skipped objects that are in use. No
 // new download can start on released bytes, so their marker is deleted immediately. An upload that no silo uses has failed or
-// crashed. One of its requests may still be running at the provider, so it does not count as settled (see removeUpload).
+// crashed. One of its requests may still be running at the provider, so removeUpload is called with providerDone false.
 func (h *Host) remove(ctx context.Context, markers map[string]seam.Note) (anyInUse bool, failure error) {
 	for names := range slices.Chunk(slices.Collect(maps.Keys(markers)), inUseBatchSize) {
 		used, err := h.silo.InUse(ctx, names)
@@ -193,10 +193,10 @@ func (h *Host) remove(ctx context.Context, markers map[string]seam.Note) (anyInU
 	return anyInUse, failure
 }
 
-// removeUpload abandons an upload, and removes its bytes. It does nothing if the upload has committed. settled is true if no
+// removeUpload abandons an upload, and removes its bytes. It does nothing if the upload has committed. providerDone is true if no
 // request of the upload can still be running at the provider. Otherwise the marker stays for lateWriteWindow, so that sweeps remove
 // bytes that are written late.
-func (h *Host) removeUpload(ctx context.Context, name string, settled bool) error {
+func (h *Host) removeUpload(ctx context.Context, name string, providerDone bool) error {
 	var n seam.Note
 	err := h.transact(ctx, func(v *values) error {
 		n = v.marker(name)
@@ -211,11 +211,11 @@ func (h *Host) removeUpload(ctx context.Context, name string, settled bool) erro
 		return err
 	}
 
-	return h.removeBytes(ctx, name, settled || time.Since(n.Abandoned).Abs() > lateWriteWindow)
+	return h.removeBytes(ctx, name, providerDone || time.Since(n.Abandoned).Abs() > lateWriteWindow)
 }
 
-// removeBytes deletes the bytes of a name at the provider, and then refunds them to the owner's quota. If deleteMarker is set, it
-// also deletes their marker.
+// removeBytes deletes an object at the provider, and then refunds its size to the owner's quota. If deleteMarker is set, it
+// also deletes its marker.
 func (h *Host) removeBytes(ctx context.Context, name string, deleteMarker bool) error {
 	if err := h.silo.Provider.Delete(ctx, name); err != nil {
 		return fmt.Errorf("%w: %w", seam.ErrStorage, err)

@@ -20,10 +20,10 @@ import (
 )
 
 // An upload has three steps, of which the first two run on the caller's goroutine. reserve commits a cleanup marker (seam.Note)
-// to the ledger for a new random name, and reserves space in the owner's quota. write streams the bytes to the provider. commit
-// replaces the marker with the file's record, and releases the bytes of the old file. If write or commit fails, finish removes
-// the bytes, or leaves them to the sweep, which finds them by their marker. An upload of unknown size extends its reservation as
-// its bytes arrive.
+// to the ledger for a new random object name, and reserves space in the owner's quota. write streams the bytes to the provider.
+// commit replaces the marker with the file's record, and releases the bytes of the old file. If write or commit fails, finish
+// removes the bytes, or leaves them to the sweep, which finds them by their marker. An upload of unknown size extends its
+// reservation as its bytes arrive.
 
 const (
 	// maxType is the maximum length of a media type, in bytes.
@@ -43,12 +43,12 @@ const (
 type upload struct {
 	*Host
 	seam.Upload
-	id      wire.ID
-	store   *seam.Store
-	allows  condition
-	name    string
-	account string // the key of the owner's account; empty unless the upload counts towards a quota
-	isCheck bool   // a dry run: reserve only reports whether the upload would fit
+	id       wire.ID
+	store    *seam.Store
+	allows   condition
+	name     string
+	account  string // the key of the owner's account; empty unless the upload counts towards a quota
+	isDryRun bool   // a dry run: reserve only reports whether the upload would fit
 }
 
 // Put implements seam.Host.
@@ -104,8 +104,8 @@ func (u *upload) finish(ctx context.Context, r seam.Record, failure error, done 
 			cleanupCtx, cancel := context.WithTimeout(u.silo.Life, cleanupTimeout)
 			defer cancel()
 			// If the provider's Put was interrupted or has failed, its request may still store bytes later.
-			settled := ctx.Err() == nil && !errors.Is(res.err, seam.ErrStorage)
-			_ = u.removeUpload(cleanupCtx, u.name, settled) // the sweep retries, and reports any error
+			providerDone := ctx.Err() == nil && !errors.Is(res.err, seam.ErrStorage)
+			_ = u.removeUpload(cleanupCtx, u.name, providerDone) // the sweep retries, and reports any error
 		}
 
 		done()
@@ -233,7 +233,7 @@ func (u *upload) reserve(ctx context.Context, received int64) (reserved int64, e
 			}
 		}
 
-		if !u.isCheck {
+		if !u.isDryRun {
 			v.setMarker(u.name, seam.Note{File: fileOf(u.id), Account: u.account, Reserved: uint64(chargeOf(reserved))})
 		}
 

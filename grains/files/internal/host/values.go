@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file reads and writes the records, markers, accounts and checksums in the ledger, inside Host.change. That method runs a
+// This file reads and writes the records, markers, accounts and checksums in the ledger, inside Host.transact. That method runs a
 // function as a transaction, possibly several times. All writes of markers go through setMarker, which keeps the owner's account and
 // the file's checksum consistent with them. A cleanup marker (seam.Note) stands for bytes that no record refers to.
 
@@ -34,7 +34,7 @@ func accountOf(kind, owner string) string { return hashOf(kind, owner) }
 // owner's account.
 func fileOf(id wire.ID) string { return hashOf("notes of "+id.Kind(), id.Key()) }
 
-// checksumTerm returns what the marker of a name adds to the checksum of its file.
+// checksumTerm returns what the marker of an object adds to the checksum of its file.
 func checksumTerm(name string) int64 { return 1 + int64(xxh3.HashString(name)>>32) }
 
 // values decodes the ledger's values during one attempt of a transaction. After an error all values read as absent, and the
@@ -83,7 +83,7 @@ func (v *values) replaceable(id wire.ID, allows condition) (seam.Record, error) 
 	return r, nil
 }
 
-// marker returns the marker of a name. Its File is empty if there is no marker.
+// marker returns the marker of an object. Its File is empty if there is no marker.
 func (v *values) marker(name string) seam.Note {
 	n, err := seam.DecodeNote(v.get(wire.NewID(seam.NotesKind, name)))
 	v.err = cmp.Or(v.err, err)

@@ -61,10 +61,10 @@ func (d *uncertainEntries) update(previous, entries map[string]struct{}) {
 	now := time.Now()
 	d.since = nil
 	for entry := range entries {
-		mark, output, _ := record.Parse(entry)
+		tag, output, _ := record.Parse(entry)
 		_, wasKnown := previous[entry]
 		since, hasSince := before[output]
-		if mark == record.Doubtful && (!wasKnown || !hasSince) {
+		if tag == record.Doubtful && (!wasKnown || !hasSince) {
 			d.set(output, now)
 		} else if _, done := d.since[output]; hasSince && !done { // an element stays uncertain even if it is written later
 			d.set(output, since)
@@ -136,8 +136,8 @@ func (t *turn) Forget(ctx context.Context, variable wire.ID, elems []string) err
 	}
 
 	return t.removeEntries(ctx, func(entry string) bool {
-		mark, output, _ := record.Parse(entry)
-		return mark == record.Doubtful && outputs[output]
+		tag, output, _ := record.Parse(entry)
+		return tag == record.Doubtful && outputs[output]
 	})
 }
 

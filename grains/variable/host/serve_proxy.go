@@ -11,18 +11,18 @@ import (
 )
 
 // Clients of earlier releases compute the replicas of a variable without regard to zones. The first silo that they ask is a
-// replica. If that one is down, the next silos that they ask may not be replicas. Such a silo acts as a substitute for the
-// replicas instead of refusing: Host.serve calls serveAsSubstitute, which usually forwards the request.
+// replica. If that one is down, the next silos that they ask may not be replicas. Such a silo acts as a proxy for the
+// replicas instead of refusing: Host.serve calls serveAsProxy, which usually forwards the request.
 
-// isSubstitute reports whether this silo serves clients of a variable without being a replica.
-func (c *Config) isSubstitute(t target) bool {
+// isProxy reports whether this silo serves clients of a variable without being a replica.
+func (c *Config) isProxy(t target) bool {
 	own, _ := memberOf(t.at.view, c.Self)
 	return own.State == view.Active && t.at.view.Zoned() && !isReplica(t.at.view, t.kind, t.id, own.ID)
 }
 
-// serveAsSubstitute forwards a client's request to a replica. A write with an idempotency id is instead made here, as at a former
+// serveAsProxy forwards a client's request to a replica. A write with an idempotency id is instead made here, as at a former
 // replica, because the client retries it at this silo and its receipt must therefore be here.
-func (h *Host) serveAsSubstitute(ctx context.Context, t target, r request) (reply, error) {
+func (h *Host) serveAsProxy(ctx context.Context, t target, r request) (reply, error) {
 	if r.op != opMutate || r.once == "" {
 		// Do not prefer this silo's zone, because the client must find its writes at whichever silo it asks next.
 		return h.remote.sendToReplica(ctx, r, "", r.op != opMutate)
@@ -31,7 +31,7 @@ func (h *Host) serveAsSubstitute(ctx context.Context, t target, r request) (repl
 		return reply{}, err
 	}
 
-	answer, err := h.answerUser(ctx, t, r)
+	answer, err := h.answerApplication(ctx, t, r)
 	replicas := t.replicas()
 	if i := slices.IndexFunc(replicas, func(m view.Member) bool { return m.Alive() }); err == nil && i >= 0 {
 		// The client reads there next. If this fails, the write is handed over in the background.

@@ -29,10 +29,10 @@ const (
 	// maxWaiting limits the waiting requests of other nodes, because they count against the same limit as grain calls. Further
 	// watchers are answered immediately, and poll.
 	maxWaiting = 1 << 12
-	// smallTail limits the size of the novelties in the reply to an untrusted user's request that has waited. One write may end
-	// thousands of waits, for which no memory is reserved. A larger reply only signals that there are changes. The user's silo
-	// then reserves memory, and asks again.
-	smallTail = 4 << 10
+	// maxUntrustedReplyBytes limits the size of the novelties in the reply to an untrusted user's request that has waited. One
+	// write may end thousands of waits, for which no memory is reserved. A larger reply only signals that there are changes. The
+	// user's silo then reserves memory, and asks again.
+	maxUntrustedReplyBytes = 4 << 10
 )
 
 // watchBuffers keeps the buffer of each watched variable, and answers the watchers. Its lock is a leaf, except in
@@ -110,16 +110,16 @@ func (wb *watchBuffers) expire(now time.Time) {
 	}
 }
 
-// isCurrent is the body of a reply that reaches the end of the buffer. It is sent only to a request with resumed set, which stands
-// for wire.Tail.Now here: the reader does not wait for a change, and must end up as current as after a normal read. Earlier
+// endOfBufferBody is the body of a reply that reaches the end of the buffer. It is sent only to a request with resumed set, which
+// stands for wire.Tail.Now here: the reader does not wait for a change, and must end up as current as after a normal read. Earlier
 // releases ignore that flag and send no body, so the reader then reads the state.
-var isCurrent = []byte{1}
+var endOfBufferBody = []byte{1}
 
 // after returns the novelties of a variable starting at number, up to limit bytes. bufferID is the id of the buffer that the
 // watcher knows. reply.version and reply.at hold the next position, and reply.more means that the watcher must read the state. If
 // there is nothing new, after returns a channel that is closed at the next novelty. It creates a buffer if there is none.
 //
-// If small is set and the novelties have more than smallTail bytes, it returns none of them, and sets reply.answered.
+// If small is set and the novelties have more than maxUntrustedReplyBytes bytes, it returns none of them, and sets reply.answered.
 func (wb *watchBuffers) after(id wire.ID, bufferID, number uint64, limit int, small bool) (answer reply, novelties [][]byte, grown <-chan struct{}) {
 	wb.mu.Lock()
 	defer wb.mu.Unlock()
@@ -145,7 +145,7 @@ func (wb *watchBuffers) after(id wire.ID, bufferID, number uint64, limit int, sm
 		if t.grown == nil {
 			t.grown = make(chan struct{})
 		}
-		answer.body = isCurrent
+		answer.body = endOfBufferBody
 		return answer, nil, t.grown
 	}
 
@@ -154,7 +154,7 @@ func (wb *watchBuffers) after(id wire.ID, bufferID, number uint64, limit int, sm
 		if size > limit {
 			break
 		}
-		if small && size > smallTail {
+		if small && size > maxUntrustedReplyBytes {
 			return reply{version: t.id, at: number, answered: true}, nil, nil
 		}
 	}
@@ -168,14 +168,14 @@ func (wb *watchBuffers) after(id wire.ID, bufferID, number uint64, limit int, sm
 	}
 
 	if answer.at == end {
-		answer.body = isCurrent
+		answer.body = endOfBufferBody
 	}
 
 	return answer, slices.Clone(t.novelties[number-t.first : answer.at-t.first]), nil
 }
 
 // serveTail answers opTail. request.version is the buffer's id, and request.from is the number of the next novelty. request.pages
-// marks the second request after smallTail was exceeded, which gets the whole answer and does not wait.
+// marks the second request after maxUntrustedReplyBytes was exceeded, which gets the whole answer and does not wait.
 func (wb *watchBuffers) serveTail(ctx context.Context, id wire.ID, r request) (reply, error) {
 	defer wb.waiting.Add(-1)
 	if wb.waiting.Add(1) > maxWaiting || r.pages {
@@ -261,7 +261,7 @@ func (h *Host) tailAt(ctx context.Context, t target, r request, serve func() (re
 func advanceTail(t *wire.Tail, id wire.ID, ask func(request) (reply, error), read func() error) error {
 	r := request{op: opTail, kind: id.Kind(), key: id.Key(), version: t.Trail, from: t.Number, pages: t.Now, resumed: t.Now}
 	answer, err := ask(r)
-	if err == nil && answer.answered { // see smallTail
+	if err == nil && answer.answered { // see maxUntrustedReplyBytes
 		r.pages = true
 		answer, err = ask(r)
 	}

@@ -16,15 +16,15 @@ import (
 // flat-map and filter operators downstream of it. Readers of such a node use one more instance, which merges the parts. A node
 // whose sources are on every silo may also have local instances. Silos and clients compute the plan from their own kinds.
 
-// site identifies an instance. Most nodes have one site, whose name is the node's name.
-type site struct {
+// instanceID identifies an instance. Most nodes have one instance, whose name is the node's name.
+type instanceID struct {
 	node        string
 	part, parts int  // for a split node; part counts from 1, and 0 means the whole output
 	local       bool // the silo that is asked computes the output from its own replicas
 }
 
-// name returns the site's name in messages. Its hash determines the slot of the instance.
-func (s site) name() string {
+// name returns the instance's name in messages. Its hash determines the slot of the instance.
+func (s instanceID) name() string {
 	switch {
 	case s.local:
 		return s.node + "\x00local"
@@ -35,10 +35,10 @@ func (s site) name() string {
 	return s.node
 }
 
-// siteOf parses a site name. If the name is malformed, the name of the resulting site differs from it.
-func siteOf(name string) site {
+// parseInstanceID parses the name of an instance. If the name is malformed, the name of the resulting ID differs from it.
+func parseInstanceID(name string) instanceID {
 	node, rest, _ := strings.Cut(name, "\x00")
-	s := site{node: node, local: rest == "local"}
+	s := instanceID{node: node, local: rest == "local"}
 	if part, parts, ok := strings.Cut(rest, "/"); ok {
 		s.part, _ = strconv.Atoi(part)
 		s.parts, _ = strconv.Atoi(parts)
@@ -48,11 +48,11 @@ func siteOf(name string) site {
 }
 
 // share returns the subset of variables that a part of a source follows.
-func (s site) share() view.Share {
+func (s instanceID) share() view.Share {
 	return view.Share{Kind: s.node, By: s.node, Slots: view.SlotsWhere(func(slot int) bool { return slot%s.parts == s.part-1 })}
 }
 
-// plan describes which instances a graph has. It is immutable.
+// plan is the execution plan: it describes which instances a graph has. It is immutable.
 type plan struct {
 	keyed      map[string]bool // whether a node could be split
 	parts      map[string]int  // the number of parts of each split node: a family, and the element-wise operators downstream of it
@@ -91,29 +91,29 @@ func planOf(g *flow.Graph, kinds map[string]wire.Kind) plan {
 // maxSplit is the maximum number of parts into which a build splits a family.
 const maxSplit = 64
 
-// has reports whether name is a valid site of its node. With anySplit, the node may be split differently, as in another build.
+// has reports whether name is a valid instance of its node. With anySplit, the node may be split differently, as in another build.
 func (p plan) has(name string, anySplit bool) bool {
-	s := siteOf(name)
+	s := parseInstanceID(name)
 	split := s.parts == p.parts[s.node] || anySplit && p.keyed[s.node] && s.parts <= maxSplit
 	return s.name() == name && (!s.local || p.everywhere[s.node]) && (s.part == 0 || split && s.part <= s.parts)
 }
 
 // mergesParts reports whether the instance at s only merges the parts of its split node, for readers.
-func (p plan) mergesParts(s site) bool { return !s.local && s.part == 0 && p.parts[s.node] > 0 }
+func (p plan) mergesParts(s instanceID) bool { return !s.local && s.part == 0 && p.parts[s.node] > 0 }
 
-// inputSites returns the instances from which the instance at s gets an input. A part reads the same part of its input, and a
+// inputInstances returns the instances from which the instance at s gets an input. A part reads the same part of its input, and a
 // local instance reads the input's local instance. Any other instance reads all parts of a split input.
-func (p plan) inputSites(s site, input string) (sites []site) {
+func (p plan) inputInstances(s instanceID, input string) (inputIDs []instanceID) {
 	s.node = input
 	if !p.mergesParts(s) {
-		return []site{s}
+		return []instanceID{s}
 	}
 
 	for i := range p.parts[input] {
-		sites = append(sites, site{node: input, part: i + 1, parts: p.parts[input]})
+		inputIDs = append(inputIDs, instanceID{node: input, part: i + 1, parts: p.parts[input]})
 	}
 
-	return sites
+	return inputIDs
 }
 
 // newPassThrough returns an operator whose output is its input, whatever the elements are.

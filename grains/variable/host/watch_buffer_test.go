@@ -149,7 +149,7 @@ func TestASessionWaitsOnlyForSmallAnswers(t *testing.T) {
 			require.True(t, next().Added[0] == e)
 		}
 
-		require.Less(t, u.largest, smallTail)
+		require.Less(t, u.largest, maxUntrustedReplyBytes)
 		require.Equal(t, 1, w.served(opRead), "the whole set is read once")
 		require.Equal(t, 1+4+2, w.served(opTail))
 	})
