@@ -266,7 +266,7 @@ test-rental: rental-server ## test the equipment rental in two profiles of Chrom
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -count=1 -timeout 20m ./samples/rental/cmd/demo
 
 .PHONY: test-browser
-test-browser: ## run the tests of the edge and of the live page in Chromium, which apt-get installs if it is missing
+test-browser: ## run the tests of the edge and of the dashboard in Chromium, which apt-get installs if it is missing
 	@.ci/chromium
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 ./samples/browser ./cluster/edge/store ./cluster/edge/internal/peer
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 -run 'Chromium|EnterStops' ./cluster/live ./integration/suites/dashboard ./samples/bank/cmd/bank ./samples/wine/cmd/wine

@@ -420,7 +420,7 @@ func (g *Guard) identify(conn net.Conn, addr string, role byte) (identity, error
 	peerID.principal = principalOf(cert)
 	if peerID.silo && !g.certificates.isSilo(cert) {
 		return identity{}, &Foreign{Addr: addr, Reason: fmt.Sprintf(
-			"it says that it is a silo, and its certificate, of %q, does not bear the name %s that those of silos do",
+			"it says that it is a silo, and its certificate, of %q, does not contain the name %s that those of silos do",
 			peerID.principal, g.certificates.siloName)}
 	}
 
@@ -482,7 +482,7 @@ func readResultCode(conn net.Conn, addr string, answer []byte) error {
 	case codeBadCertificate:
 		return &Foreign{
 			Addr:   addr,
-			Reason: "this node says that it is a silo, and its certificate does not bear the name that those of silos do (TLS.SiloName)",
+			Reason: "this node says that it is a silo, and its certificate does not contain the name that those of silos do (TLS.SiloName)",
 		}
 	}
 

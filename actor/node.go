@@ -131,7 +131,7 @@ func (o *outgoing) checkDestination(addr string, peerID *identity) error {
 }
 
 func notASilo(addr string) error {
-	return &Foreign{Addr: addr, Reason: "it has not proved to be a silo: its certificate does not bear the name of silos, or it says that it is a client"}
+	return &Foreign{Addr: addr, Reason: "it has not proved to be a silo: its certificate does not contain the name of silos, or it says that it is a client"}
 }
 
 // Start opens a node. Requests that arrive before their service has a handler are refused as not executed. If the port is in use,

@@ -67,7 +67,7 @@ func (t TLS) BetweenSilos(logger *slog.Logger) (*tls.Config, error) {
 			return err
 		}
 		if !k.isSilo(s.PeerCertificates[0]) {
-			return fmt.Errorf("the certificate of %q does not bear the name %s that those of silos do", principalOf(s.PeerCertificates[0]), k.siloName)
+			return fmt.Errorf("the certificate of %q does not contain the name %s that those of silos do", principalOf(s.PeerCertificates[0]), k.siloName)
 		}
 
 		return nil
@@ -217,7 +217,7 @@ func (k *certificateStore) config() *tls.Config {
 	}
 }
 
-var errNoCertificate = errors.New("no certificate was shown")
+var errNoCertificate = errors.New("no certificate was presented")
 
 // verify checks a peer's chain against pool, and records which CA it needs.
 func (k *certificateStore) verify(chain []*x509.Certificate, pool *x509.CertPool) error {

@@ -142,8 +142,8 @@ func TestWhoMayConnect(t *testing.T) {
 			identity{silo: false, principal: "silo-1"},
 			"",
 		},
-		{"a client's certificate says silo", Config{Silo: true, TLS: alice}, Config{Silo: true, TLS: silo1}, identity{}, identity{}, "does not bear"},
-		{"a client's certificate answers as silo", Config{Silo: true, TLS: silo1}, Config{Silo: true, TLS: alice}, identity{}, identity{}, "does not bear"},
+		{"a client's certificate says silo", Config{Silo: true, TLS: alice}, Config{Silo: true, TLS: silo1}, identity{}, identity{}, "does not contain"},
+		{"a client's certificate answers as silo", Config{Silo: true, TLS: silo1}, Config{Silo: true, TLS: alice}, identity{}, identity{}, "does not contain"},
 		{
 			"another name of silos",
 			Config{Silo: true, TLS: ownName(nameless)},
@@ -152,7 +152,7 @@ func TestWhoMayConnect(t *testing.T) {
 			identity{silo: true, principal: "silo-3"},
 			"",
 		},
-		{"names that differ", Config{Silo: true, TLS: silo1}, Config{Silo: true, TLS: ownName(nameless)}, identity{}, identity{}, "does not bear"},
+		{"names that differ", Config{Silo: true, TLS: silo1}, Config{Silo: true, TLS: ownName(nameless)}, identity{}, identity{}, "does not contain"},
 		{"another authority dials", Config{Silo: true, TLS: stranger}, Config{Silo: true, TLS: silo1}, identity{}, identity{}, "not one of this cluster's"},
 		{
 			"another authority, a client",

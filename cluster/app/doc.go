@@ -45,5 +45,5 @@ package app
 //   - A variable, in this package, is an environment variable.
 //   - The page is the application's web front end, as static files (internal/page).
 //   - The site is everything that the server serves at the address in the setting HTTP.
-//   - The dashboard (package live) shows the cluster in a browser. The settings LIVE_* configure it, and call it the live page.
+//   - The dashboard (package live) shows the cluster in a browser. The settings LIVE_* configure it.
 //   - Staff are the people who may sign in to the dashboard at LIVE_STAFF_HOST.

@@ -21,7 +21,7 @@ type NewerBuild struct {
 }
 
 func (e *NewerBuild) Error() string {
-	return fmt.Sprintf("data directory %s was used by a newer build: it holds entries of form %d, and this build knows forms up to %d; "+
+	return fmt.Sprintf("data directory %s was used by a newer build: it holds entries of format %d, and this build knows formats up to %d; "+
 		"start the silo with the build that it had last, or with a later one",
 		e.Dir, e.Form, e.Knows)
 }

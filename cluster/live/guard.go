@@ -51,7 +51,7 @@ func (g Guard) check(r *http.Request) error {
 	return errNoCertificate
 }
 
-var errNoCertificate = errors.New("no administrator's certificate was shown: use HTTPS with one, at a server that asks for it (tls.Config.ClientAuth)")
+var errNoCertificate = errors.New("no administrator's certificate was presented: use HTTPS with one, at a server that asks for it (tls.Config.ClientAuth)")
 
 // checkLocal returns nil if a request comes from this machine, through no proxy, and names a loopback host. Otherwise it returns
 // the reason.

@@ -66,7 +66,7 @@ func (m *Machine) subscribe(id Group) error {
 	g := m.group(id)
 	if g == nil {
 		if len(m.groups) > MaxGroups {
-			return fmt.Errorf("%w: a node carries at most %d groups: unsubscribe from one", ErrLimit, MaxGroups)
+			return fmt.Errorf("%w: a node takes part in at most %d groups: unsubscribe from one", ErrLimit, MaxGroups)
 		}
 		g = m.addGroup(id)
 	}

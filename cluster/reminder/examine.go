@@ -19,7 +19,7 @@ var (
 	notActivated = &problem{"the grain fails to activate, and its ticks wait", "Fix its OnActivate, or the provider of its state"}
 	ticksSkipped = &problem{
 		"the method fails, and its ticks are skipped because the limit of dead letters is reached",
-		"Fix the cause, and retry or drop letters with siloctl dead-letters",
+		"Fix the cause, and retry or drop dead letters with siloctl dead-letters",
 	}
 	noMethod   = &problem{"this build lacks the method, and its work waits", "Restore the method, or finish the upgrade"}
 	noSchedule = &problem{"this silo cannot read the schedule, and its ticks wait", "Give the silo the schedule's time zone, or set another schedule"}

@@ -7,58 +7,6 @@ import (
 	"time"
 )
 
-func putWatermark(b []byte, v *watermark) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.method))
-	b = wire.AppendInt(b, 2, int64(v.order))
-	b = wire.AppendString(b, 3, string(v.key))
-	b = wire.AppendTime(b, 4, v.upTo)
-	b = wire.AppendTime(b, 5, v.writerKnownUpTo)
-	return b
-}
-
-func takeWatermark(b []byte, v *watermark) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.method = uint32(raw)
-		case 2:
-			raw, bad := f.Int()
-			if bad != nil {
-				return bad
-			}
-			v.order = int64(raw)
-		case 3:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.key = string(raw)
-		case 4:
-			raw, bad := f.Time()
-			if bad != nil {
-				return bad
-			}
-			v.upTo = time.Time(raw)
-		case 5:
-			raw, bad := f.Time()
-			if bad != nil {
-				return bad
-			}
-			v.writerKnownUpTo = time.Time(raw)
-		}
-	}
-	return err
-}
-
 func putProgressRecord(b []byte, v *progressRecord) []byte {
 	b = wire.AppendTime(b, 1, v.upTo)
 	for i := range v.exceptions {
@@ -177,6 +125,58 @@ func takeException(b []byte, v *exception) (err error) {
 				return bad
 			}
 			v.tickAttempts.missed = int64(raw)
+		}
+	}
+	return err
+}
+
+func putWatermark(b []byte, v *watermark) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.method))
+	b = wire.AppendInt(b, 2, int64(v.order))
+	b = wire.AppendString(b, 3, string(v.key))
+	b = wire.AppendTime(b, 4, v.upTo)
+	b = wire.AppendTime(b, 5, v.writerKnownUpTo)
+	return b
+}
+
+func takeWatermark(b []byte, v *watermark) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.method = uint32(raw)
+		case 2:
+			raw, bad := f.Int()
+			if bad != nil {
+				return bad
+			}
+			v.order = int64(raw)
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.key = string(raw)
+		case 4:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.upTo = time.Time(raw)
+		case 5:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.writerKnownUpTo = time.Time(raw)
 		}
 	}
 	return err

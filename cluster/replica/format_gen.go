@@ -119,7 +119,7 @@ func takePayload(b []byte, v *payload, c *kinds) (err error) {
 	return err
 }
 
-func putNote(b []byte, v *treeControl, c *kinds) []byte {
+func putTreeControl(b []byte, v *treeControl, c *kinds) []byte {
 	for i := range v.grafts {
 		b = protowire.AppendFixed64(append(b, 0x09), uint64(v.grafts[i]))
 	}
@@ -136,7 +136,7 @@ func putNote(b []byte, v *treeControl, c *kinds) []byte {
 	return b
 }
 
-func takeNote(b []byte, v *treeControl, c *kinds) (err error) {
+func takeTreeControl(b []byte, v *treeControl, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -274,7 +274,7 @@ func takeKindSum(b []byte, v *kindSum, c *kinds) (err error) {
 	return err
 }
 
-func putUnequal(b []byte, v *totalsReply, c *kinds) []byte {
+func putTotalsReply(b []byte, v *totalsReply, c *kinds) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.id))
 	for i := range v.kinds {
 		b = append(b, 0x12, 0)
@@ -283,7 +283,7 @@ func putUnequal(b []byte, v *totalsReply, c *kinds) []byte {
 	return b
 }
 
-func takeUnequal(b []byte, v *totalsReply, c *kinds) (err error) {
+func takeTotalsReply(b []byte, v *totalsReply, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -349,7 +349,7 @@ func takeSums(b []byte, v *sums, c *kinds) (err error) {
 	return err
 }
 
-func putPages(b []byte, v *sumsReply, c *kinds) []byte {
+func putSumsReply(b []byte, v *sumsReply, c *kinds) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.id))
 	if v.last != 0 {
 		b = protowire.AppendFixed64(append(b, 0x11), uint64(v.last))
@@ -362,7 +362,7 @@ func putPages(b []byte, v *sumsReply, c *kinds) []byte {
 	return b
 }
 
-func takePages(b []byte, v *sumsReply, c *kinds) (err error) {
+func takeSumsReply(b []byte, v *sumsReply, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -656,7 +656,7 @@ func putMessage(b []byte, v *message, c *kinds) []byte {
 	}
 	if v.sumsReply != nil {
 		b = append(b, 0x32, 0)
-		b = wire.Sealed(putPages(b, v.sumsReply, c), len(b))
+		b = wire.Sealed(putSumsReply(b, v.sumsReply, c), len(b))
 	}
 	if v.digests != nil {
 		b = append(b, 0x3a, 0)
@@ -672,12 +672,12 @@ func putMessage(b []byte, v *message, c *kinds) []byte {
 	}
 	if v.totalsReply != nil {
 		b = append(b, 0x52, 0)
-		b = wire.Sealed(putUnequal(b, v.totalsReply, c), len(b))
+		b = wire.Sealed(putTotalsReply(b, v.totalsReply, c), len(b))
 	}
 	b = wire.AppendBool(b, 11, v.trees)
 	if v.treeControl != nil {
 		b = append(b, 0x62, 0)
-		b = wire.Sealed(putNote(b, v.treeControl, c), len(b))
+		b = wire.Sealed(putTreeControl(b, v.treeControl, c), len(b))
 	}
 	return b
 }
@@ -716,7 +716,7 @@ func takeMessage(b []byte, v *message, c *kinds) (err error) {
 		case 6:
 			_, raw := f.Raw()
 			var x sumsReply
-			err = takePages(raw, &x, c)
+			err = takeSumsReply(raw, &x, c)
 			v.sumsReply = new(x)
 		case 7:
 			_, raw := f.Raw()
@@ -736,7 +736,7 @@ func takeMessage(b []byte, v *message, c *kinds) (err error) {
 		case 10:
 			_, raw := f.Raw()
 			var x totalsReply
-			err = takeUnequal(raw, &x, c)
+			err = takeTotalsReply(raw, &x, c)
 			v.totalsReply = new(x)
 		case 11:
 			raw, _ := f.Raw()
@@ -744,7 +744,7 @@ func takeMessage(b []byte, v *message, c *kinds) (err error) {
 		case 12:
 			_, raw := f.Raw()
 			var x treeControl
-			err = takeNote(raw, &x, c)
+			err = takeTreeControl(raw, &x, c)
 			v.treeControl = new(x)
 		}
 	}

@@ -171,7 +171,7 @@ func (s *server) dashboardHandler(m *Monitor) http.Handler {
 	c := s.config
 	if !c.Live.isOpen() {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			http.Error(w, "this silo serves no live page: set Config.Live", http.StatusNotFound)
+			http.Error(w, "this silo serves no dashboard: set Config.Live", http.StatusNotFound)
 		})
 	}
 	guard := live.Guard{Loopback: c.Live.Loopback}
@@ -222,7 +222,7 @@ func (s *server) administratorVerifier() func([]*x509.Certificate) (string, erro
 		if principalOf == nil {
 			principalOf, err = s.config.TLS.Principals(s.log)
 			if err != nil {
-				s.log.Error("the live page cannot check certificates", "error", err)
+				s.log.Error("the dashboard cannot check certificates", "error", err)
 				return "", errors.New("the silo cannot read its certificates: see its log")
 			}
 		}

@@ -110,7 +110,7 @@ func (o *deadLetterOptions) parse(f *flag.FlagSet, args []string) error {
 	case !isChange && o.all:
 		return errors.New("--all is for retry and drop: raise --limit to list more")
 	case len(o.ids) > 0 && o.query != cluster.DeadLetterQuery{}:
-		return errors.New("ids name their letters: leave out --source, --kind, --grain-key and --method, or give --all")
+		return errors.New("ids name their dead letters: leave out --source, --kind, --grain-key and --method, or give --all")
 	case o.verb == "drop" && !o.yes:
 		return errors.New("drop gives the work up permanently: give --yes")
 	case source != "" && source != "event" && source != "call" && source != "tick":
@@ -125,7 +125,7 @@ func (o *deadLetterOptions) parse(f *flag.FlagSet, args []string) error {
 	f.Visit(func(given *flag.Flag) {
 		if isFilter := given.Name == "source" || given.Name == "kind" || given.Name == "grain-key" ||
 			given.Name == "method"; isFilter && given.Value.String() == "" {
-			err = fmt.Errorf("--%s is empty, and would select any letter: leave it out, or name the letters by their ids", given.Name)
+			err = fmt.Errorf("--%s is empty, and would select any dead letter: leave it out, or name them by their ids", given.Name)
 		}
 	})
 
@@ -246,7 +246,7 @@ func selectedIDs(ctx context.Context, operator deadLetterAdmin, o deadLetterOpti
 	}
 
 	if namesKind := o.query.Kind != "" || strings.Contains(o.query.Method, "."); namesKind && len(kinds) > 1 {
-		return nil, fmt.Errorf("several kinds have that name: %s. Give it with its package, or name the letters by their ids",
+		return nil, fmt.Errorf("several kinds have that name: %s. Give it with its package, or name the dead letters by their ids",
 			strings.Join(sortedKeys(kinds), ", "))
 	}
 

@@ -315,7 +315,7 @@ var u = stream.Of[int]("u")
 var U = stream.By[string](u)`, []string{
 		`the name of S is "a b": the name of a stream has up to 64 letters, digits, hyphens and underscores: stream.Of[int]("sales")`,
 		"an event of T: a function (func()) cannot be sent",
-		`U must be declared in one go, stream.By[K](stream.Of[E]("name")), so that its name can be read`,
+		`U must be declared in one expression, stream.By[K](stream.Of[E]("name")), so that its name can be read`,
 	}},
 	{"directivesofmethods", `
 //grain:version 0
@@ -696,7 +696,7 @@ func make() variable.Var[*variable.CounterHandle] { return A }`,
 var A = files.Of("a/b", files.Limits{})
 var B = files.By[bool](files.Of("b", files.Limits{}))
 var C = files.By[int64](A)`,
-		[]string{"the name of a store has up to 64 letters", "the key of B (bool) is not a key", "C must be declared in one go"}},
+		[]string{"the name of a store has up to 64 letters", "the key of B (bool) is not a key", "C must be declared in one expression"}},
 	{"rooms", `import "github.com/martinelli-go/martinelli/grains/presence"
 type Tree struct{ Below []Tree }
 var A = presence.Of[string]("a")
@@ -797,7 +797,7 @@ var D = variable.ORMap[float64, *crdt.CounterStore]("d")
 var E = variable.Set[chan int]("e")
 var F = variable.Set[S]("f")`,
 		[]string{
-			"B must be declared in one go, variable.By[K](variable.Set[E](\"name\")), so that its name can be read",
+			"B must be declared in one expression, variable.By[K](variable.Set[E](\"name\")), so that its name can be read",
 			"a key of C (float64) contains a float64", "a key of D (float64) contains a float64",
 			"an element of E (chan int) contains a channel: use a value",
 			"an element of F (S) contains a []string, which cannot be compared (A): use a string, an array or a struct of such",
@@ -846,7 +846,7 @@ var G = txn.Signal[func()]("g")`,
 		[]string{
 			`the name of A is "a b": give it one of up to 64 letters`, "a function literal has no name by which runs could find their step",
 			"the data of C: a channel", `B and D both have the name "saga:b"`, "E must be declared by a direct call of package txn",
-			"F must be declared in one go", "the value of G: a function",
+			"F must be declared in one expression", "the value of G: a function",
 		}},
 	{"sagasteps", `import "github.com/martinelli-go/martinelli/txn"
 func pay(context.Context, grains.Caller, *string) error { return nil }

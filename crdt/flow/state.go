@@ -69,7 +69,7 @@ func (o *Operator) Restore(state []byte) error {
 		r.fail(fmt.Sprintf("its version is %d, not %d", v, stateVersion))
 	}
 	if f := r.number(2, protowire.Fixed64Type); f != o.node.Fingerprint {
-		r.fail(fmt.Sprintf("it was made by other code: its fingerprint is %#x, this node's is %#x", f, o.node.Fingerprint))
+		r.fail(fmt.Sprintf("it was written by a different version of the code: its fingerprint is %#x, this node's is %#x", f, o.node.Fingerprint))
 	}
 
 	var batches [][]byte

@@ -40,7 +40,7 @@ func TestRestoreRefusesWhatIsNoState(t *testing.T) {
 	refused(append(bytes.Clone(state), 0), "field 3 is missing")
 	refused(append([]byte{8, 2}, state[2:]...), "its version is 2, not 1")
 	refused(append([]byte{8, 0x81, 0}, state[2:]...), "not in its shortest form")
-	refused(stateOf(t, productMeets.new(t)), "it was made by other code")
+	refused(stateOf(t, productMeets.new(t)), "it was written by a different version of the code")
 	refused(append(bytes.Clone(state), 3<<3|2, 0), "3 inputs are held, not two")
 
 	var malformed *flow.BatchError

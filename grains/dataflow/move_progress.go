@@ -41,7 +41,7 @@ const (
 // take beyond twice the size of its state.
 const entryOverhead, compactSlack = 64, 4 << 10
 
-var errSuperseded = errors.New("another silo has carried it further meanwhile")
+var errSuperseded = errors.New("another silo has advanced the migration meanwhile")
 
 // progress records how much of one variable has been transferred. After an error it is ahead of the stored record, and must be
 // loaded again.

@@ -113,7 +113,7 @@ func (d *deliverer) examine(findings *wire.Findings) {
 
 		labels := []string{"stream", r.stream, "method", method}
 		findings.Figure("martinelli_stream_delivered_total", "Events that a subscribed method has taken.", float64(r.delivered.Load()), labels...)
-		findings.Figure("martinelli_stream_failures_total", "Tries of a subscribed method that have failed.", float64(r.failed.Load()), labels...)
+		findings.Figure("martinelli_stream_failures_total", "Failed attempts of a subscribed method.", float64(r.failed.Load()), labels...)
 		findings.Figure("martinelli_stream_expired_total", "Times that events have expired before they were delivered.", float64(r.expiries.Load()), labels...)
 		findings.Figure("martinelli_stream_waiting", "Events that were read, and not delivered yet.", float64(waiting), labels...)
 		findings.Figure("martinelli_stream_lag_seconds", "Age of the oldest event that was read, and not delivered yet.", lag.Seconds(), labels...)

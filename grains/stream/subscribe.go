@@ -336,7 +336,7 @@ func (s *subscriber[E]) runInTurn(f func(context.Context) error) (countsAsAttemp
 
 var (
 	errPanicked = errors.New("it has panicked")
-	errTimedOut = fmt.Errorf("the try has taken 24 hours: %w", context.DeadlineExceeded)
+	errTimedOut = fmt.Errorf("the attempt has timed out after 24 hours: %w", context.DeadlineExceeded)
 )
 
 const (
@@ -394,7 +394,7 @@ func handle[G grain, E any](stream, method string, do func(G, context.Context, E
 
 		e, err := codec.Decode(data)
 		if err != nil {
-			return fmt.Errorf("event %d of stream %s is no %T: %w", position, stream, e, err)
+			return fmt.Errorf("event %d of stream %s is not a %T: %w", position, stream, e, err)
 		}
 
 		return do(g, ctx, e, position)

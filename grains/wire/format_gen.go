@@ -8,6 +8,46 @@ import (
 	"time"
 )
 
+// decodeNumbered decodes the message NumberedError. Bytes alias b, unless their field is copied.
+func decodeNumbered(b []byte) (none numberedError, _ error) {
+	var v numberedError
+	if err := takeNumberedError(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putNumberedError(b []byte, v *numberedError) []byte {
+	b = protowire.AppendVarint(append(b, 0x08), uint64(v.number))
+	b = protowire.AppendBytes(append(b, 0x12), v.payload)
+	return b
+}
+
+func takeNumberedError(b []byte, v *numberedError) (err error) {
+	var f Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.number = uint64(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.payload = []byte(raw)
+		}
+	}
+	return err
+}
+
 // decodeErrorSignature decodes the message ErrorSignature. Bytes alias b, unless their field is copied.
 func decodeErrorSignature(b []byte) (none errorSignature, _ error) {
 	var v errorSignature
@@ -85,46 +125,6 @@ func takeForeignError(b []byte, v *foreignError) (err error) {
 			}
 			v.number = uint64(raw)
 		case 3:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.payload = []byte(raw)
-		}
-	}
-	return err
-}
-
-// decodeNumbered decodes the message NumberedError. Bytes alias b, unless their field is copied.
-func decodeNumbered(b []byte) (none numberedError, _ error) {
-	var v numberedError
-	if err := takeNumberedError(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putNumberedError(b []byte, v *numberedError) []byte {
-	b = protowire.AppendVarint(append(b, 0x08), uint64(v.number))
-	b = protowire.AppendBytes(append(b, 0x12), v.payload)
-	return b
-}
-
-func takeNumberedError(b []byte, v *numberedError) (err error) {
-	var f Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.number = uint64(raw)
-		case 2:
 			raw, bad := f.Bytes()
 			if bad != nil {
 				return bad

@@ -15,7 +15,7 @@ import (
 )
 
 // This file has the rows in which the application's own code fails. userCode checks retries and dead letters. broken checks
-// that failures show in the status, in the metrics and on the live page.
+// that failures show in the status, in the metrics and on the dashboard.
 
 // userCode gives a worker each fault, with work from each source. A round goes on meanwhile. Work that is given up must have used
 // all its attempts, and must succeed when the worker is fixed.
@@ -73,7 +73,7 @@ func worked(ctx context.Context, u probe.Use) error {
 }
 
 // broken makes background work fail, and then kills a silo. Failed work must show in the status, the metrics and the live
-// page. The dead silo must show in the status and the live page.
+// page. The dead silo must show in the status and the dashboard.
 func (t *trial) broken(ctx context.Context) error {
 	m := t.silos.members[0]
 	spoil := func(ctx context.Context, c grains.Caller) error {

@@ -37,7 +37,7 @@ groups:
         expr: rate(martinelli_calls_refused_total[5m]) > 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Silo {{ $labels.instance }} refuses calls ({{ $labels.reason }}). The live page shows the hot grains."}
+        annotations: {summary: "Silo {{ $labels.instance }} refuses calls ({{ $labels.reason }}). The dashboard shows the hot grains."}
       - alert: ReplicationLags
         expr: martinelli_replication_lag_seconds > 10
         for: 2m

@@ -105,7 +105,7 @@ func Examine(c *Coordinator, f *wire.Findings) {
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaTransaction, Name: kind, What: "its transactions keep aborting each other", Since: w.since,
 			Next:  c.Placement.Advice(kind),
-			Cause: fmt.Sprintf("one of the silos retries %.0f attempts per second; the live page shows the hot grains", w.rate),
+			Cause: fmt.Sprintf("one of the silos retries %.0f attempts per second; the dashboard shows the hot grains", w.rate),
 		})
 	}
 }

@@ -213,7 +213,7 @@ func (s *Store) index(n int, version commit.Attempt, value []byte) {
 
 	l.record = n
 	if err != nil { // an unreadable dead letter stays in the index, so that it can be dropped
-		l.id, l.retry, l.Error = "record-"+strconv.Itoa(n), 0, "this build cannot read the letter: "+err.Error()
+		l.id, l.retry, l.Error = "record-"+strconv.Itoa(n), 0, "this build cannot read the dead letter: "+err.Error()
 	}
 
 	s.byID[l.id] = l

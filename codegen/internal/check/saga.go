@@ -84,7 +84,7 @@ func (sr sagaReader) readSaga(v *types.Var, call *ast.CallExpr) string {
 	first, methods := sr.callChain(call)
 	funcName := sr.txnCallee(first)
 	if funcName != "Saga" && funcName != "Signal" {
-		sr.c.report(call.Pos(), "%s must be declared in one go, txn.Saga(\"name\", …), so that its name can be read", v.Name())
+		sr.c.report(call.Pos(), "%s must be declared in one expression, txn.Saga(\"name\", …), so that its name can be read", v.Name())
 		return ""
 	}
 

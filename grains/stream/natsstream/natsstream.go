@@ -195,7 +195,7 @@ func (l *log) Examine(f *wire.Findings) {
 	l.maxBytesFailure.Report(f, wire.Trouble{
 		Area: wire.AreaProvider,
 		Name: "streams",
-		What: "NATS refuses MaxBytes, and a stream keeps its old bound",
+		What: "NATS refuses MaxBytes, and a stream keeps its previous limit",
 		Next: "Lower MaxBytes or give NATS more room, and restart the silo",
 	})
 

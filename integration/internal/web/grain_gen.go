@@ -456,7 +456,7 @@ func (s *Sheet) Equal(o *Sheet) bool { return layoutSheet.Equal(s, o) }
 // Clone implements crdt.Lattice.
 func (s *Sheet) Clone() *Sheet { return layoutSheet.Clone(s) }
 
-// IsEmpty says whether all fields are empty.
+// IsEmpty reports whether all fields are empty.
 func (s *Sheet) IsEmpty() bool { return layoutSheet.IsEmpty(s) }
 
 // Size returns the sum of the fields' sizes.
@@ -477,7 +477,7 @@ func (s *Sheet) Parts() []*Sheet { return layoutSheet.Parts(s) }
 // String implements crdt.Lattice.
 func (s *Sheet) String() string { return layoutSheet.String(s) }
 
-// MarshalJSON is for reading, there is no way back.
+// MarshalJSON is for display only, and cannot be unmarshalled.
 func (s *Sheet) MarshalJSON() ([]byte, error) { return layoutSheet.JSON(s) }
 
 // Append appends the canonical encoding.
@@ -533,7 +533,7 @@ func (s *Team) Equal(o *Team) bool { return layoutTeam.Equal(s, o) }
 // Clone implements crdt.Lattice.
 func (s *Team) Clone() *Team { return layoutTeam.Clone(s) }
 
-// IsEmpty says whether all fields are empty.
+// IsEmpty reports whether all fields are empty.
 func (s *Team) IsEmpty() bool { return layoutTeam.IsEmpty(s) }
 
 // Size returns the sum of the fields' sizes.
@@ -554,7 +554,7 @@ func (s *Team) Parts() []*Team { return layoutTeam.Parts(s) }
 // String implements crdt.Lattice.
 func (s *Team) String() string { return layoutTeam.String(s) }
 
-// MarshalJSON is for reading, there is no way back.
+// MarshalJSON is for display only, and cannot be unmarshalled.
 func (s *Team) MarshalJSON() ([]byte, error) { return layoutTeam.JSON(s) }
 
 // Append appends the canonical encoding.
@@ -602,7 +602,7 @@ func (s *Score) Equal(o *Score) bool { return layoutScore.Equal(s, o) }
 // Clone implements crdt.Lattice.
 func (s *Score) Clone() *Score { return layoutScore.Clone(s) }
 
-// IsEmpty says whether all fields are empty.
+// IsEmpty reports whether all fields are empty.
 func (s *Score) IsEmpty() bool { return layoutScore.IsEmpty(s) }
 
 // Size returns the sum of the fields' sizes.
@@ -623,7 +623,7 @@ func (s *Score) Parts() []*Score { return layoutScore.Parts(s) }
 // String implements crdt.Lattice.
 func (s *Score) String() string { return layoutScore.String(s) }
 
-// MarshalJSON is for reading, there is no way back.
+// MarshalJSON is for display only, and cannot be unmarshalled.
 func (s *Score) MarshalJSON() ([]byte, error) { return layoutScore.JSON(s) }
 
 // Append appends the canonical encoding.

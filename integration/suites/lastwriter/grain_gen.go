@@ -150,7 +150,7 @@ func (s *Sheet) Equal(o *Sheet) bool { return layoutSheet.Equal(s, o) }
 // Clone implements crdt.Lattice.
 func (s *Sheet) Clone() *Sheet { return layoutSheet.Clone(s) }
 
-// IsEmpty says whether all fields are empty.
+// IsEmpty reports whether all fields are empty.
 func (s *Sheet) IsEmpty() bool { return layoutSheet.IsEmpty(s) }
 
 // Size returns the sum of the fields' sizes.
@@ -171,7 +171,7 @@ func (s *Sheet) Parts() []*Sheet { return layoutSheet.Parts(s) }
 // String implements crdt.Lattice.
 func (s *Sheet) String() string { return layoutSheet.String(s) }
 
-// MarshalJSON is for reading, there is no way back.
+// MarshalJSON is for display only, and cannot be unmarshalled.
 func (s *Sheet) MarshalJSON() ([]byte, error) { return layoutSheet.JSON(s) }
 
 // Append appends the canonical encoding.

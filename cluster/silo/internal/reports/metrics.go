@@ -123,7 +123,7 @@ func (s *Reporter) measureCalls(out Sink) {
 
 	for kind, calls := range hottest {
 		out.Gauge("martinelli_hottest_grain_calls_per_second",
-			"Calls that the busiest grain of this kind here gets, estimated from a sample. The live page can name it.", calls, "kind", kind)
+			"Calls that the busiest grain of this kind here gets, estimated from a sample. The dashboard can name it.", calls, "kind", kind)
 	}
 
 	for reason, n := range map[string]uint64{"idle": load.Collected.Idle, "memory": load.Collected.Memory, "requested": load.Collected.Requested} {

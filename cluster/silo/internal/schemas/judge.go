@@ -60,7 +60,7 @@ const (
 	adviceLinked = "Go back to the previous build, and generate the code of all regions from one grain_gen.lock. " +
 		"If this build is to replace that of the other region, name the kind in Config.AcceptSchemas"
 	adviceMixedBuilds = "Stop all silos before you start this build, " +
-		"or give each migration its way back (//grain:migrate back) and keep the numbers of replicas. Until then go back to the previous build"
+		"or give each migration its reverse (//grain:migrate back) and keep the numbers of replicas. Until then go back to the previous build"
 )
 
 func newIncompatibilityError(differences []schema.Difference, advice string) *Misfit {

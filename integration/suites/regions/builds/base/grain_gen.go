@@ -37,7 +37,7 @@ func (s *Card) Equal(o *Card) bool { return layoutCard.Equal(s, o) }
 // Clone implements crdt.Lattice.
 func (s *Card) Clone() *Card { return layoutCard.Clone(s) }
 
-// IsEmpty says whether all fields are empty.
+// IsEmpty reports whether all fields are empty.
 func (s *Card) IsEmpty() bool { return layoutCard.IsEmpty(s) }
 
 // Size returns the sum of the fields' sizes.
@@ -58,7 +58,7 @@ func (s *Card) Parts() []*Card { return layoutCard.Parts(s) }
 // String implements crdt.Lattice.
 func (s *Card) String() string { return layoutCard.String(s) }
 
-// MarshalJSON is for reading, there is no way back.
+// MarshalJSON is for display only, and cannot be unmarshalled.
 func (s *Card) MarshalJSON() ([]byte, error) { return layoutCard.JSON(s) }
 
 // Append appends the canonical encoding.
