@@ -191,12 +191,12 @@ func (ls *changeLogs) count(v *variable) {
 func (ls *changeLogs) load(e *entry) {
 	v := ls.vars.get(e.Variable)
 
-	// variable.flushed is the ordinal up to which all loaded entries are applied. Machine.Waits skips those.
-	appliedUpTo := v.after(v.appliedUpTo) == len(v.log)
+	// variable.appliedUpTo is the ordinal up to which all loaded entries are applied. Machine.Waits skips those.
+	allApplied := v.after(v.appliedUpTo) == len(v.log)
 	ls.add(v, e)
 	ls.countApplied(e)
 
-	if e.applied && appliedUpTo {
+	if e.applied && allApplied {
 		v.appliedUpTo = e.ordinal
 	}
 

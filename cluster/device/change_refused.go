@@ -215,7 +215,7 @@ func (m *Machine) Removes(r Refused) bool {
 	return l != nil && !l.Blind(r.Op)
 }
 
-// Remake redoes a refused change, or its whole group: it creates a new change, as Make does. The host writes all records
+// Remake redoes a refused change, or its whole group: it creates each change again, as Make does. The host writes all records
 // together, and they count as one for Stored and NotStored. They replace the refusal with the new change. There are no records if
 // the change has no effect now, and in that case the refusal is dismissed too.
 //

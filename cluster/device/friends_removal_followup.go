@@ -46,7 +46,7 @@ func (v *variable) removalDelta(c *commit.Change, rename crdt.Renaming) (delta [
 //
 // In a Set the operation is a removal. In an RWSet only a missed removal has a visible effect, and an addition cancels it. Either
 // operation may be the opposite of what the original change did. So a missed dot is left for later while its element has an older
-// dot of the same type (addition or removal), such as the change's own, because until then the missed dot makes no difference.
+// dot of the same polarity (addition or removal), such as the change's own, because until then the missed dot makes no difference.
 // onlyRemoves means that the change has no dots of its own, so that its follow-up does not have to wait.
 func setFollowUp(base wire.Object, removed []byte, onlyRemoves bool) (op []byte, more bool) {
 	verbatim := crdt.StringCodec[string]()

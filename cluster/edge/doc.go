@@ -228,8 +228,8 @@ package edge
 //   - circle.Driver is the interface through which the node reaches package friends.
 //   - An embedded.Receipt is a record of package worker that is stored in the same write as a change. It has nothing to do with
 //     the ledger's receipts above.
-//   - The node is synced (local.Settled) while it is online and no pending change is visible on it. A change is not visible if the node's build
-//     lacks its variable.
+//   - The node is synced (local.Settled) while it is online and no pending change is visible on it. A change is not visible if
+//     the node's build lacks its variable.
 //   - A hook is Authorize or AuthorizeRead of silo.Config. The application supplies them to allow or deny access.
 //   - A range is all variables of a family whose keys share a prefix: see [Range].
 //   - A withheld variable is one that a silo has refused to send, because access is denied or the variable no longer exists.

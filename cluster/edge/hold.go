@@ -31,7 +31,7 @@ type Holdable interface{ ID() grains.ID }
 // the variables.
 //
 // The error is an ErrNotHeld if a copy is missing and the node is offline; the copy is fetched when the node next connects. It is
-// a grains.ErrDenied if the silo's rules or hooks refuse access now: an earlier denial does not count. It is ErrDropped if the
+// a grains.ErrDenied if the silo's rules or hooks deny access now: an earlier denial does not count. It is ErrDropped if the
 // silos no longer declare a variable. A view of [Node.Local] cannot be held: hold its variables.
 func (n *Node) Hold(ctx context.Context, handles ...Holdable) error {
 	if err := n.hold(ctx, handles); err != nil || !n.writer.needsSync() {
@@ -104,7 +104,7 @@ func (n *Node) hold(ctx context.Context, handles []Holdable) error {
 // shows the existing contents when it next connects.
 //
 // Permission to read a new variable may come with its first change, or with that change's group. Until the silos have answered
-// that change, their refusal to send the variable is ignored.
+// that change, their denial of the variable is ignored.
 func (n *Node) Create(ctx context.Context, handles ...Holdable) error {
 	for _, h := range handles {
 		if r, isRange := h.(keyRange); isRange {

@@ -91,7 +91,7 @@
 //   - A digest is a short description of a state, from which another replica computes the delta that the state lacks.
 //   - A bucket holds the variables in one of a pass's ranges of positions. An index is a list of buckets (index.go).
 //   - An eager link gets payloads, and a lazy link gets announcements. A graft requests a payload and makes the link eager. A
-//     prune makes it lazy. A broadcast is stable once all replica peers of its root have logged it.
+//     prune makes it lazy. A broadcast is stable once its root has declared that all the root's replica peers have logged it.
 //   - Machine.hooks lets tests switch off individual safety measures. Outside tests, every On() is false.
 //
 // # State that the files share

@@ -63,7 +63,7 @@ func newChannel(data js.Value) *channel {
 	return c
 }
 
-// receive is the browser's callback for a message, so it must not block. A peer that exceeds the window fails the channel.
+// receive is the browser's callback for a message, so it must not block. A remote node that exceeds the window fails the channel.
 func (c *channel) receive(message js.Value) {
 	switch {
 	case isClosed(c.ended): // no frame may be delivered after a dropped frame

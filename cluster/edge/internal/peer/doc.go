@@ -13,7 +13,7 @@
 // certified. Browsers that have no silo, and friends' browsers, connect by an invitation: the users transfer the offer and the
 // answer themselves.
 //
-// A native node and a browser cannot be peers.
+// A native node and a browser cannot connect to each other.
 //
 // # What a connection proves
 //

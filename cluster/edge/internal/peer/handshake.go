@@ -226,7 +226,7 @@ func (k *dayKeys) verify(state tls.ConnectionState) error {
 	return nil
 }
 
-// certificateOf returns a self-signed certificate for a key. Peers look only at the key in it.
+// certificateOf returns a self-signed certificate for a key. The other node looks only at the key in it.
 func certificateOf(key ed25519.PrivateKey) (*tls.Certificate, error) {
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: time.Unix(0, 0), NotAfter: time.Unix(0, 0)}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
