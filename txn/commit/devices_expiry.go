@@ -42,7 +42,7 @@ func (g expiredDevices) has(k deviceKey) bool {
 // horizon for unknown devices, so that none of their changes is applied again.
 //
 // If the time has jumped since the last sweep, a silo's clock may be wrong. In that case expireInactive expires nothing, and adds
-// the jump to deviceTimes.skipped, so that the jump does not age any device. opening.touched is a time without such jumps, and
+// the jump to deviceTimes.skipped, so that the jump does not age any device. incarnation.touched is a time without such jumps, and
 // touched+skipped is comparable with now.
 func (d *devices) expireInactive(now int64) {
 	elapsed := now - d.times.swept

@@ -29,7 +29,7 @@ type Derived struct {
 const (
 	derivedNameRow = "X"    // followed by the name; the value is the state type, or empty while the rows are being dropped
 	derivedRow     = "x"    // followed by the length-prefixed name and the caller's key
-	queuedRow      = "\x00" // replaces a caller's key; followed by position and grain key; the value is empty if deleted, else a byte and the state
+	queuedRow      = "\x00" // in place of a caller's key, then position and grain key; the value is empty for a deletion, else a byte and the state
 )
 
 // ErrRestored reports that a restore has replaced the ledger's rows. Call [Ledger.Derive] again.

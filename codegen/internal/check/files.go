@@ -30,7 +30,8 @@ func (c *checker) readFileStore(v *types.Var, call *ast.CallExpr) string {
 	if len(call.Args) == 1 {
 		inner, ok := ast.Unparen(call.Args[0]).(*ast.CallExpr)
 		if !ok {
-			c.report(call.Args[0].Pos(), "%s must be declared in one expression, files.By[K](files.Of(\"name\", limits)), so that its name can be read", v.Name())
+			c.report(call.Args[0].Pos(), "%s must be declared in one expression, files.By[K](files.Of(\"name\", limits)), so that its name can be read",
+				v.Name())
 			return ""
 		}
 

@@ -68,7 +68,8 @@ func (c *checker) readKeyedDeclaration(v *types.Var, call *ast.CallExpr, pkg, no
 		if len(call.Args) == 1 {
 			inner, ok := ast.Unparen(call.Args[0]).(*ast.CallExpr)
 			if !ok {
-				c.report(call.Args[0].Pos(), "%s must be declared in one expression, %s.By[K](%[2]s.Of[E](\"name\")), so that its name can be read", v.Name(), pkg)
+				c.report(call.Args[0].Pos(), "%s must be declared in one expression, %s.By[K](%[2]s.Of[E](\"name\")), so that its name can be read",
+					v.Name(), pkg)
 				return "", nil, nil
 			}
 

@@ -178,7 +178,8 @@ func (c *checker) readVariable(v *types.Var, call *ast.CallExpr) string {
 		if len(call.Args) == 1 {
 			in, ok := ast.Unparen(call.Args[0]).(*ast.CallExpr)
 			if !ok {
-				c.report(call.Args[0].Pos(), "%s must be declared in one expression, variable.By[K](variable.Set[E](\"name\")), so that its name can be read", v.Name())
+				c.report(call.Args[0].Pos(), "%s must be declared in one expression, variable.By[K](variable.Set[E](\"name\")), so that its name can be read",
+					v.Name())
 				return ""
 			}
 

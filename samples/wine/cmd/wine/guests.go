@@ -212,6 +212,7 @@ func (d *demo) checkGuests(ctx context.Context, sent []checkout.Parcel) {
 	}))
 
 	if d.purchaseDriver.total >= manyPurchases {
-		d.report.require("some sagas run during the kill, some ship, some refund", counts.AtKill > 0 && counts.Shipped > 0 && counts.Refunded > 0, "%+v", counts)
+		d.report.require("some sagas run during the kill, some ship, some refund",
+			counts.AtKill > 0 && counts.Shipped > 0 && counts.Refunded > 0, "%+v", counts)
 	}
 }
