@@ -20,8 +20,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// Operator.Backup drives a backup from the administrator's process, with requests to link.ServiceBackup. The first phase captures
-// a snapshot: all silos pause applying the ledger, advance to the position of the furthest silo, take a snapshot there, and resume.
+// Operator.Backup drives a backup from the administrator's process, with requests to link.ServiceBackup. The first phase is the
+// capture: all silos pause applying the ledger, advance to the position of the furthest silo, take a snapshot there, and resume.
 // The capture is retried if a silo did not stay at that position, or if the set of silos has changed. The second phase pulls the
 // captured parts in chunks, and writes them with package backup: the ledger from one silo, the variables merged from all silos,
 // the events of streams, and the stored files.
@@ -129,7 +129,7 @@ func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions
 
 		backoff.Sleep(ctx, retryInterval)
 	}
-	defer b.keepCapturesAlive(ctx)()
+	defer b.keepSnapshotsAlive(ctx)()
 
 	if err := w.Write(backup.Ledger, func(dest io.Writer) error {
 		_, err := io.Copy(dest, b.openPart(ctx, b.addrs[0], link.BackupLedger))
@@ -162,9 +162,9 @@ func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions
 // keepAliveInterval is a quarter of the time for which a silo keeps an unused snapshot.
 const keepAliveInterval = 30 * time.Second
 
-// keepCapturesAlive makes all silos keep their snapshots, including silos that have not been pulled from yet, until stop is
+// keepSnapshotsAlive makes all silos keep their snapshots, including silos that have not been pulled from yet, until stop is
 // called.
-func (b *backupRun) keepCapturesAlive(ctx context.Context) (stop func()) {
+func (b *backupRun) keepSnapshotsAlive(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	group.Go(func() {

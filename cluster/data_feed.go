@@ -39,8 +39,8 @@ type FeedOptions struct {
 	After string
 }
 
-// Change holds the current contents of one part of what a grain or a saga's run stores. Place identifies the part. Its records
-// replace all earlier records of that part.
+// Change holds the current contents of one part of what a grain or a saga's run stores. Place identifies the part. Records
+// replaces all earlier records of that part.
 //
 //	Kind, Key string
 //	Place     uint32   // a state, some consecutive events of a journal, or all reminders and durable calls of the grain

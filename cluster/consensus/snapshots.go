@@ -48,7 +48,7 @@ type diskSnapshots struct {
 	dir  string
 	log  *slog.Logger
 	// watermarks record how much of each log file is durable. One more watermark is for the newest
-	// snapshot (see newestWatermark). If it is nil, nothing is recorded.
+	// snapshot (see newestWatermark). If the field is nil, nothing is recorded.
 	watermarks *disk.Marks
 	// onDamage is called when sending a snapshot to another replica (a transfer) reveals damage in the files of a Checkpoint,
 	// which the FSM shares. It is set before raft runs.

@@ -32,7 +32,7 @@ type Run struct {
 	Number uint64 `json:"run,omitempty"`
 	// After is the newest timestamp that the directory held when the incarnation began.
 	After uint64 `json:"after,omitempty"`
-	// Mark is the newest progress timestamp that the directory holds now, and is at least Number. It is a Unix time in
+	// Mark is the newest progress timestamp that the directory holds now, and is at least Number. A timestamp is a Unix time in
 	// nanoseconds, or greater if that is needed to keep timestamps increasing.
 	Mark uint64 `json:"mark,omitempty"`
 	// Served is the newest timestamp that was saved while the silo was serving. ServedBefore is the value of Served when this

@@ -50,7 +50,7 @@ func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], r
 	return nil
 }
 
-// findOwners adds to owners each grain of kind that stores calls to grains of receiverKind. A query with an empty field Lists
+// findOwners adds to owners each grain of kind that stores calls to grains of receiverKind. A query whose Lists field is empty
 // returns the names of all indexes (indexes.go). The name of an index of calls contains the receiver's kind, which
 // templateEntryOf extracts.
 func findOwners(ctx context.Context, l *commit.Ledger, kind, receiverKind string, owners map[wire.ID][]uint64) error {

@@ -25,8 +25,8 @@
 //     lazily, when their work is nearly due.
 //   - A grain's record is its stored list of reminders and durable calls. The host is the silo's grain host (grains/host).
 //   - A grant (view.Grant) is this silo's right to serve a slot, with its fencing token. A view is one numbered membership.
-//   - A position is the number of an entry in a ledger's log. A scan position is a sort key in an index. To catch up is to wait
-//     until this silo has seen all commits so far.
+//   - A position is the number of an entry in a ledger's log. A scan position is a point in an index: an Order and a grain's key.
+//     To catch up is to wait until this silo has seen all commits so far.
 //   - To give up on work is to store it as a dead letter.
 //   - A change notification names a grain whose stored reminders have changed. The loop then reloads them.
 //   - An index orders the grains that have work for one method. The ledger keeps it, and package commit calls it a list. It has

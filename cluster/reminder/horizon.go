@@ -220,7 +220,7 @@ func (s *Service) rewind() {
 }
 
 // fetch continues to read the indexes that are loaded lazily or, if lazy is false, the other indexes. It skips the indexes that are
-// read in scans.
+// read by periodic scans.
 func (s *Service) fetch(lazy bool) {
 	for kind := range s.Kinds {
 		for _, l := range s.indexesOf(kind) {

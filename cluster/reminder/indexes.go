@@ -14,8 +14,8 @@ import (
 )
 
 // The ledger keeps ordered indexes (lists, in package commit) of the grains that have reminders, so that a silo finds due work
-// without reading each record. Each replica calls Marks with each record of reminders that it writes, and adds the grain under
-// the rows that it returns. horizon.go and scan.go read the indexes. Checkpoints contain these indexes, so a change requires a
+// without reading each record. Each replica calls Marks with each record of reminders that it writes, and stores the returned
+// rows for the grain. horizon.go and scan.go read the indexes. Checkpoints contain these indexes, so a change requires a
 // new version of the commit.Lister.
 
 // unreadableIndex is the index of grains whose reminders cannot be read. Its work is loaded at once.

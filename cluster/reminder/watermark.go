@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// This file decides which ticks of recurring reminders count as delivered, according to a progress record (progress.go). It has
-// one time for the whole slot, and watermarks for the parts of an index that a periodic scan (scan.go) has already passed while
-// it is behind schedule. Both apply only to reminders that their writer, the silo that stored the progress, knew. The field
+// This file decides which ticks of recurring reminders count as delivered, according to a progress record (progress.go). The record
+// has one time for the whole slot, and watermarks for the parts of an index that a periodic scan (scan.go) has already passed while
+// the scan is behind schedule. Both apply only to reminders that their writer, the silo that stored the progress, knew. The field
 // writerKnownUpTo is the time up to which the writer had seen all commits, and the writer knew the reminders that were set more
 // than maxCommitDelay before that time. Slots use these rules to build their progress, and initEntry uses them to find the first
 // tick of a reminder that it loads.

@@ -16,7 +16,7 @@ import (
 //   - A follower that applies an entry late records a later time. That only delays the removal.
 //   - A snapshot, and the replay of the log after a restart, deliver old renewals. They are recorded with the time of that
 //     restore or replay. Ages are never stored or sent, so no two clocks are compared.
-//   - An age belongs to one timestamp. The Lead uses the age only if that timestamp is the member's last one, and names the
+//   - An age belongs to one renewal. The Lead uses the age only if that renewal is the member's last one, and names its
 //     timestamp in the removal. The log rejects the removal if it contains a later renewal.
 //   - Like the Lead, RenewalAges counts at most Times.Stall between two steps. So neither a pause of this silo nor a jump of its
 //     clock, before or after the election, adds more than that to an age.
