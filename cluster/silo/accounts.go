@@ -25,7 +25,7 @@ type Accounts struct {
 	Every time.Duration
 }
 
-// plan validates the settings against the kinds of a silo, and returns them with the full names of the kinds.
+// plan validates the settings against the kinds of a silo, and returns the settings with the full names of their kinds.
 func (a Accounts) plan(kinds map[string]wire.Kind) (p deletions.Plan, _ error) {
 	switch {
 	case a.Every < 0:

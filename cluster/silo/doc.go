@@ -235,8 +235,8 @@ package silo
 //	builds      reports which variables and fields all members know; lattices applies operations on variables for ledger 0
 //	stores      the on-disk databases that hold the ledgers' states. These are not the stores that the Terms define
 //	membership  joins, renews the lease, and leaves
-//	variables   the replicas of variables; the field offers replicates those that are stored here, but that the build does not
-//	            declare
+//	variables   the replicas of variables; the field offers passes on the variables that are stored here, but that the build
+//	            does not declare
 //	ledgers     the Raft logs; maintainer does their background work
 //	hosts       the engines: grains, transactions, dataflow, streams, reminders and files
 //	history     tells clients and devices whether the cluster has lost data that they have seen

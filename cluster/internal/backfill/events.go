@@ -57,12 +57,12 @@ func (j *job) pollEvents(ctx context.Context, p plan) {
 
 // hasOld reads up to the first old event. That event is the only one that it reads twice. The keys of a stream are divided into
 // partitions (wire.EventParts), which are read one by one. A read does not end by itself, so each stops at the position that was
-// the last at the start. A read also yields progress markers, which are not events: a marker only indicates how far the read has
+// the last at the start. A read also yields control records, which are not events: such a record only indicates how far the read has
 // come.
 func (s *eventScan) hasOld(ctx context.Context) (found bool, err error) {
 	var last uint64
 
-	// A read after NoEvent begins with a progress marker for the last position.
+	// A read after NoEvent begins with a control record for the last position.
 	err = s.read(ctx, wire.EventQuery{After: wire.NoEvent, Part: 1}, func(e wire.Event) bool {
 		last = e.Position
 		return false
@@ -85,7 +85,7 @@ func (s *eventScan) hasOld(ctx context.Context) (found bool, err error) {
 	return found, err
 }
 
-// read calls each with events and progress markers until it returns false.
+// read calls each with events and control records until it returns false.
 func (s *eventScan) read(ctx context.Context, q wire.EventQuery, each func(wire.Event) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -30,7 +30,7 @@
 // Each request of another principal counts as 20 ms of contention, so 50 requests per second mean constant contention. Under
 // contention, two things limit a principal.
 //
-// A work rate limits its requests, frames, notifications and answers. The session's reader pauses to enforce it, so even a
+// A work rate limits the principal's requests, frames, notifications and answers. The session's reader pauses to enforce it, so even a
 // flood of refused requests costs little. The work rate grows in intervals of 100 ms. It is halved after an interval in which
 // goroutines have waited half a millisecond for a CPU, on average (work.go).
 //

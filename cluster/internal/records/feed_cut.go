@@ -8,8 +8,8 @@ import (
 
 // This file finds a consistent cut of several ledgers for Feed.advance. An Entry of a ledger has steps. A transaction within one
 // ledger is a single step (StageAlone). A transaction that spans ledgers uses two-phase commit. It has a prepare step in each of
-// them, then a commit record (StageConcluded), and then an apply step for each prepare, which applies its writes. All its steps
-// have the same Step.Block.
+// them, then a commit record (StageConcluded), and then an apply step (StageFinished) for each prepare, which applies its
+// writes. All its steps have the same Step.Block.
 //
 // Ledgers have no common order, and are read at different times. So a feed reads all of them twice. The first round determines
 // the minimum extent of the cut. The second round includes all causal dependencies of the first, and the end of every prepare

@@ -200,7 +200,7 @@ func (d *Deleter) checkBuilds() error {
 	return nil
 }
 
-// ownsQueue reports whether this silo reports on the queue, and works on it if it has silo.Accounts.
+// ownsQueue reports whether this silo reports on the queue. That silo also works on it, if silo.Accounts is set.
 func (d *Deleter) ownsQueue() bool {
 	all := d.deletingSilos()
 	if len(all) == 0 { // the cluster was rolled back to a build without silo.Accounts

@@ -25,7 +25,7 @@ import (
 // before the silo joins or exchanges variables. A silo that fails the check does not start.
 //
 // The silo tells the other stores on which writes its variables depend (a variablehost.Seen), and gets the same from them. A Seen
-// has the last write of each store that is included, and a watermark of the ledger. Both sides compare the two values, with three
+// has the last write of each store that is included, and a history marker of the ledger. Both sides compare the two values, with three
 // tests:
 //
 //  - a.Lacks(id, b): the store id, whose Seen is a, has lost a write of its own that b knows, and has not written since.

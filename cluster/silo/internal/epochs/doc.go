@@ -1,5 +1,5 @@
 // Package epochs detects whether a cluster has been rolled back. It divides the history of ledger 0 into restore epochs, which
-// exported names call eras. [Eras] keeps the record of the epochs in ledger 0. [Past] checks the watermarks of clients and devices
+// exported names call eras. [Eras] keeps the record of the epochs in ledger 0. [Past] checks the history markers of clients and devices
 // against that record. [Trial] keeps a data directory out of the cluster if its variables are from a different point in time than
 // the cluster's.
 //
@@ -14,17 +14,17 @@
 // skipped here, because replicas of earlier releases could not apply a skip, and each other ledger would have to admit the
 // numbers in between.
 //
-// # Watermarks
+// # History markers
 //
 // Each silo counts the fsyncs of its database of variables, and keeps the last count of each incarnation. Session tokens carry
-// such a count, and so do the watermarks of devices and clients. A silo asks the other silos about watermarks only if the
-// watermarks are from an epoch before its own start. It waits for a silo that is down only in the first 20 seconds after the
+// such a count, and so do the markers of devices and clients. A silo asks the other silos about markers only if they
+// are from an epoch before its own start. It waits for a silo that is down only in the first 20 seconds after the
 // whole cluster has started.
 //
 // # Use
 //
 // Package silo creates an [Eras], a [Past] and a [Trial] for each incarnation. The leader of ledger 0 calls [Eras.Begin] before
-// it appends anything. Packages edges and ledgers put watermarks into their answers. Clients and devices send watermarks back,
+// it appends anything. Packages edges and ledgers put markers into their answers. Clients and devices send markers back,
 // and Past checks them.
 //
 // # Terms
@@ -33,8 +33,8 @@
 //   - A cluster is rolled back when a backup is restored, or when silos start from copies of their directories.
 //   - An epoch is a range of entries of ledger 0, and has a random id. An epoch begins at each restore, and before the first
 //     entry that an incarnation appends as the leader. The history is the ledger's record of its epochs and restores.
-//   - A watermark (Mark in the API) identifies the latest state that a reader has seen. A watermark of the ledger is an epoch and
-//     a position. A watermark of a store's variables is the store, an incarnation and a count of fsyncs.
+//   - A history marker (Mark in the API) identifies the latest state that a reader has seen. A marker of the ledger is an epoch and
+//     a position. A marker of a store's variables is the store, an incarnation and a count of fsyncs.
 //   - The ids of epochs grow with time. Era.After is the last position before an epoch. The history is Resumed once the ledger
 //     may have been rolled back; only then do new ids change.
 //   - A client number is assigned by the ledger. The id of a transaction is such a number and a sequence.

@@ -19,7 +19,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file reads the history from this silo's replica of ledger 0, and creates watermarks from it. It also begins an epoch, once
+// This file reads the history from this silo's replica of ledger 0, and creates history markers from it. It also begins an epoch, once
 // for each incarnation that appends to ledger 0 as its leader.
 
 // Config is what [Eras] depends on.
@@ -32,10 +32,10 @@ type Config struct {
 // Eras is an incarnation's view of the restore epochs of ledger 0.
 type Eras struct {
 	Config
-	cached          atomic.Pointer[versionedHistory] // the last version that was decoded
-	begun           atomic.Bool                      // this incarnation has begun its epoch
-	beginFlight     singleflight.Group
-	leaderWatermark atomic.Pointer[history.Mark] // the latest watermark with which a leader has answered a device's push
+	cached       atomic.Pointer[versionedHistory] // the last version that was decoded
+	begun        atomic.Bool                      // this incarnation has begun its epoch
+	beginFlight  singleflight.Group
+	leaderMarker atomic.Pointer[history.Mark] // the latest marker with which a leader has answered a device's push
 }
 
 // New returns the Eras of an incarnation. It starts nothing.
@@ -68,28 +68,28 @@ func (s *Eras) readHistory() *versionedHistory {
 	return known
 }
 
-// Mark returns the watermark of the current state of this silo's replica of ledger 0.
+// Mark returns the marker of the current state of this silo's replica of ledger 0.
 func (s *Eras) Mark() history.Mark {
 	pos := s.Ledger.Pos() // read before the history
 	return s.History().Mark(pos)
 }
 
-// watermarkAt returns the watermark of the state at the position of a device's push, or of a later state. If this silo's replica is
-// behind that position, it does not know the epoch, so the watermark that the leader has reported is used instead.
-func (s *Eras) watermarkAt(pos uint64) history.Mark {
+// markerAt returns the marker of the state at the position of a device's push, or of a later state. If this silo's replica is
+// behind that position, it does not know the epoch, so the marker that the leader has reported is used instead.
+func (s *Eras) markerAt(pos uint64) history.Mark {
 	if pos <= s.Ledger.Pos() {
 		return s.History().Mark(pos)
 	}
-	if reported := s.leaderWatermark.Load(); reported != nil && reported.Position >= pos {
+	if reported := s.leaderMarker.Load(); reported != nil && reported.Position >= pos {
 		return *reported
 	}
 
 	return s.Mark() // the leader runs an earlier release
 }
 
-// MarkForDevices is watermarkAt for devices. A pos of 0 stands for the position of this silo's replica.
+// MarkForDevices is markerAt for devices. A pos of 0 stands for the position of this silo's replica.
 func (s *Eras) MarkForDevices(pos uint64) device.Mark {
-	m := s.watermarkAt(cmp.Or(pos, s.Ledger.Pos()))
+	m := s.markerAt(cmp.Or(pos, s.Ledger.Pos()))
 	return device.Mark{Era: m.Era, Position: m.Position}
 }
 
@@ -119,10 +119,10 @@ func (s *Eras) firstSequence() uint64 {
 	return s.History().Sequence(time.Now())
 }
 
-// HearOfEra stores the watermark from the leader's reply to a device's push.
+// HearOfEra stores the marker from the leader's reply to a device's push.
 func (s *Eras) HearOfEra(reply *link.LeaderReply) {
-	for previous := s.leaderWatermark.Load(); reply.Era != 0 && (previous == nil || previous.Position < reply.Applied); previous = s.leaderWatermark.Load() {
-		s.leaderWatermark.CompareAndSwap(previous, &history.Mark{Era: reply.Era, Position: reply.Applied})
+	for previous := s.leaderMarker.Load(); reply.Era != 0 && (previous == nil || previous.Position < reply.Applied); previous = s.leaderMarker.Load() {
+		s.leaderMarker.CompareAndSwap(previous, &history.Mark{Era: reply.Era, Position: reply.Applied})
 	}
 }
 

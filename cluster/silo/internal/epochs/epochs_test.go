@@ -40,7 +40,7 @@ func TestIDsStayShortBesideAnEarlierRelease(t *testing.T) {
 	require.NotZero(t, after())
 }
 
-// slowLedger takes 100 ms for an entry, and keeps the watermark that a client would see after each.
+// slowLedger takes 100 ms for an entry, and keeps the marker that a client would see after each.
 type slowLedger struct {
 	consensus.FSM
 	tracker *Eras

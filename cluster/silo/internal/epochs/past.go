@@ -21,8 +21,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Clients and devices send the watermarks of what they have seen. Judge compares watermarks of the ledger with the history, and
-// watermarks of variables with the stores that created them. A store that does not answer is waited for only while the cluster is
+// Clients and devices send the history markers of what they have seen. Judge compares markers of the ledger with the history, and
+// markers of variables with the stores that created them. A store that does not answer is waited for only while the cluster is
 // younger than StragglerTime, which is why silos ask each other for the cluster's uptime.
 
 // PastConfig is what [Past] depends on.
@@ -60,25 +60,25 @@ func (s *Past) uptime() time.Duration {
 	return time.Since(s.enteredAt) + time.Duration(s.uptimeBefore.Load())
 }
 
-// JudgeMark reports whether ledger 0 has the state that a watermark names. cluster is the id of the cluster that created the
-// watermark. A replica that is behind would seem to have been rolled back, so JudgeMark catches up before it returns that result.
+// JudgeMark reports whether ledger 0 has the state that a marker names. cluster is the id of the cluster that created the
+// marker. A replica that is behind would seem to have been rolled back, so JudgeMark catches up before it returns that result.
 // After an error, ask again later.
 func (s *Past) JudgeMark(ctx context.Context, cluster string, m history.Mark) (history.Verdict, error) {
-	compareWatermark := func() history.Verdict {
+	compareMarker := func() history.Verdict {
 		pos := s.Ledger.Pos()
 		return s.Eras.History().Judge(s.Self.Store.Cluster(), pos, cluster, m)
 	}
 
 	knownEpochs := s.Eras.History().Eras
 	epochEnded := len(knownEpochs) > 0 && knownEpochs[len(knownEpochs)-1].ID > m.Era // the replica has all that the ledger will ever have of m's epoch
-	if v := compareWatermark(); v.Relation != history.WentBack || epochEnded {
+	if v := compareMarker(); v.Relation != history.WentBack || epochEnded {
 		return v, nil // every replica begins with the record of restores
 	}
 	if err := s.CatchUp(ctx); err != nil {
 		return history.Verdict{}, err
 	}
 
-	return compareWatermark(), nil
+	return compareMarker(), nil
 }
 
 // StragglerTime is how long a cluster that has just started waits for stores to report whether they have been rolled back.
@@ -113,16 +113,16 @@ func (s *Past) ServeUptime(context.Context, []byte) ([]byte, error) {
 
 const lostChangesMessage = "a client or a device says that it has seen changes that the cluster lacks: check whether silos were started from copies"
 
-// Judge reports whether the cluster still has the states that all watermarks of a device or a client identify. After an error, ask
+// Judge reports whether the cluster still has the states that all markers of a device or a client identify. After an error, ask
 // again later.
 //
-// A watermark without a Store belongs to ledger 0, and is checked against the history. A watermark with a Store belongs to that
+// A marker without a Store belongs to ledger 0, and is checked against the history. A marker with a Store belongs to that
 // store's variables: its Era is an incarnation, and its Position a count of fsyncs. Only that store can tell whether it has lost
-// the state. The stores are asked unless all watermarks of the ledger are from this incarnation's first epoch, or later. A store
+// the state. The stores are asked unless all markers of the ledger are from this incarnation's first epoch, or later. A store
 // that does not answer delays the answer only during StragglerTime, and afterwards counts as having the state.
 func (s *Past) Judge(ctx context.Context, past *device.Past) (device.Verdict, error) {
 	var stores []variablehost.Progress
-	var oldest uint64 // the oldest epoch among the watermarks of the ledger
+	var oldest uint64 // the oldest epoch among the markers of the ledger
 	for _, m := range past.Marks {
 		if m.Store != 0 {
 			stores = append(stores, variablehost.Progress{Store: m.Store, Run: m.Era, Position: m.Position})
@@ -169,7 +169,7 @@ func (s *Past) Judge(ctx context.Context, past *device.Past) (device.Verdict, er
 	return device.Same, nil
 }
 
-// Serve is the handler of link.ServicePast. It answers with the result of Judge, and with new watermarks of the ledger and of this
+// Serve is the handler of link.ServicePast. It answers with the result of Judge, and with new markers of the ledger and of this
 // store's variables. The node has made sure that the client belongs to this cluster.
 func (s *Past) Serve(ctx context.Context, _ actor.Peer, payload []byte) ([]byte, error) {
 	if !s.Membership.IsServing() {

@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Seal stops the grains, the dataflow and the deliveries in slots that are moving to another silo. rows has their rows of the
-// membership table. Seal calls drained for the slots in which all three have ended, once their reminders have been checkpointed.
+// Seal stops the grains, the dataflow and the deliveries in slots that are moving to another silo. The parameter rows lists
+// those slots. Seal calls drained for the slots in which all three have ended, once their reminders have been checkpointed.
 // The membership's Driver calls it.
 func (s *Hosts) Seal(rows []view.Row, drained func([]view.Row)) {
 	reportDrained := drainedBy(3, func(rows []view.Row) {

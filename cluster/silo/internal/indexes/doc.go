@@ -34,7 +34,7 @@
 //     yet. An empty value removes a row. After the replica was restored from a snapshot, all methods of the Derived fail, and
 //     Derive returns a new one.
 //   - An entry is an element of a stored view, unless it is called a log entry. Its sort key is a byte string.
-//     A group consists of the entries with the same grouping key, which a query pages through.
+//     A group consists of the entries with the same grouping key. A query pages through one group.
 //   - An indexer is the goroutine that computes the rows of one stored view at one replica. Each of its updates brings the rows
 //     up to the replica's position.
 //   - A copy is the value of an indexed grains.State in a ledger, while a provider has the original. A copy is dirty (InDoubt in

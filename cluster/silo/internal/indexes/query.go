@@ -142,8 +142,8 @@ func merge(parts []pageResponse, q *wire.Query, maxBytes int) error {
 	// A ListPage serves here as a sorted list that can be merged. Key is a sort key followed by an entry, and the payload field
 	// Brief is the sort key's length.
 	for _, row := range page.States {
-		sortKey, _ := strconv.Atoi(row.Brief)
-		q.Entries = append(q.Entries, []byte(row.Key[sortKey:]))
+		sortKeyLen, _ := strconv.Atoi(row.Brief)
+		q.Entries = append(q.Entries, []byte(row.Key[sortKeyLen:]))
 	}
 
 	q.More = page.More
@@ -288,10 +288,10 @@ func (k *indexer) readPage(q pageRequest) (a pageResponse, err error) {
 		a.Total, a.Panicked, a.Unread = r.count(string(q.Group)), r.panicked(), r.first(undecodableRow) != ""
 		prefix := keyOf(entryRow, string(q.Group))
 		bytesLeft := q.Room
-		r.recordErr(r.Scan(prefix, string(q.From), func(key, sortKey string) bool {
+		r.recordErr(r.Scan(prefix, string(q.From), func(key, sortKeyLen string) bool {
 			page.More = len(page.States) == q.Size || bytesLeft < 0
 			if !page.More {
-				page.States = append(page.States, commit.Listed{Key: key[len(prefix):], Brief: sortKey})
+				page.States = append(page.States, commit.Listed{Key: key[len(prefix):], Brief: sortKeyLen})
 				bytesLeft = bytesLeft - len(key)
 			}
 

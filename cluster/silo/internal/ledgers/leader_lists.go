@@ -22,7 +22,7 @@ import (
 // names and lengths of all lists.
 
 // Lister lists reminders, the copies of indexed states (copies.go), and saga runs. It does not depend on the application's build.
-// Increment its version when the list entries of any state change. The stored views of package indexes are then rebuilt too.
+// Increment its version when it computes different list entries for any state. The stored views of package indexes are then rebuilt too.
 var Lister = commit.Lister{Version: "6", Of: func(k commit.StateKey) func([]byte) []commit.Mark {
 	switch {
 	case k.State == wire.ReminderState:

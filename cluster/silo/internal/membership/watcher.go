@@ -70,7 +70,7 @@ func (s *Watcher) logMemberChanges(before, after *view.Table) {
 		}
 
 		if !known && before != nil {
-			// The field Outlived is the new incarnation's proof that the previous one has ended.
+			// Member.Outlived reports whether the new incarnation has proof that the previous one has ended.
 			if previous, ok := before.Member(m.ID); ok && previous.Alive() && m.Outlived(previous.Run) {
 				event = "has crashed and restarts: its grains do not wait for its lease"
 				if len(before.Living()) == 1 { // a lone silo also stays a member when it shuts down gracefully

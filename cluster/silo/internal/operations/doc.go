@@ -44,8 +44,8 @@
 //   - A subject identifies a person at a login provider, and is the key of a grain of package login that stores the person's
 //     principal. An alias is another principal of the same person, which another region has assigned.
 //   - The directory (logins.Directory) is a global family that gives a person the same principal in all linked regions. To
-//     publish is to write to it. An erasure is local-only if the other regions could not be told of it. To drop a login is to
-//     delete this region's grains of it.
+//     publish is to write to it. An erasure is local-only (unshared, in package logins) if the other regions could not be told
+//     of it. To drop a login is to delete this region's grains of it.
 //   - The holder of a slot is the silo that serves it.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
