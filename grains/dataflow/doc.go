@@ -22,7 +22,7 @@
 // # Processes
 //
 // A process is a function that reads variables and views, and writes variables. It runs on one silo at a time, and
-// again whenever something that it has read changes: immediately for a variable, and for a view in batches of runs (see [Round]).
+// again whenever something that it has read changes: immediately for a variable, and in the next round for a view (see [Round]).
 // When it assigns a value, only the difference from its previous output is written. [Invariant], [Trigger], [Bind] and [Move]
 // declare processes, too.
 //

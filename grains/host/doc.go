@@ -20,8 +20,7 @@
 //     takes its id from the root, so that a retried call runs the same transaction.
 //   - A notice (link.Notice) is a coordinator's message that an attempt is submitted, committed or aborted.
 //   - A hook's turn activates the grain, or runs HandOver or OnDeactivate. It serves no call (hooks.go).
-//   - The initiator of a transaction ([Opener]) is the turn in which the
-//     transaction begins.
+//   - The initiator of a transaction ([Opener]) is the turn in which the transaction begins.
 //   - The turnstile (commit.Turnstile) is the state machine that grants the turn of one grain, and the lock of its transactional
 //     state. The gate wraps it with a mutex and with waiting goroutines.
 //   - A participation holds what one attempt has read and written at one activation. Its record (commit.Record), which has the

@@ -23,7 +23,7 @@
 // In that case, method and field numbers mean the same on both sides.
 //
 // A method's error is encoded with its text, and with its identity if it belongs to the interface's package or to the framework.
-// An error of the call itself is an unwrapped *[CallError]. If a method returns the CallError of a call that it made itself, that
+// An error of the call itself is a *[CallError] that nothing wraps. If a method returns the CallError of a call that it made itself, that
 // error is nested in the method's error and marked as PassedOn.
 //
 // A reference is sent as the text of its key. Calls through a received reference are made as the receiver.

@@ -38,8 +38,8 @@ type Event struct {
 	Values *Values
 }
 
-// EventMark is a kind of marker, an element of a read that informs the reader about positions for which it receives no events.
-// See EventQuery.Marks.
+// EventMark is the kind of a marker. A marker is an element of a read, and informs the reader about positions for which it
+// receives no events. See EventQuery.Marks.
 type EventMark uint8
 
 // The kinds of markers. They are sent to clients, so their numbers must not change.

@@ -158,7 +158,7 @@ func (s *scheduler) needsCatchUp(j *job, subject catchUpSubject) bool {
 	switch {
 	case j.process.kind.Acts: // An action resumes from its own record, and may use any number of variables.
 		return false
-	case subject.write: // A record is read before it is written, and tolerates the previous silo's writes (outputs.go).
+	case subject.write: // A record is read before it is written, and tolerates the previous silo's delayed writes (outputs.go).
 		return subject.variable.Kind() != record.Name
 	case subject.family != "" || j.caughtUp.has(subject):
 		return true

@@ -91,7 +91,7 @@ func planOf(g *flow.Graph, kinds map[string]wire.Kind) plan {
 // maxSplit is the maximum number of parts into which a build splits a family.
 const maxSplit = 64
 
-// has reports whether name is a valid instance of its node. With anySplit, the node may be split differently, as in another build.
+// has reports whether name identifies a valid instance of its node. With anySplit, the node may be split differently, as in another build.
 func (p plan) has(name string, anySplit bool) bool {
 	s := parseInstanceID(name)
 	split := s.parts == p.parts[s.node] || anySplit && p.keyed[s.node] && s.parts <= maxSplit

@@ -378,7 +378,7 @@ func (h *Host) admitHere(ctx context.Context, t target, r request) (reply, error
 		answer, err = h.admitEach(t, r, minted, false)
 	}
 
-	// The fault crdt.Orphan means that the state lacks a character or list element to which a change is attached. The element's id
+	// Inadmissible.Orphan means that the state lacks a character or list element to which a change is attached. The element's id
 	// does not identify a replica that has it, so this replica fetches from the others before it refuses permanently.
 	if refusal, ok := errors.AsType[*crdt.Inadmissible](err); ok && refusal.Orphan && r.resumed && h.catchUpFully(ctx, t) {
 		return h.admitEach(t, r, minted, true)

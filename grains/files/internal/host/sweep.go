@@ -18,8 +18,8 @@ import (
 
 // This file removes bytes that no longer belong to any file. There are three callers of remove. Tidy runs on one goroutine of
 // each silo, for the bytes that this silo has just released. Sweep runs periodically on one silo, over all markers. Erase runs for
-// one key. remove skips the objects (the bytes of one upload, under a random name) that any silo uses. It deletes each other
-// object at the provider, and only then the cleanup marker that the ledger holds for those bytes.
+// one key. remove skips the objects (the bytes of one upload, under a random name) that any silo uses. It deletes each
+// remaining object at the provider, and only then the cleanup marker that the ledger holds for that object.
 
 const (
 	// Silos are asked about inUseBatchSize objects at a time, and up to removeConcurrency objects are removed in parallel.
