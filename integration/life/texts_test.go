@@ -78,7 +78,7 @@ func TestOperatorsSeeAndEraseTextsAndLists(t *testing.T) {
 			var page struct{ Records []cluster.Record }
 			require.NoError(t, json.Unmarshal(response.Body.Bytes(), &page), "%s", response.Body)
 			require.Len(t, page.Records, 1)
-			require.JSONEq(t, want, string(page.Records[0].Value), "the live page")
+			require.JSONEq(t, want, string(page.Records[0].Value), "the dashboard")
 		}
 
 		require.Len(t, c.search("data", ada.key, ada.name), 2)

@@ -130,7 +130,7 @@ func (w *world) get(path string) (all []string) {
 
 func (w *world) metrics() string { return strings.Join(w.get("/metrics"), "") }
 
-// page returns the problems of the live page.
+// page returns the problems of the dashboard.
 func (w *world) page() string {
 	var s live.Snapshot
 	require.NoError(w.t, json.Unmarshal([]byte(w.get("/live/state.json")[0]), &s))
@@ -184,7 +184,7 @@ func (w *world) breakAll(ctx context.Context) {
 	require.ErrorAs(t, err, new(*dataflow.OperatorError))
 }
 
-// Each kind of work that fails shows in the report, on the live page, in the log and in the metrics, for as long as it fails.
+// Each kind of work that fails shows in the report, on the dashboard, in the log and in the metrics, for as long as it fails.
 // The silos stay in service.
 func TestTroublesBeginAndEnd(t *testing.T) {
 	run(t, withAllWork(), func(ctx context.Context, w *world) {

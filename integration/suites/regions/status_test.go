@@ -90,7 +90,7 @@ func TestEachSiloShowsTheLinks(t *testing.T) {
 					require.Contains(t, metrics, "# TYPE "+name+" ")
 				}
 			}
-			w.eventually("the live page has the link", func() bool {
+			w.eventually("the dashboard has the link", func() bool {
 				var page struct{ Region cluster.RegionReport }
 				require.NoError(t, json.Unmarshal([]byte(monitored(s, "/live/state.json")), &page))
 				return len(page.Region.Links) == 1 && page.Region.Links[0].State == "silent" && page.Region.Links[0].Lag > 29
