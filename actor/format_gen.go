@@ -28,7 +28,7 @@ func putEnvelope(b []byte, v *Envelope) []byte {
 	return b
 }
 
-func takeEnvelope(b []byte, v *Envelope, c knownText) (err error) {
+func consumeEnvelope(b []byte, v *Envelope, c knownText) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -18,7 +18,7 @@ import (
 // b. If the sender's address equals known, no string is allocated for it.
 func decodeEnvelope(env *Envelope, b []byte, known string) error {
 	*env = Envelope{}
-	if takeEnvelope(b, env, knownText(known)) == nil {
+	if consumeEnvelope(b, env, knownText(known)) == nil {
 		return nil
 	}
 

@@ -26,7 +26,7 @@ func putSagaChildren(b []byte, v *sagaChildren) []byte {
 	return b
 }
 
-func takeSagaChildren(b []byte, v *sagaChildren) (err error) {
+func consumeSagaChildren(b []byte, v *sagaChildren) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -94,7 +94,7 @@ func putSagaParent(b []byte, v *sagaParent) []byte {
 	return b
 }
 
-func takeSagaParent(b []byte, v *sagaParent) (err error) {
+func consumeSagaParent(b []byte, v *sagaParent) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -128,7 +128,7 @@ func takeSagaParent(b []byte, v *sagaParent) (err error) {
 // decodeSagaRequest decodes the message SagaRequest. Bytes alias b, unless their field is copied.
 func decodeSagaRequest(b []byte) (none sagaRequest, _ error) {
 	var v sagaRequest
-	if err := takeSagaRequest(b, &v); err != nil {
+	if err := consumeSagaRequest(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -153,7 +153,7 @@ func putSagaRequest(b []byte, v *sagaRequest) []byte {
 	return b
 }
 
-func takeSagaRequest(b []byte, v *sagaRequest) (err error) {
+func consumeSagaRequest(b []byte, v *sagaRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -203,7 +203,7 @@ func takeSagaRequest(b []byte, v *sagaRequest) (err error) {
 				return bad
 			}
 			var x sagaParent
-			err = takeSagaParent(raw, &x)
+			err = consumeSagaParent(raw, &x)
 			v.Parent = x
 		case 7:
 			raw, bad := f.Bytes()
@@ -211,7 +211,7 @@ func takeSagaRequest(b []byte, v *sagaRequest) (err error) {
 				return bad
 			}
 			var x limiter.Request
-			err = takeLimitRequest(raw, &x)
+			err = consumeLimitRequest(raw, &x)
 			v.Limit = x
 		case 8:
 			raw, bad := f.Bytes()
@@ -219,7 +219,7 @@ func takeSagaRequest(b []byte, v *sagaRequest) (err error) {
 				return bad
 			}
 			var x limiter.Permit
-			err = takePermit(raw, &x)
+			err = consumePermit(raw, &x)
 			v.Permit = x
 		case 9:
 			raw, bad := f.Bytes()
@@ -241,7 +241,7 @@ func takeSagaRequest(b []byte, v *sagaRequest) (err error) {
 // decodeSagaReply decodes the message SagaReply. Bytes alias b, unless their field is copied.
 func decodeSagaReply(b []byte) (none sagaReply, _ error) {
 	var v sagaReply
-	if err := takeSagaReply(b, &v); err != nil {
+	if err := consumeSagaReply(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -266,7 +266,7 @@ func putSagaReply(b []byte, v *sagaReply) []byte {
 	return b
 }
 
-func takeSagaReply(b []byte, v *sagaReply) (err error) {
+func consumeSagaReply(b []byte, v *sagaReply) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -280,7 +280,7 @@ func takeSagaReply(b []byte, v *sagaReply) (err error) {
 				return bad
 			}
 			var x sagaRecord
-			err = takeSagaRecord(raw, &x)
+			err = consumeSagaRecord(raw, &x)
 			v.Run = x
 		case 2:
 			raw, bad := f.Bytes()
@@ -288,7 +288,7 @@ func takeSagaReply(b []byte, v *sagaReply) (err error) {
 				return bad
 			}
 			var x sagaRecord
-			err = takeSagaRecord(raw, &x)
+			err = consumeSagaRecord(raw, &x)
 			v.Page = append(v.Page, x)
 		case 3:
 			raw, bad := f.Uint()
@@ -317,7 +317,7 @@ func takeSagaReply(b []byte, v *sagaReply) (err error) {
 				return bad
 			}
 			var x limiter.Permit
-			err = takePermit(raw, &x)
+			err = consumePermit(raw, &x)
 			v.Permit = x
 		case 7:
 			raw, bad := f.Bytes()
@@ -339,7 +339,7 @@ func takeSagaReply(b []byte, v *sagaReply) (err error) {
 // decodeSagaRow decodes the message SagaRow. Bytes alias b, unless their field is copied.
 func decodeSagaRow(b []byte) (none sagaRow, _ error) {
 	var v sagaRow
-	if err := takeSagaRow(b, &v); err != nil {
+	if err := consumeSagaRow(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -353,7 +353,7 @@ func putSagaRow(b []byte, v *sagaRow) []byte {
 	return b
 }
 
-func takeSagaRow(b []byte, v *sagaRow) (err error) {
+func consumeSagaRow(b []byte, v *sagaRow) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -400,7 +400,7 @@ func putSagaRound(b []byte, v *sagaRound) []byte {
 	return b
 }
 
-func takeSagaRound(b []byte, v *sagaRound) (err error) {
+func consumeSagaRound(b []byte, v *sagaRound) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -441,7 +441,7 @@ func putSagaLoop(b []byte, v *sagaLoop) []byte {
 	return b
 }
 
-func takeSagaLoop(b []byte, v *sagaLoop) (err error) {
+func consumeSagaLoop(b []byte, v *sagaLoop) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -469,7 +469,7 @@ func takeSagaLoop(b []byte, v *sagaLoop) (err error) {
 // decodeSagaRecord decodes the message SagaRecord. Bytes alias b, unless their field is copied.
 func decodeSagaRecord(b []byte) (none sagaRecord, _ error) {
 	var v sagaRecord
-	if err := takeSagaRecord(b, &v); err != nil {
+	if err := consumeSagaRecord(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -537,7 +537,7 @@ func putSagaRecord(b []byte, v *sagaRecord) []byte {
 	return b
 }
 
-func takeSagaRecord(b []byte, v *sagaRecord) (err error) {
+func consumeSagaRecord(b []byte, v *sagaRecord) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -740,7 +740,7 @@ func takeSagaRecord(b []byte, v *sagaRecord) (err error) {
 				return bad
 			}
 			var x sagaWait
-			err = takeSagaWait(raw, &x)
+			err = consumeSagaWait(raw, &x)
 			v.Waits = append(v.Waits, x)
 		case 32:
 			raw, bad := f.Bytes()
@@ -754,7 +754,7 @@ func takeSagaRecord(b []byte, v *sagaRecord) (err error) {
 				return bad
 			}
 			var x sagaRound
-			err = takeSagaRound(raw, &x)
+			err = consumeSagaRound(raw, &x)
 			v.Rounds = append(v.Rounds, x)
 		case 34:
 			raw, bad := f.Bool()
@@ -774,7 +774,7 @@ func takeSagaRecord(b []byte, v *sagaRecord) (err error) {
 				return bad
 			}
 			var x sagaParent
-			err = takeSagaParent(raw, &x)
+			err = consumeSagaParent(raw, &x)
 			v.Parent = x
 		case 37:
 			raw, bad := f.Bytes()
@@ -782,7 +782,7 @@ func takeSagaRecord(b []byte, v *sagaRecord) (err error) {
 				return bad
 			}
 			var x sagaChildren
-			err = takeSagaChildren(raw, &x)
+			err = consumeSagaChildren(raw, &x)
 			v.Children = x
 		case 38:
 			raw, bad := f.Uint()
@@ -805,7 +805,7 @@ func takeSagaRecord(b []byte, v *sagaRecord) (err error) {
 				return bad
 			}
 			var x sagaLoop
-			err = takeSagaLoop(raw, &x)
+			err = consumeSagaLoop(raw, &x)
 			v.OpenLoops = append(v.OpenLoops, x)
 		case 51:
 			raw, bad := f.Bool()
@@ -826,7 +826,7 @@ func putSagaWait(b []byte, v *sagaWait) []byte {
 	return b
 }
 
-func takeSagaWait(b []byte, v *sagaWait) (err error) {
+func consumeSagaWait(b []byte, v *sagaWait) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -869,7 +869,7 @@ func putLimitRequest(b []byte, v *limiter.Request) []byte {
 	return b
 }
 
-func takeLimitRequest(b []byte, v *limiter.Request) (err error) {
+func consumeLimitRequest(b []byte, v *limiter.Request) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -900,7 +900,7 @@ func putPermit(b []byte, v *limiter.Permit) []byte {
 	return b
 }
 
-func takePermit(b []byte, v *limiter.Permit) (err error) {
+func consumePermit(b []byte, v *limiter.Permit) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -19,7 +19,7 @@ func putCut(b []byte, v *Cut) []byte {
 	return b
 }
 
-func takeCut(b []byte, v *Cut) (err error) {
+func consumeCut(b []byte, v *Cut) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -67,7 +67,7 @@ func putPrefix(b []byte, v *prefix) []byte {
 	return b
 }
 
-func takePrefix(b []byte, v *prefix) (err error) {
+func consumePrefix(b []byte, v *prefix) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -168,7 +168,7 @@ func putMessage(b []byte, v *Message) []byte {
 	return b
 }
 
-func takeMessage(b []byte, v *Message, c *decoder) (err error) {
+func consumeMessage(b []byte, v *Message, c *decoder) (err error) {
 	if err := v.preallocate(b); err != nil {
 		return err
 	}
@@ -199,7 +199,7 @@ func takeMessage(b []byte, v *Message, c *decoder) (err error) {
 				return bad
 			}
 			var x Fetch
-			err = takeFetch(raw, &x, new(item))
+			err = consumeFetch(raw, &x, new(item))
 			v.Fetch = new(x)
 		case 3:
 			err = c.inMessage(v, f)
@@ -247,7 +247,7 @@ func takeMessage(b []byte, v *Message, c *decoder) (err error) {
 				return bad
 			}
 			var x Fetched
-			err = takeFetched(raw, &x, new(item))
+			err = consumeFetched(raw, &x, new(item))
 			v.Fetched = new(x)
 		case 8:
 			if !(c.ofSilo) {
@@ -284,7 +284,7 @@ func takeMessage(b []byte, v *Message, c *decoder) (err error) {
 				return bad
 			}
 			var x Share
-			err = takeShare(raw, &x)
+			err = consumeShare(raw, &x)
 			v.Share = new(x)
 		case 14:
 			raw, bad := f.Uint()
@@ -321,7 +321,7 @@ func takeMessage(b []byte, v *Message, c *decoder) (err error) {
 				return bad
 			}
 			var x Past
-			err = takePast(raw, &x)
+			err = consumePast(raw, &x)
 			v.Past = new(x)
 		case 20:
 			if !(c.ofSilo) {
@@ -362,7 +362,7 @@ func takeMessage(b []byte, v *Message, c *decoder) (err error) {
 				return bad
 			}
 			var x Grouped
-			err = takeGrouped(raw, &x)
+			err = consumeGrouped(raw, &x)
 			v.Group = new(x)
 		case 24:
 			err = c.inMessage(v, f)
@@ -375,7 +375,7 @@ func takeMessage(b []byte, v *Message, c *decoder) (err error) {
 				return bad
 			}
 			var x Listed
-			err = takeListed(raw, &x)
+			err = consumeListed(raw, &x)
 			v.Listed = new(x)
 		case 26:
 			if v.Cut != nil {
@@ -386,7 +386,7 @@ func takeMessage(b []byte, v *Message, c *decoder) (err error) {
 				return bad
 			}
 			var x Cut
-			err = takeCut(raw, &x)
+			err = consumeCut(raw, &x)
 			v.Cut = new(x)
 		case 27:
 			raw, bad := f.Bool()
@@ -411,7 +411,7 @@ func putGrouped(b []byte, v *Grouped) []byte {
 	return b
 }
 
-func takeGrouped(b []byte, v *Grouped) (err error) {
+func consumeGrouped(b []byte, v *Grouped) (err error) {
 	if err := v.preallocate(b); err != nil {
 		return err
 	}
@@ -436,7 +436,7 @@ func takeGrouped(b []byte, v *Grouped) (err error) {
 				return bad
 			}
 			var x Date
-			err = takeDate(raw, &x)
+			err = consumeDate(raw, &x)
 			v.Dates = append(v.Dates, x)
 		}
 	}
@@ -449,7 +449,7 @@ func putDate(b []byte, v *Date) []byte {
 	return b
 }
 
-func takeDate(b []byte, v *Date) (err error) {
+func consumeDate(b []byte, v *Date) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -489,7 +489,7 @@ func putListed(b []byte, v *Listed) []byte {
 	return b
 }
 
-func takeListed(b []byte, v *Listed) (err error) {
+func consumeListed(b []byte, v *Listed) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -558,7 +558,7 @@ func putFetch(b []byte, v *Fetch) []byte {
 	return b
 }
 
-func takeFetch(b []byte, v *Fetch, c *item) (err error) {
+func consumeFetch(b []byte, v *Fetch, c *item) (err error) {
 	if err := v.preallocate(b); err != nil {
 		return err
 	}
@@ -595,7 +595,7 @@ func putFetched(b []byte, v *Fetched) []byte {
 	return b
 }
 
-func takeFetched(b []byte, v *Fetched, c *item) (err error) {
+func consumeFetched(b []byte, v *Fetched, c *item) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -621,7 +621,7 @@ func takeFetched(b []byte, v *Fetched, c *item) (err error) {
 // decodeShare decodes the message Share. Bytes alias b, unless their field is copied.
 func decodeShare(b []byte) (none Share, _ error) {
 	var v Share
-	if err := takeShare(b, &v); err != nil {
+	if err := consumeShare(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -648,7 +648,7 @@ func putShare(b []byte, v *Share) []byte {
 	return b
 }
 
-func takeShare(b []byte, v *Share) (err error) {
+func consumeShare(b []byte, v *Share) (err error) {
 	if err := v.preallocate(b); err != nil {
 		return err
 	}
@@ -693,7 +693,7 @@ func takeShare(b []byte, v *Share) (err error) {
 				return bad
 			}
 			var x Receipt
-			err = takeReceipt(raw, &x)
+			err = consumeReceipt(raw, &x)
 			v.Receipts = append(v.Receipts, x)
 		case 7:
 			v.Changes, err = addChange(v.Changes, f)
@@ -703,7 +703,7 @@ func takeShare(b []byte, v *Share) (err error) {
 				return bad
 			}
 			var x Date
-			err = takeDate(raw, &x)
+			err = consumeDate(raw, &x)
 			v.Dates = append(v.Dates, x)
 		}
 	}
@@ -718,7 +718,7 @@ func putReceipt(b []byte, v *Receipt) []byte {
 	return b
 }
 
-func takeReceipt(b []byte, v *Receipt) (err error) {
+func consumeReceipt(b []byte, v *Receipt) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -761,7 +761,7 @@ func putItem(b []byte, v *item) []byte {
 	return b
 }
 
-func takeItem(b []byte, v *item) (err error) {
+func consumeItem(b []byte, v *item) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -819,7 +819,7 @@ func putStoredBatch(b []byte, v *storedBatch) []byte {
 	return b
 }
 
-func takeStoredBatch(b []byte, v *storedBatch) (err error) {
+func consumeStoredBatch(b []byte, v *storedBatch) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -865,7 +865,7 @@ func putMark(b []byte, v *Mark) []byte {
 	return b
 }
 
-func takeMark(b []byte, v *Mark) (err error) {
+func consumeMark(b []byte, v *Mark) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -910,7 +910,7 @@ func putPast(b []byte, v *Past) []byte {
 	return b
 }
 
-func takePast(b []byte, v *Past) (err error) {
+func consumePast(b []byte, v *Past) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -976,7 +976,7 @@ func putMeta(b []byte, v *meta) []byte {
 	return b
 }
 
-func takeMeta(b []byte, v *meta) (err error) {
+func consumeMeta(b []byte, v *meta) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1124,7 +1124,7 @@ func putStoredChange(b []byte, v *storedChange) []byte {
 	return b
 }
 
-func takeStoredChange(b []byte, v *storedChange) (err error) {
+func consumeStoredChange(b []byte, v *storedChange) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1223,7 +1223,7 @@ func putLeftoverEnd(b []byte, v *Leftover) []byte {
 	return b
 }
 
-func takeLeftoverEnd(b []byte, v *Leftover) (err error) {
+func consumeLeftoverEnd(b []byte, v *Leftover) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1268,7 +1268,7 @@ func putHeader(b []byte, v *variable) []byte {
 	return b
 }
 
-func takeHeader(b []byte, v *variable) (err error) {
+func consumeHeader(b []byte, v *variable) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1294,7 +1294,7 @@ func takeHeader(b []byte, v *variable) (err error) {
 				return bad
 			}
 			var x Receipt
-			err = takeReceipt(raw, &x)
+			err = consumeReceipt(raw, &x)
 			v.receipts = append(v.receipts, x)
 		case 4:
 			raw, bad := f.Bytes()
@@ -1302,7 +1302,7 @@ func takeHeader(b []byte, v *variable) (err error) {
 				return bad
 			}
 			var x Receipt
-			err = takeReceipt(raw, &x)
+			err = consumeReceipt(raw, &x)
 			v.answered = append(v.answered, x)
 		case 5:
 			raw, bad := f.Uint()

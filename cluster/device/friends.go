@@ -254,7 +254,8 @@ func (f *Friends) Shares(s grant.Scope) (bool, error) {
 // Why returns the reason why something that is shared is not exchanged or not pushed, or "" if no problem is known.
 func (f *Friends) Why() string {
 	if f.identity.damaged != nil {
-		return fmt.Sprintf("the device cannot connect to friends until it has reached a silo, because its grants or revocations are damaged: %v", f.identity.damaged)
+		return fmt.Sprintf("the device cannot connect to friends until it has reached a silo, because its grants or revocations are damaged: %v",
+			f.identity.damaged)
 	}
 	if f.statements.closed != nil && len(f.identity.stored.Shares) > 0 {
 		return f.statements.closed.Error()

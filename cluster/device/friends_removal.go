@@ -47,7 +47,7 @@ func (r *removal) key() string { return string(friendsPrefix) + numberedKey(remo
 
 func (rs *removals) load(position uint64, value []byte) error {
 	var s storedBatch
-	if err := takeStoredBatch(value, &s); err != nil {
+	if err := consumeStoredBatch(value, &s); err != nil {
 		return err
 	}
 

@@ -50,7 +50,7 @@ func TestGoldenBytes(t *testing.T) {
 		return last()
 	}, func(b []byte, to *leftoverList) error { return to.load(numberedKey(leftoverPrefix, 1), b) })
 
-	decodetest.Golden(t, "Prefix", putPrefix, takePrefix)
+	decodetest.Golden(t, "Prefix", putPrefix, consumePrefix)
 	decodetest.Golden(t, "Meta", func(v meta) []byte {
 		m.meta.meta = v
 		m.meta.store()

@@ -226,7 +226,7 @@ func (rs *ranges) store(p *prefix) {
 func (rs *ranges) load(value []byte) error {
 	p := &prefix{}
 	rs.all = append(rs.all, p)
-	return takePrefix(value, p)
+	return consumePrefix(value, p)
 }
 
 // resetAll resets all prefixes to unconfirmed, because the device may lack some of their keys.

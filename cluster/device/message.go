@@ -194,7 +194,7 @@ func DecodeMessage(b []byte) (Message, error) { return decodeMessage(b, true) }
 func DecodeOfDevice(b []byte) (Message, error) { return decodeMessage(b, false) }
 
 func decodeMessage(b []byte, ofSilo bool) (m Message, _ error) {
-	if err := takeMessage(b, &m, &decoder{ofSilo: ofSilo}); err != nil {
+	if err := consumeMessage(b, &m, &decoder{ofSilo: ofSilo}); err != nil {
 		return Message{}, &wire.DecodeFailure{Err: err}
 	}
 	return m, nil
@@ -224,7 +224,7 @@ func decodeMark(marks []Mark, f wire.Field) ([]Mark, error) {
 	}
 
 	var m Mark
-	err = takeMark(b, &m)
+	err = consumeMark(b, &m)
 	return append(marks, m), err
 }
 
@@ -271,7 +271,7 @@ func (i *item) decode(f wire.Field) error {
 	}
 
 	*i = item{id: wire.NewID(i.id.Kind(), "")}
-	err = takeItem(b, i)
+	err = consumeItem(b, i)
 	if err == nil && nameBytes(i.id) > maxName {
 		return f.Errorf("the name of a variable has more than %d bytes", maxName)
 	}

@@ -178,7 +178,7 @@ type storedBatch struct {
 // decodeBatch returns the changes of a stored batch, as entries that are marked as answered.
 func decodeBatch(value []byte) (entries []*entry, err error) {
 	var s storedBatch
-	err = takeStoredBatch(value, &s)
+	err = consumeStoredBatch(value, &s)
 	dots := s.dots
 	ahead := s.ahead
 	originalOrders := s.originalOrders

@@ -78,7 +78,7 @@ type Past struct {
 
 // DecodePast is the inverse of [Past.Append]. On an error it also returns what it had decoded up to that point.
 func DecodePast(b []byte) (p Past, err error) {
-	err = takePast(b, &p)
+	err = consumePast(b, &p)
 	return p, err
 }
 

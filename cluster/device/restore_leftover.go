@@ -85,7 +85,7 @@ func (ls *leftoverList) load(key string, value []byte) error {
 	l := &Leftover{Variable: s.Variable, number: ls.lastLeftover, confirmed: s.Confirmed, value: value}
 	ls.leftovers = append(ls.leftovers, l)
 
-	return takeLeftoverEnd(value, l)
+	return consumeLeftoverEnd(value, l)
 }
 
 func (l *Leftover) share() Share {

@@ -101,7 +101,7 @@ func (r *metaRecord) store() {
 	r.out.store(string(metaPrefix), putMeta(wire.AppendUint(nil, 1, uint64(Format)), &stored))
 }
 
-func (r *metaRecord) load(value []byte) error { return takeMeta(value, &r.meta) }
+func (r *metaRecord) load(value []byte) error { return consumeMeta(value, &r.meta) }
 
 // owner identifies the cluster and the principal. Resubmissions and the identity among friends are stored together with it,
 // because an earlier release does not know those records, and may start over for another user.
@@ -269,7 +269,7 @@ var errKey = errors.New("its key has the wrong form")
 
 func (m *Machine) loadChange(key string, value []byte) error {
 	var s storedChange
-	err := takeStoredChange(value, &s)
+	err := consumeStoredChange(value, &s)
 	changes := s.changes
 	switch {
 	case err != nil:
@@ -368,7 +368,7 @@ func (s *storedBase) noteLoaded(number uint64, value []byte) {
 func (v *variable) loadHeader(value []byte) error {
 	v.requested = true
 	v.stale = true
-	err := takeHeader(value, v)
+	err := consumeHeader(value, v)
 	v.stored.confirmed = v.confirmed
 	v.stored.used = v.used
 

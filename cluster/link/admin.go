@@ -80,7 +80,7 @@ const (
 // DecodeAdminRequest decodes a request from an untrusted sender. It accepts only the exact encoding that Append produces.
 func DecodeAdminRequest(b []byte) (*AdminRequest, error) {
 	r := &AdminRequest{}
-	if err := takeAdminRequest(b, r); err != nil || r.Op == 0 || !bytes.Equal(b, r.Append(nil)) {
+	if err := consumeAdminRequest(b, r); err != nil || r.Op == 0 || !bytes.Equal(b, r.Append(nil)) {
 		return nil, cmp.Or(err, errNotCanonical)
 	}
 	return r, nil
@@ -89,7 +89,7 @@ func DecodeAdminRequest(b []byte) (*AdminRequest, error) {
 // DecodeAdminReply decodes a reply from an untrusted sender. It accepts only the exact encoding that Append produces.
 func DecodeAdminReply(b []byte) (*AdminReply, error) {
 	r := &AdminReply{}
-	if err := takeAdminReply(b, r); err != nil || r.Status == 0 || !bytes.Equal(b, r.Append(nil)) {
+	if err := consumeAdminReply(b, r); err != nil || r.Status == 0 || !bytes.Equal(b, r.Append(nil)) {
 		return nil, cmp.Or(err, errNotCanonical)
 	}
 	return r, nil

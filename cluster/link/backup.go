@@ -90,7 +90,7 @@ type BackupReply struct {
 // DecodeBackupReply decodes a reply; its Data is part of b. The reply is never nil.
 func DecodeBackupReply(b []byte) (*BackupReply, error) {
 	r := &BackupReply{}
-	return r, takeBackupReply(b, r)
+	return r, consumeBackupReply(b, r)
 }
 
 func appendLeads(b []byte, n protowire.Number, leads []int) []byte {

@@ -90,7 +90,7 @@ var (
 // ServeChanges is the handler of ServiceChanges. Only silos may be allowed to call it.
 func (r *Router) ServeChanges(ctx context.Context, payload []byte) ([]byte, error) {
 	var request changesRequest
-	if err := takeChangesRequest(payload, &request); err != nil {
+	if err := consumeChangesRequest(payload, &request); err != nil {
 		return nil, fmt.Errorf("a request for the changes of a transaction: %w", err)
 	}
 
@@ -230,6 +230,6 @@ func (c *callerChanges) request(ctx context.Context, request *changesRequest) (p
 		return page, err
 	}
 
-	err = takeChangesReply(reply, &page)
+	err = consumeChangesReply(reply, &page)
 	return page, err
 }

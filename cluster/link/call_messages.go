@@ -189,7 +189,7 @@ func DecodeCallRequest(b []byte) (*CallRequest, error) {
 }
 
 // Decode decodes b into r, which must be zero. Args aliases b.
-func (r *CallRequest) Decode(b []byte) error { return takeCallRequest(b, r) }
+func (r *CallRequest) Decode(b []byte) error { return consumeCallRequest(b, r) }
 
 // sizeHint returns the buffer capacity to preallocate for the encoding. It is an estimate that suffices for a typical reply.
 func (r *CallReply) sizeHint() int {

@@ -33,7 +33,7 @@ func TestNamesAreNotMixedUp(t *testing.T) {
 		want = append(want, wire.NewID(fmt.Sprint("kind", i%(2*len(internedNames))), "key"))
 		b = putID(b[:0], &want[i])
 		got = append(got, wire.ID{})
-		require.NoError(t, takeID(b, &got[i], ""))
+		require.NoError(t, consumeID(b, &got[i], ""))
 	}
 
 	require.Equal(t, want, got)

@@ -26,7 +26,7 @@ func putAdminRequest(b []byte, v *AdminRequest) []byte {
 	return b
 }
 
-func takeAdminRequest(b []byte, v *AdminRequest) (err error) {
+func consumeAdminRequest(b []byte, v *AdminRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -94,7 +94,7 @@ func putAdminReply(b []byte, v *AdminReply) []byte {
 	return b
 }
 
-func takeAdminReply(b []byte, v *AdminReply) (err error) {
+func consumeAdminReply(b []byte, v *AdminReply) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -161,7 +161,7 @@ func (v *BackupRequest) Append(b []byte) []byte { return putBackupRequest(b, v) 
 // DecodeBackupRequest decodes the message BackupRequest. Bytes alias b, unless their field is copied.
 func DecodeBackupRequest(b []byte) (none *BackupRequest, _ error) {
 	var v BackupRequest
-	if err := takeBackupRequest(b, &v); err != nil {
+	if err := consumeBackupRequest(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -183,7 +183,7 @@ func putBackupRequest(b []byte, v *BackupRequest) []byte {
 	return b
 }
 
-func takeBackupRequest(b []byte, v *BackupRequest) (err error) {
+func consumeBackupRequest(b []byte, v *BackupRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -278,7 +278,7 @@ func putBackupReply(b []byte, v *BackupReply) []byte {
 	return b
 }
 
-func takeBackupReply(b []byte, v *BackupReply) (err error) {
+func consumeBackupReply(b []byte, v *BackupReply) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -368,7 +368,7 @@ func putChangesRequest(b []byte, v *changesRequest) []byte {
 	return b
 }
 
-func takeChangesRequest(b []byte, v *changesRequest) (err error) {
+func consumeChangesRequest(b []byte, v *changesRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -420,7 +420,7 @@ func putChangesReply(b []byte, v *changesReply) []byte {
 	return b
 }
 
-func takeChangesReply(b []byte, v *changesReply) (err error) {
+func consumeChangesReply(b []byte, v *changesReply) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -437,7 +437,7 @@ func takeChangesReply(b []byte, v *changesReply) (err error) {
 				return bad
 			}
 			var x commit.Operation
-			err = takeOperation(raw, &x)
+			err = consumeOperation(raw, &x)
 			v.ops = append(v.ops, x)
 		case 2:
 			raw, bad := f.Bool()
@@ -541,7 +541,7 @@ func putCallRequest(b []byte, v *CallRequest) []byte {
 	return b
 }
 
-func takeCallRequest(b []byte, v *CallRequest) (err error) {
+func consumeCallRequest(b []byte, v *CallRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -555,7 +555,7 @@ func takeCallRequest(b []byte, v *CallRequest) (err error) {
 				return bad
 			}
 			var x wire.ID
-			err = takeID(raw, &x, *new(likely))
+			err = consumeID(raw, &x, *new(likely))
 			v.To = x
 		case 2:
 			raw, bad := f.Uint()
@@ -599,7 +599,7 @@ func takeCallRequest(b []byte, v *CallRequest) (err error) {
 				return bad
 			}
 			var x Link
-			err = takeLink(raw, &x)
+			err = consumeLink(raw, &x)
 			v.Chain = append(v.Chain, x)
 		case 8:
 			raw, bad := f.Bytes()
@@ -607,7 +607,7 @@ func takeCallRequest(b []byte, v *CallRequest) (err error) {
 				return bad
 			}
 			var x commit.Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Block.Attempt = x
 		case 9:
 			raw, bad := f.Uint()
@@ -649,7 +649,7 @@ func takeCallRequest(b []byte, v *CallRequest) (err error) {
 				return bad
 			}
 			var x commit.Operation
-			err = takeOperation(raw, &x)
+			err = consumeOperation(raw, &x)
 			v.Changes = append(v.Changes, x)
 		case 20:
 			raw, bad := f.Uint()
@@ -669,7 +669,7 @@ func takeCallRequest(b []byte, v *CallRequest) (err error) {
 				return bad
 			}
 			var x view.Grant
-			err = takeGrant(raw, &x)
+			err = consumeGrant(raw, &x)
 			v.By = x
 		case 14:
 			raw, bad := f.Bool()
@@ -718,7 +718,7 @@ func takeCallRequest(b []byte, v *CallRequest) (err error) {
 				return bad
 			}
 			var x commit.Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Within = x
 		case 26:
 			if v.Background != nil {
@@ -729,7 +729,7 @@ func takeCallRequest(b []byte, v *CallRequest) (err error) {
 				return bad
 			}
 			var x wire.Background
-			err = takeBackground(raw, &x)
+			err = consumeBackground(raw, &x)
 			v.Background = new(x)
 		case 27:
 			raw, bad := f.Uint()
@@ -755,7 +755,7 @@ func takeCallRequest(b []byte, v *CallRequest) (err error) {
 				return bad
 			}
 			var x wire.Claims
-			err = takeClaims(raw, &x)
+			err = consumeClaims(raw, &x)
 			v.Claims = new(x)
 		case 32:
 			raw, bad := f.Bool()
@@ -798,7 +798,7 @@ func putLink(b []byte, v *Link) []byte {
 	return b
 }
 
-func takeLink(b []byte, v *Link) (err error) {
+func consumeLink(b []byte, v *Link) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -812,7 +812,7 @@ func takeLink(b []byte, v *Link) (err error) {
 				return bad
 			}
 			var x wire.ID
-			err = takeID(raw, &x, *new(likely))
+			err = consumeID(raw, &x, *new(likely))
 			v.Grain = x
 		case 2:
 			raw, bad := f.Uint()
@@ -837,7 +837,7 @@ func (v *CallReply) Append(b []byte) []byte { return putCallReply(b, v) }
 // DecodeCallReply decodes the message CallReply. Bytes alias b, unless their field is copied.
 func DecodeCallReply(b []byte) (none CallReply, _ error) {
 	var v CallReply
-	if err := takeCallReply(b, &v); err != nil {
+	if err := consumeCallReply(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -867,7 +867,7 @@ func putCallReply(b []byte, v *CallReply) []byte {
 	return b
 }
 
-func takeCallReply(b []byte, v *CallReply) (err error) {
+func consumeCallReply(b []byte, v *CallReply) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -917,7 +917,7 @@ func takeCallReply(b []byte, v *CallReply) (err error) {
 				return bad
 			}
 			var x commit.Record
-			err = takeRecord(raw, &x)
+			err = consumeRecord(raw, &x)
 			v.Record = append(v.Record, x)
 		case 7:
 			raw, bad := f.Bytes()
@@ -943,7 +943,7 @@ func takeCallReply(b []byte, v *CallReply) (err error) {
 				return bad
 			}
 			var x commit.Check
-			err = takeCheck(raw, &x)
+			err = consumeCheck(raw, &x)
 			v.Checks = append(v.Checks, x)
 		case 12:
 			raw, bad := f.Uint()
@@ -974,7 +974,7 @@ func putObserverCalls(b []byte, v *observerCalls) []byte {
 	return b
 }
 
-func takeObserverCalls(b []byte, v *observerCalls) (err error) {
+func consumeObserverCalls(b []byte, v *observerCalls) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1007,7 +1007,7 @@ func (v Revocation) Append(b []byte) []byte { return putRevocation(b, &v) }
 // DecodeRevocation decodes the message Revocation. Bytes alias b, unless their field is copied.
 func DecodeRevocation(b []byte) (none Revocation, _ error) {
 	var v Revocation
-	if err := takeRevocation(b, &v); err != nil {
+	if err := consumeRevocation(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1020,7 +1020,7 @@ func putRevocation(b []byte, v *Revocation) []byte {
 	return b
 }
 
-func takeRevocation(b []byte, v *Revocation) (err error) {
+func consumeRevocation(b []byte, v *Revocation) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1060,7 +1060,7 @@ func (v *LeaderRequest) Append(b []byte) []byte { return putLeaderRequest(b, v) 
 // DecodeLeaderRequest decodes the message LeaderRequest. Bytes alias b, unless their field is copied.
 func DecodeLeaderRequest(b []byte) (none *LeaderRequest, _ error) {
 	var v LeaderRequest
-	if err := takeLeaderRequest(b, &v); err != nil {
+	if err := consumeLeaderRequest(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -1119,7 +1119,7 @@ func putLeaderRequest(b []byte, v *LeaderRequest) []byte {
 	return b
 }
 
-func takeLeaderRequest(b []byte, v *LeaderRequest) (err error) {
+func consumeLeaderRequest(b []byte, v *LeaderRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1145,7 +1145,7 @@ func takeLeaderRequest(b []byte, v *LeaderRequest) (err error) {
 				return bad
 			}
 			var x commit.StateKey
-			err = takeStateKey(raw, &x, *new(likely))
+			err = consumeStateKey(raw, &x, *new(likely))
 			v.Key = x
 		case 4:
 			if v.Reads, err = wire.Roomy(v.Reads, b, f); err != nil {
@@ -1156,7 +1156,7 @@ func takeLeaderRequest(b []byte, v *LeaderRequest) (err error) {
 				return bad
 			}
 			var x commit.Read
-			err = takeRead(raw, &x, *new(likely))
+			err = consumeRead(raw, &x, *new(likely))
 			v.Reads = append(v.Reads, x)
 		case 7:
 			raw, bad := f.Bytes()
@@ -1164,7 +1164,7 @@ func takeLeaderRequest(b []byte, v *LeaderRequest) (err error) {
 				return bad
 			}
 			var x Cursor
-			err = takeCursor(raw, &x)
+			err = consumeCursor(raw, &x)
 			v.Follow = x
 		case 8:
 			err = v.preallocate(f)
@@ -1184,7 +1184,7 @@ func takeLeaderRequest(b []byte, v *LeaderRequest) (err error) {
 				return bad
 			}
 			var x commit.Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Forgone = x
 		case 16:
 			if v.Checks, err = wire.Roomy(v.Checks, b, f); err != nil {
@@ -1195,7 +1195,7 @@ func takeLeaderRequest(b []byte, v *LeaderRequest) (err error) {
 				return bad
 			}
 			var x commit.Check
-			err = takeCheck(raw, &x)
+			err = consumeCheck(raw, &x)
 			v.Checks = append(v.Checks, x)
 		case 17:
 			if v.Copies, err = wire.Roomy(v.Copies, b, f); err != nil {
@@ -1206,7 +1206,7 @@ func takeLeaderRequest(b []byte, v *LeaderRequest) (err error) {
 				return bad
 			}
 			var x commit.Check
-			err = takeCheck(raw, &x)
+			err = consumeCheck(raw, &x)
 			v.Copies = append(v.Copies, x)
 		case 18:
 			raw, bad := f.Bool()
@@ -1266,7 +1266,7 @@ func putOutcome(b []byte, v *Outcome) []byte {
 	return b
 }
 
-func takeOutcome(b []byte, v *Outcome) (err error) {
+func consumeOutcome(b []byte, v *Outcome) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1305,7 +1305,7 @@ func putCursor(b []byte, v *Cursor) []byte {
 	return b
 }
 
-func takeCursor(b []byte, v *Cursor) (err error) {
+func consumeCursor(b []byte, v *Cursor) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1348,7 +1348,7 @@ func (v *LeaderReply) Append(b []byte) []byte { return putLeaderReply(b, v) }
 // DecodeLeaderReply decodes the message LeaderReply. Bytes alias b, unless their field is copied.
 func DecodeLeaderReply(b []byte) (none *LeaderReply, _ error) {
 	var v LeaderReply
-	if err := takeLeaderReply(b, &v); err != nil {
+	if err := consumeLeaderReply(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -1404,7 +1404,7 @@ func putLeaderReply(b []byte, v *LeaderReply) []byte {
 	return b
 }
 
-func takeLeaderReply(b []byte, v *LeaderReply) (err error) {
+func consumeLeaderReply(b []byte, v *LeaderReply) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1435,7 +1435,7 @@ func takeLeaderReply(b []byte, v *LeaderReply) (err error) {
 				return bad
 			}
 			var x Outcome
-			err = takeOutcome(raw, &x)
+			err = consumeOutcome(raw, &x)
 			v.Outcomes = append(v.Outcomes, x)
 		case 2:
 			raw, bad := f.Bytes()
@@ -1449,7 +1449,7 @@ func takeLeaderReply(b []byte, v *LeaderReply) (err error) {
 				return bad
 			}
 			var x commit.Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Version = x
 		case 4:
 			raw, bad := f.Bytes()
@@ -1463,7 +1463,7 @@ func takeLeaderReply(b []byte, v *LeaderReply) (err error) {
 				return bad
 			}
 			var x commit.Read
-			err = takeRead(raw, &x, *new(likely))
+			err = consumeRead(raw, &x, *new(likely))
 			v.Stale = append(v.Stale, x)
 		case 6:
 			raw, bad := f.Bytes()
@@ -1543,7 +1543,7 @@ func takeLeaderReply(b []byte, v *LeaderReply) (err error) {
 				return bad
 			}
 			var x commit.Delta
-			err = takeDelta(raw, &x)
+			err = consumeDelta(raw, &x)
 			v.Since.Deltas = append(v.Since.Deltas, x)
 		case 10:
 			raw, bad := f.Uint()
@@ -1557,7 +1557,7 @@ func takeLeaderReply(b []byte, v *LeaderReply) (err error) {
 				return bad
 			}
 			var x Change
-			err = takeChange(raw, &x)
+			err = consumeChange(raw, &x)
 			v.Changes = append(v.Changes, x)
 		case 12:
 			raw, bad := f.Bytes()
@@ -1565,7 +1565,7 @@ func takeLeaderReply(b []byte, v *LeaderReply) (err error) {
 				return bad
 			}
 			var x Cursor
-			err = takeCursor(raw, &x)
+			err = consumeCursor(raw, &x)
 			v.Next = x
 		case 13:
 			raw, bad := f.Bool()
@@ -1597,7 +1597,7 @@ func putChange(b []byte, v *Change) []byte {
 	return b
 }
 
-func takeChange(b []byte, v *Change) (err error) {
+func consumeChange(b []byte, v *Change) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1634,7 +1634,7 @@ func (v *ReadRequest) Append(b []byte) []byte { return putReadRequest(b, v) }
 // DecodeReadRequest decodes the message ReadRequest. Bytes alias b, unless their field is copied.
 func DecodeReadRequest(b []byte) (none ReadRequest, _ error) {
 	var v ReadRequest
-	if err := takeReadRequest(b, &v); err != nil {
+	if err := consumeReadRequest(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1657,7 +1657,7 @@ func putReadRequest(b []byte, v *ReadRequest) []byte {
 	return b
 }
 
-func takeReadRequest(b []byte, v *ReadRequest) (err error) {
+func consumeReadRequest(b []byte, v *ReadRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1677,7 +1677,7 @@ func takeReadRequest(b []byte, v *ReadRequest) (err error) {
 				return bad
 			}
 			var x commit.StateKey
-			err = takeStateKey(raw, &x, *new(likely))
+			err = consumeStateKey(raw, &x, *new(likely))
 			v.Keys = append(v.Keys, x)
 		case 3:
 			raw, bad := f.Bytes()
@@ -1691,7 +1691,7 @@ func takeReadRequest(b []byte, v *ReadRequest) (err error) {
 				return bad
 			}
 			var x Scan
-			err = takeScan(raw, &x)
+			err = consumeScan(raw, &x)
 			v.Scan = new(x)
 		case 5:
 			raw, bad := f.Bool()
@@ -1725,7 +1725,7 @@ func putScan(b []byte, v *Scan) []byte {
 	return b
 }
 
-func takeScan(b []byte, v *Scan) (err error) {
+func consumeScan(b []byte, v *Scan) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1739,7 +1739,7 @@ func takeScan(b []byte, v *Scan) (err error) {
 				return bad
 			}
 			var x commit.StateKey
-			err = takeStateKey(raw, &x, *new(likely))
+			err = consumeStateKey(raw, &x, *new(likely))
 			v.From = x
 		case 2:
 			raw, bad := f.Bytes()
@@ -1776,7 +1776,7 @@ func (v *ReadReply) Append(b []byte) []byte { return putReadReply(b, v) }
 // DecodeReadReply decodes the message ReadReply. Bytes alias b, unless their field is copied.
 func DecodeReadReply(b []byte) (none ReadReply, _ error) {
 	var v ReadReply
-	if err := takeReadReply(b, &v); err != nil {
+	if err := consumeReadReply(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1797,7 +1797,7 @@ func putReadReply(b []byte, v *ReadReply) []byte {
 	return b
 }
 
-func takeReadReply(b []byte, v *ReadReply) (err error) {
+func consumeReadReply(b []byte, v *ReadReply) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1817,7 +1817,7 @@ func takeReadReply(b []byte, v *ReadReply) (err error) {
 				return bad
 			}
 			var x Stored
-			err = takeStored(raw, &x)
+			err = consumeStored(raw, &x)
 			v.States = append(v.States, x)
 		case 3:
 			raw, bad := f.Bytes()
@@ -1831,7 +1831,7 @@ func takeReadReply(b []byte, v *ReadReply) (err error) {
 				return bad
 			}
 			var x commit.StateKey
-			err = takeStateKey(raw, &x, *new(likely))
+			err = consumeStateKey(raw, &x, *new(likely))
 			v.Next = x
 		case 5:
 			raw, bad := f.Bool()
@@ -1855,7 +1855,7 @@ func putStored(b []byte, v *Stored) []byte {
 	return b
 }
 
-func takeStored(b []byte, v *Stored) (err error) {
+func consumeStored(b []byte, v *Stored) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1869,7 +1869,7 @@ func takeStored(b []byte, v *Stored) (err error) {
 				return bad
 			}
 			var x commit.StateKey
-			err = takeStateKey(raw, &x, *new(likely))
+			err = consumeStateKey(raw, &x, *new(likely))
 			v.Key = x
 		case 2:
 			raw, bad := f.Bytes()
@@ -1877,7 +1877,7 @@ func takeStored(b []byte, v *Stored) (err error) {
 				return bad
 			}
 			var x commit.Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Version = x
 		case 3:
 			raw, bad := f.Bytes()
@@ -1896,7 +1896,7 @@ func (v Notice) Append(b []byte) []byte { return putNotice(b, &v) }
 // DecodeNotice decodes the message Notice. Bytes alias b, unless their field is copied.
 func DecodeNotice(b []byte) (none Notice, _ error) {
 	var v Notice
-	if err := takeNotice(b, &v); err != nil {
+	if err := consumeNotice(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1914,7 +1914,7 @@ func putNotice(b []byte, v *Notice) []byte {
 	return b
 }
 
-func takeNotice(b []byte, v *Notice) (err error) {
+func consumeNotice(b []byte, v *Notice) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1934,7 +1934,7 @@ func takeNotice(b []byte, v *Notice) (err error) {
 				return bad
 			}
 			var x commit.Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Attempt = x
 		case 3:
 			if v.Stale, err = wire.Roomy(v.Stale, b, f); err != nil {
@@ -1945,7 +1945,7 @@ func takeNotice(b []byte, v *Notice) (err error) {
 				return bad
 			}
 			var x commit.Read
-			err = takeRead(raw, &x, *new(likely))
+			err = consumeRead(raw, &x, *new(likely))
 			v.Stale = append(v.Stale, x)
 		}
 	}
@@ -1958,7 +1958,7 @@ func (v PlanRequest) Append(b []byte) []byte { return putPlanRequest(b, &v) }
 // DecodePlanRequest decodes the message PlanRequest. Bytes alias b, unless their field is copied.
 func DecodePlanRequest(b []byte) (none PlanRequest, _ error) {
 	var v PlanRequest
-	if err := takePlanRequest(b, &v); err != nil {
+	if err := consumePlanRequest(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1977,7 +1977,7 @@ func putPlanRequest(b []byte, v *PlanRequest) []byte {
 	return b
 }
 
-func takePlanRequest(b []byte, v *PlanRequest) (err error) {
+func consumePlanRequest(b []byte, v *PlanRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1991,7 +1991,7 @@ func takePlanRequest(b []byte, v *PlanRequest) (err error) {
 				return bad
 			}
 			var x commit.Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.By.Attempt = x
 		case 2:
 			raw, bad := f.Uint()
@@ -2024,7 +2024,7 @@ func (v PlanReply) Append(b []byte) []byte { return putPlanReply(b, &v) }
 // DecodePlanReply decodes the message PlanReply. Bytes alias b, unless their field is copied.
 func DecodePlanReply(b []byte) (none PlanReply, _ error) {
 	var v PlanReply
-	if err := takePlanReply(b, &v); err != nil {
+	if err := consumePlanReply(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -2036,7 +2036,7 @@ func putPlanReply(b []byte, v *PlanReply) []byte {
 	return b
 }
 
-func takePlanReply(b []byte, v *PlanReply) (err error) {
+func consumePlanReply(b []byte, v *PlanReply) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2067,7 +2067,7 @@ func (v ReportRequest) Append(b []byte) []byte { return putReportRequest(b, &v) 
 // DecodeReportRequest decodes the message ReportRequest. Bytes alias b, unless their field is copied.
 func DecodeReportRequest(b []byte) (none ReportRequest, _ error) {
 	var v ReportRequest
-	if err := takeReportRequest(b, &v); err != nil {
+	if err := consumeReportRequest(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -2084,7 +2084,7 @@ func putReportRequest(b []byte, v *ReportRequest) []byte {
 	return b
 }
 
-func takeReportRequest(b []byte, v *ReportRequest) (err error) {
+func consumeReportRequest(b []byte, v *ReportRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2148,7 +2148,7 @@ func (v *Report) Append(b []byte) []byte { return putReport(b, v) }
 // DecodeReport decodes the message Report. Bytes alias b, unless their field is copied.
 func DecodeReport(b []byte) (none *Report, _ error) {
 	var v Report
-	if err := takeReport(b, &v); err != nil {
+	if err := consumeReport(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -2223,7 +2223,7 @@ func putReport(b []byte, v *Report) []byte {
 	return b
 }
 
-func takeReport(b []byte, v *Report) (err error) {
+func consumeReport(b []byte, v *Report) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2289,7 +2289,7 @@ func takeReport(b []byte, v *Report) (err error) {
 				return bad
 			}
 			var x ReportMember
-			err = takeReportMember(raw, &x)
+			err = consumeReportMember(raw, &x)
 			v.Members = append(v.Members, x)
 		case 11:
 			raw, bad := f.Bytes()
@@ -2297,7 +2297,7 @@ func takeReport(b []byte, v *Report) (err error) {
 				return bad
 			}
 			var x KindCount
-			err = takeKindCount(raw, &x)
+			err = consumeKindCount(raw, &x)
 			v.Kinds = append(v.Kinds, x)
 		case 12:
 			raw, bad := f.Bytes()
@@ -2305,7 +2305,7 @@ func takeReport(b []byte, v *Report) (err error) {
 				return bad
 			}
 			var x ReportSuspect
-			err = takeReportSuspect(raw, &x)
+			err = consumeReportSuspect(raw, &x)
 			v.Suspects = append(v.Suspects, x)
 		case 30:
 			raw, bad := f.Bytes()
@@ -2313,7 +2313,7 @@ func takeReport(b []byte, v *Report) (err error) {
 				return bad
 			}
 			var x ReportLedgers
-			err = takeReportLedgers(raw, &x)
+			err = consumeReportLedgers(raw, &x)
 			v.ReportLedgers = x
 		case 13:
 			raw, bad := f.Bytes()
@@ -2333,7 +2333,7 @@ func takeReport(b []byte, v *Report) (err error) {
 				return bad
 			}
 			var x ReportFlow
-			err = takeReportFlow(raw, &x)
+			err = consumeReportFlow(raw, &x)
 			v.Flow = new(x)
 		case 21:
 			raw, bad := f.Bytes()
@@ -2386,7 +2386,7 @@ func takeReport(b []byte, v *Report) (err error) {
 				return bad
 			}
 			var x ReportTurn
-			err = takeReportTurn(raw, &x)
+			err = consumeReportTurn(raw, &x)
 			v.ReportFigures.Turns = append(v.ReportFigures.Turns, x)
 		case 32:
 			raw, bad := f.Uint()
@@ -2424,7 +2424,7 @@ func takeReport(b []byte, v *Report) (err error) {
 				return bad
 			}
 			var x ReportRelocation
-			err = takeReportRelocation(raw, &x)
+			err = consumeReportRelocation(raw, &x)
 			v.Relocations = append(v.Relocations, x)
 		}
 	}
@@ -2451,7 +2451,7 @@ func putReportMember(b []byte, v *ReportMember) []byte {
 	return b
 }
 
-func takeReportMember(b []byte, v *ReportMember) (err error) {
+func consumeReportMember(b []byte, v *ReportMember) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2512,7 +2512,7 @@ func takeReportMember(b []byte, v *ReportMember) (err error) {
 				return bad
 			}
 			var x view.Pair
-			err = takeLabel(raw, &x)
+			err = consumeLabel(raw, &x)
 			v.Labels = append(v.Labels, x)
 		case 10:
 			raw, bad := f.Bytes()
@@ -2551,7 +2551,7 @@ func putReportRelocation(b []byte, v *ReportRelocation) []byte {
 	return b
 }
 
-func takeReportRelocation(b []byte, v *ReportRelocation) (err error) {
+func consumeReportRelocation(b []byte, v *ReportRelocation) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2598,7 +2598,7 @@ func putReportSuspect(b []byte, v *ReportSuspect) []byte {
 	return b
 }
 
-func takeReportSuspect(b []byte, v *ReportSuspect) (err error) {
+func consumeReportSuspect(b []byte, v *ReportSuspect) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2642,7 +2642,7 @@ func putKindCount(b []byte, v *KindCount) []byte {
 	return b
 }
 
-func takeKindCount(b []byte, v *KindCount) (err error) {
+func consumeKindCount(b []byte, v *KindCount) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2676,7 +2676,7 @@ func putReportTurn(b []byte, v *ReportTurn) []byte {
 	return b
 }
 
-func takeReportTurn(b []byte, v *ReportTurn) (err error) {
+func consumeReportTurn(b []byte, v *ReportTurn) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2747,7 +2747,7 @@ func putReportFlow(b []byte, v *ReportFlow) []byte {
 	return b
 }
 
-func takeReportFlow(b []byte, v *ReportFlow) (err error) {
+func consumeReportFlow(b []byte, v *ReportFlow) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2761,7 +2761,7 @@ func takeReportFlow(b []byte, v *ReportFlow) (err error) {
 				return bad
 			}
 			var x KindCount
-			err = takeKindCount(raw, &x)
+			err = consumeKindCount(raw, &x)
 			v.Variables = append(v.Variables, x)
 		case 2:
 			raw, bad := f.Bytes()
@@ -2769,7 +2769,7 @@ func takeReportFlow(b []byte, v *ReportFlow) (err error) {
 				return bad
 			}
 			var x KindCount
-			err = takeKindCount(raw, &x)
+			err = consumeKindCount(raw, &x)
 			v.Operators = append(v.Operators, x)
 		case 3:
 			var x int
@@ -2781,7 +2781,7 @@ func takeReportFlow(b []byte, v *ReportFlow) (err error) {
 				return bad
 			}
 			var x ReportStation
-			err = takeReportStation(raw, &x)
+			err = consumeReportStation(raw, &x)
 			v.Stations = append(v.Stations, x)
 		case 5:
 			raw, bad := f.Bytes()
@@ -2789,7 +2789,7 @@ func takeReportFlow(b []byte, v *ReportFlow) (err error) {
 				return bad
 			}
 			var x ReportLink
-			err = takeReportLink(raw, &x)
+			err = consumeReportLink(raw, &x)
 			v.Links = append(v.Links, x)
 		case 6:
 			var x int
@@ -2808,7 +2808,7 @@ func putReportSite(b []byte, v *ReportSite) []byte {
 	return b
 }
 
-func takeReportSite(b []byte, v *ReportSite) (err error) {
+func consumeReportSite(b []byte, v *ReportSite) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2854,7 +2854,7 @@ func putReportStation(b []byte, v *ReportStation) []byte {
 	return b
 }
 
-func takeReportStation(b []byte, v *ReportStation) (err error) {
+func consumeReportStation(b []byte, v *ReportStation) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2868,7 +2868,7 @@ func takeReportStation(b []byte, v *ReportStation) (err error) {
 				return bad
 			}
 			var x ReportSite
-			err = takeReportSite(raw, &x)
+			err = consumeReportSite(raw, &x)
 			v.Site = x
 		case 2:
 			raw, bad := f.Bytes()
@@ -2936,7 +2936,7 @@ func putReportLink(b []byte, v *ReportLink) []byte {
 	return b
 }
 
-func takeReportLink(b []byte, v *ReportLink) (err error) {
+func consumeReportLink(b []byte, v *ReportLink) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2956,7 +2956,7 @@ func takeReportLink(b []byte, v *ReportLink) (err error) {
 				return bad
 			}
 			var x ReportSite
-			err = takeReportSite(raw, &x)
+			err = consumeReportSite(raw, &x)
 			v.From = x
 		case 3:
 			raw, bad := f.Bytes()
@@ -2964,7 +2964,7 @@ func takeReportLink(b []byte, v *ReportLink) (err error) {
 				return bad
 			}
 			var x ReportSite
-			err = takeReportSite(raw, &x)
+			err = consumeReportSite(raw, &x)
 			v.To = x
 		case 4:
 			raw, bad := f.Bytes()
@@ -3023,7 +3023,7 @@ func putReportLedgers(b []byte, v *ReportLedgers) []byte {
 	return b
 }
 
-func takeReportLedgers(b []byte, v *ReportLedgers) (err error) {
+func consumeReportLedgers(b []byte, v *ReportLedgers) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3050,7 +3050,7 @@ func takeReportLedgers(b []byte, v *ReportLedgers) (err error) {
 				return bad
 			}
 			var x ReportLedger
-			err = takeReportLedger(raw, &x)
+			err = consumeReportLedger(raw, &x)
 			v.Replicas = append(v.Replicas, x)
 		}
 	}
@@ -3070,7 +3070,7 @@ func putReportLedger(b []byte, v *ReportLedger) []byte {
 	return b
 }
 
-func takeReportLedger(b []byte, v *ReportLedger) (err error) {
+func consumeReportLedger(b []byte, v *ReportLedger) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3110,7 +3110,7 @@ func takeReportLedger(b []byte, v *ReportLedger) (err error) {
 				return bad
 			}
 			var x ReportReplica
-			err = takeReportReplica(raw, &x)
+			err = consumeReportReplica(raw, &x)
 			v.Replicas = append(v.Replicas, x)
 		}
 	}
@@ -3124,7 +3124,7 @@ func putReportReplica(b []byte, v *ReportReplica) []byte {
 	return b
 }
 
-func takeReportReplica(b []byte, v *ReportReplica) (err error) {
+func consumeReportReplica(b []byte, v *ReportReplica) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3164,7 +3164,7 @@ func putClaims(b []byte, v *wire.Claims) []byte {
 	return b
 }
 
-func takeClaims(b []byte, v *wire.Claims) (err error) {
+func consumeClaims(b []byte, v *wire.Claims) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3204,7 +3204,7 @@ func putID(b []byte, v *wire.ID) []byte {
 	return b
 }
 
-func takeID(b []byte, v *wire.ID, c likely) (err error) {
+func consumeID(b []byte, v *wire.ID, c likely) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3235,7 +3235,7 @@ func putBackground(b []byte, v *wire.Background) []byte {
 	return b
 }
 
-func takeBackground(b []byte, v *wire.Background) (err error) {
+func consumeBackground(b []byte, v *wire.Background) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3261,7 +3261,7 @@ func takeBackground(b []byte, v *wire.Background) (err error) {
 				return bad
 			}
 			var x wire.ID
-			err = takeID(raw, &x, *new(likely))
+			err = consumeID(raw, &x, *new(likely))
 			v.Keeper = x
 		}
 	}
@@ -3274,7 +3274,7 @@ func putLabel(b []byte, v *view.Pair) []byte {
 	return b
 }
 
-func takeLabel(b []byte, v *view.Pair) (err error) {
+func consumeLabel(b []byte, v *view.Pair) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3306,7 +3306,7 @@ func putAttempt(b []byte, v *commit.Attempt) []byte {
 	return b
 }
 
-func takeAttempt(b []byte, v *commit.Attempt) (err error) {
+func consumeAttempt(b []byte, v *commit.Attempt) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3343,7 +3343,7 @@ func takeAttempt(b []byte, v *commit.Attempt) (err error) {
 // decodeStep decodes the message Step. Bytes alias b, unless their field is copied.
 func decodeStep(b []byte) (none commit.Step, _ error) {
 	var v commit.Step
-	if err := takeStep(b, &v); err != nil {
+	if err := consumeStep(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -3356,7 +3356,7 @@ func putStep(b []byte, v *commit.Step) []byte {
 	return b
 }
 
-func takeStep(b []byte, v *commit.Step) (err error) {
+func consumeStep(b []byte, v *commit.Step) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3370,7 +3370,7 @@ func takeStep(b []byte, v *commit.Step) (err error) {
 				return bad
 			}
 			var x wire.ID
-			err = takeID(raw, &x, *new(likely))
+			err = consumeID(raw, &x, *new(likely))
 			v.Grain = x
 		case 2:
 			var x int
@@ -3388,7 +3388,7 @@ func putStateKey(b []byte, v *commit.StateKey) []byte {
 	return b
 }
 
-func takeStateKey(b []byte, v *commit.StateKey, c likely) (err error) {
+func consumeStateKey(b []byte, v *commit.StateKey, c likely) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3402,7 +3402,7 @@ func takeStateKey(b []byte, v *commit.StateKey, c likely) (err error) {
 				return bad
 			}
 			var x wire.ID
-			err = takeID(raw, &x, c)
+			err = consumeID(raw, &x, c)
 			v.Grain = x
 		case 2:
 			raw, bad := f.Uint()
@@ -3426,7 +3426,7 @@ func putRead(b []byte, v *commit.Read) []byte {
 	return b
 }
 
-func takeRead(b []byte, v *commit.Read, c likely) (err error) {
+func consumeRead(b []byte, v *commit.Read, c likely) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3440,7 +3440,7 @@ func takeRead(b []byte, v *commit.Read, c likely) (err error) {
 				return bad
 			}
 			var x commit.StateKey
-			err = takeStateKey(raw, &x, c)
+			err = consumeStateKey(raw, &x, c)
 			v.Key = x
 		case 2:
 			raw, bad := f.Bytes()
@@ -3448,7 +3448,7 @@ func takeRead(b []byte, v *commit.Read, c likely) (err error) {
 				return bad
 			}
 			var x commit.Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Version = x
 		}
 	}
@@ -3464,7 +3464,7 @@ func putWrite(b []byte, v *commit.Write) []byte {
 	return b
 }
 
-func takeWrite(b []byte, v *commit.Write, c likely) (err error) {
+func consumeWrite(b []byte, v *commit.Write, c likely) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3478,7 +3478,7 @@ func takeWrite(b []byte, v *commit.Write, c likely) (err error) {
 				return bad
 			}
 			var x commit.StateKey
-			err = takeStateKey(raw, &x, c)
+			err = consumeStateKey(raw, &x, c)
 			v.Key = x
 		case 2:
 			raw, bad := f.Bytes()
@@ -3512,7 +3512,7 @@ func putOperation(b []byte, v *commit.Operation) []byte {
 	return b
 }
 
-func takeOperation(b []byte, v *commit.Operation) (err error) {
+func consumeOperation(b []byte, v *commit.Operation) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3526,7 +3526,7 @@ func takeOperation(b []byte, v *commit.Operation) (err error) {
 				return bad
 			}
 			var x wire.ID
-			err = takeID(raw, &x, *new(likely))
+			err = consumeID(raw, &x, *new(likely))
 			v.Variable = x
 		case 2:
 			raw, bad := f.Bytes()
@@ -3559,7 +3559,7 @@ func putDelta(b []byte, v *commit.Delta) []byte {
 	return b
 }
 
-func takeDelta(b []byte, v *commit.Delta) (err error) {
+func consumeDelta(b []byte, v *commit.Delta) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3573,7 +3573,7 @@ func takeDelta(b []byte, v *commit.Delta) (err error) {
 				return bad
 			}
 			var x wire.ID
-			err = takeID(raw, &x, *new(likely))
+			err = consumeID(raw, &x, *new(likely))
 			v.Variable = x
 		case 2:
 			raw, bad := f.Bytes()
@@ -3600,7 +3600,7 @@ func putCheck(b []byte, v *commit.Check) []byte {
 	return b
 }
 
-func takeCheck(b []byte, v *commit.Check) (err error) {
+func consumeCheck(b []byte, v *commit.Check) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3614,7 +3614,7 @@ func takeCheck(b []byte, v *commit.Check) (err error) {
 				return bad
 			}
 			var x wire.ID
-			err = takeID(raw, &x, *new(likely))
+			err = consumeID(raw, &x, *new(likely))
 			v.Variable = x
 		case 2:
 			err = skipEmpty(v, f)
@@ -3651,7 +3651,7 @@ func putRecord(b []byte, v *commit.Record) []byte {
 	return b
 }
 
-func takeRecord(b []byte, v *commit.Record) (err error) {
+func consumeRecord(b []byte, v *commit.Record) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3669,7 +3669,7 @@ func takeRecord(b []byte, v *commit.Record) (err error) {
 				return bad
 			}
 			var x wire.ID
-			err = takeID(raw, &x, *new(likely))
+			err = consumeID(raw, &x, *new(likely))
 			v.Participant.Grain = x
 		case 3:
 			raw, bad := f.Uint()
@@ -3689,7 +3689,7 @@ func takeRecord(b []byte, v *commit.Record) (err error) {
 				return bad
 			}
 			var x commit.Read
-			err = takeRead(raw, &x, likely(v.Participant.Grain.Key()))
+			err = consumeRead(raw, &x, likely(v.Participant.Grain.Key()))
 			v.Reads = append(v.Reads, x)
 		case 6:
 			raw, bad := f.Bytes()
@@ -3697,7 +3697,7 @@ func takeRecord(b []byte, v *commit.Record) (err error) {
 				return bad
 			}
 			var x commit.Write
-			err = takeWrite(raw, &x, likely(v.Participant.Grain.Key()))
+			err = consumeWrite(raw, &x, likely(v.Participant.Grain.Key()))
 			v.Writes = append(v.Writes, x)
 		case 7:
 			raw, bad := f.Bytes()
@@ -3705,7 +3705,7 @@ func takeRecord(b []byte, v *commit.Record) (err error) {
 				return bad
 			}
 			var x commit.Operation
-			err = takeOperation(raw, &x)
+			err = consumeOperation(raw, &x)
 			v.Ops = append(v.Ops, x)
 		case 8:
 			raw, bad := f.Bool()
@@ -3721,7 +3721,7 @@ func takeRecord(b []byte, v *commit.Record) (err error) {
 // DecodeGrant decodes the message Grant. Bytes alias b, unless their field is copied.
 func DecodeGrant(b []byte) (none view.Grant, _ error) {
 	var v view.Grant
-	if err := takeGrant(b, &v); err != nil {
+	if err := consumeGrant(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -3734,7 +3734,7 @@ func putGrant(b []byte, v *view.Grant) []byte {
 	return b
 }
 
-func takeGrant(b []byte, v *view.Grant) (err error) {
+func consumeGrant(b []byte, v *view.Grant) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -14,8 +14,8 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "BackupReply", (*BackupReply).Append, DecodeBackupReply)
 	decodetest.Golden(t, "CallRequest", (*CallRequest).Append, DecodeCallRequest)
 	decodetest.Golden(t, "CallReply", (*CallReply).Append, DecodeCallReply)
-	decodetest.Golden(t, "ChangesRequest", putChangesRequest, takeChangesRequest)
-	decodetest.Golden(t, "ChangesReply", putChangesReply, takeChangesReply)
+	decodetest.Golden(t, "ChangesRequest", putChangesRequest, consumeChangesRequest)
+	decodetest.Golden(t, "ChangesReply", putChangesReply, consumeChangesReply)
 	decodetest.Golden(t, "Grant", AppendGrant, DecodeGrant)
 
 	for op := OpPropose; op <= OpForgo; op++ {
@@ -27,7 +27,7 @@ func TestGoldenBytes(t *testing.T) {
 
 	decodetest.Golden(t, "LeaderReply", (*LeaderReply).Append, DecodeLeaderReply)
 	decodetest.Golden(t, "Notice", Notice.Append, DecodeNotice)
-	decodetest.Golden(t, "ObserverCalls", putObserverCalls, takeObserverCalls)
+	decodetest.Golden(t, "ObserverCalls", putObserverCalls, consumeObserverCalls)
 	decodetest.Golden(t, "PlanRequest", PlanRequest.Append, DecodePlanRequest)
 	decodetest.Golden(t, "PlanReply", PlanReply.Append, DecodePlanReply)
 	decodetest.Golden(t, "ReadRequest", (*ReadRequest).Append, DecodeReadRequest)

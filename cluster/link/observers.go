@@ -315,7 +315,7 @@ func (o *Observers) endSender(to wire.ObserverRef, queue *observerQueue) {
 // Serve receives calls for an observer of this node. It is the handler of ServiceObservers. Only silos may be allowed to call it.
 func (o *Observers) Serve(_ context.Context, payload []byte) ([]byte, error) {
 	var m observerCalls
-	if err := takeObserverCalls(payload, &m); err != nil {
+	if err := consumeObserverCalls(payload, &m); err != nil {
 		return nil, fmt.Errorf("calls of an observer: %w", err)
 	}
 

@@ -21,7 +21,7 @@ func putProgressRecord(b []byte, v *progressRecord) []byte {
 	return b
 }
 
-func takeProgressRecord(b []byte, v *progressRecord) (err error) {
+func consumeProgressRecord(b []byte, v *progressRecord) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -41,7 +41,7 @@ func takeProgressRecord(b []byte, v *progressRecord) (err error) {
 				return bad
 			}
 			var x exception
-			err = takeException(raw, &x)
+			err = consumeException(raw, &x)
 			v.exceptions = append(v.exceptions, x)
 		case 3:
 			raw, bad := f.Time()
@@ -55,7 +55,7 @@ func takeProgressRecord(b []byte, v *progressRecord) (err error) {
 				return bad
 			}
 			var x watermark
-			err = takeWatermark(raw, &x)
+			err = consumeWatermark(raw, &x)
 			v.watermarks = append(v.watermarks, x)
 		}
 	}
@@ -75,7 +75,7 @@ func putException(b []byte, v *exception) []byte {
 	return b
 }
 
-func takeException(b []byte, v *exception) (err error) {
+func consumeException(b []byte, v *exception) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -139,7 +139,7 @@ func putWatermark(b []byte, v *watermark) []byte {
 	return b
 }
 
-func takeWatermark(b []byte, v *watermark) (err error) {
+func consumeWatermark(b []byte, v *watermark) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -73,7 +73,7 @@ func (p progress) append(b []byte) []byte {
 
 func decodeProgress(b []byte) (progress, error) {
 	var r progressRecord
-	err := takeProgressRecord(b, &r)
+	err := consumeProgressRecord(b, &r)
 	p := progress{upTo: r.upTo, writerKnownUpTo: r.writerKnownUpTo, watermarks: r.watermarks, exceptionUpTo: map[name]time.Time{}}
 	for _, e := range r.exceptions {
 		p.exceptionUpTo[e.name] = e.after

@@ -53,7 +53,7 @@ func (m *message) encode() []byte {
 // decode reads a message. Deltas and digests alias b.
 func decode(b []byte) (*message, error) {
 	m := new(message)
-	if err := takeMessage(b, m, new(kinds)); err != nil {
+	if err := consumeMessage(b, m, new(kinds)); err != nil {
 		return nil, err
 	}
 	return m, nil
@@ -168,7 +168,7 @@ func (k *kinds) appendKind(b []byte, kind string) []byte { return k.put(b, 1, ki
 
 func (k *kinds) decodeKind(b []byte) (string, error) {
 	var s kindSum
-	err := takeKindSum(b, &s, k)
+	err := consumeKindSum(b, &s, k)
 	return s.kind, err
 }
 
@@ -188,7 +188,7 @@ func (k *kinds) appendFrame(b []byte, f frame) []byte {
 
 func (k *kinds) decodeFrame(b []byte) (frame, error) {
 	var p payload
-	err := takePayload(b, &p, k)
+	err := consumePayload(b, &p, k)
 	f := frame{key: p.key, delta: p.delta}
 	if p.root != 0 {
 		f.broadcast = &broadcast{root: p.root, replicaSetHash: p.replicaSetHash}

@@ -14,7 +14,7 @@ func putOmission(b []byte, v *omission, c *kinds) []byte {
 	return b
 }
 
-func takeOmission(b []byte, v *omission, c *kinds) (err error) {
+func consumeOmission(b []byte, v *omission, c *kinds) (err error) {
 	if err := c.first(v, b); err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func putBatch(b []byte, v *batch, c *kinds) []byte {
 	return b
 }
 
-func takeBatch(b []byte, v *batch, c *kinds) (err error) {
+func consumeBatch(b []byte, v *batch, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -87,7 +87,7 @@ func putPayload(b []byte, v *payload, c *kinds) []byte {
 	return b
 }
 
-func takePayload(b []byte, v *payload, c *kinds) (err error) {
+func consumePayload(b []byte, v *payload, c *kinds) (err error) {
 	if err := c.first(v, b); err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func putTreeControl(b []byte, v *treeControl, c *kinds) []byte {
 	return b
 }
 
-func takeTreeControl(b []byte, v *treeControl, c *kinds) (err error) {
+func consumeTreeControl(b []byte, v *treeControl, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -176,7 +176,7 @@ func putAck(b []byte, v *ack, c *kinds) []byte {
 	return b
 }
 
-func takeAck(b []byte, v *ack, c *kinds) (err error) {
+func consumeAck(b []byte, v *ack, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -202,7 +202,7 @@ func takeAck(b []byte, v *ack, c *kinds) (err error) {
 		case 6:
 			_, raw := f.Raw()
 			var x omission
-			err = takeOmission(raw, &x, c)
+			err = consumeOmission(raw, &x, c)
 			v.logProgress.omitted = append(v.logProgress.omitted, x)
 		}
 	}
@@ -219,7 +219,7 @@ func putTotals(b []byte, v *totals, c *kinds) []byte {
 	return b
 }
 
-func takeTotals(b []byte, v *totals, c *kinds) (err error) {
+func consumeTotals(b []byte, v *totals, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -236,7 +236,7 @@ func takeTotals(b []byte, v *totals, c *kinds) (err error) {
 		case 3:
 			_, raw := f.Raw()
 			var x kindSum
-			err = takeKindSum(raw, &x, c)
+			err = consumeKindSum(raw, &x, c)
 			v.kinds = append(v.kinds, x)
 		}
 	}
@@ -251,7 +251,7 @@ func putKindSum(b []byte, v *kindSum, c *kinds) []byte {
 	return b
 }
 
-func takeKindSum(b []byte, v *kindSum, c *kinds) (err error) {
+func consumeKindSum(b []byte, v *kindSum, c *kinds) (err error) {
 	if err := c.first(v, b); err != nil {
 		return err
 	}
@@ -283,7 +283,7 @@ func putTotalsReply(b []byte, v *totalsReply, c *kinds) []byte {
 	return b
 }
 
-func takeTotalsReply(b []byte, v *totalsReply, c *kinds) (err error) {
+func consumeTotalsReply(b []byte, v *totalsReply, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -315,7 +315,7 @@ func putSums(b []byte, v *sums, c *kinds) []byte {
 	return b
 }
 
-func takeSums(b []byte, v *sums, c *kinds) (err error) {
+func consumeSums(b []byte, v *sums, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -362,7 +362,7 @@ func putSumsReply(b []byte, v *sumsReply, c *kinds) []byte {
 	return b
 }
 
-func takeSumsReply(b []byte, v *sumsReply, c *kinds) (err error) {
+func consumeSumsReply(b []byte, v *sumsReply, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -382,7 +382,7 @@ func takeSumsReply(b []byte, v *sumsReply, c *kinds) (err error) {
 		case 3:
 			_, raw := f.Raw()
 			var x segment
-			err = takeSegment(raw, &x, c)
+			err = consumeSegment(raw, &x, c)
 			v.segments = append(v.segments, x)
 		}
 	}
@@ -403,7 +403,7 @@ func putSegment(b []byte, v *segment, c *kinds) []byte {
 	return b
 }
 
-func takeSegment(b []byte, v *segment, c *kinds) (err error) {
+func consumeSegment(b []byte, v *segment, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -420,7 +420,7 @@ func takeSegment(b []byte, v *segment, c *kinds) (err error) {
 		case 3:
 			_, raw := f.Raw()
 			var x keyHash
-			err = takeKeyHash(raw, &x, c)
+			err = consumeKeyHash(raw, &x, c)
 			v.entries = append(v.entries, x)
 		}
 	}
@@ -436,7 +436,7 @@ func putKeyHash(b []byte, v *keyHash, c *kinds) []byte {
 	return b
 }
 
-func takeKeyHash(b []byte, v *keyHash, c *kinds) (err error) {
+func consumeKeyHash(b []byte, v *keyHash, c *kinds) (err error) {
 	if err := c.first(v, b); err != nil {
 		return err
 	}
@@ -475,7 +475,7 @@ func putDigests(b []byte, v *digests, c *kinds) []byte {
 	return b
 }
 
-func takeDigests(b []byte, v *digests, c *kinds) (err error) {
+func consumeDigests(b []byte, v *digests, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -501,7 +501,7 @@ func takeDigests(b []byte, v *digests, c *kinds) (err error) {
 		case 2:
 			_, raw := f.Raw()
 			var x keyDigest
-			err = takeKeyDigest(raw, &x, c)
+			err = consumeKeyDigest(raw, &x, c)
 			v.items = append(v.items, x)
 		}
 	}
@@ -515,7 +515,7 @@ func putKeyDigest(b []byte, v *keyDigest, c *kinds) []byte {
 	return b
 }
 
-func takeKeyDigest(b []byte, v *keyDigest, c *kinds) (err error) {
+func consumeKeyDigest(b []byte, v *keyDigest, c *kinds) (err error) {
 	if err := c.first(v, b); err != nil {
 		return err
 	}
@@ -555,7 +555,7 @@ func putAnswers(b []byte, v *answers, c *kinds) []byte {
 	return b
 }
 
-func takeAnswers(b []byte, v *answers, c *kinds) (err error) {
+func consumeAnswers(b []byte, v *answers, c *kinds) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -584,7 +584,7 @@ func takeAnswers(b []byte, v *answers, c *kinds) (err error) {
 		case 2:
 			_, raw := f.Raw()
 			var x answer
-			err = takeAnswer(raw, &x, c)
+			err = consumeAnswer(raw, &x, c)
 			v.items = append(v.items, x)
 		}
 	}
@@ -602,7 +602,7 @@ func putAnswer(b []byte, v *answer, c *kinds) []byte {
 	return b
 }
 
-func takeAnswer(b []byte, v *answer, c *kinds) (err error) {
+func consumeAnswer(b []byte, v *answer, c *kinds) (err error) {
 	if err := c.first(v, b); err != nil {
 		return err
 	}
@@ -682,7 +682,7 @@ func putMessage(b []byte, v *message, c *kinds) []byte {
 	return b
 }
 
-func takeMessage(b []byte, v *message, c *kinds) (err error) {
+func consumeMessage(b []byte, v *message, c *kinds) (err error) {
 	if err := oneBody(v, b); err != nil {
 		return err
 	}
@@ -701,42 +701,42 @@ func takeMessage(b []byte, v *message, c *kinds) (err error) {
 		case 3:
 			_, raw := f.Raw()
 			var x batch
-			err = takeBatch(raw, &x, c)
+			err = consumeBatch(raw, &x, c)
 			v.batch = new(x)
 		case 4:
 			_, raw := f.Raw()
 			var x ack
-			err = takeAck(raw, &x, c)
+			err = consumeAck(raw, &x, c)
 			v.ack = new(x)
 		case 5:
 			_, raw := f.Raw()
 			var x sums
-			err = takeSums(raw, &x, c)
+			err = consumeSums(raw, &x, c)
 			v.sums = new(x)
 		case 6:
 			_, raw := f.Raw()
 			var x sumsReply
-			err = takeSumsReply(raw, &x, c)
+			err = consumeSumsReply(raw, &x, c)
 			v.sumsReply = new(x)
 		case 7:
 			_, raw := f.Raw()
 			var x digests
-			err = takeDigests(raw, &x, c)
+			err = consumeDigests(raw, &x, c)
 			v.digests = new(x)
 		case 8:
 			_, raw := f.Raw()
 			var x answers
-			err = takeAnswers(raw, &x, c)
+			err = consumeAnswers(raw, &x, c)
 			v.answers = new(x)
 		case 9:
 			_, raw := f.Raw()
 			var x totals
-			err = takeTotals(raw, &x, c)
+			err = consumeTotals(raw, &x, c)
 			v.totals = new(x)
 		case 10:
 			_, raw := f.Raw()
 			var x totalsReply
-			err = takeTotalsReply(raw, &x, c)
+			err = consumeTotalsReply(raw, &x, c)
 			v.totalsReply = new(x)
 		case 11:
 			raw, _ := f.Raw()
@@ -744,7 +744,7 @@ func takeMessage(b []byte, v *message, c *kinds) (err error) {
 		case 12:
 			_, raw := f.Raw()
 			var x treeControl
-			err = takeTreeControl(raw, &x, c)
+			err = consumeTreeControl(raw, &x, c)
 			v.treeControl = new(x)
 		}
 	}

@@ -25,7 +25,7 @@ func putGreeting(b []byte, v *greeting) []byte {
 	return b
 }
 
-func takeGreeting(b []byte, v *greeting) (err error) {
+func consumeGreeting(b []byte, v *greeting) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -71,7 +71,7 @@ func decodeGreeting(frame []byte) (g greeting, err error) {
 	if !ok {
 		return g, fmt.Errorf("%w. Check that the URL is that of Silo.Edges", ErrProtocol)
 	}
-	if err := takeGreeting(b, &g); err != nil {
+	if err := consumeGreeting(b, &g); err != nil {
 		return g, fmt.Errorf("%w: its greeting: %v", ErrProtocol, err)
 	}
 

@@ -125,7 +125,7 @@ func (o *deadLetterOptions) parse(f *flag.FlagSet, args []string) error {
 	f.Visit(func(given *flag.Flag) {
 		if isFilter := given.Name == "source" || given.Name == "kind" || given.Name == "grain-key" ||
 			given.Name == "method"; isFilter && given.Value.String() == "" {
-			err = fmt.Errorf("--%s is empty, and would select any dead letter: leave it out, or name them by their ids", given.Name)
+			err = fmt.Errorf("--%s is empty, and would select any dead letter: leave it out, or select dead letters by their ids", given.Name)
 		}
 	})
 

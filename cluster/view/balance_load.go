@@ -21,6 +21,6 @@ func DecodeLoad(b []byte) (Load, error) { return decodeKnown(b, loadSchema, deco
 var loadSchema = schema{hasFormatByte: nil, 1: {1: nil, 2: nil, 3: nil}}
 
 func decodeLoad(b []byte) (l Load, err error) {
-	err = decodeMessage("load", b, func(b []byte) error { return takeLoad(b, &l) }, func() []byte { return l.Append(nil) })
+	err = decodeMessage("load", b, func(b []byte) error { return consumeLoad(b, &l) }, func() []byte { return l.Append(nil) })
 	return l, err
 }

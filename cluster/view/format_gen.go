@@ -13,7 +13,7 @@ func (v Absent) append(b []byte) []byte { return putAbsent(b, &v) }
 // decodeAbsent decodes the message Absent. Bytes alias b, unless their field is copied.
 func decodeAbsent(b []byte) (none Absent, _ error) {
 	var v Absent
-	if err := takeAbsent(b, &v); err != nil {
+	if err := consumeAbsent(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -27,7 +27,7 @@ func putAbsent(b []byte, v *Absent) []byte {
 	return b
 }
 
-func takeAbsent(b []byte, v *Absent) (err error) {
+func consumeAbsent(b []byte, v *Absent) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -44,7 +44,7 @@ func takeAbsent(b []byte, v *Absent) (err error) {
 				return bad
 			}
 			var x Absence
-			err = takeAbsence(raw, &x)
+			err = consumeAbsence(raw, &x)
 			v.Stores = append(v.Stores, x)
 		default:
 			err = unknownField(f)
@@ -61,7 +61,7 @@ func putAbsence(b []byte, v *Absence) []byte {
 	return b
 }
 
-func takeAbsence(b []byte, v *Absence) (err error) {
+func consumeAbsence(b []byte, v *Absence) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -111,7 +111,7 @@ func putLoad(b []byte, v *Load) []byte {
 	return b
 }
 
-func takeLoad(b []byte, v *Load) (err error) {
+func consumeLoad(b []byte, v *Load) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -125,7 +125,7 @@ func takeLoad(b []byte, v *Load) (err error) {
 				return bad
 			}
 			var x SlotLoad
-			err = takeSlotLoad(raw, &x)
+			err = consumeSlotLoad(raw, &x)
 			v.Slots = append(v.Slots, x)
 		default:
 			err = unknownField(f)
@@ -141,7 +141,7 @@ func putSlotLoad(b []byte, v *SlotLoad) []byte {
 	return b
 }
 
-func takeSlotLoad(b []byte, v *SlotLoad) (err error) {
+func consumeSlotLoad(b []byte, v *SlotLoad) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -183,7 +183,7 @@ func (v Steer) append(b []byte) []byte { return putSteer(b, &v) }
 // decodeSteer decodes the message Steer. Bytes alias b, unless their field is copied.
 func decodeSteer(b []byte) (none Steer, _ error) {
 	var v Steer
-	if err := takeSteer(b, &v); err != nil {
+	if err := consumeSteer(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -198,7 +198,7 @@ func putSteer(b []byte, v *Steer) []byte {
 	return b
 }
 
-func takeSteer(b []byte, v *Steer) (err error) {
+func consumeSteer(b []byte, v *Steer) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -221,7 +221,7 @@ func takeSteer(b []byte, v *Steer) (err error) {
 				return bad
 			}
 			var x Move
-			err = takeMove(raw, &x)
+			err = consumeMove(raw, &x)
 			v.Moves = append(v.Moves, x)
 		default:
 			err = unknownField(f)
@@ -237,7 +237,7 @@ func putMove(b []byte, v *Move) []byte {
 	return b
 }
 
-func takeMove(b []byte, v *Move) (err error) {
+func consumeMove(b []byte, v *Move) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -282,7 +282,7 @@ func (v Join) append(b []byte) []byte { return putJoin(b, &v) }
 // decodeJoin decodes the message Join. Bytes alias b, unless their field is copied.
 func decodeJoin(b []byte) (none Join, _ error) {
 	var v Join
-	if err := takeJoin(b, &v); err != nil {
+	if err := consumeJoin(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -306,7 +306,7 @@ func putJoin(b []byte, v *Join) []byte {
 	return b
 }
 
-func takeJoin(b []byte, v *Join) (err error) {
+func consumeJoin(b []byte, v *Join) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -347,7 +347,7 @@ func takeJoin(b []byte, v *Join) (err error) {
 				return bad
 			}
 			var x Pair
-			err = takePair(raw, &x)
+			err = consumePair(raw, &x)
 			v.Member.Labels = append(v.Member.Labels, x)
 		case 6:
 			raw, bad := f.Bytes()
@@ -355,7 +355,7 @@ func takeJoin(b []byte, v *Join) (err error) {
 				return bad
 			}
 			var x Pair
-			err = takePair(raw, &x)
+			err = consumePair(raw, &x)
 			v.Member.Versions = append(v.Member.Versions, x)
 		default:
 			err = unknownField(f)
@@ -373,7 +373,7 @@ func (v Ready) append(b []byte) []byte { return putReady(b, &v) }
 // decodeReady decodes the message Ready. Bytes alias b, unless their field is copied.
 func decodeReady(b []byte) (none Ready, _ error) {
 	var v Ready
-	if err := takeReady(b, &v); err != nil {
+	if err := consumeReady(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -385,7 +385,7 @@ func putReady(b []byte, v *Ready) []byte {
 	return b
 }
 
-func takeReady(b []byte, v *Ready) (err error) {
+func consumeReady(b []byte, v *Ready) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -421,7 +421,7 @@ func (v Leave) append(b []byte) []byte { return putLeave(b, &v) }
 // decodeLeave decodes the message Leave. Bytes alias b, unless their field is copied.
 func decodeLeave(b []byte) (none Leave, _ error) {
 	var v Leave
-	if err := takeLeave(b, &v); err != nil {
+	if err := consumeLeave(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -433,7 +433,7 @@ func putLeave(b []byte, v *Leave) []byte {
 	return b
 }
 
-func takeLeave(b []byte, v *Leave) (err error) {
+func consumeLeave(b []byte, v *Leave) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -469,7 +469,7 @@ func (v Left) append(b []byte) []byte { return putLeft(b, &v) }
 // decodeLeft decodes the message Left. Bytes alias b, unless their field is copied.
 func decodeLeft(b []byte) (none Left, _ error) {
 	var v Left
-	if err := takeLeft(b, &v); err != nil {
+	if err := consumeLeft(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -481,7 +481,7 @@ func putLeft(b []byte, v *Left) []byte {
 	return b
 }
 
-func takeLeft(b []byte, v *Left) (err error) {
+func consumeLeft(b []byte, v *Left) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -517,7 +517,7 @@ func (v Renew) append(b []byte) []byte { return putRenew(b, &v) }
 // decodeRenew decodes the message Renew. Bytes alias b, unless their field is copied.
 func decodeRenew(b []byte) (none Renew, _ error) {
 	var v Renew
-	if err := takeRenew(b, &v); err != nil {
+	if err := consumeRenew(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -531,7 +531,7 @@ func putRenew(b []byte, v *Renew) []byte {
 	return b
 }
 
-func takeRenew(b []byte, v *Renew) (err error) {
+func consumeRenew(b []byte, v *Renew) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -548,7 +548,7 @@ func takeRenew(b []byte, v *Renew) (err error) {
 				return bad
 			}
 			var x Renewal
-			err = takeRenewal(raw, &x)
+			err = consumeRenewal(raw, &x)
 			v.Renewals = append(v.Renewals, x)
 		default:
 			err = unknownField(f)
@@ -563,7 +563,7 @@ func (v Release) append(b []byte) []byte { return putRelease(b, &v) }
 // decodeRelease decodes the message Release. Bytes alias b, unless their field is copied.
 func decodeRelease(b []byte) (none Release, _ error) {
 	var v Release
-	if err := takeRelease(b, &v); err != nil {
+	if err := consumeRelease(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -580,7 +580,7 @@ func putRelease(b []byte, v *Release) []byte {
 	return b
 }
 
-func takeRelease(b []byte, v *Release) (err error) {
+func consumeRelease(b []byte, v *Release) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -636,7 +636,7 @@ func (v Remove) append(b []byte) []byte { return putRemove(b, &v) }
 // decodeRemove decodes the message Remove. Bytes alias b, unless their field is copied.
 func decodeRemove(b []byte) (none Remove, _ error) {
 	var v Remove
-	if err := takeRemove(b, &v); err != nil {
+	if err := consumeRemove(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -649,7 +649,7 @@ func putRemove(b []byte, v *Remove) []byte {
 	return b
 }
 
-func takeRemove(b []byte, v *Remove) (err error) {
+func consumeRemove(b []byte, v *Remove) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -691,7 +691,7 @@ func (v Promote) append(b []byte) []byte { return putPromote(b, &v) }
 // decodePromote decodes the message Promote. Bytes alias b, unless their field is copied.
 func decodePromote(b []byte) (none Promote, _ error) {
 	var v Promote
-	if err := takePromote(b, &v); err != nil {
+	if err := consumePromote(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -702,7 +702,7 @@ func putPromote(b []byte, v *Promote) []byte {
 	return b
 }
 
-func takePromote(b []byte, v *Promote) (err error) {
+func consumePromote(b []byte, v *Promote) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -732,7 +732,7 @@ func (v Demote) append(b []byte) []byte { return putDemote(b, &v) }
 // decodeDemote decodes the message Demote. Bytes alias b, unless their field is copied.
 func decodeDemote(b []byte) (none Demote, _ error) {
 	var v Demote
-	if err := takeDemote(b, &v); err != nil {
+	if err := consumeDemote(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -743,7 +743,7 @@ func putDemote(b []byte, v *Demote) []byte {
 	return b
 }
 
-func takeDemote(b []byte, v *Demote) (err error) {
+func consumeDemote(b []byte, v *Demote) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -774,7 +774,7 @@ func putRenewal(b []byte, v *Renewal) []byte {
 	return b
 }
 
-func takeRenewal(b []byte, v *Renewal) (err error) {
+func consumeRenewal(b []byte, v *Renewal) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -822,7 +822,7 @@ func putProbe(b []byte, v *Probe) []byte {
 	return b
 }
 
-func takeProbe(b []byte, v *Probe) (err error) {
+func consumeProbe(b []byte, v *Probe) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -851,7 +851,7 @@ func takeProbe(b []byte, v *Probe) (err error) {
 				return bad
 			}
 			var x Run
-			err = takeRun(raw, &x)
+			err = consumeRun(raw, &x)
 			v.From = x
 		case 4:
 			raw, bad := f.Bytes()
@@ -859,7 +859,7 @@ func takeProbe(b []byte, v *Probe) (err error) {
 				return bad
 			}
 			var x Run
-			err = takeRun(raw, &x)
+			err = consumeRun(raw, &x)
 			v.To = x
 		case 5:
 			raw, bad := f.Bytes()
@@ -867,7 +867,7 @@ func takeProbe(b []byte, v *Probe) (err error) {
 				return bad
 			}
 			var x Run
-			err = takeRun(raw, &x)
+			err = consumeRun(raw, &x)
 			v.About = x
 		default:
 			err = unknownField(f)
@@ -888,7 +888,7 @@ func putVote(b []byte, v *Vote) []byte {
 	return b
 }
 
-func takeVote(b []byte, v *Vote) (err error) {
+func consumeVote(b []byte, v *Vote) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -902,7 +902,7 @@ func takeVote(b []byte, v *Vote) (err error) {
 				return bad
 			}
 			var x Run
-			err = takeRun(raw, &x)
+			err = consumeRun(raw, &x)
 			v.By = x
 		case 2:
 			raw, bad := f.Bytes()
@@ -910,7 +910,7 @@ func takeVote(b []byte, v *Vote) (err error) {
 				return bad
 			}
 			var x Run
-			err = takeRun(raw, &x)
+			err = consumeRun(raw, &x)
 			v.About = x
 		case 3:
 			raw, bad := f.Bool()
@@ -931,7 +931,7 @@ func putRun(b []byte, v *Run) []byte {
 	return b
 }
 
-func takeRun(b []byte, v *Run) (err error) {
+func consumeRun(b []byte, v *Run) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -967,7 +967,7 @@ func putPair(b []byte, v *Pair) []byte {
 	return b
 }
 
-func takePair(b []byte, v *Pair) (err error) {
+func consumePair(b []byte, v *Pair) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1016,7 +1016,7 @@ func putMember(b []byte, v *Member) []byte {
 	return b
 }
 
-func takeMember(b []byte, v *Member) (err error) {
+func consumeMember(b []byte, v *Member) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1057,7 +1057,7 @@ func takeMember(b []byte, v *Member) (err error) {
 				return bad
 			}
 			var x Pair
-			err = takePair(raw, &x)
+			err = consumePair(raw, &x)
 			v.Labels = append(v.Labels, x)
 		case 6:
 			raw, bad := f.Bytes()
@@ -1065,7 +1065,7 @@ func takeMember(b []byte, v *Member) (err error) {
 				return bad
 			}
 			var x Pair
-			err = takePair(raw, &x)
+			err = consumePair(raw, &x)
 			v.Versions = append(v.Versions, x)
 		case 7:
 			raw, bad := f.Uint()
@@ -1113,7 +1113,7 @@ func (v Relocate) append(b []byte) []byte { return putRelocate(b, &v) }
 // decodeRelocate decodes the message Relocate. Bytes alias b, unless their field is copied.
 func decodeRelocate(b []byte) (none Relocate, _ error) {
 	var v Relocate
-	if err := takeRelocate(b, &v); err != nil {
+	if err := consumeRelocate(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1130,7 +1130,7 @@ func putRelocate(b []byte, v *Relocate) []byte {
 	return b
 }
 
-func takeRelocate(b []byte, v *Relocate) (err error) {
+func consumeRelocate(b []byte, v *Relocate) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1192,7 +1192,7 @@ func putRelocation(b []byte, v *Relocation) []byte {
 	return b
 }
 
-func takeRelocation(b []byte, v *Relocation) (err error) {
+func consumeRelocation(b []byte, v *Relocation) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1243,7 +1243,7 @@ func (v Gather) append(b []byte) []byte { return putGather(b, &v) }
 // decodeGather decodes the message Gather. Bytes alias b, unless their field is copied.
 func decodeGather(b []byte) (none Gather, _ error) {
 	var v Gather
-	if err := takeGather(b, &v); err != nil {
+	if err := consumeGather(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1253,7 +1253,7 @@ func putGather(b []byte, v *Gather) []byte {
 	return b
 }
 
-func takeGather(b []byte, v *Gather) (err error) {
+func consumeGather(b []byte, v *Gather) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1283,7 +1283,7 @@ func putSnapshot(b []byte, v *snapshot) []byte {
 	return b
 }
 
-func takeSnapshot(b []byte, v *snapshot) (err error) {
+func consumeSnapshot(b []byte, v *snapshot) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1321,7 +1321,7 @@ func takeSnapshot(b []byte, v *snapshot) (err error) {
 				return bad
 			}
 			var x Renewal
-			err = takeRenewal(raw, &x)
+			err = consumeRenewal(raw, &x)
 			v.renewed = append(v.renewed, x)
 		case 5:
 			if len(v.absent) >= MaxAbsent {
@@ -1332,7 +1332,7 @@ func takeSnapshot(b []byte, v *snapshot) (err error) {
 				return bad
 			}
 			var x Absence
-			err = takeAbsence(raw, &x)
+			err = consumeAbsence(raw, &x)
 			v.absent = append(v.absent, x)
 		default:
 			err = unknownField(f)
@@ -1361,7 +1361,7 @@ func putTable(b []byte, v *Table) []byte {
 	return b
 }
 
-func takeTable(b []byte, v *Table) (err error) {
+func consumeTable(b []byte, v *Table) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1384,7 +1384,7 @@ func takeTable(b []byte, v *Table) (err error) {
 				return bad
 			}
 			var x Member
-			err = takeMember(raw, &x)
+			err = consumeMember(raw, &x)
 			v.Members = append(v.Members, x)
 		case 3:
 			raw, bad := f.Bytes()
@@ -1392,7 +1392,7 @@ func takeTable(b []byte, v *Table) (err error) {
 				return bad
 			}
 			var x pool
-			err = takePool(raw, &x)
+			err = consumePool(raw, &x)
 			v.pools = append(v.pools, new(x))
 		case 4:
 			raw, bad := f.Bool()
@@ -1409,7 +1409,7 @@ func takeTable(b []byte, v *Table) (err error) {
 				return bad
 			}
 			var x Relocation
-			err = takeRelocation(raw, &x)
+			err = consumeRelocation(raw, &x)
 			v.relocations = append(v.relocations, x)
 		default:
 			err = unknownField(f)
@@ -1430,7 +1430,7 @@ func putPool(b []byte, v *pool) []byte {
 	return b
 }
 
-func takePool(b []byte, v *pool) (err error) {
+func consumePool(b []byte, v *pool) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -12,7 +12,7 @@ func (p Probe) Append(b []byte) []byte { return putProbe(append(b, formatV1), &p
 func DecodeProbe(b []byte) (Probe, error) { return decodeKnown(b, probeSchema, decodeProbe) }
 
 func decodeProbe(b []byte) (p Probe, err error) {
-	err = decodeMessage("probe", b, func(b []byte) error { return takeProbe(b, &p) }, func() []byte { return p.Append(nil) })
+	err = decodeMessage("probe", b, func(b []byte) error { return consumeProbe(b, &p) }, func() []byte { return p.Append(nil) })
 	return p, err
 }
 
@@ -30,7 +30,7 @@ func (v Vote) Append(b []byte) []byte { return putVote(append(b, formatV1), &v) 
 func DecodeVote(b []byte) (Vote, error) { return decodeKnown(b, voteSchema, decodeVote) }
 
 func decodeVote(b []byte) (v Vote, err error) {
-	err = decodeMessage("vote", b, func(b []byte) error { return takeVote(b, &v) }, func() []byte { return v.Append(nil) })
+	err = decodeMessage("vote", b, func(b []byte) error { return consumeVote(b, &v) }, func() []byte { return v.Append(nil) })
 	return v, err
 }
 

@@ -39,7 +39,7 @@ func DecodeTable(b []byte) (*Table, error) { return decodeKnown(b, tableSchema, 
 
 func decodeTable(b []byte) (*Table, error) {
 	t := &Table{}
-	if err := decodeMessage("table", b, func(b []byte) error { return takeTable(b, t) }, func() []byte { return t.Append(nil) }); err != nil {
+	if err := decodeMessage("table", b, func(b []byte) error { return consumeTable(b, t) }, func() []byte { return t.Append(nil) }); err != nil {
 		return nil, err
 	}
 
@@ -161,7 +161,7 @@ func decodeSnapshot(b []byte) (*Registry, error) {
 // decode fills a new registry from an encoded snapshot.
 func (g *Registry) decode(b []byte) (err error) {
 	var s snapshot
-	if err := takeSnapshot(b, &s); err != nil {
+	if err := consumeSnapshot(b, &s); err != nil {
 		return err
 	}
 

@@ -24,7 +24,8 @@ type WeightError struct {
 
 // Error implements error.
 func (e *WeightError) Error() string {
-	return fmt.Sprintf("a change takes the weight of %s to %d, beyond %d: weights are numbers of supports, +1 for each that is added and -1 for each that is removed",
+	return fmt.Sprintf("a change takes the weight of %s to %d, beyond %d: weights are numbers of supports, "+
+		"+1 for each that is added and -1 for each that is removed",
 		e.Elem, e.Weight, int64(maxStoredWeight))
 }
 

@@ -9,7 +9,7 @@ import (
 // decodeCrossings decodes the message Crossings. Bytes alias b, unless their field is copied.
 func decodeCrossings(b []byte) (none crossings, _ error) {
 	var v crossings
-	if err := takeCrossings(b, &v); err != nil {
+	if err := consumeCrossings(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -26,7 +26,7 @@ func putCrossings(b []byte, v *crossings) []byte {
 	return b
 }
 
-func takeCrossings(b []byte, v *crossings) (err error) {
+func consumeCrossings(b []byte, v *crossings) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -84,7 +84,7 @@ func takeCrossings(b []byte, v *crossings) (err error) {
 // decodeHandled decodes the message Handled. Bytes alias b, unless their field is copied.
 func decodeHandled(b []byte) (none handled, _ error) {
 	var v handled
-	if err := takeHandled(b, &v); err != nil {
+	if err := consumeHandled(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -96,7 +96,7 @@ func putHandled(b []byte, v *handled) []byte {
 	return b
 }
 
-func takeHandled(b []byte, v *handled) (err error) {
+func consumeHandled(b []byte, v *handled) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -64,7 +64,7 @@ func (g *gate) runningAttempt() commit.Attempt {
 	defer g.unlock()
 
 	for _, t := range g.turns {
-		if t.branch != nil && t.state&givenUp == 0 {
+		if t.branch != nil && t.state&yieldedForCall == 0 {
 			return t.branch.Holder.Attempt
 		}
 	}
@@ -119,7 +119,7 @@ func (a *activation) stop(ctx context.Context, opts stopOptions) error {
 
 	a.host.logDeactivated(a, opts.reason)
 	a.gate.endStreams()
-	if a.gate.isDropped() || a.gate.impl == nil {
+	if a.gate.isKilled() || a.gate.impl == nil {
 		return nil
 	}
 
@@ -128,7 +128,7 @@ func (a *activation) stop(ctx context.Context, opts stopOptions) error {
 	}
 
 	hook, ok := a.gate.impl.(onDeactivator)
-	if !ok || a.gate.isDropped() { // HandOver may have been abandoned, and still be running
+	if !ok || a.gate.isKilled() { // HandOver may have been abandoned, and still be running
 		return nil
 	}
 
@@ -206,11 +206,11 @@ func (a *activation) endLost(membership *view.Table) {
 	}
 }
 
-// drop ends the activation at once and without OnDeactivate, because the silo has lost the grain. Its turns are fenced, so
+// kill ends the activation at once and without OnDeactivate, because the silo has lost the grain. Its turns are fenced, so
 // it leaves the table without waiting for them.
-func (a *activation) drop(reason error) {
+func (a *activation) kill(reason error) {
 	a.gate.lock()
-	a.gate.unlockAndWound(a.gate.drop())
+	a.gate.unlockAndWound(a.gate.kill())
 	a.gate.fenceTurns(reason)
 	a.host.table.remove(a)
 	a.host.sealTasks.TryGo(func() { a.host.finish(a, stopOptions{reason: reason.Error()}) })

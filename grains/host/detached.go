@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A local call runs on its caller's goroutine, and so returns only when its method does. A method that has given up its turn must
+// A local call runs on its caller's goroutine, and so returns only when its method does. A method that has yielded its turn must
 // reacquire it first. At the grain of a saga's run, that can take as long as a saga step. So the calls of the framework's own
 // grains are detached: they run on another goroutine, and the caller returns when its context ends, as it would if the grain were
 // remote.

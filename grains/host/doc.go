@@ -43,7 +43,7 @@
 //   - A handover sends a grain's in-memory state to its next silo (handover.go).
 //   - The primary activation is a grain's ordinary one. A secondary activation is an additional one, which serves only the calls
 //     that list or change the grain's reminders and durable calls while the primary is busy (secondary.go).
-//   - A single-transaction method is a method that consists of one transaction. It may give up its turn early, that is, while
+//   - A single-transaction method is a method that consists of one transaction. It may yield its turn early, that is, while
 //     that transaction waits (turn_single_transaction.go). Unless it is pipelined, it must reacquire the turn before the
 //     transaction returns (turn_reclaim.go).
 //   - An attempt waits for serial execution if its coordinator queues it behind the transactions that it would conflict with.
@@ -91,18 +91,18 @@
 //	internal           the host makes the call for its own purposes
 //	onAdmitted         set for a one-way call from another node; calling it sends the reply
 //	state              sharing (with other readers), nested (in a turn that waits for it), pinned (for a transaction, so
-//	                   it must not be given up), givenUp, returning (waiting to reacquire the turn), exited
+//	                   it must not be yielded), yieldedForCall, returning (waiting to reacquire the turn), exited
 //
 // The lock of a gate guards these fields of the gate, the state of its turns, and the activation's cells:
 //
 //	impl         the grain's instance; nil until it is activated
-//	turns        all turns that have begun and not ended, including those that are given up
+//	turns        all turns that have begun and not ended, including those that are yielded
 //	turnHolders  the calls that have the turn now; a nested call comes after its caller
 //	waiting      a waiter for each waiting call; deactivation refuses it unless waiter.survivesEnd is set
 //	yielded      the number of calls that keep the activation from ending although they do not have the turn
 //	phase        serving, or how far deactivation has progressed (gate_phase.go)
 //	moving       the activation is ending only because the grain is leaving this silo
-//	dropped      the activation ends without OnDeactivate
+//	killed       the activation ends without OnDeactivate
 //
 // The turnstile never blocks. Its methods return signals: grant a call, refuse a call, or wound an attempt. gate.signal wakes the
 // waiters, and returns the attempts to wound. The turnstile identifies a call's transaction by a commit.Holder: the attempt, and
@@ -144,16 +144,16 @@
 // bytes. For calls that grains make, the silo's limits are doubled, so that running turns can finish. A call without a deadline
 // waits for link.DefaultTimeout at most. The timer for that is only created if the call has to wait.
 //
-// # Turns that are shared or given up
+// # Turns that are shared or yielded
 //
 // Read-only calls share the turn, once the grain is activated. A transaction that begins in such a call first acquires the turn
-// exclusively. A reentrant method gives up its turn for each call that it makes outside of transactions. So does any method while
+// exclusively. A reentrant method yields its turn for each call that it makes outside of transactions. So does any method while
 // it waits in grains.Receive, which returns when the activation ends. The method reacquires the turn before its code continues,
 // and the activation does not end before that.
 //
 // Each call carries the chain of turns that wait for it. A call that reenters the grain of such a turn is nested in that turn if
 // both belong to the same transaction, or both are read-only. The calls of a transaction that are nested in the same turn run one
-// after the other. If the waiting turn is given up, the call waits like any other. In all other cases it fails with
+// after the other. If the waiting turn is yielded, the call waits like any other. In all other cases it fails with
 // wire.ErrCycle. A reentering call counts as a part of the waiting turn, so it may run even where no new turn may start. Chains
 // that clients send are ignored.
 //
@@ -167,7 +167,7 @@
 //
 // Four optimizations make busy grains faster. None of them changes what the ledger validates.
 //
-//   - A method that consists of a single transaction gives up its turn while it waits for serial execution or for its commit
+//   - A method that consists of a single transaction yields its turn while it waits for serial execution or for its commit
 //     (turn_single_transaction.go). Unless it is pipelined, it takes the turn back before the transaction returns
 //     (turn_reclaim.go). A transaction that changes variables keeps the turn until the commit. Otherwise the next turn could read
 //     those variables outside a transaction, and would miss the change.

@@ -36,8 +36,8 @@ type stateOwner interface {
 	owner() states.Owner
 	mayContinue(ctx context.Context) error
 	afterWait(ctx context.Context, err error) error
-	// drop ends the activation if the provider knows a newer one. DeactivateFor ends it if the stored value has changed.
-	drop(reason error)
+	// kill ends the activation if the provider knows a newer one. DeactivateFor ends it if the stored value has changed.
+	kill(reason error)
 	DeactivateFor(reason wire.DeactivationReason)
 }
 
@@ -126,7 +126,7 @@ func (d *durableStates) store(ctx context.Context, a stateOwner, s wire.Saved, r
 		return a.afterWait(ctx, nil)
 	case errors.Is(err, states.ErrFenced):
 		reason := fmt.Errorf("%s: %w: %w", a.id(), err, wire.ErrFenced)
-		a.drop(reason)
+		a.kill(reason)
 		return reason
 	case errors.Is(err, states.ErrChanged): // the value in memory is out of date, so the next call starts from the stored value
 		a.DeactivateFor(wire.DeactivatedStateChanged)

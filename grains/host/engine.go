@@ -94,7 +94,7 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 		return a.afterWait(ctx, a.host.Blocks.Atomic(ctx, c, parallelOpener{t}))
 	}
 	if t == nil || t.activation != a || !t.hold() {
-		// The caller is a goroutine that outlives the turn, or uses another grain's Caller. There is no turn to give up.
+		// The caller is a goroutine that outlives the turn, or uses another grain's Caller. There is no turn to yield.
 		return a.afterWait(ctx, a.host.Blocks.Atomic(ctx, c, nil))
 	}
 	defer a.leave(t)

@@ -65,8 +65,8 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 	}
 
 	inRunningTurn = g.isPartOfRunningTurn(reentered)
-	// Calls that have given their turn up early (turn_single_transaction.go) count against the grain's queue, although the turn is free.
-	if !inRunningTurn && g.phase == serving && t.branch == nil && !r.internal && g.isFullCountingGivenUp(h.Queue) {
+	// Calls that have yielded their turn early (turn_single_transaction.go) count against the grain's queue, although the turn is free.
+	if !inRunningTurn && g.phase == serving && t.branch == nil && !r.internal && g.isFullCountingYielded(h.Queue) {
 		g.unlock()
 		return false, h.limits.refuseAtGrain(a.id(), r)
 	}

@@ -14,7 +14,7 @@ import (
 // The silo calls Erase when an administrator erases a grain. The erasure runs in a turn that does not activate the grain
 // (runWithoutGrain, in durable_rewrite.go). In that turn it:
 //
-//  1. backs off if calls are in progress that have given up their turn early (turn_single_transaction.go);
+//  1. backs off if calls are in progress that have yielded their turn early (turn_single_transaction.go);
 //  2. refuses all other calls, and fences all turns, so that none can save the erased state again;
 //  3. discards the in-memory state that the grain's previous silo has handed over, and the grain's ordered calls;
 //  4. erases the stored state, and checks that this silo still holds the slot;
@@ -46,7 +46,7 @@ func (h *Host) Erase(ctx context.Context, id wire.ID, erase func(states.Owner) e
 	}
 }
 
-// errTxnsInProgress means that calls are in progress which have given up their turn early. Erase waits for them as it does for a call
+// errTxnsInProgress means that calls are in progress which have yielded their turn early. Erase waits for them as it does for a call
 // that has the turn. It waits without the turn, because they may need it again.
 var errTxnsInProgress = errors.New("transactions of the grain are in progress")
 
@@ -64,12 +64,12 @@ type erasure struct {
 func (e *erasure) Run(context.Context, any) error {
 	a := e.a
 	a.gate.lock()
-	if a.gate.countGivenUpEarly() > 0 {
+	if a.gate.countYieldedEarly() > 0 {
 		a.gate.unlock()
 		return errTxnsInProgress
 	}
 
-	a.gate.unlockAndWound(a.gate.drop())
+	a.gate.unlockAndWound(a.gate.kill())
 	a.gate.fenceTurns(errErased) // reentrant methods may be waiting to continue
 	defer a.host.stopInBackground(a, errErased.Error())
 

@@ -21,7 +21,7 @@ func putHandover(b []byte, v *handover) []byte {
 	return b
 }
 
-func takeHandover(b []byte, v *handover) (err error) {
+func consumeHandover(b []byte, v *handover) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -55,7 +55,7 @@ func takeHandover(b []byte, v *handover) (err error) {
 				return bad
 			}
 			var x sealID
-			err = takeSealID(raw, &x)
+			err = consumeSealID(raw, &x)
 			v.seal = x
 		}
 	}
@@ -75,7 +75,7 @@ func putQueuePart(b []byte, v *queuePart) []byte {
 	return b
 }
 
-func takeQueuePart(b []byte, v *queuePart) (err error) {
+func consumeQueuePart(b []byte, v *queuePart) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -118,7 +118,7 @@ func takeQueuePart(b []byte, v *queuePart) (err error) {
 				return bad
 			}
 			var x sealID
-			err = takeSealID(raw, &x)
+			err = consumeSealID(raw, &x)
 			v.seal = x
 		}
 	}
@@ -131,7 +131,7 @@ func putSealID(b []byte, v *sealID) []byte {
 	return b
 }
 
-func takeSealID(b []byte, v *sealID) (err error) {
+func consumeSealID(b []byte, v *sealID) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -14,8 +14,8 @@ import (
 // gate decides which calls may run at one activation. It owns the turns, the calls that wait for a turn, and the phase of
 // deactivation. [commit.Turnstile] has the rules. The gate adds the mutex and the waiting goroutines.
 //
-// This file covers locking and waiting. gate_turns.go covers how a call acquires and releases its turn, gate_giveup.go how a turn
-// is given up temporarily, and gate_end.go how the activation ends.
+// This file covers locking and waiting. gate_turns.go covers how a call acquires and releases its turn, gate_yield.go how a turn
+// is yielded temporarily, and gate_end.go how the activation ends.
 type gate struct {
 	mu         sync.Mutex // guards all other fields, and the activation's txnStates
 	*busyState            // nil while the activation is idle; lock sets it
@@ -29,7 +29,7 @@ type gate struct {
 	phase        phase
 	moving       bool // calls are refused only because the grain is leaving this silo
 	woundedAtEnd bool // it is ending for another reason, and an older transaction waits for the younger ones here
-	dropped      bool // the silo has lost the grain, so OnDeactivate is not called
+	killed       bool // the silo has lost the grain, so OnDeactivate is not called
 }
 
 // gateShared holds what all gates of a host need from that host.
@@ -45,7 +45,7 @@ type busyState struct {
 	turnstile   commit.Turnstile
 	waiting     map[commit.CallID]*waiter
 	turnHolders []commit.CallID  // the calls that have the turn; a nested call follows the one that waits for it
-	turns       []*turn          // all turns that have begun and not ended, including those that are given up
+	turns       []*turn          // all turns that have begun and not ended, including those that are yielded
 	changed     chan struct{}    // see gate.changeSignal; nil while no goroutine waits for it
 	yielded     int              // turns and calls that do not have the turn now, but keep the activation from ending
 	streams     *wire.Streams    // the open iterators; nil while there are none
@@ -63,7 +63,7 @@ var busyStatePool = sync.Pool{New: func() any { return new(busyState) }}
 type waiter struct {
 	granted     bool
 	done        chan struct{}      // closed when the call is granted or refused
-	survivesEnd bool               // it is a turn that was given up, or a part of one, so deactivation does not refuse it
+	survivesEnd bool               // it is a turn that was yielded, or a part of one, so deactivation does not refuse it
 	branch      *link.Branch       // the transaction of a new call, or nil
 	failure     *activationFailure // set if the call is refused because the grain could not be activated
 }

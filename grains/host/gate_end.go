@@ -57,7 +57,7 @@ func (g *gate) terminated() <-chan struct{} {
 	return g.endSignals().terminated
 }
 
-// refuseCalls refuses the waiting calls, and all future calls. Turns that are running or given up continue. The gate is locked.
+// refuseCalls refuses the waiting calls, and all future calls. Turns that are running or yielded continue. The gate is locked.
 func (g *gate) refuseCalls() (wounds []commit.Attempt) {
 	g.moving = false
 	if g.phase == serving {
@@ -72,7 +72,7 @@ func (g *gate) refuseCalls() (wounds []commit.Attempt) {
 		for call, w := range g.waiting {
 			if !w.survivesEnd {
 				delete(g.waiting, call)
-				// This grants nothing: new calls are refused, and turns that were given up wait for the running turns.
+				// This grants nothing: new calls are refused, and turns that were yielded wait for the running turns.
 				wounds = append(wounds, g.signal(g.turnstile.Cancel(call))...)
 				close(w.done)
 			}
@@ -108,9 +108,9 @@ func (g *gate) close() (wasServing bool) {
 	return wasServing
 }
 
-// drop is refuseCalls for a grain whose OnDeactivate must not be called. The gate is locked.
-func (g *gate) drop() (wounds []commit.Attempt) {
-	g.dropped = true
+// kill is refuseCalls for a grain whose OnDeactivate must not be called. The gate is locked.
+func (g *gate) kill() (wounds []commit.Attempt) {
+	g.killed = true
 	return g.refuseCalls()
 }
 
@@ -247,15 +247,15 @@ func (g *gate) isQuiescent() bool {
 
 // fence makes sure that nothing that the activation does from now on has an effect.
 func (g *gate) fence(reason error) {
-	g.markDropped()
+	g.markKilled()
 	g.fenceTurns(reason)
 }
 
-// markDropped fences all work that runs without a turn, and lets the activation end without its hooks.
-func (g *gate) markDropped() {
+// markKilled fences all work that runs without a turn, and lets the activation end without its hooks.
+func (g *gate) markKilled() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.dropped = true
+	g.killed = true
 }
 
 // fenceTurns calls [turn.fence] for all turns, including those of the secondary activation.
@@ -279,7 +279,7 @@ func (g *gate) fenceTurns(reason error) {
 func (g *gate) isFenced() bool {
 	g.lock()
 	defer g.unlock()
-	return g.dropped || slices.ContainsFunc(g.turns, func(t *turn) bool { return t.fenceError() != nil })
+	return g.killed || slices.ContainsFunc(g.turns, func(t *turn) bool { return t.fenceError() != nil })
 }
 
 // isActivated reports whether the grain has an instance.
@@ -294,13 +294,13 @@ func (g *gate) hasOnDeactivate() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	_, hasHook := g.impl.(onDeactivator)
-	return hasHook && !g.dropped
+	return hasHook && !g.killed
 }
 
-func (g *gate) isDropped() bool {
+func (g *gate) isKilled() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.dropped
+	return g.killed
 }
 
 // isStopping reports whether a goroutine has already claimed the deactivation.

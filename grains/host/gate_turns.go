@@ -123,7 +123,7 @@ func (g *gate) noteUse(usedAt time.Duration) { g.lastUsed = usedAt }
 // leave removes a turn whose method has returned, and admits the next call. The gate is locked.
 func (g *gate) leave(t *turn) (wounds []commit.Attempt) {
 	g.turns, g.turnHolders = without(g.turns, t), without(g.turnHolders, t.call)
-	if t.state&givenUp != 0 {
+	if t.state&yieldedForCall != 0 {
 		g.abandon(t)
 	}
 

@@ -70,7 +70,7 @@ func appendHandover(b []byte, m handover) []byte { return putHandover(b, &m) }
 
 // decodeHandover decodes a handover; the state in it is a copy.
 func decodeHandover(b []byte) (m handover, err error) {
-	err = takeHandover(b, &m)
+	err = consumeHandover(b, &m)
 	m.id = wire.NewID(m.grant.Kind, m.id.Key())
 	if err == nil && (m.memory == nil || m.grant.Kind == "") {
 		err = errors.New("no grant, or no in-memory state")

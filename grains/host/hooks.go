@@ -11,7 +11,7 @@ import (
 )
 
 // This file has the code that the turns of hooks share: the turn that activates a grain (startup.go), and the turns of HandOver
-// and OnDeactivate (deactivate.go). Such a turn serves no call. It runs on a goroutine of its own, and is never given up, not even
+// and OnDeactivate (deactivate.go). Such a turn serves no call. It runs on a goroutine of its own, and is never yielded, not even
 // between the attempts of a transaction, because no method may run concurrently with a hook.
 //
 // Transactions may wait for a hook while they hold locks, which wound-wait cannot see. So the transactions that a hook leads to count
@@ -49,7 +49,7 @@ func (a *activation) newHookTurn(ctx context.Context, method wire.Handler, trait
 
 	return &turn{
 		Context: ctx, activation: a, call: a.host.table.number(a.shard) | hookCall, method: method, traits: traits,
-		state: nested, startedAt: compactTimeOf(a.host.Now()), // giveUp refuses a nested turn
+		state: nested, startedAt: compactTimeOf(a.host.Now()), // yieldForOneCall refuses a nested turn
 	}
 }
 
@@ -78,7 +78,7 @@ func (a *activation) runHook(t *turn, f func(context.Context) error) (abandoned 
 	}
 
 	reason := fmt.Errorf("%s of %s ignores the end of its context and was abandoned: %w", name, a.id(), t.Context.Err())
-	a.gate.markDropped()
+	a.gate.markKilled()
 	_ = t.fence(reason)
 
 	return true, reason

@@ -86,12 +86,12 @@ type Opener interface {
 	// Below derives the context of an attempt, like context.WithCancelCause. It supports one attempt at a time.
 	Below(ctx context.Context) (context.Context, context.CancelCauseFunc)
 	// Open records that the transaction holds the turn, and may wound the attempt immediately. Close records that the transaction
-	// no longer holds the turn. Yield gives up the turn between two attempts, and returns when it has reacquired it. An error
+	// no longer holds the turn. Yield releases the turn between two attempts, and returns when it has reacquired it. An error
 	// from Yield ends the transaction.
 	Open(b *link.Branch)
 	Close(b *link.Branch)
 	Yield(next commit.Holder) error
-	// Queue calls wait before an attempt, and returns with the turn held. An error ends the transaction. Queue gives up the turn
+	// Queue calls wait before an attempt, and returns with the turn held. An error ends the transaction. Queue yields the turn
 	// during the wait if no program can notice that. next is zero, or a retry for which Queue also does the work of Yield.
 	Queue(ctx context.Context, next commit.Holder, wait func()) error
 	// Submitted records that the attempt is waiting for its commit. mayEnd is true if no later turn can distinguish it from a
@@ -192,7 +192,7 @@ type Config struct {
 // Host runs the grains of one silo. Its methods are the entry points for calls, notices about transactions, moves of slots, and
 // status queries. Its parts own the state, and the package comment lists them.
 type Host struct {
-	erasing       atomic.Int32 // the number of running calls of Erase; while it is positive, no turn is given up early
+	erasing       atomic.Int32 // the number of running calls of Erase; while it is positive, no turn is yielded early
 	staleMethods  sync.Map     // by methodKey: see checkSingleTxn
 	fanOutMethods sync.Map     // by methodKey: see warnOfGoroutines
 	reminderUses  sync.Map     // by reminderUse, a channel that is closed at the end of the use: see LockReminders
@@ -233,7 +233,7 @@ type Host struct {
 	cancelLife     context.CancelFunc
 	monitorGroup   sync.WaitGroup // the attemptMonitor, which runs until lifeCtx ends
 	stopTasks      backoff.Tasks  // deactivations and queries about attempts; lifeCtx bounds them
-	sealTasks      backoff.Tasks  // seals and drops; Stop ends the activations of those that have begun
+	sealTasks      backoff.Tasks  // calls of Seal and Drop; Stop ends the activations of those that have begun
 	closing        closingSlots
 
 	faults faults
@@ -254,7 +254,7 @@ type faults struct {
 
 	overlapReads  mutations.Switch // read-only calls run concurrently with other calls
 	unbounded     mutations.Switch // no call is refused because too many are waiting
-	skipReacquire mutations.Switch // a turn that was given up for a call continues while another call has the turn
+	skipReacquire mutations.Switch // a turn that was yielded for a call continues while another call has the turn
 
 	keepWaiters          mutations.Switch // an ending activation does not refuse the waiting calls
 	waitInCycles         mutations.Switch // a call that reenters a grain which waits for it also waits, instead of failing
@@ -387,7 +387,7 @@ func (h *Host) Stop(ctx context.Context) error {
 	defer h.monitorGroup.Wait()
 	defer h.sealTasks.Wait()
 	defer h.timers.endAll()   // the timers of activations that have not ended in time
-	defer h.stopTasks.Close() // a turn that was dropped may still end its activation afterwards
+	defer h.stopTasks.Close() // a turn whose activation was killed may still end it afterwards
 	defer h.cancelLife()
 
 	for {

@@ -51,7 +51,7 @@ func appendQueuePart(b []byte, part queuePart) []byte { return putQueuePart(b, &
 
 // decodeQueuePart decodes a part; its calls alias b.
 func decodeQueuePart(b []byte) (part queuePart, err error) {
-	err = takeQueuePart(b, &part)
+	err = consumeQueuePart(b, &part)
 	return part, err
 }
 

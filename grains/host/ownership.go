@@ -118,7 +118,7 @@ func (a *activation) mayBegin(leaseState *view.Standing, callerGrant view.Grant,
 // mayBeginAt is mayBegin for a caller that may have just read the lease clock. A caller that has not read it passes 0 for now.
 func mayBeginAt(a *activation, now time.Duration, leaseState *view.Standing, callerGrant view.Grant, inRunningTurn bool) (_ time.Duration, err error) {
 	h := a.host
-	if inRunningTurn && a.gate.isDropped() { // the turn that the call is a part of is fenced too
+	if inRunningTurn && a.gate.isKilled() { // the turn that the call is a part of is fenced too
 		return 0, errEnded
 	}
 

@@ -10,14 +10,14 @@ import (
 )
 
 // This file is the host's side of grains.Parallel. While a method waits there outside of transactions, its turn has the flag
-// inParallel. Any use of the turn's context then comes from one of the parallel functions, which neither give up the turn nor
+// inParallel. Any use of the turn's context then comes from one of the parallel functions, which neither yield the turn nor
 // take it back. The flag is on the turn and not in a context, because a function may use the context of the enclosing method.
 
 // errStateInParallel matches wire.ErrUnsupported, so that a durable call is stored by the grain that it is addressed to.
 var errStateInParallel = fmt.Errorf("a function of grains.Parallel cannot use the state of the grain that runs it. "+
 	"Begin the transaction first, use the state in it, and call Parallel inside it for the calls: %w", wire.ErrUnsupported)
 
-// AwaitParallel calls wait, which runs the functions of grains.Parallel. A reentrant method gives up its turn meanwhile.
+// AwaitParallel calls wait, which runs the functions of grains.Parallel. A reentrant method yields its turn meanwhile.
 func (a *activation) AwaitParallel(ctx context.Context, wait func()) error {
 	t := turnOf(ctx)
 	if t == nil || t.activation != a {
@@ -28,7 +28,7 @@ func (a *activation) AwaitParallel(ctx context.Context, wait func()) error {
 	stopwatchOf(t).pause()
 	defer stopwatchOf(t).restart()
 
-	// A method that was assumed to be a single transaction may have given up its turn early, and takes it back here. The
+	// A method that was assumed to be a single transaction may have yielded its turn early, and takes it back here. The
 	// functions report a fenced turn themselves.
 	a.checkSingleTxn(ctx, t)
 
@@ -44,10 +44,10 @@ func (a *activation) AwaitParallel(ctx context.Context, wait func()) error {
 		return a.mayContinue(ctx)
 	}
 
-	gaveUp := t.traits&reentrant != 0 && a.gate.giveUp(t)
+	hasYielded := t.traits&reentrant != 0 && a.gate.yieldForOneCall(t)
 	wait()
 	t.flags.clear(inParallel)
-	if gaveUp {
+	if hasYielded {
 		a.gate.reacquire(t, commit.Holder{})
 	}
 

@@ -27,12 +27,12 @@ import (
 
 // Planner is a turn in which a transaction with a plan begins.
 type Planner interface {
-	// Away gives up the turn, unless it is given up already. Back returns when the turn has been reacquired, and its error ends
+	// Away yields the turn, unless it is yielded already. Back returns when the turn has been reacquired, and its error ends
 	// the transaction. next is the attempt that is about to begin, if any.
 	Away()
 	Back(ctx context.Context, next commit.Holder) error
 	// PassOwn is called before each call of the attempt. If it can release the lock of the turn's own grain early, it does so,
-	// and then gives up the turn like Away.
+	// and then yields the turn like Away.
 	PassOwn(branch *link.Branch, target wire.ID)
 	// Enter requests positions in the plan queues of the turn's grain and of the planned grains. Even after an error, the
 	// participants that it returns must be told how the attempt ends.
@@ -139,9 +139,9 @@ func (h *Host) enterPlanQueues(coordinator string, r link.PlanRequest) link.Plan
 // planner implements Planner.
 type planner struct {
 	*turn
-	plan   []wire.ID
-	mu     sync.Mutex // guards gaveUp, because the transaction's function may make calls on several goroutines
-	gaveUp bool       // the turn is given up
+	plan       []wire.ID
+	mu         sync.Mutex // guards hasYielded, because the transaction's function may make calls on several goroutines
+	hasYielded bool       // the turn is yielded
 }
 
 // Planner implements Opener.
@@ -155,13 +155,13 @@ func (t *turn) Planner(plan []wire.ID) Planner {
 func (p *planner) Away() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.giveUp()
+	p.yieldTurn()
 }
 
-func (p *planner) giveUp() {
-	if !p.gaveUp {
+func (p *planner) yieldTurn() {
+	if !p.hasYielded {
 		p.activation.gate.unpin(p.turn)
-		p.gaveUp = p.activation.gate.giveUp(p.turn)
+		p.hasYielded = p.activation.gate.yieldForOneCall(p.turn)
 	}
 }
 
@@ -174,8 +174,8 @@ func (p *planner) PassOwn(branch *link.Branch, target wire.ID) {
 	}
 	defer p.mu.Unlock()
 
-	if !p.gaveUp && p.activation.releaseOwnEarly(p.turn, branch) {
-		p.giveUp()
+	if !p.hasYielded && p.activation.releaseOwnEarly(p.turn, branch) {
+		p.yieldTurn()
 	}
 }
 
@@ -184,11 +184,11 @@ func (p *planner) Back(ctx context.Context, next commit.Holder) error {
 	defer p.mu.Unlock()
 
 	a := p.activation
-	if p.gaveUp {
+	if p.hasYielded {
 		a.gate.reacquire(p.turn, next)
 	}
 
-	p.gaveUp = false
+	p.hasYielded = false
 	if err := a.pin(ctx, p.turn); err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ import (
 type reentry struct {
 	// nestedIn is the turn that the call is nested in, or 0.
 	nestedIn commit.CallID
-	// partOf is a turn that waits for the call, and has given up the grain's turn. The call is a part of that turn, but waits
+	// partOf is a turn that waits for the call, and has yielded the grain's turn. The call is a part of that turn, but waits
 	// like any other.
 	partOf commit.CallID
 }
@@ -33,7 +33,7 @@ func (g *gate) isPartOfRunningTurn(reentered reentry) bool {
 }
 
 // findReentry finds the turns of this grain that wait for a call. If the call is in their transaction, it is nested in the last
-// of them. Otherwise each of them must have given up its turn, or be read-only like the call. If not, the call would wait
+// of them. Otherwise each of them must have yielded its turn, or be read-only like the call. If not, the call would wait
 // forever, and the error is a wire.ErrCycle.
 func (a *activation) findReentry(t *turn, r *request) (reentered reentry, err error) {
 	if t.callerTurn == nil && len(t.chain) == 0 || a.host.faults.waitInCycles.On() || a.isWorker() {
@@ -119,7 +119,7 @@ type waitKind uint8
 
 const (
 	notWaiting       waitKind = iota // the turn is over
-	waitsWithoutTurn                 // it has given up the grain's turn
+	waitsWithoutTurn                 // it has yielded the grain's turn
 	waitsReading                     // it has the turn, and both only read
 	waitsWithTurn                    // it has the turn, so the call cannot run
 )
@@ -132,7 +132,7 @@ func (g *gate) waitKindOf(call commit.CallID, r *request) waitKind {
 	switch t := g.turnOf(call); {
 	case t == nil:
 		return notWaiting
-	case t.state&givenUp != 0:
+	case t.state&yieldedForCall != 0:
 		return waitsWithoutTurn
 	case t.traits&readOnly != 0 && t.branch == nil && r.canShareTurn():
 		return waitsReading

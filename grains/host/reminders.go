@@ -46,7 +46,7 @@ func (a *activation) WriteReminders(ctx context.Context, s wire.Saved, change fu
 }
 
 // keepTurnForReminders runs before a transaction in which t uses only its grain's reminders. Wound-wait would make the method
-// give up its turn for any older transaction that waits here. That is unnecessary once no other attempt has the lock, because
+// yield its turn for any older transaction that waits here. That is unnecessary once no other attempt has the lock, because
 // none can take it during the turn. So this function waits for the lock's holder, and then exempts t from wounds. If the holder
 // needs the turn itself, or is slow, t has to yield like any other turn that begins a transaction.
 func (a *activation) keepTurnForReminders(ctx context.Context, t *turn) {

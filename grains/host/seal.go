@@ -21,7 +21,7 @@ const (
 	drainBatchDelay = 10 * time.Millisecond
 	// handoverTimeout is how long the grains of one seal have, all together, to hand their in-memory state over.
 	handoverTimeout = 5 * time.Second
-	// returnTimeout is how long a turn that was fenced may take to return, before its activation is dropped.
+	// returnTimeout is how long a turn that was fenced may take to return, before its activation is killed.
 	returnTimeout = 250 * time.Millisecond
 )
 
@@ -88,7 +88,7 @@ func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]v
 
 		stopping.Go(func() {
 			seal := sealID{pool: rows[i].Pool, membership: membership.Number}
-			h.finishOrDrop(&stopping, a, graceOver, stopOptions{
+			h.finishOrKill(&stopping, a, graceOver, stopOptions{
 				reason:      reason,
 				moves:       true,
 				dest:        rows[i].Target.ID,
@@ -153,9 +153,9 @@ func reasonToMove(t *view.Table, self view.SiloID) wire.DeactivationReason {
 
 var errTurnTooLong = errors.New("its slot moves to another silo, which has waited for the turn to end for long enough")
 
-// finishOrDrop stops an activation, and drops it if its turns do not end in time. Whatever they do from then on has no
+// finishOrKill stops an activation, and kills it if its turns do not end in time. Whatever they do from then on has no
 // effect, so the slot may be given away.
-func (h *Host) finishOrDrop(stopping *sync.WaitGroup, a *activation, graceOver <-chan struct{}, opts stopOptions) {
+func (h *Host) finishOrKill(stopping *sync.WaitGroup, a *activation, graceOver <-chan struct{}, opts stopOptions) {
 	finished := make(chan struct{})
 	stopping.Go(func() { // if a turn never ends, this lasts until the host stops
 		h.finish(a, opts)
@@ -170,10 +170,10 @@ func (h *Host) finishOrDrop(stopping *sync.WaitGroup, a *activation, graceOver <
 	h.Logger.Warn("a turn keeps its grain from moving: it has no effect any more, and its caller is told that the outcome is unknown",
 		"grain", a.id().String(), "after", time.Since(start))
 	mutations.Probe("slots/turn-outlasts-move")
-	a.drop(errTurnTooLong)
+	a.kill(errTurnTooLong)
 }
 
-// awaitFinish waits until finished is closed, and returns false if the activation has to be dropped before that. When graceOver
+// awaitFinish waits until finished is closed, and returns false if the activation has to be killed before that. When graceOver
 // is closed, it fences the work whose grace period is over. When the silo must stop, it fences all background work, timer ticks
 // and iterators.
 func (a *activation) awaitFinish(finished, graceOver <-chan struct{}) bool {
@@ -216,14 +216,14 @@ func (h *Host) finish(a *activation, opts stopOptions) {
 	}
 }
 
-var errDropped = errors.New("this incarnation of the silo was removed from the cluster")
+var errKilled = errors.New("this incarnation of the silo was removed from the cluster")
 
-// Drop ends all activations at once, without OnDeactivate, because other silos serve their grains. The contexts of their turns
+// Drop kills all activations at once, without OnDeactivate, because other silos serve their grains. The contexts of their turns
 // are cancelled, and their callers are told that the outcome is unknown. The silo must already have published a lease state
 // without their slots.
 func (h *Host) Drop() {
 	for _, a := range h.table.all() {
 		mutations.Probe("slots/activation-dropped")
-		a.drop(errDropped)
+		a.kill(errKilled)
 	}
 }

@@ -119,7 +119,7 @@ func (a *activation) hasSlowTurnLocked(elapsed time.Duration) bool {
 	// Once there is a secondary activation, waiting saves nothing.
 	overdue := elapsed >= backlogWait || g.secondary != nil
 	slow := func(t *turn) bool {
-		return t.state&givenUp == 0 && (t.startedAt != 0 && t.startedAt.since(now) >= slowTurn || overdue && t.traits&inBacklog != 0)
+		return t.state&yieldedForCall == 0 && (t.startedAt != 0 && t.startedAt.since(now) >= slowTurn || overdue && t.traits&inBacklog != 0)
 	}
 
 	return g.allowsSecondary(&a.states) && (overdue && len(g.backlog) > 0 || slices.ContainsFunc(g.turns, slow))

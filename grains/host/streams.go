@@ -99,7 +99,7 @@ func (a *activation) Panicked(method string, value any, stack []byte) error {
 	return &wire.CallError{To: a.id(), Method: method, Cause: wire.ErrPanic, Detail: fmt.Sprint(value)}
 }
 
-// Aside implements wire.StreamHost: the turn is given up while wait runs.
+// Aside implements wire.StreamHost: the turn is yielded while wait runs.
 func (a *activation) Aside(ctx context.Context, wait func() error) error {
 	t := turnOf(ctx)
 	if t == nil || t.activation != a {
@@ -108,7 +108,7 @@ func (a *activation) Aside(ctx context.Context, wait func() error) error {
 	return a.afterWait(ctx, a.gate.withoutTurn(ctx, t, wait))
 }
 
-// Await implements wire.Waiter: the turn is given up while wait runs, except in a hook.
+// Await implements wire.Waiter: the turn is yielded while wait runs, except in a hook.
 func (a *activation) Await(ctx context.Context, wait func(leaving <-chan struct{})) {
 	t := turnOf(ctx)
 	if t != nil && t.activation != a {
@@ -168,7 +168,7 @@ func (g *gate) joinsStream(t *turn, r *request) bool {
 		return false
 	}
 
-	t.state |= pinned // there is nothing to give up
+	t.state |= pinned // there is nothing to yield
 	if r.onAdmitted != nil {
 		r.onAdmitted()
 	}

@@ -42,7 +42,7 @@ type turn struct {
 	repliedAt     time.Duration // when mayReply was called, by the lease clock; 0 if it was not
 	traits        trait
 	state         turnState   // guarded by the gate
-	outgoingCalls uint16      // the calls in progress for which the turn was given up; guarded by the gate
+	outgoingCalls uint16      // the calls in progress for which the turn was yielded; guarded by the gate
 	startedAt     compactTime // 0 until the method begins; guarded by the gate
 }
 
@@ -54,7 +54,7 @@ const (
 	rootTaken                // a transaction has the id of root, or has committed under it
 	succeeded                // the method has returned nil in a transaction that is not known to fail
 	isSingleTxn              // see runsSingleTxn
-	givenUpEarly             // set by giveUpEarly. Only this flag, rootTaken, inParallel, inTransaction and keepsTurn are ever cleared
+	yieldedEarly             // set by yieldEarly. Only this flag, rootTaken, inParallel, inTransaction and keepsTurn are ever cleared
 	txnBegan                 // the single transaction has begun
 	txnEnded                 // the single transaction has ended
 	exceedsTxn               // see checkSingleTxn
@@ -71,7 +71,7 @@ const (
 	returnedNil              // its method has succeeded, whatever the interceptors return
 	replyDiffers             // the reply that the ledger stores differs from the result of the whole method
 	awaitedByWindDown        // its slot is draining, and waits for it; see winddown.go
-	keepsTurn                // its transaction is not wounded, and retries without giving the turn up; see keepTurnForReminders
+	keepsTurn                // its transaction is not wounded, and retries without yielding the turn; see keepTurnForReminders
 	reclaimsTurn             // it was released temporarily, and reacquires the turn ahead of the queue; see turn.reclaim
 )
 
@@ -101,12 +101,12 @@ const (
 type turnState uint8
 
 const (
-	sharing   turnState = 1 << iota // it shares the turn with other read-only calls
-	nested                          // it runs inside a turn that waits for it
-	pinned                          // it must not be given up, because a transaction is open in it or about to be
-	givenUp                         // it was given up for a call
-	returning                       // a goroutine is waiting to reacquire it
-	exited                          // it is over
+	sharing        turnState = 1 << iota // it shares the turn with other read-only calls
+	nested                               // it runs inside a turn that waits for it
+	pinned                               // it must not be yielded, because a transaction is open in it or about to be
+	yieldedForCall                       // it was yielded for a call
+	returning                            // a goroutine is waiting to reacquire it
+	exited                               // it is over
 )
 
 // cancellable is a turn's own context, a child of its caller's context.
@@ -321,7 +321,7 @@ func (t *turn) Open(b *link.Branch) {
 	}
 
 	var wounds []commit.Attempt
-	if t.mayYield() { // otherwise a wound would not make it give up its turn
+	if t.mayYield() { // otherwise a wound would not make it yield its turn
 		wounds = a.gate.openTransaction(t.call, b)
 	}
 
@@ -349,7 +349,7 @@ func (t *turn) Yield(next commit.Holder) error {
 		return t.retryWithTurn(t)
 	}
 
-	// The turn may have been given up for the commit, which has failed (turn_single_transaction.go).
+	// The turn may have been yielded for the commit, which has failed (turn_single_transaction.go).
 	if err := t.pinAgain(); err != nil {
 		return err
 	}
@@ -363,7 +363,7 @@ func (t *turn) Yield(next commit.Holder) error {
 	return t.activation.mayContinue(t)
 }
 
-// mayYield reports whether t is given up between the attempts of its transaction.
+// mayYield reports whether t is yielded between the attempts of its transaction.
 func (t *turn) mayYield() bool { return !t.isHook() && !t.flags.has(keepsTurn) }
 
 // retryWithTurn returns an error if a transaction must not make another attempt. It is for a turn that is already held for that
@@ -381,9 +381,9 @@ func (t *turn) retryWithTurn(ctx context.Context) error {
 	return a.mayContinue(ctx)
 }
 
-// pinAgain takes the turn back for another attempt, if it was given up early. It waits no longer than a new call would.
+// pinAgain takes the turn back for another attempt, if it was yielded early. It waits no longer than a new call would.
 func (t *turn) pinAgain() error {
-	if !t.flags.has(givenUpEarly) {
+	if !t.flags.has(yieldedEarly) {
 		return nil
 	}
 	if err := t.activation.gate.reacquireWithTimeout(t.Context, t); err != nil {

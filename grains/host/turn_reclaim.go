@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A method that is listed in wire.KindOptions.OneTransaction gives up its turn like a pipelined method
+// A method that is listed in wire.KindOptions.OneTransaction yields its turn like a pipelined method
 // (turn_single_transaction.go), but only temporarily. This file has the two differences: the method takes the turn back before
 // its transaction returns, and it releases the turn only if no other turn would have to wait for that.
 
@@ -50,10 +50,10 @@ func (t *turn) runTransaction(ctx context.Context, c wire.Closure) error {
 // reclaim reacquires a turn that was released temporarily. The method needs it only to return, so it waits for the running turn,
 // but not for the queue.
 func (t *turn) reclaim() {
-	if !t.flags.has(isSingleTxn) || !t.flags.has(givenUpEarly) || t.isPipelined() || mutations.Is(mutations.TakeBack) {
+	if !t.flags.has(isSingleTxn) || !t.flags.has(yieldedEarly) || t.isPipelined() || mutations.Is(mutations.TakeBack) {
 		return
 	}
 
 	t.flags.set(reclaimsTurn)
-	t.activation.gate.reacquireGivenUp(t)
+	t.activation.gate.reacquireYielded(t)
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // A single-transaction method consists of one transaction and nothing else. If its grain has only transactional state, other
-// calls may run while that transaction waits for serial execution, or for its commit. So its turn is given up early. That changes
+// calls may run while that transaction waits for serial execution, or for its commit. So its turn is yielded early. That changes
 // nothing about what is locked or validated.
 //
 // grainc finds these methods, but a silo cannot tell whether a method's body has changed since grainc saw it. So by default a
@@ -65,7 +65,7 @@ func (a *activation) checkSingleTxn(ctx context.Context, t *turn) {
 		a.host.Logger.Error(problem+". Other calls may have run during its turn", "kind", a.id().Kind(), "method", info.Name)
 	}
 
-	a.gate.reacquireGivenUp(t)
+	a.gate.reacquireYielded(t)
 }
 
 // Queue implements Opener. It calls wait, and returns with the turn held. next is zero before the transaction's first attempt.
@@ -84,7 +84,7 @@ func (t *turn) Queue(ctx context.Context, next commit.Holder, wait func()) error
 		return a.mayContinue(ctx)
 	}
 
-	a.gate.giveUpEarly(t)
+	a.gate.yieldEarly(t)
 	wait()
 	if err := a.gate.reacquireWithTimeout(ctx, t); err != nil {
 		return err
@@ -103,34 +103,34 @@ func (t *turn) Queue(ctx context.Context, next commit.Holder, wait func()) error
 // is a fault that tests inject.
 func (t *turn) Submitted(mayEnd bool) {
 	if mayEnd && t.isSingleTxn() && tuning.Get().EarlyTurn || mutations.Is(mutations.Turn) && !t.isHook() {
-		t.activation.gate.giveUpEarly(t)
+		t.activation.gate.yieldEarly(t)
 	} else {
 		t.flags.set(isWaiting)
 	}
 }
 
-// giveUpEarly gives a turn up until the method needs it again, which it may never do.
-func (g *gate) giveUpEarly(t *turn) {
-	if t.flags.has(givenUpEarly) {
+// yieldEarly yields a turn until the method needs it again, which it may never do.
+func (g *gate) yieldEarly(t *turn) {
+	if t.flags.has(yieldedEarly) {
 		return
 	}
 
 	g.unpin(t)
-	if g.giveUp(t) {
-		t.flags.set(givenUpEarly)
+	if g.yieldForOneCall(t) {
+		t.flags.set(yieldedEarly)
 	}
 }
 
-// reacquireGivenUp reacquires a turn that giveUpEarly has given up, and waits until it has it.
-func (g *gate) reacquireGivenUp(t *turn) {
-	if t.flags.clear(givenUpEarly) {
+// reacquireYielded reacquires a turn that yieldEarly has yielded, and waits until it has it.
+func (g *gate) reacquireYielded(t *turn) {
+	if t.flags.clear(yieldedEarly) {
 		g.reacquire(t, commit.Holder{})
 	}
 }
 
-// reacquireWithTimeout is reacquireGivenUp for a method that can return without its turn. It waits no longer than a new call would.
+// reacquireWithTimeout is reacquireYielded for a method that can return without its turn. It waits no longer than a new call would.
 func (g *gate) reacquireWithTimeout(ctx context.Context, t *turn) error {
-	if !t.flags.has(givenUpEarly) {
+	if !t.flags.has(yieldedEarly) {
 		return nil
 	}
 
@@ -150,9 +150,9 @@ func (g *gate) reacquireWithTimeout(ctx context.Context, t *turn) error {
 	g.lock()
 	defer g.unlock()
 
-	t.flags.clear(givenUpEarly)
+	t.flags.clear(yieldedEarly)
 
-	// This undoes giveUp, as reacquire does.
+	// This undoes yieldForOneCall, as reacquire does.
 	t.outgoingCalls--
 	g.noteReacquired(t)
 	return nil
@@ -161,13 +161,13 @@ func (g *gate) reacquireWithTimeout(ctx context.Context, t *turn) error {
 // hasWaitingTurn reports whether a transaction keeps the turn while it waits for serial execution or for its commit. The gate is
 // locked.
 func (g *gate) hasWaitingTurn() bool {
-	return slices.ContainsFunc(g.turns, func(t *turn) bool { return t.flags.has(isWaiting) && t.state&givenUp == 0 })
+	return slices.ContainsFunc(g.turns, func(t *turn) bool { return t.flags.has(isWaiting) && t.state&yieldedForCall == 0 })
 }
 
-// countGivenUpEarly counts the calls that are in progress and have given their turn up early. The gate is locked.
-func (g *gate) countGivenUpEarly() (n int) {
+// countYieldedEarly counts the calls that are in progress and have yielded their turn early. The gate is locked.
+func (g *gate) countYieldedEarly() (n int) {
 	for _, t := range g.turns {
-		if t.flags.has(isSingleTxn) && t.state&givenUp != 0 {
+		if t.flags.has(isSingleTxn) && t.state&yieldedForCall != 0 {
 			n++
 		}
 	}
@@ -175,8 +175,8 @@ func (g *gate) countGivenUpEarly() (n int) {
 	return n
 }
 
-// isFullCountingGivenUp is isFull, where the calls that have given their turn up early count as waiting. The gate is locked.
-func (g *gate) isFullCountingGivenUp(limit int) bool {
+// isFullCountingYielded is isFull, where the calls that have yielded their turn early count as waiting. The gate is locked.
+func (g *gate) isFullCountingYielded(limit int) bool {
 	remaining := limit - g.turnstile.Queued()
-	return len(g.turns) > max(remaining, 0) && g.countGivenUpEarly() > max(remaining, 0) && !g.shared.faults.unbounded.On()
+	return len(g.turns) > max(remaining, 0) && g.countYieldedEarly() > max(remaining, 0) && !g.shared.faults.unbounded.On()
 }

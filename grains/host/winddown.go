@@ -65,7 +65,7 @@ func (g *gate) markLongWork() bool {
 		switch {
 		case t.isBackgroundOrTimer():
 			g.endSignals().notify(t)
-		case t.isIterator() && t.state&givenUp == 0: // an iterator that waits in grains.Receive ends with the seal
+		case t.isIterator() && t.state&yieldedForCall == 0: // an iterator that waits in grains.Receive ends with the seal
 			g.endSignals().refusesIterators = true
 			streams = g.streams
 		default:
@@ -98,7 +98,7 @@ func (t *turn) isIterator() bool { return t.method != nil && t.method.Info().Tra
 
 // keepsSlotOpen reports whether the seal still waits for a turn. The gate is locked.
 func (t *turn) keepsSlotOpen() bool {
-	return t.flags.has(awaitedByWindDown) && !(t.isIterator() && t.state&givenUp != 0)
+	return t.flags.has(awaitedByWindDown) && !(t.isIterator() && t.state&yieldedForCall != 0)
 }
 
 // isOverdue reports whether a turn must be cancelled when the grace period of its slot is over. Calls that began later have their

@@ -10,7 +10,7 @@ import (
 // decodeShowRequest decodes the message ShowRequest. Bytes alias b, unless their field is copied.
 func decodeShowRequest(b []byte) (none showRequest, _ error) {
 	var v showRequest
-	if err := takeShowRequest(b, &v); err != nil {
+	if err := consumeShowRequest(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -23,7 +23,7 @@ func putShowRequest(b []byte, v *showRequest) []byte {
 	return b
 }
 
-func takeShowRequest(b []byte, v *showRequest) (err error) {
+func consumeShowRequest(b []byte, v *showRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -57,7 +57,7 @@ func takeShowRequest(b []byte, v *showRequest) (err error) {
 // decodeWatchRequest decodes the message WatchRequest. Bytes alias b, unless their field is copied.
 func decodeWatchRequest(b []byte) (none watchRequest, _ error) {
 	var v watchRequest
-	if err := takeWatchRequest(b, &v); err != nil {
+	if err := consumeWatchRequest(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -69,7 +69,7 @@ func putWatchRequest(b []byte, v *watchRequest) []byte {
 	return b
 }
 
-func takeWatchRequest(b []byte, v *watchRequest) (err error) {
+func consumeWatchRequest(b []byte, v *watchRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -97,7 +97,7 @@ func takeWatchRequest(b []byte, v *watchRequest) (err error) {
 // decodeRoomUpdate decodes the message RoomUpdate. Bytes alias b, unless their field is copied.
 func decodeRoomUpdate(b []byte) (none roomUpdate, _ error) {
 	var v roomUpdate
-	if err := takeRoomUpdate(b, &v); err != nil {
+	if err := consumeRoomUpdate(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -116,7 +116,7 @@ func putRoomUpdate(b []byte, v *roomUpdate) []byte {
 	return b
 }
 
-func takeRoomUpdate(b []byte, v *roomUpdate) (err error) {
+func consumeRoomUpdate(b []byte, v *roomUpdate) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -142,7 +142,7 @@ func takeRoomUpdate(b []byte, v *roomUpdate) (err error) {
 				return bad
 			}
 			var x peer
-			err = takePeer(raw, &x)
+			err = consumePeer(raw, &x)
 			v.Peers = append(v.Peers, x)
 		case 4:
 			raw, bad := f.Bytes()
@@ -162,7 +162,7 @@ func putPeer(b []byte, v *peer) []byte {
 	return b
 }
 
-func takePeer(b []byte, v *peer) (err error) {
+func consumePeer(b []byte, v *peer) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

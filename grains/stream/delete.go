@@ -101,7 +101,7 @@ const behindSuffix = "/behind"
 // returns the record without the key. Otherwise it returns value.
 func WithoutDeleted(recordID wire.ID, value []byte, topic wire.ID, upTo uint64) []byte {
 	var r progressRecord
-	if !strings.HasSuffix(recordID.Key(), fmt.Sprintf("/%s/%d%s", topic.Kind(), Part(topic.Key()), behindSuffix)) || takeProgressRecord(value, &r) != nil {
+	if !strings.HasSuffix(recordID.Key(), fmt.Sprintf("/%s/%d%s", topic.Kind(), Part(topic.Key()), behindSuffix)) || consumeProgressRecord(value, &r) != nil {
 		return value
 	}
 

@@ -10,7 +10,7 @@ import (
 // decodeFailed decodes the message FailedAt. Bytes alias b, unless their field is copied.
 func decodeFailed(b []byte) (none failedAt, _ error) {
 	var v failedAt
-	if err := takeFailedAt(b, &v); err != nil {
+	if err := consumeFailedAt(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -23,7 +23,7 @@ func putFailedAt(b []byte, v *failedAt) []byte {
 	return b
 }
 
-func takeFailedAt(b []byte, v *failedAt) (err error) {
+func consumeFailedAt(b []byte, v *failedAt) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -57,7 +57,7 @@ func takeFailedAt(b []byte, v *failedAt) (err error) {
 // decodeDeliveryRequest decodes the message DeliveryRequest. Bytes alias b, unless their field is copied.
 func decodeDeliveryRequest(b []byte) (none deliveryRequest, _ error) {
 	var v deliveryRequest
-	if err := takeDeliveryRequest(b, &v); err != nil {
+	if err := consumeDeliveryRequest(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -81,7 +81,7 @@ func putDeliveryRequest(b []byte, v *deliveryRequest) []byte {
 	return b
 }
 
-func takeDeliveryRequest(b []byte, v *deliveryRequest) (err error) {
+func consumeDeliveryRequest(b []byte, v *deliveryRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -140,7 +140,7 @@ func takeDeliveryRequest(b []byte, v *deliveryRequest) (err error) {
 // decodeEvent decodes the message Event. Bytes alias b, unless their field is copied.
 func decodeEvent(b []byte) (none event, _ error) {
 	var v event
-	if err := takeEvent(b, &v); err != nil {
+	if err := consumeEvent(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -155,7 +155,7 @@ func putEvent(b []byte, v *event) []byte {
 	return b
 }
 
-func takeEvent(b []byte, v *event) (err error) {
+func consumeEvent(b []byte, v *event) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -214,7 +214,7 @@ func putProgressRecord(b []byte, v *progressRecord) []byte {
 	return b
 }
 
-func takeProgressRecord(b []byte, v *progressRecord) (err error) {
+func consumeProgressRecord(b []byte, v *progressRecord) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -240,7 +240,7 @@ func takeProgressRecord(b []byte, v *progressRecord) (err error) {
 				return bad
 			}
 			var x row
-			err = takeRow(raw, &x)
+			err = consumeRow(raw, &x)
 			v.behind = append(v.behind, x)
 		case 4:
 			raw, bad := f.Bytes()
@@ -248,7 +248,7 @@ func takeProgressRecord(b []byte, v *progressRecord) (err error) {
 				return bad
 			}
 			var x row
-			err = takeRow(raw, &x)
+			err = consumeRow(raw, &x)
 			v.attemptCounts = append(v.attemptCounts, x)
 		case 5:
 			raw, bad := f.Uint()
@@ -274,7 +274,7 @@ func putRow(b []byte, v *row) []byte {
 	return b
 }
 
-func takeRow(b []byte, v *row) (err error) {
+func consumeRow(b []byte, v *row) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -308,7 +308,7 @@ func takeRow(b []byte, v *row) (err error) {
 // decodeQuery decodes the message Query. Bytes alias b, unless their field is copied.
 func decodeQuery(b []byte) (none wire.EventQuery, _ error) {
 	var v wire.EventQuery
-	if err := takeQuery(b, &v); err != nil {
+	if err := consumeQuery(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -320,7 +320,7 @@ func putQuery(b []byte, v *wire.EventQuery) []byte {
 	return b
 }
 
-func takeQuery(b []byte, v *wire.EventQuery) (err error) {
+func consumeQuery(b []byte, v *wire.EventQuery) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -348,7 +348,7 @@ func takeQuery(b []byte, v *wire.EventQuery) (err error) {
 // decodeStoredEvent decodes the message StoredEvent. Bytes alias b, unless their field is copied.
 func decodeStoredEvent(b []byte) (none wire.Event, _ error) {
 	var v wire.Event
-	if err := takeStoredEvent(b, &v); err != nil {
+	if err := consumeStoredEvent(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -363,7 +363,7 @@ func putStoredEvent(b []byte, v *wire.Event) []byte {
 	return b
 }
 
-func takeStoredEvent(b []byte, v *wire.Event) (err error) {
+func consumeStoredEvent(b []byte, v *wire.Event) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

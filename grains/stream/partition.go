@@ -163,7 +163,7 @@ func (f *partitionDelivery) read(ctx context.Context) error {
 
 		switch e.Mark {
 		case wire.MarkExpired:
-			f.reportExpiry(fmt.Sprint("part ", f.number), e)
+			f.reportExpiry(fmt.Sprint("partition ", f.number), e)
 		case wire.MarkExpiredBefore: // not certainly a loss: earlier releases record no progress for a partition that is idle
 			f.Logger.Warn("events may have expired while no silo delivered them", slog.String("stream", f.stream),
 				slog.String("method", f.kind+"."+f.Handler.method), slog.Int("part", f.number), slog.Uint64("up to", e.Position))

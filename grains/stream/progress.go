@@ -115,7 +115,7 @@ func decodeProgress(summary, full []byte) (progress, error) {
 // add merges an encoded record into p, except for its upTo, which it returns.
 func (p *progress) add(record []byte) (upTo uint64, _ error) {
 	var r progressRecord
-	err := takeProgressRecord(record, &r)
+	err := consumeProgressRecord(record, &r)
 	if position := r.newestAt &^ highBit; position > p.newest.at {
 		p.newest = newest{position, time.Unix(0, int64(r.newestTime&^highBit))}
 	}

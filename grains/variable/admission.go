@@ -83,7 +83,7 @@ func (t *typedLattice[L, O]) minter(actor crdt.Actor, own []byte) (crdt.Minter, 
 	}
 
 	var record storedOwnRecord
-	if err := takeStoredOwnRecord(own, &record); err != nil {
+	if err := consumeStoredOwnRecord(own, &record); err != nil {
 		return crdt.Minter{}, err
 	}
 

@@ -174,7 +174,7 @@ type storedOwnRecord struct {
 
 func decodeOwnRecord[L crdt.Lattice[L]](codec wire.Codec[L], actor crdt.Actor, b []byte) (record ownRecord[L], err error) {
 	var stored storedOwnRecord
-	err = takeStoredOwnRecord(b, &stored)
+	err = consumeStoredOwnRecord(b, &stored)
 	if err == nil {
 		record.minter, err = decodeMinter(actor, stored.minter)
 	}

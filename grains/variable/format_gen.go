@@ -14,7 +14,7 @@ func putStoredOwnRecord(b []byte, v *storedOwnRecord) []byte {
 	return b
 }
 
-func takeStoredOwnRecord(b []byte, v *storedOwnRecord) (err error) {
+func consumeStoredOwnRecord(b []byte, v *storedOwnRecord) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -52,7 +52,7 @@ func putQuestionCall(b []byte, v *questionCall) []byte {
 	return b
 }
 
-func takeQuestionCall(b []byte, v *questionCall) (err error) {
+func consumeQuestionCall(b []byte, v *questionCall) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -123,7 +123,7 @@ func putCursor(b []byte, v *Cursor) []byte {
 	return b
 }
 
-func takeCursor(b []byte, v *Cursor) (err error) {
+func consumeCursor(b []byte, v *Cursor) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

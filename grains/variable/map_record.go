@@ -158,13 +158,13 @@ func (l *mapLattice) findRecord(m *encodedMap, key encoding) readRecord {
 // that has all earlier commits.
 func (l mergingLattice) NeedsLatest(question []byte) bool {
 	var q questionCall
-	return takeQuestionCall(question, &q) == nil && q.question == askRecord
+	return consumeQuestionCall(question, &q) == nil && q.question == askRecord
 }
 
 // Answer implements wire.AnsweringLattice. It encodes each record once, however often the question names it.
 func (l mergingLattice) Answer(state wire.Object, question []byte) (answer []byte, ok bool) {
 	var q questionCall
-	if takeQuestionCall(question, &q) != nil || q.question != askRecord {
+	if consumeQuestionCall(question, &q) != nil || q.question != askRecord {
 		return l.mapLattice.Answer(state, question)
 	}
 

@@ -65,7 +65,7 @@ func (t *typedLattice[L, O]) Answer(state wire.Object, encodedQuestion []byte) (
 	}
 
 	var q questionCall
-	err := takeQuestionCall(encodedQuestion, &q)
+	err := consumeQuestionCall(encodedQuestion, &q)
 	if err == nil {
 		answer, err = t.answers(o.state(), q.question, q.arguments, q.mask)
 	}

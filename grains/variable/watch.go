@@ -60,7 +60,7 @@ func (c *Cursor) MarshalBinary() ([]byte, error) {
 // UnmarshalBinary decodes what MarshalBinary has returned.
 func (c *Cursor) UnmarshalBinary(b []byte) error {
 	var next Cursor
-	if err := takeCursor(b, &next); err != nil {
+	if err := consumeCursor(b, &next); err != nil {
 		return fmt.Errorf("variable: this is not a cursor: %w", err)
 	}
 

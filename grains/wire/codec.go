@@ -163,7 +163,7 @@ func TakeBytes[T ~[]byte](b []byte) (T, error) {
 }
 
 // TakeTime decodes a time in field 1.
-func TakeTime(b []byte) (time.Time, error) { return takeTime(b, time.Time{}) }
+func TakeTime(b []byte) (time.Time, error) { return consumeTime(b, time.Time{}) }
 
 // These describe a message that has a single value in field 1, for each wire type.
 var (

@@ -11,7 +11,7 @@ import (
 // decodeNumbered decodes the message NumberedError. Bytes alias b, unless their field is copied.
 func decodeNumbered(b []byte) (none numberedError, _ error) {
 	var v numberedError
-	if err := takeNumberedError(b, &v); err != nil {
+	if err := consumeNumberedError(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -23,7 +23,7 @@ func putNumberedError(b []byte, v *numberedError) []byte {
 	return b
 }
 
-func takeNumberedError(b []byte, v *numberedError) (err error) {
+func consumeNumberedError(b []byte, v *numberedError) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -51,7 +51,7 @@ func takeNumberedError(b []byte, v *numberedError) (err error) {
 // decodeErrorSignature decodes the message ErrorSignature. Bytes alias b, unless their field is copied.
 func decodeErrorSignature(b []byte) (none errorSignature, _ error) {
 	var v errorSignature
-	if err := takeErrorSignature(b, &v); err != nil {
+	if err := consumeErrorSignature(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -63,7 +63,7 @@ func putErrorSignature(b []byte, v *errorSignature) []byte {
 	return b
 }
 
-func takeErrorSignature(b []byte, v *errorSignature) (err error) {
+func consumeErrorSignature(b []byte, v *errorSignature) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -91,7 +91,7 @@ func takeErrorSignature(b []byte, v *errorSignature) (err error) {
 // decodeForeignError decodes the message ForeignError. Bytes alias b, unless their field is copied.
 func decodeForeignError(b []byte) (none foreignError, _ error) {
 	var v foreignError
-	if err := takeForeignError(b, &v); err != nil {
+	if err := consumeForeignError(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -104,7 +104,7 @@ func putForeignError(b []byte, v *foreignError) []byte {
 	return b
 }
 
-func takeForeignError(b []byte, v *foreignError) (err error) {
+func consumeForeignError(b []byte, v *foreignError) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -141,7 +141,7 @@ func (v Told) Append(b []byte) []byte { return putTold(b, &v) }
 // DecodeTold decodes the message Told. Bytes alias b, unless their field is copied.
 func DecodeTold(b []byte) (none Told, _ error) {
 	var v Told
-	if err := takeTold(b, &v); err != nil {
+	if err := consumeTold(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -157,7 +157,7 @@ func putTold(b []byte, v *Told) []byte {
 	return b
 }
 
-func takeTold(b []byte, v *Told) (err error) {
+func consumeTold(b []byte, v *Told) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -210,7 +210,7 @@ func putReminder(b []byte, v *Reminder) []byte {
 	return b
 }
 
-func takeReminder(b []byte, v *Reminder) (err error) {
+func consumeReminder(b []byte, v *Reminder) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -323,7 +323,7 @@ func takeReminder(b []byte, v *Reminder) (err error) {
 // decodeReminderChange decodes the message ReminderChange. Bytes alias b, unless their field is copied.
 func decodeReminderChange(b []byte) (none reminderChange, _ error) {
 	var v reminderChange
-	if err := takeReminderChange(b, &v); err != nil {
+	if err := consumeReminderChange(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -354,7 +354,7 @@ func putReminderChange(b []byte, v *reminderChange) []byte {
 	return b
 }
 
-func takeReminderChange(b []byte, v *reminderChange) (err error) {
+func consumeReminderChange(b []byte, v *reminderChange) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -481,7 +481,7 @@ func putPull(b []byte, v *pull) []byte {
 	return b
 }
 
-func takePull(b []byte, v *pull) (err error) {
+func consumePull(b []byte, v *pull) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -527,7 +527,7 @@ func takePull(b []byte, v *pull) (err error) {
 // decodeRedelivery decodes the message Redelivery. Bytes alias b, unless their field is copied.
 func decodeRedelivery(b []byte) (none Redelivery, _ error) {
 	var v Redelivery
-	if err := takeRedelivery(b, &v); err != nil {
+	if err := consumeRedelivery(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -546,7 +546,7 @@ func putRedelivery(b []byte, v *Redelivery) []byte {
 	return b
 }
 
-func takeRedelivery(b []byte, v *Redelivery) (err error) {
+func consumeRedelivery(b []byte, v *Redelivery) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -590,7 +590,7 @@ func takeRedelivery(b []byte, v *Redelivery) (err error) {
 				return bad
 			}
 			var x Origin
-			err = takeOrigin(raw, &x)
+			err = consumeOrigin(raw, &x)
 			v.Origin = x
 		}
 	}
@@ -614,7 +614,7 @@ func putValues(b []byte, v *Values) []byte {
 	return b
 }
 
-func takeValues(b []byte, v *Values) (err error) {
+func consumeValues(b []byte, v *Values) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -630,7 +630,7 @@ func takeValues(b []byte, v *Values) (err error) {
 				return bad
 			}
 			var x Origin
-			err = takeOrigin(raw, &x)
+			err = consumeOrigin(raw, &x)
 			v.origin = x
 		case 3:
 			raw, bad := f.Uint()
@@ -647,7 +647,7 @@ func takeValues(b []byte, v *Values) (err error) {
 				return bad
 			}
 			var x Work
-			err = takeWork(raw, &x)
+			err = consumeWork(raw, &x)
 			v.work = new(x)
 		}
 	}
@@ -657,7 +657,7 @@ func takeValues(b []byte, v *Values) (err error) {
 // decodeValue decodes the message Value. Bytes alias b, unless their field is copied.
 func decodeValue(b []byte) (none value, _ error) {
 	var v value
-	if err := takeValue(b, &v); err != nil {
+	if err := consumeValue(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -669,7 +669,7 @@ func putValue(b []byte, v *value) []byte {
 	return b
 }
 
-func takeValue(b []byte, v *value) (err error) {
+func consumeValue(b []byte, v *value) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -711,7 +711,7 @@ func putWork(b []byte, v *Work) []byte {
 	return b
 }
 
-func takeWork(b []byte, v *Work) (err error) {
+func consumeWork(b []byte, v *Work) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -725,7 +725,7 @@ func takeWork(b []byte, v *Work) (err error) {
 				return bad
 			}
 			var x Crossing
-			err = takeCrossing(raw, &x)
+			err = consumeCrossing(raw, &x)
 			v.Crossing = x
 		case 2:
 			raw, bad := f.Bytes()
@@ -733,7 +733,7 @@ func takeWork(b []byte, v *Work) (err error) {
 				return bad
 			}
 			var x StepAttempt
-			err = takeStepAttempt(raw, &x)
+			err = consumeStepAttempt(raw, &x)
 			v.Step = x
 		case 3:
 			if len(v.Rounds) >= 4096 {
@@ -744,7 +744,7 @@ func takeWork(b []byte, v *Work) (err error) {
 				return bad
 			}
 			var x StepRound
-			err = takeStepRound(raw, &x)
+			err = consumeStepRound(raw, &x)
 			v.Rounds = append(v.Rounds, x)
 		case 4:
 			raw, bad := f.Bool()
@@ -765,7 +765,7 @@ func putCrossing(b []byte, v *Crossing) []byte {
 	return b
 }
 
-func takeCrossing(b []byte, v *Crossing) (err error) {
+func consumeCrossing(b []byte, v *Crossing) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -812,7 +812,7 @@ func putStepAttempt(b []byte, v *StepAttempt) []byte {
 	return b
 }
 
-func takeStepAttempt(b []byte, v *StepAttempt) (err error) {
+func consumeStepAttempt(b []byte, v *StepAttempt) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -873,7 +873,7 @@ func putStepRound(b []byte, v *StepRound) []byte {
 	return b
 }
 
-func takeStepRound(b []byte, v *StepRound) (err error) {
+func consumeStepRound(b []byte, v *StepRound) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -901,7 +901,7 @@ func takeStepRound(b []byte, v *StepRound) (err error) {
 // decodeBlockID decodes the message BlockID. Bytes alias b, unless their field is copied.
 func decodeBlockID(b []byte) (none BlockID, _ error) {
 	var v BlockID
-	if err := takeBlockID(b, &v); err != nil {
+	if err := consumeBlockID(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -913,7 +913,7 @@ func putBlockID(b []byte, v *BlockID) []byte {
 	return b
 }
 
-func takeBlockID(b []byte, v *BlockID) (err error) {
+func consumeBlockID(b []byte, v *BlockID) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -944,7 +944,7 @@ func (v Origin) Append(b []byte) []byte { return putOrigin(b, &v) }
 // DecodeOrigin decodes the message Origin. Bytes alias b, unless their field is copied.
 func DecodeOrigin(b []byte) (none Origin, _ error) {
 	var v Origin
-	if err := takeOrigin(b, &v); err != nil {
+	if err := consumeOrigin(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -958,7 +958,7 @@ func putOrigin(b []byte, v *Origin) []byte {
 	return b
 }
 
-func takeOrigin(b []byte, v *Origin) (err error) {
+func consumeOrigin(b []byte, v *Origin) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1001,7 +1001,7 @@ func (v *OverQuota) Append(b []byte) []byte { return putOverQuota(b, v) }
 // decodeOverQuota decodes the message OverQuota. Bytes alias b, unless their field is copied.
 func decodeOverQuota(b []byte) (none *OverQuota, _ error) {
 	var v OverQuota
-	if err := takeOverQuota(b, &v); err != nil {
+	if err := consumeOverQuota(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -1013,7 +1013,7 @@ func putOverQuota(b []byte, v *OverQuota) []byte {
 	return b
 }
 
-func takeOverQuota(b []byte, v *OverQuota) (err error) {
+func consumeOverQuota(b []byte, v *OverQuota) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1041,7 +1041,7 @@ func takeOverQuota(b []byte, v *OverQuota) (err error) {
 // decodeOperatorError decodes the message OperatorError. Bytes alias b, unless their field is copied.
 func decodeOperatorError(b []byte) (none *OperatorError, _ error) {
 	var v OperatorError
-	if err := takeOperatorError(b, &v); err != nil {
+	if err := consumeOperatorError(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -1055,7 +1055,7 @@ func putOperatorError(b []byte, v *OperatorError) []byte {
 	return b
 }
 
-func takeOperatorError(b []byte, v *OperatorError) (err error) {
+func consumeOperatorError(b []byte, v *OperatorError) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1095,7 +1095,7 @@ func takeOperatorError(b []byte, v *OperatorError) (err error) {
 // decodeNoRights decodes the message NoRights. Bytes alias b, unless their field is copied.
 func decodeNoRights(b []byte) (none *crdt.NoRights, _ error) {
 	var v crdt.NoRights
-	if err := takeNoRights(b, &v); err != nil {
+	if err := consumeNoRights(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -1108,7 +1108,7 @@ func putNoRights(b []byte, v *crdt.NoRights) []byte {
 	return b
 }
 
-func takeNoRights(b []byte, v *crdt.NoRights) (err error) {
+func consumeNoRights(b []byte, v *crdt.NoRights) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1142,7 +1142,7 @@ func takeNoRights(b []byte, v *crdt.NoRights) (err error) {
 // decodeInvalid decodes the message Invalid. Bytes alias b, unless their field is copied.
 func decodeInvalid(b []byte) (none *Invalid, _ error) {
 	var v Invalid
-	if err := takeInvalid(b, &v); err != nil {
+	if err := consumeInvalid(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -1156,7 +1156,7 @@ func putInvalid(b []byte, v *Invalid) []byte {
 	return b
 }
 
-func takeInvalid(b []byte, v *Invalid) (err error) {
+func consumeInvalid(b []byte, v *Invalid) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1196,7 +1196,7 @@ func takeInvalid(b []byte, v *Invalid) (err error) {
 // decodeSentCall decodes the message CallError. Bytes alias b, unless their field is copied.
 func decodeSentCall(b []byte) (none sentCall, _ error) {
 	var v sentCall
-	if err := takeCallError(b, &v); err != nil {
+	if err := consumeCallError(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1217,7 +1217,7 @@ func putCallError(b []byte, v *sentCall) []byte {
 	return b
 }
 
-func takeCallError(b []byte, v *sentCall) (err error) {
+func consumeCallError(b []byte, v *sentCall) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1270,7 +1270,7 @@ func takeCallError(b []byte, v *sentCall) (err error) {
 				return bad
 			}
 			var x BlockID
-			err = takeBlockID(raw, &x)
+			err = consumeBlockID(raw, &x)
 			v.call = x
 		case 8:
 			raw, bad := f.Bool()
@@ -1291,7 +1291,7 @@ func putBatch[R any](b []byte, v *batch[R]) []byte {
 	return b
 }
 
-func takeBatch[R any](b []byte, v *batch[R], c itemDecoder[R]) (err error) {
+func consumeBatch[R any](b []byte, v *batch[R], c itemDecoder[R]) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1337,7 +1337,7 @@ func putJournalSnapshot(b []byte, v *snapshot) []byte {
 	return b
 }
 
-func takeJournalSnapshot(b []byte, v *snapshot) (err error) {
+func consumeJournalSnapshot(b []byte, v *snapshot) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1386,7 +1386,7 @@ func putSegment[E any](b []byte, v *segment[E]) []byte {
 	return b
 }
 
-func takeSegment[E any](b []byte, v *segment[E]) (err error) {
+func consumeSegment[E any](b []byte, v *segment[E]) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1421,7 +1421,7 @@ func putReminders(b []byte, v *reminderList) []byte {
 	return b
 }
 
-func takeReminders(b []byte, v *reminderList) (err error) {
+func consumeReminders(b []byte, v *reminderList) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1435,7 +1435,7 @@ func takeReminders(b []byte, v *reminderList) (err error) {
 				return bad
 			}
 			var x Reminder
-			err = takeReminder(raw, &x)
+			err = consumeReminder(raw, &x)
 			v.all = append(v.all, x)
 		}
 	}

@@ -241,14 +241,14 @@ func (s *snapshot) readNested(f Field) (err error) {
 // legacy snapshot, which comes first in the record, in l.legacy.
 func (l *journal[S, E]) usableSnapshot(record []byte) (usable snapshot, err error) {
 	s := snapshot{legacyLen: len(record)}
-	err = takeJournalSnapshot(record, &s)
+	err = consumeJournalSnapshot(record, &s)
 	if err != nil || l.fingerprint == 0 {
 		return s, err
 	}
 
 	l.legacy = slices.Clone(record[:s.legacyLen])
 	if s.fingerprint == l.fingerprint {
-		err = takeJournalSnapshot(s.nested, &usable)
+		err = consumeJournalSnapshot(s.nested, &usable)
 	}
 
 	return usable, err

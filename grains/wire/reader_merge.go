@@ -65,10 +65,10 @@ func (r *Reader) TimePart(v time.Time) time.Time {
 
 // ReadTime is ReadPart for a time.
 func ReadTime(r *Reader, v time.Time) time.Time {
-	return ReadPart(r, v, func(m []byte) (time.Time, error) { return takeTime(m, v) })
+	return ReadPart(r, v, func(m []byte) (time.Time, error) { return consumeTime(m, v) })
 }
 
-func takeTime(b []byte, v time.Time) (time.Time, error) {
+func consumeTime(b []byte, v time.Time) (time.Time, error) {
 	for r := NewReader(b, bytesFirst); ; {
 		switch r.Next() {
 		case 0:

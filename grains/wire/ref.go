@@ -136,7 +136,7 @@ func (t *RefType[T]) Put(b []byte, v T) []byte {
 
 // Take reads what Put wrote.
 func (t *RefType[T]) Take(b []byte) (v T, err error) {
-	id, found, err := takeReference(b, t.Kind, t.Check)
+	id, found, err := consumeReference(b, t.Kind, t.Check)
 	if err != nil || !found {
 		return v, err
 	}
@@ -219,8 +219,8 @@ func AppendOtherKind(b []byte, id ID) []byte {
 	return AppendString(b, 3, id.key)
 }
 
-// takeReference reads what putReference wrote. found is false for a nil reference. check may be nil.
-func takeReference(b []byte, declared string, check func(key string) error) (id ID, found bool, err error) {
+// consumeReference reads what putReference wrote. found is false for a nil reference. check may be nil.
+func consumeReference(b []byte, declared string, check func(key string) error) (id ID, found bool, err error) {
 	var keyField Field // the last field with number 1
 	err = EachField(b, func(f Field) error {
 		if f.Number != 1 {
@@ -244,7 +244,7 @@ func takeReference(b []byte, declared string, check func(key string) error) (id 
 		return id, keyField.Number == 1, err
 	}
 
-	id, err = takeOtherKind(b)
+	id, err = consumeOtherKind(b)
 	if err != nil {
 		return id, false, err
 	}
@@ -255,8 +255,8 @@ func takeReference(b []byte, declared string, check func(key string) error) (id 
 	return id, true, checkKey(keyField, id, check)
 }
 
-// takeOtherKind reads the kind and the key of a reference that has otherKindPrefix.
-func takeOtherKind(b []byte) (id ID, err error) {
+// consumeOtherKind reads the kind and the key of a reference that has otherKindPrefix.
+func consumeOtherKind(b []byte) (id ID, err error) {
 	err = EachField(b, func(f Field) (err error) {
 		switch f.Number {
 		case 2:

@@ -14,6 +14,6 @@ func Binding[T any](g *Grain, c Codec[T], bind func(Engine, T) T) Codec[T] {
 // DecodeOtherKind decodes a reference that carries the kind of its grain, as AppendOtherKind writes it. It is for code that lacks
 // the Go types.
 func DecodeOtherKind(b []byte) (ID, error) {
-	id, _, err := takeReference(b, "", nil)
+	id, _, err := consumeReference(b, "", nil)
 	return id, err
 }

@@ -87,7 +87,7 @@ func appendReminders(b []byte, all Reminders) []byte { return putReminders(b, &r
 
 func decodeReminders(b []byte) (Reminders, error) {
 	var list reminderList
-	err := takeReminders(b, &list)
+	err := consumeReminders(b, &list)
 	return list.all, err // the reminders before a malformed one are still returned
 }
 

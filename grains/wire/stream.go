@@ -266,7 +266,7 @@ const pullArgs = 5 // the field number of pull.args, which streamCall.AppendArgs
 func (p pull) first() bool { return p.seq == 0 && !p.over }
 
 func decodePull(b []byte) (p pull, err error) {
-	err = takePull(b, &p)
+	err = consumePull(b, &p)
 	p.want = max(p.want, 1)
 	return p, err
 }

@@ -175,7 +175,7 @@ func (v *Values) Append(b []byte, n protowire.Number) []byte {
 func DecodeValues(f Field) (*Values, error) {
 	return DecodeMessage(f, func(b []byte) (*Values, error) {
 		sent := new(Values)
-		if err := takeValues(b, sent); err != nil {
+		if err := consumeValues(b, sent); err != nil {
 			return nil, err
 		}
 		if sent.origin.Client && !sent.origin.Direct { // not Direct, as in a call that a grain makes, so Onward needs no separate copy

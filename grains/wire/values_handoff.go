@@ -64,7 +64,7 @@ func EncodeEventValues(v *Values) []byte {
 // DecodeEventValues reverses EncodeEventValues. Other programs may write to the log, so it drops everything that ForEvent drops.
 func DecodeEventValues(b []byte) (*Values, error) {
 	var stored Values
-	if err := takeValues(b, &stored); err != nil {
+	if err := consumeValues(b, &stored); err != nil {
 		return nil, err
 	}
 

@@ -279,7 +279,7 @@ func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 	switch n {
 	case tagRegister:
 		var c Register
-		err := takeRegister(b, &c, decoding{format: format})
+		err := consumeRegister(b, &c, decoding{format: format})
 		return c, err
 	case tagDecision:
 		return decoding{format: format}.decision(b)

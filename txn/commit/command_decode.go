@@ -94,7 +94,7 @@ const maxScratchElements = 1 << 10
 func (s *scratch) decodeCommand(n protowire.Number, b []byte, format byte, index int) (_ Command, err error) {
 	switch {
 	case s != nil && index == 0 && n == tagDecision:
-		return &s.decision, takeDecision(b, &s.decision, decoding{format: format, names: &s.kinds, keys: &s.keys})
+		return &s.decision, consumeDecision(b, &s.decision, decoding{format: format, names: &s.kinds, keys: &s.keys})
 	case s != nil && index == 1 && n == tagConfirm:
 		s.confirm, err = decodeConfirm(b)
 		return &s.confirm, err
@@ -209,7 +209,7 @@ func (c *decoding) key(f wire.Field) (string, error) {
 // decision decodes a Decision into newly allocated memory instead of a scratch.
 func (c decoding) decision(b []byte) (Decision, error) {
 	var fieldCounts [4]int                      // indexed by field number: 2 is a read, and 3 is a write
-	_ = eachField(b, func(f wire.Field) error { // takeDecision reports the same error below
+	_ = eachField(b, func(f wire.Field) error { // consumeDecision reports the same error below
 		if int(f.Number) < len(fieldCounts) {
 			fieldCounts[f.Number]++
 		}
@@ -217,7 +217,7 @@ func (c decoding) decision(b []byte) (Decision, error) {
 	})
 
 	d := Decision{Reads: meter.Grow(b, []Read(nil), fieldCounts[2]), Writes: meter.Grow(b, []Write(nil), fieldCounts[3])}
-	err := takeDecision(b, &d, c)
+	err := consumeDecision(b, &d, c)
 	return d, err
 }
 

@@ -37,10 +37,10 @@ func (l *Ledger) Dependencies(entry []byte, missing []Attempt) (writer Attempt, 
 		switch _, b := f.Raw(); f.Number {
 		case 1: // Decision.Attempt
 			attempt = Attempt{}
-			_ = takeAttempt(b, &attempt)
+			_ = consumeAttempt(b, &attempt)
 		case 2: // one of Decision.Reads
 			var r Read
-			if takeRead(b, &r, decoding{borrow: true}) == nil {
+			if consumeRead(b, &r, decoding{borrow: true}) == nil {
 				missing = l.states.appendMissing(missing, r)
 			}
 		case 3: // one of Decision.Writes

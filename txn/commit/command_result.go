@@ -99,7 +99,7 @@ func AppendResults(rs []Result, b []byte) ([]Result, error) {
 
 		_, body := f.Raw()
 		rs = append(rs, Result{})
-		return takeResult(body, &rs[len(rs)-1])
+		return consumeResult(body, &rs[len(rs)-1])
 	})
 	if err != nil {
 		return nil, fmt.Errorf("commit: results: %w", err)

@@ -107,7 +107,7 @@ const maxDots = 1 << 60
 // aliases b.
 func DecodeChange(changes []Change, b []byte) ([]Change, error) { return decodeChange(changes, b, nil) }
 
-// ungrouped is a sentinel that makes takeChange reject the group fields, as builds before format 6 do.
+// ungrouped is a sentinel that makes consumeChange reject the group fields, as builds before format 6 do.
 var ungrouped = new(Change)
 
 // decodeChange implements DecodeChange. sentinel is nil, or ungrouped for an entry whose format has no groups.
@@ -117,7 +117,7 @@ func decodeChange(changes []Change, b []byte, sentinel *Change) ([]Change, error
 		c.Opening, c.Variable = changes[n-1].Opening, changes[n-1].Variable
 	}
 
-	err := takeChange(b, &c, sentinel)
+	err := consumeChange(b, &c, sentinel)
 	dots := c.Last // the encoding has the number of dots in place of Last: see appendDots
 	if err == nil && (!c.Opening.Name.IsOpening() || c.Opening.Born <= 0 ||
 		c.Variable.Kind() == "" || c.Number == 0 || max(c.Number, c.After, dots) > maxDots) {
@@ -153,7 +153,7 @@ func (h HandIn) body(b []byte) []byte { return h.Append(b) }
 func DecodeHandIn(b []byte) (HandIn, error) { return decoding{format: newestFormat}.decodePush(b) }
 
 func (d decoding) decodePush(b []byte) (h HandIn, _ error) {
-	if err := takeHandIn(b, &h, d); err != nil {
+	if err := consumeHandIn(b, &h, d); err != nil {
 		return HandIn{}, err
 	}
 	return h, nil

@@ -21,7 +21,7 @@ func putRegister(b []byte, v *Register) []byte {
 	return b
 }
 
-func takeRegister(b []byte, v *Register, c decoding) (err error) {
+func consumeRegister(b []byte, v *Register, c decoding) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -51,7 +51,7 @@ func (v Inquire) body(b []byte) []byte { return putInquire(b, &v) }
 // decodeInquire decodes the message Inquire. Bytes alias b, unless their field is copied.
 func decodeInquire(b []byte) (none Inquire, _ error) {
 	var v Inquire
-	if err := takeInquire(b, &v); err != nil {
+	if err := consumeInquire(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -65,7 +65,7 @@ func putInquire(b []byte, v *Inquire) []byte {
 	return b
 }
 
-func takeInquire(b []byte, v *Inquire) (err error) {
+func consumeInquire(b []byte, v *Inquire) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -101,7 +101,7 @@ func (v Confirm) body(b []byte) []byte { return putConfirm(b, &v) }
 // decodeConfirm decodes the message Confirm. Bytes alias b, unless their field is copied.
 func decodeConfirm(b []byte) (none Confirm, _ error) {
 	var v Confirm
-	if err := takeConfirm(b, &v); err != nil {
+	if err := consumeConfirm(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -113,7 +113,7 @@ func putConfirm(b []byte, v *Confirm) []byte {
 	return b
 }
 
-func takeConfirm(b []byte, v *Confirm) (err error) {
+func consumeConfirm(b []byte, v *Confirm) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -141,7 +141,7 @@ func (v End) body(b []byte) []byte { return putEnd(b, &v) }
 // decodeEnd decodes the message End. Bytes alias b, unless their field is copied.
 func decodeEnd(b []byte) (none End, _ error) {
 	var v End
-	if err := takeEnd(b, &v); err != nil {
+	if err := consumeEnd(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -152,7 +152,7 @@ func putEnd(b []byte, v *End) []byte {
 	return b
 }
 
-func takeEnd(b []byte, v *End) (err error) {
+func consumeEnd(b []byte, v *End) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -177,7 +177,7 @@ func (v Logged) body(b []byte) []byte { return putLogged(b, &v) }
 // decodeLogged decodes the message Logged. Bytes alias b, unless their field is copied.
 func decodeLogged(b []byte) (none Logged, _ error) {
 	var v Logged
-	if err := takeLogged(b, &v); err != nil {
+	if err := consumeLogged(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -189,7 +189,7 @@ func putLogged(b []byte, v *Logged) []byte {
 	return b
 }
 
-func takeLogged(b []byte, v *Logged) (err error) {
+func consumeLogged(b []byte, v *Logged) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -218,7 +218,7 @@ func (v Left) body(b []byte) []byte { return putLeft(b, &v) }
 // decodeLeft decodes the message Left. Bytes alias b, unless their field is copied.
 func decodeLeft(b []byte) (none Left, _ error) {
 	var v Left
-	if err := takeLeft(b, &v); err != nil {
+	if err := consumeLeft(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -229,7 +229,7 @@ func putLeft(b []byte, v *Left) []byte {
 	return b
 }
 
-func takeLeft(b []byte, v *Left) (err error) {
+func consumeLeft(b []byte, v *Left) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -271,7 +271,7 @@ func putResult(b []byte, v *Result) []byte {
 	return b
 }
 
-func takeResult(b []byte, v *Result) (err error) {
+func consumeResult(b []byte, v *Result) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -287,7 +287,7 @@ func takeResult(b []byte, v *Result) (err error) {
 		case 2:
 			_, raw := f.Raw()
 			var x Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Attempt = x
 		case 3:
 			raw, _ := f.Raw()
@@ -295,7 +295,7 @@ func takeResult(b []byte, v *Result) (err error) {
 		case 4:
 			_, raw := f.Raw()
 			var x Read
-			err = takeRead(raw, &x, *new(decoding))
+			err = consumeRead(raw, &x, *new(decoding))
 			v.Stale = append(v.Stale, x)
 		case 5:
 			v.HasReply = true
@@ -353,7 +353,7 @@ func putChange(b []byte, v *Change, c *Change) []byte {
 	return b
 }
 
-func takeChange(b []byte, v *Change, c *Change) (err error) {
+func consumeChange(b []byte, v *Change, c *Change) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -447,7 +447,7 @@ func putHandIn(b []byte, v *HandIn) []byte {
 	return b
 }
 
-func takeHandIn(b []byte, v *HandIn, c decoding) (err error) {
+func consumeHandIn(b []byte, v *HandIn, c decoding) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -487,7 +487,7 @@ func (v *Ties) Append(b []byte) []byte { return putTies(b, v) }
 // DecodeTies decodes the message Ties. Bytes alias b, unless their field is copied.
 func DecodeTies(b []byte) (none Ties, _ error) {
 	var v Ties
-	if err := takeTies(b, &v); err != nil {
+	if err := consumeTies(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -502,7 +502,7 @@ func putTies(b []byte, v *Ties) []byte {
 	return b
 }
 
-func takeTies(b []byte, v *Ties) (err error) {
+func consumeTies(b []byte, v *Ties) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -514,7 +514,7 @@ func takeTies(b []byte, v *Ties) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x Tie
-			err = takeTie(raw, &x)
+			err = consumeTie(raw, &x)
 			v.All = append(v.All, x)
 		case 2:
 			raw, _ := f.Raw()
@@ -535,7 +535,7 @@ func putTie(b []byte, v *Tie) []byte {
 	return b
 }
 
-func takeTie(b []byte, v *Tie) (err error) {
+func consumeTie(b []byte, v *Tie) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -567,7 +567,7 @@ func (v *variableSet) body(b []byte) []byte { return putVariableSet(b, v) }
 // decodeVariableSet decodes the message VariableSet. Bytes alias b, unless their field is copied.
 func decodeVariableSet(b []byte) (none variableSet, _ error) {
 	var v variableSet
-	if err := takeVariableSet(b, &v); err != nil {
+	if err := consumeVariableSet(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -584,7 +584,7 @@ func putVariableSet(b []byte, v *variableSet) []byte {
 	return b
 }
 
-func takeVariableSet(b []byte, v *variableSet) (err error) {
+func consumeVariableSet(b []byte, v *variableSet) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -622,7 +622,7 @@ func (v *variableSetQueue) body(b []byte) []byte { return putVariableSetQueue(b,
 // decodeVariableSetQueue decodes the message VariableSetQueue. Bytes alias b, unless their field is copied.
 func decodeVariableSetQueue(b []byte) (none variableSetQueue, _ error) {
 	var v variableSetQueue
-	if err := takeVariableSetQueue(b, &v); err != nil {
+	if err := consumeVariableSetQueue(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -639,7 +639,7 @@ func putVariableSetQueue(b []byte, v *variableSetQueue) []byte {
 	return b
 }
 
-func takeVariableSetQueue(b []byte, v *variableSetQueue) (err error) {
+func consumeVariableSetQueue(b []byte, v *variableSetQueue) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -672,7 +672,7 @@ func (v *setMemberships) body(b []byte) []byte { return putSetMemberships(b, v) 
 // decodeSetMemberships decodes the message SetMemberships. Bytes alias b, unless their field is copied.
 func decodeSetMemberships(b []byte) (none setMemberships, _ error) {
 	var v setMemberships
-	if err := takeSetMemberships(b, &v); err != nil {
+	if err := consumeSetMemberships(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -687,7 +687,7 @@ func putSetMemberships(b []byte, v *setMemberships) []byte {
 	return b
 }
 
-func takeSetMemberships(b []byte, v *setMemberships) (err error) {
+func consumeSetMemberships(b []byte, v *setMemberships) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -699,7 +699,7 @@ func takeSetMemberships(b []byte, v *setMemberships) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x setMembership
-			err = takeSetMembership(raw, &x)
+			err = consumeSetMembership(raw, &x)
 			v.all = append(v.all, x)
 		case 2:
 			raw, _ := f.Raw()
@@ -720,7 +720,7 @@ func putSetMembership(b []byte, v *setMembership) []byte {
 	return b
 }
 
-func takeSetMembership(b []byte, v *setMembership) (err error) {
+func consumeSetMembership(b []byte, v *setMembership) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -754,7 +754,7 @@ func putRefusal(b []byte, v *Refusal) []byte {
 	return b
 }
 
-func takeRefusal(b []byte, v *Refusal) (err error) {
+func consumeRefusal(b []byte, v *Refusal) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -792,7 +792,7 @@ func (v *Receipt) Append(b []byte) []byte { return putReceipt(b, v) }
 // DecodeReceipt decodes the message Receipt. Bytes alias b, unless their field is copied.
 func DecodeReceipt(b []byte) (none Receipt, _ error) {
 	var v Receipt
-	if err := takeReceipt(b, &v); err != nil {
+	if err := consumeReceipt(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -811,7 +811,7 @@ func putReceipt(b []byte, v *Receipt) []byte {
 	return b
 }
 
-func takeReceipt(b []byte, v *Receipt) (err error) {
+func consumeReceipt(b []byte, v *Receipt) (err error) {
 	if err := v.preallocate(b); err != nil {
 		return err
 	}
@@ -841,7 +841,7 @@ func takeReceipt(b []byte, v *Receipt) (err error) {
 		case 6:
 			_, raw := f.Raw()
 			var x Refusal
-			err = takeRefusal(raw, &x)
+			err = consumeRefusal(raw, &x)
 			v.Refusals = append(v.Refusals, x)
 		default:
 			err = unknownField(f)
@@ -856,7 +856,7 @@ func (v *Handed) Append(b []byte) []byte { return putHanded(b, v) }
 // DecodeHanded decodes the message Handed. Bytes alias b, unless their field is copied.
 func DecodeHanded(b []byte) (none Handed, _ error) {
 	var v Handed
-	if err := takeHanded(b, &v); err != nil {
+	if err := consumeHanded(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -876,7 +876,7 @@ func putHanded(b []byte, v *Handed) []byte {
 	return b
 }
 
-func takeHanded(b []byte, v *Handed) (err error) {
+func consumeHanded(b []byte, v *Handed) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -891,7 +891,7 @@ func takeHanded(b []byte, v *Handed) (err error) {
 		case 2:
 			_, raw := f.Raw()
 			var x Answered
-			err = takeAnswered(raw, &x)
+			err = consumeAnswered(raw, &x)
 			v.Sequences = append(v.Sequences, x)
 		case 3:
 			_, raw := f.Raw()
@@ -918,7 +918,7 @@ func putAnswered(b []byte, v *Answered) []byte {
 	return b
 }
 
-func takeAnswered(b []byte, v *Answered) (err error) {
+func consumeAnswered(b []byte, v *Answered) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -939,7 +939,7 @@ func takeAnswered(b []byte, v *Answered) (err error) {
 		case 4:
 			_, raw := f.Raw()
 			var x Receipt
-			err = takeReceipt(raw, &x)
+			err = consumeReceipt(raw, &x)
 			v.Receipt = x
 		case 5:
 			raw, _ := f.Raw()
@@ -962,7 +962,7 @@ func (v *Tombstone) Append(b []byte) []byte { return putTombstone(b, v) }
 // DecodeTombstone decodes the message Tombstone. Bytes alias b, unless their field is copied.
 func DecodeTombstone(b []byte) (none Tombstone, _ error) {
 	var v Tombstone
-	if err := takeTombstone(b, &v); err != nil {
+	if err := consumeTombstone(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -975,7 +975,7 @@ func putTombstone(b []byte, v *Tombstone) []byte {
 	return b
 }
 
-func takeTombstone(b []byte, v *Tombstone) (err error) {
+func consumeTombstone(b []byte, v *Tombstone) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1004,7 +1004,7 @@ func (v Erase) body(b []byte) []byte { return putErase(b, &v) }
 // decodeErase decodes the message Erase. Bytes alias b, unless their field is copied.
 func decodeErase(b []byte) (none Erase, _ error) {
 	var v Erase
-	if err := takeErase(b, &v); err != nil {
+	if err := consumeErase(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1020,7 +1020,7 @@ func putErase(b []byte, v *Erase) []byte {
 	return b
 }
 
-func takeErase(b []byte, v *Erase) (err error) {
+func consumeErase(b []byte, v *Erase) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1060,7 +1060,7 @@ func (v *ListQuery) Append(b []byte) []byte { return putListQuery(b, v) }
 // DecodeListQuery decodes the message ListQuery. Bytes alias b, unless their field is copied.
 func DecodeListQuery(b []byte) (none ListQuery, _ error) {
 	var v ListQuery
-	if err := takeListQuery(b, &v); err != nil {
+	if err := consumeListQuery(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1078,7 +1078,7 @@ func putListQuery(b []byte, v *ListQuery) []byte {
 	return b
 }
 
-func takeListQuery(b []byte, v *ListQuery) (err error) {
+func consumeListQuery(b []byte, v *ListQuery) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1124,7 +1124,7 @@ func (v *ListPage) Append(b []byte) []byte { return putListPage(b, v) }
 // DecodeListPage decodes the message ListPage. Bytes alias b, unless their field is copied.
 func DecodeListPage(b []byte) (none ListPage, _ error) {
 	var v ListPage
-	if err := takeListPage(b, &v); err != nil {
+	if err := consumeListPage(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1143,7 +1143,7 @@ func putListPage(b []byte, v *ListPage) []byte {
 	return b
 }
 
-func takeListPage(b []byte, v *ListPage) (err error) {
+func consumeListPage(b []byte, v *ListPage) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1155,12 +1155,12 @@ func takeListPage(b []byte, v *ListPage) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x ListLength
-			err = takeListLength(raw, &x)
+			err = consumeListLength(raw, &x)
 			v.Lengths = append(v.Lengths, x)
 		case 2:
 			_, raw := f.Raw()
 			var x Listed
-			err = takeListed(raw, &x)
+			err = consumeListed(raw, &x)
 			v.States = append(v.States, x)
 		case 3:
 			raw, _ := f.Raw()
@@ -1178,7 +1178,7 @@ func putListLength(b []byte, v *ListLength) []byte {
 	return b
 }
 
-func takeListLength(b []byte, v *ListLength) (err error) {
+func consumeListLength(b []byte, v *ListLength) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1210,7 +1210,7 @@ func putListed(b []byte, v *Listed) []byte {
 	return b
 }
 
-func takeListed(b []byte, v *Listed) (err error) {
+func consumeListed(b []byte, v *Listed) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1244,7 +1244,7 @@ func (v MarkView) body(b []byte) []byte { return putMarkView(b, &v) }
 // decodeMarkView decodes the message MarkView. Bytes alias b, unless their field is copied.
 func decodeMarkView(b []byte) (none MarkView, _ error) {
 	var v MarkView
-	if err := takeMarkView(b, &v); err != nil {
+	if err := consumeMarkView(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1255,7 +1255,7 @@ func putMarkView(b []byte, v *MarkView) []byte {
 	return b
 }
 
-func takeMarkView(b []byte, v *MarkView) (err error) {
+func consumeMarkView(b []byte, v *MarkView) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1281,7 +1281,7 @@ func putCheck(b []byte, v *Check) []byte {
 	return b
 }
 
-func takeCheck(b []byte, v *Check) (err error) {
+func consumeCheck(b []byte, v *Check) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1312,7 +1312,7 @@ func (v SetRegion) body(b []byte) []byte { return putSetRegion(b, &v) }
 // decodeSetRegion decodes the message SetRegion. Bytes alias b, unless their field is copied.
 func decodeSetRegion(b []byte) (none SetRegion, _ error) {
 	var v SetRegion
-	if err := takeSetRegion(b, &v); err != nil {
+	if err := consumeSetRegion(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1335,7 +1335,7 @@ func putSetRegion(b []byte, v *SetRegion) []byte {
 	return b
 }
 
-func takeSetRegion(b []byte, v *SetRegion) (err error) {
+func consumeSetRegion(b []byte, v *SetRegion) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1387,7 +1387,7 @@ func (v SetOther) body(b []byte) []byte { return putSetOther(b, &v) }
 // decodeSetOther decodes the message SetOther. Bytes alias b, unless their field is copied.
 func decodeSetOther(b []byte) (none SetOther, _ error) {
 	var v SetOther
-	if err := takeSetOther(b, &v); err != nil {
+	if err := consumeSetOther(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1399,7 +1399,7 @@ func putSetOther(b []byte, v *SetOther) []byte {
 	return b
 }
 
-func takeSetOther(b []byte, v *SetOther) (err error) {
+func consumeSetOther(b []byte, v *SetOther) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1430,7 +1430,7 @@ func (v Import) Append(b []byte) []byte { return putImport(b, &v) }
 // DecodeImport decodes the message Import. Bytes alias b, unless their field is copied.
 func DecodeImport(b []byte) (none Import, _ error) {
 	var v Import
-	if err := takeImport(b, &v); err != nil {
+	if err := consumeImport(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1465,7 +1465,7 @@ func putImport(b []byte, v *Import) []byte {
 	return b
 }
 
-func takeImport(b []byte, v *Import) (err error) {
+func consumeImport(b []byte, v *Import) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1477,7 +1477,7 @@ func takeImport(b []byte, v *Import) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x RegionID
-			err = takeRegionID(raw, &x)
+			err = consumeRegionID(raw, &x)
 			v.From = x
 		case 2:
 			if len(v.Has) >= MaxOrigins {
@@ -1486,7 +1486,7 @@ func takeImport(b []byte, v *Import) (err error) {
 			v.Has = meter.Grow(b, v.Has, 1)
 			_, raw := f.Raw()
 			var x Serial
-			err = takeSerial(raw, &x)
+			err = consumeSerial(raw, &x)
 			v.Has = append(v.Has, x)
 		case 3:
 			if len(v.Purged) >= MaxOrigins {
@@ -1495,7 +1495,7 @@ func takeImport(b []byte, v *Import) (err error) {
 			v.Purged = meter.Grow(b, v.Purged, 1)
 			_, raw := f.Raw()
 			var x Serial
-			err = takeSerial(raw, &x)
+			err = consumeSerial(raw, &x)
 			v.Purged = append(v.Purged, x)
 		case 4:
 			if len(v.After) >= MaxOrigins {
@@ -1504,13 +1504,13 @@ func takeImport(b []byte, v *Import) (err error) {
 			v.After = meter.Grow(b, v.After, 1)
 			_, raw := f.Raw()
 			var x Serial
-			err = takeSerial(raw, &x)
+			err = consumeSerial(raw, &x)
 			v.After = append(v.After, x)
 		case 5:
 			v.Entries = meter.Grow(b, v.Entries, 1)
 			_, raw := f.Raw()
 			var x GlobalEntry
-			err = takeGlobalEntry(raw, &x)
+			err = consumeGlobalEntry(raw, &x)
 			v.Entries = append(v.Entries, x)
 		case 6:
 			if v.Piece != nil {
@@ -1518,7 +1518,7 @@ func takeImport(b []byte, v *Import) (err error) {
 			}
 			_, raw := f.Raw()
 			var x Piece
-			err = takePiece(raw, &x)
+			err = consumePiece(raw, &x)
 			v.Piece = new(x)
 		case 7:
 			v.Dropped = meter.Grow(b, v.Dropped, 1)
@@ -1543,7 +1543,7 @@ func putGlobalEntry(b []byte, v *GlobalEntry) []byte {
 	return b
 }
 
-func takeGlobalEntry(b []byte, v *GlobalEntry) (err error) {
+func consumeGlobalEntry(b []byte, v *GlobalEntry) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1565,7 +1565,7 @@ func takeGlobalEntry(b []byte, v *GlobalEntry) (err error) {
 			v.Changes = meter.Grow(b, v.Changes, 1)
 			_, raw := f.Raw()
 			var x GlobalChange
-			err = takeGlobalChange(raw, &x)
+			err = consumeGlobalChange(raw, &x)
 			v.Changes = append(v.Changes, x)
 		case 5:
 			raw, _ := f.Raw()
@@ -1583,7 +1583,7 @@ func (v GlobalChange) body(b []byte) []byte { return putGlobalChange(b, &v) }
 // decodeGlobalChange decodes the message GlobalChange. Bytes alias b, unless their field is copied.
 func decodeGlobalChange(b []byte) (none GlobalChange, _ error) {
 	var v GlobalChange
-	if err := takeGlobalChange(b, &v); err != nil {
+	if err := consumeGlobalChange(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1599,7 +1599,7 @@ func putGlobalChange(b []byte, v *GlobalChange) []byte {
 	return b
 }
 
-func takeGlobalChange(b []byte, v *GlobalChange) (err error) {
+func consumeGlobalChange(b []byte, v *GlobalChange) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1645,7 +1645,7 @@ func putPiece(b []byte, v *Piece) []byte {
 	return b
 }
 
-func takePiece(b []byte, v *Piece) (err error) {
+func consumePiece(b []byte, v *Piece) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1663,13 +1663,13 @@ func takePiece(b []byte, v *Piece) (err error) {
 		case 3:
 			_, raw := f.Raw()
 			var x Transfer
-			err = takeTransfer(raw, &x)
+			err = consumeTransfer(raw, &x)
 			v.Transfer = x
 		case 4:
 			v.Changes = meter.Grow(b, v.Changes, 1)
 			_, raw := f.Raw()
 			var x GlobalChange
-			err = takeGlobalChange(raw, &x)
+			err = consumeGlobalChange(raw, &x)
 			v.Changes = append(v.Changes, x)
 		case 5:
 			raw, _ := f.Raw()
@@ -1681,7 +1681,7 @@ func takePiece(b []byte, v *Piece) (err error) {
 			v.Origins = meter.Grow(b, v.Origins, 1)
 			_, raw := f.Raw()
 			var x Origin
-			err = takeOrigin(raw, &x)
+			err = consumeOrigin(raw, &x)
 			v.Origins = append(v.Origins, x)
 		default:
 			err = unknownField(f)
@@ -1702,7 +1702,7 @@ func putTransfer(b []byte, v *Transfer) []byte {
 	return b
 }
 
-func takeTransfer(b []byte, v *Transfer) (err error) {
+func consumeTransfer(b []byte, v *Transfer) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1721,7 +1721,7 @@ func takeTransfer(b []byte, v *Transfer) (err error) {
 			v.Start = meter.Grow(b, v.Start, 1)
 			_, raw := f.Raw()
 			var x Serial
-			err = takeSerial(raw, &x)
+			err = consumeSerial(raw, &x)
 			v.Start = append(v.Start, x)
 		case 3:
 			var x Tag
@@ -1740,7 +1740,7 @@ func (v Purge) body(b []byte) []byte { return putPurge(b, &v) }
 // decodePurge decodes the message Purge. Bytes alias b, unless their field is copied.
 func decodePurge(b []byte) (none Purge, _ error) {
 	var v Purge
-	if err := takePurge(b, &v); err != nil {
+	if err := consumePurge(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1755,7 +1755,7 @@ func putPurge(b []byte, v *Purge) []byte {
 	return b
 }
 
-func takePurge(b []byte, v *Purge) (err error) {
+func consumePurge(b []byte, v *Purge) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1774,7 +1774,7 @@ func takePurge(b []byte, v *Purge) (err error) {
 			v.Done = meter.Grow(b, v.Done, 1)
 			_, raw := f.Raw()
 			var x Serial
-			err = takeSerial(raw, &x)
+			err = consumeSerial(raw, &x)
 			v.Done = append(v.Done, x)
 		default:
 			err = unknownField(f)
@@ -1789,7 +1789,7 @@ func (v Republish) body(b []byte) []byte { return putRepublish(b, &v) }
 // decodeRepublish decodes the message Republish. Bytes alias b, unless their field is copied.
 func decodeRepublish(b []byte) (none Republish, _ error) {
 	var v Republish
-	if err := takeRepublish(b, &v); err != nil {
+	if err := consumeRepublish(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1803,7 +1803,7 @@ func putRepublish(b []byte, v *Republish) []byte {
 	return b
 }
 
-func takeRepublish(b []byte, v *Republish) (err error) {
+func consumeRepublish(b []byte, v *Republish) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1816,7 +1816,7 @@ func takeRepublish(b []byte, v *Republish) (err error) {
 			v.Changes = meter.Grow(b, v.Changes, 1)
 			_, raw := f.Raw()
 			var x GlobalChange
-			err = takeGlobalChange(raw, &x)
+			err = consumeGlobalChange(raw, &x)
 			v.Changes = append(v.Changes, x)
 		default:
 			err = unknownField(f)
@@ -1831,7 +1831,7 @@ func (v *loggedEntry) body(b []byte) []byte { return putLoggedEntry(b, v) }
 // decodeLoggedEntry decodes the message LoggedEntry. Bytes alias b, unless their field is copied.
 func decodeLoggedEntry(b []byte) (none loggedEntry, _ error) {
 	var v loggedEntry
-	if err := takeLoggedEntry(b, &v); err != nil {
+	if err := consumeLoggedEntry(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1849,7 +1849,7 @@ func putLoggedEntry(b []byte, v *loggedEntry) []byte {
 	return b
 }
 
-func takeLoggedEntry(b []byte, v *loggedEntry) (err error) {
+func consumeLoggedEntry(b []byte, v *loggedEntry) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1873,7 +1873,7 @@ func takeLoggedEntry(b []byte, v *loggedEntry) (err error) {
 		case 5:
 			_, raw := f.Raw()
 			var x loggedChange
-			err = takeLoggedChange(raw, &x)
+			err = consumeLoggedChange(raw, &x)
 			v.changes = append(v.changes, x)
 		default:
 			err = unknownField(f)
@@ -1891,7 +1891,7 @@ func putLoggedChange(b []byte, v *loggedChange) []byte {
 	return b
 }
 
-func takeLoggedChange(b []byte, v *loggedChange) (err error) {
+func consumeLoggedChange(b []byte, v *loggedChange) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1923,7 +1923,7 @@ func (v globalName) body(b []byte) []byte { return putGlobalName(b, &v) }
 // decodeGlobalName decodes the message GlobalName. Bytes alias b, unless their field is copied.
 func decodeGlobalName(b []byte) (none globalName, _ error) {
 	var v globalName
-	if err := takeGlobalName(b, &v); err != nil {
+	if err := consumeGlobalName(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -1939,7 +1939,7 @@ func putGlobalName(b []byte, v *globalName) []byte {
 	return b
 }
 
-func takeGlobalName(b []byte, v *globalName) (err error) {
+func consumeGlobalName(b []byte, v *globalName) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1957,7 +1957,7 @@ func takeGlobalName(b []byte, v *globalName) (err error) {
 		case 3:
 			_, raw := f.Raw()
 			var x Serial
-			err = takeSerial(raw, &x)
+			err = consumeSerial(raw, &x)
 			v.deleted = x
 		default:
 			err = unknownField(f)
@@ -1984,7 +1984,7 @@ func putStaged(b []byte, v *Staged) []byte {
 	return b
 }
 
-func takeStaged(b []byte, v *Staged) (err error) {
+func consumeStaged(b []byte, v *Staged) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1999,7 +1999,7 @@ func takeStaged(b []byte, v *Staged) (err error) {
 		case 2:
 			_, raw := f.Raw()
 			var x Transfer
-			err = takeTransfer(raw, &x)
+			err = consumeTransfer(raw, &x)
 			v.Transfer = x
 		case 3:
 			raw, _ := f.Raw()
@@ -2013,7 +2013,7 @@ func takeStaged(b []byte, v *Staged) (err error) {
 		case 6:
 			_, raw := f.Raw()
 			var x Origin
-			err = takeOrigin(raw, &x)
+			err = consumeOrigin(raw, &x)
 			v.origins = append(v.origins, x)
 		case 7:
 			raw, _ := f.Raw()
@@ -2042,7 +2042,7 @@ func putRegionID(b []byte, v *RegionID) []byte {
 	return b
 }
 
-func takeRegionID(b []byte, v *RegionID) (err error) {
+func consumeRegionID(b []byte, v *RegionID) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2094,7 +2094,7 @@ func putLinkedRegion(b []byte, v *LinkedRegion) []byte {
 	return b
 }
 
-func takeLinkedRegion(b []byte, v *LinkedRegion) (err error) {
+func consumeLinkedRegion(b []byte, v *LinkedRegion) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2106,7 +2106,7 @@ func takeLinkedRegion(b []byte, v *LinkedRegion) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x RegionID
-			err = takeRegionID(raw, &x)
+			err = consumeRegionID(raw, &x)
 			v.ID = x
 		case 2:
 			raw, _ := f.Raw()
@@ -2114,12 +2114,12 @@ func takeLinkedRegion(b []byte, v *LinkedRegion) (err error) {
 		case 3:
 			_, raw := f.Raw()
 			var x Serial
-			err = takeSerial(raw, &x)
+			err = consumeSerial(raw, &x)
 			v.Has = append(v.Has, x)
 		case 4:
 			_, raw := f.Raw()
 			var x Serial
-			err = takeSerial(raw, &x)
+			err = consumeSerial(raw, &x)
 			v.Purged = append(v.Purged, x)
 		default:
 			err = unknownField(f)
@@ -2134,7 +2134,7 @@ func (v *Region) body(b []byte) []byte { return putRegion(b, v) }
 // decodeRegion decodes the message Region. Bytes alias b, unless their field is copied.
 func decodeRegion(b []byte) (none Region, _ error) {
 	var v Region
-	if err := takeRegion(b, &v); err != nil {
+	if err := consumeRegion(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -2177,7 +2177,7 @@ func putRegion(b []byte, v *Region) []byte {
 	return b
 }
 
-func takeRegion(b []byte, v *Region) (err error) {
+func consumeRegion(b []byte, v *Region) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2189,7 +2189,7 @@ func takeRegion(b []byte, v *Region) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x RegionID
-			err = takeRegionID(raw, &x)
+			err = consumeRegionID(raw, &x)
 			v.ID = x
 		case 2:
 			raw, _ := f.Raw()
@@ -2200,17 +2200,17 @@ func takeRegion(b []byte, v *Region) (err error) {
 		case 4:
 			_, raw := f.Raw()
 			var x LinkedRegion
-			err = takeLinkedRegion(raw, &x)
+			err = consumeLinkedRegion(raw, &x)
 			v.Others = append(v.Others, x)
 		case 5:
 			_, raw := f.Raw()
 			var x Origin
-			err = takeOrigin(raw, &x)
+			err = consumeOrigin(raw, &x)
 			v.Origins = append(v.Origins, x)
 		case 6:
 			_, raw := f.Raw()
 			var x Serial
-			err = takeSerial(raw, &x)
+			err = consumeSerial(raw, &x)
 			v.Purged = append(v.Purged, x)
 		case 7:
 			raw, _ := f.Raw()
@@ -2224,7 +2224,7 @@ func takeRegion(b []byte, v *Region) (err error) {
 		case 10:
 			_, raw := f.Raw()
 			var x Staged
-			err = takeStaged(raw, &x)
+			err = consumeStaged(raw, &x)
 			v.Stage = x
 		case 11:
 			_, raw := f.Raw()
@@ -2253,7 +2253,7 @@ func putSerial(b []byte, v *Serial) []byte {
 	return b
 }
 
-func takeSerial(b []byte, v *Serial) (err error) {
+func consumeSerial(b []byte, v *Serial) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2290,7 +2290,7 @@ func putOrigin(b []byte, v *Origin) []byte {
 	return b
 }
 
-func takeOrigin(b []byte, v *Origin) (err error) {
+func consumeOrigin(b []byte, v *Origin) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2318,7 +2318,7 @@ func takeOrigin(b []byte, v *Origin) (err error) {
 			v.Eras = meter.Grow(b, v.Eras, 1)
 			_, raw := f.Raw()
 			var x OriginEra
-			err = takeOriginEra(raw, &x)
+			err = consumeOriginEra(raw, &x)
 			v.Eras = append(v.Eras, x)
 		default:
 			err = unknownField(f)
@@ -2333,7 +2333,7 @@ func putOriginEra(b []byte, v *OriginEra) []byte {
 	return b
 }
 
-func takeOriginEra(b []byte, v *OriginEra) (err error) {
+func consumeOriginEra(b []byte, v *OriginEra) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2361,7 +2361,7 @@ func (v clientRecord) body(b []byte) []byte { return putClientRecord(b, &v) }
 // decodeClient decodes the message ClientRecord. Bytes alias b, unless their field is copied.
 func decodeClient(b []byte) (none clientRecord, _ error) {
 	var v clientRecord
-	if err := takeClientRecord(b, &v); err != nil {
+	if err := consumeClientRecord(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -2378,7 +2378,7 @@ func putClientRecord(b []byte, v *clientRecord) []byte {
 	return b
 }
 
-func takeClientRecord(b []byte, v *clientRecord) (err error) {
+func consumeClientRecord(b []byte, v *clientRecord) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2413,7 +2413,7 @@ func takeClientRecord(b []byte, v *clientRecord) (err error) {
 // decodeOutcome decodes the message OutcomeRecord. Bytes alias b, unless their field is copied.
 func decodeOutcome(b []byte) (none outcomeRecord, _ error) {
 	var v outcomeRecord
-	if err := takeOutcomeRecord(b, &v); err != nil {
+	if err := consumeOutcomeRecord(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -2432,7 +2432,7 @@ func putOutcomeRecord(b []byte, v *outcomeRecord) []byte {
 	return b
 }
 
-func takeOutcomeRecord(b []byte, v *outcomeRecord) (err error) {
+func consumeOutcomeRecord(b []byte, v *outcomeRecord) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2444,7 +2444,7 @@ func takeOutcomeRecord(b []byte, v *outcomeRecord) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.attempt = x
 		case 2:
 			var x bool
@@ -2477,7 +2477,7 @@ func putStateRecord(b []byte, v *stateRecord) []byte {
 	return b
 }
 
-func takeStateRecord(b []byte, v *stateRecord) (err error) {
+func consumeStateRecord(b []byte, v *stateRecord) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2499,7 +2499,7 @@ func takeStateRecord(b []byte, v *stateRecord) (err error) {
 		case 4:
 			_, raw := f.Raw()
 			var x Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.version = x
 		case 5:
 			_, raw := f.Raw()
@@ -2528,7 +2528,7 @@ func putDeviceRecord(b []byte, v *deviceRecord) []byte {
 	return b
 }
 
-func takeDeviceRecord(b []byte, v *deviceRecord) (err error) {
+func consumeDeviceRecord(b []byte, v *deviceRecord) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2550,7 +2550,7 @@ func takeDeviceRecord(b []byte, v *deviceRecord) (err error) {
 		case 4:
 			_, raw := f.Raw()
 			var x incarnation
-			err = takeOpening(raw, &x)
+			err = consumeOpening(raw, &x)
 			v.incarnations = append(v.incarnations, x)
 		case 21:
 			raw, _ := f.Raw()
@@ -2565,7 +2565,7 @@ func takeDeviceRecord(b []byte, v *deviceRecord) (err error) {
 // decodeReceiptRecord decodes the message ReceiptRecord. Bytes alias b, unless their field is copied.
 func decodeReceiptRecord(b []byte) (none receiptRecord, _ error) {
 	var v receiptRecord
-	if err := takeReceiptRecord(b, &v); err != nil {
+	if err := consumeReceiptRecord(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -2584,7 +2584,7 @@ func putReceiptRecord(b []byte, v *receiptRecord) []byte {
 	return b
 }
 
-func takeReceiptRecord(b []byte, v *receiptRecord) (err error) {
+func consumeReceiptRecord(b []byte, v *receiptRecord) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2612,7 +2612,7 @@ func takeReceiptRecord(b []byte, v *receiptRecord) (err error) {
 		case 6:
 			_, raw := f.Raw()
 			var x Receipt
-			err = takeReceipt(raw, &x)
+			err = consumeReceipt(raw, &x)
 			v.receipt = x
 		default:
 			err = unknownField(f)
@@ -2627,7 +2627,7 @@ func (v regionRow) body(b []byte) []byte { return putRegionRow(b, &v) }
 // decodeRegionRow decodes the message RegionRow. Bytes alias b, unless their field is copied.
 func decodeRegionRow(b []byte) (none regionRow, _ error) {
 	var v regionRow
-	if err := takeRegionRow(b, &v); err != nil {
+	if err := consumeRegionRow(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -2639,7 +2639,7 @@ func putRegionRow(b []byte, v *regionRow) []byte {
 	return b
 }
 
-func takeRegionRow(b []byte, v *regionRow) (err error) {
+func consumeRegionRow(b []byte, v *regionRow) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2667,7 +2667,7 @@ func putID(b []byte, v *ID) []byte {
 	return b
 }
 
-func takeID(b []byte, v *ID) (err error) {
+func consumeID(b []byte, v *ID) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2696,7 +2696,7 @@ func putAttempt(b []byte, v *Attempt) []byte {
 	return b
 }
 
-func takeAttempt(b []byte, v *Attempt) (err error) {
+func consumeAttempt(b []byte, v *Attempt) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2733,7 +2733,7 @@ func putRead(b []byte, v *Read) []byte {
 	return b
 }
 
-func takeRead(b []byte, v *Read, c decoding) (err error) {
+func consumeRead(b []byte, v *Read, c decoding) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2757,7 +2757,7 @@ func takeRead(b []byte, v *Read, c decoding) (err error) {
 		case 4:
 			_, raw := f.Raw()
 			var x Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Version = x
 		default:
 			err = unknownField(f)
@@ -2776,7 +2776,7 @@ func putWrite(b []byte, v *Write) []byte {
 	return b
 }
 
-func takeWrite(b []byte, v *Write, c decoding) (err error) {
+func consumeWrite(b []byte, v *Write, c decoding) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2829,7 +2829,7 @@ func putOperation(b []byte, v *Operation) []byte {
 	return b
 }
 
-func takeOperation(b []byte, v *Operation, c decoding) (err error) {
+func consumeOperation(b []byte, v *Operation, c decoding) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2899,7 +2899,7 @@ func putDecision(b []byte, v *Decision) []byte {
 	return b
 }
 
-func takeDecision(b []byte, v *Decision, c decoding) (err error) {
+func consumeDecision(b []byte, v *Decision, c decoding) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2911,23 +2911,23 @@ func takeDecision(b []byte, v *Decision, c decoding) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Attempt = x
 		case 2:
 			_, raw := f.Raw()
 			var x Read
-			err = takeRead(raw, &x, c)
+			err = consumeRead(raw, &x, c)
 			v.Reads = append(v.Reads, x)
 		case 3:
 			_, raw := f.Raw()
 			var x Write
-			err = takeWrite(raw, &x, c.nextWrite(v))
+			err = consumeWrite(raw, &x, c.nextWrite(v))
 			v.Writes = append(v.Writes, x)
 		case 4:
 			v.Ops = meter.Grow(b, v.Ops, 1)
 			_, raw := f.Raw()
 			var x Operation
-			err = takeOperation(raw, &x, c)
+			err = consumeOperation(raw, &x, c)
 			v.Ops = append(v.Ops, x)
 		case 5:
 			v.HasReply = true
@@ -2949,7 +2949,7 @@ func takeDecision(b []byte, v *Decision, c decoding) (err error) {
 			v.Checks = meter.Grow(b, v.Checks, 1)
 			_, raw := f.Raw()
 			var x Check
-			err = takeCheck(raw, &x)
+			err = consumeCheck(raw, &x)
 			v.Checks = append(v.Checks, x)
 		case 7:
 			if !(c.format >= formatV3) {
@@ -2958,7 +2958,7 @@ func takeDecision(b []byte, v *Decision, c decoding) (err error) {
 			}
 			_, raw := f.Raw()
 			var x Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Call = x
 		default:
 			err = unknownField(f)
@@ -2983,7 +2983,7 @@ func putPrepare(b []byte, v *Prepare) []byte {
 	return b
 }
 
-func takePrepare(b []byte, v *Prepare) (err error) {
+func consumePrepare(b []byte, v *Prepare) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2995,7 +2995,7 @@ func takePrepare(b []byte, v *Prepare) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x Decision
-			err = takeDecision(raw, &x, *new(decoding))
+			err = consumeDecision(raw, &x, *new(decoding))
 			v.Share = x
 		case 2:
 			raw, _ := f.Raw()
@@ -3030,7 +3030,7 @@ func putConclude(b []byte, v *Conclude) []byte {
 	return b
 }
 
-func takeConclude(b []byte, v *Conclude, c decoding) (err error) {
+func consumeConclude(b []byte, v *Conclude, c decoding) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3077,7 +3077,7 @@ func (v Finish) body(b []byte) []byte { return putFinish(b, &v) }
 // decodeFinish decodes the message Finish. Bytes alias b, unless their field is copied.
 func decodeFinish(b []byte) (none Finish, _ error) {
 	var v Finish
-	if err := takeFinish(b, &v); err != nil {
+	if err := consumeFinish(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -3097,7 +3097,7 @@ func putFinish(b []byte, v *Finish) []byte {
 	return b
 }
 
-func takeFinish(b []byte, v *Finish) (err error) {
+func consumeFinish(b []byte, v *Finish) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3109,7 +3109,7 @@ func takeFinish(b []byte, v *Finish) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Attempt = x
 		case 2:
 			raw, _ := f.Raw()
@@ -3139,7 +3139,7 @@ func (v Abort) body(b []byte) []byte { return putAbort(b, &v) }
 // decodeAbort decodes the message Abort. Bytes alias b, unless their field is copied.
 func decodeAbort(b []byte) (none Abort, _ error) {
 	var v Abort
-	if err := takeAbort(b, &v); err != nil {
+	if err := consumeAbort(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -3158,7 +3158,7 @@ func putAbort(b []byte, v *Abort) []byte {
 	return b
 }
 
-func takeAbort(b []byte, v *Abort) (err error) {
+func consumeAbort(b []byte, v *Abort) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3170,7 +3170,7 @@ func takeAbort(b []byte, v *Abort) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Attempt = x
 		case 2:
 			raw, _ := f.Raw()
@@ -3201,7 +3201,7 @@ func putPeek(b []byte, v *Peek) []byte {
 	return b
 }
 
-func takePeek(b []byte, v *Peek) (err error) {
+func consumePeek(b []byte, v *Peek) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3213,7 +3213,7 @@ func takePeek(b []byte, v *Peek) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x ID
-			err = takeID(raw, &x)
+			err = consumeID(raw, &x)
 			v.ID = x
 		case 2:
 			raw, _ := f.Raw()
@@ -3236,7 +3236,7 @@ func putSettled(b []byte, v *Settled) []byte {
 	return b
 }
 
-func takeSettled(b []byte, v *Settled) (err error) {
+func consumeSettled(b []byte, v *Settled) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3248,7 +3248,7 @@ func takeSettled(b []byte, v *Settled) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x Attempt
-			err = takeAttempt(raw, &x)
+			err = consumeAttempt(raw, &x)
 			v.Attempt = x
 		default:
 			err = unknownField(f)
@@ -3263,7 +3263,7 @@ func (v Tally) body(b []byte) []byte { return putTally(b, &v) }
 // decodeTally decodes the message Tally. Bytes alias b, unless their field is copied.
 func decodeTally(b []byte) (none Tally, _ error) {
 	var v Tally
-	if err := takeTally(b, &v); err != nil {
+	if err := consumeTally(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -3287,7 +3287,7 @@ func putTally(b []byte, v *Tally) []byte {
 	return b
 }
 
-func takeTally(b []byte, v *Tally) (err error) {
+func consumeTally(b []byte, v *Tally) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3336,7 +3336,7 @@ func (v Tallies) Append(b []byte) []byte { return putTallies(b, &v) }
 // DecodeTallies decodes the message Tallies. Bytes alias b, unless their field is copied.
 func DecodeTallies(b []byte) (none Tallies, _ error) {
 	var v Tallies
-	if err := takeTallies(b, &v); err != nil {
+	if err := consumeTallies(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -3350,7 +3350,7 @@ func putTallies(b []byte, v *Tallies) []byte {
 	return b
 }
 
-func takeTallies(b []byte, v *Tallies) (err error) {
+func consumeTallies(b []byte, v *Tallies) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3362,7 +3362,7 @@ func takeTallies(b []byte, v *Tallies) (err error) {
 		case 1:
 			_, raw := f.Raw()
 			var x Tally
-			err = takeTally(raw, &x)
+			err = consumeTally(raw, &x)
 			v.All = append(v.All, x)
 		default:
 			err = unknownField(f)
@@ -3374,7 +3374,7 @@ func takeTallies(b []byte, v *Tallies) (err error) {
 // decodeDelta decodes the message Delta. Bytes alias b, unless their field is copied.
 func decodeDelta(b []byte) (none Delta, _ error) {
 	var v Delta
-	if err := takeDelta(b, &v); err != nil {
+	if err := consumeDelta(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -3388,7 +3388,7 @@ func putDelta(b []byte, v *Delta) []byte {
 	return b
 }
 
-func takeDelta(b []byte, v *Delta) (err error) {
+func consumeDelta(b []byte, v *Delta) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3426,7 +3426,7 @@ func putHead(b []byte, v *head) []byte {
 	return b
 }
 
-func takeHead(b []byte, v *head) (err error) {
+func consumeHead(b []byte, v *head) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3459,7 +3459,7 @@ func putEra(b []byte, v *deltaSegment) []byte {
 	return b
 }
 
-func takeEra(b []byte, v *deltaSegment) (err error) {
+func consumeEra(b []byte, v *deltaSegment) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3489,7 +3489,7 @@ func putTimes(b []byte, v *deviceTimes) []byte {
 	return b
 }
 
-func takeTimes(b []byte, v *deviceTimes) (err error) {
+func consumeTimes(b []byte, v *deviceTimes) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -3527,7 +3527,7 @@ func putOpening(b []byte, v *incarnation) []byte {
 	return b
 }
 
-func takeOpening(b []byte, v *incarnation) (err error) {
+func consumeOpening(b []byte, v *incarnation) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

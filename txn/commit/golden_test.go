@@ -96,7 +96,7 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "DeviceRecord", func() []byte {
 		return deviceRecord{deviceKey{id: 7}, device{incarnations: []incarnation{{name: crdt.FirstOpening, bytes: 90, denied: 1}}}, true}.body(nil)
 	}, func(b []byte) (r deviceRecord, err error) {
-		err = takeDeviceRecord(b, &r)
+		err = consumeDeviceRecord(b, &r)
 		return r, err
 	})
 

@@ -75,11 +75,11 @@ func (d *capturedDevices) write(e *recordWriter) {
 	e.err = cmp.Or(e.err, err)
 }
 
-func (d *devices) readTimes(b []byte) error { return takeTimes(b, &d.times) }
+func (d *devices) readTimes(b []byte) error { return consumeTimes(b, &d.times) }
 
 func (d *devices) readDevice(b []byte) error {
 	var r deviceRecord
-	err := takeDeviceRecord(b, &r)
+	err := consumeDeviceRecord(b, &r)
 	if r.isExpired {
 		d.expired = append(d.expired, r)
 		return err

@@ -163,7 +163,7 @@ func eachStateRecord(r io.Reader, each func(stateRecord) bool) error {
 		}
 
 		var s stateRecord
-		if err := takeStateRecord(body, &s); err != nil {
+		if err := consumeStateRecord(body, &s); err != nil {
 			return fmt.Errorf("%w: a state: %w", ErrSnapshot, err)
 		}
 		if !each(s) {
@@ -177,7 +177,7 @@ func (p *parts) readRecord(tag uint64, b []byte) error {
 	switch tag {
 	case recHead:
 		h := head{nextClient: p.outcomes.nextClient}
-		err := takeHead(b, &h)
+		err := consumeHead(b, &h)
 		p.progress.restore(Point{h.pos, h.hash})
 		p.outcomes.restoreNextClient(h.nextClient)
 		return err
@@ -218,7 +218,7 @@ func (p *parts) readRecord(tag uint64, b []byte) error {
 
 func (s *states) readState(b []byte) error {
 	var r stateRecord
-	err := takeStateRecord(b, &r)
+	err := consumeStateRecord(b, &r)
 	s.put(r.StateKey, r.state)
 	return err
 }

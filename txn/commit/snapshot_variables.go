@@ -122,7 +122,7 @@ func (v *variables) readOutboxDelta(b []byte) error {
 // readSegment reads the start of a segment of the recent deltas. pos is the position of the snapshot.
 func (p *recentDeltas) readSegment(b []byte, pos uint64) error {
 	e := &deltaSegment{}
-	err := takeEra(b, e)
+	err := consumeEra(b, e)
 	if n := len(p.segments); err == nil && (n == maxSegments || e.after >= pos || n > 0 && p.segments[n-1].after >= e.after) {
 		err = fmt.Errorf("%w: a segment of recent deltas after %d", errMalformed, e.after)
 	}

@@ -129,7 +129,7 @@ func decodeTwoPhaseCommand(tag protowire.Number, b []byte, format byte) (Command
 
 	if tag == tagPrepare || tag == tagConclude {
 		var c Conclude
-		err := takeConclude(b, &c, decoding{format: format})
+		err := consumeConclude(b, &c, decoding{format: format})
 		ledgers := c.Participants
 		switch {
 		case err != nil:

@@ -87,7 +87,7 @@ func decode(b []byte) (*deadLetter, error) {
 		return nil, nil
 	}
 	l := &deadLetter{size: len(b)}
-	return l, takeDeadLetter(b, l)
+	return l, consumeDeadLetter(b, l)
 }
 
 // compare orders dead letters, oldest first.

@@ -27,7 +27,7 @@ func putDeadLetter(b []byte, v *deadLetter) []byte {
 	return b
 }
 
-func takeDeadLetter(b []byte, v *deadLetter) (err error) {
+func consumeDeadLetter(b []byte, v *deadLetter) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

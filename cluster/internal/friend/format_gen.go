@@ -34,7 +34,7 @@ func putUnit(b []byte, v *Unit) []byte {
 	return b
 }
 
-func takeUnit(b []byte, v *Unit) (err error) {
+func consumeUnit(b []byte, v *Unit) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -79,7 +79,7 @@ func takeUnit(b []byte, v *Unit) (err error) {
 				return bad
 			}
 			var x Need
-			err = takeNeed(raw, &x)
+			err = consumeNeed(raw, &x)
 			v.Needs = append(v.Needs, x)
 		case 6:
 			raw, bad := f.Bytes()
@@ -114,7 +114,7 @@ func putNeed(b []byte, v *Need) []byte {
 	return b
 }
 
-func takeNeed(b []byte, v *Need) (err error) {
+func consumeNeed(b []byte, v *Need) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -161,7 +161,7 @@ func (v *Statement) Append(b []byte) []byte { return putStatement(b, v) }
 // DecodeStatement decodes the message Statement. Bytes alias b, unless their field is copied.
 func DecodeStatement(b []byte) (none *Statement, _ error) {
 	var v Statement
-	if err := takeStatement(b, &v); err != nil {
+	if err := consumeStatement(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -187,7 +187,7 @@ func putStatement(b []byte, v *Statement) []byte {
 	return b
 }
 
-func takeStatement(b []byte, v *Statement) (err error) {
+func consumeStatement(b []byte, v *Statement) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -233,7 +233,7 @@ func takeStatement(b []byte, v *Statement) (err error) {
 				return bad
 			}
 			var x Receipt
-			err = takeReceipt(raw, &x)
+			err = consumeReceipt(raw, &x)
 			v.Receipts = append(v.Receipts, x)
 		case 7:
 			raw, bad := f.Bytes()
@@ -269,7 +269,7 @@ func putReceipt(b []byte, v *Receipt) []byte {
 	return b
 }
 
-func takeReceipt(b []byte, v *Receipt) (err error) {
+func consumeReceipt(b []byte, v *Receipt) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -302,7 +302,7 @@ func (v *Stated) Append(b []byte) []byte { return putStated(b, v) }
 // DecodeStated decodes the message Stated. Bytes alias b, unless their field is copied.
 func DecodeStated(b []byte) (none Stated, _ error) {
 	var v Stated
-	if err := takeStated(b, &v); err != nil {
+	if err := consumeStated(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -314,7 +314,7 @@ func putStated(b []byte, v *Stated) []byte {
 	return b
 }
 
-func takeStated(b []byte, v *Stated) (err error) {
+func consumeStated(b []byte, v *Stated) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -345,7 +345,7 @@ func (v *Message) Append(b []byte) []byte { return putMessage(b, v) }
 // DecodeMessage decodes the message Message. Bytes alias b, unless their field is copied.
 func DecodeMessage(b []byte) (none Message, _ error) {
 	var v Message
-	if err := takeMessage(b, &v); err != nil {
+	if err := consumeMessage(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -372,7 +372,7 @@ func putMessage(b []byte, v *Message) []byte {
 	return b
 }
 
-func takeMessage(b []byte, v *Message) (err error) {
+func consumeMessage(b []byte, v *Message) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -389,7 +389,7 @@ func takeMessage(b []byte, v *Message) (err error) {
 				return bad
 			}
 			var x Hello
-			err = takeHello(raw, &x)
+			err = consumeHello(raw, &x)
 			v.Hello = new(x)
 		case 2:
 			if v.Inventory != nil {
@@ -400,7 +400,7 @@ func takeMessage(b []byte, v *Message) (err error) {
 				return bad
 			}
 			var x Inventory
-			err = takeInventory(raw, &x)
+			err = consumeInventory(raw, &x)
 			v.Inventory = new(x)
 		case 3:
 			if len(v.Stated) >= MaxBatch {
@@ -411,7 +411,7 @@ func takeMessage(b []byte, v *Message) (err error) {
 				return bad
 			}
 			var x Stated
-			err = takeStated(raw, &x)
+			err = consumeStated(raw, &x)
 			v.Stated = append(v.Stated, x)
 		case 4:
 			if len(v.Units) >= MaxBatch {
@@ -448,7 +448,7 @@ func putHello(b []byte, v *Hello) []byte {
 	return b
 }
 
-func takeHello(b []byte, v *Hello) (err error) {
+func consumeHello(b []byte, v *Hello) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -490,7 +490,7 @@ func putInventory(b []byte, v *Inventory) []byte {
 	return b
 }
 
-func takeInventory(b []byte, v *Inventory) (err error) {
+func consumeInventory(b []byte, v *Inventory) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -507,7 +507,7 @@ func takeInventory(b []byte, v *Inventory) (err error) {
 				return bad
 			}
 			var x Have
-			err = takeHave(raw, &x)
+			err = consumeHave(raw, &x)
 			v.Haves = append(v.Haves, x)
 		}
 	}
@@ -526,7 +526,7 @@ func putHave(b []byte, v *Have) []byte {
 	return b
 }
 
-func takeHave(b []byte, v *Have) (err error) {
+func consumeHave(b []byte, v *Have) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -581,7 +581,7 @@ func (v *Request) Append(b []byte) []byte { return putRequest(b, v) }
 // DecodeRequest decodes the message Request. Bytes alias b, unless their field is copied.
 func DecodeRequest(b []byte) (none Request, _ error) {
 	var v Request
-	if err := takeRequest(b, &v); err != nil {
+	if err := consumeRequest(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -603,7 +603,7 @@ func putRequest(b []byte, v *Request) []byte {
 	return b
 }
 
-func takeRequest(b []byte, v *Request) (err error) {
+func consumeRequest(b []byte, v *Request) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -640,7 +640,7 @@ func takeRequest(b []byte, v *Request) (err error) {
 				return bad
 			}
 			var x Want
-			err = takeWant(raw, &x)
+			err = consumeWant(raw, &x)
 			v.Wants = append(v.Wants, x)
 		case 4:
 			if len(v.Units) >= MaxBatch {
@@ -663,7 +663,7 @@ func putWant(b []byte, v *Want) []byte {
 	return b
 }
 
-func takeWant(b []byte, v *Want) (err error) {
+func consumeWant(b []byte, v *Want) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -700,7 +700,7 @@ func (v *Answer) Append(b []byte) []byte { return putAnswer(b, v) }
 // DecodeAnswer decodes the message Answer. Bytes alias b, unless their field is copied.
 func DecodeAnswer(b []byte) (none Answer, _ error) {
 	var v Answer
-	if err := takeAnswer(b, &v); err != nil {
+	if err := consumeAnswer(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -717,7 +717,7 @@ func putAnswer(b []byte, v *Answer) []byte {
 	return b
 }
 
-func takeAnswer(b []byte, v *Answer) (err error) {
+func consumeAnswer(b []byte, v *Answer) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -749,7 +749,7 @@ func takeAnswer(b []byte, v *Answer) (err error) {
 				return bad
 			}
 			var x Result
-			err = takeResult(raw, &x)
+			err = consumeResult(raw, &x)
 			v.Results = append(v.Results, x)
 		}
 	}
@@ -768,7 +768,7 @@ func putResult(b []byte, v *Result) []byte {
 	return b
 }
 
-func takeResult(b []byte, v *Result) (err error) {
+func consumeResult(b []byte, v *Result) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -838,7 +838,7 @@ func (v *Identity) Append(b []byte) []byte { return putIdentity(b, v) }
 // DecodeIdentity decodes the message Identity. Bytes alias b, unless their field is copied.
 func DecodeIdentity(b []byte) (none Identity, _ error) {
 	var v Identity
-	if err := takeIdentity(b, &v); err != nil {
+	if err := consumeIdentity(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -857,7 +857,7 @@ func putIdentity(b []byte, v *Identity) []byte {
 	return b
 }
 
-func takeIdentity(b []byte, v *Identity) (err error) {
+func consumeIdentity(b []byte, v *Identity) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -901,7 +901,7 @@ func takeIdentity(b []byte, v *Identity) (err error) {
 				return bad
 			}
 			var x Share
-			err = takeShare(raw, &x)
+			err = consumeShare(raw, &x)
 			v.Shares = append(v.Shares, x)
 		}
 	}
@@ -919,7 +919,7 @@ func putShare(b []byte, v *Share) []byte {
 	return b
 }
 
-func takeShare(b []byte, v *Share) (err error) {
+func consumeShare(b []byte, v *Share) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -976,7 +976,7 @@ func (v *Carried) Append(b []byte) []byte { return putCarried(b, v) }
 // DecodeCarried decodes the message Carried. Bytes alias b, unless their field is copied.
 func DecodeCarried(b []byte) (none Carried, _ error) {
 	var v Carried
-	if err := takeCarried(b, &v); err != nil {
+	if err := consumeCarried(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -989,7 +989,7 @@ func putCarried(b []byte, v *Carried) []byte {
 	return b
 }
 
-func takeCarried(b []byte, v *Carried) (err error) {
+func consumeCarried(b []byte, v *Carried) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

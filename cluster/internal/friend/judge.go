@@ -167,7 +167,7 @@ func Open(signed []byte) (unit Opened, err error) {
 	if len(signed) > MaxUnit {
 		return unit, wire.ErrTooLarge
 	}
-	if err := takeUnit(grant.Body(signed), &unit.Unit); err != nil {
+	if err := consumeUnit(grant.Body(signed), &unit.Unit); err != nil {
 		return unit, err
 	}
 	if len(unit.Changes) == 0 || len(unit.Bases) != len(unit.Changes) || !IsUnit(unit.Changes) {

@@ -26,7 +26,7 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Unit", func(p Unit) []byte {
 		p.Changes = []commit.Change{change}
 		return p.Append(nil)
-	}, takeUnit)
+	}, consumeUnit)
 
 	decodetest.Golden(t, "Statement", func(s Statement) []byte {
 		s.Receipts = []Receipt{{crdt.FirstOverlay, commit.Receipt{Count: 3}}}

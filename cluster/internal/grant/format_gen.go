@@ -13,7 +13,7 @@ func (v Bulletin) Append(b []byte) []byte { return putBulletin(b, &v) }
 // DecodeBulletin decodes the message Bulletin. Bytes alias b, unless their field is copied.
 func DecodeBulletin(b []byte) (none Bulletin, _ error) {
 	var v Bulletin
-	if err := takeBulletin(b, &v); err != nil {
+	if err := consumeBulletin(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -33,7 +33,7 @@ func putBulletin(b []byte, v *Bulletin) []byte {
 	return b
 }
 
-func takeBulletin(b []byte, v *Bulletin) (err error) {
+func consumeBulletin(b []byte, v *Bulletin) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -59,7 +59,7 @@ func takeBulletin(b []byte, v *Bulletin) (err error) {
 				return bad
 			}
 			var x Revocation
-			err = takeRevocation(raw, &x)
+			err = consumeRevocation(raw, &x)
 			v.Revocations = append(v.Revocations, x)
 		case 4:
 			raw, bad := f.Bytes()
@@ -67,7 +67,7 @@ func takeBulletin(b []byte, v *Bulletin) (err error) {
 				return bad
 			}
 			var x Point
-			err = takePoint(raw, &x)
+			err = consumePoint(raw, &x)
 			v.Lineage = append(v.Lineage, x)
 		}
 	}
@@ -82,7 +82,7 @@ func putRevocation(b []byte, v *Revocation) []byte {
 	return b
 }
 
-func takeRevocation(b []byte, v *Revocation) (err error) {
+func consumeRevocation(b []byte, v *Revocation) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -113,7 +113,7 @@ func (v Point) Append(b []byte) []byte { return putPoint(b, &v) }
 // DecodePoint decodes the message Point. Bytes alias b, unless their field is copied.
 func DecodePoint(b []byte) (none Point, _ error) {
 	var v Point
-	if err := takePoint(b, &v); err != nil {
+	if err := consumePoint(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -127,7 +127,7 @@ func putPoint(b []byte, v *Point) []byte {
 	return b
 }
 
-func takePoint(b []byte, v *Point) (err error) {
+func consumePoint(b []byte, v *Point) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -158,7 +158,7 @@ func (v Certificate) Append(b []byte) []byte { return putCertificate(b, &v) }
 // DecodeCertificate decodes the message Certificate. Bytes alias b, unless their field is copied.
 func DecodeCertificate(b []byte) (none Certificate, _ error) {
 	var v Certificate
-	if err := takeCertificate(b, &v); err != nil {
+	if err := consumeCertificate(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -172,7 +172,7 @@ func putCertificate(b []byte, v *Certificate) []byte {
 	return b
 }
 
-func takeCertificate(b []byte, v *Certificate) (err error) {
+func consumeCertificate(b []byte, v *Certificate) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -215,7 +215,7 @@ func (v Scope) Append(b []byte) []byte { return putScope(b, &v) }
 // DecodeScope decodes the message Scope. Bytes alias b, unless their field is copied.
 func DecodeScope(b []byte) (none Scope, _ error) {
 	var v Scope
-	if err := takeScope(b, &v); err != nil {
+	if err := consumeScope(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -228,7 +228,7 @@ func putScope(b []byte, v *Scope) []byte {
 	return b
 }
 
-func takeScope(b []byte, v *Scope) (err error) {
+func consumeScope(b []byte, v *Scope) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -265,7 +265,7 @@ func (v Grant) Append(b []byte) []byte { return putGrant(b, &v) }
 // DecodeGrant decodes the message Grant. Bytes alias b, unless their field is copied.
 func DecodeGrant(b []byte) (none Grant, _ error) {
 	var v Grant
-	if err := takeGrant(b, &v); err != nil {
+	if err := consumeGrant(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -281,7 +281,7 @@ func putGrant(b []byte, v *Grant) []byte {
 	return b
 }
 
-func takeGrant(b []byte, v *Grant) (err error) {
+func consumeGrant(b []byte, v *Grant) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -301,7 +301,7 @@ func takeGrant(b []byte, v *Grant) (err error) {
 				return bad
 			}
 			var x Scope
-			err = takeScope(raw, &x)
+			err = consumeScope(raw, &x)
 			v.Scope = x
 		case 3:
 			raw, bad := f.Bool()

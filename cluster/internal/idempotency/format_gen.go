@@ -12,7 +12,7 @@ func (v bucket) append(b []byte) []byte { return putBucket(b, &v) }
 // decodeBucket decodes the message Bucket. Bytes alias b, unless their field is copied.
 func decodeBucket(b []byte) (none bucket, _ error) {
 	var v bucket
-	if err := takeBucket(b, &v); err != nil {
+	if err := consumeBucket(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -26,7 +26,7 @@ func putBucket(b []byte, v *bucket) []byte {
 	return b
 }
 
-func takeBucket(b []byte, v *bucket) (err error) {
+func consumeBucket(b []byte, v *bucket) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -40,7 +40,7 @@ func takeBucket(b []byte, v *bucket) (err error) {
 				return bad
 			}
 			var x entry
-			err = takeEntry(raw, &x)
+			err = consumeEntry(raw, &x)
 			v.entries = append(v.entries, x)
 		}
 	}
@@ -65,7 +65,7 @@ func putEntry(b []byte, v *entry) []byte {
 	return b
 }
 
-func takeEntry(b []byte, v *entry) (err error) {
+func consumeEntry(b []byte, v *entry) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -15,7 +15,7 @@ func (v *request) body(b []byte) []byte { return putRequest(b, v) }
 // decodeRequest decodes the message Request. Bytes alias b, unless their field is copied.
 func decodeRequest(b []byte) (none request, _ error) {
 	var v request
-	if err := takeRequest(b, &v); err != nil {
+	if err := consumeRequest(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -35,7 +35,7 @@ func putRequest(b []byte, v *request) []byte {
 	return b
 }
 
-func takeRequest(b []byte, v *request) (err error) {
+func consumeRequest(b []byte, v *request) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -49,7 +49,7 @@ func takeRequest(b []byte, v *request) (err error) {
 				return bad
 			}
 			var x commit.RegionID
-			err = takeRegionID(raw, &x)
+			err = consumeRegionID(raw, &x)
 			v.from = x
 		case 2:
 			raw, bad := f.Bytes()
@@ -69,7 +69,7 @@ func takeRequest(b []byte, v *request) (err error) {
 				return bad
 			}
 			var x commit.Serial
-			err = takeSerial(raw, &x)
+			err = consumeSerial(raw, &x)
 			v.has = append(v.has, x)
 		case 4:
 			raw, bad := f.Uint()
@@ -83,7 +83,7 @@ func takeRequest(b []byte, v *request) (err error) {
 				return bad
 			}
 			var x commit.Transfer
-			err = takeTransfer(raw, &x)
+			err = consumeTransfer(raw, &x)
 			v.staged = x
 		}
 	}
@@ -96,7 +96,7 @@ func (v *frame) body(b []byte) []byte { return putFrame(b, v) }
 // decodeFrame decodes the message Frame. Bytes alias b, unless their field is copied.
 func decodeFrame(b []byte) (none frame, _ error) {
 	var v frame
-	if err := takeFrame(b, &v); err != nil {
+	if err := consumeFrame(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -114,7 +114,7 @@ func putFrame(b []byte, v *frame) []byte {
 	return b
 }
 
-func takeFrame(b []byte, v *frame) (err error) {
+func consumeFrame(b []byte, v *frame) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -139,7 +139,7 @@ func takeFrame(b []byte, v *frame) (err error) {
 				return bad
 			}
 			var x commit.LinkError
-			err = takeRefusal(raw, &x)
+			err = consumeRefusal(raw, &x)
 			v.refusal = new(x)
 		case 3:
 			raw, bad := f.Uint()
@@ -168,7 +168,7 @@ func putSerial(b []byte, v *commit.Serial) []byte {
 	return b
 }
 
-func takeSerial(b []byte, v *commit.Serial) (err error) {
+func consumeSerial(b []byte, v *commit.Serial) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -207,7 +207,7 @@ func putRegionID(b []byte, v *commit.RegionID) []byte {
 	return b
 }
 
-func takeRegionID(b []byte, v *commit.RegionID) (err error) {
+func consumeRegionID(b []byte, v *commit.RegionID) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -265,7 +265,7 @@ func putTransfer(b []byte, v *commit.Transfer) []byte {
 	return b
 }
 
-func takeTransfer(b []byte, v *commit.Transfer) (err error) {
+func consumeTransfer(b []byte, v *commit.Transfer) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -288,7 +288,7 @@ func takeTransfer(b []byte, v *commit.Transfer) (err error) {
 				return bad
 			}
 			var x commit.Serial
-			err = takeSerial(raw, &x)
+			err = consumeSerial(raw, &x)
 			v.Start = append(v.Start, x)
 		case 3:
 			var x commit.Tag
@@ -305,7 +305,7 @@ func putRefusal(b []byte, v *commit.LinkError) []byte {
 	return b
 }
 
-func takeRefusal(b []byte, v *commit.LinkError) (err error) {
+func consumeRefusal(b []byte, v *commit.LinkError) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

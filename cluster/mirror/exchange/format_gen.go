@@ -37,7 +37,7 @@ func putMessage(b []byte, v *Message) []byte {
 	return b
 }
 
-func takeMessage(b []byte, v *Message) (err error) {
+func consumeMessage(b []byte, v *Message) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

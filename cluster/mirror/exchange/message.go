@@ -85,7 +85,7 @@ const maxView = 8 << 10
 // Decode reads a message, which aliases b. The error is a wire.ErrDecode.
 func Decode(b []byte) (*Message, error) {
 	m := new(Message)
-	if err := takeMessage(b, m); err != nil {
+	if err := consumeMessage(b, m); err != nil {
 		return nil, fmt.Errorf("a message about a view: %w", &wire.DecodeFailure{Err: err})
 	}
 	return m, nil

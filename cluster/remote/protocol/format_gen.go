@@ -48,7 +48,7 @@ func putRequest(b []byte, v *Request) []byte {
 	return b
 }
 
-func takeRequest(b []byte, v *Request) (err error) {
+func consumeRequest(b []byte, v *Request) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -236,7 +236,7 @@ func putReply(b []byte, v *Reply) []byte {
 	return b
 }
 
-func takeReply(b []byte, v *Reply) (err error) {
+func consumeReply(b []byte, v *Reply) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -348,7 +348,7 @@ func takeReply(b []byte, v *Reply) (err error) {
 // decodeNoRights decodes the message NoRights. Bytes alias b, unless their field is copied.
 func decodeNoRights(b []byte) (none *crdt.NoRights, _ error) {
 	var v crdt.NoRights
-	if err := takeNoRights(b, &v); err != nil {
+	if err := consumeNoRights(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -361,7 +361,7 @@ func putNoRights(b []byte, v *crdt.NoRights) []byte {
 	return b
 }
 
-func takeNoRights(b []byte, v *crdt.NoRights) (err error) {
+func consumeNoRights(b []byte, v *crdt.NoRights) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -395,7 +395,7 @@ func takeNoRights(b []byte, v *crdt.NoRights) (err error) {
 // decodeNotEverywhere decodes the message NotEverywhere. Bytes alias b, unless their field is copied.
 func decodeNotEverywhere(b []byte) (none *wire.NotEverywhere, _ error) {
 	var v wire.NotEverywhere
-	if err := takeNotEverywhere(b, &v); err != nil {
+	if err := consumeNotEverywhere(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -409,7 +409,7 @@ func putNotEverywhere(b []byte, v *wire.NotEverywhere) []byte {
 	return b
 }
 
-func takeNotEverywhere(b []byte, v *wire.NotEverywhere) (err error) {
+func consumeNotEverywhere(b []byte, v *wire.NotEverywhere) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -79,7 +79,7 @@ type Request struct {
 // DecodeRequest decodes a request. The error is a wire.ErrDecode and a wire.ErrNotExecuted.
 func DecodeRequest(b []byte) (*Request, error) {
 	r := new(Request)
-	if err := takeRequest(b, r); err != nil {
+	if err := consumeRequest(b, r); err != nil {
 		return nil, fmt.Errorf("a request: %w: %w", &wire.DecodeFailure{Err: err}, wire.ErrNotExecuted)
 	}
 	return r, nil
@@ -144,7 +144,7 @@ type Reply struct {
 // DecodeReply decodes a reply. The error is a wire.ErrDecode and a wire.ErrUnknown.
 func DecodeReply(b []byte) (*Reply, error) {
 	r := new(Reply)
-	if err := takeReply(b, r); err != nil {
+	if err := consumeReply(b, r); err != nil {
 		return nil, fmt.Errorf("a reply: %w: %w", &wire.DecodeFailure{Err: err}, wire.ErrUnknown)
 	}
 	return r, nil

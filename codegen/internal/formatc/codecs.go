@@ -14,7 +14,7 @@ import (
 )
 
 // This file prints format_gen.go. run calls codecs once for each package. Each message gets the encoder putName and the decoder
-// takeName, and the wrappers that its options append and decode request. writeFieldEncoder prints the code that writes one field,
+// consumeName, and the wrappers that its options append and decode request. writeFieldEncoder prints the code that writes one field,
 // and writeFieldDecoder the code that reads one. Their branches are the options that doc.go explains. In the printed code, v is
 // the message, b its bytes, f the wire.Field that was read last, and c the third parameter.
 
@@ -139,7 +139,7 @@ func (s *schema) writeWrappers(m *message) {
 
 		s.line("\n// %s decodes the message %s. Bytes alias b, unless their field is copied.", name, m.name)
 		s.line("func %s(b []byte) (none %s, _ error) {\nvar v %s", name, result, t)
-		s.line("if err := take%s(b, &v); err != nil {\nreturn none, %s\n}\nreturn %s, nil\n}", m.name, err, v)
+		s.line("if err := consume%s(b, &v); err != nil {\nreturn none, %s\n}\nreturn %s, nil\n}", m.name, err, v)
 	}
 }
 
@@ -233,7 +233,7 @@ func (s *schema) writeFieldEncoder(f *field) {
 }
 
 func (s *schema) writeDecoder(m *message) {
-	s.line("\nfunc take%s (err error) {", s.signature(m, m.decoderParamType()))
+	s.line("\nfunc consume%s (err error) {", s.signature(m, m.decoderParamType()))
 	if m.has("before") {
 		s.line("if err := %s; err != nil {\nreturn err\n}", call(m.options["before"], 0, "v", "b"))
 	}
@@ -365,7 +365,7 @@ func (s *schema) writeValueDecoder(f *field) string {
 			f.options["pass"] = "*new(" + m.decoderParamType() + ")"
 		}
 
-		s.line("var x %s\nerr = take%s(raw, &x%s)", t, m.name, thirdParam(m.decoderParamType(), f.options["pass"]))
+		s.line("var x %s\nerr = consume%s(raw, &x%s)", t, m.name, thirdParam(m.decoderParamType(), f.options["pass"]))
 		value = "x"
 	case f.has("clamp"):
 		value = t + "(min(raw, uint64(" + f.options["clamp"] + ")))"

@@ -8,7 +8,7 @@
 // wire.Field. Both have the type parameters of T.
 //
 //	func putName(b []byte, v *T) []byte
-//	func takeName(b []byte, v *T) error
+//	func consumeName(b []byte, v *T) error
 //
 // # Messages
 //

@@ -10,7 +10,7 @@ import (
 // decodeSourceFrontier decodes the message SourceFrontier. Bytes alias b, unless their field is copied.
 func decodeSourceFrontier(b []byte) (none sourceFrontier, _ error) {
 	var v sourceFrontier
-	if err := takeSourceFrontier(b, &v); err != nil {
+	if err := consumeSourceFrontier(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -26,7 +26,7 @@ func putSourceFrontier(b []byte, v *sourceFrontier) []byte {
 	return b
 }
 
-func takeSourceFrontier(b []byte, v *sourceFrontier) (err error) {
+func consumeSourceFrontier(b []byte, v *sourceFrontier) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -105,7 +105,7 @@ func putMessage(b []byte, v *message) []byte {
 	return b
 }
 
-func takeMessage(b []byte, v *message) (err error) {
+func consumeMessage(b []byte, v *message) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

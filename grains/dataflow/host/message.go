@@ -69,7 +69,7 @@ const fewSources, sourceBytes = 4096, 24
 // decodeMessage reads a message, whose batch aliases b.
 func decodeMessage(b []byte) (*message, error) {
 	m := &message{}
-	err := takeMessage(b, m)
+	err := consumeMessage(b, m)
 	if err == nil && m.From > m.To {
 		err = wire.Field{Number: 5}.Errorf("a change from %d back to %d", m.From, m.To)
 	}

@@ -13,7 +13,7 @@ func (v *Record) Append(b []byte) []byte { return putRecord(b, v) }
 // DecodeRecord decodes the message Record. Bytes alias b, unless their field is copied.
 func DecodeRecord(b []byte) (none Record, _ error) {
 	var v Record
-	if err := takeRecord(b, &v); err != nil {
+	if err := consumeRecord(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -30,7 +30,7 @@ func putRecord(b []byte, v *Record) []byte {
 	return b
 }
 
-func takeRecord(b []byte, v *Record) (err error) {
+func consumeRecord(b []byte, v *Record) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -91,7 +91,7 @@ func (v *Note) Append(b []byte) []byte { return putNote(b, v) }
 // DecodeNote decodes the message Note. Bytes alias b, unless their field is copied.
 func DecodeNote(b []byte) (none Note, _ error) {
 	var v Note
-	if err := takeNote(b, &v); err != nil {
+	if err := consumeNote(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -106,7 +106,7 @@ func putNote(b []byte, v *Note) []byte {
 	return b
 }
 
-func takeNote(b []byte, v *Note) (err error) {
+func consumeNote(b []byte, v *Note) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

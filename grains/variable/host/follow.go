@@ -110,7 +110,7 @@ func (f following) addKindsBeyond(g following, kinds map[string]bool) {
 //pb:message Share view.Share given=*slotsRead 1=Kind 2=Prefix 3=By 4=Slots,dec=c.decode
 func decodeShare(b []byte) (s view.Share, err error) {
 	var complete slotsRead
-	err = takeShare(b, &s, &complete)
+	err = consumeShare(b, &s, &complete)
 	if err == nil && !complete {
 		err = errors.New("a share without its slots")
 	}

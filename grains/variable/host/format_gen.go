@@ -12,7 +12,7 @@ import (
 // decodeNotCounted decodes the message NotCounted. Bytes alias b, unless their field is copied.
 func decodeNotCounted(b []byte) (none *NotCounted, _ error) {
 	var v NotCounted
-	if err := takeNotCounted(b, &v); err != nil {
+	if err := consumeNotCounted(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -25,7 +25,7 @@ func putNotCounted(b []byte, v *NotCounted) []byte {
 	return b
 }
 
-func takeNotCounted(b []byte, v *NotCounted) (err error) {
+func consumeNotCounted(b []byte, v *NotCounted) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -59,7 +59,7 @@ func takeNotCounted(b []byte, v *NotCounted) (err error) {
 // decodeChangeNotice decodes the message ChangeNotice. Bytes alias b, unless their field is copied.
 func decodeChangeNotice(b []byte) (none changeNotice, _ error) {
 	var v changeNotice
-	if err := takeChangeNotice(b, &v); err != nil {
+	if err := consumeChangeNotice(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -75,7 +75,7 @@ func putChangeNotice(b []byte, v *changeNotice) []byte {
 	return b
 }
 
-func takeChangeNotice(b []byte, v *changeNotice) (err error) {
+func consumeChangeNotice(b []byte, v *changeNotice) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -127,7 +127,7 @@ func takeChangeNotice(b []byte, v *changeNotice) (err error) {
 // decodeRequest decodes the message Request. Bytes alias b, unless their field is copied.
 func decodeRequest(b []byte) (none request, _ error) {
 	var v request
-	if err := takeRequest(b, &v); err != nil {
+	if err := consumeRequest(b, &v); err != nil {
 		return none, badRequest(err)
 	}
 	return v, nil
@@ -180,7 +180,7 @@ func putRequest(b []byte, v *request) []byte {
 	return b
 }
 
-func takeRequest(b []byte, v *request) (err error) {
+func consumeRequest(b []byte, v *request) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -285,7 +285,7 @@ func takeRequest(b []byte, v *request) (err error) {
 				return bad
 			}
 			var x item
-			err = takeItem(raw, &x)
+			err = consumeItem(raw, &x)
 			v.items = append(v.items, x)
 		case 16:
 			raw, bad := f.Uint()
@@ -425,7 +425,7 @@ func takeRequest(b []byte, v *request) (err error) {
 // decodeItem decodes the message Item. Bytes alias b, unless their field is copied.
 func decodeItem(b []byte) (none item, _ error) {
 	var v item
-	if err := takeItem(b, &v); err != nil {
+	if err := consumeItem(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -442,7 +442,7 @@ func putItem(b []byte, v *item) []byte {
 	return b
 }
 
-func takeItem(b []byte, v *item) (err error) {
+func consumeItem(b []byte, v *item) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -499,7 +499,7 @@ func putReply(b []byte, v *reply) []byte {
 	return b
 }
 
-func takeReply(b []byte, v *reply) (err error) {
+func consumeReply(b []byte, v *reply) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -580,7 +580,7 @@ func (v Seen) Append(b []byte) []byte { return putSeen(b, &v) }
 // DecodeSeen decodes the message Seen. Bytes alias b, unless their field is copied.
 func DecodeSeen(b []byte) (none Seen, _ error) {
 	var v Seen
-	if err := takeSeen(b, &v); err != nil {
+	if err := consumeSeen(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -598,7 +598,7 @@ func putSeen(b []byte, v *Seen) []byte {
 	return b
 }
 
-func takeSeen(b []byte, v *Seen) (err error) {
+func consumeSeen(b []byte, v *Seen) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -624,7 +624,7 @@ func takeSeen(b []byte, v *Seen) (err error) {
 				return bad
 			}
 			var x LastWrite
-			err = takeLastWrite(raw, &x)
+			err = consumeLastWrite(raw, &x)
 			v.Writes = append(v.Writes, x)
 		}
 	}
@@ -646,7 +646,7 @@ func putLastWrite(b []byte, v *LastWrite) []byte {
 	return b
 }
 
-func takeLastWrite(b []byte, v *LastWrite) (err error) {
+func consumeLastWrite(b []byte, v *LastWrite) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -697,7 +697,7 @@ func putShare(b []byte, v *view.Share) []byte {
 	return b
 }
 
-func takeShare(b []byte, v *view.Share, c *slotsRead) (err error) {
+func consumeShare(b []byte, v *view.Share, c *slotsRead) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -739,7 +739,7 @@ func takeShare(b []byte, v *view.Share, c *slotsRead) (err error) {
 // decodeNoRights decodes the message NoRights. Bytes alias b, unless their field is copied.
 func decodeNoRights(b []byte) (none *crdt.NoRights, _ error) {
 	var v crdt.NoRights
-	if err := takeNoRights(b, &v); err != nil {
+	if err := consumeNoRights(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -752,7 +752,7 @@ func putNoRights(b []byte, v *crdt.NoRights) []byte {
 	return b
 }
 
-func takeNoRights(b []byte, v *crdt.NoRights) (err error) {
+func consumeNoRights(b []byte, v *crdt.NoRights) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -786,7 +786,7 @@ func takeNoRights(b []byte, v *crdt.NoRights) (err error) {
 // decodeNotEverywhere decodes the message NotEverywhere. Bytes alias b, unless their field is copied.
 func decodeNotEverywhere(b []byte) (none *wire.NotEverywhere, _ error) {
 	var v wire.NotEverywhere
-	if err := takeNotEverywhere(b, &v); err != nil {
+	if err := consumeNotEverywhere(b, &v); err != nil {
 		return none, err
 	}
 	return &v, nil
@@ -800,7 +800,7 @@ func putNotEverywhere(b []byte, v *wire.NotEverywhere) []byte {
 	return b
 }
 
-func takeNotEverywhere(b []byte, v *wire.NotEverywhere) (err error) {
+func consumeNotEverywhere(b []byte, v *wire.NotEverywhere) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -220,7 +220,7 @@ func (e *errorReply) Unwrap() error { return e.error }
 
 // decodeReply decodes a reply, whose body aliases b. If the reply carries an error, it is returned as an *errorReply.
 func decodeReply(b []byte) (r reply, err error) {
-	if err := takeReply(b, &r); err != nil {
+	if err := consumeReply(b, &r); err != nil {
 		return reply{}, fmt.Errorf("reply of a host of variables: %w", &wire.DecodeFailure{Err: err})
 	}
 	if r.err != nil {

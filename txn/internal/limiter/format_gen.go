@@ -14,7 +14,7 @@ func (v *State) Append(b []byte) []byte { return putState(b, v) }
 // Decode decodes the message State. Bytes alias b, unless their field is copied.
 func Decode(b []byte) (none State, _ error) {
 	var v State
-	if err := takeState(b, &v); err != nil {
+	if err := consumeState(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -41,7 +41,7 @@ func putState(b []byte, v *State) []byte {
 	return b
 }
 
-func takeState(b []byte, v *State) (err error) {
+func consumeState(b []byte, v *State) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -61,7 +61,7 @@ func takeState(b []byte, v *State) (err error) {
 				return bad
 			}
 			var x Lease
-			err = takeLease(raw, &x)
+			err = consumeLease(raw, &x)
 			v.Leases = append(v.Leases, x)
 		case 3:
 			raw, bad := f.Bytes()
@@ -69,7 +69,7 @@ func takeState(b []byte, v *State) (err error) {
 				return bad
 			}
 			var x Reservation
-			err = takeReservation(raw, &x)
+			err = consumeReservation(raw, &x)
 			v.Reservations = append(v.Reservations, x)
 		case 4:
 			raw, bad := f.Bytes()
@@ -110,7 +110,7 @@ func putLease(b []byte, v *Lease) []byte {
 	return b
 }
 
-func takeLease(b []byte, v *Lease) (err error) {
+func consumeLease(b []byte, v *Lease) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -153,7 +153,7 @@ func putReservation(b []byte, v *Reservation) []byte {
 	return b
 }
 
-func takeReservation(b []byte, v *Reservation) (err error) {
+func consumeReservation(b []byte, v *Reservation) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -13,7 +13,7 @@ func (v Invitation) Append(b []byte) []byte { return putInvitation(b, &v) }
 // DecodeInvitation decodes the message Invitation. Bytes alias b, unless their field is copied.
 func DecodeInvitation(b []byte) (none Invitation, _ error) {
 	var v Invitation
-	if err := takeInvitation(b, &v); err != nil {
+	if err := consumeInvitation(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -33,7 +33,7 @@ func putInvitation(b []byte, v *Invitation) []byte {
 	return b
 }
 
-func takeInvitation(b []byte, v *Invitation) (err error) {
+func consumeInvitation(b []byte, v *Invitation) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -97,7 +97,7 @@ func (v Greeting) Append(b []byte) []byte { return putGreeting(b, &v) }
 // DecodeGreeting decodes the message Greeting. Bytes alias b, unless their field is copied.
 func DecodeGreeting(b []byte) (none Greeting, _ error) {
 	var v Greeting
-	if err := takeGreeting(b, &v); err != nil {
+	if err := consumeGreeting(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -112,7 +112,7 @@ func putGreeting(b []byte, v *Greeting) []byte {
 	return b
 }
 
-func takeGreeting(b []byte, v *Greeting) (err error) {
+func consumeGreeting(b []byte, v *Greeting) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

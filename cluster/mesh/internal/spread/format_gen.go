@@ -13,7 +13,7 @@ func (v *message) append(b []byte) []byte { return putMessage(b, v) }
 // decodeMessage decodes the message Message. Bytes alias b, unless their field is copied.
 func decodeMessage(b []byte) (none message, _ error) {
 	var v message
-	if err := takeMessage(b, &v); err != nil {
+	if err := consumeMessage(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -34,7 +34,7 @@ func putMessage(b []byte, v *message) []byte {
 	return b
 }
 
-func takeMessage(b []byte, v *message) (err error) {
+func consumeMessage(b []byte, v *message) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -48,7 +48,7 @@ func takeMessage(b []byte, v *message) (err error) {
 				return bad
 			}
 			var x item
-			err = takeItem(raw, &x)
+			err = consumeItem(raw, &x)
 			v.Items = append(v.Items, x)
 		case 2:
 			raw, bad := f.Bytes()
@@ -56,7 +56,7 @@ func takeMessage(b []byte, v *message) (err error) {
 				return bad
 			}
 			var x Region
-			err = takeRegion(raw, &x)
+			err = consumeRegion(raw, &x)
 			v.Regions = append(v.Regions, x)
 		case 3:
 			raw, bad := f.Bytes()
@@ -92,7 +92,7 @@ func putItem(b []byte, v *item) []byte {
 	return b
 }
 
-func takeItem(b []byte, v *item) (err error) {
+func consumeItem(b []byte, v *item) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -141,7 +141,7 @@ func (v *delivery) append(b []byte) []byte { return putDelivery(b, v) }
 // decodeDelivery decodes the message Delivery. Bytes alias b, unless their field is copied.
 func decodeDelivery(b []byte) (none delivery, _ error) {
 	var v delivery
-	if err := takeDelivery(b, &v); err != nil {
+	if err := consumeDelivery(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
@@ -163,7 +163,7 @@ func putDelivery(b []byte, v *delivery) []byte {
 	return b
 }
 
-func takeDelivery(b []byte, v *delivery) (err error) {
+func consumeDelivery(b []byte, v *delivery) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -219,7 +219,7 @@ func putRegion(b []byte, v *Region) []byte {
 	return b
 }
 
-func takeRegion(b []byte, v *Region) (err error) {
+func consumeRegion(b []byte, v *Region) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

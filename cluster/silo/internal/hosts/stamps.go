@@ -77,7 +77,8 @@ func (s *Hosts) PollStores() {
 
 		// Values that expire have reminders in the ledger, which may not match an older or newer store.
 		p.onMismatch = s.Backfill.CheckExpiries
-		warning := wire.Trouble{Area: wire.AreaProvider, Name: kind, What: "the storage of states accepts no heartbeat record", Next: "Fix Load and Save of its provider"}
+		warning := wire.Trouble{Area: wire.AreaProvider, Name: kind, What: "the storage of states accepts no heartbeat record",
+			Next: "Fix Load and Save of its provider"}
 		s.Health.Poll(health.ExamineEvery, warning, func(ctx context.Context, f *wire.Findings) error {
 			// The holder of the slot of the kind's empty key writes the heartbeats. Any silo may give the target of a move its
 			// first heartbeat.

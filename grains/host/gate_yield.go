@@ -9,14 +9,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A running method can give up the turn of its [gate] temporarily, so that other calls run meanwhile. A reentrant method does so
+// A running method can yield the turn of its [gate] temporarily, so that other calls run meanwhile. A reentrant method does so
 // during its calls, any method while it waits in grains.Receive, and a transaction between two attempts. The turn is always
 // reacquired before the method's code continues, and the activation does not end before that.
 //
-// There are three mechanisms. Each increments gate.yielded while the turn is given up, which keeps the activation from ending.
+// There are three mechanisms. Each increments gate.yielded while the turn is yielded, which keeps the activation from ending.
 //
-//   - giveUp and reacquire. The method's goroutines may make several calls at once, which turn.outgoingCalls counts. The turn is
-//     given up for the first call, and reacquired after the last. Only one goroutine queues for the turn, and sets the state
+//   - yieldForOneCall and reacquire. The method's goroutines may make several calls at once, which turn.outgoingCalls counts. The turn is
+//     yielded for the first call, and reacquired after the last. Only one goroutine queues for the turn, and sets the state
 //     returning.
 //   - pin, before a transaction opens. For a transaction the turn is a lock, so a reader upgrades its shared turn to an exclusive
 //     one.
@@ -26,21 +26,21 @@ import (
 // A local caller waits for the method itself to return, so a turn whose call's context has ended moves to the front of the queue
 // (awaitReacquired). A method with //grain:pipelined then returns without its turn (turn_single_transaction.go).
 
-// withoutTurn gives up the turn while call runs, unless a transaction is open or grains.Parallel is waiting. It reacquires the
+// withoutTurn yields the turn while call runs, unless a transaction is open or grains.Parallel is waiting. It reacquires the
 // turn before it returns.
 func (g *gate) withoutTurn(ctx context.Context, t *turn, call func() error) error {
-	if t.branch == nil && wire.BlockOf(ctx) == nil && !t.flags.has(inParallel) && g.giveUp(t) {
+	if t.branch == nil && wire.BlockOf(ctx) == nil && !t.flags.has(inParallel) && g.yieldForOneCall(t) {
 		defer g.reacquire(t, commit.Holder{})
 	}
 	return call()
 }
 
-// giveUp gives up the turn for one more call that t makes. It returns false if the turn is pinned or over. It also returns false
-// if t is nested in a turn that is not given up: no other call would be admitted, and t would have to queue behind the calls that
+// yieldForOneCall yields the turn for one more call that t makes. It returns false if the turn is pinned or over. It also returns false
+// if t is nested in a turn that is not yielded: no other call would be admitted, and t would have to queue behind the calls that
 // wait for that outer turn.
-func (g *gate) giveUp(t *turn) bool {
+func (g *gate) yieldForOneCall(t *turn) bool {
 	g.lock()
-	for t.state&(givenUp|exited|pinned|sharing|nested) == 0 && g.hasNested(t.call) {
+	for t.state&(yieldedForCall|exited|pinned|sharing|nested) == 0 && g.hasNested(t.call) {
 		// A nested call is still running in the turn, although its caller no longer waits for the reply.
 		g.awaitChange()
 	}
@@ -51,13 +51,13 @@ func (g *gate) giveUp(t *turn) bool {
 	}
 
 	t.outgoingCalls++
-	if t.state&givenUp != 0 {
+	if t.state&yieldedForCall != 0 {
 		t.flags.set(waitsConcurrently)
 		g.unlock()
 		return true
 	}
 
-	t.state |= givenUp
+	t.state |= yieldedForCall
 	g.yielded++
 	g.turnHolders = slices.DeleteFunc(g.turnHolders, func(c commit.CallID) bool { return c == t.call })
 	g.notifyChange()
@@ -67,7 +67,7 @@ func (g *gate) giveUp(t *turn) bool {
 	return true
 }
 
-// reacquire undoes giveUp, and returns when t has the turn again. If several calls of t are in progress, the turn is reacquired
+// reacquire undoes yieldForOneCall, and returns when t has the turn again. If several calls of t are in progress, the turn is reacquired
 // after the last of them, because until then one of them may have to call back into this grain. holder is the attempt that is
 // about to begin in t, if any. It wounds younger attempts.
 func (g *gate) reacquire(t *turn, holder commit.Holder) {
@@ -75,7 +75,7 @@ func (g *gate) reacquire(t *turn, holder commit.Holder) {
 	defer g.unlock()
 
 	t.outgoingCalls--
-	for t.state&givenUp != 0 {
+	for t.state&yieldedForCall != 0 {
 		if t.outgoingCalls > 0 || t.state&returning != 0 {
 			g.awaitChange()
 			continue
@@ -101,13 +101,13 @@ func (g *gate) reacquire(t *turn, holder commit.Holder) {
 
 // noteReacquired notes that t has the turn again. The gate is locked.
 func (g *gate) noteReacquired(t *turn) {
-	t.state &^= givenUp
+	t.state &^= yieldedForCall
 	g.yielded--
 	g.turnHolders = append(g.turnHolders, t.call)
 	g.notifyChange()
 }
 
-// requestTurnAgain asks for the turn that t has given up, and waits for it unconditionally. It returns false if t's method has
+// requestTurnAgain asks for the turn that t has yielded, and waits for it unconditionally. It returns false if t's method has
 // returned. The gate is locked before and after, not in between.
 func (g *gate) requestTurnAgain(t *turn, holder commit.Holder) bool {
 	if g.shared.faults.skipReacquire.On() {
@@ -153,7 +153,7 @@ func (g *gate) awaitReacquired(t *turn, call commit.CallID, w *waiter) {
 	<-w.done
 }
 
-// arriveAgain is arrive for a turn that was given up.
+// arriveAgain is arrive for a turn that was yielded.
 func (g *gate) arriveAgain(t *turn, holder commit.Holder) (granted bool, w *waiter, wounds []commit.Attempt) {
 	if holder.IsPlain() {
 		return g.arrive(t, holder, 0, t.state&sharing != 0)
@@ -167,10 +167,10 @@ func (g *gate) arriveAgain(t *turn, holder commit.Holder) (granted bool, w *wait
 	return granted, w, g.signal(signals)
 }
 
-// abandon ends a turn whose method has returned without waiting for the calls that the turn was given up for. The gate
+// abandon ends a turn whose method has returned without waiting for the calls that the turn was yielded for. The gate
 // is locked.
 func (g *gate) abandon(t *turn) {
-	t.state &^= givenUp
+	t.state &^= yieldedForCall
 	g.yielded--
 	if w := g.waiting[t.call]; w != nil {
 		delete(g.waiting, t.call)
@@ -178,15 +178,15 @@ func (g *gate) abandon(t *turn) {
 	}
 }
 
-// pin gives t the turn exclusively, and keeps it from being given up, because a transaction is about to be opened. It first waits
+// pin gives t the turn exclusively, and keeps it from being yielded, because a transaction is about to be opened. It first waits
 // for the calls of t that are in progress. waited is true if t had shared the turn, and had to wait for exclusive access. ok is
 // false if t shares the turn with turns that wait for t.
 func (g *gate) pin(t *turn) (waited, ok bool) {
-	// The turn may have been given up early (turn_single_transaction.go).
-	g.reacquireGivenUp(t)
+	// The turn may have been yielded early (turn_single_transaction.go).
+	g.reacquireYielded(t)
 	g.lock()
 
-	for t.state&givenUp != 0 {
+	for t.state&yieldedForCall != 0 {
 		g.awaitChange()
 	}
 
@@ -227,7 +227,7 @@ func (g *gate) pin(t *turn) (waited, ok bool) {
 	return !granted, true
 }
 
-// unpin records that the transaction is over. The turn may be given up again, and remains exclusive.
+// unpin records that the transaction is over. The turn may be yielded again, and remains exclusive.
 func (g *gate) unpin(t *turn) {
 	g.lock()
 	t.state &^= pinned
@@ -245,9 +245,9 @@ func (g *gate) awaitNested(call commit.CallID) {
 	g.unlock()
 }
 
-// yield gives up a turn between two attempts of its transaction, and returns when it has reacquired the turn. It waits for that
+// yield releases a turn between two attempts of its transaction, and returns when it has reacquired the turn. It waits for that
 // unconditionally, because the method has not returned. Only a single-transaction method may remain without its turn, as after
-// giveUpEarly. yield returns the result of mayRetry.
+// yieldEarly. yield returns the result of mayRetry.
 func (g *gate) yield(t *turn, next commit.Holder) (retry bool) {
 	call := t.call
 	g.awaitNested(call)
@@ -269,7 +269,7 @@ func (g *gate) yield(t *turn, next commit.Holder) (retry bool) {
 	case granted:
 	case t.isSingleTxn() && len(holders) == 1:
 		if g.await(t.Context, call, w, 0) != nil {
-			return g.remainGivenUp(t)
+			return g.remainYielded(t)
 		}
 	default:
 		g.awaitReacquired(t, call, w)
@@ -289,15 +289,15 @@ func (g *gate) yield(t *turn, next commit.Holder) (retry bool) {
 	return g.mayRetry()
 }
 
-// remainGivenUp handles a yielded turn that has stopped waiting: it marks the turn as given up early. It returns the result of
+// remainYielded handles a turn that has stopped waiting in yield: it marks the turn as yielded early. It returns the result of
 // mayRetry.
-func (g *gate) remainGivenUp(t *turn) (retry bool) {
+func (g *gate) remainYielded(t *turn) (retry bool) {
 	g.lock()
 	defer g.unlock()
 
-	t.state = t.state&^pinned | givenUp
+	t.state = t.state&^pinned | yieldedForCall
 	t.outgoingCalls++
-	t.flags.set(givenUpEarly)
+	t.flags.set(yieldedEarly)
 	g.notifyChange()
 
 	return g.mayRetry()
