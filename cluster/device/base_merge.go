@@ -14,15 +14,15 @@ import (
 // contain.
 type bases struct {
 	*env
-	openings  *openings
-	logs      *changeLogs
-	refused   *refusals
-	acked     *acknowledged
-	fetcher   *fetcher
-	cuts      *cuts
-	display   *display
-	leftovers *leftoverList
-	peers     *peerSet
+	openings     *openings
+	logs         *changeLogs
+	refused      *refusals
+	acked        *acknowledged
+	fetcher      *fetcher
+	cuts         *cuts
+	visibleState *visibleState
+	leftovers    *leftoverList
+	peers        *peerSet
 
 	// readInbox is peerInput.readInbox. It processes what peers sent for a variable while its staged deltas could not be merged.
 	// It is nil unless PeersLinked is true.
@@ -123,7 +123,7 @@ func (b *bases) mergeEarly(v *variable) {
 }
 
 // absorb joins deltas and their receipts into the base. It removes from the log each entry for which contained returns true, and
-// each entry of a forked sequence. All of that goes into one write to the store. It then updates the display and notifies the
+// each entry of a forked sequence. All of that goes into one write to the store. It then updates the visible state and notifies the
 // peers.
 //
 // complete means that the base is complete afterwards. from is the peer that sent the deltas, or nil.
@@ -181,7 +181,7 @@ func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Rece
 	}
 
 	if v.complete {
-		b.display.advance(v, novelty, removed, len(newReceipts) > 0)
+		b.visibleState.advance(v, novelty, removed, len(newReceipts) > 0)
 	} else {
 		v.invalidate()
 	}

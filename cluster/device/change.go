@@ -47,7 +47,7 @@ func (m *Machine) MaxChange() int { return m.meta.maxMessage }
 // draft creates the entry for an operation, and adds it to the drafts. It returns nil if the operation changes nothing.
 func (m *Machine) draft(v *variable, op []byte) (*entry, error) {
 	m.openings.reopenIfOld()
-	e, err := m.prepare(v, m.display.view(v), op, m.openings.current.Name, m.openings.dots(v.id))
+	e, err := m.prepare(v, m.visibleState.view(v), op, m.openings.current.Name, m.openings.dots(v.id))
 	if e == nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (m *Machine) draft(v *variable, op []byte) (*entry, error) {
 // op changes nothing. The entry's dots belong to actor, and begin at after+1.
 func (m *Machine) prepare(v *variable, state wire.Object, op []byte, actor crdt.Actor, after uint64) (*entry, error) {
 	// A blind operation, such as an addition, does not depend on the state, so it needs no copy of the variable.
-	if err := m.display.unreadable(v); err == wire.ErrDeleted || err != nil && !v.lattice.Blind(op) {
+	if err := m.visibleState.unreadable(v); err == wire.ErrDeleted || err != nil && !v.lattice.Blind(op) {
 		return nil, err
 	}
 

@@ -206,7 +206,7 @@ func (m *Machine) Undelivered(r Refused) wire.Object {
 	}
 
 	v.log = []*entry{{Change: r.Change}}
-	return m.display.cached(v)
+	return m.visibleState.cached(v)
 }
 
 // Removes reports whether a refused change depends on what its author has seen, as a removal does.
@@ -319,7 +319,7 @@ func (m *Machine) recordOperationOf(l recordLattice, v *variable, op []byte) ([]
 	case err != nil:
 		state = v.empty()
 	case v.friendChanges > 0: // No rule has allowed the friends' updates yet, so they must not become part of the records that this user writes.
-		state = m.display.view(&variable{id: v.id, lattice: v.lattice, base: v.base, log: v.log})
+		state = m.visibleState.view(&variable{id: v.id, lattice: v.lattice, base: v.base, log: v.log})
 	}
 
 	return l.Redone(state, op), nil

@@ -147,7 +147,7 @@
 //	fetcher        queued and in-flight fetches (fetch.go)
 //	ranges         the held prefixes (hold_prefix.go)
 //	cuts           the silo's cut, and whether the bases can follow it (base_cut.go)
-//	display        what each variable shows (variable_display.go)
+//	visibleState   what each variable shows (variable_visible.go)
 //	leftoverList   what the store contained when it started over (restore_leftover.go)
 //	history        cluster, principal and marks (restore_history.go)
 //	peerSet        the peers, and what is sent to them (peers.go)
@@ -232,7 +232,7 @@
 //   - The layer of a variable consists of the changes from friends that its statement does not cover yet.
 //   - A sweep drops the units that are no longer pending, and rebuilds the layers.
 //   - An inventory tells a friend what the device already has.
-//   - A series is a set of statements that a friend sends together. A group dependency ([commit.Tie]) names another variable that
+//   - A statement batch is what a friend sends together. A group dependency ([commit.Tie]) names another variable that
 //     a group has changed together with the variable of a statement.
 //   - A unit exceeds its dependencies if it has observed dots that they do not cover, and that the ledger has applied. Without this
 //     check, its author could remove in advance what others add later (friends_needs.go).

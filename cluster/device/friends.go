@@ -88,7 +88,7 @@ func NewFriends(m *Machine, c FriendsConfig) *Friends {
 
 	f.links = linkSet{env: &m.env}
 	f.shared = sharedSet{
-		env: &m.env, openings: &m.openings, logs: &m.logs, ranges: &m.ranges, display: &m.display, dueWork: &f.dueWork,
+		env: &m.env, openings: &m.openings, logs: &m.logs, ranges: &m.ranges, visibleState: &m.visibleState, dueWork: &f.dueWork,
 		identity: &f.identity, byID: map[wire.ID]*sharedVariable{}, byTag: map[commit.Tag]*sharedVariable{},
 	}
 
@@ -100,7 +100,7 @@ func NewFriends(m *Machine, c FriendsConfig) *Friends {
 
 	f.statements = statements{
 		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, fetcher: &m.fetcher, ranges: &m.ranges,
-		cuts: &m.cuts, display: &m.display, history: &m.history, bases: &m.bases, dueWork: &f.dueWork, identity: &f.identity,
+		cuts: &m.cuts, visibleState: &m.visibleState, history: &m.history, bases: &m.bases, dueWork: &f.dueWork, identity: &f.identity,
 		links: &f.links, shared: &f.shared, units: &f.units,
 		noStatement: map[wire.ID]*sharedVariable{},
 	}
@@ -111,14 +111,14 @@ func NewFriends(m *Machine, c FriendsConfig) *Friends {
 	}
 
 	f.relay = relay{
-		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, refused: &m.refused, display: &m.display,
+		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, refused: &m.refused, visibleState: &m.visibleState,
 		peers: &m.peers, bases: &m.bases, holds: &m.holds, dueWork: &f.dueWork, identity: &f.identity, links: &f.links,
 		shared: &f.shared, units: &f.units, statements: &f.statements, removals: &f.removals,
 		maxBytes: c.MaxBytes, bytes: map[commit.Owner]int{}, amounts: map[commit.Owner]uint64{},
 	}
 
 	f.exchange = exchange{
-		env: &m.env, ranges: &m.ranges, cuts: &m.cuts, display: &m.display, bases: &m.bases, holds: &m.holds, dueWork: &f.dueWork,
+		env: &m.env, ranges: &m.ranges, cuts: &m.cuts, visibleState: &m.visibleState, bases: &m.bases, holds: &m.holds, dueWork: &f.dueWork,
 		identity: &f.identity, links: &f.links, shared: &f.shared, units: &f.units, statements: &f.statements,
 		relay: &f.relay, busyUntil: map[string]int64{},
 	}
@@ -307,7 +307,7 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 	}
 
 	for _, stated := range message.Stated {
-		// Copy the statement. It may wait for its series, and must not keep a message in memory that a friend has padded.
+		// Copy the statement. It may wait for its batch, and must not keep a message in memory that a friend has padded.
 		stated = friend.Stated{Statement: slices.Clone(stated.Statement), State: slices.Clone(stated.State)}
 		s, err := f.identity.verifier.Statement(stated)
 		if err != nil {
@@ -317,11 +317,11 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 		f.exchange.collect(l, &pendingStatement{Stated: stated, statement: s})
 	}
 
-	// An offer sends all statements before any unit. So the series continues only if More is set and no unit has arrived yet.
+	// An offer sends all statements before any unit. So the batch continues only if More is set and no unit has arrived yet.
 	if isOffer := message.Hello == nil && message.Inventory == nil && !message.Next; isOffer {
-		l.inSeries = message.More && len(message.Units) == 0
-		if !l.inSeries {
-			f.endSeries(l)
+		l.inStatementBatch = message.More && len(message.Units) == 0
+		if !l.inStatementBatch {
+			f.endStatementBatch(l)
 		}
 	}
 
@@ -335,16 +335,16 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 	return nil
 }
 
-// endSeries applies those statements of a series that do not have to wait. The remaining ones count against the friend's rate
+// endStatementBatch applies those statements of a batch that do not have to wait. The remaining ones count against the friend's rate
 // limit (friends_rate_limit.go), because each further message from the friend makes the device check them again.
-func (f *Friends) endSeries(l *friendLink) {
-	f.exchange.applySeries(l)
-	if len(l.series) == 0 {
+func (f *Friends) endStatementBatch(l *friendLink) {
+	f.exchange.applyStatementBatch(l)
+	if len(l.statementBatch) == 0 {
 		return
 	}
 
-	l.cost += time.Duration(l.lastCheckSize) * reviewCostEach
-	for _, next := range l.series {
+	l.cost += time.Duration(l.lastCheckSize) * scanCostEach
+	for _, next := range l.statementBatch {
 		l.cost += time.Duration(len(next.State)) * byteCost
 	}
 
@@ -383,7 +383,7 @@ func (f *Friends) step() {
 	}
 
 	f.relay.sweepIfDue()
-	f.removals.review()
+	f.removals.recheck()
 	f.requests.send()
 
 	for _, l := range f.links.all {

@@ -196,7 +196,7 @@ func TestAFloodIsReadSlowly(t *testing.T) {
 	}
 
 	began := s.now
-	for range 3 * burst / reviewCost {
+	for range 3 * burst / scanCost {
 		s.now += int64(send(s.mallory))
 	}
 

@@ -11,14 +11,14 @@ import (
 // A statement covers one variable, so it may contain only part of a group. While the silo is at a later cut (see cuts) than the
 // bases, a statement from the silo therefore waits in sharedVariable.next. bases.advanceTo calls onCutAdvanced, which applies all
 // such statements in the same step in which the bases advance (base_cut.go). For the statements that friends send, see
-// friends_series.go.
+// friends_batch.go.
 
 // pendingStatement is a statement that has been verified, but not applied yet.
 type pendingStatement struct {
 	friend.Stated
 	statement *friend.Statement
 	joined    wire.Copyable // see latestState
-	heldBack  bool          // it stays in friendLink.series until the rest of a group arrives
+	heldBack  bool          // it stays in friendLink.statementBatch until the rest of a group arrives
 }
 
 // addsTo reports whether the statement contains something that state lacks.

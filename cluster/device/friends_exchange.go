@@ -15,24 +15,24 @@ import (
 // Friends.Receive passes each message here, and Friends.step calls offer for each link. One offer is one message. If more is to
 // come, the sender sets the message's field More, and waits for a message with Next set. A device does not queue data that it
 // cannot use yet. Instead it sends another inventory later, and the friend offers the data again. Incoming statements go to
-// friends_series.go, and incoming units go to relay (friends_relay.go).
+// friends_batch.go, and incoming units go to relay (friends_relay.go).
 
 // exchange runs the protocol between friends on each link. Both sides send a hello with their grants, and answer a hello with an
 // inventory of what they have. Each side then offers the statements and the units that the other lacks and may read.
 type exchange struct {
 	*env
-	ranges     *ranges
-	cuts       *cuts
-	display    *display
-	bases      *bases
-	holds      *holds
-	dueWork    *dueWork
-	identity   *identity
-	links      *linkSet
-	shared     *sharedSet
-	units      *unitIndex
-	statements *statements
-	relay      *relay
+	ranges       *ranges
+	cuts         *cuts
+	visibleState *visibleState
+	bases        *bases
+	holds        *holds
+	dueWork      *dueWork
+	identity     *identity
+	links        *linkSet
+	shared       *sharedSet
+	units        *unitIndex
+	statements   *statements
+	relay        *relay
 
 	busyUntil map[string]int64 // by principal; see [Friends.Pause]
 	sends     []FriendSend     // for [Friends.Take]
@@ -96,14 +96,14 @@ func (x *exchange) endLinks() {
 }
 
 // tick closes the links that have expired, and retries the statements that the other links have sent and that could not be applied
-// yet. A series that needed a check of group dependencies is retried only every retryTicks. tick sends a new inventory if the
+// yet. A batch that needed a check of group dependencies is retried only every retryTicks. tick sends a new inventory if the
 // device has dropped data from that friend (l.needsInventory) and has made progress since (l.inventoryVersion), or if a change
 // with a future timestamp is now due (l.inventoryTick).
 func (x *exchange) tick() {
 	x.endLinks()
 	for _, l := range x.links.all {
 		if l.lastCheckSize == 0 || x.dueWork.ticks%retryTicks == 0 {
-			x.applySeries(l)
+			x.applyStatementBatch(l)
 		}
 
 		caughtUp := l.needsInventory && l.inventoryVersion != x.stateVersion() && x.dueWork.ticks%retryTicks == 0
@@ -180,7 +180,7 @@ func (x *exchange) answerHello(l *friendLink) {
 func (x *exchange) mayReceive(l *friendLink, id wire.ID, now int64) bool {
 	v := x.vars.byID[id]
 	return x.identity.verifier.Passes(friend.ReadGrant, x.identity.verifier.Allows(l.grants, id, false, now) >= 0) &&
-		x.identity.granted(id, now) && x.display.unreadable(v) == nil && x.shared.knowsBaseChanges(v)
+		x.identity.granted(id, now) && x.visibleState.unreadable(v) == nil && x.shared.knowsBaseChanges(v)
 }
 
 // sendInventory tells the other side which statements and changes the device has. If something does not fit into the inventory,
@@ -249,7 +249,7 @@ func (x *exchange) handleUnit(l *friendLink, signed []byte) error {
 		return nil
 	}
 
-	l.cost += time.Duration(len(u.Locators)*len(x.identity.stored.Shares)) * reviewCostEach
+	l.cost += time.Duration(len(u.Locators)*len(x.identity.stored.Shares)) * scanCostEach
 	if !x.relay.wants(u, now) {
 		l.needsInventory = true
 		return nil
@@ -308,7 +308,7 @@ func (x *exchange) offer(l *friendLink) {
 		l.offeredUpTo = x.units.lastOrder
 	}
 
-	// After More, even an empty message must follow: the receiver's series ends only with that message.
+	// After More, even an empty message must follow: the receiver's batch ends only with that message.
 	promised := l.sentMore
 	l.sentMore = message.More
 	if size > 0 || promised {

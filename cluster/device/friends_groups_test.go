@@ -58,7 +58,7 @@ func (p *party) freshStatements(of ...wire.ID) (all []friend.Stated) {
 
 // seemsEmpty says that the keys of a range leave out a variable of which the device has no copy.
 func (g *friendDevice) seemsEmpty(id wire.ID) bool {
-	if !Under(id, forAllKeys) || g.display.unreadable(g.vars.byID[id]) == nil {
+	if !Under(id, forAllKeys) || g.visibleState.unreadable(g.vars.byID[id]) == nil {
 		return false
 	}
 	_, _, err := g.Keys(forAllKeys, false)

@@ -6,7 +6,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The changes from friends are shown in a layer on top of the base and the log of their variable. display.cached calls layer to
+// The changes from friends are shown in a layer on top of the base and the log of their variable. visibleState.cached calls layer to
 // add them.
 //
 // One dot can have three names. On its author's devices it is named after its opening. Among friends it is named after the

@@ -30,10 +30,10 @@ type friendLink struct {
 	awaitsNext        bool      // the device sends no more until the other side's message with Next set
 	sentMore          bool      // the device's last message had More set, which promises another
 
-	// See friends_series.go.
-	series        map[wire.ID]*pendingStatement // the other side's statements that have not been applied yet
-	inSeries      bool                          // more statements of the series are to come
-	lastCheckSize int                           // how many group dependencies and variables the last check of the series went through
+	// See friends_batch.go.
+	statementBatch   map[wire.ID]*pendingStatement // the other side's statements that have not been applied yet
+	inStatementBatch bool                          // more statements of the batch are to come
+	lastCheckSize    int                           // how many group dependencies and variables the last check of the batch went through
 
 	needsInventory   bool   // the device could not use something that it received, so it must send another inventory
 	inventoryVersion uint64 // exchange.stateVersion at the device's last inventory

@@ -104,17 +104,17 @@ func (bs *backlogs) read(p *peer, b *backlog) {
 	}
 }
 
-// statementOf returns the statement in the peer's series whose state contains all deltas of s, or nil if there is none. That
+// statementOf returns the statement in the peer's batch whose state contains all deltas of s, or nil if there is none. That
 // statement may itself be waiting for a variable that is not shared, and that arrives in the same batch of the peer
 // (peers_cut.go).
 func (bs *backlogs) statementOf(p *peer, s *Share) *pendingStatement {
 	l := bs.links.find(p.id)
-	if l == nil || l.series[s.Variable] == nil {
+	if l == nil || l.statementBatch[s.Variable] == nil {
 		return nil
 	}
 
 	v := bs.vars.byID[s.Variable]
-	next := l.series[s.Variable]
+	next := l.statementBatch[s.Variable]
 	if slices.ContainsFunc(s.Deltas, func(d []byte) bool { return len(d) > 0 && !v.covers(next.State, d) }) {
 		return nil
 	}
@@ -142,7 +142,7 @@ func (bs *backlogs) advanceWithPeer(p *peer) bool {
 		}
 	}
 
-	if !bs.peerInput.covers(p) { // the series may have named new keys
+	if !bs.peerInput.covers(p) { // the batch may have named new keys
 		return false
 	}
 

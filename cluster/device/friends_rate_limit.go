@@ -15,7 +15,7 @@ const (
 	// signatureCost is not charged for a change that the device accepts, because the capacity for such changes is limited.
 	signatureCost = 400 * time.Microsecond
 	// A hello or an inventory makes the device scan all its units and shared variables.
-	reviewCost, reviewCostEach = 10 * time.Millisecond, 5 * time.Microsecond
+	scanCost, scanCostEach = 10 * time.Millisecond, 5 * time.Microsecond
 
 	burst = 10 * time.Second
 	// maxPause limits how long the reading of a connection is delayed. It also bounds the harm of a clock that is set back.
@@ -25,7 +25,7 @@ const (
 func (x *exchange) costOf(m *friend.Message) time.Duration {
 	cost := messageCost + time.Duration(len(m.Stated))*signatureCost
 	if m.Hello != nil || m.Inventory != nil {
-		cost += reviewCost + time.Duration(len(x.units.all)+len(x.shared.byID))*reviewCostEach
+		cost += scanCost + time.Duration(len(x.units.all)+len(x.shared.byID))*scanCostEach
 	}
 	return cost
 }

@@ -19,21 +19,21 @@ import (
 // the layers.
 type relay struct {
 	*env
-	openings   *openings
-	groups     *groupOrder
-	logs       *changeLogs
-	refused    *refusals
-	display    *display
-	peers      *peerSet
-	bases      *bases
-	holds      *holds
-	dueWork    *dueWork
-	identity   *identity
-	links      *linkSet
-	shared     *sharedSet
-	units      *unitIndex
-	statements *statements
-	removals   *removals
+	openings     *openings
+	groups       *groupOrder
+	logs         *changeLogs
+	refused      *refusals
+	visibleState *visibleState
+	peers        *peerSet
+	bases        *bases
+	holds        *holds
+	dueWork      *dueWork
+	identity     *identity
+	links        *linkSet
+	shared       *sharedSet
+	units        *unitIndex
+	statements   *statements
+	removals     *removals
 
 	maxBytes int
 	started  bool
@@ -155,7 +155,7 @@ func (rl *relay) cost(u *unit) int {
 func (rl *relay) wants(u *unit, now int64) bool {
 	for i, mem := range u.members {
 		v := rl.vars.byID[mem.Variable]
-		canShow := rl.shared.isNew(mem.Variable) || rl.display.unreadable(v) == nil && rl.shared.knowsBaseChanges(v)
+		canShow := rl.shared.isNew(mem.Variable) || rl.visibleState.unreadable(v) == nil && rl.shared.knowsBaseChanges(v)
 		recentEnough := rl.identity.verifier.Passes(friend.UnitNeeds, rl.shared.byID[mem.Variable].lineage().Has(u.Bases[i]))
 		if !canShow || !recentEnough || !rl.identity.granted(mem.Variable, now) || rl.units.declined[mem.sequence].number == mem.Number {
 			return false
@@ -173,7 +173,7 @@ func (rl *relay) accept(u *unit) {
 			rl.holds.holdIfKnownEmpty(mem.Variable)
 		}
 
-		if rl.display.unreadable(rl.vars.byID[mem.Variable]) != nil { // the device already holds the maximum number of variables
+		if rl.visibleState.unreadable(rl.vars.byID[mem.Variable]) != nil { // the device already holds the maximum number of variables
 			return
 		}
 	}
@@ -188,7 +188,7 @@ func (rl *relay) accept(u *unit) {
 		if len(rl.shared.byID[v.id].removals) > 0 {
 			v.invalidate()
 		} else if v.shown != nil || v.deltaBuffer != nil {
-			rl.display.cached(v)
+			rl.visibleState.cached(v)
 			v.deltaBuffer.add(v.join(rl.shared.effect(v, mem)))
 		}
 
@@ -339,7 +339,7 @@ func (rl *relay) updateLayer(c *sharedVariable) {
 	}
 
 	if len(c.removals) > 0 {
-		rl.removals.reviewLater(c.id)
+		rl.removals.recheckLater(c.id)
 	}
 
 	c.logNeedsFriend = v.friendChanges > 0 && slices.ContainsFunc(v.log, func(e *entry) bool { return rl.units.observesFriend(rl.units.memberOf(e)) })

@@ -10,7 +10,7 @@ import (
 )
 
 // bases.absorb calls onRemovedFromLog for each entry that is removed from a log. A change of this store that has observed dots
-// under an alias is kept as a removal. After a sweep, Friends.step calls review, which checks each removal against the variable's
+// under an alias is kept as a removal. After a sweep, Friends.step calls recheck, which checks each removal against the variable's
 // base, and logs a new change if the base has an addition that the removal has missed, because the addition reached the ledger
 // after the removal.
 
@@ -27,7 +27,7 @@ type removals struct {
 	dueWork  *dueWork
 	shared   *sharedSet
 
-	due []wire.ID // the variables whose removals the next step reviews
+	due []wire.ID // the variables whose removals the next step rechecks
 	// logFollowUp is the Machine method of that name, and setFollowUp is the function of that name. The simulator wraps the
 	// latter, as it wraps all encodings.
 	logFollowUp func(v *variable, op []byte)
@@ -112,16 +112,16 @@ func (rs *removals) onRemovedFromLog(v *variable, e *entry) {
 	}
 }
 
-// reviewLater schedules the removals of a variable for review in the next step.
-func (rs *removals) reviewLater(id wire.ID) {
+// recheckLater schedules the removals of a variable to be checked again in the next step.
+func (rs *removals) recheckLater(id wire.ID) {
 	if !slices.Contains(rs.due, id) {
 		rs.due = append(rs.due, id)
 	}
 }
 
-// review runs after a sweep. It finishes the removals whose additions have arrived, and stores those that are still waiting for
+// recheck runs after a sweep. It finishes the removals whose additions have arrived, and stores those that are still waiting for
 // additions.
-func (rs *removals) review() {
+func (rs *removals) recheck() {
 	due := rs.due
 	ordinals := rs.logs.ordinals
 	rs.due = nil
@@ -186,7 +186,7 @@ func (rs *removals) finish(c *sharedVariable, v *variable, r *removal) bool {
 	case bytes.Equal(followUp, r.followUp), v.logHasOp(followUp): // this follow-up has already been created
 		r.followUp = followUp
 	case len(rs.logs.drafts) > 0 || rs.logs.resubmitting > 0: // drafts and resubmissions come first in their sequences
-		rs.reviewLater(v.id)
+		rs.recheckLater(v.id)
 	default:
 		r.followUp = followUp
 		rs.logFollowUp(v, followUp)

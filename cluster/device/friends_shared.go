@@ -19,12 +19,12 @@ import (
 // from friends.
 type sharedSet struct {
 	*env
-	openings *openings
-	logs     *changeLogs
-	ranges   *ranges
-	display  *display
-	dueWork  *dueWork
-	identity *identity
+	openings     *openings
+	logs         *changeLogs
+	ranges       *ranges
+	visibleState *visibleState
+	dueWork      *dueWork
+	identity     *identity
 
 	byID  map[wire.ID]*sharedVariable
 	byTag map[commit.Tag]*sharedVariable

@@ -252,11 +252,11 @@ func (rq *requests) handleGrants(r *friend.Request, a *friend.Answer) {
 
 	rq.scopes = append(rq.scopes, postponed...) // put them last, so that a hook which hangs blocks no other scope
 	rq.exchange.identityChanged()
-	rq.reviewGrants(now)
+	rq.recheckGrants(now)
 }
 
-// reviewGrants requests the statements that are missing, and requests again the grants that the revocation list has revoked.
-func (rq *requests) reviewGrants(now int64) {
+// recheckGrants requests the statements that are missing, and requests again the grants that the revocation list has revoked.
+func (rq *requests) recheckGrants(now int64) {
 	if rq.identity.verifier.Revoked(rq.identity.certificate) {
 		rq.renewAt, rq.nextTick[forGrants] = 0, rq.dueWork.ticks+1
 	}

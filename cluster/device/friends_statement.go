@@ -30,20 +30,20 @@ import (
 // advances when the statement has arrived, or when the wait has lasted too long. The fields are reset with each session.
 type statements struct {
 	*env
-	openings *openings
-	groups   *groupOrder
-	logs     *changeLogs
-	fetcher  *fetcher
-	ranges   *ranges
-	cuts     *cuts
-	display  *display
-	history  *history
-	bases    *bases
-	dueWork  *dueWork
-	identity *identity
-	links    *linkSet
-	shared   *sharedSet
-	units    *unitIndex
+	openings     *openings
+	groups       *groupOrder
+	logs         *changeLogs
+	fetcher      *fetcher
+	ranges       *ranges
+	cuts         *cuts
+	visibleState *visibleState
+	history      *history
+	bases        *bases
+	dueWork      *dueWork
+	identity     *identity
+	links        *linkSet
+	shared       *sharedSet
+	units        *unitIndex
 
 	session     uint64                      // session.number at the last step
 	closed      error                       // why the silo does not support friends
@@ -368,7 +368,7 @@ func (st *statements) apply(v *variable, from PeerID, stated friend.Stated, s *f
 	}
 
 	st.history.recordMarks(from, &past)
-	if c.statement == nil || c.unknownChanges || st.display.unreadable(v) != nil { // the variable's changes may have been skipped in earlier offers
+	if c.statement == nil || c.unknownChanges || st.visibleState.unreadable(v) != nil { // the variable's changes may have been skipped in earlier offers
 		st.links.offerUnits()
 	}
 
@@ -386,7 +386,7 @@ func (st *statements) apply(v *variable, from PeerID, stated friend.Stated, s *f
 	st.shared.storeStatement(c)
 	st.links.offerStatement(v.id)
 	if confirmed := min(s.At, st.clock.now()); confirmed > v.confirmed {
-		if st.display.unreadable(v) != nil {
+		if st.visibleState.unreadable(v) != nil {
 			st.out.changed(v)
 		}
 		st.vars.confirm(v, confirmed)

@@ -43,7 +43,7 @@ func (m *Machine) NewGroup() *Group {
 }
 
 // view returns the state that the device shows for a variable, with the changes of the group applied.
-func (g *Group) view(d *display, v *variable) wire.Copyable {
+func (g *Group) view(d *visibleState, v *variable) wire.Copyable {
 	preview := g.previews[v.id]
 	if preview == nil {
 		return d.view(v)
@@ -68,10 +68,10 @@ func (g *Group) view(d *display, v *variable) wire.Copyable {
 // ReadIn is like Read, but includes the changes of a group.
 func (m *Machine) ReadIn(g *Group, id wire.ID) (wire.Object, error) {
 	v := m.vars.byID[id]
-	if err := m.display.unreadable(v); err != nil {
+	if err := m.visibleState.unreadable(v); err != nil {
 		return nil, err
 	}
-	return g.view(&m.display, v), nil
+	return g.view(&m.visibleState, v), nil
 }
 
 // Add prepares a change in a group. The errors are those of Make.
@@ -99,7 +99,7 @@ func (m *Machine) add(g *Group, v *variable, op []byte) (*entry, error) {
 		after = preview.entries[len(preview.entries)-1].Last
 	}
 
-	e, err := m.prepare(v, g.view(&m.display, v), op, g.name, after)
+	e, err := m.prepare(v, g.view(&m.visibleState, v), op, g.name, after)
 	if e == nil {
 		return nil, err
 	}

@@ -10,15 +10,15 @@ import (
 // application holds a variable by calling Hold, by reading it, or by holding a prefix of its key.
 type holds struct {
 	*env
-	logs      *changeLogs
-	acked     *acknowledged
-	fetcher   *fetcher
-	ranges    *ranges
-	cuts      *cuts
-	display   *display
-	leftovers *leftoverList
-	peers     *peerSet
-	bases     *bases
+	logs         *changeLogs
+	acked        *acknowledged
+	fetcher      *fetcher
+	ranges       *ranges
+	cuts         *cuts
+	visibleState *visibleState
+	leftovers    *leftoverList
+	peers        *peerSet
+	bases        *bases
 
 	uses     uint64 // counts the uses of variables, as a clock for variable.used
 	requests uint64 // counts the requests to hold a variable; see exchange.stateVersion
@@ -165,7 +165,7 @@ func (h *holds) holdAgain(id wire.ID) {
 
 // logChange appends an entry to the log of a variable, and shows it. A new key of a range is held from its first change on.
 func (h *holds) logChange(v *variable, e *entry) {
-	h.display.showNext(v, e)
+	h.visibleState.showNext(v, e)
 	h.logs.add(v, e)
 	h.holdIfInRange(v)
 

@@ -19,7 +19,7 @@ func (m *Machine) Missing(kinds []string) bool {
 
 	for id, v := range m.vars.byID {
 		isNew := v.newKey && !v.complete
-		if v.requested && !isNew && slices.Contains(kinds, id.Kind()) && errors.Is(m.display.unreadable(v), ErrNotHeld) {
+		if v.requested && !isNew && slices.Contains(kinds, id.Kind()) && errors.Is(m.visibleState.unreadable(v), ErrNotHeld) {
 			return true
 		}
 	}

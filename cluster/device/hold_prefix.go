@@ -104,7 +104,7 @@ func (m *Machine) Keys(id wire.ID, all bool) (keys []string, expectsMore bool, e
 	}
 
 	for _, v := range m.vars.matching(func(v *variable) bool { return v.requested && Under(v.id, id) }) {
-		if missing := m.display.unreadable(v); missing == nil && !m.display.view(v).Empty() {
+		if missing := m.visibleState.unreadable(v); missing == nil && !m.visibleState.view(v).Empty() {
 			keys = append(keys, v.id.Key())
 		} else if missing != nil && (all || m.mayHidePart(v)) {
 			err = missing

@@ -87,25 +87,25 @@ type Machine struct {
 	env
 
 	// A component uses only the components that are listed before it. The one exception is bases.readInbox.
-	openings    openings
-	groups      groupOrder
-	queue       queue
-	logs        changeLogs
-	refused     refusals
-	acked       acknowledged
-	expiryState expiryState
-	fetcher     fetcher
-	ranges      ranges
-	cuts        cuts
-	display     display
-	leftovers   leftoverList
-	history     history
-	peers       peerSet
-	bases       bases
-	holds       holds
-	peerInput   peerInput
-	resubmitter resubmitter
-	pusher      pusher
+	openings     openings
+	groups       groupOrder
+	queue        queue
+	logs         changeLogs
+	refused      refusals
+	acked        acknowledged
+	expiryState  expiryState
+	fetcher      fetcher
+	ranges       ranges
+	cuts         cuts
+	visibleState visibleState
+	leftovers    leftoverList
+	history      history
+	peers        peerSet
+	bases        bases
+	holds        holds
+	peerInput    peerInput
+	resubmitter  resubmitter
+	pusher       pusher
 }
 
 // env is what all components of a Machine use. It has no pointer to the Machine, or to the components that embed it.
@@ -137,21 +137,21 @@ func New(c Config) *Machine {
 	m.fetcher = fetcher{env: &m.env, running: map[uint64][]*variable{}}
 	m.ranges = ranges{env: &m.env, fetcher: &m.fetcher}
 	m.cuts = cuts{env: &m.env, logs: &m.logs, ranges: &m.ranges}
-	m.display = display{env: &m.env, cuts: &m.cuts}
-	m.leftovers = leftoverList{env: &m.env, display: &m.display}
+	m.visibleState = visibleState{env: &m.env, cuts: &m.cuts}
+	m.leftovers = leftoverList{env: &m.env, visibleState: &m.visibleState}
 	m.history = history{env: &m.env, leftovers: &m.leftovers}
 	m.peers = peerSet{
 		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, fetcher: &m.fetcher, ranges: &m.ranges,
-		display: &m.display, history: &m.history, trees: tree.NewForest[crdt.Actor, PeerID](maxRoots),
+		visibleState: &m.visibleState, history: &m.history, trees: tree.NewForest[crdt.Actor, PeerID](maxRoots),
 	}
 
 	m.bases = bases{
 		env: &m.env, openings: &m.openings, logs: &m.logs, refused: &m.refused, acked: &m.acked, fetcher: &m.fetcher,
-		cuts: &m.cuts, display: &m.display, leftovers: &m.leftovers, peers: &m.peers,
+		cuts: &m.cuts, visibleState: &m.visibleState, leftovers: &m.leftovers, peers: &m.peers,
 	}
 
 	m.holds = holds{
-		env: &m.env, logs: &m.logs, acked: &m.acked, fetcher: &m.fetcher, ranges: &m.ranges, cuts: &m.cuts, display: &m.display,
+		env: &m.env, logs: &m.logs, acked: &m.acked, fetcher: &m.fetcher, ranges: &m.ranges, cuts: &m.cuts, visibleState: &m.visibleState,
 		leftovers: &m.leftovers, peers: &m.peers, bases: &m.bases,
 	}
 

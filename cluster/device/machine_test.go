@@ -116,7 +116,7 @@ func TestAWriteCostsWhatItChanges(t *testing.T) {
 		v.base = countedState{v.baseState().(*tracedState), &copies}
 
 		for i := range maxActions {
-			op := s.operation(d.display.cached(v).(*tracedState).inner, action{i, i % 3, i % 2, i})
+			op := s.operation(d.visibleState.cached(v).(*tracedState).inner, action{i, i % 3, i % 2, i})
 			if op == nil {
 				continue
 			}

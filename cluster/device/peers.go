@@ -18,13 +18,13 @@ import (
 // changes of the logs. For what peers send, see peerInput.
 type peerSet struct {
 	*env
-	openings *openings
-	groups   *groupOrder
-	logs     *changeLogs
-	fetcher  *fetcher
-	ranges   *ranges
-	display  *display
-	history  *history
+	openings     *openings
+	groups       *groupOrder
+	logs         *changeLogs
+	fetcher      *fetcher
+	ranges       *ranges
+	visibleState *visibleState
+	history      *history
 
 	all   []*peer
 	trees *tree.Forest[crdt.Actor, PeerID] // see peers_trees.go
@@ -197,7 +197,7 @@ func (ps *peerSet) serve(p *peer, v *variable) {
 	}
 
 	w := p.wants[v.id]
-	if w == nil || w.served || !p.greeted || ps.display.unreadable(v) != nil || ps.config.faults.noPeerBases.On() {
+	if w == nil || w.served || !p.greeted || ps.visibleState.unreadable(v) != nil || ps.config.faults.noPeerBases.On() {
 		return
 	}
 
@@ -441,7 +441,7 @@ func (ps *peerSet) mustAnnounceKey(p *peer, v *variable) bool {
 // announceKey announces a variable to a peer that holds one of its prefixes, and has not asked for it.
 func (ps *peerSet) announceKey(p *peer, v *variable) {
 	for _, prefix := range p.prefixes {
-		if Under(v.id, prefix) && p.wants[v.id] == nil && ps.display.unreadable(v) == nil && ps.mustAnnounceKey(p, v) {
+		if Under(v.id, prefix) && p.wants[v.id] == nil && ps.visibleState.unreadable(v) == nil && ps.mustAnnounceKey(p, v) {
 			ps.send(p, Message{Listed: &Listed{Prefix: prefix, Keys: []string{v.id.Key()}}})
 			return
 		}

@@ -27,7 +27,7 @@ func alone(s *subject) (*world, *simDevice) {
 
 // do has a device make and store a change, if the action is one. The oracle does not know it.
 func (w *world) do(d *simDevice, a action) {
-	op := w.subject.operation(d.display.view(d.vars.get(w.id)).(*tracedState).inner, a)
+	op := w.subject.operation(d.visibleState.view(d.vars.get(w.id)).(*tracedState).inner, a)
 	if op == nil {
 		return
 	}

@@ -31,7 +31,7 @@ type Leftover struct {
 // leftoverList keeps the leftovers for the application, until it discards them or they are too old.
 type leftoverList struct {
 	*env
-	display *display
+	visibleState *visibleState
 
 	leftovers    []*Leftover // oldest first
 	lastLeftover uint64      // the highest leftover number
@@ -128,7 +128,7 @@ func (ls *leftoverList) state(l *Leftover) wire.Object {
 		v.log = append(v.log, &entry{Change: c})
 	}
 
-	return ls.display.view(v)
+	return ls.visibleState.view(v)
 }
 
 // Discard deletes the leftovers for which match returns true.

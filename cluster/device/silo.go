@@ -199,7 +199,7 @@ func (m *Machine) handleFetched(f *Fetched) {
 		}
 
 		// A base that no silo had confirmed for Config.Keep can be read again after this fetch, even if it has not changed.
-		hidden := v.complete && m.display.unreadable(v) != nil
+		hidden := v.complete && m.visibleState.unreadable(v) != nil
 		v.fetch = 0
 		m.out.wake()
 

@@ -88,7 +88,7 @@ func (w *world) change(d *simDevice) {
 		return // it has started over
 	}
 
-	state := d.display.view(v).(*tracedState)
+	state := d.visibleState.view(v).(*tracedState)
 	if !w.canTell(v, state) {
 		return
 	}
@@ -485,7 +485,7 @@ func TestARefusedWriteOfAPeerLeavesWithItsReceipt(t *testing.T) {
 	w.disconnectPair(a, b)
 	require.Equal(t, "[0 1]", shows())
 	v := b.vars.byID[w.id]
-	require.True(t, w.showsRefused(v, b.display.view(v).(*tracedState)))
+	require.True(t, w.showsRefused(v, b.visibleState.view(v).(*tracedState)))
 	require.False(t, w.showsRefused(v, &tracedState{0b11, w.ideal(1 << 0).(wire.Copyable)}), "the oracle excuses nothing else")
 	w.runUntilIdle()
 	require.Equal(t, "[1]", shows())

@@ -53,7 +53,7 @@ type variable struct {
 	appliedUpTo   uint64 // the ordinal up to which the ledger had applied the log when the store was loaded
 	friendChanges int    // how many changes from friends it shows
 
-	// What the application sees. See display.
+	// What the application sees. See visibleState.
 	//
 	// shown is the base joined with the log and the overlay (a local layer: see Machine.Overlay), and is nil until it is needed.
 	// It keeps the removed dots that changes have left behind under the names of their openings. actorStates contains each

@@ -29,7 +29,7 @@
 //   - A struct with //crdt:lattice directly above it is a lattice. Its fields must be lattices: types of package crdt, other
 //     marked structs, or types of your own. A type T of your own needs the methods of crdt.Lattice[*T], Append(b []byte) []byte,
 //     and a function DecodeT(b []byte) (*T, error) beside it. To be part of another lattice, it also needs Effect(m *crdt.Minter,
-//     own *T) (*T, error) of crdt.Operation, which returns the receiver if the deltas of T need no identity.
+//     own *T) (*T, error) of crdt.Operation, which returns the receiver if the deltas of T need no replica id.
 //   - Package-level variables of type variable.Var, variable.Family, flow.Node and dataflow.Rule.
 //   - Package-level presence rooms: presence.Of and presence.By. Their value is a struct that does not contain itself.
 //   - Package-level file stores: files.Of and files.By.
@@ -333,7 +333,7 @@
 // # Graphs
 //
 // The functions of operators must be function literals or declared functions, and must not use variables of the module, either
-// directly or in the functions that they call. These functions and everything that they call are hashed into the operator's code,
+// directly or in the functions that they call. These functions and everything that they call are hashed into the operator's code hash,
 // together with the constants, types and field numbers that they use, so that views computed by different code are never mixed.
 // Comments, layout and the names that the module has chosen are not part of the hash. Names count only where the functions can
 // observe them: the names of methods that are called through interfaces, and the names of types that are passed to reflection, to

@@ -12,7 +12,7 @@ import (
 
 // A silo builds its Book when it starts. cluster/internal/guard then calls MayAccess or MayRead for each request of a client or a
 // device, from any goroutine. These methods look up the rules for the request's kind and action. One rule may allow the whole
-// request, or several rules may each allow some parts of a write, such as some of the elements that it adds. The rules Admin and
+// request, or several rules may each allow some items of a write, such as some of the elements that it adds. The rules Admin and
 // Others are tried last. wire.AskedOf returns the request that is being authorized, and its field Early is true while the
 // request is not decoded yet.
 
@@ -98,11 +98,11 @@ func (v *evaluation) allowsWhole(kind string, a action) bool {
 		if allows == nil {
 			continue
 		}
-		if r.parts == nil || wire.AskedOf(v.ctx).Early {
+		if r.items == nil || wire.AskedOf(v.ctx).Early {
 			return true
 		}
 
-		added, _, err := r.parts(v.ctx)
+		added, _, err := r.items(v.ctx)
 		v.recordError(err)
 		if err == nil && v.allowsEach(added, allows) {
 			return true
@@ -112,17 +112,17 @@ func (v *evaluation) allowsWhole(kind string, a action) bool {
 	return false
 }
 
-// opaquePart is a part that has no value to pass to a Which. It is allowed by any rule whose Who has returned true.
-type opaquePart struct{}
+// opaqueItem is an item that has no value to pass to a Which. It is allowed by any rule whose Who has returned true.
+type opaqueItem struct{}
 
-// allowsEach reports whether each part is allowed by at least one of the filters.
-func (v *evaluation) allowsEach(parts []any, filters ...partFilter) bool {
-	for _, part := range parts {
-		_, isOpaque := part.(opaquePart)
+// allowsEach reports whether each item is allowed by at least one of the filters.
+func (v *evaluation) allowsEach(items []any, filters ...itemFilter) bool {
+	for _, item := range items {
+		_, isOpaque := item.(opaqueItem)
 		allowed := isOpaque && len(filters) > 0
 		for i := 0; i < len(filters) && !allowed; i++ {
 			var err error
-			allowed, err = filters[i](part)
+			allowed, err = filters[i](item)
 			v.recordError(err)
 		}
 
@@ -134,9 +134,9 @@ func (v *evaluation) allowsEach(parts []any, filters ...partFilter) bool {
 	return true
 }
 
-// allowsByParts reports whether rules allow everything that a write adds and removes. Different rules may allow different parts.
+// allowsByItems reports whether rules allow everything that a write adds and removes. Different rules may allow different items.
 // The operation is decoded only if the Who of at least one such rule has returned true.
-func (v *evaluation) allowsByParts() bool {
+func (v *evaluation) allowsByItems() bool {
 	addFilters, addRule := v.matchingRules(actionAdd)
 	removeFilters, removeRule := v.matchingRules(actionRemove)
 	rule := cmp.Or(removeRule, addRule)
@@ -144,7 +144,7 @@ func (v *evaluation) allowsByParts() bool {
 		return rule != nil
 	}
 
-	added, removed, err := rule.parts(v.ctx)
+	added, removed, err := rule.items(v.ctx)
 	v.recordError(err)
 	return err == nil && v.allowsEach(added, addFilters...) && v.allowsEach(removed, removeFilters...)
 }
@@ -157,7 +157,7 @@ func (v *evaluation) allowsUpdate() bool {
 		return rule != nil
 	}
 
-	fields, _, err := rule.parts(v.ctx)
+	fields, _, err := rule.items(v.ctx)
 	v.recordError(err)
 
 	for _, f := range fields {
@@ -170,9 +170,9 @@ func (v *evaluation) allowsUpdate() bool {
 	return err == nil && len(fields) > 0
 }
 
-// matchingRules evaluates the Who of each rule about an action on the variable. It returns the part filters of the rules whose
+// matchingRules evaluates the Who of each rule about an action on the variable. It returns the item filters of the rules whose
 // Who has returned true, and the last such rule.
-func (v *evaluation) matchingRules(a action) (filters []partFilter, last *Rule) {
+func (v *evaluation) matchingRules(a action) (filters []itemFilter, last *Rule) {
 	for _, r := range v.index[ruleKey{v.id.Kind(), a}] {
 		allows, err := r.admit(v.ctx, v.id.Key())
 		v.recordError(err)
@@ -202,7 +202,7 @@ func (v *evaluation) result(allowed bool) error {
 func (b *Book) MayAccess(ctx context.Context, a wire.Access) error {
 	if !a.Variable.IsZero() {
 		v := evaluation{Book: b, ctx: ctx, id: a.Variable}
-		return v.result(v.allowsWhole(a.Variable.Kind(), actionWrite) || v.allowsUpdate() || v.allowsByParts())
+		return v.result(v.allowsWhole(a.Variable.Kind(), actionWrite) || v.allowsUpdate() || v.allowsByItems())
 	}
 
 	v := evaluation{Book: b, ctx: ctx, id: a.Grain}

@@ -15,7 +15,7 @@ import (
 )
 
 // This file contains the rules about calls to grains, including the framework's grains that implement streams and sagas. The
-// action of such a rule is the name of a method. A Which gets the call's decoded arguments as the request's only part.
+// action of such a rule is the name of a method. A Which gets the call's decoded arguments as the request's only item.
 // wire.AskedOf returns the request that is being authorized.
 
 // Grain is a grain interface.
@@ -64,7 +64,7 @@ func CallWith[K comparable, G Grain, M, A any](get func(grains.Caller, K) G, met
 		return name, err
 	}, who, which...)
 
-	r.parts = arguments[A]
+	r.items = arguments[A]
 	return r
 }
 
@@ -105,7 +105,7 @@ func accepts(method, args reflect.Type) bool {
 	return true
 }
 
-func arguments[A any](ctx context.Context) (parts, _ []any, err error) {
+func arguments[A any](ctx context.Context) (items, _ []any, err error) {
 	args, err := grains.Arguments[A](ctx)
 	if errors.Is(err, grains.ErrNoArguments) && wire.AskedOf(ctx).Method.Info().Stream {
 		return nil, nil, nil // the arguments were checked when the method's iterator was opened
@@ -143,7 +143,7 @@ func Commit[K comparable, G Grain](get func(grains.Caller, K) G, who Who[K]) Rul
 func payloadRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]action, error), who Who[K], which []Which[K, E]) Rule {
 	r := keyedRule(name, kind, actions, who, which...)
 	if len(which) > 0 {
-		r.parts = arguments[E]
+		r.items = arguments[E]
 	}
 	return r
 }

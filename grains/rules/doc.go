@@ -90,6 +90,6 @@ package rules
 //
 // # Terms
 //
-// An action is what a request does, such as a read or the call of one method. A part is one element, amount or set of arguments
-// in a request; a Which allows or denies each part. A write adds some parts and removes others. A session is a connection through
+// An action is what a request does, such as a read or the call of one method. An item is one element, amount or set of arguments
+// in a request; a Which allows or denies each item. A write adds some items and removes others. A session is a connection through
 // Silo.Edges or Silo.API. A request is checked early (wire.Asked.Early) if it is not decoded yet: only its Who is evaluated then.

@@ -18,7 +18,7 @@ func Show[K comparable, V any](room Declared[K, V], who Who[K], which ...Which[K
 		return []action{"Show", "Hide"}, nil
 	}, who, which...)
 
-	r.parts = func(ctx context.Context) (added, removed []any, err error) {
+	r.items = func(ctx context.Context) (added, removed []any, err error) {
 		if len(which) == 0 || wire.AskedOf(ctx).Method.Info().Name == "Hide" {
 			return nil, nil, nil
 		}

@@ -9,8 +9,8 @@ import (
 )
 
 // This file contains the types that applications write rules with, and newRule, which all constructors call. newRule erases the
-// types of the key and the parts, so that a Book (book.go) can keep all rules together. Rule.admit parses the key and evaluates
-// the Who. It returns a function that evaluates each Which for one part. wire.AskedOf returns the request that is being
+// types of the key and the items, so that a Book (book.go) can keep all rules together. Rule.admit parses the key and evaluates
+// the Who. It returns a function that evaluates each Which for one item. wire.AskedOf returns the request that is being
 // authorized.
 
 type caller = wire.AtCaller
@@ -72,10 +72,10 @@ type Rule struct {
 	// actions returns the actions that the rule allows on its kind, or an error if the rule is invalid.
 	actions func(wire.Kind) ([]action, error)
 	// admit evaluates the rule's Who for the request and its key. If the Who returns true, admit returns the filter for the
-	// request's parts. Otherwise it returns nil.
-	admit func(ctx context.Context, key string) (partFilter, error)
-	// parts returns the parts that the request adds and removes. It is nil if the rule decides about whole requests.
-	parts func(ctx context.Context) (added, removed []any, err error)
+	// request's items. Otherwise it returns nil.
+	admit func(ctx context.Context, key string) (itemFilter, error)
+	// items returns the items that the request adds and removes. It is nil if the rule decides about whole requests.
+	items func(ctx context.Context) (added, removed []any, err error)
 }
 
 // Kinds returns the names of the kinds that the given rules are about, in the order of the rules. [Admin] and [Others] name no
@@ -90,8 +90,8 @@ func Kinds(rules []Rule) (names []string) {
 	return names
 }
 
-// partFilter reports whether one part of a request is allowed.
-type partFilter func(part any) (bool, error)
+// itemFilter reports whether one item of a request is allowed.
+type itemFilter func(item any) (bool, error)
 
 // action is what a request does: the name of a method, or one of the constants.
 type action string
@@ -158,7 +158,7 @@ func newRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]
 		}
 	}
 
-	return Rule{name: name, kind: kind, site: newCallSite(), actions: actions, admit: func(ctx context.Context, text string) (partFilter, error) {
+	return Rule{name: name, kind: kind, site: newCallSite(), actions: actions, admit: func(ctx context.Context, text string) (itemFilter, error) {
 		key, ok := keyOf(ctx, text)
 		if !ok {
 			return nil, nil
@@ -172,8 +172,8 @@ func newRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]
 			return allowsAll, nil
 		}
 
-		return func(part any) (bool, error) {
-			e, _ := part.(E) // a nil reference fails the assertion, and gives the zero E
+		return func(item any) (bool, error) {
+			e, _ := item.(E) // a nil reference fails the assertion, and gives the zero E
 			for _, f := range which {
 				if ok, err := f(ctx, r, e); !ok || err != nil {
 					return false, err

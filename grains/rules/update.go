@@ -27,7 +27,7 @@ func Update[K, M comparable, V any](v Declared[K, *variable.MapHandle[M, V]], wh
 	kind, _, _ := v.Declaration()
 	fields = slices.Clone(fields)
 	r := keyedRule("Update", kind, updateActions(fields), who, which...)
-	r.parts = func(ctx context.Context) (changed, _ []any, err error) {
+	r.items = func(ctx context.Context) (changed, _ []any, err error) {
 		patches, err := variable.Patches[M, V](ctx)
 		for _, p := range patches {
 			changed = appendFields(changed, p.Fields, p)
@@ -38,17 +38,17 @@ func Update[K, M comparable, V any](v Declared[K, *variable.MapHandle[M, V]], wh
 	return r.onlyFields(fields)
 }
 
-// changedField is a part of an update: one field of a variable.Patch.
+// changedField is an item of an update: one field of a variable.Patch.
 type changedField struct {
 	name  string
 	patch any
 }
 
-func appendFields(parts []any, names []string, patch any) []any {
+func appendFields(items []any, names []string, patch any) []any {
 	for _, name := range names {
-		parts = append(parts, changedField{name, patch})
+		items = append(items, changedField{name, patch})
 	}
-	return parts
+	return items
 }
 
 func updateActions(fields []string) func(wire.Kind) ([]action, error) {
@@ -77,18 +77,18 @@ func updateActions(fields []string) func(wire.Kind) ([]action, error) {
 	}
 }
 
-// onlyFields returns a rule that can allow only the changedField parts with one of these names. It passes the whole patch to the
+// onlyFields returns a rule that can allow only the changedField items with one of these names. It passes the whole patch to the
 // filter of r.
 func (r Rule) onlyFields(names []string) Rule {
 	admit := r.admit
-	r.admit = func(ctx context.Context, key string) (partFilter, error) {
+	r.admit = func(ctx context.Context, key string) (itemFilter, error) {
 		allowsPatch, err := admit(ctx, key)
 		if allowsPatch == nil {
 			return nil, err
 		}
 
-		return func(part any) (bool, error) {
-			if f := part.(changedField); slices.Contains(names, f.name) {
+		return func(item any) (bool, error) {
+			if f := item.(changedField); slices.Contains(names, f.name) {
 				return allowsPatch(f.patch)
 			}
 			return false, nil

@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file contains the rules about variables and views. Read and Write allow whole requests. The rules that perPartRule
-// creates, such as Add and Remove, allow a write part by part. Package variable decodes the operation into the parts that it adds
-// and removes, and each of those parts needs a rule that allows it.
+// This file contains the rules about variables and views. Read and Write allow whole requests. The rules that perItemRule
+// creates, such as Add and Remove, allow a write item by item. Package variable decodes the operation into the items that it adds
+// and removes, and each of those items needs a rule that allows it.
 
 // Read allows reading, watching and holding a variable. For a stream it allows reading events. For a saga it allows Status, Data
 // and Wait of a run. For a room of package presence it allows seeing the other participants, and for a store of package files it
@@ -56,15 +56,15 @@ func writeActions(k wire.Kind) ([]action, error) {
 	return []action{actionWrite}, nil
 }
 
-// perPartRule returns a rule about the parts that writes add or remove.
+// perItemRule returns a rule about the items that writes add or remove.
 //
 //go:noinline
-func perPartRule[K comparable, H, E, G, T any](name string, v Declared[K, H], a action,
-	who Who[K], which []Which[K, E], parts func(context.Context) ([]G, []T, error)) Rule {
+func perItemRule[K comparable, H, E, G, T any](name string, v Declared[K, H], a action,
+	who Who[K], which []Which[K, E], items func(context.Context) ([]G, []T, error)) Rule {
 	kind, _, _ := v.Declaration()
 	r := keyedRule(name, kind, fixedActions(a), who, which...)
-	r.parts = func(ctx context.Context) (added, removed []any, err error) {
-		g, t, err := parts(ctx)
+	r.items = func(ctx context.Context) (added, removed []any, err error) {
+		g, t, err := items(ctx)
 		return boxed(g), boxed(t), err
 	}
 
@@ -86,12 +86,12 @@ type Set[E any] interface {
 
 // Add allows adding elements to a set. A write of several elements is refused unless each is allowed.
 func Add[K, E comparable, H Set[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
-	return perPartRule("Add", v, actionAdd, who, which, variable.Elements[E])
+	return perItemRule("Add", v, actionAdd, who, which, variable.Elements[E])
 }
 
 // Remove allows removing elements from a set.
 func Remove[K, E comparable, H Set[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
-	return perPartRule("Remove", v, actionRemove, who, which, variable.Elements[E])
+	return perItemRule("Remove", v, actionRemove, who, which, variable.Elements[E])
 }
 
 // Counter is the handle of a variable.Counter, a GCounter or a BoundedCounter.
@@ -101,12 +101,12 @@ type Counter[N int64 | uint64] interface {
 
 // Increment allows adding to a counter. The amount is never negative.
 func Increment[K comparable, N int64 | uint64, H Counter[N]](v Declared[K, H], who Who[K], which ...Which[K, int64]) Rule {
-	return perPartRule("Increment", v, actionAdd, who, which, amounts)
+	return perItemRule("Increment", v, actionAdd, who, which, amounts)
 }
 
 // Decrement allows subtracting from a counter. The amount is positive.
 func Decrement[K comparable, N int64 | uint64, H Counter[N]](v Declared[K, H], who Who[K], which ...Which[K, int64]) Rule {
-	return perPartRule("Decrement", v, actionRemove, who, which, amounts)
+	return perItemRule("Decrement", v, actionRemove, who, which, amounts)
 }
 
 func amounts(ctx context.Context) (added, subtracted []int64, err error) {
@@ -127,7 +127,7 @@ type Register[V any] interface {
 
 // Assign allows setting a register.
 func Assign[K comparable, V any, H Register[V]](v Declared[K, H], who Who[K], which ...Which[K, V]) Rule {
-	return perPartRule("Assign", v, actionAdd, who, which, func(ctx context.Context) (set, none []V, err error) {
+	return perItemRule("Assign", v, actionAdd, who, which, func(ctx context.Context) (set, none []V, err error) {
 		value, err := variable.Assigned[V](ctx)
 		return []V{value}, nil, err
 	})
@@ -137,12 +137,12 @@ func Assign[K comparable, V any, H Register[V]](v Declared[K, H], who Who[K], wh
 //
 // Which sees each new entry, and not the one that it replaces. So put the owner of an entry into its key.
 func Put[K, M comparable, V any](v Declared[K, *variable.MapHandle[M, V]], who Who[K], which ...Which[K, flow.Entry[M, V]]) Rule {
-	return perPartRule("Put", v, actionAdd, who, which, variable.Entries[M, V])
+	return perItemRule("Put", v, actionAdd, who, which, variable.Entries[M, V])
 }
 
 // Delete allows removing keys from a variable.Map.
 func Delete[K, M comparable, V any](v Declared[K, *variable.MapHandle[M, V]], who Who[K], which ...Which[K, M]) Rule {
-	return perPartRule("Delete", v, actionRemove, who, which, variable.Entries[M, V])
+	return perItemRule("Delete", v, actionRemove, who, which, variable.Entries[M, V])
 }
 
 // Sequence is the handle of a variable.List or a MovableList, or of a Text if E is string.
@@ -153,12 +153,12 @@ type Sequence[E any] interface {
 // Insert allows inserting into a text or a list. Moving an element requires Cut too. Neither rule applies in a client's
 // transaction.
 func Insert[K comparable, E any, H Sequence[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
-	return perPartRule("Insert", v, actionAdd, who, which, edits[E])
+	return perItemRule("Insert", v, actionAdd, who, which, edits[E])
 }
 
 // Cut allows removing from a text or a list.
 func Cut[K comparable, E any, H Sequence[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
-	return perPartRule("Cut", v, actionRemove, who, which, edits[E])
+	return perItemRule("Cut", v, actionRemove, who, which, edits[E])
 }
 
 func edits[E any](ctx context.Context) (added, removed []any, err error) {
@@ -173,10 +173,10 @@ func edits[E any](ctx context.Context) (added, removed []any, err error) {
 	removed = boxed(append(e.Removed, e.Moved...))
 
 	if e.Inserts {
-		added = append(added, opaquePart{})
+		added = append(added, opaqueItem{})
 	}
 	if e.Cuts {
-		removed = append(removed, opaquePart{})
+		removed = append(removed, opaqueItem{})
 	}
 
 	return added, removed, err

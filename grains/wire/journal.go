@@ -136,7 +136,7 @@ func (s *segment[E]) encode(b []byte) []byte {
 func (s *segment[E]) decode(b []byte) error {
 	s.events = nil
 	s.bytes = len(b)
-	return takeSegment(b, s)
+	return consumeSegment(b, s)
 }
 
 // Log is a journal with states S and events E; grains.Journal embeds it under an unexported name. Its journal is nil until

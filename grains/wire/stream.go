@@ -299,7 +299,7 @@ const batchElement, batchError = 2, 3
 func (b *batch[R]) appendItems(dest []byte, _ int) []byte { return append(dest, b.encoded...) }
 
 func decodeBatch[R any](encoded []byte, element Codec[R], t *ErrorTable) (b batch[R], err error) {
-	err = takeBatch(encoded, &b, itemDecoder[R]{element.Decode, t})
+	err = consumeBatch(encoded, &b, itemDecoder[R]{element.Decode, t})
 	return b, err
 }
 

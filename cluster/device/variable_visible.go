@@ -16,10 +16,10 @@ import (
 // advances. Both update the cached state with a delta, and append the novelty to the variable's delta buffer, from which
 // watchers catch up. If no delta can express the update, invalidate drops the cache, and watchers get the whole state.
 
-// display decides whether the application may read a variable, and computes what it sees: the base, joined with the effects of
+// visibleState decides whether the application may read a variable, and computes what it sees: the base, joined with the effects of
 // the log, of the changes from friends, and of the overlay (a local layer: see Machine.Overlay). It caches the result in
 // variable.shown, and keeps the cache up to date with deltas.
-type display struct {
+type visibleState struct {
 	*env
 	cuts *cuts
 
@@ -33,16 +33,16 @@ type display struct {
 // is an ErrNotHeld, a wire.ErrDenied if a silo has denied the variable, ErrDropped, or wire.ErrDeleted.
 func (m *Machine) Read(id wire.ID) (wire.Object, error) {
 	v := m.vars.byID[id]
-	if err := m.display.unreadable(v); err != nil {
+	if err := m.visibleState.unreadable(v); err != nil {
 		return nil, err
 	}
-	return m.display.view(v), nil
+	return m.visibleState.view(v), nil
 }
 
 // Held returns the readable variables of a kind, sorted. If kind is "", it returns those of all kinds.
 func (m *Machine) Held(kind string) (ids []wire.ID) {
 	for id, v := range m.vars.byID {
-		if (kind == "" || id.Kind() == kind) && m.display.unreadable(v) == nil {
+		if (kind == "" || id.Kind() == kind) && m.visibleState.unreadable(v) == nil {
 			ids = append(ids, id)
 		}
 	}
@@ -61,7 +61,7 @@ func (m *Machine) Pull(id wire.ID, cursor *wire.Tail) (wire.Object, error) {
 
 	v := m.vars.byID[id]
 	if !m.silo.isSubscribed(v) && !v.onlyLocal() {
-		m.display.oldest = min(m.display.oldest, v.confirmed)
+		m.visibleState.oldest = min(m.visibleState.oldest, v.confirmed)
 	}
 	if v.deltaBuffer == nil {
 		v.deltaBuffer = &deltaBuffer{id: m.config.Random() | 1}
@@ -83,7 +83,7 @@ func (m *Machine) Pull(id wire.ID, cursor *wire.Tail) (wire.Object, error) {
 // Config.Keep, and when the clock has gone back. Effects.Changed reports neither event. So a watcher of many variables must pull
 // them all again when the counter changes.
 func (m *Machine) Ages() uint64 {
-	d := &m.display
+	d := &m.visibleState
 	if now := m.clock.now(); now < d.lastExpiryCheck || m.clock.tooOld(d.oldest) {
 		d.expiryChecks++
 		d.lastExpiryCheck = now
@@ -95,7 +95,7 @@ func (m *Machine) Ages() uint64 {
 
 // Overlay applies an operation to a local layer on top of a variable. The layer is not stored, and never leaves the device.
 func (m *Machine) Overlay(id wire.ID, op []byte) error {
-	return m.display.addToOverlay(m.vars.byID[id], op)
+	return m.visibleState.addToOverlay(m.vars.byID[id], op)
 }
 
 // DropOverlay discards the layer that Overlay has written to.
@@ -115,7 +115,7 @@ type overlay struct {
 }
 
 // addToOverlay implements [Machine.Overlay].
-func (d *display) addToOverlay(v *variable, op []byte) error {
+func (d *visibleState) addToOverlay(v *variable, op []byte) error {
 	if err := d.unreadable(v); err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (d *display) addToOverlay(v *variable, op []byte) error {
 }
 
 // unreadable returns the error of [Machine.Read]. v may be nil.
-func (d *display) unreadable(v *variable) error {
+func (d *visibleState) unreadable(v *variable) error {
 	switch {
 	case v == nil:
 		return ErrNotHeld
@@ -170,7 +170,7 @@ func (d *display) unreadable(v *variable) error {
 }
 
 // view returns the state that the device shows for v. The result may be the base itself.
-func (d *display) view(v *variable) wire.Copyable {
+func (d *visibleState) view(v *variable) wire.Copyable {
 	if v.shown == nil && len(v.log)+v.friendChanges == 0 && v.overlay == nil {
 		return v.baseState()
 	}
@@ -178,7 +178,7 @@ func (d *display) view(v *variable) wire.Copyable {
 }
 
 // cached returns the state that the device shows for v, in an object that is separate from the base.
-func (d *display) cached(v *variable) wire.Copyable {
+func (d *visibleState) cached(v *variable) wire.Copyable {
 	if v.shown != nil {
 		return v.shown
 	}
@@ -210,7 +210,7 @@ func (d *display) cached(v *variable) wire.Copyable {
 }
 
 // showNext shows an entry that is about to be appended to the log.
-func (d *display) showNext(v *variable, e *entry) {
+func (d *visibleState) showNext(v *variable, e *entry) {
 	if v.lattice != nil && (v.shown != nil || v.deltaBuffer != nil) {
 		d.cached(v)
 		v.deltaBuffer.add(v.join(d.nextEffect(v, e)))
@@ -227,7 +227,7 @@ func (v *variable) join(delta []byte) []byte {
 }
 
 // nextEffect returns the delta of e, which must be the next entry after those that are already shown.
-func (d *display) nextEffect(v *variable, e *entry) []byte {
+func (d *visibleState) nextEffect(v *variable, e *entry) []byte {
 	delta, own := d.effect(v, e, v.actorStates[e.Opening.Name], false)
 	v.actorStates[e.Opening.Name] = own
 	return delta
@@ -237,7 +237,7 @@ func (d *display) nextEffect(v *variable, e *entry) []byte {
 // opening: see variable.actorStates. An entry that this build cannot apply shows nothing, and the ledger decides whether it is valid.
 //
 // The delta already names the ledger as the writer, so that a write equals the one that the ledger will make.
-func (d *display) effect(v *variable, e *entry, own []byte, withdraw bool) (delta, newOwn []byte) {
+func (d *visibleState) effect(v *variable, e *entry, own []byte, withdraw bool) (delta, newOwn []byte) {
 	if e.hidden {
 		return nil, own
 	}
@@ -274,7 +274,7 @@ func (v *variable) invalidate() {
 // advance updates the shown state after the base has received a novelty and has absorbed some entries of the log. renamed means
 // that the base has new receipts. The cost is proportional to the change, unless an entry was refused, has added to a counter, or
 // was given another timestamp. In those cases the state is recomputed from scratch.
-func (d *display) advance(v *variable, novelty []byte, removed []*entry, renamed bool) {
+func (d *visibleState) advance(v *variable, novelty []byte, removed []*entry, renamed bool) {
 	if v.friendChanges > 0 { // the changes from friends may have observed dots that have other names now
 		v.invalidate()
 		return

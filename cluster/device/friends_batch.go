@@ -11,12 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A series is a set of statements that a friend sends together, in one message or several. The friend may omit any of them, so the
+// A statement batch is a set of statements that a friend sends together, in one message or several. The friend may omit any of them, so the
 // device could receive only part of a group. To prevent that, each statement lists the group dependencies of its variable, under
 // the silo's signature. A group dependency (commit.Tie) names another variable, and the position of the last group that has
 // changed both.
 //
-// Friends.Receive collects a series, and calls applySeries when it has ended. In one step, the device applies as many statements
+// Friends.Receive collects a batch, and calls applyStatementBatch when it has ended. In one step, the device applies as many statements
 // as it can without leaving its copy of such a variable behind. The others wait on their link, and exchange.tick checks them
 // again. They block nothing that a silo or another friend sends.
 //
@@ -27,24 +27,24 @@ import (
 // In this file, a base is the device's copy of a variable as the silos have it. The cut is the ledger position up to which all
 // bases contain all groups. v.requested means that a hold of v has been requested, whether or not its base has arrived.
 
-// collect keeps a friend's statement until its series has ended.
+// collect keeps a friend's statement until its batch has ended.
 func (x *exchange) collect(l *friendLink, next *pendingStatement) {
 	id := next.statement.Variable
 	wanted := x.vars.requested(id) || x.shared.isNew(id) && len(next.State) > 0
-	if !wanted || !x.identity.granted(id, x.clock.now()) || l.series[id] == nil && len(l.series) == MaxHeld {
+	if !wanted || !x.identity.granted(id, x.clock.now()) || l.statementBatch[id] == nil && len(l.statementBatch) == MaxHeld {
 		l.needsInventory = true
 		return
 	}
 
-	if l.series == nil {
-		l.series = map[wire.ID]*pendingStatement{}
+	if l.statementBatch == nil {
+		l.statementBatch = map[wire.ID]*pendingStatement{}
 	}
 
-	l.series[id] = next
+	l.statementBatch[id] = next
 }
 
-// applySeries applies those statements of a friend's series that do not have to wait.
-func (x *exchange) applySeries(l *friendLink) {
+// applyStatementBatch applies those statements of a friend's batch that do not have to wait.
+func (x *exchange) applyStatementBatch(l *friendLink) {
 	x.applyStatements(l, x.applicableStatements(l, x.meta.cut))
 }
 
@@ -61,9 +61,9 @@ func (x *exchange) applyStatements(l *friendLink, applicable []*pendingStatement
 	}
 }
 
-// finishStatement removes a statement from the series, and records that the other side has it.
+// finishStatement removes a statement from the batch, and records that the other side has it.
 func (l *friendLink) finishStatement(s *friend.Statement) {
-	delete(l.series, s.Variable)
+	delete(l.statementBatch, s.Variable)
 	if l.statements != nil {
 		l.statements[s.Variable] = s.Version()
 	}
@@ -72,14 +72,14 @@ func (l *friendLink) finishStatement(s *friend.Statement) {
 // advancesBase reports whether a statement would change what the device can read.
 func (ss *sharedSet) advancesBase(next *pendingStatement) bool {
 	v := ss.vars.byID[next.statement.Variable]
-	return ss.display.unreadable(v) != nil || next.addsTo(v.baseState())
+	return ss.visibleState.unreadable(v) != nil || next.addsTo(v.baseState())
 }
 
-// usable returns the statements of a series that the device could apply if it ignored their group dependencies. It drops from the
-// series those that the device cannot use. While the silo serves the device, new data of grouped kinds is not usable, because the
+// usable returns the statements of a batch that the device could apply if it ignored their group dependencies. It drops from the
+// batch those that the device cannot use. While the silo serves the device, new data of grouped kinds is not usable, because the
 // silo will send it together with the variables that the friend lacks.
 func (x *exchange) usable(l *friendLink) (candidates []*pendingStatement) {
-	for id, next := range l.series {
+	for id, next := range l.statementBatch {
 		grouped := x.meta.grouped.Has(id) || next.statement.Ties.Last() > 0
 		next.heldBack = false
 		if !x.shared.supersedes(next.statement) {
@@ -103,7 +103,7 @@ func (x *exchange) usable(l *friendLink) (candidates []*pendingStatement) {
 			return false
 		}
 
-		delete(l.series, next.statement.Variable)
+		delete(l.statementBatch, next.statement.Variable)
 		l.needsInventory = true
 		return true
 	})
@@ -130,21 +130,21 @@ func (x *exchange) mayApply(next *pendingStatement) bool {
 	return !tooEarly && (x.shared.knowsBaseChanges(v) || v.baseCoveredBy(next.State))
 }
 
-// applicableStatements returns the statements of a series that can be applied together without showing part of a group. It
+// applicableStatements returns the statements of a batch that can be applied together without showing part of a group. It
 // assumes that all bases are at cut or beyond. It marks the other usable statements as heldBack.
 func (x *exchange) applicableStatements(l *friendLink, cut uint64) []*pendingStatement {
-	if l.inSeries || len(l.series) == 0 || x.identity.validCredentials() == nil {
+	if l.inStatementBatch || len(l.statementBatch) == 0 || x.identity.validCredentials() == nil {
 		return nil
 	}
 
 	candidates := x.usable(l)
 	t := groupDepCheck{
 		env: x.env, ranges: x.ranges, cuts: x.cuts, shared: x.shared,
-		cut: cut, series: map[wire.ID]*pendingStatement{}, dependents: map[*pendingStatement][]*pendingStatement{},
+		cut: cut, statementBatch: map[wire.ID]*pendingStatement{}, dependents: map[*pendingStatement][]*pendingStatement{},
 	}
 
 	for _, next := range candidates {
-		t.series[next.statement.Variable] = next
+		t.statementBatch[next.statement.Variable] = next
 	}
 
 	for _, next := range candidates {
@@ -164,11 +164,11 @@ type groupDepCheck struct {
 	cuts   *cuts
 	shared *sharedSet
 
-	cut        uint64
-	series     map[wire.ID]*pendingStatement
-	dependents map[*pendingStatement][]*pendingStatement // the statements that can be applied only together with the key
-	byTag      map[commit.Tag]*variable                  // nil until a group dependency needs it
-	groupDeps  int                                       // how many group dependencies have been checked
+	cut            uint64
+	statementBatch map[wire.ID]*pendingStatement
+	dependents     map[*pendingStatement][]*pendingStatement // the statements that can be applied only together with the key
+	byTag          map[commit.Tag]*variable                  // nil until a group dependency needs it
+	groupDeps      int                                       // how many group dependencies have been checked
 }
 
 // holdBack makes a statement wait, together with all statements that depend on it.
@@ -204,7 +204,7 @@ func (t *groupDepCheck) canApply(next *pendingStatement) bool {
 }
 
 // isSatisfied reports whether the variable that groupDep names will contain that group if next is applied. That is the case
-// if the device has no copy of the variable, if the copy contains the group, or if the series supplies the group. A copy that a
+// if the device has no copy of the variable, if the copy contains the group, or if the batch supplies the group. A copy that a
 // silo is still sending may be older than the group, so it counts as a copy.
 func (t *groupDepCheck) isSatisfied(next *pendingStatement, groupDep commit.Tie) bool {
 	v := t.variable(groupDep.Variable)
@@ -218,7 +218,7 @@ func (t *groupDepCheck) isSatisfied(next *pendingStatement, groupDep commit.Tie)
 		return true
 	}
 
-	other := t.series[v.id]
+	other := t.statementBatch[v.id]
 	if other == nil {
 		return !t.cuts.includes(v) && !t.silo.online()
 	}
@@ -242,7 +242,7 @@ func (t *groupDepCheck) variable(tag commit.Tag) *variable {
 func (x *exchange) heldBackReason() string {
 	for _, l := range x.links.all {
 		var first *wire.ID
-		for id, next := range l.series {
+		for id, next := range l.statementBatch {
 			if next.heldBack && (first == nil || compareIDs(id, *first) < 0) {
 				first = &id
 			}
