@@ -99,7 +99,7 @@ func (e *editBuilder[E]) insert(cursor Cursor, elements []E) {
 // checkKnown checks that the state has the places of r.
 func (e *editBuilder[E]) checkKnown(r Run) bool {
 	if !r.validIDs() {
-		e.fail(badEdit("%v is not a valid run of ids: pass ids that the value has returned", r))
+		e.fail(badEdit("%v is no run of ids: pass ids that the value has returned", r))
 	} else if !e.state.places.covers(r) {
 		e.fail(unknownID(r.head()))
 	}

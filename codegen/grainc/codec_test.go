@@ -337,7 +337,7 @@ func TestDecodeSaysWhere(t *testing.T) {
 		{field(20, []byte{0x80}), "Everything.Levels: byte 0, field 20: packed value 1: unexpected EOF"},
 		{field(18, nil), "Everything.Two: 1 elements where 2 are expected"},
 		{append(field(18, nil), append(field(18, nil), field(18, nil)...)...), "Everything.Two: byte 6, field 18: more than 2 elements"},
-		{field(15, number(2, 1e10)), "Everything.When: byte 0, field 2: 5000000000 nanoseconds are not a fraction of a second"},
+		{field(15, number(2, 1e10)), "Everything.When: byte 0, field 2: 5000000000 nanoseconds are no part of a second"},
 		{field(29, field(2, number(2, 1))[:2]), "Everything.Map: byte 0, field"},
 		{field(29, field(1, number(1, 1))), "Everything.Map.[key]: byte 0, field 1: wire type 0"},
 		{field(39, []byte{0xff}), "Everything.Proto: "},

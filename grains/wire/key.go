@@ -29,7 +29,7 @@ func (e *KeyError) Error() string {
 	if e.Text == "" {
 		return fmt.Sprintf("%s cannot be a key: %s", e.Type, e.Reason)
 	}
-	return fmt.Sprintf("%q is not a key of type %s: %s", e.Text, e.Type, e.Reason)
+	return fmt.Sprintf("%q is no key of type %s: %s", e.Text, e.Type, e.Reason)
 }
 
 // KeyCodecFor returns the codec of K. K may be a string (used as is), an int64 (decimal), a [16]byte (hex), a named type based on
@@ -101,7 +101,7 @@ func KeyCodecFor[K comparable]() (KeyCodec[K], error) {
 		func(s string) (k K, err error) {
 			fields, ok := splitKey(s, len(parts))
 			if !ok {
-				return k, &KeyError{t.String(), s, fmt.Sprintf("it does not have %d parts, or has an invalid escape", len(parts))}
+				return k, &KeyError{t.String(), s, fmt.Sprintf("it has not %d parts, or an escape is bad", len(parts))}
 			}
 
 			v := reflect.ValueOf(&k).Elem()
@@ -139,7 +139,7 @@ func MustKey[K any](k K, err error) K {
 func ParseInt64Key(s string) (int64, error) {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || strconv.FormatInt(n, 10) != s {
-		return 0, &KeyError{"int64", quoteEmpty(s), "it is not a 64-bit decimal number in its shortest form"}
+		return 0, &KeyError{"int64", quoteEmpty(s), "it is no decimal number of 64 bits in its shortest form"}
 	}
 	return n, nil
 }

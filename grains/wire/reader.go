@@ -288,7 +288,7 @@ func decodeTimestamp(b []byte, v time.Time) (time.Time, error) {
 		case 2 << 3:
 			nano = protowire.DecodeZigZag(r.Uvarint())
 			if nano < 0 || nano >= 1e9 {
-				r.Refuse(fmt.Sprintf("%d nanoseconds are not a fraction of a second", nano))
+				r.Refuse(fmt.Sprintf("%d nanoseconds are no part of a second", nano))
 			}
 		default:
 			r.Skip()

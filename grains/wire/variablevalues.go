@@ -70,13 +70,13 @@ func Converted[T any](migrated Codec[T]) Codec[T] {
 func guardConversion(stored []byte, convert func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("the downgrade function of a migration panicked: %v", p)
+			err = fmt.Errorf("the way back of a migration panicked: %v", p)
 		}
 		err = At("value", err)
 	}()
 
 	if len(stored) > 0 && stored[0] == noDowngrade { // earlier builds would refuse the whole state
-		return errors.New("it cannot be downgraded to version 1")
+		return errors.New("it has no way back")
 	}
 
 	return convert()

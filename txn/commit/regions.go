@@ -178,7 +178,7 @@ func (r *regions) checkSettings(c SetRegion) string {
 	case c.Cluster == "" || r.config.Number != 0:
 		return "only ledger 0 of a cluster with an id can be a region"
 	case c.Name != "" && r.ID.Name != "" && c.Name != r.ID.Name:
-		return fmt.Sprintf("the cluster is region %q, and cannot become region %q. Keep the name, or bootstrap a new cluster", r.ID.Name, c.Name)
+		return fmt.Sprintf("the cluster is region %q, and cannot become region %q. Keep the name, or found a new cluster", r.ID.Name, c.Name)
 	case (isNewCluster || !r.Founded) && r.origin(RegionID{Cluster: c.Cluster}.Origin()) != nil:
 		return "a restored region needs a new cluster id"
 	case isNewCluster && len(r.Origins) >= MaxOrigins:

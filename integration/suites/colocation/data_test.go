@@ -294,7 +294,7 @@ func TestWhatCannotBePutIsRefused(t *testing.T) {
 			"has no state":                  {Kind: "Member", State: "nick", Value: []byte("{}")},
 			"is a journal":                  {Kind: "Member", State: "visits", Value: []byte("{}")},
 			"is not a set, map or register": {Kind: "best", Value: []byte("7")},
-			"not a 64-bit decimal number":   {Kind: "Note", Key: "007", Value: []byte("{}")},
+			"no decimal number":             {Kind: "Note", Key: "007", Value: []byte("{}")},
 			"takes versions 1 to 2":         {Kind: "Note", Key: "7", Version: 3, Value: []byte("{}")},
 			"Config.MaxKey":                 {Kind: "Shop", Key: long(101), Value: []byte("1")},
 			"the limit is 65536 (Config":    {Kind: "Note", Key: "7", Value: []byte(`{"lines":["` + long(64<<10) + `"]}`)},
