@@ -8,5 +8,5 @@ import (
 
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
-	decodetest.Golden(t, "Letter", (*deadLetter).encode, decode)
+	decodetest.Golden(t, "DeadLetter", (*deadLetter).encode, decode)
 }

@@ -49,7 +49,7 @@ func (s *Member) Equal(o *Member) bool { return layoutMember.Equal(s, o) }
 // Clone implements crdt.Lattice.
 func (s *Member) Clone() *Member { return layoutMember.Clone(s) }
 
-// IsEmpty says whether all fields are empty.
+// IsEmpty reports whether all fields are empty.
 func (s *Member) IsEmpty() bool { return layoutMember.IsEmpty(s) }
 
 // Size returns the sum of the fields' sizes.
@@ -70,7 +70,7 @@ func (s *Member) Parts() []*Member { return layoutMember.Parts(s) }
 // String implements crdt.Lattice.
 func (s *Member) String() string { return layoutMember.String(s) }
 
-// MarshalJSON is for reading, there is no way back.
+// MarshalJSON is for display only, and cannot be unmarshalled.
 func (s *Member) MarshalJSON() ([]byte, error) { return layoutMember.JSON(s) }
 
 // Append appends the canonical encoding.
@@ -116,7 +116,7 @@ func (s *Circle) Equal(o *Circle) bool { return layoutCircle.Equal(s, o) }
 // Clone implements crdt.Lattice.
 func (s *Circle) Clone() *Circle { return layoutCircle.Clone(s) }
 
-// IsEmpty says whether all fields are empty.
+// IsEmpty reports whether all fields are empty.
 func (s *Circle) IsEmpty() bool { return layoutCircle.IsEmpty(s) }
 
 // Size returns the sum of the fields' sizes.
@@ -134,7 +134,7 @@ func (s *Circle) Since(digest []byte) (*Circle, error) { return layoutCircle.Sin
 // Parts implements crdt.Lattice.
 func (s *Circle) Parts() []*Circle { return layoutCircle.Parts(s) }
 
-// MarshalJSON is for reading, there is no way back.
+// MarshalJSON is for display only, and cannot be unmarshalled.
 func (s *Circle) MarshalJSON() ([]byte, error) { return layoutCircle.JSON(s) }
 
 // Append appends the canonical encoding.
@@ -179,7 +179,7 @@ func (s *diary) Equal(o *diary) bool { return layoutDiary.Equal(s, o) }
 // Clone implements crdt.Lattice.
 func (s *diary) Clone() *diary { return layoutDiary.Clone(s) }
 
-// IsEmpty says whether all fields are empty.
+// IsEmpty reports whether all fields are empty.
 func (s *diary) IsEmpty() bool { return layoutDiary.IsEmpty(s) }
 
 // Size returns the sum of the fields' sizes.
@@ -200,7 +200,7 @@ func (s *diary) Parts() []*diary { return layoutDiary.Parts(s) }
 // String implements crdt.Lattice.
 func (s *diary) String() string { return layoutDiary.String(s) }
 
-// MarshalJSON is for reading, there is no way back.
+// MarshalJSON is for display only, and cannot be unmarshalled.
 func (s *diary) MarshalJSON() ([]byte, error) { return layoutDiary.JSON(s) }
 
 // Append appends the canonical encoding.
