@@ -161,8 +161,8 @@ func ExpireSlot[T any](field interface{ slot() *Slot[T] }, ttl time.Duration) {
 }
 
 // ExpireField arranges for a grains.State to be cleared ttl after its last save. Generated code calls it after Keep.
-func ExpireField[T any](field interface{ durableField() *Keeper[T] }, ttl time.Duration) {
-	k := field.durableField()
+func ExpireField[T any](field interface{ keeper() *Keeper[T] }, ttl time.Duration) {
+	k := field.keeper()
 	e, r := &expiry{number: k.number, ttl: ttl, value: k.value}, expiryReminder(k.number, k.name, ttl)
 	k.grain.bound.expiries = append(k.grain.bound.expiries, e)
 	writer, ok := k.grain.activation.(ReminderWriter)

@@ -106,12 +106,12 @@ func (s saved[T]) Doubt() bool { return s.inDoubt }
 
 func (s saved[T]) Lost() { s.inDoubt = true }
 
-func (k *Keeper[T]) durableField() *Keeper[T] { return k }
+func (k *Keeper[T]) keeper() *Keeper[T] { return k }
 
 // Keep gives a field of durable state its number, name, codec and value. Generated code calls it for each field before the
 // activation is used.
-func Keep[T any](g *Grain, number uint32, name string, field interface{ durableField() *Keeper[T] }, value *T, codec Codec[T]) {
-	k := field.durableField()
+func Keep[T any](g *Grain, number uint32, name string, field interface{ keeper() *Keeper[T] }, value *T, codec Codec[T]) {
+	k := field.keeper()
 	if k.initial != nil {
 		codec = k.initial.wrap(codec)
 	}
@@ -121,8 +121,8 @@ func Keep[T any](g *Grain, number uint32, name string, field interface{ durableF
 }
 
 // SaveField saves the field's value.
-func SaveField[T any](ctx context.Context, field interface{ durableField() *Keeper[T] }) error {
-	k := field.durableField()
+func SaveField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] }) error {
+	k := field.keeper()
 	if k.grain == nil {
 		return ErrUnbound
 	}
@@ -139,8 +139,8 @@ func SaveField[T any](ctx context.Context, field interface{ durableField() *Keep
 }
 
 // ClearField removes the field's stored value, and resets the field to its initial value.
-func ClearField[T any](ctx context.Context, field interface{ durableField() *Keeper[T] }) error {
-	k := field.durableField()
+func ClearField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] }) error {
+	k := field.keeper()
 	if k.grain == nil {
 		return ErrUnbound
 	}
@@ -152,8 +152,8 @@ func ClearField[T any](ctx context.Context, field interface{ durableField() *Kee
 }
 
 // LoadField replaces the field's value with the stored value.
-func LoadField[T any](ctx context.Context, field interface{ durableField() *Keeper[T] }) error {
-	k := field.durableField()
+func LoadField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] }) error {
+	k := field.keeper()
 	if k.grain == nil {
 		return ErrUnbound
 	}
@@ -161,6 +161,6 @@ func LoadField[T any](ctx context.Context, field interface{ durableField() *Keep
 }
 
 // IsSaved reports whether the field has a stored value.
-func IsSaved[T any](field interface{ durableField() *Keeper[T] }) bool {
-	return field.durableField().version != ""
+func IsSaved[T any](field interface{ keeper() *Keeper[T] }) bool {
+	return field.keeper().version != ""
 }
