@@ -46,6 +46,14 @@ var (
 // ExpectLate lets transactions hold their initiators' turns before they can be wounded, and calls f in between.
 func ExpectLate(f func()) Fault { return func(to *faults) { to.beforeWoundable = f } }
 
+// SkipIfUnsupported skips a test with faults in a build that has none. Call it before the first host starts, because nothing would
+// stop that host's goroutines.
+func SkipIfUnsupported(t testing.TB, with []Fault) {
+	if len(with) > 0 {
+		mutations.Need(t)
+	}
+}
+
 // Break switches a check off.
 func (h *Host) Break(t testing.TB, with Fault) {
 	mutations.Need(t)

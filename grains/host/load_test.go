@@ -21,6 +21,8 @@ import (
 
 // single starts one silo that nobody else reaches, with bounds of its own. It is for synctest too.
 func single(t *testing.T, c grainhost.Config, kind wire.KindOptions, faults ...grainhost.Fault) *world {
+	grainhost.SkipIfUnsupported(t, faults)
+
 	w := &world{t: t, runs: map[string]int{}}
 	n := &node{id: "store", addr: "silo", views: &view.Holder{}}
 	n.see(view.Frozen(1, []string{kindName}, view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "silo"}))

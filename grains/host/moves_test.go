@@ -300,7 +300,10 @@ func TestOwnershipIsCheckedAtActivation(t *testing.T) {
 		return turns
 	}
 	require.Zero(t, ran())
-	require.Equal(t, 1, ran(grainhost.ActivateAnything, grainhost.ServeAnything), "nothing notices that a grain is active where it is not held")
+
+	faults := []grainhost.Fault{grainhost.ActivateAnything, grainhost.ServeAnything}
+	grainhost.SkipIfUnsupported(t, faults) // a skip inside synctest.Test would not end this test
+	require.Equal(t, 1, ran(faults...), "nothing notices that a grain is active where it is not held")
 }
 
 // The calls of a grain that has been replaced do not run, here or elsewhere, in a transaction or not. Such a call also fences the

@@ -179,6 +179,8 @@ func unseen(t *testing.T, silos int, faults ...grainhost.Fault) *world {
 
 // with gives the world its silos.
 func (w *world) with(silos int, faults ...grainhost.Fault) *world {
+	grainhost.SkipIfUnsupported(w.t, faults)
+
 	w.cuts.Store(&txnhost.Cuts{})
 	for i := range silos {
 		n := &node{id: view.SiloID(fmt.Sprint("store-", i)), addr: fmt.Sprint("silo-", i), views: &view.Holder{}}

@@ -30,6 +30,10 @@ prints() { local got; got=$(eval "$1" 2>&1) || true; [[ $got =~ $2 ]] || { echo 
 
 // The commands of each page do what it says, on the files that it has its reader write.
 func TestCommandsOfTheManual(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the commands need bash and other tools: run it without -short")
+	}
+
 	t.Parallel()
 
 	root, err := filepath.Abs("../..")
