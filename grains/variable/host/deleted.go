@@ -97,12 +97,7 @@ func (t *table) checkNotDeleted(id wire.ID) error {
 // Drop removes a variable that the ledger has deleted. Watchers have been notified when it returns.
 func (h *Host) Drop(id wire.ID) error {
 	return h.queue.betweenBatches(func() error {
-		// Removing the variable again would write its name to the store's log, from which an erasure may have purged it.
 		tag := commit.TagOf(id)
-		if h.table.deleted.hasTag(tag) {
-			return nil
-		}
-
 		h.replicator.markDeleted(id, tag)
 		return h.committer.remove([]commit.Tag{tag}, []wire.ID{id})
 	})

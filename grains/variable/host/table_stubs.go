@@ -146,7 +146,7 @@ func (t *table) hash(id wire.ID) uint64 {
 func (t *table) hasHash(id wire.ID, hash uint64) bool { return t.hash(id) == hash }
 
 // ids yields the name of every variable, whether it is in memory or not. A variable that has been unloaded may be yielded several
-// times.
+// times. A variable that was removed is left out, because an erasure may have purged its key from the disk.
 func (t *table) ids(yield func(wire.ID) bool) {
 	var unloaded []wire.ID
 	var lists [][]*variable // iterated after releasing the lock, which would delay writers
@@ -162,7 +162,8 @@ func (t *table) ids(yield func(wire.ID) bool) {
 
 	for _, list := range lists {
 		for _, v := range list {
-			if !yield(v.id) {
+			isRemoved := v.unloaded.Load() && t.deleted.has(v.id)
+			if !isRemoved && !yield(v.id) {
 				return
 			}
 		}
