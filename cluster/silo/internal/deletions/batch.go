@@ -169,12 +169,15 @@ func (e *erasure) erase(ctx context.Context, due []account) error {
 		return err
 	}
 
-	batch := slices.Clone(due)
-	due = slices.DeleteFunc(due, func(a account) bool { return !e.succeeded(ctx, a, e.checkAliases(ctx, a, batch)) })
-
 	// The accounts are erased in chunks, because the keys of one chunk must fit into a single message to each silo.
 	perChunk := max(1, min(records.MostOfAccounts, e.hosts.MaxMessage/(4*maxPrincipalBytes))/(1+len(e.plan.Keyed)))
 	for chunk := range slices.Chunk(due, perChunk) {
+		hasOtherPrincipal := func(a account) bool { return !e.succeeded(ctx, a, e.checkAliases(ctx, a, due)) }
+		chunk = slices.DeleteFunc(slices.Clone(chunk), hasOtherPrincipal)
+		if len(chunk) == 0 {
+			continue
+		}
+
 		deleted, err := e.deleteKeys(ctx, chunk)
 		if err == nil && len(deleted) > 0 {
 			err = e.purge(ctx, deleted)
@@ -213,8 +216,8 @@ func (e *erasure) check(ctx context.Context, a account) error {
 	return nil
 }
 
-// checkAliases refuses an account whose person has a principal outside of the batch. Otherwise records.StepFind would refuse the
-// whole batch. That principal is from a later sign-in, if the other regions could not be told when the login ended.
+// checkAliases refuses an account whose person has a principal outside of the batch, because the erasure would delete the link
+// between the two. That principal is from a later sign-in, if the other regions could not be told when the login ended.
 func (e *erasure) checkAliases(ctx context.Context, a account, batch []account) error {
 	found, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepAliases, Principal: a.Principal})
 	if err != nil {
