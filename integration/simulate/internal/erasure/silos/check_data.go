@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains/variable"
@@ -159,6 +160,29 @@ func (e *erasure) checkKeysAreGone() {
 
 			if found := r.search(p.name); len(found) > 0 {
 				w.Fail("disks", "after %v, the key %s is in %v", e, p.name, found)
+			}
+
+			r.mu.Lock()
+			r.goneKeys = append(r.goneKeys, p.name)
+			r.mu.Unlock()
+		}
+	}
+}
+
+// checkKeysStayGone requires that later work has written no erased key to a store of variables. Other files may have the key,
+// because the checkers use it.
+func (w *world) checkKeysStayGone() {
+	isOtherFile := func(name string) bool { return !strings.Contains(name, "/variables/") }
+
+	for _, r := range w.allRegions() {
+		r.mu.Lock()
+		keys := slices.Clone(r.goneKeys)
+		r.mu.Unlock()
+
+		for _, key := range keys {
+			found := slices.DeleteFunc(r.search(key), isOtherFile)
+			if len(found) > 0 {
+				w.Fail("disks", "the erased key %s has returned to %v", key, found)
 			}
 		}
 	}

@@ -100,6 +100,11 @@ func (e *erasure) run() {
 	w.checkDisks() // This erasure would remove what earlier ones have left.
 	e.checkSearchFinds()
 
+	usesOtherVariables := model.OneIn(4)
+	if usesOtherVariables {
+		w.addOtherVariables()
+	}
+
 	hasAbsentSilo := w.plan.On("absent-silo") && e.includes(loginKind)
 	if hasAbsentSilo {
 		e.logInEverywhere()
@@ -127,6 +132,11 @@ func (e *erasure) run() {
 		e.checkKeysAreGone()
 	}
 	e.checkReads()
+
+	if usesOtherVariables {
+		w.deleteUnusedVariable()
+		w.checkKeysStayGone()
+	}
 
 	if hasAbsentSilo {
 		e.logInEverywhere()

@@ -35,8 +35,9 @@ type region struct {
 	commands atomic.Int64 // counts the administrator's commands that are under way
 	changed  model.Signal
 
-	mu    sync.Mutex
-	nodes []*node
+	mu       sync.Mutex
+	nodes    []*node
+	goneKeys []string // the erased principals that a search has found in none of its files
 }
 
 // backup is a complete backup of a region.
