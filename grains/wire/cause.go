@@ -41,8 +41,8 @@ func (v *Values) Cause() *Cause {
 // WithCause returns the values with a new Cause, which the values for nested calls (Onward) share. v may be nil.
 func (v *Values) WithCause(position uint64) *Values {
 	next := new(struct { // a single allocation for all three
-		values, onward Values
-		cause          Cause
+		values, outgoing Values
+		cause            Cause
 	})
 	next.cause.Resolve(position)
 
@@ -51,10 +51,10 @@ func (v *Values) WithCause(position uint64) *Values {
 	}
 	next.values.cause = &next.cause
 
-	if next.values.onward != nil {
-		next.onward = *v.onward
-		next.onward.cause = &next.cause
-		next.values.onward = &next.onward
+	if next.values.outgoing != nil {
+		next.outgoing = *v.outgoing
+		next.outgoing.cause = &next.cause
+		next.values.outgoing = &next.outgoing
 	}
 
 	return &next.values

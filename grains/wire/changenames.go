@@ -21,7 +21,7 @@ func (n *ChangeNames) Next(op []byte) uint64 {
 	hash := xxh3.Hash(op)
 	occurrences := n.countByHash[hash]
 	n.countByHash[hash]++
-	const nameCount = 1<<62/crdt.BlockDots - 1
+	const idCount = 1<<62/crdt.BlockDots - 1
 
-	return (xxh3.HashSeed(op, occurrences)%nameCount + 1) * crdt.BlockDots
+	return (xxh3.HashSeed(op, occurrences)%idCount + 1) * crdt.BlockDots
 }

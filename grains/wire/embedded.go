@@ -10,11 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// This file lets a grain be called through an interface that its own interface embeds, such as a Business through Account. The
-// two interfaces have different method numbers, and in different packages also different field numbers and error tables.
+// This file lets a grain be called through an interface that its own interface embeds. Suppose that the grain interface
+// Business embeds the interface Account. The two interfaces have different method numbers, and in different packages also
+// different field numbers and error tables.
 //
 // RefType.Bind therefore gives a received reference the stub of its own kind wherever it can: if the receiver's package knows
-// the kind, or its node hosts it. Such a reference is like one from GetBusiness.
+// the kind, or its node hosts it. Such a reference is like one from the generated function GetBusiness.
 //
 // Any other receiver of the reference gets Account's stub on an embeddedEngine. Its calls use Account's encodings, and a method
 // number that is derived from Account's. The grain's silo finds Account's handler under that number. A silo that lacks it refuses

@@ -20,8 +20,8 @@ type Activation interface {
 	// transaction will change the value. Touch returns ErrNoBlock, ErrOutsideBlock, an error if the transaction has been aborted
 	// in the meantime, and, for an update, ErrReadOnly. A read without a lock is answered with a *Given.
 	Touch(ctx context.Context, c Cell, update bool) error
-	// Change accepts a draft that the transaction of ctx has created for a field that it has touched. It returns the errors of
-	// Touch, and ErrNestedUpdate.
+	// Change accepts a draft that the transaction of ctx has created for a field that it has locked with Touch. It returns the
+	// errors of Touch, and ErrNestedUpdate.
 	Change(ctx context.Context, d Draft) error
 	// Deactivate ends the activation once the running turns have finished.
 	Deactivate()
@@ -251,7 +251,7 @@ func ReadSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) (T
 	atomic.AddInt32(&s.users, 1)
 	defer atomic.AddInt32(&s.users, -1)
 
-	if err := touch(ctx, s, false); err != nil {
+	if err := lockAndLoad(ctx, s, false); err != nil {
 		return decodeSuppliedValue(s, err)
 	}
 
@@ -313,7 +313,7 @@ func UpdateSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }, 
 	atomic.AddInt32(&s.users, 1)
 	defer atomic.AddInt32(&s.users, -1)
 
-	if err := touch(ctx, s, true); err != nil {
+	if err := lockAndLoad(ctx, s, true); err != nil {
 		return err
 	}
 
@@ -338,7 +338,7 @@ func DeleteSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) 
 	atomic.AddInt32(&s.users, 1)
 	defer atomic.AddInt32(&s.users, -1)
 
-	if err := touch(ctx, s, true); err != nil {
+	if err := lockAndLoad(ctx, s, true); err != nil {
 		return err
 	}
 
@@ -354,7 +354,7 @@ func DeleteSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) 
 	return s.grain.renew(ctx, s.number, true) // clears the field's expiry reminder, if it has one
 }
 
-func touch[T any](ctx context.Context, s *Slot[T], update bool) error {
+func lockAndLoad[T any](ctx context.Context, s *Slot[T], update bool) error {
 	if s.grain == nil {
 		return ErrUnbound
 	}

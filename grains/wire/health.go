@@ -87,14 +87,16 @@ type lastFailure struct {
 }
 
 // Note records the result of an attempt. A nil error ends the failure.
-func (f *Failing) Note(err error) { f.note(err, time.Time{}, false) }
+func (f *Failing) Note(err error) { f.recordResult(err, time.Time{}, false) }
 
 // NoteFor is like Note, for work whose next success may never be recorded, because it may not be retried or because it runs until
 // it fails. The failure expires unless another one follows within d. A single failure does not raise a health warning.
-func (f *Failing) NoteFor(err error, d time.Duration) { f.note(err, time.Now().Add(d), true) }
+func (f *Failing) NoteFor(err error, d time.Duration) { f.recordResult(err, time.Now().Add(d), true) }
 
 // NoteLasting is like NoteFor, for a failure that every further attempt would repeat. Even a single such failure is reported.
-func (f *Failing) NoteLasting(err error, d time.Duration) { f.note(err, time.Now().Add(d), false) }
+func (f *Failing) NoteLasting(err error, d time.Duration) {
+	f.recordResult(err, time.Now().Add(d), false)
+}
 
 // NoteRun is like NoteFor, for work that failed after running for runTime, and restarts after delay. The work counts as recovered
 // once the next run has lasted clearly longer, or for ten minutes.
@@ -102,7 +104,7 @@ func (f *Failing) NoteRun(err error, runTime, delay time.Duration) {
 	f.NoteFor(err, delay+min(2*runTime+2*time.Second, 10*time.Minute))
 }
 
-func (f *Failing) note(err error, until time.Time, ignoreSingle bool) {
+func (f *Failing) recordResult(err error, until time.Time, ignoreSingle bool) {
 	previous := f.current()
 	switch {
 	case err != nil && previous != nil:

@@ -499,7 +499,8 @@ func NewProcess(name string, p ProcessKind) Kind {
 	return Kind{name: name, process: &p}
 }
 
-// HasAction reports whether the process is an invariant or a trigger. A move may have Acts too, but it has a Progress.
+// HasAction reports whether the process is an invariant or a trigger. Acts may also be set for a move (dataflow.Move), which
+// is recognized by its Progress.
 func (p *ProcessKind) HasAction() bool { return p.Acts && p.Progress == "" }
 
 // Generated code refers to GeneratedCodeAndModuleDisagree_RunGoGenerate_4 as a compile-time assertion: code from a grainc that is

@@ -9,7 +9,8 @@ import (
 
 // An offline device applies a change under an actor id of its own, and shows the effect. Later the ledger applies the same change
 // under the ledger's actor id, so the change gets other dots. The ledger also translates the dots that the change has observed. A
-// crdt.Naming controls both. This file has the interfaces that devices and the ledger require of a variable's type for this.
+// crdt.Naming specifies how the new dots are assigned and how the observed ones are translated. This file has the interfaces that
+// devices and the ledger require of a variable's type for this.
 
 // ErrStale means that a change cannot be made on the device and must be sent to the silos, but it has observed earlier changes of
 // this device that the silos know under other dots.
@@ -21,9 +22,9 @@ var ErrGlobalOnDevice error = &markedError{errors.New("a device only reads globa
 // NamingLattice is a Lattice whose operations can be made on a device, and take effect in the ledger later.
 type NamingLattice interface {
 	Lattice
-	// EffectAs is like Effect under the naming n, and also records in n what the operation turned out to do. The delta is not
-	// valid if n then reports that the operation must be made at the silos. If an operation makes the type panic, EffectAs returns
-	// an error.
+	// EffectAs is like Effect, but assigns and translates dots as n specifies. It also records in n what the operation has done.
+	// The delta is not valid if n then reports that the operation must be made at the silos. If an operation makes the type panic,
+	// EffectAs returns an error.
 	EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error)
 	// Blind reports whether an unprepared operation has the same meaning regardless of the variable's state.
 	Blind(op []byte) bool

@@ -49,8 +49,8 @@ func (v *Values) Written() Written {
 	return v.written
 }
 
-// From returns the values with another origin, and without claims or Work. v may be nil. A silo calls it for all values that a
-// client has sent.
+// From returns the values with another origin, and without claims or a description of background work ([Work]). v may be nil. A
+// silo calls it for all values that a client has sent.
 func (v *Values) From(o Origin) *Values { return v.FromSession(o, 0) }
 
 // FromSession is like From, for a session that has changed variables recently.
@@ -76,7 +76,7 @@ func (v *Values) FromSession(o Origin, w Written) *Values {
 	pair[0].written = w
 	if o.Direct {
 		o.Direct = false
-		pair[0].onward = &pair[1]
+		pair[0].outgoing = &pair[1]
 		pair[1].origin = o
 	}
 
@@ -85,8 +85,8 @@ func (v *Values) FromSession(o Origin, w Written) *Values {
 
 // Onward returns the values of the calls that a grain makes while it serves a call with v. v may be nil.
 func (v *Values) Onward() *Values {
-	if v == nil || v.onward == nil {
+	if v == nil || v.outgoing == nil {
 		return v
 	}
-	return v.onward
+	return v.outgoing
 }

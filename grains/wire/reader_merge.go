@@ -84,9 +84,9 @@ func consumeTime(b []byte, v time.Time) (time.Time, error) {
 	}
 }
 
-// maxJoined limits the size of a map's key or value that is concatenated from several occurrences. The occurrences of a nested
+// maxMergedBytes limits the size of a map's key or value that is concatenated from several occurrences. The occurrences of a nested
 // map are concatenated again at each level, which must not cost much more than a single level does.
-const maxJoined = 64 << 10
+const maxMergedBytes = 64 << 10
 
 // mergedField is the key or the value of a map's entry, merged from all occurrences of its field.
 type mergedField struct {
@@ -95,20 +95,20 @@ type mergedField struct {
 }
 
 // add appends one more occurrence. In protobuf, concatenating encodings merges their values.
-func (h *mergedField) add(r *Reader) {
+func (f *mergedField) add(r *Reader) {
 	m := r.Message()
-	h.occurrences++
+	f.occurrences++
 	switch {
-	case h.occurrences == 1:
-		h.b = m
+	case f.occurrences == 1:
+		f.b = m
 		return
-	case len(h.b)+len(m) > maxJoined:
+	case len(f.b)+len(m) > maxMergedBytes:
 		r.Refuse("the parts of a key or a value are too large to be joined")
 		return
-	case h.occurrences == 2: // h.b still aliases the message, so it is copied
+	case f.occurrences == 2: // f.b still aliases the message, so it is copied
 		meter.Refuse(m) // a dry run could not measure what is decoded from the copy, so it fails
-		h.b = append(make([]byte, 0, 2*(len(h.b)+len(m))), h.b...)
+		f.b = append(make([]byte, 0, 2*(len(f.b)+len(m))), f.b...)
 	}
 
-	h.b = append(h.b, m...)
+	f.b = append(f.b, m...)
 }

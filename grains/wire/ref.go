@@ -37,8 +37,8 @@ func (r Ref) resolveEngine() Engine {
 	if r.engine == nil {
 		return unboundEngine{}
 	}
-	if early, ok := r.engine.(earlyEngine); ok {
-		return Of(early.grain)
+	if lazy, ok := r.engine.(lazyEngine); ok {
+		return Of(lazy.grain)
 	}
 
 	return r.engine

@@ -61,7 +61,7 @@ type Reminder struct {
 	ID       uint64    `pb:"4"` // differs from the ID of every earlier reminder of the method
 	// Post marks a durable call, which is retried with Args until it succeeds. To is the called grain, or the zero ID for the
 	// grain that stores the reminder. Without Post, silos use Args to mark a recurring reminder whose first tick has not been
-	// delivered: see unconfirmedMarker.
+	// delivered: see firstTickPendingMarker.
 	Post   bool    `pb:"11"`
 	Args   []byte  `pb:"12,copy"`
 	Values *Values `pb:"13,once,get=DecodeValues"`
@@ -234,7 +234,7 @@ func changeReminders(ctx context.Context, id ID, activation Activation, c remind
 	}
 
 	if !c.Post {
-		c.Args = unconfirmedMarker(activation, c.Schedule)
+		c.Args = firstTickPendingMarker(activation, c.Schedule)
 	}
 
 	access := ChangesReminders
@@ -315,10 +315,10 @@ func changeReminders(ctx context.Context, id ID, activation Activation, c remind
 	return all, err
 }
 
-// unconfirmedMarker returns the Args of a new reminder. A recurring reminder has a marker there until a silo has delivered its
+// firstTickPendingMarker returns the Args of a new reminder. A recurring reminder has a marker there until a silo has delivered its
 // first tick: see package reminder. It gets no marker while any silo runs a release that cannot delete state (see Deleter),
 // because that release would never remove the marker.
-func unconfirmedMarker(activation Activation, s Schedule) []byte {
+func firstTickPendingMarker(activation Activation, s Schedule) []byte {
 	if d, ok := activation.(Deleter); ok && s.recurs() && d.MayDelete() == nil {
 		return []byte{1}
 	}

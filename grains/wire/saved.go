@@ -34,22 +34,22 @@ type Saved interface {
 // Keeper connects a grains.State to its storage. It holds everything of the state except its value, to which it points.
 // grains.State embeds it under an unexported name.
 type Keeper[T any] struct {
-	grain   *Core
-	number  uint32
-	name    string
-	codec   Codec[T]
-	initial *initialValue[T] // nil means the zero value of T
-	value   *T
-	version string
-	inDoubt bool
-	end     int64 // when the stored value expires, in milliseconds since 1970; 0 if no time is stored
+	grain        *Core
+	number       uint32
+	name         string
+	codec        Codec[T]
+	initial      *initialValue[T] // nil means the zero value of T
+	value        *T
+	version      string
+	inDoubt      bool
+	expiryMillis int64 // when the stored value expires, in milliseconds since 1970; 0 if no time is stored
 }
 
 func (k *Keeper[T]) expiresAt() time.Time {
-	if k.end == 0 || k.version == "" {
+	if k.expiryMillis == 0 || k.version == "" {
 		return time.Time{}
 	}
-	return time.UnixMilli(k.end)
+	return time.UnixMilli(k.expiryMillis)
 }
 
 // saved implements Saved. It is a separate type, so that grains.State does not get these methods.
@@ -64,9 +64,9 @@ func (s saved[T]) Version() string { return s.version }
 func (s saved[T]) Load(version string, b []byte) error {
 	var v T
 	b, expiresAt := CutExpiry(b)
-	s.end = 0
+	s.expiryMillis = 0
 	if !expiresAt.IsZero() {
-		s.end = expiresAt.UnixMilli()
+		s.expiryMillis = expiresAt.UnixMilli()
 	}
 
 	if version != "" {
@@ -85,8 +85,8 @@ func (s saved[T]) Load(version string, b []byte) error {
 
 func (s saved[T]) Append(b []byte) []byte {
 	b = s.codec.Append(b, *s.value)
-	if s.end != 0 {
-		b = AppendExpiry(b, time.UnixMilli(s.end))
+	if s.expiryMillis != 0 {
+		b = AppendExpiry(b, time.UnixMilli(s.expiryMillis))
 	}
 	return b
 }
@@ -134,7 +134,7 @@ func SaveField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] 
 		return err
 	}
 
-	k.end = expiresAtMillis
+	k.expiryMillis = expiresAtMillis
 	return k.grain.activation.Save(ctx, saved[T]{k}, false)
 }
 

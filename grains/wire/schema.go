@@ -16,7 +16,7 @@ type Schema struct {
 	Errors []FieldSchema
 	// Imports describe the other packages whose interfaces this one implements or names.
 	Imports []*Schema
-	// Types describes each type that a part or another type names. Types without an entry are bool, int8 to int64,
+	// Types describes each type that a [PartSchema] or another type names. Types without an entry are bool, int8 to int64,
 	// uint8 to uint64, float32, float64, string, bytes, time and error.
 	Types map[string]TypeSchema
 	// Messages has the protobuf messages among the Types, if the package has //grain:protojson.
@@ -34,7 +34,7 @@ type MessageJSON interface {
 // Sort is the category of a kind, or of a part of a kind. A part is one place where the kind stores values: see PartSchema.
 type Sort string
 
-// The sorts of kinds.
+// The categories of kinds.
 const (
 	IsGrain    Sort = "grain"
 	IsVariable Sort = "variable"
@@ -45,7 +45,7 @@ const (
 	IsObserver Sort = "observer" // applies only to interfaces
 )
 
-// The sorts of parts.
+// The categories of parts.
 const (
 	IsTxnState Sort = "txn.State"
 	IsState    Sort = "grains.State"

@@ -74,7 +74,7 @@ type pendingBatch[R any] struct {
 	count, want   int
 	size          int
 	inTransaction bool          // the reader is in a transaction, so no timer sends the batch while the method runs
-	late          bool          // its first element arrived after the previous batch was sent, so it is sent as soon as it is requested
+	sendAtOnce    bool          // its first element arrived after the previous batch was sent, so it is sent as soon as it is requested
 	done          chan struct{} // closed when ready is set
 	ready         bool
 	timer         *time.Timer // makes the batch ready after batchTime or emptyBatchTime
@@ -158,11 +158,11 @@ func (m *StreamMethod[A, R]) pull(ctx context.Context, impl any, p pull, encoded
 		return &batch[R]{end: true}, nil
 	}
 
-	b, lost, err := s.answer(ctx, p, streams.forget.On())
+	b, aborted, err := s.answer(ctx, p, streams.dropLastBatch.On())
 
 	// A stream that has ended is kept only for a remote reader that may retry its last call. A first call is not retried, unless
 	// the method may run again.
-	streams.endCall(p.id, st, b.end, !lost && !(b.end && (p.seq == 0 || !encoded)), len(b.encoded))
+	streams.endCall(p.id, st, b.end, !aborted && !(b.end && (p.seq == 0 || !encoded)), len(b.encoded))
 	return b, err
 }
 
@@ -197,11 +197,11 @@ func (m *StreamMethod[A, R]) open(host StreamHost, impl any, a A, encoded bool) 
 	return s
 }
 
-// answer returns the batch that p asks for, which is never nil: the next batch, or the last one again. lost reports whether the
-// stream has been aborted. forget injects a fault for tests, which makes a repeated call get the next batch.
-func (s *producer[A, R]) answer(ctx context.Context, p pull, forget bool) (b *batch[R], lost bool, err error) {
+// answer returns the batch that p asks for, which is never nil: the next batch, or the last one again. aborted reports whether
+// the stream has been aborted. dropLastBatch injects a fault for tests, which makes a repeated call get the next batch.
+func (s *producer[A, R]) answer(ctx context.Context, p pull, dropLastBatch bool) (b *batch[R], aborted bool, err error) {
 	s.mu.Lock()
-	if forget && s.current != nil {
+	if dropLastBatch && s.current != nil {
 		s.seq = p.seq - 1
 	}
 
@@ -305,7 +305,7 @@ func (s *producer[A, R]) requestBatch(p pull, inTransaction bool) (pending *pend
 	case s.methodState == methodReturned:
 		s.complete(pending)
 		// The batch already holds the element from overflow, and must not wait for more.
-	case pending.isFull(), pending.late:
+	case pending.isFull(), pending.sendAtOnce:
 		s.complete(pending)
 	case !inTransaction:
 		wait := emptyBatchTime
@@ -364,7 +364,7 @@ func (s *producer[A, R]) needsNoTurn(p pull) bool {
 	case s.methodState == running && p.over:
 		s.abort(context.Canceled)
 		return true
-	case s.methodState == running, s.overflow != nil && s.overflow.late && !p.over:
+	case s.methodState == running, s.overflow != nil && s.overflow.sendAtOnce && !p.over:
 		_, _ = s.requestBatch(p, false)
 		return true
 	}
@@ -471,7 +471,7 @@ func (s *producer[A, R]) put(v R, err error, fromHost bool) {
 	// yield suspends the method while overflow is set, and the next requestBatch consumes it. So there is never more than one
 	// overflow.
 	if pending.ready || s.encoded && pending.count > 0 && len(pending.encoded)+size > batchBytes {
-		s.overflow = &pendingBatch[R]{late: pending.ready}
+		s.overflow = &pendingBatch[R]{sendAtOnce: pending.ready}
 		pending = s.overflow
 	} else if pending.count == 0 && pending.timer != nil {
 		pending.timer.Reset(batchTime)

@@ -60,7 +60,7 @@ type Streams struct {
 	ended []uint64 // the ids in all whose streams have ended, oldest first
 	timer *time.Timer
 
-	forget faults.Switch // a fault injected by tests: the last batch is not kept
+	dropLastBatch faults.Switch // a fault injected by tests: the last batch is not kept
 }
 
 // stream is the record of one iterator, without the type of its elements. Streams.mu guards it.
@@ -231,7 +231,7 @@ func (s *Streams) checkIdle() {
 	s.mu.Lock()
 	s.timer = nil
 	nextCheck := s.idleTimeout
-	var lost []*stream
+	var toEnd []*stream
 	for id, st := range s.all {
 		remaining := s.idleTimeout - time.Since(st.lastUsed)
 		switch {
@@ -241,7 +241,7 @@ func (s *Streams) checkIdle() {
 		case st.ended:
 			s.remove(id)
 		default:
-			lost = append(lost, st)
+			toEnd = append(toEnd, st)
 		}
 	}
 
@@ -250,11 +250,11 @@ func (s *Streams) checkIdle() {
 	}
 	s.mu.Unlock()
 
-	for _, st := range lost {
+	for _, st := range toEnd {
 		st.producer.interrupt(errReaderPaused)
 	}
 
-	if len(lost) > 0 {
+	if len(toEnd) > 0 {
 		s.expire()
 	}
 }
@@ -268,19 +268,19 @@ var (
 // Revoke ends the streams that a principal reads. No later call gets an element of them.
 func (s *Streams) Revoke(principal string) {
 	s.mu.Lock()
-	var lost []*stream
+	var toEnd []*stream
 	for _, st := range s.all {
 		if st.reader == (readerID{principal, true}) {
-			st.revoked, lost = true, append(lost, st)
+			st.revoked, toEnd = true, append(toEnd, st)
 		}
 	}
 	s.mu.Unlock()
 
-	for _, st := range lost {
+	for _, st := range toEnd {
 		st.producer.interrupt(errRevoked)
 	}
 
-	if len(lost) > 0 {
+	if len(toEnd) > 0 {
 		go s.expire() // it waits for a turn
 	}
 }
@@ -288,16 +288,16 @@ func (s *Streams) Revoke(principal string) {
 // Expire ends the streams whose readers have paused for too long or were revoked. It runs in the turn of ctx.
 func (s *Streams) Expire(ctx context.Context) {
 	s.mu.Lock()
-	var lost []*stream
+	var toEnd []*stream
 	for id, st := range s.all {
 		if !st.ended && st.activeCalls == 0 && (st.revoked || time.Since(st.lastUsed) >= s.idleTimeout) {
-			lost = append(lost, st)
+			toEnd = append(toEnd, st)
 			s.remove(id)
 		}
 	}
 	s.mu.Unlock()
 
-	for _, st := range lost {
+	for _, st := range toEnd {
 		st.producer.end(ctx, errReaderPaused)
 	}
 }

@@ -203,7 +203,7 @@ func TestABatchIsKeptForItsReader(t *testing.T) {
 
 	broken := newStreamer()
 	t.Cleanup(broken.streams.Close)
-	broken.streams.forget = true
+	broken.streams.dropLastBatch = true
 	again := broken.pulled(t, pull{id: 1, want: 5})
 	require.NotEqual(t, again, broken.pulled(t, pull{id: 1, want: 5}), "nothing notices that elements get lost")
 }

@@ -22,10 +22,10 @@ type Values struct {
 	size int
 
 	// Earlier releases drop these, so a client cannot make an old silo forward a forged origin.
-	origin  Origin  `pb:"2,if=v.origin.Client"`
-	written Written `pb:"3,cast"`
-	work    *Work   `pb:"4,once"`
-	onward  *Values // set if origin is Direct
+	origin   Origin  `pb:"2,if=v.origin.Client"`
+	written  Written `pb:"3,cast"`
+	work     *Work   `pb:"4,once"`
+	outgoing *Values // the values for nested calls (Onward); set only if origin is Direct
 	// The encoding of Values omits the claims, so nothing stores them, and no client sends them. Calls carry them in a separate
 	// field.
 	claims *Claims
@@ -152,10 +152,10 @@ func (v *Values) withChange(change func(*Values)) *Values {
 	}
 	change(&pair[0])
 
-	if pair[0].onward != nil {
-		pair[1] = *v.onward
+	if pair[0].outgoing != nil {
+		pair[1] = *v.outgoing
 		change(&pair[1])
-		pair[0].onward = &pair[1]
+		pair[0].outgoing = &pair[1]
 	}
 
 	return &pair[0]

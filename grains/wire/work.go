@@ -13,7 +13,7 @@ type Work struct {
 	// Crossing is set for the action of an invariant. It describes the occasion on which the variable reached its threshold.
 	Crossing Crossing `pb:"1,omitzero"`
 	// Step and Rounds are set for the step of a saga, or its compensation. Rounds lists the steps to which the run has looped
-	// back, each with its round, which is the number of its current iteration.
+	// back, each with the number of its current iteration.
 	Step   StepAttempt `pb:"2,omitzero"`
 	Rounds []StepRound `pb:"3,limit=4096"`
 	// Retried is set for the delivery of an event that was a dead letter, and is now retried.
@@ -38,7 +38,7 @@ type StepAttempt struct {
 	Round  int    `pb:"6,zigzag"`
 }
 
-// StepRound is the round that a step inside a saga's loop has reached.
+// StepRound is the iteration that a step inside a saga's loop has reached.
 type StepRound struct {
 	Step   string `pb:"1"`
 	Number uint64 `pb:"2"`

@@ -60,10 +60,10 @@ func (t *Type) FromJSON(dst, json []byte, o Options) ([]byte, error) {
 	}
 
 	switch encoded := e.out[len(dst):]; {
-	case t.bare: // an event that is a string or bytes is stored without a message around it
+	case t.storedRaw: // an event that is a string or bytes is stored without a message around it
 		text, err := wire.TakeString[string](encoded)
 		return append(dst, text...), err
-	case t.version > 1 || t.recode != nil: // a stored value gets its layers, or passes through the application's codec
+	case t.version > 1 || t.recode != nil: // a stored value is tagged with its version, or passes through the application's codec
 		stored, err := t.Stored(encoded)
 		if err != nil {
 			return dst, e.wrap(err).inField(o.Path)
@@ -449,7 +449,7 @@ func (e *encoder) reference(t *Type) *Error {
 		return e.referenceWithKind()
 	}
 
-	key, err := e.numeral("the key of a grain")
+	key, err := e.numberOrString("the key of a grain")
 	if err == nil && t.To != nil {
 		err = e.wrap(t.To.CheckKey(string(key)))
 	}
@@ -466,7 +466,7 @@ func (e *encoder) observerRef(t *Type) *Error {
 		return e.fail("an observer cannot be passed here. Pass null, or call over a WebSocket")
 	}
 
-	id, err := e.numeral("the id of an observer")
+	id, err := e.numberOrString("the id of an observer")
 	if err != nil {
 		return err
 	}

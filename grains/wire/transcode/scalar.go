@@ -91,7 +91,7 @@ func (s *scanner) number(t *Type) (uint64, *Error) {
 		return 0, s.expected("true or false")
 	}
 
-	text, err := s.numeral("a number")
+	text, err := s.numberOrString("a number")
 	switch {
 	case err != nil:
 		return 0, err
@@ -133,10 +133,10 @@ func (s *scanner) integer(t *Type, text []byte) (uint64, *Error) {
 
 func (s *scanner) float(t *Type, text []byte) (uint64, *Error) {
 	_, isNumber := parseDecimal(text)
-	isWord := string(text) == "NaN" || string(text) == "Infinity" || string(text) == "-Infinity"
+	isNonFinite := string(text) == "NaN" || string(text) == "Infinity" || string(text) == "-Infinity"
 	f, err := strconv.ParseFloat(string(text), t.Len)
 	switch {
-	case err != nil || !isNumber && !isWord:
+	case err != nil || !isNumber && !isNonFinite:
 		return 0, s.fail(strconv.Quote(truncateInput(text)) + " is not a number that a " + t.Name + " can hold")
 	case t.Len == 32:
 		return uint64(math.Float32bits(float32(f))), nil

@@ -107,7 +107,7 @@ func (s *scanner) expected(what string) *Error {
 	case c == '"':
 		found = "a string"
 	default:
-		found = strconv.Quote(truncateInput(s.json[s.pos:max(s.pos+1, s.endOfWord())]))
+		found = strconv.Quote(truncateInput(s.json[s.pos:max(s.pos+1, s.endOfToken())]))
 	}
 
 	return s.fail("expected " + what + ", found " + found)
@@ -142,8 +142,8 @@ func (s *scanner) finish(err *Error) *Error {
 	return err
 }
 
-// endOfWord returns where the current number or literal ends.
-func (s *scanner) endOfWord() int {
+// endOfToken returns where the current number or literal ends.
+func (s *scanner) endOfToken() int {
 	for i, c := range s.json[s.pos:] {
 		isLetter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
 		if !isDigit(c) && !isLetter && c != '-' && c != '+' && c != '.' {
@@ -158,7 +158,7 @@ func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
 // literal reads true, false or null, if it is next.
 func (s *scanner) literal(word string) bool {
-	if s.peek() != word[0] || string(s.json[s.pos:s.endOfWord()]) != word {
+	if s.peek() != word[0] || string(s.json[s.pos:s.endOfToken()]) != word {
 		return false
 	}
 	s.pos += len(word)
@@ -227,19 +227,19 @@ func (s *scanner) skip() (value []byte, err *Error) {
 	case first == '[':
 		err = s.array(func(n int) *Error { return skipValue().atIndex(n) })
 	case !s.literal("null") && !s.literal("true") && !s.literal("false"):
-		_, err = s.numeral("a value")
+		_, err = s.numberOrString("a value")
 	}
 
 	return s.json[start:s.pos], err
 }
 
-// numeral reads a number, or a string that may hold one.
-func (s *scanner) numeral(what string) ([]byte, *Error) {
+// numberOrString reads a number, or a string that may hold one.
+func (s *scanner) numberOrString(what string) ([]byte, *Error) {
 	if s.peek() == '"' {
 		return s.text(what)
 	}
 
-	word := s.json[s.pos:s.endOfWord()]
+	word := s.json[s.pos:s.endOfToken()]
 	if _, ok := parseDecimal(word); !ok {
 		return nil, s.expected(what)
 	}

@@ -38,9 +38,9 @@ func (t *Type) ToJSONChecked(encoded []byte) (json []byte, leftOut bool, err err
 
 // stored decodes a value as a kind stores it.
 func (d *decoder) stored(t *Type, encoded []byte) (err error) {
-	// An event that is a string or bytes is stored without a message around it. Present takes any other value out of its
-	// layer.
-	if t.bare {
+	// An event that is a string or bytes is stored without a message around it. Any other value may be stored in several
+	// versions, and Type.Present extracts the current one.
+	if t.storedRaw {
 		encoded = wire.PutBytes(nil, encoded)
 	} else {
 		encoded, err = t.Present(encoded)
@@ -49,7 +49,7 @@ func (d *decoder) stored(t *Type, encoded []byte) (err error) {
 		}
 	}
 
-	d.joinBudget = len(encoded) + 64<<10
+	d.mergeBudget = len(encoded) + 64<<10
 	if err := d.standalone(t, encoded); err != nil {
 		return err
 	}
@@ -61,9 +61,9 @@ func (d *decoder) stored(t *Type, encoded []byte) (err error) {
 type decoder struct {
 	out            []byte
 	depth, maxSize int
-	// joinBudget is how many more bytes may be copied to merge submessages whose field occurs several times.
-	joinBudget int
-	leftOut    bool
+	// mergeBudget is how many more bytes may be copied to merge submessages whose field occurs several times.
+	mergeBudget int
+	leftOut     bool
 }
 
 func decodeError(reason string) *Error {
@@ -120,7 +120,7 @@ func lastOccurrence(message []byte, number uint32, want protowire.Type) (bits ui
 
 // submessage returns a message in a field, or nil if it is absent. If the field is repeated, its occurrences are merged, as in
 // protobuf.
-func (d *decoder) submessage(message []byte, number uint32) (joined []byte, err *Error) {
+func (d *decoder) submessage(message []byte, number uint32) (merged []byte, err *Error) {
 	occurrences := 0
 	err = eachOccurrence(message, number, func(typ protowire.Type, _ uint64, b []byte) *Error {
 		occurrences++
@@ -128,22 +128,22 @@ func (d *decoder) submessage(message []byte, number uint32) (joined []byte, err 
 		case typ != protowire.BytesType:
 			return wrongWireType()
 		case occurrences == 1:
-			joined = slices.Clip(b)
+			merged = slices.Clip(b)
 		default:
-			joined = append(joined, b...)
+			merged = append(merged, b...)
 		}
 
 		return nil
 	})
 
 	if occurrences > 1 {
-		d.joinBudget -= len(joined)
-		if d.joinBudget < 0 {
+		d.mergeBudget -= len(merged)
+		if d.mergeBudget < 0 {
 			return nil, decodeError("too many messages come in parts")
 		}
 	}
 
-	return joined, err
+	return merged, err
 }
 
 // standalone decodes a value that is a whole message.

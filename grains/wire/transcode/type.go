@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A Type is a type of the schema, with the names of its parts resolved to pointers. The encoder and the decoder walk it.
+// A Type is a type of the schema, with the names of its component types resolved to pointers. The encoder and the decoder walk it.
 // Table.add creates all Types through a resolver, once. This file also has the rules by which a name in JSON finds its field.
 
 // Class specifies how a type is encoded.
@@ -63,10 +63,11 @@ type Type struct {
 	entry *Type // the entry type of a map
 	// message converts a Proto to its standard JSON. It is nil for base64.
 	message wire.MessageJSON
-	// version and bare specify how a kind stores the value: in the layer of a migration, or as its bytes without a message.
-	version uint32
-	bare    bool
-	recode  func([]byte) ([]byte, error) // see Through
+	// version and storedRaw specify how a kind stores the value: tagged with its version if that is 2 or higher (see stored.go), or
+	// as raw bytes without a message around them.
+	version   uint32
+	storedRaw bool
+	recode    func([]byte) ([]byte, error) // see Through
 	// ambiguous is true if the value identifies an element or a key of a variable, and JSON omits a part of it.
 	ambiguous bool
 	// withKind is true if a Reference may name a grain of another kind: see ReferenceWithKind.
@@ -191,8 +192,8 @@ type resolver struct {
 
 const observerRef = "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"
 
-// typ returns the Type of a name in the schema. It enters the Type in r.types before it resolves the parts, so that a
-// recursive type finds itself.
+// typ returns the Type of a name in the schema. It enters the Type in r.types before it resolves the component types, so
+// that a recursive type finds itself.
 func (r resolver) typ(name string) *Type {
 	if t := r.types[name]; t != nil {
 		return t
@@ -200,14 +201,14 @@ func (r resolver) typ(name string) *Type {
 
 	t := &Type{Name: name}
 	r.types[name] = t
-	s, composed := r.schema.Types[name]
-	if !composed {
+	s, isComposite := r.schema.Types[name]
+	if !isComposite {
 		r.resolveBasic(t)
 		return t
 	}
 
-	for _, part := range s.Of {
-		t.Of = append(t.Of, r.typ(part))
+	for _, component := range s.Of {
+		t.Of = append(t.Of, r.typ(component))
 	}
 
 	t.Len, t.Fields = int(s.Len), r.fields(s.Fields)
@@ -273,15 +274,15 @@ func (t *Type) hidesFields(seen map[*Type]bool) bool {
 	}
 
 	seen[t] = true
-	hides := func(part *Type) bool { return part.hidesFields(seen) }
+	hides := func(component *Type) bool { return component.hidesFields(seen) }
 	return slices.ContainsFunc(t.Of, hides) || slices.ContainsFunc(t.Fields, func(f Field) bool { return f.Name == Hidden || hides(f.Type) })
 }
 
 func (r resolver) resolveBasic(t *Type) {
-	word := strings.TrimRight(t.Name, "0123456789")
-	t.Len, _ = strconv.Atoi(t.Name[len(word):])
+	baseName := strings.TrimRight(t.Name, "0123456789")
+	t.Len, _ = strconv.Atoi(t.Name[len(baseName):])
 
-	switch word {
+	switch baseName {
 	case "bool":
 		t.Class = Bool
 	case "int":
@@ -326,11 +327,11 @@ func (r resolver) referredKind(name string) *Kind {
 }
 
 // partType returns the current type of what a kind stores, as a copy that also records how it is stored. An event that is a string
-// or bytes is bare: it has no message around it.
+// or bytes is stored raw, without a message around it.
 func (r resolver) partType(p wire.PartSchema) *Type {
 	t := *r.typ(p.Types[len(p.Types)-1])
-	t.version, t.bare = p.Version(), p.Is == wire.IsEvent && (t.Class == String || t.Class == Bytes)
-	if t.Class == Lattice && t.version > 1 { // each value has layers of its own
+	t.version, t.storedRaw = p.Version(), p.Is == wire.IsEvent && (t.Class == String || t.Class == Bytes)
+	if t.Class == Lattice && t.version > 1 { // each value is versioned separately
 		return t.withValues(func(value *Type) { value.version = t.version })
 	}
 
