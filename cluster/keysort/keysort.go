@@ -29,15 +29,15 @@ func Order(n int, key func(i int) string, compare func(i, j int) int) iter.Seq[i
 			}
 		}
 
-		ranks := make([]ranked, n)
-		for i := range ranks {
+		items := make([]item, n)
+		for i := range items {
 			var first [8]byte
 			copy(first[:], key(i)[len(prefix):])
-			ranks[i] = ranked{binary.BigEndian.Uint64(first[:]), i}
+			items[i] = item{binary.BigEndian.Uint64(first[:]), i}
 		}
 
-		sortRanked(ranks, 56, compare)
-		for _, r := range ranks {
+		radixSort(items, 56, compare)
+		for _, r := range items {
 			if !yield(r.index) {
 				return
 			}
@@ -45,20 +45,20 @@ func Order(n int, key func(i int) string, compare func(i, j int) int) iter.Seq[i
 	}
 }
 
-// ranked is an index with eight bytes of its key.
-type ranked struct {
-	rank  uint64
-	index int
+// item is an index with an abbreviated key: the first eight bytes of its key after the common prefix.
+type item struct {
+	abbreviatedKey uint64
+	index          int
 }
 
-// sortRanked is a radix sort in place, from the byte at shift downwards (McIlroy, Bostic, McIlroy, Engineering Radix Sort, 1993).
+// radixSort is a radix sort in place, from the byte at shift downwards (McIlroy, Bostic, McIlroy, Engineering Radix Sort, 1993).
 // Its cost per key does not grow with their number.
-func sortRanked(all []ranked, shift int, compare func(i, j int) int) {
+func radixSort(all []item, shift int, compare func(i, j int) int) {
 	const maxComparisonSort = 128 // up to this length, a comparison sort is faster
 	if len(all) <= maxComparisonSort || shift < 0 {
-		slices.SortFunc(all, func(a, b ranked) int {
-			if a.rank != b.rank {
-				return cmp.Compare(a.rank, b.rank)
+		slices.SortFunc(all, func(a, b item) int {
+			if a.abbreviatedKey != b.abbreviatedKey {
+				return cmp.Compare(a.abbreviatedKey, b.abbreviatedKey)
 			}
 			return compare(a.index, b.index)
 		})
@@ -68,7 +68,7 @@ func sortRanked(all []ranked, shift int, compare func(i, j int) int) {
 
 	var next, end [256]int // for each bucket: the next index to fill, and its end
 	for _, r := range all {
-		end[byte(r.rank>>shift)]++
+		end[byte(r.abbreviatedKey>>shift)]++
 	}
 
 	for b := 1; b < len(end); b++ {
@@ -79,13 +79,13 @@ func sortRanked(all []ranked, shift int, compare func(i, j int) int) {
 	begin := 0
 	for b := range end {
 		for next[b] < end[b] {
-			bucket := byte(all[next[b]].rank >> shift)
+			bucket := byte(all[next[b]].abbreviatedKey >> shift)
 			all[next[b]], all[next[bucket]] = all[next[bucket]], all[next[b]]
 			next[bucket]++
 		}
 
 		if end[b]-begin > 1 {
-			sortRanked(all[begin:end[b]], shift-8, compare)
+			radixSort(all[begin:end[b]], shift-8, compare)
 		}
 
 		begin = end[b]

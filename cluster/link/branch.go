@@ -39,7 +39,7 @@ type Branch struct {
 	// PassOwn is called before each call that the atomic block makes, and may release the lock of the grain that began the
 	// transaction early. It is nil except in the first attempt of a transaction with a plan.
 	PassOwn func(in *Branch, to wire.ID)
-	// Lane is the attempt's turn in the serial execution of conflicting transactions. Waits calls Leave when the attempt begins
+	// Lane is the attempt's permit to run in the serial execution of conflicting transactions. Waits calls Leave when the attempt begins
 	// to wait for anything other than a CPU. It is nil except at the coordinator.
 	Lane interface{ Leave() }
 

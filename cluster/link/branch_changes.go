@@ -33,13 +33,13 @@ type changes struct {
 	lastOrder uint64              // the highest Order
 	readAt    map[wire.ID]uint64  // for each variable, the ledger position of the state that the attempt has read last
 	// checks has the positions of [Branch.Check].
-	checks    map[wire.ID]uint64
-	unsettled bool           // see [Branch.Settled]
-	refused   bool           // see [Branch.Refuse]
-	validated atomic.Bool    // see [Branch.Calls]
-	firsts    commit.Firsts  // see [Branch.Admit]
-	latest    atomic.Uint64  // see [Branch.Latest]
-	caller    *callerChanges // nil unless the caller has operations that it did not send; set before the branch is used
+	checks          map[wire.ID]uint64
+	needsValidation bool           // see [Branch.Settled]
+	refused         bool           // see [Branch.Refuse]
+	validated       atomic.Bool    // see [Branch.Calls]
+	firstReads      commit.Firsts  // see [Branch.Admit]
+	latest          atomic.Uint64  // see [Branch.Latest]
+	caller          *callerChanges // nil unless the caller has operations that it did not send; set before the branch is used
 }
 
 // passedBytes limits the size of the changes that a transaction sends along with each of its calls.

@@ -97,7 +97,7 @@ func (b *Branch) Refused() bool {
 func (b *Branch) Admit(key commit.StateKey, v commit.Loaded) bool {
 	b.changes.mu.Lock()
 	defer b.changes.mu.Unlock()
-	return b.changes.firsts.Admit(key, v)
+	return b.changes.firstReads.Admit(key, v)
 }
 
 // MayWrite returns ErrReadsOnly if the transaction is read-only.
@@ -126,12 +126,12 @@ func (b *Branch) Check(checks ...commit.Check) {
 	}
 }
 
-func (b *Branch) check(settled bool, checks ...commit.Check) {
+func (b *Branch) check(isExact bool, checks ...commit.Check) {
 	c := &b.changes
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.unsettled = c.unsettled || !settled
+	c.needsValidation = c.needsValidation || !isExact
 	if c.checks == nil {
 		c.checks = map[wire.ID]uint64{}
 	}
@@ -148,7 +148,7 @@ func (b *Branch) Settled() bool {
 	c := &b.changes
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.unsettled
+	return !c.needsValidation
 }
 
 // Checks returns the attempt's checks, sorted by variable.
@@ -179,9 +179,9 @@ type Copies struct {
 type variableCopy struct {
 	state wire.Object
 	at    uint64
-	// settled reports whether the state includes no transaction after the position at. A state that comes directly from a replica
+	// isExact reports whether the state includes no transaction after the position at. A state that comes directly from a replica
 	// may include later ones, because replicas also learn from each other.
-	settled bool
+	isExact bool
 }
 
 // ReadCopy calls use with the copy of a variable, and records the check. It returns false if there is no copy.
@@ -196,7 +196,7 @@ func (b *Branch) ReadCopy(variable wire.ID, use func(wire.Object)) bool {
 	}
 
 	use(entry.state)
-	b.check(entry.settled, commit.Check{Variable: variable, At: entry.at})
+	b.check(entry.isExact, commit.Check{Variable: variable, At: entry.at})
 	return true
 }
 
@@ -243,7 +243,7 @@ func (c *Copies) Advance(asked []commit.Check, s commit.Since) error {
 	for _, check := range asked {
 		entry := c.byVariable[check.Variable]
 		entry.at = s.Pos
-		entry.settled = true
+		entry.isExact = true
 	}
 
 	return nil

@@ -52,7 +52,7 @@
 // A tag pb:"7,…" gives a field its protobuf number, and //pb: directives describe whole messages, including those for types of
 // other packages. if= writes a field only under that condition, with v as the message. max= and limit= make the decoder refuse a
 // greater value or a longer list, and clamp= makes it read a greater value as the bound. get=, put=, add=, read= and write= name
-// handwritten hooks. The generated functions are putName and takeName. codegen/internal/formatc lists all options.
+// handwritten hooks. The generated functions are putName and consumeName. codegen/internal/formatc lists all options.
 //
 // # Terms
 //

@@ -102,7 +102,7 @@ const (
 	OpPropose    LeaderOp = iota + 1 // append an entry, answer with its result
 	OpLoad                           // read a transactional state
 	OpValidate                       // report whether all reads are current
-	OpFollow                         // wait for changes of the states that an index shows
+	OpFollow                         // wait for changes of the states that an index covers
 	OpProposeAll                     // OpPropose for several entries; only to a silo that has reported TakesAll
 	OpForgo                          // an attempt will submit no decision: release the entries that wait for it. Only for silos
 

@@ -249,7 +249,7 @@ func (o *Observers) send(to wire.ObserverRef, queue *observerQueue) {
 				break
 			}
 
-			if err == errUnknownAddr { // a client may be on its way to another silo
+			if err == errUnknownAddr { // a client may be reconnecting to another silo
 				delay = unknownAddrDelay
 			}
 

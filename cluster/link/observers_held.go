@@ -76,7 +76,7 @@ func (o *Observers) Settle(n Notice) {
 	o.hasHeldCalls.Store(len(o.heldFor) > 0)
 
 	for _, to := range observers {
-		o.settle(to, n)
+		o.resolveHeld(to, n)
 	}
 	if n.Kind == NoticeLost {
 		o.counts.Dropped += uint64(len(observers))
@@ -88,8 +88,8 @@ func (o *Observers) Settle(n Notice) {
 	}
 }
 
-// settle applies the end of an attempt to the first call that is held for it, and sends the calls that no longer wait. mu is held.
-func (o *Observers) settle(to wire.ObserverRef, n Notice) {
+// resolveHeld applies the end of an attempt to the first call that is held for it, and sends the calls that no longer wait. mu is held.
+func (o *Observers) resolveHeld(to wire.ObserverRef, n Notice) {
 	queue := o.held[to]
 	i := slices.IndexFunc(queue.calls, func(c heldCall) bool { return c.awaits == n.Attempt })
 

@@ -53,7 +53,7 @@ type ReportLink struct {
 	Delay    time.Duration `pb:"6,positive"` // of the last change
 	Queued   bool          `pb:"7"`          // messages are waiting
 	Behind   time.Duration `pb:"8,positive"` // since it last had the complete output; 0 while heartbeats arrive in time
-	Cut      bool          `pb:"9"`
+	Cut      bool          `pb:"9"`          // the silo cannot reach From, or From is itself cut off
 }
 
 // Trim leaves out edges, and then instances, until the encoding has at most limit bytes or none is left.

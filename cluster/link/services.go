@@ -32,7 +32,7 @@ const (
 	ServiceDataflow  = actor.OnDissemination | 11 // changes, from operators to operators and readers
 	ServiceSnapshots = actor.OnBulk | 12          // subscriptions to operators, and the pages of their states
 	ServiceReport    = actor.OnControl | 13       // a silo's status, for administrators
-	ServiceHandover  = actor.OnBulk | 14          // the memory of grains that move
+	ServiceHandover  = actor.OnBulk | 14          // the in-memory state of grains that move
 	ServiceAsk       = actor.OnControl | 15       // a silo's requests to the leader of the log
 	ServiceVote      = actor.OnControl | 16       // votes on which silos are dead, for that leader
 	ServiceAdmit     = actor.OnControl | 17       // a store that wants to become a member of the log
@@ -68,7 +68,7 @@ const ViewWait byte = 2
 const ViewWaitTime = 500 * time.Millisecond
 
 // Peers sends messages to silos by their ids, at the addresses that the membership has. A request goes only to a node that
-// has proved to be a silo. Nothing goes to a silo with another store.
+// has proved to be a silo. Nothing is sent if the silo at the address has a different id.
 type Peers struct {
 	Node    *actor.Node
 	Views   *view.Holder

@@ -8,7 +8,7 @@
 // So the guarantee does not depend on knowing that the first silo is dead. Other silos need no special support: they see ordinary
 // calls and records.
 //
-// The keys are spread over 65,536 records by their hashes. One more record holds the secret that encrypts the cursors of pages.
+// The keys are spread over 65,536 records by their hashes. One more record holds the secret that encrypts pagination cursors.
 // Silos that have called Silo.API remove expired keys within ten minutes.
 //
 // Package gateway calls [Store.Claim] for each request with a key, and ends the claim with Settle, Release or Leave.

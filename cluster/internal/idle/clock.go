@@ -1,6 +1,6 @@
 // Package idle lets an in-memory cluster skip its periodic work, so that a test under testing/synctest can let months pass.
 //
-// Idle silos spend their time on heartbeats, leases, probes and comparisons. During an idle period these loops wait, and the
+// Idle silos spend their time on heartbeats, leases, probes and anti-entropy. During an idle period these loops wait, and the
 // clocks with which they measure the silence of other nodes stand still, on all nodes at once. So no lease expires, and no node
 // appears dead. Everything else follows the clock of the test: reminders, timers, deadlines and the application's own code. Calls
 // are served as usual. A write wakes the cluster ([Clock.Stir]), which ends the idle period, so the periodic work that follows a

@@ -8,8 +8,8 @@ import (
 )
 
 // A person's first login in a region adopts the principal that the Directory offers for that person, and may store that principal
-// and its claims long after it received the offer. If the principal is erased meanwhile, they must not be written to a file that
-// the erasure has already replaced. So an erasure waits for those logins.
+// and its claims long after it received the offer. If the principal is erased meanwhile, they must not be written to disk after
+// the erasure has purged the silos' files. So an erasure waits for those logins.
 
 // adoptions has a channel for each first login on this silo that has received its offer. The channel is closed when the login
 // ends.

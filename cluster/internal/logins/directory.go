@@ -66,7 +66,7 @@ type Directory struct {
 	// IsCurrent waits briefly until a variable reflects everything that this silo's ledger has applied, and reports whether it
 	// does.
 	IsCurrent func(context.Context, wire.ID) bool
-	// AskRegions makes an erasure due in all regions.
+	// AskRegions asks all regions to purge deleted data from their storage, and to confirm that they have.
 	AskRegions func(context.Context) error
 
 	activity  activity

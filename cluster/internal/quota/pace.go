@@ -110,7 +110,7 @@ func (a *Account) End(r Resource, bytes int64) {
 	a.setUsed(Bytes, a.used[Bytes]-bytes)
 }
 
-// Notified is like Work, for a request that cannot be refused because it has no answer. Its turn also waits for the Rate.
+// Notified is like Work, for a request that cannot be refused because it has no answer. Its Turn also waits for the Rate.
 func (a *Account) Notified(work int64, now time.Time) Turn {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
@@ -118,7 +118,7 @@ func (a *Account) Notified(work int64, now time.Time) Turn {
 	a.countRequest(now)
 	turn := a.charge(&a.requested, work, now)
 
-	// Under a strict Rate the request overdraws that bucket, spent[0], and its turn waits until the debt is repaid.
+	// Under a strict Rate the request overdraws that bucket, spent[0], and its Turn waits until the debt is repaid.
 	if limit, period := a.limits[Rate], resourceInfo[Rate].wait; limit > 0 {
 		maxDebt := time.Duration(max(a.used[Sessions], 1)) * maxDebtPerSession
 		if delay := a.spent[0].overdraw(refillTime(1, limit, period), period, maxDebt, now); delay > 0 {
@@ -130,7 +130,7 @@ func (a *Account) Notified(work int64, now time.Time) Turn {
 	return turn
 }
 
-// Work charges work that the principal has requested, in bytes transferred. The work must wait for the returned turn.
+// Work charges work that the principal has requested, in bytes transferred. The work must wait for the returned Turn.
 func (a *Account) Work(work int64, now time.Time) Turn {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()

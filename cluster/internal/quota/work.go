@@ -7,7 +7,7 @@ import "time"
 // principals, so that a large number of ordinary users is not slowed down, nor below Book.Pace requests per second.
 //
 // The queues in this file hold no requests, only two sums: the work that was charged (charged), and the work that the work rate has
-// allowed so far (done). A Turn is due when done reaches the value that charged had when the turn was issued. No timer runs: each
+// allowed so far (done). A Turn is due when done reaches the value that charged had when the Turn was issued. No timer runs: each
 // charge and each Wait updates the sums, the interval and the work rate, under Book.mu.
 
 const (
@@ -15,9 +15,9 @@ const (
 	Unit = 16 << 10
 	// workBurst is how long a principal may save up unused work for a burst.
 	workBurst = 250 * time.Millisecond
-	// A principal that has not been slowed down for unthrottledTime starts at unthrottledFactor times Book.Pace, and its work
-	// rate grows faster.
-	unthrottledTime, unthrottledFactor = 10 * time.Second, 8
+	// A principal that has not been slowed down for slowStartAfter starts at slowStartFactor times Book.Pace, and its work
+	// rate grows faster, as in TCP's slow start.
+	slowStartAfter, slowStartFactor = 10 * time.Second, 8
 )
 
 // load is the part of a Book that measures the work of all principals, in intervals of at least windowTime.
@@ -53,11 +53,11 @@ type queue struct {
 type Turn struct {
 	account   *Account
 	queue     *queue
-	threshold float64 // the turn is due when queue.done reaches this value
+	threshold float64 // the Turn is due when queue.done reaches this value
 	earliest  time.Time
 }
 
-// Wait returns the estimated time until the turn is due, or zero if it is due. Call it again while waiting, because work rates
+// Wait returns the estimated time until the Turn is due, or zero if it is due. Call it again while waiting, because work rates
 // change.
 func (t Turn) Wait(now time.Time) time.Duration {
 	a := t.account
@@ -77,10 +77,10 @@ func (t Turn) Wait(now time.Time) time.Duration {
 	return wait
 }
 
-// Waits reports whether the turn was not yet due when it was issued.
+// Waits reports whether the Turn was not yet due when it was issued.
 func (t Turn) Waits() bool { return t.account != nil }
 
-// charge adds work to a queue, and returns its turn.
+// charge adds work to a queue, and returns its Turn.
 func (a *Account) charge(q *queue, work int64, now time.Time) Turn {
 	throttled := a.advance(q, now)
 	a.addWork(q, work)
@@ -146,22 +146,22 @@ func (s *workRate) adapt(l *load, a *Account, throttled bool, now time.Time) {
 		minLimit = max(minLimit, 2*others.work/float64(others.principals)/l.lastDuration.Seconds())
 	}
 
-	unthrottled := now.Sub(s.slowedAt) >= unthrottledTime
+	slowStart := now.Sub(s.slowedAt) >= slowStartAfter
 	switch {
 	case !throttled:
 		s.limit = used
 	case l.busy && (used > minLimit || s.waited):
 		s.limit = min(s.limit, used) / 2
 		s.slowedAt = now
-		unthrottled = false
-	case s.waited && unthrottled:
+		slowStart = false
+	case s.waited && slowStart:
 		s.limit *= 2
 	case s.waited:
 		s.limit *= 1.125
 	}
 
-	if unthrottled {
-		minLimit = max(minLimit, unthrottledFactor*float64(a.book.Pace*Unit))
+	if slowStart {
+		minLimit = max(minLimit, slowStartFactor*float64(a.book.Pace*Unit))
 	}
 
 	*s = workRate{limit: max(s.limit, minLimit), interval: l.interval, slowedAt: s.slowedAt}
@@ -169,5 +169,5 @@ func (s *workRate) adapt(l *load, a *Account, throttled bool, now time.Time) {
 
 // hasWorkDebt reports whether a new account would get work done sooner than this one.
 func (a *Account) hasWorkDebt(now time.Time) bool {
-	return now.Sub(a.workRate.slowedAt) < unthrottledTime || a.requested.charged-a.requested.done > a.workRate.limit*now.Sub(a.requested.updatedAt).Seconds()
+	return now.Sub(a.workRate.slowedAt) < slowStartAfter || a.requested.charged-a.requested.done > a.workRate.limit*now.Sub(a.requested.updatedAt).Seconds()
 }

@@ -70,7 +70,7 @@ func (b *Backup) Converted(ctx context.Context, ask Ask, wanted func(kind string
 	return b.records(wanted, func(id wire.ID, states [][]byte) ([]Record, error) { return reader.ShowVariable(ctx, id, states...) })
 }
 
-func (b *Backup) records(wanted func(kind string) bool, show func(wire.ID, [][]byte) ([]Record, error)) iter.Seq2[Record, error] {
+func (b *Backup) records(wanted func(kind string) bool, render func(wire.ID, [][]byte) ([]Record, error)) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		more := true
 		yieldAll := func(all []Record) bool {
@@ -85,7 +85,7 @@ func (b *Backup) records(wanted func(kind string) bool, show func(wire.ID, [][]b
 		})
 		if err == nil && more {
 			err = b.eachVariable(wanted, func(id wire.ID, states [][]byte) bool {
-				all, err := show(id, states)
+				all, err := render(id, states)
 				if err != nil {
 					yield(Record{}, err)
 					more = false

@@ -244,7 +244,7 @@ func (k *Kind) States() []*Part {
 // only one state besides its journals. For a set, a map or a register, State returns the value, which has no name.
 func (k *Kind) State(name string) (*Part, error) {
 	if k.Schema.Is == wire.IsVariable && name == "" {
-		if p := k.findPart(isValue); p != nil && p.isCorrectable() {
+		if p := k.findPart(isValue); p != nil && p.canBePut() {
 			return p, nil
 		}
 		return nil, fmt.Errorf("variable %s is not a set, map or register, and only those can be put: change it with a method or a client", k.Schema.Name)

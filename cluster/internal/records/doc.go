@@ -1,4 +1,4 @@
-// Package records shows what a cluster stores as JSON, for administrators. It needs only the schemas that the cluster keeps, and
+// Package records renders what a cluster stores as JSON, for administrators. It needs only the schemas that the cluster keeps, and
 // none of the application's types. It also has the messages by which silos return and replace stored values.
 //
 // Package cluster uses it in the administrator's process, and cluster/silo/internal/operations on the silos.
@@ -54,11 +54,11 @@
 // commit.AllStored declares all that a ledger stores, with how it is backed up, exported and erased.
 //
 //  1. Find. A replica of each ledger lists the records of the keys, because schemas may lack old fields.
-//  2. Delete a grain. Its silo takes a turn, fences the activation, and deletes the records. A journal is marked first, so a
-//     failure never leaves a partial journal.
-//  3. Delete a variable. Ledger 0 records a hash of its name, drops its deltas, and moves its receipts under the hash. Each silo
-//     removes the variable, and ignores what other silos still send for it. A silo that receives a snapshot finds the variable by
-//     hashing the names of all its variables.
+//  2. Delete a grain. Its silo takes a turn, fences the activation, and deletes the records. A journal gets a tombstone
+//     first, so a failure never leaves a partial journal.
+//  3. Delete a variable. Ledger 0 records a hash of its name, drops its deltas, and moves its receipts (the stored results of
+//     devices' pushes) under the hash. Each silo removes the variable, and ignores what other silos still send for it. A silo that
+//     receives a snapshot finds the variable by hashing the names of all its variables.
 //  4. Sweep. One silo removes the keys from the silos' own records. The slot that was chosen for a grain is stored under a hash
 //     instead. If the slot were forgotten, a lagging silo could serve the grain at the same time as another silo.
 //  5. Visit. A former replica of a ledger must keep its log, or its vote could elect a second leader. So it rejoins as a

@@ -253,7 +253,7 @@ func (h *Hosted) decideEntry(rule Rule, varType *transcode.Type, r Record, store
 		return e, err
 	}
 	if found && !rule.DropUnknown && h.omitsDataOfValue([]byte(value)) {
-		return e, errHidden
+		return e, errOmitsData
 	}
 
 	done.Tag = tag

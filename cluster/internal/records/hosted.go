@@ -16,7 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file runs on a silo, and does the work that needs the application's types: it converts and shows variables, reads views
+// This file runs on a silo, and does the work that needs the application's types: it converts and renders variables, reads views
 // and queries, and puts variables. It goes through package front, as the API does. For a put, Judge computes the difference
 // between the record and the variable's state, and Correct (correction.go) writes that difference.
 
@@ -75,7 +75,7 @@ func (h *Hosted) Convert(states ...[]byte) (rendered []byte, problem string, err
 }
 
 // Judge compares a record with the state of its variable. It parses both into the type contents (variable.go) in the current
-// version, and lets the rule (put.go) decide by their tags. If the record is to be stored, the correction has the changes that
+// version, and lets the Rule (put.go) decide by their tags. If the record is to be stored, the correction has the changes that
 // turn the state into the record.
 func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err error) {
 	e, err := h.Encode(r)
@@ -111,7 +111,7 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 	}
 
 	if err == nil && !rule.DropUnknown && h.omitsData(state) {
-		err = errHidden
+		err = errOmitsData
 	}
 
 	for i := 0; err == nil && i < len(c.changes); i++ {
@@ -126,7 +126,7 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 	return c, err
 }
 
-var errHidden = errors.New("the variable has a value that this silo's build cannot read, or has no fields for, and the write could lose that. " +
+var errOmitsData = errors.New("the variable has a value that this silo's build cannot read, or has no fields for, and the write could lose that. " +
 	"Wait until all silos have the newest build, with a migration that works, or give --drop-unknown")
 
 // omitsData reports whether the JSON of a state leaves out a value, or a field of a value. Data in a version that is newer than

@@ -138,7 +138,7 @@ type Show struct {
 	Kind string `json:"kind"`
 	// Key selects the rows of one key of a view; empty means all rows. With a Query, it may be the key of a variable.
 	Key []byte `json:"key,omitempty"`
-	// Query is the JSON of a query, whose page is then shown. The silo reads the source itself.
+	// Query is the JSON of a query, whose page is then returned. The silo reads the source itself.
 	Query []byte `json:"query,omitempty"`
 	// States are the states of a variable to convert. Only a silo whose values have this Version answers.
 	States  [][]byte `json:"states,omitempty"`

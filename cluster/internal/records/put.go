@@ -10,7 +10,7 @@ import (
 )
 
 // This file decides the outcome for a record that an administrator puts. Encode checks the record against the schema and encodes
-// it. Rule.Judge then compares it with the stored value: a record replaces only a value that matches its tag, unless the rule
+// it. Rule.Judge then compares it with the stored value: a record replaces only a value that matches its tag, unless the Rule
 // allows more. The silo performs the write (cluster/silo/internal/operations).
 
 // MostJSON is the maximum size of one value's JSON, in bytes. Silos limit the size of its encoding.
@@ -113,7 +113,7 @@ type Rule struct {
 // fields.
 func (r Rule) updatesFields(t *transcode.Type) bool { return t.MergesFields && !r.DropUnknown }
 
-// Doubted is the tag of a record that is in doubt: it may have been stored already. No rule stores it, because the application
+// Doubted is the tag of a record that is in doubt: it may have been stored already. No Rule stores it, because the application
 // may have changed or cleared the state since. So its outcome is Unchanged or Kept.
 const Doubted = "doubted"
 

@@ -15,7 +15,7 @@ import (
 // errors.
 type Ask func(ctx context.Context, operation, subject, first string, r Request) (Reply, error)
 
-// Reader lists and shows stored values, for an administrator or for the dashboard.
+// Reader lists stored values and renders them as JSON, for an administrator or for the dashboard.
 type Reader struct {
 	Catalog *Catalog
 	Ledgers int // not counting ledger 0
@@ -57,10 +57,10 @@ func (d Reader) Keys(ctx context.Context, kind, prefix, from string, limit int) 
 	return keys, "", nil
 }
 
-// stateNumbers returns the numbers of the kind's states of the given sort.
-func stateNumbers(k *Kind, sort wire.Sort) (all []uint32) {
+// stateNumbers returns the numbers of the kind's states of one type, such as wire.IsTxnState.
+func stateNumbers(k *Kind, partType wire.Sort) (all []uint32) {
 	for _, p := range k.States() {
-		if p.Is == sort {
+		if p.Is == partType {
 			all = append(all, p.Number)
 		}
 	}
@@ -75,7 +75,7 @@ const segmentsPerRequest = 16
 func (d Reader) Get(ctx context.Context, kind, key string) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		if view, ok := d.Catalog.View(kind); ok {
-			reply, err := d.show(ctx, Show{Kind: view, Key: []byte(key), Version: 1})
+			reply, err := d.requestJSON(ctx, Show{Kind: view, Key: []byte(key), Version: 1})
 			yield(Record{Kind: view, Key: key, Is: IsView, Value: reply.Shown}, err)
 			return
 		}
@@ -171,11 +171,11 @@ func (d Reader) Query(ctx context.Context, kind, key, query string) ([]byte, err
 		s.Kind, s.Version = k.Schema.Name, value.Version()
 	}
 
-	reply, err := d.show(ctx, s)
+	reply, err := d.requestJSON(ctx, s)
 	return reply.Shown, err
 }
 
-func (d Reader) show(ctx context.Context, s Show) (Reply, error) {
+func (d Reader) requestJSON(ctx context.Context, s Show) (Reply, error) {
 	reply, err := d.Ask(ctx, "get", s.Kind, "", Request{Show: &s})
 	if err == nil && reply.Shown == nil {
 		err = fmt.Errorf("a silo of an earlier release cannot show %s: finish the upgrade", s.Kind)

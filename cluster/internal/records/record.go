@@ -109,7 +109,7 @@ func marshal[T any](v T) ([]byte, error) {
 	return bytes.TrimSpace(b.Bytes()), err
 }
 
-// withValue returns the record with a value, or else with the bytes that could not be shown.
+// withValue returns the record with a value, or else with the bytes that could not be rendered as JSON.
 func (r Record) withValue(value []byte, err error, encoded []byte) Record {
 	r.Value = value
 	if err != nil {

@@ -120,7 +120,7 @@ func TestFieldsOfAnotherBuildAreNotLostUnasked(t *testing.T) {
 	require.NoError(t, err)
 	e, err := orders(1).Encode(Record{Value: []byte(`{"lines":[{"item":"b"}],"gifts":{}}`)})
 	require.NoError(t, err)
-	rendered := e.Part.show(Record{}, stored.Value)
+	rendered := e.Part.render(Record{}, stored.Value)
 	require.JSONEq(t, `{"lines":[{"item":"a"}],"gifts":{}}`, string(rendered.Value))
 	require.Equal(t, stored.Value, rendered.Encoded)
 

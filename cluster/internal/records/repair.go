@@ -12,7 +12,7 @@ import (
 // This file encodes the JSON with which an administrator repairs a paused run. The run's grain checks and stores the result.
 
 // EncodeRepair encodes the new data of a run, or the new value of a signal if signal is not empty. The JSON has the version in
-// which Get shows the value that it replaces.
+// which Get returns the value that it replaces.
 func (d Reader) EncodeRepair(ctx context.Context, saga, id, signal string, value []byte) ([]byte, error) {
 	k, err := d.Catalog.Find(txn.SagaPrefix + saga)
 	if err != nil {

@@ -25,13 +25,13 @@ func (d Reader) Scan(ctx context.Context, k *Kind, prefix, from string) iter.Seq
 	return func(yield func(Item, error) bool) {
 		cursors := d.cursors(k, prefix, from)
 		for {
-			parts, err := d.advance(ctx, cursors)
+			scanned, err := d.advance(ctx, cursors)
 			if err != nil {
 				yield(Item{}, err)
 				return
 			}
 
-			if len(parts) == 0 || !yield(Item{Key: string(parts[0].Key), Records: d.recordsOf(ctx, k, parts)}, nil) {
+			if len(scanned) == 0 || !yield(Item{Key: string(scanned[0].Key), Records: d.recordsOf(ctx, k, scanned)}, nil) {
 				return
 			}
 		}
@@ -65,7 +65,7 @@ func (d Reader) cursors(k *Kind, prefix, from string) (all []*cursor) {
 
 // advance removes the smallest key from the cursors that have it, and returns their values for it. It returns nothing at the end
 // of the scan.
-func (d Reader) advance(ctx context.Context, cursors []*cursor) (parts []ScannedKey, _ error) {
+func (d Reader) advance(ctx context.Context, cursors []*cursor) (scanned []ScannedKey, _ error) {
 	var smallest *ScannedKey
 	for _, c := range cursors {
 		if len(c.Keys) == 0 && c.More {
@@ -81,12 +81,12 @@ func (d Reader) advance(ctx context.Context, cursors []*cursor) (parts []Scanned
 
 	for _, c := range cursors {
 		if len(c.Keys) > 0 && bytes.Equal(c.Keys[0].Key, smallest.Key) {
-			parts = append(parts, c.Keys[0])
+			scanned = append(scanned, c.Keys[0])
 			c.Keys = c.Keys[1:]
 		}
 	}
 
-	return parts, nil
+	return scanned, nil
 }
 
 // fill loads a cursor's next page.
@@ -117,12 +117,12 @@ func (d Reader) fill(ctx context.Context, c *cursor) error {
 // KeyAfter returns the smallest key that is greater than key.
 func KeyAfter(key string) string { return key + "\x00" }
 
-// recordsOf shows what the ledgers or the replicas have under one key.
-func (d Reader) recordsOf(ctx context.Context, k *Kind, parts []ScannedKey) iter.Seq2[Record, error] {
-	id := wire.NewID(k.Schema.Name, string(parts[0].Key))
+// recordsOf yields what the ledgers or the replicas have under one key.
+func (d Reader) recordsOf(ctx context.Context, k *Kind, scanned []ScannedKey) iter.Seq2[Record, error] {
+	id := wire.NewID(k.Schema.Name, string(scanned[0].Key))
 
 	return func(yield func(Record, error) bool) {
-		if slices.ContainsFunc(parts, func(p ScannedKey) bool { return p.Omitted }) {
+		if slices.ContainsFunc(scanned, func(p ScannedKey) bool { return p.Omitted }) {
 			for r, err := range d.Get(ctx, id.Kind(), id.Key()) {
 				if errors.Is(err, wire.ErrDeleted) || !yield(r, err) { // It may have been deleted since it was listed.
 					return
@@ -132,7 +132,7 @@ func (d Reader) recordsOf(ctx context.Context, k *Kind, parts []ScannedKey) iter
 			return
 		}
 
-		all, err := d.showStored(ctx, k, id, parts)
+		all, err := d.renderStored(ctx, k, id, scanned)
 		if err != nil {
 			yield(Record{}, err)
 			return
@@ -146,14 +146,14 @@ func (d Reader) recordsOf(ctx context.Context, k *Kind, parts []ScannedKey) iter
 	}
 }
 
-func (d Reader) showStored(ctx context.Context, k *Kind, id wire.ID, parts []ScannedKey) (all []Record, _ error) {
-	if k.Schema.Is == wire.IsVariable && len(parts[0].Values) > 0 {
-		return d.ShowVariable(ctx, id, parts[0].Values...)
+func (d Reader) renderStored(ctx context.Context, k *Kind, id wire.ID, scanned []ScannedKey) (all []Record, _ error) {
+	if k.Schema.Is == wire.IsVariable && len(scanned[0].Values) > 0 {
+		return d.ShowVariable(ctx, id, scanned[0].Values...)
 	}
 
-	for _, part := range parts {
-		for i, number := range part.Numbers {
-			all = append(all, d.Catalog.Show(commit.StateKey{Grain: id, State: number}, part.Values[i])...)
+	for _, scannedKey := range scanned {
+		for i, number := range scannedKey.Numbers {
+			all = append(all, d.Catalog.Show(commit.StateKey{Grain: id, State: number}, scannedKey.Values[i])...)
 		}
 	}
 

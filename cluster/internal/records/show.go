@@ -17,7 +17,7 @@ import (
 
 // This file turns one stored record of a grain or a saga into Records with JSON values: a state, the events of a segment of
 // a journal, reminders and durable calls, or the run of a saga. Readers, feeds and backups all use Catalog.Show. A value
-// that cannot be shown becomes a Record with a Problem and the stored bytes.
+// that cannot be rendered becomes a Record with a Problem and the stored bytes.
 
 // The numbers of the states of a saga's grains. A grain has either a run, or the queue of a rate or concurrency limit.
 const RunState, LimiterState = 1, 2
@@ -32,18 +32,18 @@ func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 	r := Record{Kind: key.Grain.Kind(), Key: key.Grain.Key()}
 	k := c.kinds[key.Grain.Kind()]
 
-	// The silos' own records are not shown. They are under kinds of the framework, or under kinds that are neither grains
+	// The silos' own records are left out. They are under kinds of the framework, or under kinds that are neither grains
 	// nor sagas.
 	isInternal := k == nil && strings.HasPrefix(r.Kind, "martinelli.") || k != nil && k.Schema.Is != wire.IsGrain && k.Schema.Is != wire.IsSaga
 	switch {
 	case isInternal || !commit.StoredAs(key).Export:
 		return nil
 	case k != nil && k.Schema.Is == wire.IsSaga && key.State == RunState:
-		return k.showRun(r, stored)
+		return k.renderRun(r, stored)
 	case k != nil && k.Schema.Is == wire.IsSaga: // the run's own record shows when it is due
 		return nil
 	case key.State == wire.ReminderState:
-		return c.showReminders(r, stored)
+		return c.renderReminders(r, stored)
 	}
 
 	number, isSegment := wire.JournalOf(key.State)
@@ -72,11 +72,11 @@ func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 	case !present || p.Is == wire.IsJournal && !isSegment: // a journal's snapshot is derived from its events
 		return nil
 	case p.Is == wire.IsJournal:
-		return p.showEvents(r, value)
+		return p.renderEvents(r, value)
 	}
 
 	r.Tag = TagOf(value)
-	return []Record{p.show(r, value)}
+	return []Record{p.render(r, value)}
 }
 
 var errNoSchema = errors.New("the cluster has no schema of it: run go generate, and start a silo with that build")
@@ -109,8 +109,8 @@ func (p *Part) asRead(value []byte) []byte {
 	return wire.UpTo(value, p.Version())
 }
 
-// show sets the record's value, in the version that the current build reads.
-func (p *Part) show(r Record, value []byte) Record {
+// render sets the record's value, in the version that the current build reads.
+func (p *Part) render(r Record, value []byte) Record {
 	r.Version = wire.VersionOf(p.asRead(value))
 	rendered, leftOut, err := p.checkedJSON(value)
 	if leftOut {
@@ -142,7 +142,7 @@ func (p *Part) checkedJSON(value []byte) (rendered []byte, leftOut bool, err err
 	return rendered, leftOut, err
 }
 
-func (p *Part) showEvents(r Record, segment []byte) (all []Record) {
+func (p *Part) renderEvents(r Record, segment []byte) (all []Record) {
 	before, events, err := wire.SegmentEvents(segment)
 	if err != nil {
 		return []Record{r.withValue(nil, err, segment)}
@@ -150,7 +150,7 @@ func (p *Part) showEvents(r Record, segment []byte) (all []Record) {
 
 	for i, e := range events {
 		r.Event = before + uint64(i) + 1
-		all = append(all, p.show(r, e))
+		all = append(all, p.render(r, e))
 	}
 
 	return all
@@ -171,7 +171,7 @@ type reminderJSON struct {
 	Arguments json.RawMessage `json:"arguments,omitempty"`
 }
 
-func (c *Catalog) showReminders(r Record, stored []byte) (all []Record) {
+func (c *Catalog) renderReminders(r Record, stored []byte) (all []Record) {
 	reminders, err := wire.ReminderCodec.Decode(stored)
 	r.Is = IsReminder
 	if err != nil {
@@ -247,7 +247,7 @@ type runJSON struct {
 	Due     time.Time                  `json:"due,omitzero"`
 	Data    json.RawMessage            `json:"data"`
 	Signals map[string]json.RawMessage `json:"signals,omitempty"`
-	// Rounds has the round of each step that a loop has repeated.
+	// Rounds has the iteration number of each step that a loop has repeated.
 	Rounds   map[string]uint64 `json:"rounds,omitempty"`
 	Paused   bool              `json:"paused,omitempty"`
 	Queued   bool              `json:"queued,omitempty"`
@@ -291,8 +291,8 @@ func readNamedValue(message []byte) (v namedValue, err error) {
 	return v, err
 }
 
-// showRun reads the message SagaRecord of package txn.
-func (k *Kind) showRun(r Record, stored []byte) []Record {
+// renderRun reads the message SagaRecord of package txn.
+func (k *Kind) renderRun(r Record, stored []byte) []Record {
 	var run runJSON
 	var data []byte
 	step := func(label []byte) string {
@@ -311,7 +311,7 @@ func (k *Kind) showRun(r Record, stored []byte) []Record {
 		case 12:
 			data = b
 		case 13:
-			err = k.showSignal(&run, b)
+			err = k.renderSignal(&run, b)
 		case 15:
 			run.Tries = n & math.MaxUint32 // A higher bit only keeps release 0.4 from reading the record.
 		case 17:
@@ -363,8 +363,8 @@ func (k *Kind) showRun(r Record, stored []byte) []Record {
 	return []Record{r.withValue(rendered, err, stored)}
 }
 
-// showSignal reads the message SagaRequest. A finished run keeps only the names of its signals.
-func (k *Kind) showSignal(run *runJSON, message []byte) error {
+// renderSignal reads the message SagaRequest. A finished run keeps only the names of its signals.
+func (k *Kind) renderSignal(run *runJSON, message []byte) error {
 	signal, err := readNamedValue(message)
 	if run.Signals == nil {
 		run.Signals = map[string]json.RawMessage{}

@@ -14,15 +14,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file shows variables as JSON, through package front. For a put, it parses the JSON of a set, a map or a register into the
+// This file renders variables as JSON, through package front. For a put, it parses the JSON of a set, a map or a register into the
 // type contents, and lists the changes that turn the current contents into the new ones (see Hosted.Judge).
 
 // ShowVariable returns the record of a variable, given the states of its replicas. Only a silo can convert migrated values. So
-// all values are shown in the latest version that every one of them has.
+// all values are rendered in the latest version that every one of them has.
 func (c *Catalog) ShowVariable(id wire.ID, states ...[]byte) []Record {
 	r := Record{Kind: id.Kind(), Key: id.Key(), Is: IsVariable}
 	p := c.partOf(id.Kind(), isValue)
-	rendered, version, err := p.showVariable(states)
+	rendered, version, err := p.renderVariable(states)
 	if err == nil {
 		r = p.withVariable(r, rendered, version)
 		if version < p.Version() {
@@ -33,7 +33,7 @@ func (c *Catalog) ShowVariable(id wire.ID, states ...[]byte) []Record {
 		return []Record{r}
 	}
 
-	all := make([]Record, len(states)) // each state is shown by itself, because only the application's type can join them
+	all := make([]Record, len(states)) // each state is rendered by itself, because only the application's type can join them
 	for i, state := range states {
 		all[i] = r.withValue(nil, err, state)
 	}
@@ -52,7 +52,7 @@ func (d Reader) ShowVariable(ctx context.Context, id wire.ID, states ...[]byte) 
 		return all, nil
 	}
 
-	reply, err := d.show(ctx, Show{Kind: id.Kind(), Version: p.Version(), States: states})
+	reply, err := d.requestJSON(ctx, Show{Kind: id.Kind(), Version: p.Version(), States: states})
 	all[0] = p.withVariable(all[0], reply.Shown, p.Version())
 	all[0].Problem = reply.Problem
 
@@ -61,9 +61,9 @@ func (d Reader) ShowVariable(ctx context.Context, id wire.ID, states ...[]byte) 
 
 func isValue(p *Part) bool { return p.Is == wire.IsValue }
 
-// showVariable shows all values in the oldest of their versions. It tries the current version first, records the version of each
+// renderVariable renders all values in the oldest of their versions. It tries the current version first, records the version of each
 // value along the way, and starts again if a value is older.
-func (p *Part) showVariable(states [][]byte) (rendered []byte, version uint32, err error) {
+func (p *Part) renderVariable(states [][]byte) (rendered []byte, version uint32, err error) {
 	if p == nil {
 		return nil, 0, errNoSchema
 	}
@@ -84,7 +84,7 @@ func (p *Part) showVariable(states [][]byte) (rendered []byte, version uint32, e
 
 func (p *Part) withVariable(r Record, rendered []byte, version uint32) Record {
 	r.Value = rendered
-	if p.isCorrectable() {
+	if p.canBePut() {
 		r.Tag = variableTag(rendered)
 	}
 	if r.Tag != "" || p.Version() > 1 {
@@ -102,8 +102,8 @@ func variableTag(rendered []byte) string {
 	return TagOf(rendered)
 }
 
-// isCorrectable reports whether the part is a variable that can be put.
-func (p *Part) isCorrectable() bool {
+// canBePut reports whether the part is a variable that can be put.
+func (p *Part) canBePut() bool {
 	return isValue(p) && slices.Contains([]string{"Set", "RWSet", "GSet", "Map", "Register", "MVRegister"}, p.types[p.Version()].Lattice)
 }
 

@@ -25,9 +25,9 @@ func putRequest(b []byte, v *request) []byte {
 	b = append(b, 0x0a, 0)
 	b = wire.Sealed(putRegionID(b, &v.from), len(b))
 	b = wire.AppendString(b, 2, string(v.to))
-	for i := range v.has {
+	for i := range v.versionVector {
 		b = append(b, 0x1a, 0)
-		b = wire.Sealed(putSerial(b, &v.has[i]), len(b))
+		b = wire.Sealed(putSerial(b, &v.versionVector[i]), len(b))
 	}
 	b = wire.AppendUint(b, 4, uint64(v.stream))
 	b = append(b, 0x2a, 0)
@@ -61,7 +61,7 @@ func consumeRequest(b []byte, v *request) (err error) {
 			}
 			v.to = string(raw)
 		case 3:
-			if len(v.has) >= commit.MaxOrigins {
+			if len(v.versionVector) >= commit.MaxOrigins {
 				return f.Errorf("more than %d has", commit.MaxOrigins)
 			}
 			raw, bad := f.Bytes()
@@ -70,7 +70,7 @@ func consumeRequest(b []byte, v *request) (err error) {
 			}
 			var x commit.Serial
 			err = consumeSerial(raw, &x)
-			v.has = append(v.has, x)
+			v.versionVector = append(v.versionVector, x)
 		case 4:
 			raw, bad := f.Uint()
 			if bad != nil {

@@ -79,7 +79,7 @@ func (rec Record) Awaited(r *commit.Region) (names []string) {
 	return names
 }
 
-// review returns the Joining that follows from the facts. It returns nil once the region has caught up, or has no other region
+// review returns the Joining that follows from the Facts. It returns nil once the region has caught up, or has no other region
 // left.
 func (j *Joining) review(f *Facts) *Joining {
 	next := *j

@@ -120,7 +120,7 @@ func (l *link) open() {
 	l.repair.requested = l.isTransfer && l.wantsRepair()
 	l.stream = m.newID()
 	l.streamGotFrame = false
-	r := request{from: m.region.ID, to: l.name, has: m.region.Has()}
+	r := request{from: m.region.ID, to: l.name, versionVector: m.region.Has()}
 	if l.isTransfer {
 		r.stream = l.stream
 	}
@@ -130,7 +130,7 @@ func (l *link) open() {
 		r.staged = stage.Transfer
 	}
 	if l.repair.requested {
-		r.has, l.repair.startTag = commit.Vector{repairMarker}, r.staged.Done
+		r.versionVector, l.repair.startTag = commit.Vector{repairMarker}, r.staged.Done
 	}
 
 	m.out = append(m.out, Open{l.stream, l.name, r.body(nil)})
@@ -329,7 +329,7 @@ func (l *link) withoutKnown(batch commit.Import) commit.Import {
 
 	// The remaining entries depend on the removed ones.
 	batch.After = batch.After.With(known...)
-	hide := func(changes []commit.GlobalChange) {
+	redact := func(changes []commit.GlobalChange) {
 		for i, c := range changes {
 			if !c.IsDeletion() && m.isDeletedOrDropped(c.Variable) {
 				changes[i] = commit.DeletionOf(c.Variable)
@@ -338,11 +338,11 @@ func (l *link) withoutKnown(batch commit.Import) commit.Import {
 	}
 
 	for _, e := range batch.Entries {
-		hide(e.Changes)
+		redact(e.Changes)
 	}
 
 	if batch.Piece != nil {
-		hide(batch.Piece.Changes)
+		redact(batch.Piece.Changes)
 	}
 
 	return batch

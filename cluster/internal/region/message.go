@@ -21,13 +21,13 @@ const (
 //pb:message Transfer commit.Transfer 1=Era 2=Start,limit=commit.MaxOrigins 3=Done,omitzero,get=commit.DecodeTag
 //pb:message Refusal commit.LinkError 1=Cause 2=Text,max=MaxRequest
 
-// request opens a stream. Its field has is the receiver's version vector.
+// request opens a stream. Its versionVector is the receiver's.
 //
 //pb:options append=*body decode=decodeRequest
 type request struct {
-	from commit.RegionID `pb:"1"`
-	to   string          `pb:"2,max=commit.MaxRegionName"` // the region that is expected at the address
-	has  commit.Vector   `pb:"3,limit=commit.MaxOrigins"`
+	from          commit.RegionID `pb:"1"`
+	to            string          `pb:"2,max=commit.MaxRegionName"` // the region that is expected at the address
+	versionVector commit.Vector   `pb:"3,limit=commit.MaxOrigins"`
 	// stream is the id of the stream. Unless it is 0, it allows the sender to send a state transfer instead of entries. The
 	// chunks of the transfer carry this id.
 	stream uint64 `pb:"4"`

@@ -58,7 +58,7 @@ type Facts struct {
 	Pos      uint64 // the ledger's position
 }
 
-// Review returns the record that follows from some facts. It is for the silo that runs the links.
+// Review returns the Record that follows from some [Facts]. It is for the silo that runs the links.
 func (rec Record) Review(f Facts) Record {
 	if !f.Region.Serves() || len(f.Region.Others) == 0 {
 		return rec

@@ -136,7 +136,7 @@ func (p Repair) fetchingFrom(r *commit.Region, names []string) Repair {
 	return p
 }
 
-// review returns the Repair that follows from the facts. It is called while the ledger is not joining states. So a transfer that
+// review returns the Repair that follows from the Facts. It is called while the ledger is not joining states. So a transfer that
 // a link has completed has taken effect.
 func (p Repair) review(f *Facts) Repair {
 	unfetched := slices.DeleteFunc(slices.Concat(p.From, p.Deferred), func(name string) bool { return f.link(name).Repaired == p.Losses })
@@ -216,7 +216,7 @@ func (p Repair) lostEntriesFor(receiver string) commit.Vector {
 	return nil
 }
 
-// ShowOutage reports whether the facts indicate an outage. It is what Repair.Outage will be after the next review.
+// ShowOutage reports whether the Facts indicate an outage. It is what Repair.Outage will be after the next review.
 func (f *Facts) ShowOutage() bool {
 	unavailable := slices.DeleteFunc(slices.Clone(f.Stores), func(store string) bool { return slices.Contains(f.Keepers, store) || f.HandedOver(store) })
 	return len(unavailable) >= f.Replicas
@@ -225,7 +225,7 @@ func (f *Facts) ShowOutage() bool {
 // incidents counts the losses and outages. If the count changes during a transfer, the states that were sent may be incomplete.
 func (p Repair) incidents() uint64 { return p.Losses + p.Outages }
 
-// Overlooks reports whether the facts show a loss or an outage that the leader has yet to record. Variables may already read as
+// Overlooks reports whether the Facts show a loss or an outage that the leader has yet to record. Variables may already read as
 // empty.
 func (p Repair) Overlooks(f Facts) bool { return p.review(&f).incidents() != p.incidents() }
 
@@ -268,7 +268,7 @@ type repairState struct {
 func (l *link) wantsRepair() bool {
 	m := l.parent
 	return slices.Contains(m.repair.From, l.name) && l.repair.done != m.repair.Losses && m.now >= l.repair.notBefore &&
-		l.gotAnyFrame && l.lag.newest.has.Covers(m.repair.Lost)
+		l.gotAnyFrame && l.lag.newest.versionVector.Covers(m.repair.Lost)
 }
 
 // possiblyMissing returns the entries that a batch would add to the ledger's vector although their data may be missing, if it ends a

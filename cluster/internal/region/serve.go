@@ -110,8 +110,8 @@ func (a *outgoingStream) serve(b []byte) (err error) {
 	}
 
 	a.record, _ = ReadRecord(a.Ledger)
-	batch, sentVector, err := a.export(a.has)
-	if a.stream != 0 && (isTrimmed(err) || err == nil && isRepair(a.has)) {
+	batch, sentVector, err := a.export(a.versionVector)
+	if a.stream != 0 && (isTrimmed(err) || err == nil && isRepair(a.versionVector)) {
 		return a.sendStates()
 	}
 
@@ -222,7 +222,7 @@ func (a *outgoingStream) sendStates() error {
 
 	a.record, _ = ReadRecord(a.Ledger)
 	region := a.Ledger.Region()
-	if err := a.record.Repair.checkMaySendStates(&region, a.from.Name, isRepair(a.has)); err != nil {
+	if err := a.record.Repair.checkMaySendStates(&region, a.from.Name, isRepair(a.versionVector)); err != nil {
 		return err
 	}
 

@@ -52,9 +52,9 @@ func (m *Links) Status() []Status {
 	for _, l := range m.links {
 		s := Status{
 			Region: l.name, Pause: l.pause, States: m.region.Stage.Sender == l.name,
-			Has: l.lag.newest.has, Answered: l.answered, Repaired: l.repair.done,
+			Has: l.lag.newest.versionVector, Answered: l.answered, Repaired: l.repair.done,
 			PausedFor: m.now - l.workedAt, Heard: l.gotAnyFrame, Stuck: l.interruptions >= stuckAfter, CaughtUp: l.lag.caughtUp.fromFrame,
-			Behind: applied.Lacks(l.lag.newest.has), Ahead: l.lag.newest.has.Lacks(applied), Silence: m.now - l.lag.newest.at,
+			Behind: applied.Lacks(l.lag.newest.versionVector), Ahead: l.lag.newest.versionVector.Lacks(applied), Silence: m.now - l.lag.newest.at,
 		}
 
 		if len(l.queue) > 0 {
@@ -80,13 +80,13 @@ type lag struct {
 
 // report is the vector of another region at one time.
 type report struct {
-	at        time.Duration
-	has       commit.Vector
-	fromFrame bool // false for the initial report, which did not come from a frame
+	at            time.Duration
+	versionVector commit.Vector
+	fromFrame     bool // false for the initial report, which did not come from a frame
 }
 
 func newLag(now time.Duration, vector commit.Vector) lag {
-	initial := report{at: now, has: vector}
+	initial := report{at: now, versionVector: vector}
 	return lag{initial, initial, initial}
 }
 
@@ -97,10 +97,10 @@ func (g *lag) recordReport(now time.Duration, vector commit.Vector) {
 // update is called with the vector of this region. A busy region may never have all of the newest report. So one report is
 // awaited at a time: when this region has all of it, it becomes caughtUp, and the newest is awaited next.
 func (g *lag) update(applied commit.Vector) {
-	if applied.Covers(g.newest.has) { // the awaited report may be of a cluster that was restored since
+	if applied.Covers(g.newest.versionVector) { // the awaited report may be of a cluster that was restored since
 		g.awaited = g.newest
 	}
-	if applied.Covers(g.awaited.has) {
+	if applied.Covers(g.awaited.versionVector) {
 		g.caughtUp, g.awaited = g.awaited, g.newest
 	}
 }

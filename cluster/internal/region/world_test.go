@@ -640,8 +640,8 @@ type answerer struct {
 func (c *cluster) answer(from machine.NodeID, p packet) {
 	a := &answerer{cluster: c, ledger: []*commit.Ledger{c.leader, c.follower}[c.Rand().IntN(2)], to: from, stream: p.stream}
 	c.answers[p.stream] = a
-	if r, _ := readRequest(p.request); c.ignoresRepairs && isRepair(r.has) {
-		r.has = nil
+	if r, _ := readRequest(p.request); c.ignoresRepairs && isRepair(r.versionVector) {
+		r.versionVector = nil
 		p.request = r.body(nil)
 	}
 

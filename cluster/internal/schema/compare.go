@@ -139,11 +139,11 @@ func (c *comparison) report(class Class, format string, args ...any) {
 	c.differences = append(c.differences, Difference{class, c.current.Name, c.part, fmt.Sprintf(format, args...)})
 }
 
-func describeKeys(form string) string {
-	if form == "" {
+func describeKeys(keyType string) string {
+	if keyType == "" {
 		return "no key"
 	}
-	return "keys of type " + form
+	return "keys of type " + keyType
 }
 
 // partName names the current part, for use in a message.
@@ -173,9 +173,9 @@ func (c *comparison) comparePart(stored wire.PartSchema) {
 		return
 	}
 
-	sameHistory := isMethod(stored) && c.renamesAreUnknown()
+	mayBeRenamed := isMethod(stored) && c.renamesAreUnknown()
 	switch {
-	case !sameHistory && !related(stored.Name, stored.Was, current.Name, current.Was):
+	case !mayBeRenamed && !related(stored.Name, stored.Was, current.Name, current.Was):
 		c.report(Misreads, "%s %d of %s is stored as %s, and this build takes it for %s", stored.Is, stored.Number, c.current.Name, stored.Name, current.Name)
 	case IsState(stored) && stored.Is != current.Is:
 		c.report(Misreads, "%s is stored as a %s", c.partName(), stored.Is)

@@ -68,8 +68,8 @@ func (k *Kind) include(name string, types map[string]wire.TypeSchema) {
 	}
 
 	k.Types[name] = t
-	for _, part := range t.Of {
-		k.include(part, types)
+	for _, typeArg := range t.Of {
+		k.include(typeArg, types)
 	}
 
 	for _, f := range t.Fields {
@@ -87,12 +87,12 @@ func (k *Kind) addForeignMethods(g *wire.GrainKind) {
 		}
 
 		info := m.Info()
-		sort := wire.IsMethod
+		partType := wire.IsMethod
 		if info.Durable || info.Reminder {
-			sort = wire.IsCall
+			partType = wire.IsCall
 		}
 
-		k.Parts = append(k.Parts, wire.PartSchema{Is: sort, Number: info.Number, Name: info.Name})
+		k.Parts = append(k.Parts, wire.PartSchema{Is: partType, Number: info.Number, Name: info.Name})
 	}
 }
 
