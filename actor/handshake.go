@@ -144,7 +144,7 @@ type identity struct {
 	principal      string
 	cluster        string // a silo's cluster, or the cluster that a client expects; empty if not stated
 	store          string // a silo's store; empty if not stated
-	legacy         bool   // the other end has proved the secret in the legacy handshake
+	legacy         bool   // the other end has proved knowledge of the secret in the legacy handshake
 	knowsIdleClose bool   // the other end understands frameIdleClose
 }
 
@@ -249,7 +249,8 @@ func (g *Guard) dialLegacy(conn net.Conn, dest destination, peerID identity, exc
 	bothSilos := peerID.silo && g.role == roleSilo
 
 	// The legacy handshake proves less, and a man in the middle may have forced the downgrade. So Config.FirstRelease is
-	// consulted before the proof is sent, unless a node from that address has itself proved the secret in a legacy handshake.
+	// consulted before the proof is sent, unless a node from that address has itself proved knowledge of the secret in a legacy
+	// handshake.
 	if bothSilos && !dest.legacy {
 		if err := g.checkFirstRelease(addr); err != nil {
 			return err

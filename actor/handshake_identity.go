@@ -47,8 +47,8 @@ type Identity interface {
 type destination struct {
 	addr  string
 	store string // if empty, any store is accepted
-	// legacy is not sent. It reports whether a node from addr has proved the secret in the legacy handshake. If so, dialLegacy
-	// uses that handshake without asking Config.FirstRelease.
+	// legacy is not sent. It reports whether a node from addr has proved knowledge of the secret in the legacy handshake. If so,
+	// dialLegacy uses that handshake without asking Config.FirstRelease.
 	legacy bool
 }
 

@@ -103,7 +103,7 @@ type origin struct {
 type peer struct {
 	refs           int                   // connections to and from the address; the peer is removed when there are none
 	silo           atomic.Bool           // the node that was dialled at the address has proved to be a silo
-	legacy         atomic.Bool           // a sender from the address has proved the secret in the legacy handshake
+	legacy         atomic.Bool           // a sender from the address has proved knowledge of the secret in the legacy handshake
 	owner          atomic.Pointer[owner] // the owner of a client's address; nil until a principal claims it
 	clientRequests atomic.Uint64         // the number of requests on Calls from the address, if it is a client
 	// cluster is the cluster id of the silo that was dialled at the address.
@@ -112,7 +112,7 @@ type peer struct {
 		calls, bytes atomic.Int64  // this node's requests that are unanswered
 		serving      atomic.Int64  // the peer's requests that are being served here
 		incarnation  atomic.Uint64 // the last incarnation seen; 0 if none
-		bound        peerLimit
+		remoteLimit  peerLimit
 		link         atomic.Pointer[link] // the link that was last used; it may have ended
 	}
 	received traffic // what has arrived from the address; counted only for silos
@@ -367,8 +367,8 @@ func (n *Node) knownPeer(addr string) *peer {
 	return known
 }
 
-// usedLegacyHandshake reports whether a connection from addr has proved the secret in the legacy handshake. This node may then
-// use the legacy handshake too when it dials addr to reply.
+// usedLegacyHandshake reports whether a connection from addr has proved knowledge of the secret in the legacy handshake. This
+// node may then use the legacy handshake too when it dials addr to reply.
 func (n *Node) usedLegacyHandshake(addr string) bool {
 	p := n.knownPeer(addr)
 	return p != nil && p.legacy.Load()

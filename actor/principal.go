@@ -7,7 +7,7 @@ import (
 )
 
 // Principals returns a function that names the owner of a certificate, for connections that another server has
-// accepted. It refuses a chain that does not derive from the CA. The files are read again when they change.
+// accepted. It refuses a chain that does not lead to the CA. The files are read again when they change.
 func (t TLS) Principals(logger *slog.Logger) (func(chain []*x509.Certificate) (string, error), error) {
 	k, err := newCertificateStore(t, logger)
 	if err != nil {

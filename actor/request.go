@@ -115,7 +115,7 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	}
 
 	// The peer has just refused requests at a limit, and would refuse this one too: see peer_limit.go.
-	if reached := p.bound.exceeded(calls); reached != nil {
+	if reached := p.remoteLimit.exceeded(calls); reached != nil {
 		defer n.callPool.Put(c) // no other goroutine has seen c
 		return nil, c.error(ErrNotExecuted, "not sent", reached)
 	}
@@ -283,7 +283,7 @@ func (n *Node) reply(env *Envelope, from origin) {
 		if env.Limit > 0 {
 			reached := LimitReached{What: env.Text, Limit: int(min(env.Limit, 1<<62))}
 			p := &n.peer(c.to.Addr).perChannel[from.channel]
-			p.bound.record(reached, p.calls.Load())
+			p.remoteLimit.record(reached, p.calls.Load())
 			a.err = c.error(ErrNotExecuted, "refused there", &reached)
 		} else {
 			a.err = c.error(ErrNotExecuted, env.Text, nil)

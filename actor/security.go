@@ -14,7 +14,7 @@ import (
 )
 
 // The certificates of a node. The Guard (handshake.go) gets a tls.Config from certificateStore.config for each connection. TLS
-// checks only that the other end's certificate derives from the CA. Whether the certificate belongs to a silo is checked
+// checks only that the other end's certificate chains to the CA. Whether the certificate belongs to a silo is checked
 // afterwards, by certificateStore.isSilo.
 
 // TLS names the files with which a node authenticates itself and verifies other nodes. All nodes of a cluster trust the same CA.
@@ -25,7 +25,7 @@ import (
 type TLS struct {
 	// Cert and Key are this node's certificate, with any intermediate certificates, and its private key, in PEM.
 	Cert, Key string
-	// CA holds the root certificates, in PEM, from which the certificates of all nodes derive.
+	// CA holds the root certificates, in PEM, to which the certificates of all nodes chain.
 	CA string
 	// SiloName is the DNS name in the certificates of silos. No other certificate may contain it: a node that presents this name
 	// is a silo, and a node with any other certificate of the CA is a client. Addresses are not checked against certificates, so

@@ -124,8 +124,8 @@ func (o *Operator) Inspect(ctx context.Context, options Inspection) (*Report, er
 const (
 	commandTimeout = 2 * time.Second        // for one request
 	retryInterval  = 200 * time.Millisecond // the delay between two polls or attempts
-	// notNowLimit is how long a command is retried while silos reply that they cannot take it now.
-	notNowLimit = 10 * time.Second
+	// retryTimeLimit is how long a command is retried while silos reply that they cannot take it now.
+	retryTimeLimit = 10 * time.Second
 	// handOverLimit exceeds the time for which a silo that has left keeps trying to hand its variables over.
 	handOverLimit = 10 * time.Second
 )
@@ -202,7 +202,7 @@ func (o *Operator) Drain(ctx context.Context, name string, progress func(Progres
 // Errors: *NoSilo; *Refused with ErrUnknownSilo, ErrAmbiguous, ErrAlive, ErrNoMajority, ErrNotNow while no silo
 // leads the membership log or one of several ledgers may need the store, ErrNotOperator; *Unfinished.
 func (o *Operator) Remove(ctx context.Context, name string, force bool, progress func(Progress)) error {
-	cmd := siloCommand{Operator: o, command: "remove", name: name, progress: progress, exact: true}
+	cmd := siloCommand{Operator: o, command: "remove", name: name, progress: progress, requireUnique: true}
 	if err := cmd.find(ctx); err != nil {
 		return err
 	}
@@ -249,7 +249,7 @@ func (o *Operator) ReturnRights(ctx context.Context, store string) error {
 type siloCommand struct {
 	*Operator
 	command, name string
-	exact         bool // if set, an address that several stores have is ambiguous, even if only one of them is alive
+	requireUnique bool // if set, an address that several stores have is ambiguous, even if only one of them is alive
 	progress      func(Progress)
 
 	silo  SiloReport // the target silo, as it was when it was found
@@ -279,7 +279,7 @@ func (w *siloCommand) find(ctx context.Context) error {
 		}
 	}
 
-	if len(found) > 1 && !w.exact { // prefer the live store
+	if len(found) > 1 && !w.requireUnique { // prefer the live store
 		found = slices.DeleteFunc(found, func(s SiloReport) bool { return s.State == stateDead || s.State == stateAbsent })
 	}
 
@@ -338,19 +338,19 @@ func (w *siloCommand) otherSilos() []string {
 }
 
 // send sends a command to each silo that targets returns, in turn, until one accepts it or refuses it definitively. While the
-// silos answer AdminLater, it retries for notNowLimit.
+// silos answer AdminLater, it retries for retryTimeLimit.
 func (w *siloCommand) send(ctx context.Context, targets func() []string, r *link.AdminRequest) error {
-	retryCtx, cancel := context.WithTimeout(ctx, notNowLimit)
+	retryCtx, cancel := context.WithTimeout(ctx, retryTimeLimit)
 	defer cancel()
 
-	var lastNotNow error // the last reason that a silo gave
+	var lastTransientErr error // the last reason that a silo gave
 	for {
 		lastErr := w.refused(ErrUnreachable, "no silo can be asked")
 		for _, addr := range targets() {
 			reply, err := w.ask(retryCtx, addr, r)
 			switch {
-			case err != nil && retryCtx.Err() != nil && lastNotNow != nil: // a request that is cut short hides the real reason
-				return lastNotNow
+			case err != nil && retryCtx.Err() != nil && lastTransientErr != nil: // a request that is cut short hides the real reason
+				return lastTransientErr
 			case err != nil && len(targets()) == 1:
 				return w.refused(ErrUnreachable, "%v", err)
 			case err != nil:
@@ -365,7 +365,7 @@ func (w *siloCommand) send(ctx context.Context, targets func() []string, r *link
 				return lastErr
 			}
 
-			lastNotNow = lastErr
+			lastTransientErr = lastErr
 		}
 
 		if !backoff.Sleep(retryCtx, retryInterval) {
@@ -439,7 +439,7 @@ func (w *siloCommand) waitUntil(ctx context.Context, pending func(SiloReport) st
 // command may be repeated. Silos bootstrap the cluster only when all of them have received the same list. Until then, a silo that
 // is restarted forgets the list.
 func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, err error) {
-	retryCtx, cancel := context.WithTimeout(ctx, notNowLimit)
+	retryCtx, cancel := context.WithTimeout(ctx, retryTimeLimit)
 	defer cancel()
 
 	for {

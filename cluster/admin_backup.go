@@ -323,7 +323,7 @@ func (b *backupRun) prepare(ctx context.Context) error {
 		}
 
 		// A round may fail at once: a stream that has just got a new replica has no leader for a moment.
-		exhausted := round >= prepareRounds && time.Since(start) >= notNowLimit
+		exhausted := round >= prepareRounds && time.Since(start) >= retryTimeLimit
 		b.prepared = err == nil || exhausted
 		if b.prepared && !b.options.Partial { // the silos' NATS servers may have no majority
 			b.prepareErr = err
@@ -392,14 +392,14 @@ func (b *backupRun) pauseAndCapture(ctx context.Context) error {
 
 	captured, err := b.askAll(ctx, link.BackupRequest{Op: link.BackupCapture, Position: b.position, Leaders: leaders, KnowsFiles: true})
 	if err == nil {
-		b.chooseForFiles(captured)
+		b.chooseFilesSilo(captured)
 	}
 
 	return err
 }
 
-// leaders lists the silos that lead ledgers 1 and up, if there are several. pauseReplies are the silos' replies to BackupHold.
-// The leader of ledger 0 must take part too.
+// leaders lists the silos that lead ledgers 1 and up, if there are several. pauseReplies are the silos' replies to the request to
+// pause (BackupHold). The leader of ledger 0 must take part too.
 func (b *backupRun) leaders(pauseReplies []*link.BackupReply) (addrs []string, err error) {
 	if len(pauseReplies) == 0 || pauseReplies[0].Ledgers == 0 {
 		return nil, nil
@@ -594,7 +594,8 @@ func (b *backupRun) writeVariables(ctx context.Context, dest io.Writer) error {
 		}
 	}
 
-	// The ledger still holds the changes that transactions made to variables whose replicas are all down.
+	// The ledger still holds the changes that transactions made to variables whose replicas are all down. BackupOwed is the part
+	// that has them.
 	_, err := io.Copy(dest, b.openPart(ctx, b.addrs[0], link.BackupOwed))
 	return err
 }

@@ -18,9 +18,9 @@ import (
 // errNoFiles is the Cause of a [*Refused] if the ledger has records of files, and no silo offers their bytes.
 var errNoFiles = errors.New("the cluster has stored files, which the silos' release cannot back up")
 
-// chooseForFiles chooses the silo that sends the bytes of files, if the cluster has any. It prefers a silo whose build declares a
+// chooseFilesSilo chooses the silo that sends the bytes of files, if the cluster has any. It prefers a silo whose build declares a
 // file store, because only such a silo is sure to have the provider.
-func (b *backupRun) chooseForFiles(captured []*link.BackupReply) {
+func (b *backupRun) chooseFilesSilo(captured []*link.BackupReply) {
 	b.filesSilo = ""
 	for i, r := range captured {
 		if r.Files && (b.filesSilo == "" || r.Stores) {

@@ -82,7 +82,7 @@ type Config struct {
 // TLS names the files of a node's certificates.
 //
 //	Cert, Key string // this node's certificate, with any intermediate certificates, and its private key, in PEM
-//	CA        string // the root certificates, in PEM, from which the certificates of all nodes derive
+//	CA        string // the root certificates, in PEM, to which the certificates of all nodes chain
 //	SiloName  string // the DNS name that only the certificates of silos have. Default "silo.martinelli"
 type TLS = actor.TLS
 
@@ -372,9 +372,9 @@ func (c *clientState) register(ctx context.Context) error {
 
 // route makes a call at the silo that owns the grain.
 func (c *clientState) route(ctx context.Context, grain wire.ID, inv wire.Invocation, callID wire.BlockID, retry bool) (err error) {
-	// A client that refuses everything (see setRejectErr) does not queue a one-way call in the outbox. The router refuses it below,
-	// so that the caller gets the error. A call of an ordered method (wire.IsOrdered) goes to the outbox only inside a
-	// transaction, where the outbox refuses it.
+	// Barred returns the error with which the client refuses all calls, or nil (see setRejectErr). A client that refuses all
+	// calls does not queue a one-way call in the outbox. The router refuses it below, so that the caller gets the error. A call
+	// of an ordered method (wire.IsOrdered) goes to the outbox only inside a transaction, where the outbox refuses it.
 	if inv.Traits().OneWay && c.entryPoint.Barred() == nil && (!wire.IsOrdered(inv.Method()) || wire.BlockOf(ctx) != nil) {
 		err := c.outbox.Send(ctx, grain, inv, func(ctx context.Context) error { return c.router.Call(ctx, "", grain, inv, link.Calling{}) })
 		if err == nil && !inv.Traits().Stream {

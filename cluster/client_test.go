@@ -44,8 +44,8 @@ func TestConnectWaitsForAViewWithSilos(t *testing.T) {
 		require.NoError(t, err)
 		c := withClient(&clientState{node: client, views: &view.Holder{}})
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		require.ErrorIs(t, c.fetchServing(ctx, "a"), errBootstrapping, what)
-		require.NoError(t, c.fetchServing(ctx, "a"), what)
+		require.ErrorIs(t, c.fetchFirstView(ctx, "a"), errBootstrapping, what)
+		require.NoError(t, c.fetchFirstView(ctx, "a"), what)
 		require.EqualValues(t, 2, c.views.Current().Number)
 
 		cancel()

@@ -178,7 +178,7 @@ const recordsTimeout, feedTimeout = time.Minute, 15 * time.Second
 const bytesPerTimeout = 4 << 20
 
 // ask sends r to the silo at the address first, unless that is empty, and then to each silo in turn until one answers. If a silo
-// redirects to another (Reply.Elsewhere), that silo is asked next. If no silo can answer, ask starts over, for up to notNowLimit.
+// redirects to another (Reply.Elsewhere), that silo is asked next. If no silo can answer, ask starts over, for up to retryTimeLimit.
 // It does not repeat a put that may have arrived. command and subject are used in error messages.
 func (d *Data) ask(ctx context.Context, command, subject, first string, r records.Request) (reply records.Reply, err error) {
 	request, err := json.Marshal(r)
@@ -237,12 +237,12 @@ func (d *Data) ask(ctx context.Context, command, subject, first string, r record
 			next = append([]string{reply.Elsewhere}, next...)
 		}
 
-		// No silo has the changes after the feed's position. That result is accepted after a second round, or after notNowLimit.
-		if lost.Feed != nil && (isRetry || time.Since(start) > notNowLimit) && ctx.Err() == nil {
+		// No silo has the changes after the feed's position. That result is accepted after a second round, or after retryTimeLimit.
+		if lost.Feed != nil && (isRetry || time.Since(start) > retryTimeLimit) && ctx.Err() == nil {
 			return lost, nil
 		}
 
-		if time.Since(start) > notNowLimit || !backoff.Sleep(ctx, retryInterval) {
+		if time.Since(start) > retryTimeLimit || !backoff.Sleep(ctx, retryInterval) {
 			advice := "run siloctl status to see whether a majority of the silos is up, and has this release"
 			return reply, &Refused{command, subject, ErrNotNow, strings.Join(append([]string{advice}, reasons...), "; ")}
 		}

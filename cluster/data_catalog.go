@@ -35,8 +35,8 @@ type (
 	// no schema.
 	Record = records.Record
 
-	// Column is a part of a value that is not a struct. Its Path has the JSON names of the fields that lead to it. Its Type is
-	// "text", "integer", "number", "boolean", "time" or "json".
+	// Column is a leaf of a value: a field, or the whole value, that is not a struct. Its Path has the JSON names of the fields
+	// that lead to it. Its Type is "text", "integer", "number", "boolean", "time" or "json".
 	Column = records.Column
 
 	// EntryColumn is a Column of the entries of a map or a set. Its Path begins with "key" or "value". Optional reports whether
@@ -51,7 +51,7 @@ type Catalog struct{ kinds *records.Catalog }
 type StoredKind struct {
 	Name string `json:"name"`
 	Is   string `json:"is"` // "grain", "variable" or "saga"
-	// Key is the form of the keys: "string", or "(string int64)" for a struct. A single variable has none.
+	// Key is the type of the keys: "string", or "(string int64)" for a struct. A single variable has none.
 	Key    string        `json:"key,omitempty"`
 	States []StoredState `json:"states,omitempty"`
 }

@@ -26,10 +26,10 @@ import (
 //  6. StepRegions, after a global variable: a silo says which other regions have not confirmed yet.
 //
 // A silo that starts or fetches a ledger during the purge may get old files from a silo that has not purged yet. Each silo
-// reports a generation (records.Erased.Stamp), which is a token that changes when the silo starts or fetches a ledger. So a
-// survey (StepSurvey) reads all generations before and after the purge, and the purge is repeated if one has changed. Anything
-// that a step cannot erase is listed in Erasure.Remains, and the erasure continues. Despite its name, a records.Grain identifies
-// a key of any kind, not only of a grain.
+// reports a generation (records.Erased.Stamp), which is a token that changes when the silo starts or fetches a ledger. So all
+// generations are read (StepSurvey) before and after the purge, and the purge is repeated if one has changed. Anything that a
+// step cannot erase is listed in Erasure.Remains, and the erasure continues. Despite its name, a records.Grain identifies a key
+// of any kind, not only of a grain.
 
 // ErrNotErased means that the keys are deleted, and that some files may still have their bytes. [Erasure.Remains] says which.
 var ErrNotErased = errors.New("the keys are deleted, but not erased everywhere")
@@ -96,7 +96,7 @@ type RegionErasure struct {
 //   - A variable, with the records that processes over its family keep for its key, and what any process has recorded of its
 //     assignments to it. Devices keep the key, so that no peer brings the variable back.
 //   - The record of a finished run.
-//   - A file, with the bytes of the files that it has replaced and of broken uploads.
+//   - A file, with the bytes of the files that it has replaced and of interrupted uploads.
 //   - The events of a key of a stream, and their dead letters.
 //   - All replies of transactions that the ledger keeps for retried calls, and all reasons why changes of devices were denied.
 //     The ledger does not know whose data they contain.
@@ -108,7 +108,8 @@ type RegionErasure struct {
 // An element that the application has removed from another variable is not erased. The ledger keeps the latest changes of
 // transactions and devices until newer changes displace them.
 //
-// A global variable is erased in all linked regions, which also drop their kept replies: see [RegionErasure].
+// A global variable is erased in all linked regions, which also drop the replies that they keep for retried calls: see
+// [RegionErasure].
 //
 // Each silo in turn rewrites the database files whose key ranges include the keys, and takes two snapshots of each ledger. For a
 // variable it also rewrites the records of all processes. With several ledgers, a silo first fetches each ledger of which it was
@@ -168,7 +169,7 @@ func (e *eraseRun) runAtAny(ctx context.Context, step records.Erase, grains ...r
 
 var errCannotErase = errors.New("a silo has a release that cannot erase: finish the upgrade")
 
-// runAt has one particular silo execute a step. It retries for notNowLimit while that silo cannot execute the step yet.
+// runAt has one particular silo execute a step. It retries for retryTimeLimit while that silo cannot execute the step yet.
 func (e *eraseRun) runAt(ctx context.Context, addr string, step records.EraseStep, grains ...records.Grain) (records.Erased, error) {
 	request, _ := json.Marshal(records.Request{Erase: &records.Erase{Step: step, Grains: grains}}) // cannot fail: only strings and bytes
 	for start := time.Now(); ; {
@@ -185,7 +186,7 @@ func (e *eraseRun) runAt(ctx context.Context, addr string, step records.EraseSte
 			return records.Erased{}, errCannotErase
 		case reply.Status == link.AdminOK:
 			return *reply.Erased, nil
-		case reply.Refusal != "" || time.Since(start) > notNowLimit || !backoff.Sleep(ctx, retryInterval):
+		case reply.Refusal != "" || time.Since(start) > retryTimeLimit || !backoff.Sleep(ctx, retryInterval):
 			return records.Erased{}, errors.New(cmp.Or(reply.Refusal, reply.Detail))
 		}
 	}
@@ -275,16 +276,17 @@ func (e *eraseRun) awaitRegions(ctx context.Context) error {
 	return nil
 }
 
-// surveyResult is the result of a survey for one store. Its generation changes if the silo restarts or fetches a ledger.
-type surveyResult struct {
+// storeGeneration is the generation of one store, or the error of asking for it. The generation changes if the silo restarts or
+// fetches a ledger.
+type storeGeneration struct {
 	addr, generation string
 	err              error
 }
 
-// survey asks all stores of the cluster, including those that are down.
-func (e *eraseRun) survey(ctx context.Context) (map[string]*surveyResult, error) {
+// readGenerations asks all stores of the cluster for their generations, including the stores that are down.
+func (e *eraseRun) readGenerations(ctx context.Context) (map[string]*storeGeneration, error) {
 	first, err := e.runAtAny(ctx, records.Erase{Step: records.StepSurvey})
-	stores := map[string]*surveyResult{}
+	stores := map[string]*storeGeneration{}
 	for store, addr := range first.Stores {
 		requestCtx, cancel := context.WithTimeout(ctx, recordsTimeout)
 		result, err := e.runAt(requestCtx, addr, records.StepSurvey)
@@ -294,7 +296,7 @@ func (e *eraseRun) survey(ctx context.Context) (map[string]*surveyResult, error)
 			err = fmt.Errorf("its previous store %s is still a member. Remove that, and destroy its directory", store)
 		}
 
-		stores[store] = &surveyResult{addr, result.Stamp, err}
+		stores[store] = &storeGeneration{addr, result.Stamp, err}
 	}
 
 	return stores, err
@@ -304,15 +306,15 @@ func (e *eraseRun) survey(ctx context.Context) (map[string]*surveyResult, error)
 const maxPurgeAttempts = 3
 
 func (e *eraseRun) purge(ctx context.Context) error {
-	before, err := e.survey(ctx)
+	before, err := e.readGenerations(ctx)
 	for attempt := 1; err == nil; attempt++ {
 		remains := e.purgeEach(ctx, before)
-		var after map[string]*surveyResult
-		after, err = e.survey(ctx)
+		var after map[string]*storeGeneration
+		after, err = e.readGenerations(ctx)
 
 		// The purge is stable if the stores are the same, and each has the generation that its purge returned. A store that has
 		// failed is already listed in remains.
-		stable := maps.EqualFunc(before, after, func(a, b *surveyResult) bool { return a.err != nil || a.generation == b.generation })
+		stable := maps.EqualFunc(before, after, func(a, b *storeGeneration) bool { return a.err != nil || a.generation == b.generation })
 		if !stable && err == nil {
 			remains = append(remains, "silos have started or fetched a ledger meanwhile: erase again when siloctl status shows a healthy cluster")
 		}
@@ -328,9 +330,9 @@ func (e *eraseRun) purge(ctx context.Context) error {
 }
 
 // purgeEach asks one silo at a time, so that the others serve at full speed. It updates their generations.
-func (e *eraseRun) purgeEach(ctx context.Context, stores map[string]*surveyResult) (remains []string) {
+func (e *eraseRun) purgeEach(ctx context.Context, stores map[string]*storeGeneration) (remains []string) {
 	e.Silos = e.Silos[:0]
-	for _, s := range slices.SortedFunc(maps.Values(stores), func(a, b *surveyResult) int { return cmp.Compare(a.addr, b.addr) }) {
+	for _, s := range slices.SortedFunc(maps.Values(stores), func(a, b *storeGeneration) int { return cmp.Compare(a.addr, b.addr) }) {
 		var result records.Erased
 		if s.err == nil {
 			e.reportProgress("silo %s replaces its files", s.addr)

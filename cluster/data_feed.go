@@ -15,18 +15,18 @@ var ErrFeedPosition = records.ErrPosition
 // sagas store in the ledgers, and no variables. It is for one goroutine at a time, and works until its Operator is closed.
 //
 // It omits the events of streams, kinds whose generated code has no schema, and data that a provider other than the ledger keeps.
-// A fresh copy, in which the feed delivers all current values from scratch, skips intermediate values, so keep a history in a
+// A full resync, in which the feed delivers all current values from scratch, skips intermediate values, so keep a history in a
 // journal. The change for a new event of a journal repeats some earlier events. A deleted journal disappears gradually as its
 // grain removes the events, newest first.
 //
 // While a feed is being read, a silo keeps the changes of the last 15 minutes in memory, up to 64 MiB of all kinds. Its replicas
 // of ledgers share that memory, and each has at least 4 MiB. A change counts with its whole value and up to 300 bytes more. A
-// reader that falls further behind gets a fresh copy. Each page of a copy delays the commits of its ledger while the leader
+// reader that falls further behind gets a full resync. Each page of a resync delays the commits of its ledger while the leader
 // collects the states that are not on disk yet, which silo.Config.StateCache bounds.
 //
 // A value that is deleted and not erased stays in that memory for up to 16 minutes, and so does the key of a deletion. After
 // [Data.Erase], a reader that is behind gets deletions in place of the erased values. It then lacks that part of the earlier
-// transactions, and needs no fresh copy.
+// transactions, and needs no resync.
 type Feed struct{ feed *records.Feed }
 
 // FeedOptions specifies what a feed contains, and where it begins.
@@ -64,8 +64,8 @@ type FeedBatch struct {
 }
 
 // Feed opens a feed. It fails as the methods of [Data] do, or with grains.ErrNoSuchKind or ErrFeedPosition. A position of another
-// cluster is an ErrOtherCluster, and a restored cluster counts as another cluster. A position that is too old leads to a fresh
-// copy.
+// cluster is an ErrOtherCluster, and a restored cluster counts as another cluster. A position that is too old leads to a full
+// resync.
 func (o *Operator) Feed(ctx context.Context, options FeedOptions) (*Feed, error) {
 	f, err := records.OpenFeed(ctx, (&Data{operator: o}).ask, options.Kinds, options.After)
 	if err != nil {

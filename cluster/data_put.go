@@ -53,7 +53,7 @@ type PutResult struct {
 // Put replaces a txn.State or a grains.State, if it still has the record's Tag. With the tag [Absent] it creates the state. A
 // value that replaces another must have all fields of its structs. The silo logs the command with the administrator's name.
 //
-// A txn.State changes as if by a transaction. A grains.State changes in a turn of its grain, which then leaves memory and loses
+// A txn.State changes as if by a transaction. A grains.State changes in a turn of its grain, which is then deactivated and loses
 // what it has not saved. The error is [ErrChanged] if the tag differs, even if the value is the same. After a grains.ErrUnknown
 // the state may have changed: get it again. After any other error it has not.
 //
@@ -264,7 +264,7 @@ func (d *Data) putBatch(ctx context.Context, rule records.Rule, checkOnly bool, 
 			return refused
 		case len(pending) == 0:
 			return nil
-		case round > 0 && (time.Since(start) > notNowLimit || !backoff.Sleep(ctx, retryInterval)):
+		case round > 0 && (time.Since(start) > retryTimeLimit || !backoff.Sleep(ctx, retryInterval)):
 			return &Refused{"put", all[batch[0]].Kind, ErrNotNow, detail}
 		}
 	}

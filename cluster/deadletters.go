@@ -44,7 +44,7 @@ type DeadLetterQuery struct {
 	// Kind may leave out the package: "billing.Account" or "Account".
 	Kind string `json:"kind,omitempty"`
 	Key  string `json:"key,omitempty"`
-	// Method may have a kind before it, as in the name of a [Trouble]: "Charge" or "billing.Account.Charge".
+	// Method may have a kind before it, as in the name of a health warning ([Trouble]): "Charge" or "billing.Account.Charge".
 	Method string `json:"method,omitempty"`
 	// After is the Next of the previous page.
 	After string `json:"after,omitempty"`

@@ -14,9 +14,9 @@
 //
 // Atomic blocks still run on the client. [Client.Audit] and [Inspect] return an error, and [Client.Membership] is
 // empty. If the connection drops silently, its session ends within 10 seconds. The client then tries its URLs in turn,
-// with a backoff of at most 0.5 seconds during the first five minutes, and of up to 15 seconds after hours. A state or
-// a list of keys is sent as one message, of at most 256 MiB. docs/deploy.md explains what happens to calls that were in
-// flight.
+// with a backoff of at most 0.5 seconds during the first five minutes, and of up to 15 seconds once the outage has lasted for
+// hours. A state or a list of keys is sent as one message, of at most 256 MiB. docs/deploy.md explains what happens to calls that
+// were in flight.
 //
 // # Administration
 //
@@ -80,13 +80,13 @@ package cluster
 //     with Close, and loops counts its goroutines. A WebSocket client has remote in place of node. An idle.Clock, such as
 //     views.Lull, suspends periodic work while a test skips time.
 //   - An inspection (inspect.go) holds, by address, the silos' raw answers (reports), their arrival times (answeredAt), and the
-//     reasons why other silos did not answer (silent). The code in inspect_*.go and region.go adds to a Report that already has
-//     its Silos.
+//     reasons why other silos did not answer (unresponsive). The code in inspect_*.go and region.go adds to a Report that already
+//     has its Silos.
 //   - In a SiloReport, State is the silo's state in the membership: joining, active (stateUp), leaving, dead, or absent for a
-//     store that is only in the logs. Silent is the reason why the silo did not answer, and is empty if it did. Log reports
-//     whether its store votes in the membership log.
+//     store that is only in the logs. Silent is the reason why the silo did not answer, and is empty if it did. Log is its
+//     store's role in the membership log: voter, non-voter or none.
 //   - A silo answers a command with link.AdminOK, with a final refusal, or with link.AdminLater. After AdminLater, most commands
-//     are retried every 200 ms (retryInterval) for 10 seconds (notNowLimit), and then fail with ErrNotNow.
+//     are retried every 200 ms (retryInterval) for 10 seconds (retryTimeLimit), and then fail with ErrNotNow.
 //   - Data.ask (data.go) sends a records.Request to each silo in turn, until one answers.
 //   - A client gets its membership from one silo, and searches in parallel for another if that one fails (membership_search.go).
 //   - askAny (seeds.go) tries several addresses. It returns nil if one has succeeded, and otherwise the errors by address.
@@ -106,7 +106,7 @@ package cluster
 //   - observer: an object in a client that grains can call back.
 //   - seed: the address of a silo, from Config.Silos.
 //   - order, in exported names: an administrator's command, such as drain or erase.
-//   - inspection: one round of asking all silos for their reports. A silo that does not answer is silent.
+//   - inspection: one round of asking all silos for their reports.
 //   - foreign: an actor.Foreign, the error for a node that does not belong to this cluster or does not accept this node.
 //   - problem, warning: in a Report, a problem makes the cluster unhealthy. A warning describes a future problem, something that
 //     the report lacks, or a health warning ([Trouble]), which is failing background work.

@@ -16,8 +16,8 @@ type Flow struct {
 // FlowID names a node of a Flow.
 type FlowID struct {
 	Name string `json:"name"` // as it was declared
-	// Part is which of the Parts of a split node this is, from 1. A split node is one whose work is divided into several parts.
-	// Both fields are 0 for a node that is not split.
+	// Part is the number of this partition, from 1, if the work of the node is divided into Parts partitions.
+	// Both fields are 0 for a node that is not partitioned.
 	Part  int `json:"part,omitempty"`
 	Parts int `json:"parts,omitempty"`
 	// Local reports whether the silo computes the output from its own replicas, for readers that cannot reach the silo that
@@ -52,7 +52,7 @@ func (id FlowID) Label() string {
 // FlowNode is a source, an operator or a copy of an output, on one silo.
 type FlowNode struct {
 	FlowID
-	// Kind is the operator (map, join, …), source, gather (it unites the parts of a split node), or readers for a copy.
+	// Kind is the operator (map, join, …), source, gather (it merges the partitions of a node), or readers for a copy.
 	// It is empty if the state is FlowAbsent or FlowUnknown.
 	Kind  string    `json:"kind"`
 	State FlowState `json:"state"`

@@ -43,7 +43,7 @@ type Report struct {
 	UnreachedLedgerLeader string `json:"unreached_ledger_leader,omitempty"`
 	// Ledgers lists the ledgers that hold transactional state, if the cluster has several. LedgerLeader then leads ledger 0.
 	Ledgers []LedgerReport `json:"ledgers,omitempty"`
-	// Relocations are the kinds of grains whose grains the cluster has moved automatically because of their transactions, sorted
+	// Relocations are the kinds whose grains the cluster has moved automatically because of their transactions, sorted
 	// by name.
 	Relocations []Relocation `json:"relocations,omitempty"`
 	// Region has the links from other regions, and is nil without any. Each link that does not work is one of the Warnings.
@@ -253,22 +253,22 @@ type inspection struct {
 	options      Inspection
 	certificates *actor.Certificates // the node's certificates; nil without TLS
 
-	mu         sync.Mutex
-	reports    map[string]*link.Report // by address
-	silent     map[string]string       // why each did not answer
-	clocks     map[string]trouble.Clock
-	answeredAt map[string]time.Time // when each has answered
-	cluster    string               // the cluster id in the first report
+	mu           sync.Mutex
+	reports      map[string]*link.Report // by address
+	unresponsive map[string]string       // why each did not answer
+	clocks       map[string]trouble.Clock
+	answeredAt   map[string]time.Time // when each has answered
+	cluster      string               // the cluster id in the first report
 }
 
 func newInspection(node *actor.Node, options Inspection) *inspection {
 	return &inspection{
-		node:       node,
-		options:    options,
-		reports:    map[string]*link.Report{},
-		silent:     map[string]string{},
-		clocks:     map[string]trouble.Clock{},
-		answeredAt: map[string]time.Time{},
+		node:         node,
+		options:      options,
+		reports:      map[string]*link.Report{},
+		unresponsive: map[string]string{},
+		clocks:       map[string]trouble.Clock{},
+		answeredAt:   map[string]time.Time{},
 	}
 }
 
@@ -330,14 +330,14 @@ func (in *inspection) askEach(ctx context.Context, addrs []string) {
 			if err := in.ask(ctx, addr); err != nil {
 				in.mu.Lock()
 				defer in.mu.Unlock()
-				in.silent[addr] = err.Error()
+				in.unresponsive[addr] = err.Error()
 			}
 
 			return nil
 		})
 	}
 
-	_ = group.Wait() // the errors are in in.silent
+	_ = group.Wait() // the errors are in in.unresponsive
 }
 
 // catchUpTimeout is how long a silo may take to learn of a change of the membership before it counts as behind.
@@ -413,7 +413,7 @@ func (in *inspection) ask(ctx context.Context, addr string) error {
 
 	in.cluster = cmp.Or(in.cluster, r.Cluster)
 	if r.Cluster != in.cluster {
-		return fmt.Errorf("%w, %s", errUnrelated, r.Cluster)
+		return fmt.Errorf("%w, %s", errDifferentCluster, r.Cluster)
 	}
 
 	in.reports[addr] = r
@@ -430,8 +430,8 @@ func (in *inspection) unasked() []string {
 	all := map[string]bool{}
 	for _, r := range in.reports {
 		for _, m := range r.Members {
-			_, silent := in.silent[m.Addr]
-			all[m.Addr] = in.reports[m.Addr] == nil && !silent
+			_, unresponsive := in.unresponsive[m.Addr]
+			all[m.Addr] = in.reports[m.Addr] == nil && !unresponsive
 		}
 	}
 
@@ -455,7 +455,7 @@ func (in *inspection) report() *Report {
 		s := SiloReport{
 			ID: m.ID, Addr: m.Addr, Zone: m.Zone, Incarnation: m.Incarnation, State: cmp.Or(m.State,
 				stateAbsent), Since: m.Since, Slots: m.Slots, Moving: m.Moving,
-			Log: LogNone, Suspect: suspects[m.ID], Silent: in.silent[m.Addr],
+			Log: LogNone, Suspect: suspects[m.ID], Silent: in.unresponsive[m.Addr],
 			handedOver: in.hasHandedOver(m.ID, m.Incarnation), handoverFailed: in.hasHandoverFailed(m.ID), ineligible: m.Ineligible,
 		}
 
@@ -563,10 +563,10 @@ func (s *SiloReport) downWithoutVote() bool {
 	return !s.shouldRun() && s.Log != LogNone && s.Silent != ""
 }
 
-// isCutOff reports whether a silo is running although the others have declared it dead. Either it has not learned that yet, or it
-// has restarted and is not admitted. Calls at that silo fail. A silo that shuts down gracefully also answers for a moment, but it
-// knows that it has left, and has handed its variables over.
-func (s *SiloReport) isCutOff() bool {
+// isRunningButDeclaredDead reports whether a silo is running although the others have declared it dead. Either it has not learned
+// that yet, or it has restarted and is not admitted. Calls at that silo fail. A silo that shuts down gracefully also answers for
+// a moment, but it knows that it has left, and has handed its variables over.
+func (s *SiloReport) isRunningButDeclaredDead() bool {
 	return s.State == stateDead && s.Log != LogNone && s.Silent == "" && (s.View < s.Since || s.lacksHandover())
 }
 

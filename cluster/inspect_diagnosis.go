@@ -86,9 +86,9 @@ func (r *Report) describeProblem(s *SiloReport) string {
 	unreached := s.Suspect != nil && others > 0 && s.Suspect.Votes >= others
 	switch {
 	// The silo has ended and has no vote. It is mentioned only while its store is still in the membership log.
-	case !s.shouldRun() && !s.downWithoutVote() && !s.isCutOff():
+	case !s.shouldRun() && !s.downWithoutVote() && !s.isRunningButDeclaredDead():
 		return ""
-	case strings.Contains(s.Silent, errUnrelated.Error()):
+	case strings.Contains(s.Silent, errDifferentCluster.Error()):
 		return fmt.Sprintf("silo %s does not answer for this cluster: %s. If one of the two clusters was restored or recovered from the other, "+
 			"stop the silos of the old one, and start them with empty directories", s.Addr, s.Silent)
 	case s.State != stateUp && strings.HasPrefix(s.Silent, replacedSilo) && r.Leader != "":

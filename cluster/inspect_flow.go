@@ -26,7 +26,7 @@ func (in *inspection) sampleFlow(ctx context.Context) (*Report, error) {
 		return r, nil
 	}
 
-	second.cluster, second.silent = in.cluster, in.silent // silent silos are not waited for twice
+	second.cluster, second.unresponsive = in.cluster, in.unresponsive // unresponsive silos are not waited for twice
 	if err := second.collect(ctx, slices.Sorted(maps.Keys(in.reports))); err != nil {
 		return nil, err
 	}
@@ -118,10 +118,10 @@ func flowID(silo string, s link.ReportSite) FlowID {
 
 // edgesInto returns the edges that end on a silo.
 func edgesInto(silo string, before, now *inspection) (all []FlowEdge) {
-	counted := map[uint64]uint64{}
+	elementsBefore := map[uint64]uint64{}
 	if r := before.reports[silo]; r != nil && r.Flow != nil {
 		for _, l := range r.Flow.Links {
-			counted[l.ID] = l.Elements
+			elementsBefore[l.ID] = l.Elements
 		}
 	}
 
@@ -136,7 +136,7 @@ func edgesInto(silo string, before, now *inspection) (all []FlowEdge) {
 		}
 
 		// An edge has the same ID in both samples, and ID 0 if it is closed. Elements counts all elements that it has carried.
-		if n, ok := counted[l.ID]; ok && l.ID != 0 && n <= l.Elements && seconds > 0 {
+		if n, ok := elementsBefore[l.ID]; ok && l.ID != 0 && n <= l.Elements && seconds > 0 {
 			e.Rate = new(float64(l.Elements-n) / seconds)
 			if n == l.Elements && !l.Queued { // the edge is idle, so Delay refers to a change long ago
 				e.Lag = l.Behind.Seconds()

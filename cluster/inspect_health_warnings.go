@@ -17,16 +17,16 @@ import (
 // work moves. These are the health warnings, by area:
 //
 //   - provider: The storage of events or states has failed two pings in a row, or the last loads and saves of a kind have all
-//     failed within the last minute. These are reported for an hour: a storage of states was older than the cluster, or the state
-//     of a journal did not fit in a snapshot. Providers are pinged every five seconds: those of NATS and PostgreSQL, local, and
-//     each state.Pinger.
-//   - stream: A subscribed method fails, no silo takes an event, or the stream cannot be read. Events that have expired unread
+//     failed within the last minute. These are reported for an hour: the storage of states lacked saves that the cluster had
+//     made, as after a restore of an old backup, or the state of a journal did not fit in a snapshot. Providers are pinged every
+//     five seconds: those of NATS and PostgreSQL, local, and each state.Pinger.
+//   - stream: A subscribed method fails, no silo accepts an event, or the stream cannot be read. Events that have expired unread
 //     are reported for an hour.
-//   - reminder, durable call: The last attempt has failed, no grain takes the call, or the build lacks the method.
+//   - reminder, durable call: The last attempt has failed, no grain accepts the call, or the build lacks the method.
 //   - dead letter: Work has run out of attempts, and waits to be retried or dropped.
 //   - saga: Runs are stuck.
-//   - process: The function's last run for a key has failed, or it ignores the end of its context. That includes invariants, Bind
-//     and Move.
+//   - process: The function's last run for a key has failed, or it keeps running after its context has ended. That includes
+//     invariants, dataflow.Bind and dataflow.Move.
 //   - view: An operator has failed or hangs, a source or an index leaves out keys that it cannot read or reach, or a silo cannot
 //     follow a view. Operators start only when somebody reads their view, but a failed operator is retried about once a minute. A
 //     source that has refused a change of a variable lacks that change, and is reported until it restarts.
@@ -50,8 +50,8 @@ import (
 //   - network: One silo has had no answer from another for ten seconds, to requests or to Raft heartbeats. The name has both
 //     addresses. This is also a problem. Each silo pings two others per second, each at most every four seconds, and waits three
 //     seconds for the answer. So a broken link is reported within 30 seconds in a cluster of up to 30 silos.
-//   - zone: The loss of the zone would stop something now, if silos that are down count as lost too. Or some silos have no zone,
-//     or silo.Config.LeaderZone cannot be followed, or only some silos set DistantZones.
+//   - zone: The loss of the zone would make part of the cluster unavailable now, if silos that are down count as lost too. Or
+//     some silos have no zone, or silo.Config.LeaderZone cannot be honoured, or only some silos set DistantZones.
 //   - region: The link from that region does not work. That is a warning and not a problem, because a rolling upgrade waits for
 //     [Report.Healthy], and may be what the link needs. Or one region does not fetch the writes of another, the clocks of two
 //     regions differ by more than two seconds, the log for other regions has reached 80 % of its limit, a global variable is in

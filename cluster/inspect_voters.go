@@ -40,14 +40,14 @@ func (in *inspection) checkVoters(out *Report, layout view.Ledgers) {
 			continue // that is a problem already
 		}
 
-		var copying []string
+		var catchingUp []string
 		for _, m := range l.Replicas {
 			if !m.Voter {
-				copying = append(copying, cmp.Or(m.Addr, string(m.ID)))
+				catchingUp = append(catchingUp, cmp.Or(m.Addr, string(m.ID)))
 			}
 		}
 
-		out.requireVoters(fmt.Sprint("ledger ", l.Number), layout.Replicas, copying, func(s SiloReport) bool { return l.votes(s.ID) })
+		out.requireVoters(fmt.Sprint("ledger ", l.Number), layout.Replicas, catchingUp, func(s SiloReport) bool { return l.votes(s.ID) })
 	}
 }
 
@@ -63,9 +63,9 @@ func (in *inspection) voters(leader string, votersOf func(*link.Report) []string
 	return nil
 }
 
-// requireVoters adds a problem if too few of the serving silos vote in a log that has at most the given number of voters. copying
-// has the addresses of the silos that will become voters next, if they are known.
-func (r *Report) requireVoters(log string, maxVoters int, copying []string, votes func(SiloReport) bool) {
+// requireVoters adds a problem if too few of the serving silos vote in a log that has at most the given number of voters.
+// catchingUp has the addresses of the silos that will become voters next, if they are known.
+func (r *Report) requireVoters(log string, maxVoters int, catchingUp []string, votes func(SiloReport) bool) {
 	voters := 0
 	var others []string
 	for _, s := range r.Silos {
@@ -87,8 +87,8 @@ func (r *Report) requireVoters(log string, maxVoters int, copying []string, vote
 		return
 	}
 
-	if len(copying) > 0 {
-		others = copying
+	if len(catchingUp) > 0 {
+		others = catchingUp
 	}
 
 	r.Problems = append(r.Problems, fmt.Sprintf("%s has %d of %d voters, and waits for silo %s to catch up and get a vote. "+

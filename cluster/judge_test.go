@@ -109,7 +109,7 @@ func TestProblems(t *testing.T) {
 			}},
 		"a recovered cluster is at the address": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) {
 			down(s)
-			s.Silent = errUnrelated.Error()
+			s.Silent = errDifferentCluster.Error()
 		})},
 			[]string{"silo c does not answer for this cluster: it is a silo of another cluster. " +
 				"If one of the two clusters was restored or recovered from the other, " +
@@ -251,7 +251,7 @@ func TestADeadSiloIsAProblemUnlessItHasHandedItsVariablesOver(t *testing.T) {
 	t.Parallel()
 	for _, handedOver := range []bool{false, true} {
 		in := newInspection(nil, Inspection{})
-		in.silent["b"] = "refused"
+		in.unresponsive["b"] = "refused"
 		in.reports["a"] = &link.Report{Silo: "a", Leads: true, LeadsLedger: true, Members: []link.ReportMember{
 			{ID: "a", Addr: "a", State: stateUp, Log: link.Voter},
 			{ID: "b", Addr: "b", State: stateDead, Log: link.NonVoter, HandedOver: handedOver},

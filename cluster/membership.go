@@ -28,7 +28,7 @@ func (c *clientState) findCluster(ctx context.Context) error {
 			return configErr
 		}
 
-		failures := askAny(ctx, addrs, c.fetchServing)
+		failures := askAny(ctx, addrs, c.fetchFirstView)
 		if failures == nil {
 			return nil
 		}
@@ -50,9 +50,9 @@ func (c *clientState) findCluster(ctx context.Context) error {
 	}
 }
 
-// fetchServing fetches the first view from the silo at addr. A view in which no silo is up is discarded: it comes from a silo
+// fetchFirstView fetches the first view from the silo at addr. A view in which no silo is up is discarded: it comes from a silo
 // that is starting, and has not read all of its log yet.
-func (c *clientState) fetchServing(ctx context.Context, addr string) error {
+func (c *clientState) fetchFirstView(ctx context.Context, addr string) error {
 	err := c.fetch(ctx, addr, nil, func(v *view.Table) error {
 		if len(v.Living()) == 0 {
 			return errBootstrapping
@@ -73,8 +73,8 @@ var errBootstrapping = errors.New("the cluster is still being bootstrapped, or i
 // has a lease answers. With link.ViewWait, the silo waits briefly for a newer view.
 func (c *clientState) fetchNewer(ctx context.Context, addr string, flags ...byte) error {
 	return c.fetch(ctx, addr, flags, func(v *view.Table) error {
-		if current := c.views.Current(); current != nil && !related(current, v) {
-			return errUnrelated
+		if current := c.views.Current(); current != nil && !mayBeSameCluster(current, v) {
+			return errDifferentCluster
 		}
 		return nil
 	})
@@ -110,10 +110,10 @@ func (c *clientState) fetch(ctx context.Context, addr string, flags []byte, chec
 	return nil
 }
 
-var errUnrelated = errors.New("it is a silo of another cluster")
+var errDifferentCluster = errors.New("it is a silo of another cluster")
 
-// related reports whether two views may belong to the same cluster. It compares store ids, because addresses can be reused.
-func related(a, b *view.Table) bool {
+// mayBeSameCluster reports whether two views may belong to the same cluster. It compares store ids, because addresses can be reused.
+func mayBeSameCluster(a, b *view.Table) bool {
 	return slices.ContainsFunc(a.Members, func(s view.Member) bool {
 		_, ok := b.Member(s.ID)
 		return ok
@@ -139,8 +139,8 @@ func (c *clientState) watchViews() {
 		switch {
 		case len(result.answered) > 0:
 			c.setRejectErr(c.checkForRollback(result.answered...))
-		case result.replaced != nil:
-			c.setRejectErr(result.replaced)
+		case result.otherClusterErr != nil:
+			c.setRejectErr(result.otherClusterErr)
 		}
 	}
 }

@@ -116,8 +116,8 @@ func (c *clientState) waitAtSource() {
 
 // searchResult lists the silos that have answered a request for a newer membership.
 type searchResult struct {
-	answered []string
-	replaced error // an ErrOtherCluster, if nobody has answered and a seed belongs to another cluster
+	answered        []string
+	otherClusterErr error // an ErrOtherCluster, if nobody has answered and a seed belongs to another cluster
 }
 
 // refreshView asks the source for a newer membership, with the flags of link.ServiceView. If that fails, it searches.
@@ -179,7 +179,7 @@ func (s *search) run() searchResult {
 		return searchResult{answered: answered}
 	}
 
-	return searchResult{replaced: otherCluster(seedFailures)}
+	return searchResult{otherClusterErr: otherCluster(seedFailures)}
 }
 
 // ask returns nil if the silo at addr ends the search.
@@ -214,7 +214,7 @@ func (s *search) answers() []string {
 func otherCluster(failures map[string]error) error {
 	for addr, err := range failures {
 		foreign, isForeign := errors.AsType[*actor.Foreign](err)
-		if isForeign && foreign.Cluster != "" || errors.Is(err, errUnrelated) {
+		if isForeign && foreign.Cluster != "" || errors.Is(err, errDifferentCluster) {
 			return fmt.Errorf("silo %s: %w", addr, ErrOtherCluster)
 		}
 	}

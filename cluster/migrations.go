@@ -20,7 +20,7 @@ import (
 //
 //	Kind      string
 //	Part      string             // the name of a state or a signal, "data" for a saga, or "event" for a stream; "" for a move
-//	Version   uint32             // what the values are converted to; 0 for a move, or with a Part for the copies of an index
+//	Version   uint32             // what the values are converted to; 0 for a move, or if Part is copied to the ledger for an index
 //	Phase     MigrationPhase     // MigrationWaiting or one of the constants beside it
 //	Percent   int                // the share of the slots that are finished
 //	Converted int64              // the records that the backfill has converted or moved, without those that grains have saved

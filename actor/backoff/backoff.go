@@ -34,7 +34,7 @@ func Wait(ctx context.Context, d time.Duration) error {
 // Next returns the next delay of an exponential backoff: twice the given delay, and at most limit.
 func Next(delay, limit time.Duration) time.Duration { return Doubled(delay, 1, limit) }
 
-// Doubled returns the delay first after n doublings, capped at limit. It does not overflow. n must not be negative.
+// Doubled returns the initial delay, first, doubled n times and capped at limit. It does not overflow. n must not be negative.
 func Doubled(first time.Duration, n int, limit time.Duration) time.Duration {
 	if first > limit>>n {
 		return limit

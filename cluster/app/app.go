@@ -22,16 +22,16 @@ import (
 
 // Config is what an application consists of. Only its grains are required, in Packages or in Silo.Grains.
 type Config struct {
-	// Silo has the grains and the rules. A page, an API and a login require rules. An environment variable that is set overrides
-	// the corresponding field.
+	// Silo has the grains and the rules. A front end, an API and a login require rules. An environment variable that is set
+	// overrides the corresponding field.
 	Silo silo.Config
 	// Serve names what the API serves, as silo.APIConfig.Serve does. Default: only what Packages serve.
 	Serve []string
-	// Page is what vite build has written, with index.html at its root. It requires OIDC_ISSUER, and must not change while the
-	// server runs. Default: there is no page.
+	// Page is the web front end: the output of vite build, with index.html at its root. It requires OIDC_ISSUER, and must not
+	// change while the server runs. Default: there is no front end.
 	//
 	// Browsers cache the files in assets/ permanently, and revalidate all others on each use. A file that has a precompressed
-	// copy NAME.br is sent compressed. Names that begin with a dot are not served, except .well-known. The page's own routes get
+	// copy NAME.br is sent compressed. Names that begin with a dot are not served, except .well-known. Client-side routes get
 	// index.html.
 	Page fs.FS
 	// Routes adds handlers of your own, once the silo is serving. No rule guards them or the calls that they make. The function

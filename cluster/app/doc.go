@@ -1,4 +1,4 @@
-// Package app provides the entire main function of a server. [Main] runs a silo with its web page, its API, login and
+// Package app provides the entire main function of a server. [Main] runs a silo with its web front end, its API, login and
 // scheduled backups, and reads its settings from environment variables. docs/server.md explains how to deploy such a
 // program.
 //
@@ -18,7 +18,7 @@
 //
 //	/api/    silo.Silo.API, if Config.Serve or Config.Packages names at least one kind
 //	/edge    silo.Silo.Edges, with OIDC_ISSUER. Devices cannot begin transactions
-//	/login/  the page's requests to package login, with OIDC_ISSUER
+//	/login/  the front end's requests to package login, with OIDC_ISSUER
 //	/        Config.Page
 //
 // With LIVE_STAFF_HOST, all requests for that host name go to silo.Silo.StaffHandler instead, where staff sign in to the dashboard.
@@ -28,7 +28,7 @@
 // GET /.martinelli/readyz is a readiness check for load balancers, and is always available. It returns 200 while the
 // silo is serving, and 503 otherwise.
 //
-// If OIDC_ISSUER is set, callers sign in with that OpenID Connect provider. A program without a page may set API_TOKEN
+// If OIDC_ISSUER is set, callers sign in with that OpenID Connect provider. A program without a front end may set API_TOKEN
 // instead. Callers then send that as "Authorization: Bearer …", and have the principal "token:api".
 //
 // For any other setup, write your own main function with silo.Serve: see docs/deploy.md.
@@ -43,7 +43,7 @@ package app
 // # Terms
 //
 //   - A variable, in this package, is an environment variable.
-//   - The page is the application's web front end, as static files (internal/page).
+//   - The front end is the static files of the web application: Config.Page, which internal/page serves.
 //   - The site is everything that the server serves at the address in the setting HTTP.
 //   - The dashboard (package live) shows the cluster in a browser. The settings LIVE_* configure it.
 //   - Staff are the people who may sign in to the dashboard at LIVE_STAFF_HOST.

@@ -16,7 +16,7 @@ import (
 )
 
 // This file reads the settings of the server from the environment. readSettings merges them into the application's Config
-// before a command runs. Each error names the variable that is wrong and gives an example, both from the table envVars,
+// before a command runs. Each error names the environment variable that is wrong and gives an example, both from the table envVars,
 // which is also the text of help.
 
 // randomText is the example of a secret. It is not written as $(command), because an environment file runs no commands.
@@ -65,7 +65,7 @@ var envVars = []struct{ name, example, field, description string }{
 	{"MARTINELLI_SECRET", randomText, "", "the cluster's secret; a single silo stores its own in DATA/secret"},
 }
 
-// settingError returns the error about a variable, with an example of it.
+// settingError returns the error about an environment variable, with an example of it.
 func settingError(name, format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
 	for _, v := range envVars {
@@ -77,7 +77,7 @@ func settingError(name, format string, args ...any) error {
 	return err
 }
 
-// attributeToSetting names the variable that has caused an error of silo.Serve, if one has.
+// attributeToSetting names the environment variable that has caused an error of silo.Serve, if one has.
 func attributeToSetting(err error) error {
 	if field, ok := errors.AsType[*silo.ConfigError](err); ok {
 		for _, v := range envVars {
@@ -101,7 +101,7 @@ func attributeToSetting(err error) error {
 	return err
 }
 
-// loginSettingError names the variable that has caused an error of login.New.
+// loginSettingError names the environment variable that has caused an error of login.New.
 func loginSettingError(err error) error {
 	name := "OIDC_ISSUER"
 	switch {
@@ -203,7 +203,7 @@ func readSettings(c Config, getenv func(string) string) (*settings, error) {
 	return s, errors.Join(e.errs...)
 }
 
-// login reads the variables of the login. It removes quotes around a value, because Docker's --env-file keeps them.
+// login reads the environment variables of the login. It removes quotes around a value, because Docker's --env-file keeps them.
 func (e *environment) login() login.Config {
 	get := func(name string) string {
 		text := e.get(name)
@@ -222,7 +222,7 @@ func (e *environment) login() login.Config {
 	return c
 }
 
-// silo copies the variables that are set into a silo's Config, and fills in defaults for fields that are still empty.
+// silo copies the environment variables that are set into a silo's Config, and fills in defaults for fields that are still empty.
 func (e *environment) silo(c silo.Config) silo.Config {
 	c.DataDir = cmp.Or(e.get("DATA"), c.DataDir, "data")
 	c.Listen = e.address("LISTEN", cmp.Or(c.Listen, "127.0.0.1:7000"))
@@ -275,7 +275,7 @@ func (e *environment) silo(c silo.Config) silo.Config {
 	return c
 }
 
-// region puts the variables that are set into a copy of a silo's Region, which may be nil.
+// region puts the environment variables that are set into a copy of a silo's Region, which may be nil.
 func (e *environment) region(configured *silo.Region) *silo.Region {
 	if e.get("REGION")+e.get("REGIONS")+e.get("REGION_SECRET")+e.get("REGION_LOG_BYTES") == "" {
 		return configured

@@ -13,15 +13,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// This file builds the handlers that the server serves at the address in the setting HTTP: the page, the API, the login, and the
-// endpoints for devices and regions. settings.serve calls newSite before the silo starts, so unsafe settings fail early. It calls
-// mount once the silo serves.
+// This file builds the handlers that the server serves at the address in the setting HTTP: the front end, the API, the login, and
+// the endpoints for devices and regions. settings.serve calls newSite before the silo starts, so unsafe settings fail early. It
+// calls mount once the silo serves.
 
 const (
 	// tokenPrincipal is the principal of all callers that present API_TOKEN.
 	tokenPrincipal = "token:api"
 	minTokenLength = 16
-	// ownPaths is the prefix of the server's own paths. No application or page is likely to use it.
+	// ownPaths is the prefix of the server's own paths. No application or front end is likely to use it.
 	ownPaths = "/.martinelli"
 	// regionPath is where linked regions fetch the writes to global variables.
 	regionPath = ownPaths + "/region"
@@ -33,21 +33,21 @@ type authFunc = func(*http.Request) (string, error)
 // site is everything that a server serves at the address in the setting HTTP.
 type site struct {
 	*settings
-	page http.Handler // nil if there is no page
+	frontEnd http.Handler // nil if there is none
 }
 
 // newSite returns the site, or an error if the settings would leave its callers without a login or without rules.
 func (s *settings) newSite() (*site, error) {
-	hasPage := s.Page != nil
+	hasFrontEnd := s.Page != nil
 	hasAPI := len(s.Serve) > 0
 	hasLogin := s.login.Issuer != ""
 	switch {
-	case (hasPage || hasAPI || hasLogin) && len(s.Silo.Rules) == 0:
+	case (hasFrontEnd || hasAPI || hasLogin) && len(s.Silo.Rules) == 0:
 		return nil, errors.New("app: Config.Silo.Rules is empty, so each caller of the page or the API could do everything. Add rules, " +
 			"such as rules.CallAll(GetAccount, rules.Owner)")
 	case len(s.Public) > 0 && !hasAPI:
 		return nil, errors.New("app: Config.Public names a store of files, but the API serves nothing. Add the store to Config.Packages or Config.Serve")
-	case hasPage && !hasLogin:
+	case hasFrontEnd && !hasLogin:
 		return nil, settingError("OIDC_ISSUER", "it is not set, and the users of the page must sign in. "+
 			"Register the page at an OpenID provider, and set this to the provider's address and OIDC_AUDIENCE to the client id")
 	case hasLogin && s.login.Audience == "":
@@ -58,7 +58,7 @@ func (s *settings) newSite() (*site, error) {
 		return nil, settingError("API_TOKEN", "it is not set, and the callers of the API must show who they are. Set it, or OIDC_ISSUER and OIDC_AUDIENCE")
 	case s.token != "" && len(s.token) < minTokenLength:
 		return nil, settingError("API_TOKEN", "it could be guessed. Use %d characters or more", minTokenLength)
-	case !hasPage:
+	case !hasFrontEnd:
 		return &site{settings: s}, nil
 	case s.pageElsewhere:
 		return &site{s, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -112,8 +112,8 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 		mux.Handle("/api/", http.StripPrefix("/api", api))
 	}
 
-	if s.page != nil {
-		mux.Handle("/", s.page)
+	if s.frontEnd != nil {
+		mux.Handle("/", s.frontEnd)
 	}
 	if s.Routes != nil {
 		s.Routes(running, mux, authenticate)

@@ -22,7 +22,7 @@ type staffSite struct {
 
 var hostName = regexp.MustCompile(`^[a-z0-9-]+(\.[a-z0-9-]+)*$`)
 
-// list reads a variable whose entries are separated by commas.
+// list reads an environment variable whose entries are separated by commas.
 func (e *environment) list(name string, fallback []string) (entries []string) {
 	text := e.get(name)
 	if text == "" {
@@ -35,7 +35,7 @@ func (e *environment) list(name string, fallback []string) (entries []string) {
 	return entries
 }
 
-// staff puts the variables that are set into a copy of a silo's Staff, which may be nil.
+// staff puts the environment variables that are set into a copy of a silo's Staff, which may be nil.
 func (e *environment) staff(configured *silo.Staff) *silo.Staff {
 	if e.get("LIVE_STAFF_READERS")+e.get("LIVE_STAFF_EDITORS")+e.get("LIVE_STAFF_DOMAINS") == "" {
 		return configured

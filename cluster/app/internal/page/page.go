@@ -1,4 +1,4 @@
-// Package page serves the files that vite build has written.
+// Package page serves an application's web front end: the static files that vite build has written.
 package page
 
 import (
