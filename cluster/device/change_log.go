@@ -308,7 +308,7 @@ func (ls *changeLogs) takeResubmissions(v *variable) []*entry {
 }
 
 // restoreOrder sorts the entries of all logs into the order in which they were first stored. It calls reportLost for each change
-// of an incomplete group. resubmitter.reviewAll calls it, because resubmissions return to the logs variable by variable, while
+// of an incomplete group. resubmitter.reconcileAll calls it, because resubmissions return to the logs variable by variable, while
 // groups need a single order across all logs.
 func (ls *changeLogs) restoreOrder(reportLost func(*entry)) {
 	entries := ls.since(0)

@@ -17,7 +17,7 @@
 //   - A variable has a kind and a key. Its lattice is its type, and Join merges its deltas. A novelty is the part of a delta that
 //     was new to a state.
 //   - A change is one operation on one variable. A device pushes changes to a silo ([commit.HandIn]), and the ledger applies
-//     them.
+//     them and answers with a [commit.Handed].
 //   - The base of a variable is its state as the silos have it. Its log contains the changes that the base lacks, in causal
 //     order. The device shows the base joined with the effects of the log. A first copy is a base that arrives while the device
 //     has none.
@@ -66,7 +66,7 @@
 //
 // After a restore:
 //   - An epoch (Era in exported names) is a period in which the ledger has not been rolled back, for example by a restore from a
-//     backup. A mark ([Mark]) identifies a state of the cluster that the device has seen.
+//     backup. A mark ([Mark]) is a high-water mark, which identifies a state of the cluster that the device has seen.
 //   - A store starts over when it discards all its bases and logs, because it has connected to another cluster or principal, or a
 //     cluster that has been rolled back (restore_start_over.go). A leftover ([Leftover]) is a state that the store sets aside at
 //     that point.
@@ -221,6 +221,11 @@
 //
 //   - A grant is a silo's signed permission to read or write a scope, which is a variable or a prefix. A variable is shared if it
 //     lies in a scope that was passed to [Friends.Share]. A friend.Share records one such scope.
+//   - A blinded grant has a keyed hash in place of the name of its scope ([friend.Veil]). [friend.Unveil] unblinds the grants that
+//     cover one of the device's own shared scopes.
+//   - A locator is a keyed hash of a scope that only devices with an overlapping grant recognise. The field Locators of a unit
+//     lists the locators of the scopes that contain its dependencies.
+//   - The revocation list ([grant.Bulletin]) revokes certificates and grants.
 //   - A link is a connection to a friend, or to a peer that may have friends too. Each side begins with a hello, which carries
 //     its certificate and its grants. An offer is a message with statements and units that the other side lacks.
 //   - A statement is a snapshot of a variable with its receipts, signed by a silo. The device knows which changes a base contains

@@ -244,8 +244,8 @@ func (f *Friends) Shares(s grant.Scope) (bool, error) {
 		ready = c.noStatement != "" || c.statement != nil && !c.unknownChanges || (!f.m.silo.online() || v.awaitsPermission) && isEmpty(v)
 	}
 
-	if !ready && f.statements.closed != nil {
-		return false, f.statements.closed
+	if !ready && f.statements.unsupported != nil {
+		return false, f.statements.unsupported
 	}
 
 	return ready, nil
@@ -257,8 +257,8 @@ func (f *Friends) Why() string {
 		return fmt.Sprintf("the device cannot connect to friends until it has reached a silo, because its grants or revocations are damaged: %v",
 			f.identity.damaged)
 	}
-	if f.statements.closed != nil && len(f.identity.stored.Shares) > 0 {
-		return f.statements.closed.Error()
+	if f.statements.unsupported != nil && len(f.identity.stored.Shares) > 0 {
+		return f.statements.unsupported.Error()
 	}
 
 	var first *sharedVariable
@@ -306,7 +306,7 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 		return nil
 	}
 
-	for _, stated := range message.Stated {
+	for _, stated := range message.Stated { // each element is a signed statement with its state
 		// Copy the statement. It may wait for its batch, and must not keep a message in memory that a friend has padded.
 		stated = friend.Stated{Statement: slices.Clone(stated.Statement), State: slices.Clone(stated.State)}
 		s, err := f.identity.verifier.Statement(stated)

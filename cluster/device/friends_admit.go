@@ -84,7 +84,7 @@ func (rl *relay) refusedHere(u *unit) bool {
 // time at which it receives the write, and it may receive the friend's write last.
 func timeUntilValid(v *variable, mem member, now int64) (delay time.Duration) {
 	for e := (&entry{Change: *mem.Change}); delay < maxTimestampDelay; delay = max(2*delay, TickTime) {
-		if ahead, _ := v.isAhead(e, now+int64(delay)); !ahead { // a change that fails shows nothing
+		if ahead, _ := v.isAhead(e, now+int64(delay)); !ahead { // ignore the error: an operation that fails has no visible effect
 			break
 		}
 	}

@@ -114,6 +114,7 @@ func (x *exchange) usable(l *friendLink) (candidates []*pendingStatement) {
 func (ss *sharedSet) supersedes(s *friend.Statement) bool {
 	c := ss.byID[s.Variable]
 	newer := c.lineage() == nil || s.Version().After(c.statement.Version())
+	// Bulletin is the cluster's revocation list, which carries a lineage too.
 	sameHistory := grant.Lineage(s.Lineage).Has(c.lineage().Head()) && grant.Lineage(s.Lineage).Agrees(ss.identity.verifier.Bulletin.Lineage)
 	return ss.identity.verifier.Passes(friend.StatementOrder, newer && sameHistory)
 }

@@ -129,9 +129,9 @@ func (x *exchange) sendHello(l *friendLink) {
 	}
 }
 
-// handleHello handles the other side's hello, and answers with an inventory. A newer revocation list in the hello affects all
-// links. The device sends its hello again if it would now present different grants: a grant hides the name of its scope until the
-// other side has presented a grant for a scope that contains it (identity.grantsFor).
+// handleHello handles the other side's hello, and answers with an inventory. A newer revocation list in the hello (its field
+// Bulletin) affects all links. The device sends its hello again if it would now present different grants: a grant hides the name
+// of its scope until the other side has presented a grant for a scope that contains it (identity.grantsFor).
 func (x *exchange) handleHello(l *friendLink, h *friend.Hello) {
 	l.hello = h
 	hasNewerRevocations := x.identity.learnRevocations(h.Bulletin)
@@ -166,6 +166,9 @@ func (x *exchange) readHello(l *friendLink) {
 
 	if err == nil && x.identity.verifier.Passes(friend.HelloKey, matches) {
 		l.certificate, l.grants = cert, x.identity.verifier.Grants(cert.Principal, l.hello.Grants)
+
+		// A grant in a hello is usually blinded: a keyed hash replaces the name of its scope. Unveil unblinds, in place, each grant
+		// that covers a scope which this device shares. The other grants stay blinded, and so allow access to no variable.
 		friend.Unveil(l.grants, x.identity.stored.Shares)
 	}
 }
@@ -249,6 +252,8 @@ func (x *exchange) handleUnit(l *friendLink, signed []byte) error {
 		return nil
 	}
 
+	// u.Locators contains keyed hashes that identify the author's scopes in which the unit's dependencies lie, without naming
+	// them. relay.wants may compare each hash with each scope that this device shares, so charge that work to the rate limit.
 	l.cost += time.Duration(len(u.Locators)*len(x.identity.stored.Shares)) * scanCostEach
 	if !x.relay.wants(u, now) {
 		l.needsInventory = true

@@ -18,6 +18,9 @@ import (
 // exchange learns newer revocation lists from friends. Both modify identity.stored, and then call exchange.identityChanged, which
 // stores it and calls decode to derive the other fields. The other components of Friends ask identity what the device may share,
 // and under which names.
+//
+// In packages friend and grant, Bulletin is the revocation list, Authority is the cluster's public key, and Judge verifies signed
+// messages. A Veil contains the blinded form of a grant, in which a keyed hash replaces the name of the scope.
 
 // identity is who the device is among friends, and what it may exchange with them. It contains the device's key, and what a silo
 // has signed for the device: a certificate, a grant for each shared scope, and the revocation list.
@@ -260,8 +263,10 @@ func (ident *identity) locator(id wire.ID) (longest []byte) {
 	return longest
 }
 
-// rangeTest returns a function that reports whether the n-th locator of u, counted from 1, overlaps with a range that the device
-// shares. The function caches its answers, because each answer costs one hash per range.
+// rangeTest returns a function that reports whether a dependency of u may lie in a range that the device shares. u.Locators
+// contains the locators (see identity.locator) of the author's scopes that contain the dependencies. The function takes a 1-based
+// index into that list, or 0 for none, and tests whether that scope overlaps a shared range. It caches its answers, because each
+// answer costs one hash per range.
 func (ident *identity) rangeTest(u *unit) func(locator uint64) bool {
 	cache := map[uint64]bool{0: false}
 	return func(n uint64) bool {

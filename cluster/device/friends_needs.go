@@ -15,8 +15,8 @@ import (
 // friend.Need contains the tag and the alias of the sequence, and the Number and the last dot (Dots) of that change. A device
 // shows a friend's unit only while it has those changes, and a silo applies the unit only after them.
 //
-// relay.sign calls declaredDependencies and locate for a local unit. The unit depends on the pending changes whose dots it has
-// observed, and on those that have inserted the characters which it edits (friends_text.go). A group depends on all earlier
+// relay.sign calls declaredDependencies and addLocators for a local unit. The unit depends on the pending changes whose dots it
+// has observed, and on those that have inserted the characters which it edits (friends_text.go). A group depends on all earlier
 // pending changes. For a friend's unit, the device calls dependenciesMet and exceedsDependencies when the unit arrives, and in
 // each sweep.
 //
@@ -105,11 +105,13 @@ func (us *unitIndex) declaredDependencies(u *unit) (declared []friend.Need) {
 	return us.shared.withProcessed(u, declared)
 }
 
-// locate adds to a group, for each dependency, the locator of the shared scope that contains the dependency's variable. A
+// addLocators adds to a group, for each dependency, the locator of the shared scope that contains the dependency's variable. A
 // dependency names its variable only by a tag. A locator is a hash of a scope that only devices with an overlapping grant
 // recognise (friend.Veil). With it, a friend can tell that the variable is in one of its ranges, even if it does not know the key.
 // A single change needs no locator, because all its dependencies are in its own variable.
-func (us *unitIndex) locate(body *friend.Unit) {
+//
+// body.Locators lists each locator once, and the field Locator of a dependency is a 1-based index into that list.
+func (us *unitIndex) addLocators(body *friend.Unit) {
 	if !body.Changes[0].Grouped() {
 		return
 	}

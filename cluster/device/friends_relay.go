@@ -106,8 +106,9 @@ func (rl *relay) sign(u *unit, now int64) {
 		body.Changes, body.Bases = append(body.Changes, *mem.Change), append(body.Bases, rl.shared.byID[mem.Variable].lineage().Head())
 	}
 
+	// Past identifies the states of the cluster that this device has seen (see Mark).
 	body.Needs, body.Past = rl.units.declaredDependencies(u), (&Past{Marks: rl.meta.marks}).Append(nil)
-	rl.units.locate(&body)
+	rl.units.addLocators(&body) // adds hashes of the shared scopes that contain the dependencies
 	b := body.Append(nil)
 	if !friend.IsUnit(body.Changes) || len(body.Needs) > friend.MaxNeeds || len(b)+grant.SignatureSize > friend.MaxUnit {
 		return

@@ -207,7 +207,9 @@ func (m *Machine) logFollowUp(v *variable, op []byte) {
 	naming := &crdt.Naming{After: after}
 	_, _, err := v.lattice.EffectAs(m.openings.current.Name, nil, op, naming)
 	found := naming.Found
-	if err != nil || found.Rows || found.Stamps { // a type whose Join returns more than the novelty would count that part twice
+	// If the type's Join returns more than the novelty, op may repeat the original change's addition to a counter (Rows) or its
+	// last-writer-wins write (Stamps). Those must not be applied twice.
+	if err != nil || found.Rows || found.Stamps {
 		return
 	}
 

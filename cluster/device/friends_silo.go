@@ -188,7 +188,7 @@ func (rq *requests) close(cause error) {
 
 // nextGrantsRequest returns the next request for grants, a certificate or a revocation list, or nil if none is due.
 func (rq *requests) nextGrantsRequest() *Ask {
-	if rq.statements.closed != nil {
+	if rq.statements.unsupported != nil {
 		rq.scopes, rq.revoked = nil, false
 		return nil
 	}

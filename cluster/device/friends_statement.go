@@ -46,7 +46,7 @@ type statements struct {
 	units        *unitIndex
 
 	session     uint64                      // session.number at the last step
-	closed      error                       // why the silo does not support friends
+	unsupported error                       // why the silo does not support friends
 	outdated    []*sharedVariable           // statements to request; some may be up to date or forgotten by now
 	noStatement map[wire.ID]*sharedVariable // the variables for which the silo issues no statement
 	waitsSince  int                         // the tick since which statements have waited for the cut; 0 if none is waiting
@@ -57,7 +57,7 @@ type statements struct {
 // less than a day old and equal to its base.
 func (st *statements) changeSession() {
 	st.session = st.silo.number
-	st.closed = nil
+	st.unsupported = nil
 	st.outdated = nil
 	st.waitsSince = 0
 	clear(st.noStatement)
@@ -96,10 +96,10 @@ func (st *statements) changeSession() {
 
 // close lets all bases advance without statements, because the silo does not support friends.
 func (st *statements) close(cause error) {
-	st.closed = cause
+	st.unsupported = cause
 	st.outdated = nil
 	if errors.Is(cause, wire.ErrUnsupported) {
-		st.closed = ErrNoFriends
+		st.unsupported = ErrNoFriends
 	}
 
 	for _, c := range st.shared.sorted() {
@@ -113,6 +113,7 @@ func (st *statements) received(message Message) {
 		st.markOutdated(d.Variable)
 	}
 
+	// Handed is the answer to a push. CauseLater means that the silo has postponed the changes of a sequence.
 	if h := message.Handed; h != nil {
 		st.dueWork.pushLater()
 		for _, a := range h.Sequences {
@@ -133,7 +134,7 @@ func (st *statements) received(message Message) {
 
 // markOutdated schedules a request for a variable's statement, if the variable is shared.
 func (st *statements) markOutdated(id wire.ID) {
-	if st.session == 0 || st.closed != nil {
+	if st.session == 0 || st.unsupported != nil {
 		return
 	}
 
@@ -171,7 +172,7 @@ func (st *statements) requireFreshStatement(id wire.ID) {
 // their statements are older than that group. Without the new statements, no friend would accept s. The silo may send no delta for
 // such a variable, because a group may have added nothing to it.
 func (st *statements) markGroupDepsOutdated(s *friend.Statement) {
-	for _, groupDep := range s.Ties.All {
+	for _, groupDep := range s.Ties.All { // Ties lists the other variables that groups have changed together with this one
 		if c := st.shared.byTag[groupDep.Variable]; c.lineage() != nil && !c.requestInFlight && c.latest().lineage().Head().Position < groupDep.Position {
 			st.markOutdated(c.id)
 		}
@@ -186,7 +187,7 @@ func (st *statements) blocksBase(v *variable) bool {
 
 // expects reports whether a statement for a variable is likely to arrive.
 func (st *statements) expects(c *sharedVariable) bool {
-	return (c.outdated || c.requestInFlight) && c.noStatement == "" && st.closed == nil
+	return (c.outdated || c.requestInFlight) && c.noStatement == "" && st.unsupported == nil
 }
 
 // tick ends the waits that have taken too long. inFlight is the request for statements that is in flight, or nil.

@@ -41,8 +41,8 @@ func (us *unitIndex) footprints(mem member) []crdt.Footprint {
 }
 
 // ownedBy reports whether a change uses only writer names that belong to the devices of owner. A friend's change with any other
-// name is forged. A local change may have a name without an owner. The seed of such a name is a secret between the writer and the
-// replicas, so friends must not get that change.
+// name is forged. A local change may use a writer name that belongs to no principal. That name is a hash of a secret which the
+// change contains, and which only the writer and the replicas may know, so friends must not get that change.
 func (us *unitIndex) ownedBy(mem member, owner commit.Owner) bool {
 	return (&crdt.Findings{Sequences: us.footprints(mem)}).OwnedBy(owner, false)
 }

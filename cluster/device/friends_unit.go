@@ -25,6 +25,7 @@ type unit struct {
 	uncovered      []uncoveredRun // the dots that it has observed beyond its signed dependencies
 	uncoveredKnown bool           // uncovered has been computed
 	persisted      bool           // see relay.persistPartialGroup
+	// Carried is the part of a unit that is stored. Its field Signed is the signed encoding.
 	friend.Carried
 
 	footprints [][]crdt.Footprint // cached for its first members; see unitIndex.footprints

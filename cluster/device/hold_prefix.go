@@ -171,8 +171,8 @@ func (rs *ranges) includes(id wire.ID) bool {
 
 // knowsKeys reports whether the device may rely on having all keys of a prefix.
 func (rs *ranges) knowsKeys(p *prefix) bool {
-	follows := rs.silo.online() && p.current && p.problem == nil
-	return p.confirmed != 0 && (follows || !rs.clock.tooOld(p.confirmed))
+	subscribed := rs.silo.online() && p.current && p.problem == nil
+	return p.confirmed != 0 && (subscribed || !rs.clock.tooOld(p.confirmed))
 }
 
 // hold holds a prefix, and reports whether it was not held before. For isNew, see [Machine.HoldPrefix].

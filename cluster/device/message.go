@@ -202,8 +202,8 @@ func decodeMessage(b []byte, ofSilo bool) (m Message, _ error) {
 
 // decoder is the state that is kept while a Message is decoded.
 type decoder struct {
-	item   // the last item that was decoded
-	ofSilo bool
+	item        // the last item that was decoded
+	ofSilo bool // the sender is a silo, so the fields that only a silo sends are decoded too
 }
 
 func skip(wire.Field) error { return nil }
@@ -293,7 +293,7 @@ func (m *Message) appendList(b []byte, n protowire.Number) []byte {
 		b = appendItems(b, n, m.Release, named)
 	case 6, 8, 9:
 		if siloLinked {
-			b = m.appendOfSilo(b, n)
+			b = m.appendSiloList(b, n)
 		}
 	case 11:
 		b = appendItems(b, n, m.Counts, func(c Count) item { return item{id: c.Variable, number: c.Number, opening: c.Opening} })
@@ -308,7 +308,7 @@ func (m *Message) appendList(b []byte, n protowire.Number) []byte {
 	return b
 }
 
-func (m *Message) appendOfSilo(b []byte, n protowire.Number) []byte {
+func (m *Message) appendSiloList(b []byte, n protowire.Number) []byte {
 	switch n {
 	case 6:
 		return appendItems(b, n, m.Deltas, func(d commit.Delta) item { return item{id: d.Variable, bytes: d.Bytes} })

@@ -101,7 +101,7 @@ func (ps *peerSet) addPeer(id PeerID) {
 	}
 
 	ps.sendCounts(p, counts)
-	greeting := Message{Greeted: true, Now: ps.clock.now(), Can: Can}
+	greeting := Message{Greeted: true, Now: ps.clock.now(), Can: Can} // Can is the set of capabilities of this build
 	for _, heldPrefix := range ps.ranges.all {
 		// Between peers, the number of a Follow only has to differ from 0.
 		greeting.Follows = append(greeting.Follows, Follow{heldPrefix.id, 1})

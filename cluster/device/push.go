@@ -126,6 +126,7 @@ func (pu *pusher) send() {
 		return
 	}
 
+	// Shared tells the ledger that peers may have seen these changes.
 	h := &commit.HandIn{Device: pu.openings.current.Device, Open: min(pu.meta.open, pu.openings.current.Born), Shared: pu.config.Peers}
 	h.Changes = make([]commit.Change, len(pu.inFlight))
 	for i, e := range pu.inFlight {
@@ -138,7 +139,7 @@ func (pu *pusher) send() {
 			h.Changes[i].Op = pu.friends.shared.forSilo(v, e.Op)
 		}
 		if pu.clock.earlyBy(e) > maxTimestampWait/2 { // awaitsTimestamp let it pass, so it was beyond maxTimestampWait a moment ago
-			MakeVoid(&h.Changes[i])
+			MakeVoid(&h.Changes[i]) // push a no-op in its place, which the silo refuses
 		}
 
 		// The deltas that are staged now arrived before this push. Set them apart for bases.tryMergeEarly.

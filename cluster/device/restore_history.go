@@ -21,8 +21,8 @@ import (
 // device away from a silo that lacks any of those states.
 //
 // A cluster that is started from an old copy of its directories keeps its id, and reuses its lost dots for other elements. So the
-// id alone does not identify its state. All data from a silo or a peer therefore comes with a mark. The device keeps the marks,
-// and a silo checks them before it exchanges anything with the device.
+// id alone does not identify its state. All data from a silo or a peer therefore comes with a high-water mark (Mark). The device
+// keeps the marks, and a silo checks them before it exchanges anything with the device.
 type history struct {
 	*env
 	leftovers *leftoverList

@@ -21,7 +21,7 @@ import (
 //
 //  1. receipt queries have shown how far the ledger has processed each sequence,
 //  2. the base has arrived, if the variable is held, and
-//  3. review has moved the changes that the ledger lacks to the front of the log, with their dots renamed for this ledger.
+//  3. reconcile has moved the changes that the ledger lacks to the front of the log, with their dots renamed for this ledger.
 type resubmitter struct {
 	*env
 	openings  *openings
@@ -92,8 +92,8 @@ func (rs *resubmitter) abandonForeign() {
 }
 
 // queryReceipts calls add with a query for each sequence of resubmissions whose receipt is unknown, until add returns false. It
-// reviews each variable that has all its receipts. If there are groups, it waits until all variables are ready, and reviews them
-// together.
+// reconciles each variable that has all its receipts. If there are groups, it waits until all variables are ready, and reconciles
+// them together.
 func (rs *resubmitter) queryReceipts(add func(*entry) bool) {
 	together := rs.hasGroups || len(rs.groups.byID) > 0
 	ready := 0
@@ -114,19 +114,19 @@ func (rs *resubmitter) queryReceipts(add func(*entry) bool) {
 		}
 
 		switch {
-		// A receipt query for v is in this push, or there is a draft. review assigns new positions to the log, and the position of a
+		// A receipt query for v is in this push, or there is a draft. reconcile assigns new positions to the log, and the position of a
 		// draft cannot be changed.
 		case last != 0 || len(rs.logs.drafts) > 0:
 		case together:
 			ready++
 		default:
-			rs.review(v)
+			rs.reconcile(v)
 			rs.bases.mergeStaged(v)
 		}
 	}
 
 	if ready > 0 && ready == rs.logs.resubmitting {
-		rs.reviewAll()
+		rs.reconcileAll()
 	}
 }
 
@@ -149,11 +149,11 @@ func (v *variable) recordReceiptQuery(e *entry, a *commit.Answered) {
 	v.stale = v.requested // the base must contain what the receipt covers
 }
 
-// review decides the outcome of each resubmission of a variable: either the ledger has it, or it is added to the log, or it is
+// reconcile decides the outcome of each resubmission of a variable: either the ledger has it, or it is added to the log, or it is
 // lost. In the answer to the receipt query, Before is the number of changes of the sequence that this ledger has processed. A
 // resubmission that is done was acknowledged by the earlier ledger. lastNumber records, for each sequence, the last number that
 // was added to the log.
-func (rs *resubmitter) review(v *variable) {
+func (rs *resubmitter) reconcile(v *variable) {
 	resubmissions := rs.logs.takeResubmissions(v)
 	translate := rs.translation(v, resubmissions)
 	lastNumber := map[crdt.Actor]uint64{}
@@ -198,11 +198,11 @@ func (rs *resubmitter) review(v *variable) {
 	rs.out.changed(v)
 }
 
-// reviewAll reviews all variables at once. A group is either resubmitted completely and in its old order, or it is lost.
-func (rs *resubmitter) reviewAll() {
-	reviewed := slices.DeleteFunc(slices.Clone(rs.queue.parked), func(v *variable) bool { return len(v.resubmissions) == 0 })
-	for _, v := range reviewed {
-		rs.review(v)
+// reconcileAll reconciles all variables at once. A group is either resubmitted completely and in its old order, or it is lost.
+func (rs *resubmitter) reconcileAll() {
+	reconciled := slices.DeleteFunc(slices.Clone(rs.queue.parked), func(v *variable) bool { return len(v.resubmissions) == 0 })
+	for _, v := range reconciled {
+		rs.reconcile(v)
 	}
 
 	rs.hasGroups = false
@@ -210,7 +210,7 @@ func (rs *resubmitter) reviewAll() {
 	rs.peers.offerAgain()
 	rs.queue.requeue()
 
-	for _, v := range reviewed {
+	for _, v := range reconciled {
 		rs.bases.mergeStaged(v)
 	}
 }

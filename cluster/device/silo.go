@@ -138,7 +138,7 @@ func (m *Machine) fromSilo(message Message) {
 		}
 	}
 
-	if message.Handed != nil {
+	if message.Handed != nil { // the answer to a push
 		m.pusher.handleAnswer(message.Handed, message.Tombstone)
 	}
 	if message.Failed != "" {

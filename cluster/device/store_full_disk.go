@@ -90,10 +90,10 @@ func VariableOf(key string) (id wire.ID, delta, ok bool) {
 
 	name := []byte(key[1:])
 	kind, n := protowire.ConsumeString(name)
-	member, k := protowire.ConsumeString(name[max(n, 0):])
+	variableKey, k := protowire.ConsumeString(name[max(n, 0):])
 	if n < 0 || k < 0 {
 		return id, false, false
 	}
 
-	return wire.NewID(kind, member), len(name) > n+k, true
+	return wire.NewID(kind, variableKey), len(name) > n+k, true
 }

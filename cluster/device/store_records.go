@@ -175,6 +175,7 @@ func (t *variableTable) storeHeader(v *variable) {
 	t.out.store(headerKey(v.id), putHeader([]byte{}, v))
 }
 
+// appendHasPieces encodes the header's field has_pieces, which records whether v has stored chunks (fetch_chunks.go).
 func (v *variable) appendHasPieces(b []byte, n protowire.Number) []byte {
 	return wire.AppendBool(b, n, !v.chunks.none())
 }

@@ -68,6 +68,7 @@ func (m *Machine) Pull(id wire.ID, cursor *wire.Tail) (wire.Object, error) {
 	}
 
 	t := v.deltaBuffer
+	// A cursor (wire.Tail) consists of the id of a delta buffer (Trail) and the number of the next novelty in it.
 	next := wire.Tail{Trail: t.id, Number: t.first + uint64(len(t.novelties))}
 	next.Reset = cursor.Trail != t.id || cursor.Number < t.first || cursor.Number > next.Number
 	if !next.Reset {
@@ -256,7 +257,7 @@ func (d *visibleState) effect(v *variable, e *entry, own []byte, withdraw bool) 
 
 	delta, newOwn, err := v.lattice.EffectAs(e.Opening.Name, own, e.Op, naming)
 	e.findings = naming.Found
-	if err != nil || e.findings.Online != "" {
+	if err != nil || e.findings.Online != "" { // Online is set for an operation that cannot be made without a connection to the silos
 		return nil, own
 	}
 
