@@ -8,7 +8,8 @@
 // # Tables and views
 //
 // The table records has one row for each cluster.Record, including reminders and durable calls. Its columns are kind, key, sort
-// (the record's Is), state, event, version, value and problem. The columns field, place and item are for the feeder.
+// (the type of record: cluster.Record.Is), state, event, version, value and problem. The columns field, place and item are for
+// the feeder's own use.
 //
 // Each SQL view is a security_barrier, so it reveals nothing about the rows of other views. A condition on its key can use an
 // index. A field whose name is taken gets "value." before it. A time is rounded to microseconds, and is null outside the years 1
@@ -52,6 +53,6 @@ package main
 //   - A position records how far a feed has been read. The table feed stores it in the same transaction as the rows.
 //   - An update applies batches until a batch has a position. A copy reads all data of a kind again, instead of its changes.
 //   - A kind is a grain type or a saga. A state is one stored field of a grain.
-//   - A place (cluster.Change.Place) is the part of a grain that one change replaces: a state, some consecutive events of a
-//     journal, or all its reminders and durable calls. An item is the index of a record within its place.
+//   - Each change replaces one part of a grain: a state, some consecutive events of a journal, or all its reminders and durable
+//     calls. The column "place" (cluster.Change.Place) has the number of that part, and "item" the index of a record within it.
 //   - A view, in this command, is an SQL view. A report is a user's query of the tables or views.

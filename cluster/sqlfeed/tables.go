@@ -119,10 +119,10 @@ func (t *tables) clear(ctx context.Context) error {
 	return t.exec(ctx, "DELETE FROM "+t.name("records"))
 }
 
-// deletePlacesSQL deletes the rows that some changes replace, by their columns kind, key and place (cluster.Change.Place). It is
+// deletePartsSQL deletes the rows that some changes replace, by their columns kind, key and place (cluster.Change.Place). It is
 // written so that PostgreSQL finds them through the index, regardless of the statistics, which know nothing about an uncommitted
 // copy.
-const deletePlacesSQL = `DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
+const deletePartsSQL = `DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
 	SELECT found.ctid FROM unnest($1::text[], $2::text[], $3::bigint[]) AS c (kind, key, place),
 	LATERAL (SELECT ctid FROM %[1]s r WHERE (r.kind, r.key, r.place) = (c.kind, c.key, c.place) OFFSET 0) found))`
 
@@ -135,22 +135,22 @@ func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
 		}
 	}
 
-	type place struct {
+	type partID struct {
 		kind, key string
 		number    uint32
 	}
 
 	var kinds, keys []string
-	var places []int64
+	var partNumbers []int64
 	var rows [][]any
-	seen := map[place]bool{}
+	seen := map[partID]bool{}
 	for _, c := range slices.Backward(b.Changes) {
-		p := place{shortKey(c.Kind), shortKey(c.Key), c.Place}
+		p := partID{shortKey(c.Kind), shortKey(c.Key), c.Place}
 		if seen[p] {
 			continue
 		}
 
-		seen[p], kinds, keys, places = true, append(kinds, p.kind), append(keys, p.key), append(places, int64(p.number))
+		seen[p], kinds, keys, partNumbers = true, append(kinds, p.kind), append(keys, p.key), append(partNumbers, int64(p.number))
 		field := c.Place
 		longKey := storable(c.Key)
 
@@ -169,10 +169,10 @@ func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
 		}
 	}
 
-	if len(places) == 0 {
+	if len(partNumbers) == 0 {
 		return nil
 	}
-	if err := t.exec(ctx, fmt.Sprintf(deletePlacesSQL, t.name("records")), kinds, keys, places); err != nil {
+	if err := t.exec(ctx, fmt.Sprintf(deletePartsSQL, t.name("records")), kinds, keys, partNumbers); err != nil {
 		return err
 	}
 

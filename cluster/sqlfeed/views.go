@@ -155,10 +155,11 @@ func (t *tables) replace(ctx context.Context, name string, v sqlView) error {
 
 	// Without security_barrier, a WHERE condition in a user's query could see the rows of other views.
 	query := fmt.Sprintf("WITH (security_barrier) AS SELECT %s FROM %s WHERE %s", v.selectList(existing), t.name("records"), v.where)
-	stamp := fmt.Sprintf("kept by sqlfeed (%.8x)", sha256.Sum256([]byte(query)))
-	if err != nil || comment == stamp {
+	wantComment := fmt.Sprintf("kept by sqlfeed (%.8x)", sha256.Sum256([]byte(query)))
+	if err != nil || comment == wantComment {
 		return err
 	}
 
-	return t.exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = '1s'; CREATE OR REPLACE VIEW %[1]s %[2]s; COMMENT ON VIEW %[1]s IS '%[3]s'", name, query, stamp))
+	return t.exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = '1s'; CREATE OR REPLACE VIEW %[1]s %[2]s; COMMENT ON VIEW %[1]s IS '%[3]s'",
+		name, query, wantComment))
 }

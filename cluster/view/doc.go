@@ -34,7 +34,7 @@
 //     with the highest weight wins.
 //   - format: the version of the data that a build writes ([Format]). Release 0.5 has format 7.
 //   - hooks, faults: switches with which tests disable a safety check. Their On method returns false in a normal build.
-//   - staying: joining or active, as opposed to leaving or dead. The input [Stay] is unrelated: it keeps a leaving silo a member.
+//   - [Table.Staying]: the silos that are joining or active. The input [Stay] is unrelated: it keeps a leaving silo a member.
 //   - departed: a silo that has handed its variables over, and has been away for longer than a restart takes ([Absence]).
 //   - permanently down: a store that will never come back, because it was expelled or has been silent for too long. The API calls
 //     it gone.

@@ -19,8 +19,8 @@ import (
 //	4: devices push changes to the ledger
 //	5: transactions validate reads of variables, and write large states as diffs
 //	6: devices push groups of changes; grains are placed in groups; ledger snapshots have files; states are deleted; slots move by load
-//	7: ledgers count their shared transactions; an erasure drops the reasons of denials; slots are quiesced before they move by load;
-//	   grains are placed with their ledgers
+//	7: ledgers count their cross-ledger transactions; erasing data also erases the reasons for rejected changes; slots are quiesced
+//	   before they move by load; grains are placed with their ledgers
 //	8: silos refresh views for the processes of other silos; the membership log records how long stores are absent;
 //	   placement follows transactions
 const Format = 8

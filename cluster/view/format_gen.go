@@ -1353,7 +1353,7 @@ func putTable(b []byte, v *Table) []byte {
 			b = wire.Sealed(putPool(b, v.pools[i]), len(b))
 		}
 	}
-	b = wire.AppendBool(b, 4, v.gathering)
+	b = wire.AppendBool(b, 4, v.ledgerPlacement)
 	for i := range v.relocations {
 		b = append(b, 0x2a, 0)
 		b = wire.Sealed(putRelocation(b, &v.relocations[i]), len(b))
@@ -1399,7 +1399,7 @@ func consumeTable(b []byte, v *Table) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.gathering = bool(raw)
+			v.ledgerPlacement = bool(raw)
 		case 5:
 			if len(v.relocations) >= maxKinds {
 				return f.Errorf("more than %d relocations", maxKinds)

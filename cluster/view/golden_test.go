@@ -65,6 +65,6 @@ func TestGoldenBytes(t *testing.T) {
 	require.NoError(t, err)
 	decodetest.Golden(t, "Table/gathering", func() []byte { return g.table.Append(nil)[1:] }, behindFormat(func(b []byte) (bool, error) {
 		table, err := DecodeTable(b)
-		return cmp.Or(table, &Table{}).gathering, err
+		return cmp.Or(table, &Table{}).ledgerPlacement, err
 	}))
 }

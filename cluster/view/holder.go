@@ -65,8 +65,8 @@ func (h *Holder) trackLeaving(v *Table) {
 }
 
 // WasRemoved reports whether a silo is dead, and had not begun to leave as far as this node has seen. Such a silo may only be cut
-// off, and still have sessions that revocations do not reach. So it is given no new data until it has joined again. A silo that
-// leaves is still served, because it finishes the work of its sessions after it has become Dead.
+// off, and still serve sessions whose access has been revoked without its knowledge. So it is given no new data until it has
+// joined again. A silo that leaves is still served, because it finishes the work of its sessions after it has become Dead.
 func (h *Holder) WasRemoved(silo SiloID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -95,19 +95,19 @@ type Keeper struct {
 	lease *Lease
 	hooks hooks
 
-	table           *Table
-	member          Member // zero while the incarnation is not a member, so member number 0 means "not a member"
-	ended           bool
-	newestKnownView uint64 // the number of the newest view that another silo has mentioned
-	started         bool
-	stopping        bool
-	staying         bool          // the silo must remain a member, so Left must not be requested yet: see Stay
-	askedAt         time.Duration // when a Join, Ready, Leave or Left was last sent
-	pendingCommand  Command       // the command sent at askedAt; nil if none is outstanding
-	sealed          map[Place]*sealedSlot
-	raised          raisedTokens // the previous tokens of slots whose token a merge has raised (pools_raised_tokens.go)
-	needsScan       bool         // the table may have rows to seal
-	published       *Standing
+	table            *Table
+	member           Member // zero while the incarnation is not a member, so member number 0 means "not a member"
+	ended            bool
+	newestKnownView  uint64 // the number of the newest view that another silo has mentioned
+	started          bool
+	stopping         bool
+	mustRemainMember bool          // the silo must remain a member, so Left must not be requested yet: see Stay
+	askedAt          time.Duration // when a Join, Ready, Leave or Left was last sent
+	pendingCommand   Command       // the command sent at askedAt; nil if none is outstanding
+	sealed           map[Place]*sealedSlot
+	raised           raisedTokens // the previous tokens of slots whose token a merge has raised (pools_raised_tokens.go)
+	needsScan        bool         // the table may have rows to seal
+	published        *Standing
 
 	drainingBackground map[Place]uint64 // the slots that are waiting to be sealed, with their tokens (keeper_winddown.go)
 	awaitsHost         bool             // the host has not answered the last WindDown yet
@@ -148,11 +148,11 @@ func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
 		return out
 	}
 
-	resealed := false
+	sealsChanged := false
 	switch in := in.(type) {
 	case Applied:
 		before := k.table
-		out, resealed = k.handleApplied(now, in, out)
+		out, sealsChanged = k.handleApplied(now, in, out)
 		if k.table != before {
 			out = k.sealRedirected(out)
 		}
@@ -164,10 +164,10 @@ func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
 		k.stopping = true
 	case Stay:
 		if _, isEnding := k.pendingCommand.(Left); !isEnding { // a Left that has already been sent cannot be withdrawn
-			k.staying = in.Staying
+			k.mustRemainMember = in.Staying
 		}
 	case WoundDown:
-		out, resealed = k.handleWoundDown(in.Rows, out)
+		out, sealsChanged = k.handleWoundDown(in.Rows, out)
 	case Drained:
 		for _, r := range in.Rows {
 			if s := k.sealed[r.Place]; s != nil && s.row.Token == r.Token && s.row.Target == r.Target {
@@ -183,15 +183,16 @@ func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
 	if !k.ended {
 		var sealedMore bool
 		out, sealedMore = k.beginMoves(out)
-		resealed = resealed || sealedMore
+		sealsChanged = sealsChanged || sealedMore
 	}
 
-	k.publish(resealed)
+	k.publish(sealsChanged)
 	return out
 }
 
-// handleApplied processes the renewals and the view of one entry. resealed reports whether the set of sealed slots has changed.
-func (k *Keeper) handleApplied(now time.Duration, a Applied, out []Effect) (_ []Effect, resealed bool) {
+// handleApplied processes the renewals and the view of one entry. sealsChanged reports whether the set of sealed slots has
+// changed.
+func (k *Keeper) handleApplied(now time.Duration, a Applied, out []Effect) (_ []Effect, sealsChanged bool) {
 	for _, r := range a.Renewed {
 		if r.Run == k.join.Member.Run {
 			k.lease.Granted(now, r.Mark)
@@ -222,14 +223,14 @@ func (k *Keeper) handleApplied(now time.Duration, a Applied, out []Effect) (_ []
 		out = append(out, Serving{})
 	}
 
-	out, resealed = k.updateDrainingBackground(old, out)
+	out, sealsChanged = k.updateDrainingBackground(old, out)
 
 	// Forget the sealed slots that are no longer held under their token, or whose pool has another id. If one of them still has
 	// to move, it is sealed again.
 	for place, s := range k.sealed {
 		if r, ok := k.table.Row(place); !ok || r.Holder != m.Run || r.Token != s.row.Token {
 			delete(k.sealed, place)
-			resealed = true
+			sealsChanged = true
 		}
 	}
 
@@ -241,7 +242,7 @@ func (k *Keeper) handleApplied(now time.Duration, a Applied, out []Effect) (_ []
 		return append(out, Seal{rows}), true
 	}
 
-	return out, resealed
+	return out, sealsChanged
 }
 
 // sealRaised seals all rows of this silo whose tokens a merge of pools has raised. MaxSealed does not apply: no activation may
@@ -292,7 +293,7 @@ func (k *Keeper) end(old *Table, out []Effect) []Effect {
 
 	// The exit is voluntary only if the member was leaving, held no slots, and was no longer required to remain a member (see
 	// Stay).
-	out = append(out, Ended{Removed: k.member.State != Leaving || held > 0 || k.staying})
+	out = append(out, Ended{Removed: k.member.State != Leaving || held > 0 || k.mustRemainMember})
 	k.ended = true
 	k.member = Member{}
 	k.lease.End()
@@ -388,7 +389,7 @@ func (k *Keeper) nextCommand(now time.Duration) Command {
 	case k.stopping && k.member.State != Leaving:
 		return Leave{run}
 	case k.member.State == Leaving:
-		if held, _ := k.table.Held(run); held == 0 && !k.staying {
+		if held, _ := k.table.Held(run); held == 0 && !k.mustRemainMember {
 			return Left{run}
 		}
 	case k.member.State == Joining && k.started && k.lease.Valid(now):
@@ -426,11 +427,11 @@ func (k *Keeper) requestReleases(now time.Duration, out []Effect) []Effect {
 	return out
 }
 
-// publish creates a new Standing if the previous one is out of date. resealed reports whether k.sealed or k.drainingBackground has
-// changed. If neither has, the new Standing shares the maps of the old one.
-func (k *Keeper) publish(resealed bool) {
+// publish creates a new Standing if the previous one is out of date. sealsChanged reports whether k.sealed or k.drainingBackground
+// has changed. If neither has, the new Standing shares the maps of the old one.
+func (k *Keeper) publish(sealsChanged bool) {
 	s := k.published
-	if s != nil && !resealed && s.table == k.table && s.until == k.lease.until &&
+	if s != nil && !sealsChanged && s.table == k.table && s.until == k.lease.until &&
 		s.newestKnownView == k.newestKnownView && s.memberNumber == k.member.memberNumber {
 		return
 	}
@@ -444,7 +445,7 @@ func (k *Keeper) publish(resealed bool) {
 		newestKnownView: k.newestKnownView,
 		hooks:           k.hooks,
 	}
-	if s != nil && !resealed {
+	if s != nil && !sealsChanged {
 		next.sealed = s.sealed
 		next.drainingBackground = s.drainingBackground
 	} else {

@@ -38,7 +38,7 @@ func (k *Keeper) beginMove(rows []Row) Effect {
 
 // handleWoundDown seals the rows that are still draining their background work under their tokens. The Seal has their current
 // targets.
-func (k *Keeper) handleWoundDown(rows []Row, out []Effect) (_ []Effect, resealed bool) {
+func (k *Keeper) handleWoundDown(rows []Row, out []Effect) (_ []Effect, sealsChanged bool) {
 	k.awaitsHost = false
 
 	var sealed []Row

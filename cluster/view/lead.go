@@ -139,7 +139,7 @@ func (l *Lead) Step(now time.Duration, in Input, out []Effect) []Effect {
 			record.evicted = true
 		}
 	case Unreachable:
-		l.restartSilences()
+		l.restartSilenceTimers()
 	case Tick:
 		out = l.proposeRemovals(l.proposeRenewals(l.activateInitial(l.proposeGather(out))))
 	}

@@ -6,9 +6,9 @@ type Unreachable struct{}
 
 func (Unreachable) input() {}
 
-// restartSilences counts the silence of each member from now, because the leader is the cause of that silence. So no member is
+// restartSilenceTimers counts the silence of each member from now, because the leader is the cause of that silence. So no member is
 // removed, not even at the moment when the network recovers. An incarnation that is expelled or replaced gains no time.
-func (l *Lead) restartSilences() {
+func (l *Lead) restartSilenceTimers() {
 	for _, record := range l.records {
 		if !record.evicted {
 			record.renewedAt = l.now

@@ -106,7 +106,7 @@ func (t *Table) Staying() (silos []SiloID) {
 	return silos
 }
 
-// SameStaying reports whether two views have the same staying silos (see [Table.Staying]) that may vote, in the same zones. If
+// SameStaying reports whether two views have the same joining or active silos that may vote, in the same zones. If
 // so, PlaceIn returns the same result for both.
 func (t *Table) SameStaying(o *Table) bool {
 	same := func(a, b SiloID) bool { return a == b && t.ZoneOf(a) == o.ZoneOf(b) }
@@ -124,8 +124,8 @@ func (t *Table) SameStaying(o *Table) bool {
 // The bootstrap silos do not know each other's zones, so the replicas are spread over the zones afterwards.
 func (l Ledgers) Place(silos []SiloID) [][]SiloID { return l.place(&Table{}, silos) }
 
-// PlaceIn is Place among the staying silos of a view that may vote. Each replica goes to a zone that has the fewest replicas of
-// that ledger so far. The leaders are in the view's LeaderZone, if that zone has a staying silo.
+// PlaceIn is like Place, among the joining or active silos of a view that may vote. Each replica goes to a zone that has the fewest
+// replicas of that ledger so far. The leaders are in the view's LeaderZone, if that zone has such a silo.
 func (l Ledgers) PlaceIn(t *Table) [][]SiloID { return l.place(t, t.eligibleVoters()) }
 
 func (l Ledgers) place(t *Table, silos []SiloID) [][]SiloID {

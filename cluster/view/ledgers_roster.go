@@ -185,7 +185,7 @@ func (r Roster) AwaitsZone() (lost bool) {
 	for _, s := range r.Servers {
 		m, _ := r.Table.Member(s.ID)
 		switch {
-		case !s.Voting, m.State == Active, m.State == Joining: // a non-voter, or a voter that is staying
+		case !s.Voting, m.State == Active, m.State == Joining: // a non-voter, or a voter that is joining or active
 		case r.Table.ZoneLost(s.ID) && !r.Gone(s.ID) && !r.responds(s.ID): // a silo that responds has left, and is waiting to be replaced
 			lost = true
 		default:

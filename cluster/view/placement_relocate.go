@@ -44,7 +44,7 @@ type Relocation struct {
 // Motive is the reason why kinds were relocated. It is informational, and has no effect on the placement.
 type Motive uint32
 
-// The numbers of the motives are stored.
+// The numeric values of these constants are stored, so they must not change.
 const (
 	MotiveContention Motive = iota + 1
 	MotiveLocality

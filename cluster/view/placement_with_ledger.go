@@ -55,12 +55,12 @@ func GatherVersions(kinds map[string]wire.Kind) (pairs []Pair) {
 	return pairs
 }
 
-func isWithLedgerVersion(v Pair) bool { return strings.HasPrefix(v.Name, withLedgerName) }
+func isWithLedgerEntry(v Pair) bool { return strings.HasPrefix(v.Name, withLedgerName) }
 
 // placesWithLedger reports whether the member's build places a kind with its ledger.
 func (m *Member) placesWithLedger(kind string) bool {
 	for _, v := range m.Versions {
-		for offset := 0; isWithLedgerVersion(v) && offset+HashText <= len(v.Value); offset += HashText {
+		for offset := 0; isWithLedgerEntry(v) && offset+HashText <= len(v.Value); offset += HashText {
 			if v.Value[offset:offset+HashText] == ShortHash(kind) {
 				return true
 			}
@@ -74,23 +74,23 @@ func (m *Member) placesWithLedger(kind string) bool {
 // hosts of the kind ask for it. A [Relocate] has the same effect.
 func (t *Table) WithLedger(kind string) bool {
 	disagrees := func(m Member) bool { return m.Alive() && m.Hosts(kind) && !m.placesWithLedger(kind) }
-	return t.Relocation(kind).WithLedger || t.gathering && !slices.ContainsFunc(t.Members, disagrees)
+	return t.Relocation(kind).WithLedger || t.ledgerPlacement && !slices.ContainsFunc(t.Members, disagrees)
 }
 
 // awaitsGather reports whether a member has kinds to place with their ledgers while Gather is not logged yet.
 func (t *Table) awaitsGather() bool {
-	return !t.gathering && slices.ContainsFunc(t.Members, func(m Member) bool {
-		return m.Alive() && slices.ContainsFunc(m.Versions, isWithLedgerVersion)
+	return !t.ledgerPlacement && slices.ContainsFunc(t.Members, func(m Member) bool {
+		return m.Alive() && slices.ContainsFunc(m.Versions, isWithLedgerEntry)
 	})
 }
 
 func (c *pendingView) gather() Outcome {
-	if c.table.gathering {
+	if c.table.ledgerPlacement {
 		return Already
 	}
 
 	c.editMembers() // causes the targets to be recomputed
-	c.table.gathering = true
+	c.table.ledgerPlacement = true
 	return Done
 }
 

@@ -70,7 +70,9 @@ func (g *Registry) Apply(entry []byte) (Applied, error) {
 		return Applied{Table: g.table}, err
 	}
 
-	next := &pendingView{registry: g, table: &Table{Number: g.table.Number + 1, Members: g.table.Members, pools: g.table.pools, gathering: g.table.gathering}}
+	next := &pendingView{registry: g, table: &Table{
+		Number: g.table.Number + 1, Members: g.table.Members, pools: g.table.pools, ledgerPlacement: g.table.ledgerPlacement,
+	}}
 	next.table.relocations = g.table.relocations
 	var a Applied
 	for _, c := range commands {

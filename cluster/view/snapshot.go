@@ -10,8 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file encodes a Table for clients and tools, and the whole Registry for snapshots of the membership log. The put and take
-// functions are generated, in format_gen.go. A decoded table is checked, and then indexed like one that the Registry has built.
+// This file encodes a Table for clients and tools, and the whole Registry for snapshots of the membership log. The encoders
+// (put…) and decoders (consume…) are generated, in format_gen.go. A decoded table is checked, and then indexed like one that the
+// Registry has built.
 
 // maxSnapshot is the maximum size of a snapshot that is read, in bytes.
 const maxSnapshot = 64 << 20

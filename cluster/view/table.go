@@ -22,7 +22,7 @@ type Table struct {
 	Number  uint64   `pb:"1"`
 	Members []Member `pb:"2,limit=maxListed"` // sorted by ID, including the dead members that are still listed
 
-	gathering bool `pb:"4,always=off"` // see Gather
+	ledgerPlacement bool `pb:"4,always=off"` // Gather is logged, so kinds may be placed with their ledgers
 
 	relocations []Relocation `pb:"5,limit=maxKinds"` // sorted by kind
 

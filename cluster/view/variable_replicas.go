@@ -27,9 +27,9 @@ func (t *Table) Keepers() []Member {
 	return slices.DeleteFunc(slices.Clone(t.Members), func(m Member) bool { return !m.Keeps() })
 }
 
-// Replicas returns the n members that store a variable, highest weight first. It uses rendezvous hashing over Keepers, some of
-// which may be down. If n is wire.Everywhere or exceeds the number of those members, it returns all of them. It examines each of
-// them once, and sorts only n of them.
+// Replicas returns the n members that store a variable, highest weight first. It uses rendezvous hashing over all members that
+// store variables, some of which may be down. If n is wire.Everywhere or exceeds the number of those members, it returns all of
+// them. It examines each of them once, and sorts only n of them.
 //
 // With zones, the best member of each zone comes first, then the second best of each, and so on. The first replica is the same as
 // without zones. Adding a member never makes another member a replica.
@@ -41,8 +41,8 @@ func (t *Table) Replicas(variable wire.ID, n int) []Member {
 	}
 
 	best := make([]rankedMember, 0, n+1)
-	for _, k := range t.storageMembers {
-		r := rankedMember{mix(k.seed, h), k.index}
+	for _, member := range t.storageMembers {
+		r := rankedMember{mix(member.seed, h), member.index}
 		if len(best) == n && (n == 0 || compareRanked(best[n-1], r) < 0) {
 			continue
 		}
@@ -89,8 +89,8 @@ func (t *Table) zonedReplicas(h uint64, n int) []Member {
 		round := roundBuf[:0]
 		for zone, members := range t.storageByZone {
 			best := rankedMember{index: -1}
-			for _, k := range members {
-				if r := (rankedMember{mix(k.seed, h), k.index}); taken[zone].ranksBefore(r) && (best.index < 0 || r.ranksBefore(best)) {
+			for _, member := range members {
+				if r := (rankedMember{mix(member.seed, h), member.index}); taken[zone].ranksBefore(r) && (best.index < 0 || r.ranksBefore(best)) {
 					best = r
 				}
 			}
@@ -125,7 +125,7 @@ func (t *Table) IsReplica(variable wire.ID, n int, id SiloID) bool {
 	return n == len(t.storageMembers) || t.rank(variable, index) < n
 }
 
-// WouldBeReplica reports whether the result of Replicas would include the member id if that member were among the Keepers.
+// WouldBeReplica reports whether the result of Replicas would include the member id if that member stored variables.
 func (t *Table) WouldBeReplica(variable wire.ID, n int, id SiloID) bool {
 	index, ok := t.find(id)
 	return ok && (n < 0 || t.rank(variable, index) < cmp.Or(n, DefaultReplicas))
@@ -154,8 +154,8 @@ func (t *Table) rank(variable wire.ID, index int) (better int) {
 
 // countRankedBefore counts the members that come before r, for the hash of a variable.
 func (r rankedMember) countRankedBefore(members []storageMember, h uint64) (n int) {
-	for _, k := range members {
-		if (rankedMember{mix(k.seed, h), k.index}).ranksBefore(r) {
+	for _, member := range members {
+		if (rankedMember{mix(member.seed, h), member.index}).ranksBefore(r) {
 			n++
 		}
 	}

@@ -298,10 +298,10 @@ func (e Electorate) demote(s serverStates) (VoterChange, bool) {
 	return VoterChange{}, false
 }
 
-// dependsOnLeavingVoters reports whether the staying voters are not a majority. The other voters then lose their votes while they
+// dependsOnLeavingVoters reports whether the serving voters are not a majority. The other voters then lose their votes while they
 // are still handing their data over, because too little time may remain afterwards.
 //
-// One of the staying voters must be active. A silo that is only joining receives no handover, and may have missed the latest
+// One of the serving voters must be active. A silo that is only joining receives no handover, and may have missed the latest
 // writes. As the only voter it could restart the cluster without the others, and [Table.IsRestarting] would not detect that.
 func (e Electorate) dependsOnLeavingVoters(s serverStates) bool {
 	isActive := func(v Server) bool {

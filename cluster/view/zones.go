@@ -122,12 +122,12 @@ func (t *Table) indexZones() {
 
 	var storageByZone [][]storageMember
 	indexes := map[failureDomain]int{}
-	for _, k := range t.storageMembers {
-		d := t.domainOf(t.Members[k.index].ID)
+	for _, member := range t.storageMembers {
+		d := t.domainOf(t.Members[member.index].ID)
 		if _, exists := indexes[d]; !exists {
 			indexes[d], storageByZone = len(storageByZone), append(storageByZone, nil)
 		}
-		storageByZone[indexes[d]] = append(storageByZone[indexes[d]], k)
+		storageByZone[indexes[d]] = append(storageByZone[indexes[d]], member)
 	}
 
 	t.storageByZone = storageByZone
@@ -156,8 +156,8 @@ func (t *Table) MostReplicas(n int, silos []SiloID) (count int) {
 	// in their zones, and their zones come first in each round. For each zone, total counts the members that store variables, and
 	// selected counts the given silos.
 	total, selected := map[failureDomain]int{}, map[failureDomain]int{}
-	for _, k := range t.storageMembers {
-		if id := t.Members[k.index].ID; !slices.Contains(silos, id) {
+	for _, member := range t.storageMembers {
+		if id := t.Members[member.index].ID; !slices.Contains(silos, id) {
 			total[t.domainOf(id)]++
 		}
 	}

@@ -188,8 +188,9 @@
 //
 // These rules add to the table in docs/changing.md.
 //
-//   - The arguments and results of a method may change like those of a stored call. If the method's calls are not stored, a field
-//     may be removed without a directive. A method that was once durable or a reminder permanently counts as a stored call.
+//   - The arguments and results of a method may change like those of a stored call, which is a call of a durable or reminder
+//     method. If the method's calls are not stored, a field may be removed without a directive. If a method was once durable or a
+//     reminder, its calls permanently count as stored.
 //   - If a method's calls are not stored, -accept shop.Cart.Add allows any other signature, once. The method gets a new number,
 //     so calls in Go between an old build and a new one fail with ErrNoSuchMethod. The JSON API finds a method by its name. A
 //     JSON call is refused if its arguments no longer fit, and otherwise gets the new result. With -proto, -accept has no effect,

@@ -201,7 +201,7 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 	if missing && !m.Empty() {
 		r.report(dir, warnMissingLock(name, previousCode))
 	}
-	numbers, err := lock.Parse(string(text))
+	lockFile, err := lock.Parse(string(text))
 	if lockErr := (*lock.Error)(nil); errors.As(err, &lockErr) {
 		r.report(dir, []load.Problem{{Pos: token.Position{Filename: name, Line: lockErr.Line, Column: 1}, Text: lockErr.Reason}})
 		return nil
@@ -210,27 +210,27 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 		return err
 	}
 
-	if numbers.IsNew() && !numbers.Offered && !lacksTransparency(previousCode) {
-		numbers.Transparent = true
+	if lockFile.IsNew() && !lockFile.Offered && !lacksTransparency(previousCode) {
+		lockFile.Transparent = true
 	}
 
-	if numbers.Transparent && slices.ContainsFunc(problems, func(p load.Problem) bool { return p.Lenient }) {
+	if lockFile.Transparent && slices.ContainsFunc(problems, func(p load.Problem) bool { return p.Lenient }) {
 		r.failsStrict = true
 	}
 
 	m.Accepted = r.accepted
 	m.HasProto = r.proto != ""
-	problems = m.Number(numbers, previousCode)
-	for _, line := range numbers.Diff() {
+	problems = m.Number(lockFile, previousCode)
+	for _, line := range lockFile.Diff() {
 		r.changes = append(r.changes, relative(dir, name)+": "+line)
 	}
 	if !r.report(dir, problems) {
-		if !numbers.IsNew() {
+		if !lockFile.IsNew() {
 			r.addRefusalSummary(relative(dir, name), problems)
 		}
 		return nil
 	}
-	files, problems, err := generateGoFiles(m, numbers)
+	files, problems, err := generateGoFiles(m, lockFile)
 	if err != nil || !r.report(dir, problems) {
 		return err
 	}
@@ -247,21 +247,21 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 		if len(m.Interfaces) == 0 {
 			return fmt.Errorf("-proto: package %s has no grain interface to describe", p.Path)
 		}
-		r.files = append(r.files, file{r.proto, emit.Proto(m, numbers)})
+		r.files = append(r.files, file{r.proto, emit.Proto(m, lockFile)})
 	}
-	if !numbers.Empty() || !numbers.IsNew() {
-		required := numbers.String()
+	if !lockFile.Empty() || !lockFile.IsNew() {
+		required := lockFile.String()
 		r.files = append(r.files, file{name, []byte(required)})
 
-		m.RecordMessages(numbers)
-		if recorded := numbers.String(); recorded != required {
+		m.RecordMessages(lockFile)
+		if recorded := lockFile.String(); recorded != required {
 			r.protoNameUpdates = append(r.protoNameUpdates, file{name, []byte(recorded)})
 		}
 	}
 
-	if len(m.Interfaces) > 0 && !numbers.Transparent && !numbers.Offered {
-		numbers.Offered = true
-		r.transparencyHints = append(r.transparencyHints, file{name, []byte(numbers.String())})
+	if len(m.Interfaces) > 0 && !lockFile.Transparent && !lockFile.Offered {
+		lockFile.Offered = true
+		r.transparencyHints = append(r.transparencyHints, file{name, []byte(lockFile.String())})
 	}
 	return nil
 }
@@ -274,11 +274,11 @@ func lacksTransparency(generated string) bool {
 
 // addRefusalSummary adds lines to r.changes that state why a change is incompatible with the lock file, and which changes the
 // user can allow with -accept. The command "martinelli dev" looks for these lines.
-func (r *result) addRefusalSummary(lockFile string, problems []load.Problem) {
+func (r *result) addRefusalSummary(lockPath string, problems []load.Problem) {
 	worst := load.BreaksNothing
 	for _, p := range problems {
 		if p.Accept != "" {
-			r.changes = append(r.changes, lockFile+": needs -accept "+p.Accept)
+			r.changes = append(r.changes, lockPath+": needs -accept "+p.Accept)
 		} else {
 			worst = max(worst, p.Breaks)
 		}
@@ -286,19 +286,19 @@ func (r *result) addRefusalSummary(lockFile string, problems []load.Problem) {
 
 	switch worst {
 	case load.BreaksData:
-		r.changes = append(r.changes, lockFile+": refuses this change")
+		r.changes = append(r.changes, lockPath+": refuses this change")
 	case load.BreaksBuilds:
-		r.changes = append(r.changes, lockFile+": refuses this change, because of earlier builds")
+		r.changes = append(r.changes, lockPath+": refuses this change, because of earlier builds")
 	}
 }
 
 // generateGoFiles returns the Go files of a package: a single file, or one for each combination of the build constraints of its
 // declarations.
-func generateGoFiles(m *check.Model, numbers *lock.File) (files []file, problems []load.Problem, err error) {
+func generateGoFiles(m *check.Model, lockFile *lock.File) (files []file, problems []load.Problem, err error) {
 	variants, problems := m.Variants()
-	schema := m.Schema(numbers)
+	schema := m.Schema(lockFile)
 	for n, v := range variants {
-		text, names, err := emit.File(v, schema, numbers.Transparent)
+		text, names, err := emit.File(v, schema, lockFile.Transparent)
 		if err != nil {
 			return nil, nil, err
 		}

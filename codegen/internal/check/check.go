@@ -173,7 +173,8 @@ func (c *checker) warn(pos token.Pos, format string, args ...any) {
 	c.problems = append(c.problems, load.Problem{Pos: c.program.Fset.Position(pos), Text: fmt.Sprintf(format, args...), Warning: true})
 }
 
-// warnLeniently is warn for code that release 0.5 accepted with -strict: see load.Problem.Lenient.
+// warnLeniently is like warn, but the warning fails -strict only in a package with location transparency. It is for code that
+// release 0.5 accepted with -strict: see load.Problem.Lenient.
 func (c *checker) warnLeniently(pos token.Pos, format string, args ...any) {
 	c.warn(pos, format, args...)
 	c.problems[len(c.problems)-1].Lenient = true
@@ -401,8 +402,8 @@ func (c *checker) typeOf(pos token.Pos, subject string, t types.Type) *Type {
 	return typ
 }
 
-// storedType is typeOf for values that no grain owns, such as the events of streams, the data of sagas, and errors. They must hold no
-// references to grains.
+// storedType is like typeOf, for values that no grain owns, such as the events of streams, the data of sagas, and errors. They
+// must hold no references to grains.
 func (c *checker) storedType(pos token.Pos, subject string, t types.Type) *Type {
 	typ := c.typeOf(pos, subject, t)
 	if typ != nil && !c.checkNoReferences(pos, subject, typ) {

@@ -13,7 +13,7 @@ import (
 // of maps and registers, and the elements of views, are compared by their encodings, so all builds must encode them identically.
 // The methods that read variables and nodes call elementType and valueType, which return nil after reporting an error.
 
-// elementType is typeOf for the elements of sets, and for keys.
+// elementType is like typeOf, for the elements of sets, and for keys.
 func (c *checker) elementType(pos token.Pos, subject string, t types.Type) *Type {
 	if !c.checkComparable(pos, subject, t) {
 		return nil
@@ -52,7 +52,7 @@ func (c *checker) isReported(e load.Problem) bool {
 	return c.sawIncomparable && strings.Contains(e.Text, "not satisfy comparable")
 }
 
-// valueType is typeOf for the values of maps and registers, and the elements of lists and views.
+// valueType is like typeOf, for the values of maps and registers, and the elements of lists and views.
 func (c *checker) valueType(pos token.Pos, subject string, t types.Type) *Type {
 	typ := c.encodedType(pos, subject, t)
 	if typ == nil || !c.checkNoReferences(pos, subject, typ) {
@@ -68,7 +68,7 @@ func (c *checker) valueType(pos token.Pos, subject string, t types.Type) *Type {
 	return typ
 }
 
-// viewElementType is valueType for the elements of a view. If they are of type flow.Entry, their key must also pass
+// viewElementType is like valueType, for the elements of a view. If they are of type flow.Entry, their key must also pass
 // checkComparable: rows are grouped by it.
 func (c *checker) viewElementType(pos token.Pos, view string, t types.Type) *Type {
 	if args, isEntry := load.Is(types.Unalias(t), flowPath, "Entry"); isEntry && !c.checkComparable(pos, "a key of "+view, args[0]) {
@@ -77,7 +77,7 @@ func (c *checker) viewElementType(pos token.Pos, view string, t types.Type) *Typ
 	return c.valueType(pos, "an element of "+view, t)
 }
 
-// encodedType is typeOf, but lets package flow encode a flow.Entry or a flow.Pair.
+// encodedType is like typeOf, but lets package flow encode a flow.Entry or a flow.Pair.
 func (c *checker) encodedType(pos token.Pos, subject string, t types.Type) *Type {
 	typ, encErr := c.m.Types.Element(t)
 	if encErr != nil {

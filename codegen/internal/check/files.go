@@ -39,7 +39,7 @@ func (c *checker) readFileStore(v *types.Var, call *ast.CallExpr) string {
 	}
 
 	name := c.declaredName(v, call)
-	if name != "" && !isStreamName(name) {
+	if name != "" && !isValidName(name) {
 		c.report(call.Args[0].Pos(),
 			"the name of %s is %q: the name of a store has up to 64 letters, digits, hyphens and underscores, as in \"photos\"", v.Name(), name)
 	}

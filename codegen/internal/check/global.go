@@ -21,7 +21,8 @@ func isGlobal(program *load.Program, p *load.Package, e ast.Expr) bool {
 	return hasOption(program, p, e, "Global", map[*types.Var]bool{})
 }
 
-// hasOption is isGlobal for any option that is a variable of package variable.
+// hasOption is like isGlobal, for any option. option is the name of a Go variable in the package grains/variable, such as
+// "Global".
 func hasOption(program *load.Program, p *load.Package, e ast.Expr, option string, seen map[*types.Var]bool) (found bool) {
 	ast.Inspect(e, func(n ast.Node) bool {
 		id, _ := n.(*ast.Ident)

@@ -123,8 +123,8 @@ type bindings struct {
 
 // boundValue is the statically known information about a value.
 type boundValue struct {
-	isTurn   bool // it is the turn's context, or derived from it
-	function sourceFunction
+	isTurnContext bool // it is the turn's context, or derived from it
+	function      sourceFunction
 }
 
 // find returns the value of a variable. b may be nil.
@@ -156,7 +156,7 @@ type invocation struct {
 // searchTurn inspects a function whose first parameter is the context of a reentrant turn.
 func searchTurn(c *checker, turn string, f sourceFunction) {
 	search := &turnSearch{c: c, turn: turn, visited: map[invocation]bool{}}
-	search.invoke(token.NoPos, f, []boundValue{{isTurn: true}}, token.NoPos)
+	search.invoke(token.NoPos, f, []boundValue{{isTurnContext: true}}, token.NoPos)
 }
 
 // invoke inspects the function f, which is called at callPos. goroutine is the position where the goroutine that runs f
@@ -170,7 +170,7 @@ func (s *turnSearch) invoke(callPos token.Pos, f sourceFunction, args []boundVal
 	scope := &bindings{outer: f.outer, values: map[*types.Var]boundValue{}}
 	for i, arg := range args[:min(len(args), f.params.Len())] {
 		scope.values[f.params.At(i)] = arg
-		if arg.isTurn {
+		if arg.isTurnContext {
 			key.contexts += fmt.Sprint(i, ",")
 		}
 	}
@@ -220,7 +220,7 @@ func (s *turnSearch) assign(target, source ast.Expr, scope *bindings) {
 // valueOf returns what is known of an expression that yields a value of the type t.
 func (s *turnSearch) valueOf(e ast.Expr, t types.Type, scope *bindings) boundValue {
 	if t != nil && isContext(t) {
-		return boundValue{isTurn: s.mentionsTurn(e, scope)}
+		return boundValue{isTurnContext: s.mentionsTurnContext(e, scope)}
 	}
 
 	name, _ := ast.Unparen(e).(*ast.Ident)
@@ -237,13 +237,13 @@ func (s *turnSearch) valueOf(e ast.Expr, t types.Type, scope *bindings) boundVal
 	return boundValue{function: f}
 }
 
-// mentionsTurn reports whether an expression uses a variable that holds the turn's context.
-func (s *turnSearch) mentionsTurn(e ast.Expr, scope *bindings) bool {
+// mentionsTurnContext reports whether an expression uses a variable that holds the turn's context.
+func (s *turnSearch) mentionsTurnContext(e ast.Expr, scope *bindings) bool {
 	for node := range ast.Preorder(e) {
 		name, _ := node.(*ast.Ident)
 		v, _ := s.c.p.Info.Uses[name].(*types.Var)
 		value, _ := scope.find(v)
-		if value.isTurn {
+		if value.isTurnContext {
 			return true
 		}
 	}
@@ -253,12 +253,12 @@ func (s *turnSearch) mentionsTurn(e ast.Expr, scope *bindings) bool {
 
 // visitCall inspects one call, and reports whether the search should continue into its arguments.
 func (s *turnSearch) visitCall(call *ast.CallExpr, scope *bindings, goroutine token.Pos) bool {
-	passesTurn := false
+	passesTurnContext := false
 	passesFunction := false
 	var args []boundValue
 	for _, arg := range call.Args {
 		value := s.valueOf(arg, s.c.p.Info.TypeOf(arg), scope)
-		passesTurn = passesTurn || value.isTurn
+		passesTurnContext = passesTurnContext || value.isTurnContext
 		passesFunction = passesFunction || value.function.body != nil
 		args = append(args, value)
 	}
@@ -268,14 +268,14 @@ func (s *turnSearch) visitCall(call *ast.CallExpr, scope *bindings, goroutine to
 	switch {
 	case called.body != nil:
 		// A literal can use the context without being given it.
-		if passesTurn || passesFunction || fn == nil {
+		if passesTurnContext || passesFunction || fn == nil {
 			s.invoke(call.Pos(), called, args, goroutine)
 		}
 	case startsGoroutine(fn):
 		for _, arg := range args {
 			s.invoke(call.Pos(), arg.function, nil, call.Pos())
 		}
-	case passesTurn && goroutine.IsValid() && s.mayGiveUpTurn(call):
+	case passesTurnContext && goroutine.IsValid() && s.mayGiveUpTurn(call):
 		s.warnOfGoroutine(goroutine)
 	}
 

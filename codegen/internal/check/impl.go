@@ -86,7 +86,7 @@ func (c *checker) readImpl(t *types.TypeName) {
 	c.readPlacement(t, m)
 	c.readGroup(t, m)
 	c.checkStateless(t, m, namedIface)
-	c.readReceivers(m, named)
+	c.readSubscribedMethods(m, named)
 	c.findPipelinedMethods(m, namedIface)
 	c.analyzeReplies(m, namedIface)
 	c.m.Impls = append(c.m.Impls, m)
@@ -139,21 +139,21 @@ func (c *checker) isGenerated(pos token.Pos) bool {
 // readStates reads the fields of the struct s that are a txn.State, a grains.State or a grains.Journal.
 func (c *checker) readStates(m *Impl, s *types.Struct) {
 	for f := range s.Fields() {
-		kind, valueType, event := stateOf(f.Type())
+		stateType, valueType, event := stateOf(f.Type())
 		if valueType == nil {
-			if nestedKind := nestedStateKind(f.Type(), map[types.Type]bool{}); nestedKind != "" {
+			if nestedType := nestedStateType(f.Type(), map[types.Type]bool{}); nestedType != "" {
 				c.report(f.Pos(), "field %s of %s holds a %s inside of another type, where no silo would find it: make the %s a field of %s itself",
-					f.Name(), m.Name, nestedKind, nestedKind, m.Name)
+					f.Name(), m.Name, nestedType, nestedType, m.Name)
 			}
 			continue
 		}
 
 		if f.Embedded() || f.Name() == "_" {
-			c.report(f.Pos(), "the %s of %s has no name of its own: give the field a name", kind, m.Name)
+			c.report(f.Pos(), "the %s of %s has no name of its own: give the field a name", stateType, m.Name)
 			continue
 		}
 
-		s := &State{Durable: kind != transactionalState, Name: f.Name(), Was: c.directives.formerName(f.Pos()), Pos: f.Pos()}
+		s := &State{Durable: stateType != transactionalState, Name: f.Name(), Was: c.directives.formerName(f.Pos()), Pos: f.Pos()}
 		s.Type = c.typeOf(f.Pos(), "the state "+f.Name()+" of "+m.Name, valueType)
 		if event != nil {
 			s.Folded, s.Event = valueType, c.typeOf(f.Pos(), "the event of "+f.Name()+" of "+m.Name, event)
@@ -171,9 +171,9 @@ const (
 	journal            = "grains.Journal"
 )
 
-// stateOf returns which of the three state types above t is, and the type of its value. Here kind is that type's name, not the
-// kind of a grain. value is nil if t is not a state. event is set only for a journal.
-func stateOf(t types.Type) (kind string, value, event types.Type) {
+// stateOf returns which of the three state types above t is, by its name, and the type of its value. value is nil if t is not a
+// state. event is set only for a journal.
+func stateOf(t types.Type) (stateType string, value, event types.Type) {
 	if args, ok := load.Is(t, txnPath, "State"); ok {
 		return transactionalState, args[0], nil
 	}
@@ -187,11 +187,11 @@ func stateOf(t types.Type) (kind string, value, event types.Type) {
 	return "", nil, nil
 }
 
-// nestedStateKind returns the type name, as in stateOf, of a state that is nested anywhere inside t, or "" if there is none.
-func nestedStateKind(t types.Type, seen map[types.Type]bool) string {
+// nestedStateType returns the type name, as in stateOf, of a state that is nested anywhere inside t, or "" if there is none.
+func nestedStateType(t types.Type, seen map[types.Type]bool) string {
 	t = types.Unalias(t)
-	if kind, value, _ := stateOf(t); value != nil {
-		return kind
+	if stateType, value, _ := stateOf(t); value != nil {
+		return stateType
 	}
 	if seen[t] {
 		return ""
@@ -200,13 +200,13 @@ func nestedStateKind(t types.Type, seen map[types.Type]bool) string {
 	seen[t] = true
 	switch u := t.Underlying().(type) {
 	case *types.Pointer:
-		return nestedStateKind(u.Elem(), seen)
+		return nestedStateType(u.Elem(), seen)
 	case *types.Slice:
-		return nestedStateKind(u.Elem(), seen)
+		return nestedStateType(u.Elem(), seen)
 	case *types.Array:
-		return nestedStateKind(u.Elem(), seen)
+		return nestedStateType(u.Elem(), seen)
 	case *types.Map:
-		return nestedStateKind(u.Elem(), seen)
+		return nestedStateType(u.Elem(), seen)
 	case *types.Struct:
 		if n, ok := t.(*types.Named); ok && n.Obj().Pkg() != nil {
 			if _, isImplements := load.Is(t, grainsPath, "Implements"); isImplements {
@@ -215,8 +215,8 @@ func nestedStateKind(t types.Type, seen map[types.Type]bool) string {
 		}
 
 		for f := range u.Fields() {
-			if kind := nestedStateKind(f.Type(), seen); kind != "" {
-				return kind
+			if stateType := nestedStateType(f.Type(), seen); stateType != "" {
+				return stateType
 			}
 		}
 	}

@@ -87,7 +87,7 @@ func (n *numberer) assignJSONParams(s *lock.Section, methods []*Method) {
 			names = append(names, uniqueName(transcode.LowerCamel(p.Name), names))
 		}
 
-		// The numbers of locked and of declared names differ if no names are locked yet, or if the signature has changed, which
+		// The counts of locked and of declared names differ if no names are locked yet, or if the signature has changed, which
 		// assignNumbers has reported.
 		m.JSON = names
 		if len(e.JSON) == len(names) {

@@ -135,7 +135,7 @@ func (c *checker) readLatticeFields(m *LatticeStruct, s *types.Struct) {
 	}
 }
 
-// readNestedLattice is readLattice for a lattice inside another one. The nested lattice must also have the method Effect
+// readNestedLattice is like readLattice, for a lattice inside another one. The nested lattice must also have the method Effect
 // (crdt.Operation), which makes a change take effect under another replica's id, because its changes are made on behalf of
 // whoever changes the outer lattice. A lattice that is a variable by itself needs no Effect, because it is changed directly.
 func (c *checker) readNestedLattice(pos token.Pos, subject string, t types.Type) *Lattice {
@@ -208,7 +208,7 @@ func (m *LatticeStruct) pathTo(target *LatticeStruct, seen map[*LatticeStruct]bo
 	return ""
 }
 
-// appendStructs appends to all the structs marked //crdt:lattice that l is or has as type arguments.
+// appendStructs appends to a list the structs marked //crdt:lattice that l is, or has as type arguments.
 func (l *Lattice) appendStructs(all []*LatticeStruct) []*LatticeStruct {
 	if l.Struct != nil {
 		all = append(all, l.Struct)
@@ -244,7 +244,7 @@ func (c *checker) readLattice(pos token.Pos, subject string, t types.Type) *Latt
 	return c.readUserLattice(pos, subject, p, n)
 }
 
-// readDotStore is readLattice for a dot store, which is what an ORMap holds under each key.
+// readDotStore is like readLattice, for a dot store, which is what an ORMap holds under each key.
 func (c *checker) readDotStore(pos token.Pos, subject string, t types.Type) *Lattice {
 	t = types.Unalias(t)
 	if _, n := pointerToNamed(t); n != nil && n.Obj().Pkg().Path() == crdtPath {

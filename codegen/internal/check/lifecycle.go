@@ -97,7 +97,7 @@ func (c *checker) checkHandOver(t *types.TypeName, iface *types.Named) {
 			positions[name] = f.Pos()
 			_, isPointer := f.Signature().Recv().Type().(*types.Pointer)
 			switch {
-			case f.Pkg() != c.p.Types: // promoted from another package's type: it only counts for the pair
+			case f.Pkg() != c.p.Types: // promoted from another package's type: it is checked only for having its counterpart
 			case f.Name() != name || !isHandOverSignature(name, f.Signature()):
 				c.report(f.Pos(), "method %s%s of %s would never be called: it should be func (*%s) %s%s",
 					f.Name(), strings.TrimPrefix(c.typeString(f.Signature()), "func"), t.Name(), t.Name(), name, want)

@@ -14,8 +14,8 @@ import (
 // Marshaled reports whether values are encoded by the methods of their type.
 func (c Class) Marshaled() bool { return c == Text || c == Binary }
 
-// fillDeclared is fillUnderlying for a named type. If fillUnderlying rejects the type, the type's own marshaling methods encode
-// it.
+// fillDeclared is like fillUnderlying, for a named type. If fillUnderlying rejects the type, the type's own marshaling methods
+// encode it.
 func (ts *Types) fillDeclared(typ *Type, n *types.Named) *encodingError {
 	countBefore := len(ts.All)
 	encErr := ts.fillUnderlying(typ)

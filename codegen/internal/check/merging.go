@@ -22,9 +22,9 @@ func checkMergingType(c *checker, v *Variable) {
 	}
 }
 
-// switchesMerging reports whether a map has gained or lost variable.MergeFields since the lock file was written. If so, it also
+// changesMergeFields reports whether a map has gained or lost variable.MergeFields since the lock file was written. If so, it also
 // adds an error.
-func (n *numberer) switchesMerging(v *Variable, s *lock.Section) bool {
+func (n *numberer) changesMergeFields(v *Variable, s *lock.Section) bool {
 	locked := s.Entry("value")
 	if locked == nil || v.Class() != "Map" {
 		return false

@@ -12,7 +12,7 @@ func isOrdered(c *checker, method *types.Func) bool {
 	return c.directives.has(method.Pos(), "//grain:", "ordered")
 }
 
-// checkOrderedConflicts is checkConflicts for an ordered method.
+// checkOrderedConflicts is like checkConflicts, for an ordered method.
 func checkOrderedConflicts(c *checker, pos token.Pos, fullName string, m *Method) {
 	if m.Result != nil {
 		c.report(pos, "method %s is //grain:ordered, so it runs when its caller has gone on: return an error alone, or remove the directive", fullName)

@@ -13,7 +13,8 @@ import (
 // of a grain's key determines its slot. With "local" and "least-loaded", the first call to the grain chooses the slot instead.
 // The checker reads the directive. The numberer locks which of these two strategies a kind uses.
 
-// maxLabelBytes is the maximum length of the label in //grain:place. Silos tell each other which labels they lack.
+// maxLabelBytes is the maximum length of the label in //grain:place. It is limited because silos advertise the labels that they
+// lack to each other.
 const maxLabelBytes = 100
 
 // readPlacement reads on which silos the grains of an implementation may be activated.

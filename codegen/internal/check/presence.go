@@ -41,7 +41,7 @@ func (c *checker) readRoom(v *types.Var, call *ast.CallExpr) string {
 	}
 
 	for t := range reachableTypes([]*Type{value}) {
-		if reachableTypes(parts(t))[t] { // A single value that is nested too deeply for JSON would end the watches of all web pages.
+		if reachableTypes(parts(t))[t] { // A single value that is nested too deeply for JSON would end every browser's subscription to the room.
 			c.report(v.Pos(), "the value of %s has a type that contains itself: use a list instead", v.Name())
 			break
 		}

@@ -88,7 +88,8 @@ func (a replyAnalysis) summarize(f *types.Func) (summary replySummary, known boo
 	return declAnalysis.summarizeBody(decl.Body, f.Origin().Signature()), true
 }
 
-// summarizeValue is summarize for an expression, which may also be a function literal, or a variable that is declared with one.
+// summarizeValue is like summarize, for an expression. That may also be a function literal, or a variable that is declared with
+// one.
 func (a replyAnalysis) summarizeValue(e ast.Expr) (summary replySummary, known bool) {
 	signature, isFunction := a.pkg.Info.TypeOf(e).(*types.Signature)
 	literal, _ := ast.Unparen(e).(*ast.FuncLit)
@@ -116,10 +117,10 @@ func (a replyAnalysis) summarizeBody(body *ast.BlockStmt, signature *types.Signa
 		case *ast.CallExpr:
 			called := a.summarizeCall(n)
 			if called.writes {
-				differs, continues := a.afterSuccess(n, parents, signature.Results())
+				differs, usesCluster := a.afterSuccess(n, parents, signature.Results())
 				summary.writes = true
 				summary.resultDiffers = summary.resultDiffers || called.resultDiffers || differs
-				summary.usesClusterAfter = summary.usesClusterAfter || called.usesClusterAfter || continues
+				summary.usesClusterAfter = summary.usesClusterAfter || called.usesClusterAfter || usesCluster
 			}
 		}
 		return true

@@ -14,7 +14,7 @@ import (
 // afterSuccess reports whether a function may return something other than the result of a call that has succeeded, and whether it
 // may use the cluster again. parents are the nodes around the call, from the function's body inwards, and results are the
 // function's result parameters.
-func (a replyAnalysis) afterSuccess(call *ast.CallExpr, parents []ast.Node, results *types.Tuple) (differs, continues bool) {
+func (a replyAnalysis) afterSuccess(call *ast.CallExpr, parents []ast.Node, results *types.Tuple) (differs, usesCluster bool) {
 	info := a.pkg.Info
 	flow := successFlow{analysis: a, info: info, call: call, results: results}
 	_, flow.hasValue = info.TypeOf(call).(*types.Tuple)

@@ -93,7 +93,7 @@ func (sr sagaReader) readSaga(v *types.Var, call *ast.CallExpr) string {
 		return ""
 	}
 
-	if !isStreamName(declaredName) {
+	if !isValidName(declaredName) {
 		sr.c.report(first.Args[0].Pos(), "the name of %s is %q: give it one of up to 64 letters, digits, hyphens and underscores", v.Name(), declaredName)
 	}
 
@@ -227,7 +227,7 @@ func (sr sagaReader) stepLabel(s sagaStep) string {
 			"a function literal has no name by which runs could find their step: add .Named(\"name\") to the step, or declare the function")
 	}
 
-	if name == "" || !isStreamName(name) {
+	if name == "" || !isValidName(name) {
 		return ""
 	}
 
@@ -236,7 +236,7 @@ func (sr sagaReader) stepLabel(s sagaStep) string {
 
 // loopLabel returns the label that follows a step's own label if the step calls BackTo, or "" if the target cannot be read.
 func (sr sagaReader) loopLabel(backTo *ast.CallExpr) string {
-	if target := sr.firstStringArg(backTo); target != "" && isStreamName(target) {
+	if target := sr.firstStringArg(backTo); target != "" && isValidName(target) {
 		return "back to " + target
 	}
 	return ""

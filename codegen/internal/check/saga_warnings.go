@@ -42,7 +42,7 @@ func (sr sagaReader) warnOfTimeoutsOfChildren(steps []sagaStep) {
 }
 
 // warnOfUnawaitedRounds warns where a step calls the method Round of a signal that no step of the same version of the saga awaits.
-// A round is one iteration of a loop of steps. It warns only if it can determine all steps from the source.
+// That method identifies an iteration of a loop of steps. There is a warning only if all steps can be determined from the source.
 func (sr sagaReader) warnOfUnawaitedRounds(saga *Saga, steps []sagaStep) {
 	var awaited []string
 	for _, s := range steps {

@@ -134,8 +134,8 @@ type schemaBuilder struct {
 }
 
 // addKind adds a kind of grains, a variable, a view or the like. parts describe what it stores. key is nil if it has none.
-func (d schemaBuilder) addKind(name string, sort wire.Sort, key types.Type, parts ...wire.PartSchema) {
-	k := wire.KindSchema{Name: name, Is: sort, KeyFields: keyFields(key), Parts: parts}
+func (d schemaBuilder) addKind(name string, category wire.Sort, key types.Type, parts ...wire.PartSchema) {
+	k := wire.KindSchema{Name: name, Is: category, KeyFields: keyFields(key), Parts: parts}
 	if key != nil {
 		k.Key = keyShape(key)
 	}
@@ -177,9 +177,9 @@ func (d schemaBuilder) addInterface(section string, i *Interface, s wire.Interfa
 }
 
 // partSchema describes the entry name of a section as a part of a kind, without its types.
-func (d schemaBuilder) partSchema(sort wire.Sort, title, name string) wire.PartSchema {
+func (d schemaBuilder) partSchema(category wire.Sort, title, name string) wire.PartSchema {
 	f := d.fieldSchema(title, name, "")
-	return wire.PartSchema{Is: sort, Number: f.Number, Name: name, Was: f.Was, Retired: f.Retired}
+	return wire.PartSchema{Is: category, Number: f.Number, Name: name, Was: f.Was, Retired: f.Retired}
 }
 
 func (d schemaBuilder) addGrain(i *Impl) {
@@ -320,8 +320,8 @@ func (d schemaBuilder) addComposite(prefix, separator, suffix string, s wire.Typ
 	return name
 }
 
-// addLattice is addType for a lattice. The names of the framework's lattices begin with "crdt.", so that no struct has the same
-// name.
+// addLattice is like addType, for a lattice. The names of the framework's lattices begin with "crdt.", so that no struct has the
+// same name.
 func (d schemaBuilder) addLattice(l *Lattice) string {
 	name := "crdt." + l.name
 	s := wire.TypeSchema{Class: l.name}

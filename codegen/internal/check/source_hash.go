@@ -166,7 +166,7 @@ func (c *checker) fingerprintNodes() {
 	}
 }
 
-// deepShape is Shape with the fields of structs.
+// deepShape is like Shape, but includes the fields of structs.
 func (ts *Types) deepShape(t *Type, seen map[*Type]bool) string {
 	text := ts.Shape(t)
 	if seen[t] {

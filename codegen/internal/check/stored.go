@@ -121,7 +121,7 @@ func (s *State) Stored() *Type {
 // isStored reports whether calls of the method are stored in the ledger until they run.
 func (m *Method) isStored() bool { return m.Durable || m.Reminder || m.wasStored }
 
-// isStoredCall is isStored for a method's entry in the lock file.
+// isStoredCall is like isStored, for a method's entry in the lock file.
 func isStoredCall(e *lock.Entry) bool {
 	traits := strings.Fields(e.Traits)
 	return e.Stored || slices.Contains(traits, "durable") || slices.Contains(traits, "reminder")
@@ -319,7 +319,7 @@ func (n *numberer) lockVariable(v *Variable) {
 	n.lockGlobal(v, s)
 	n.lockKey(v.Pos, s, v.Key, "declare a variable with another name beside it")
 
-	if n.switchesMerging(v, s) {
+	if n.changesMergeFields(v, s) {
 		return
 	}
 

@@ -12,9 +12,9 @@ import (
 )
 
 // This file reads streams of published events, and the methods of grains that receive them with //grain:subscribe.
-// checker.readVariables calls readStream for each stream. checker.readImpl calls readReceivers, which checks that the keys and
-// the events of the stream fit the grain and the method. stored.go locks both. Methods that return an iterator are also called
-// streams; they are in traits.go.
+// checker.readVariables calls readStream for each stream. checker.readImpl calls readSubscribedMethods, which checks that the
+// keys and the events of the stream fit the grain and the method. stored.go locks both. Methods that return an iterator are also
+// called streams; they are in traits.go.
 
 const streamPath = load.Module + "/grains/stream"
 
@@ -78,7 +78,7 @@ func (c *checker) readKeyedDeclaration(v *types.Var, call *ast.CallExpr, pkg, no
 	}
 
 	name = c.declaredName(v, call)
-	if name != "" && !isStreamName(name) {
+	if name != "" && !isValidName(name) {
 		c.report(call.Args[0].Pos(), "the name of %s is %q: the name of a %s has up to 64 letters, digits, hyphens and underscores: %s.Of[%s](%q)",
 			v.Name(), name, noun, pkg, c.typeString(elem), example)
 	}
@@ -86,14 +86,14 @@ func (c *checker) readKeyedDeclaration(v *types.Var, call *ast.CallExpr, pkg, no
 	return name, key, elem
 }
 
-// isStreamName reports whether name has at most 64 letters, digits, hyphens and underscores. Rooms, sagas and file stores have
-// the same rule.
-func isStreamName(name string) bool {
+// isValidName reports whether name has at most 64 letters, digits, hyphens and underscores. That is the rule for the names of
+// streams, rooms, file stores, sagas, and their steps and signals.
+func isValidName(name string) bool {
 	return len(name) <= 64 && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_") == ""
 }
 
-// readReceivers reads the methods of an implementation that are called with events.
-func (c *checker) readReceivers(m *Impl, named *types.Named) {
+// readSubscribedMethods reads the methods of an implementation that are called with events.
+func (c *checker) readSubscribedMethods(m *Impl, named *types.Named) {
 	for f := range named.Methods() {
 		directive := c.directives.withArgument(f.Pos(), "subscribe")
 		if directive == nil {
@@ -128,7 +128,7 @@ func (c *checker) readReceivers(m *Impl, named *types.Named) {
 			continue
 		}
 
-		if !c.isReceiverSignature(f.Signature(), args[0]) {
+		if !c.isSubscriberSignature(f.Signature(), args[0]) {
 			c.report(f.Pos(),
 				"method %s of %s cannot receive the events of %s: it should be func (*%s) %s(ctx context.Context, e %s, at stream.Position) error",
 				f.Name(), m.Name, directive.arg, m.Name, f.Name(), c.typeString(args[0]))
@@ -174,8 +174,8 @@ func objectOf(info *types.Info, e ast.Expr) types.Object {
 	return info.Uses[id]
 }
 
-// isReceiverSignature reports whether a method takes a context, an event and its position, and returns an error.
-func (c *checker) isReceiverSignature(s *types.Signature, event types.Type) bool {
+// isSubscriberSignature reports whether a method takes a context, an event and its position, and returns an error.
+func (c *checker) isSubscriberSignature(s *types.Signature, event types.Type) bool {
 	if s.Params().Len() != 3 || s.Results().Len() != 1 || !hasFixedSignature(s) {
 		return false
 	}

@@ -144,7 +144,7 @@ func (c *checker) iteratorElement(pos token.Pos, fullName string, results *types
 		return nil
 	}
 
-	if yieldParams := implicitSequence(results.At(0).Type()); len(yieldParams) == 2 {
+	if yieldParams := yieldParamsOf(results.At(0).Type()); len(yieldParams) == 2 {
 		c.report(pos, "method %s returns %s, which is an iterator by another name: write iter.Seq2[%s, %s] itself",
 			fullName, c.typeString(results.At(0).Type()), c.typeString(yieldParams[0]), c.typeString(yieldParams[1]))
 		return nil
@@ -170,14 +170,14 @@ func (c *checker) iteratorElement(pos token.Pos, fullName string, results *types
 
 // returnsIterator reports whether the first result is an iterator of any form, allowed or not.
 func returnsIterator(results *types.Tuple) bool {
-	return results.Len() > 0 && (isSequence(results.At(0).Type()) || len(implicitSequence(results.At(0).Type())) == 2)
+	return results.Len() > 0 && (isIterSeq(results.At(0).Type()) || len(yieldParamsOf(results.At(0).Type())) == 2)
 }
 
-// implicitSequence returns the parameter types of yield if t has the form func(yield func(…) bool), but is neither iter.Seq
+// yieldParamsOf returns the parameter types of yield if t has the form func(yield func(…) bool), but is neither iter.Seq
 // nor iter.Seq2. It returns nil for any other type.
-func implicitSequence(t types.Type) (yieldParams []types.Type) {
+func yieldParamsOf(t types.Type) (yieldParams []types.Type) {
 	s, ok := t.Underlying().(*types.Signature)
-	if !ok || isSequence(t) || s.Params().Len() != 1 || s.Results().Len() != 0 {
+	if !ok || isIterSeq(t) || s.Params().Len() != 1 || s.Results().Len() != 0 {
 		return nil
 	}
 
@@ -193,7 +193,7 @@ func implicitSequence(t types.Type) (yieldParams []types.Type) {
 	return yieldParams
 }
 
-func isSequence(t types.Type) bool {
+func isIterSeq(t types.Type) bool {
 	_, seq := load.Is(t, "iter", "Seq")
 	_, seq2 := load.Is(t, "iter", "Seq2")
 	return seq || seq2

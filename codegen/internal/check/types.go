@@ -182,7 +182,7 @@ func (ts *Types) fillUnderlying(typ *Type) *encodingError {
 	case *types.Chan:
 		return encodingErrorf("a channel (%s) cannot be sent: return an iterator, iter.Seq2[T, error], or share a variable", typeName)
 	case *types.Signature:
-		if isSequence(typ.Go) {
+		if isIterSeq(typ.Go) {
 			return encodingErrorf("an iterator (%s) is what a method returns, alone: return it from a method, or send a slice", typeName)
 		}
 		return encodingErrorf("a function (%s) cannot be sent: send what it decides on as data, or call back a grain", typeName)

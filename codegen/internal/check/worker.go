@@ -14,7 +14,7 @@ import (
 // maxWorkers is the largest number that //grain:worker accepts.
 const maxWorkers = 1000
 
-// AsManyAsCPUs is Impl.Workers for a directive without a number. The silo then asks wire.DefaultWorkers.
+// AsManyAsCPUs is Impl.Workers for a directive without a number. The silo then uses wire.DefaultWorkers.
 const AsManyAsCPUs = maxWorkers + 1
 
 // readWorkers reads how many activations of a key may run at a time on a silo. It returns 0 for an implementation that is not a
